@@ -42,7 +42,7 @@ use hookgate_deliver::handler::{
     Context, ContextParts, Delivery, Handler, Journal, Rehearsal, SharedState,
 };
 use hookgate_deliver::internal::*;
-use hookgate_receive::keys::TestServer;
+use hookgate_receive::credentials::public_keys::TestServer;
 use hookgate_store::database::begin_with;
 use hookgate_store::sql::{JobKey, Token, handler_tx, outbox};
 use http::header::CONTENT_TYPE;

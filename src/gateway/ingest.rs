@@ -7,19 +7,22 @@ use axum::Router;
 use hookgate_base::{Startup, hops};
 use hookgate_config::IntakeLog;
 use hookgate_config::internal::*;
-use hookgate_receive::body::BodyLimits;
 use hookgate_receive::command::Commands;
-use hookgate_receive::database_clock::{self, DatabaseClock};
-use hookgate_receive::directory::{self, Directory};
+use hookgate_receive::credentials::pairing_handshake::{self, Pairing};
+use hookgate_receive::credentials::public_keys::{KeyStore, Outbound, TestServer};
+use hookgate_receive::credentials::secret_usage;
+use hookgate_receive::credentials::secret_usage::Uses;
+use hookgate_receive::database::clock::{self, DatabaseClock};
 use hookgate_receive::intake::{self, Intake, Local};
-use hookgate_receive::keys::{KeyStore, Outbound, TestServer};
-use hookgate_receive::pairing_handshake::{self, Pairing};
-use hookgate_receive::quarantine::Quarantine;
-use hookgate_receive::recorder::Recorder;
-use hookgate_receive::release::Receiving;
-use hookgate_receive::secret_usage::Uses;
-use hookgate_receive::write::Writer;
-use hookgate_receive::{self as receive, Ingest, respond, secret_usage, strays};
+use hookgate_receive::limits::body::BodyLimits;
+use hookgate_receive::record::recorder::Recorder;
+use hookgate_receive::record::write::Writer;
+use hookgate_receive::rejected::misdirected;
+use hookgate_receive::rejected::quarantine::Quarantine;
+use hookgate_receive::rejected::release::Receiving;
+use hookgate_receive::response::from_handler;
+use hookgate_receive::sources::directory::{self, Directory};
+use hookgate_receive::{self as receive, Ingest};
 use hookgate_store::registry::RoutingTable;
 use sqlx::PgPool;
 use tokio::task::JoinSet;
@@ -95,13 +98,13 @@ pub(super) async fn start(
         super::intake_logs::empty_leftover(process, running, &ingest.writer).await;
     let pool = &process.pools.ingest;
     let lookout = &process.wake.lookout;
-    running.background(respond::poll_answers(
+    running.background(from_handler::poll_answers(
         Arc::clone(&process.answers),
         Arc::clone(&process.data_keys),
         pool.clone(),
         process.pools.replication.clone(),
     ));
-    running.background(database_clock::sync_forever(
+    running.background(clock::sync_forever(
         Arc::clone(&ingest.clock),
         pool.clone(),
         lookout.clone(),
@@ -119,7 +122,7 @@ pub(super) async fn start(
         Arc::clone(&uses),
         operators.clone(),
     ));
-    running.background(strays::store_forever(
+    running.background(misdirected::store_forever(
         Arc::clone(&ingest.strays.list),
         operators.clone(),
     ));
@@ -241,7 +244,7 @@ async fn ingest(
         writer,
         intake,
         refusals: Arc::clone(&ingest_state.refusals),
-        strays: strays::Strays::default(),
+        strays: misdirected::Strays::default(),
         quarantine,
         answers: Arc::clone(answers),
         commands,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use hookgate_config::IntakeLog;
 use hookgate_receive::intake::bucket::Inspector;
 use hookgate_receive::intake::{Folder, Leftover, Occupancy};
-use hookgate_receive::write::Writer;
+use hookgate_receive::record::write::Writer;
 
 use super::parts::ProcessState;
 use super::running::Running;

@@ -6,7 +6,7 @@ use hookgate_config::Name;
 use hookgate_proxy as proxy;
 use hookgate_proxy::keys::ProxyKeys;
 use hookgate_receive::Ingest;
-use hookgate_receive::body::BodyLimits;
+use hookgate_receive::limits::body::BodyLimits;
 use hookgate_receive::serve::{self, Certificates};
 use tokio::net::TcpListener;
 use tokio_util::task::TaskTracker;

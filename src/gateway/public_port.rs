@@ -51,7 +51,7 @@ pub(super) fn start(
     }
     let stop = running.stop_ingest.clone();
     let router = router.merge(probes::router(vitals, stop.clone()));
-    let strays = from_fn_with_state(ingest, receive::strays::around_fallback);
+    let strays = from_fn_with_state(ingest, receive::rejected::misdirected::around_fallback);
     let router = match operator {
         Some(operator) => {
             running.operator_addr = address.filter(|_| process.api_settings.load().has_logins());

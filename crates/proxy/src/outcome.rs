@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::response::{IntoResponse, Response};
 use hookgate_base::judge::Meaning;
 use hookgate_idempotency::contract::{Refusal, Retry};
-use hookgate_receive::body::BodyError;
+use hookgate_receive::limits::body::BodyError;
 use http::header::{
     ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_ORIGIN, CONTENT_TYPE, ORIGIN,
     RETRY_AFTER,

@@ -16,56 +16,23 @@
 #[macro_use(module_path)]
 extern crate hookgate_base;
 
-mod accept;
-mod address;
-mod admit;
 pub mod arrival;
-pub mod body;
-pub(crate) mod builtin_events;
 pub mod command;
-pub mod database_clock;
-pub mod database_timeouts;
-pub mod directory;
-mod duplicates;
-mod endpoint_ids;
-pub mod erased_refusals;
-pub mod fetched;
-mod handshake;
+pub mod credentials;
+pub mod database;
 pub mod intake;
-pub mod keys;
-mod lookup;
-pub mod matching;
-mod modal;
-mod origin;
-pub mod outbox;
-mod outcome;
+pub mod limits;
+mod observe;
 pub mod ownership;
-pub mod pairing_handshake;
-pub mod pairing_window;
-mod pending;
-pub mod quarantine;
-mod rate_limit;
-pub mod readiness;
-pub mod recorder;
-pub mod refusal_log;
-mod refuse;
-pub mod release;
-pub mod reply;
-mod request_metrics;
-pub(crate) mod request_spans;
-pub mod respond;
-pub mod secret_usage;
-pub(crate) mod secrets;
-mod sender;
+pub mod producers;
+pub mod record;
+pub mod rejected;
+mod request;
+pub mod response;
+pub mod routing;
 pub mod serve;
-mod source;
 pub mod sources;
 pub mod sql;
-pub mod stored_keys;
-pub mod strays;
-pub mod test_event;
-mod verify;
-pub mod write;
 
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
@@ -84,19 +51,19 @@ use http::request::Parts;
 use tokio::time::Instant;
 use tracing::Instrument;
 
-use address::Address;
-use database_clock::DatabaseClock;
-use directory::{Absent, Directory};
+use credentials::pairing_handshake::Pairing;
+use credentials::public_keys::KeyStore;
+use credentials::secret_usage::Uses;
+use database::clock::DatabaseClock;
 use intake::Intake;
-use keys::KeyStore;
-use origin::Origin;
-use pairing_handshake::Pairing;
-use quarantine::Quarantine;
-use refusal_log::Refusals;
-use secret_usage::Uses;
-use source::{Declared, Source};
+use record::write::Writer;
+use rejected::log::Refusals;
+use rejected::quarantine::Quarantine;
+use request::forwarded::Origin;
 use sources::Sources;
-use write::Writer;
+use sources::directory::{Absent, Directory};
+use sources::path::Address;
+use sources::source::{Declared, Source};
 
 /// The state that all requests of the ingest listener share.
 #[derive(Debug)]
@@ -109,12 +76,12 @@ pub struct Ingest {
     pub trusted_proxies: Vec<Network>,
     /// `server.sender_header`, in lower case.
     pub sender_header: Option<String>,
-    pub limits: body::BodyLimits,
+    pub limits: limits::body::BodyLimits,
     pub clock: Arc<DatabaseClock>,
     pub writer: Arc<Writer>,
     pub intake: Intake,
     pub refusals: Arc<Refusals>,
-    pub strays: strays::Strays,
+    pub strays: rejected::misdirected::Strays,
     pub quarantine: Quarantine,
     pub answers: Arc<Answers>,
     pub commands: command::Commands,
@@ -135,7 +102,7 @@ pub fn router(ingest: Arc<Ingest>) -> axum::Router {
 
 /// The fallback handler of hookgate's own listener. It responds with 404 to any path that matches no route.
 pub async fn unknown_path() -> Response {
-    reply::unknown_source()
+    response::unknown_source()
 }
 
 /// Handles one webhook request and returns its response.
@@ -155,7 +122,9 @@ async fn receive(
     }
     let metrics = declared
         .as_ref()
-        .map_or(&*request_metrics::UNKNOWN, |declared| &declared.metrics);
+        .map_or(&*observe::request_metrics::UNKNOWN, |declared| {
+            &declared.metrics
+        });
     metrics.note(outcome, started.elapsed());
     response
 }
@@ -195,7 +164,7 @@ impl Ingest {
                 .flatten()
                 .and_then(|host| std::str::from_utf8(host).ok())
         });
-        let mut origin = origin::origin(peer, &headers, host, &self.trusted_proxies);
+        let mut origin = request::forwarded::origin(peer, &headers, host, &self.trusted_proxies);
         if let Some(name) = &self.sender_header {
             origin.take_sender(name, peer, &headers, &self.trusted_proxies);
         }
@@ -255,8 +224,8 @@ impl Ingest {
                 let why = hidden
                     .err()
                     .filter(|_| is_open)
-                    .map_or("address_not_allowed", address::PathError::as_str);
-                self.refuse(&call(String::new()), reply::unknown_source(), why, 0)
+                    .map_or("address_not_allowed", sources::path::PathError::as_str);
+                self.refuse(&call(String::new()), response::unknown_source(), why, 0)
             }
         };
         let (response, outcome) = answered;

@@ -19,7 +19,7 @@ use crate::turn;
 use hookgate_base::locked;
 use hookgate_base::outbound::Resolver;
 use hookgate_config::{ProcessRole, RepairSettings, Settings, SourceSettings, declared_name};
-use hookgate_receive::release::Receiving;
+use hookgate_receive::rejected::release::Receiving;
 use hookgate_store::database::{polled, query};
 use hookgate_store::lookout::{Lookout, Sign};
 use hookgate_store::outage;

@@ -39,9 +39,9 @@ pub use crate::features::reload::routes::Reloader;
 pub use hookgate_base::sealing::DataKeys;
 pub use hookgate_deliver::Pulls;
 pub use hookgate_receive::intake::Occupancy as Held;
-pub use hookgate_receive::readiness::Recording;
-pub use hookgate_receive::refusal_log::Refusals;
-pub use hookgate_receive::release::Receiving;
+pub use hookgate_receive::record::readiness::Recording;
+pub use hookgate_receive::rejected::log::Refusals;
+pub use hookgate_receive::rejected::release::Receiving;
 
 /// Builds the router of the operator listener. API routes come from `route_table.rs`; only the browser pages are added
 /// here.

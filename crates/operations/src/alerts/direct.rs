@@ -15,7 +15,7 @@ use hookgate_deliver::handler::{Context, ContextParts, Handler, Journal};
 use hookgate_deliver::internal::*;
 use hookgate_deliver::placed_delivery;
 use hookgate_providers::{Headers, Provider};
-use hookgate_receive::matching;
+use hookgate_receive::routing::matching;
 use hookgate_store::sql::deliveries::Stored;
 use hookgate_store::sql::jobs::Job;
 use hookgate_store::sql::{JobKey, Token};

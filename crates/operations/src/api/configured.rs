@@ -7,7 +7,7 @@ use hookgate_base::sealing::SealingKeys;
 use hookgate_config::internal::*;
 use hookgate_config::{self as config, ForwardSettings, Settings};
 use hookgate_providers::Provider;
-use hookgate_receive::secret_usage::usage_id_of;
+use hookgate_receive::credentials::secret_usage::usage_id_of;
 use hookgate_store::breaker;
 use reqwest::Url;
 use schemars::JsonSchema;

@@ -33,9 +33,9 @@ use hookgate_base::Error;
 use hookgate_base::sealing::DataKeys;
 use hookgate_deliver::Pulls;
 use hookgate_receive::intake::Occupancy;
-use hookgate_receive::readiness::Recording;
-use hookgate_receive::refusal_log::Refusals;
-use hookgate_receive::release::Receiving;
+use hookgate_receive::record::readiness::Recording;
+use hookgate_receive::rejected::log::Refusals;
+use hookgate_receive::rejected::release::Receiving;
 use metrics_exporter_prometheus::PrometheusHandle;
 use sqlx::PgPool;
 

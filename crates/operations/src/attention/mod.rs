@@ -26,7 +26,7 @@ use sqlx::PgConnection;
 pub(crate) use finding::{Finding, Severity};
 use hookgate_base::sqlstate::ErrorClass;
 use hookgate_config::findings::kinds;
-use hookgate_receive::release::Receiving;
+use hookgate_receive::rejected::release::Receiving;
 use hookgate_store::sql::sql;
 pub(crate) use of_handlers::ALL_HANDLERS;
 pub(crate) use of_intake::backlog;

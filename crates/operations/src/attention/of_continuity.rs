@@ -1,7 +1,7 @@
 //! Findings about a database that was restored or copied.
 
 use hookgate_config::findings::kinds;
-use hookgate_receive::release::Receiving;
+use hookgate_receive::rejected::release::Receiving;
 use hookgate_store::sql::marks::{self, WentBack};
 use hookgate_store::sql::search::Stamp;
 use serde_json::json;

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use hookgate_base::counted;
 use hookgate_config::{is_endpoint, template_of};
-use hookgate_receive::refusal_log::is_fault_of_gateway;
+use hookgate_receive::rejected::log::is_fault_of_gateway;
 use serde_json::json;
 use sqlx::PgConnection;
 

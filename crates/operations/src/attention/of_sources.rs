@@ -6,7 +6,7 @@ use chrono::TimeDelta;
 use hookgate_base::counted;
 use hookgate_config::findings::kinds;
 use hookgate_config::is_endpoint;
-use hookgate_receive::release::Receiving;
+use hookgate_receive::rejected::release::Receiving;
 use hookgate_receive::sql::misdirected::{self, Misdirected};
 use hookgate_store::sql::partitions;
 use serde_json::json;

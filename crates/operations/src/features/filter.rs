@@ -6,7 +6,7 @@ pub(super) mod names;
 use std::time::{Duration, Instant};
 
 use chrono::TimeDelta;
-use hookgate_receive::stored_keys;
+use hookgate_receive::routing::stored_keys;
 use hookgate_store::hashes::{NO_KEY, storable_key};
 use hookgate_store::sql::partitions::{first_id_at, now};
 use hookgate_store::sql::scope::{self, Scope};

@@ -9,7 +9,7 @@ use hookgate_config::{
     show_duration, show_size, significant,
 };
 use hookgate_providers::Provider;
-use hookgate_receive::secret_usage::usage_id_of;
+use hookgate_receive::credentials::secret_usage::usage_id_of;
 use hookgate_store::sql::configuration::{
     ARCHIVE, FOR_EVER, KEEP, LONG, Limits, RECEIPTS, REQUESTS, SHORT, SIZE, STANDARD, StoredSource,
 };

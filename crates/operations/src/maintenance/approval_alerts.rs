@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use chrono::SecondsFormat;
 use hookgate_config::builtin_source::{APPROVAL_NEEDED, SOURCE};
-use hookgate_receive::release::Receiving;
+use hookgate_receive::rejected::release::Receiving;
 use hookgate_store::database::{begin, polled, single, with_timeout};
 use hookgate_store::lookout::{Lookout, Sign};
 use hookgate_store::outage;

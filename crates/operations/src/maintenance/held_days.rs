@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hookgate_base::sealing::DataKeys;
-use hookgate_receive::stored_keys;
+use hookgate_receive::routing::stored_keys;
 use hookgate_store::database::{begin, single};
 use hookgate_store::sql::expired::Day;
 use hookgate_store::sql::restored;

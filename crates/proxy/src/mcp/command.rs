@@ -10,7 +10,7 @@ use axum::response::Response;
 use hookgate_config::ToolSettings;
 use hookgate_idempotency::contract::REPLAYED;
 use hookgate_receive::command::{Admitted, ForTool, NoState};
-use hookgate_receive::reply;
+use hookgate_receive::response;
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
 use http::{HeaderValue, Method, StatusCode};
@@ -117,7 +117,7 @@ impl Source {
 
     async fn route(&self, request: Option<Request>, purpose: ForTool) -> Response {
         let Some(mut request) = request else {
-            return reply::unknown_source();
+            return response::unknown_source();
         };
         request.extensions_mut().insert(purpose);
         let Ok(response) = self.router.clone().oneshot(request).await;

@@ -11,8 +11,9 @@ use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use hookgate_config::{Guards, declared_name, tools_of};
-use hookgate_receive::body::BodyLimits;
-use hookgate_receive::{Ingest, reply};
+use hookgate_receive::Ingest;
+use hookgate_receive::limits::body::BodyLimits;
+use hookgate_receive::response;
 use http::header::{HOST, ORIGIN, WWW_AUTHENTICATE};
 use http::request::Parts;
 use http::{HeaderValue, StatusCode};
@@ -67,7 +68,7 @@ async fn of_source(State(sources): State<Sources>, request: Request) -> Response
     let name = address.split('/').next().unwrap_or_default();
     let offered = sources.tools.0.load_full();
     let Some(tools) = offered.by_source.get(declared_name(name)).cloned() else {
-        return reply::unknown_source();
+        return response::unknown_source();
     };
     let guarded = tools_of(declared_name(name));
     let in_force = sources.in_force.load_full();
@@ -177,7 +178,7 @@ async fn serve(
     }
     let (body, _memory) = match limits.read(&parts, body, max_body).await {
         Ok(read) => read,
-        Err(why) => return reply::body_error(why),
+        Err(why) => return response::body_error(why),
     };
     parts.extensions.insert(Message(body.clone()));
     let unauthorized = Unauthorized::default();

@@ -10,8 +10,8 @@ use hookgate_store::registry::{Placement, RequestParts, RoutedSource, RoutingTab
 use hookgate_store::tenant::Tenants;
 
 use super::Arrival;
-use crate::matching;
-use crate::reply::Status;
+use crate::response::Status;
+use crate::routing::matching;
 
 impl Arrival {
     /// Extracts the events' ordering keys and versions for handlers that override where these values are found.

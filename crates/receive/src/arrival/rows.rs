@@ -12,7 +12,7 @@ use hookgate_store::sql::record::{NewDelivery, NewJob, NewReceipt, NewRows};
 
 use super::Arrival;
 use super::event::ArrivedEvent;
-use crate::stored_keys;
+use crate::routing::stored_keys;
 
 impl Arrival {
     /// The events' origins, one after another. A message's id stands for its content, which may differ between runs.

@@ -11,7 +11,7 @@ use hookgate_store::outage;
 use sqlx::PgPool;
 use tokio::task::JoinSet;
 
-use crate::database_timeouts::ingest_query;
+use crate::database::timeouts::ingest_query;
 use crate::sql::calls::{self, Called};
 
 /// The capacity of the queue of call records that wait to be stored. If the queue is full, new records are dropped.

@@ -8,8 +8,9 @@ use http::StatusCode;
 use http::request::Parts;
 
 use super::{LONGEST_NAME, behind};
+use crate::response;
 use crate::sql::calls::Called;
-use crate::{Ingest, SourceRequest, reply};
+use crate::{Ingest, SourceRequest};
 
 /// An extension of a request. Only code in this process can set it.
 #[derive(Debug, Clone)]
@@ -110,7 +111,7 @@ impl ForTool {
                     .await;
                 StatusCode::NO_CONTENT.into_response()
             }
-            Self::Admit => reply::unknown_source(),
+            Self::Admit => response::unknown_source(),
             Self::Call(_) => return None,
         })
     }

@@ -11,8 +11,8 @@
 mod call_log;
 mod for_tool;
 mod pointer;
-pub(super) mod refusals;
-pub(super) mod same_form;
+pub(crate) mod refusals;
+pub(crate) mod same_form;
 mod state;
 
 use std::sync::Arc;
@@ -30,19 +30,20 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use uuid::Uuid;
 
-use super::arrival::Verification;
-use super::body::Memory;
-use super::database_timeouts::confirmed_query;
-use super::duplicates::is_past;
-use super::recorder::Recorded;
-use super::reply::{self, Status};
-use super::request_spans::Spans;
-use super::secrets::Live;
-use super::source::Source;
-use super::write::Writer;
-use super::{Answered, Ingest, SourceRequest, respond};
+use crate::arrival::Verification;
+use crate::credentials::secrets::Live;
+use crate::database::timeouts::confirmed_query;
+use crate::limits::body::Memory;
+use crate::observe::request_spans::Spans;
+use crate::record::duplicates::is_past;
+use crate::record::recorder::Recorded;
+use crate::record::write::Writer;
+use crate::response::from_handler;
+use crate::response::{self, Status};
+use crate::sources::source::Source;
 use crate::sql::calls::Called;
 use crate::sql::commands;
+use crate::{Answered, Ingest, SourceRequest};
 use call_log::Calls;
 pub use for_tool::{Admitted, ProxiedCall};
 pub use for_tool::{ForTool, NoState};
@@ -241,7 +242,7 @@ impl Commands {
 
 /// Records a command and responds with its status URL. With `Prefer: wait=N`, responds with the handlers' results if
 /// they are ready in time. Without `Prefer`, a handler with `respond` gives the response, as for a webhook.
-pub(super) async fn post(
+pub(crate) async fn post(
     ingest: &Ingest,
     call: &SourceRequest<'_>,
     body: Bytes,
@@ -349,8 +350,8 @@ async fn responded(
     recorded: &Recorded,
     pointer: &Pointer,
 ) -> Response {
-    if let Some(answer) = respond::await_answer(&ingest.answers, call, recorded).await {
-        return reply::handler_response(recorded, &answer);
+    if let Some(answer) = from_handler::await_answer(&ingest.answers, call, recorded).await {
+        return response::handler_response(recorded, &answer);
     }
     match ingest
         .commands
@@ -363,7 +364,7 @@ async fn responded(
 }
 
 /// Answers with the state of a command and the results of its handlers.
-pub(super) async fn get(ingest: &Ingest, call: &SourceRequest<'_>) -> Answered {
+pub(crate) async fn get(ingest: &Ingest, call: &SourceRequest<'_>) -> Answered {
     let source = call.source;
     let request = hookgate_providers::Request {
         method: "GET",
@@ -394,7 +395,7 @@ pub(super) async fn get(ingest: &Ingest, call: &SourceRequest<'_>) -> Answered {
         }
         Err(why) => {
             let (response, _) =
-                ingest.refuse(call, reply::refused(&source.refusal), why.as_str(), 0);
+                ingest.refuse(call, response::refused(&source.refusal), why.as_str(), 0);
             return (response, "refused");
         }
     };
@@ -442,7 +443,7 @@ fn behind<'t>(source: &Source, target: &'t str) -> &'t str {
 
 /// Reads the identity and fingerprint of a POST request, whether it is new or released from the quarantine. `target` is
 /// the stored request target. `headers` and `map` hold the same headers.
-pub(super) fn parse(
+pub(crate) fn parse(
     source: &Source,
     tenant: &str,
     target: &str,
@@ -511,7 +512,7 @@ fn json(status: StatusCode, delivery: &str, body: String) -> Response {
 }
 
 /// Returns the label that appears in metrics and in the operator API.
-pub(super) fn word(problem: &Problem) -> &'static str {
+pub(crate) fn word(problem: &Problem) -> &'static str {
     match problem {
         Problem::KeyMissing => "key_missing",
         Problem::KeyInvalid(_) => "key_invalid",

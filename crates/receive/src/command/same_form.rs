@@ -17,7 +17,7 @@ use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
 use crate::arrival::Arrival;
-use crate::database_timeouts::with_ingest_timeout;
+use crate::database::timeouts::with_ingest_timeout;
 
 /// The fingerprint of a request's query and decompressed body, if its sender can write them in several ways. The path
 /// is left out, because only commands of one operation are compared.

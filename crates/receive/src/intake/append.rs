@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 use super::counts::Counts;
 use super::local::Local;
 use super::log::LogEntry;
-use crate::body::Memory;
+use crate::limits::body::Memory;
 
 /// The maximum number of entries in one append. Their senders all wait until the whole append is durable.
 const BATCH: usize = 256;

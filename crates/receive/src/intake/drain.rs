@@ -13,7 +13,7 @@ use super::local::Local;
 use super::log::{LogEntry, Position, SetAside, StoredEntry};
 use super::transfer::{EntryOutcome, Transfer, TransferLimit};
 use crate::arrival::Arrival;
-use crate::database_timeouts::with_ingest_timeout;
+use crate::database::timeouts::with_ingest_timeout;
 use crate::ownership::{Ownership, Shelf};
 
 /// The interval between checks of whether the disk has recovered.

@@ -13,8 +13,8 @@ use super::counts::Counts;
 use super::drain::{Drain, Folder};
 use super::local::{Local, Unopened};
 use super::transfer::Transfer;
+use crate::record::write::Writer;
 use crate::sources::Sources;
-use crate::write::Writer;
 
 /// How often to look whether the log is empty.
 const POLL: Duration = Duration::from_millis(20);

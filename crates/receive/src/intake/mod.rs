@@ -14,7 +14,7 @@ mod append;
 pub mod bucket;
 mod counts;
 mod drain;
-mod examiner;
+mod health_check;
 mod leftover;
 mod local;
 mod log;
@@ -31,12 +31,12 @@ use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::arrival::Arrival;
-use super::body::Memory;
-use super::recorder::{NotDurable, Recorded, Recorder};
-use super::reply::Status;
-use super::sources::Sources;
-use super::write::Writer;
+use crate::arrival::Arrival;
+use crate::limits::body::Memory;
+use crate::record::recorder::{NotDurable, Recorded, Recorder};
+use crate::record::write::Writer;
+use crate::response::Status;
+use crate::sources::Sources;
 use append::Appender;
 use bucket::BucketSpool;
 use counts::{Counts, SpoolReason};
@@ -177,7 +177,7 @@ impl Intake {
         let examined = Arc::clone(&counts);
         tasks.spawn(async move {
             end.run_until_cancelled(async {
-                tokio::join!(drain.run(), examiner::run(&log, &examined))
+                tokio::join!(drain.run(), health_check::run(&log, &examined))
             })
             .await;
         });

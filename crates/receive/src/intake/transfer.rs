@@ -14,10 +14,10 @@ use uuid::Uuid;
 
 use super::log::{LogEntry, StoredEntry};
 use crate::arrival::Arrival;
-use crate::database_timeouts::with_ingest_timeout;
-use crate::pending::{NotDurable, Pending};
+use crate::database::timeouts::with_ingest_timeout;
+use crate::record::pending::{NotDurable, Pending};
+use crate::record::write::Writer;
 use crate::sources::Sources;
-use crate::write::Writer;
 
 /// The interval between checks of whether the database has recovered.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -246,7 +246,7 @@ pub(super) fn fitting<'e>(
     entries: impl Iterator<Item = &'e LogEntry>,
     (most, most_bytes): (usize, usize),
 ) -> usize {
-    crate::recorder::fitting(
+    crate::record::recorder::fitting(
         entries.take(most).map(|entry| entry.bytes.len()),
         most_bytes,
     )

@@ -1,11 +1,11 @@
 //! Ties each *store*, an intake log or an archive, to one database.
 //!
 //! A copy of the database has all its ids, and in a restore drill its gateway has the same file. So the store itself
-//! holds a deed (`deed.rs`), which the owner's gateways renew for as long as they run. Promise: a process records, changes
+//! holds a deed (`owner_record.rs`), which the owner's gateways renew for as long as they run. Promise: a process records, changes
 //! or deletes nothing of a store until the deed names its database, or a person has said that it should.
 
-mod deed;
-mod shelf;
+mod location;
+mod owner_record;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,9 +19,9 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
-use deed::{Database, Deed, Evidence, Verdict};
-use shelf::Found;
-pub use shelf::Shelf;
+use location::Found;
+pub use location::Shelf;
+use owner_record::{Database, Deed, Evidence, Verdict};
 
 /// How often a deed is read. One of the owner's gateways renews it about as often.
 const ROUND: Duration = Duration::from_secs(5);
@@ -269,7 +269,7 @@ impl Ownership {
             silence_left: silence.saturating_sub(since.elapsed()),
             lives_beside: memory.lives_beside(),
         };
-        match deed::judge(&deed, &here, evidence) {
+        match owner_record::judge(&deed, &here, evidence) {
             Verdict::Keep => self.own(memory, deed),
             Verdict::Succeed => {
                 if is_behind && memory.held.is_none() {

@@ -24,11 +24,11 @@ use tower::ServiceExt;
 
 use super::connection_limits::ConnectionSlot;
 use super::cut_off;
+use super::disconnect::{Line, Socket};
 use super::framing::Framing;
-use super::hang_up::{Line, Socket};
 use super::progress::{Begun, Phase, Progress};
+use super::timed_stream::TimedStream;
 use super::tls::Certificates;
-use super::wire::TimedStream;
 
 /// The maximum number of headers in a request. Providers and proxies send a few dozen.
 const MOST_HEADERS: usize = 256;

@@ -5,13 +5,13 @@
 
 mod connection;
 mod connection_limits;
+mod disconnect;
 mod frames;
 mod framing;
-mod hang_up;
 mod peer;
 mod progress;
+mod timed_stream;
 mod tls;
-mod wire;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -23,7 +23,7 @@ use tokio_util::task::TaskTracker;
 
 use connection::Connections;
 use connection_limits::ConnectionSlots;
-pub use hang_up::Line;
+pub use disconnect::Line;
 use hookgate_config as config;
 use hookgate_telemetry as telemetry;
 pub(crate) use peer::Peer;

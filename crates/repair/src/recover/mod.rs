@@ -9,7 +9,7 @@ pub(crate) mod strategy;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::{Duration, Instant};
 
-use hookgate_receive::fetched::{Admission, Fetched};
+use hookgate_receive::producers::fetched::{Admission, Fetched};
 use hookgate_store::sql::missing::stop_awaiting;
 use hookgate_store::sql::{listed_order, storable};
 use sqlx::PgConnection;

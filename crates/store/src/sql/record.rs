@@ -62,7 +62,7 @@ pub struct NewDelivery<'a> {
     pub sender: Option<&'a Sender>,
     /// The origins of the request's events, one after another. See `receipts/origins.rs`.
     pub origins: Vec<u8>,
-    /// The ordering keys at handlers' own locations. See `receive/stored_keys.rs`.
+    /// The ordering keys at handlers' own locations. See `receive/routing/stored_keys.rs`.
     pub handler_keys: Option<serde_json::Value>,
     /// Set if the request may be recorded late. Otherwise its jobs go to the end of their lanes.
     pub place: Option<Place>,
@@ -78,7 +78,7 @@ pub struct NewReceipt {
     pub delivery: Uuid,
     pub event: i32,
     pub fingerprint: [u8; 16],
-    /// Whether a body that came before may be a new event. See `receive/duplicates/recurring.rs`.
+    /// Whether a body that came before may be a new event. See `receive/record/duplicates/recurring.rs`.
     pub may_recur: bool,
     /// Whether repair has found the event missing. See [`receipts::Receipt::by_id`].
     pub by_id: bool,

@@ -161,7 +161,7 @@ impl RequestKind {
     }
 
     /// SQL condition: `d` is under an active legal hold. Until its event types and keys have been read
-    /// (`receive/stored_keys.rs`), it counts as having those of every hold.
+    /// (`receive/routing/stored_keys.rs`), it counts as having those of every hold.
     pub(super) fn is_held(self) -> String {
         let is_unknown = match self {
             Self::Delivery => "false",

@@ -75,7 +75,7 @@ impl World<'_> {
         }
     }
 
-    /// Records a new event as `receive/write.rs` does, with one thing out of the ordinary.
+    /// Records a new event as `receive/record/write.rs` does, with one thing out of the ordinary.
     async fn send(&mut self, key: u8, twist: &'static str) {
         let arrival = |_| {
             self.stage

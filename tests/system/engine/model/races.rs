@@ -8,7 +8,7 @@ use super::reference::{self, EventState, Handler, Held, Key, State, Violation, W
 use super::world::{Beside, Doing, Message, Observed, World, text};
 use hookgate_operations::features::lanes::LaneAction;
 use hookgate_receive::arrival::Arrival;
-use hookgate_receive::reply::Status;
+use hookgate_receive::response::Status;
 use hookgate_store::registry::RoutingTable;
 use hookgate_store::sql::record::{self, NewRows};
 use sqlx::PgConnection;

@@ -20,9 +20,9 @@ use super::process::{self, Process};
 use super::reference::{Handler, JobId, Key, Policy, Violation};
 use hookgate_config::Retention;
 use hookgate_receive::arrival::{Arrival, RawRequest, Verification};
-use hookgate_receive::database_clock::DatabaseClock;
-use hookgate_receive::recorder::{NotDurable, Recorded, Recorder, Settings};
-use hookgate_receive::write::Writer;
+use hookgate_receive::database::clock::DatabaseClock;
+use hookgate_receive::record::recorder::{NotDurable, Recorded, Recorder, Settings};
+use hookgate_receive::record::write::Writer;
 use hookgate_store::database::ENGINE;
 use hookgate_store::hashes::lane;
 use hookgate_store::registry::{self, RoutingTable};
@@ -207,7 +207,7 @@ impl Stage {
                 long: day,
             };
             let (clock, wake) = (Arc::clone(&clock), Arc::clone(&wakes[0]));
-            hookgate_receive::database_timeouts::QUERY_SECONDS
+            hookgate_receive::database::timeouts::QUERY_SECONDS
                 .store(60, std::sync::atomic::Ordering::Relaxed);
             let writer = Writer::new(
                 pool.clone(),

@@ -25,7 +25,7 @@ use hookgate_deliver::introduce;
 use hookgate_operations::features::lanes::{self, LaneError};
 use hookgate_operations::features::replay::ReplayError;
 use hookgate_operations::features::replay::api::Replayed;
-use hookgate_receive::recorder::{NotDurable, Recorded};
+use hookgate_receive::record::recorder::{NotDurable, Recorded};
 use hookgate_store::sql as store;
 
 /// The timeout for one operation. It is long enough for a very slow machine.

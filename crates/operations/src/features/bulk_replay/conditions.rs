@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use std::time::Instant;
 
 use hookgate_base::sealing::DataKeys;
-use hookgate_receive::matching;
+use hookgate_receive::routing::matching;
 use hookgate_store::sql::deliveries::{self, Stored};
 use hookgate_store::sql::replays::{self, ExistingJob};
 use hookgate_store::sql::search::scan::Window;

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use hookgate_base::condition::Filter;
 use hookgate_base::unpack::{Packed, aside};
 use hookgate_providers::Provider;
-use hookgate_receive::matching;
+use hookgate_receive::routing::matching;
 use hookgate_store::sql::deliveries::Stored;
 use hookgate_store::sql::sql;
 use sqlx::PgConnection;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use hookgate_receive::stored_keys;
+use hookgate_receive::routing::stored_keys;
 use hookgate_store::sql::partitions::stamped_at;
 use hookgate_store::sql::search::Stamp;
 use hookgate_store::sql::search::lookup::{self, Clue};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
-use hookgate_receive::stored_keys;
+use hookgate_receive::routing::stored_keys;
 use hookgate_store::sql::tenants;
 use http::request::Parts;
 use uuid::Uuid;

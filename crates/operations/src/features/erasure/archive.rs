@@ -30,7 +30,7 @@ use crate::features::legal_hold::{self, HoldCounts};
 use crate::sql::archived::FAILED;
 use hookgate_base::sealing::DataKeys;
 use hookgate_config::OUTBOX;
-use hookgate_receive::stored_keys;
+use hookgate_receive::routing::stored_keys;
 use hookgate_store::database::{begin, query, single};
 use hookgate_store::sql::scope::Scope;
 use hookgate_store::sql::search::Stamp;

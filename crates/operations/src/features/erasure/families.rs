@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hookgate_receive::outbox::children;
+use hookgate_receive::producers::outbox::children;
 use hookgate_store::sql::compensations;
 use hookgate_store::sql::erase::{self as store, Member};
 use hookgate_store::sql::scope::Scope;

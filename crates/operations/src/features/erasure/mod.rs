@@ -35,7 +35,8 @@ pub(super) use cli::{summary, watch};
 use families::{Families, Verdict};
 use hookgate_base::sealing::DataKeys;
 use hookgate_config::OUTBOX;
-use hookgate_receive::{erased_refusals, stored_keys};
+use hookgate_receive::rejected::erased_requests;
+use hookgate_receive::routing::stored_keys;
 use hookgate_store::database::{begin, query, single};
 use hookgate_store::hashes::lane;
 use hookgate_store::lookout::{Lookout, Sign};
@@ -386,7 +387,7 @@ async fn finish(pool: &PgPool, keys: &DataKeys, running: &RunningErasure) -> sql
         let covered = content::refusals(&mut tx, &running.scope, after, BATCH).await?;
         if let Some(last) = covered.last() {
             after = *last;
-            erased_refusals::note(&mut tx, keys, &covered).await?;
+            erased_requests::note(&mut tx, keys, &covered).await?;
             let gone = refusals::delete(&mut tx, &covered).await?;
             sql::tally_rest(&mut tx, running.id, gone, 0, None).await?;
             tx.commit().await?;

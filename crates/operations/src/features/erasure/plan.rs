@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use hookgate_config::OUTBOX;
-use hookgate_receive::stored_keys;
+use hookgate_receive::routing::stored_keys;
 use hookgate_store::database::begin;
 use hookgate_store::sql::scope::Scope;
 use hookgate_store::sql::{erase as content, ordering_keys, renames};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hookgate_base::sealing::{DataKeys, SealedRequest};
 use hookgate_config::OUTBOX;
-use hookgate_receive::stored_keys;
+use hookgate_receive::routing::stored_keys;
 use hookgate_store::database::{begin, single};
 use hookgate_store::registry::RequestParts;
 use hookgate_store::sql::ordering_keys;

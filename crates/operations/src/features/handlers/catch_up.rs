@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use hookgate_base::sealing::DataKeys;
 use hookgate_providers::{Provider, find};
-use hookgate_receive::{matching, stored_keys};
+use hookgate_receive::routing::matching;
+use hookgate_receive::routing::stored_keys;
 use hookgate_store::database::{begin, query, single, with_timeout};
 use hookgate_store::lookout::Sign;
 use hookgate_store::outage;

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use hookgate_base::sealing::DataKeys;
-use hookgate_receive::stored_keys;
+use hookgate_receive::routing::stored_keys;
 use hookgate_store::database::{begin, single};
 use hookgate_store::sql::audit::audit;
 use hookgate_store::sql::cancel::{self, CancelNote, FIRST};

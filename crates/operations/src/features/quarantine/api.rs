@@ -2,8 +2,8 @@
 
 use hookgate_base::states;
 use hookgate_config::explain::Diagnosis;
-use hookgate_receive::refusal_log::{Count, Refusal};
-use hookgate_receive::strays::StrayPath;
+use hookgate_receive::rejected::log::{Count, Refusal};
+use hookgate_receive::rejected::misdirected::StrayPath;
 use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -1,7 +1,7 @@
 //! `refusals`: shows the requests that a gateway refused and what to do about them, and releases those that are kept.
 
-use hookgate_receive::refusal_log::Refusal;
-use hookgate_receive::strays::StrayPath;
+use hookgate_receive::rejected::log::Refusal;
+use hookgate_receive::rejected::misdirected::StrayPath;
 use serde_json::json;
 use uuid::Uuid;
 

@@ -10,7 +10,7 @@ pub(super) use cli::kept_table;
 
 use hookgate_config::{declared_name, is_endpoint};
 use hookgate_providers::{Coding, Finding};
-use hookgate_receive::refusal_log::Refusal;
+use hookgate_receive::rejected::log::Refusal;
 
 use super::{Command, Feature};
 use crate::terminal::format::text;

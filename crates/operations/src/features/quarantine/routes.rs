@@ -1,10 +1,10 @@
 //! `/refusals`: lists refused requests, explains why they were refused, and releases them from the quarantine.
-//! `receive/release.rs` verifies and records them.
+//! `receive/rejected/release.rs` verifies and records them.
 
 use hookgate_base::headers;
 use hookgate_config::explain::Treatment;
 use hookgate_providers::Request;
-use hookgate_receive::release;
+use hookgate_receive::rejected::release;
 use hookgate_store::sql::search::Stamp;
 use hookgate_store::sql::{refusals as store, registry};
 use serde_json::{Value, json};

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use hookgate_base::condition::Filter;
 use hookgate_base::unpack::{Packed, aside};
 use hookgate_providers::{Provider, find};
-use hookgate_receive::matching;
+use hookgate_receive::routing::matching;
 use hookgate_store::sql::deliveries::Stored;
 use serde_json::Value;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use hookgate_config::{RetentionClass, declared_name, is_endpoint, parse_duration};
 use hookgate_providers::MAX_SECRETS;
-use hookgate_receive::pairing_window;
+use hookgate_receive::credentials::pairing_window;
 use hookgate_receive::sql::pairing;
 use hookgate_receive::sql::secret_uses::{self, UseRow};
 use hookgate_repair::report::{self, Completeness, Which};

@@ -1,12 +1,12 @@
 //! Sends a test event to a source: a sample or an operator's own body, signed as by `send`.
 //!
 //! It needs the role `admin`. Handlers act on a body of the caller's choice as if the provider had sent it, and that
-//! can't be undone. `receive/arrival/made_up.rs` keeps it apart from real events.
+//! can't be undone. `receive/arrival/test_event.rs` keeps it apart from real events.
 
 mod api;
 
 use hookgate_providers::{Provider, Secret};
-use hookgate_receive::test_event::Target;
+use hookgate_receive::producers::test_event::Target;
 use hookgate_store::database::query;
 use hookgate_store::sql::audit::audit;
 use hookgate_store::sql::workers;

@@ -10,7 +10,7 @@ use hookgate_deliver::internal::*;
 use hookgate_deliver::{meets_hold, placed_delivery};
 use hookgate_destination::compose::stand_in;
 use hookgate_providers::{Provider, find};
-use hookgate_receive::matching;
+use hookgate_receive::routing::matching;
 use hookgate_store::sql::deliveries::Stored;
 use hookgate_store::sql::jobs::Job;
 

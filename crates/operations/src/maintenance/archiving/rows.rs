@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use hookgate_config::OUTBOX;
-use hookgate_receive::outbox::children;
+use hookgate_receive::producers::outbox::children;
 use hookgate_store::sql::expired::Day;
 use hookgate_store::sql::search::{Stamp, state};
 use hookgate_store::sql::{erase, sql};

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use hookgate_base::locked;
 use hookgate_base::sealing::DataKeys;
-use hookgate_receive::stored_keys;
+use hookgate_receive::routing::stored_keys;
 use hookgate_store::database::{begin, begin_with, query, single};
 use hookgate_store::lease::Lease;
 use hookgate_store::sql::expired::Day;

@@ -11,11 +11,11 @@ use tokio::time::Instant;
 use super::name::Name;
 use super::state::{BucketLog, Reservation};
 use super::store::{Fault, Store};
-use crate::body::Memory;
-use crate::database_clock::DatabaseClock;
+use crate::database::clock::DatabaseClock;
 use crate::intake::log::LogEntry;
 use crate::intake::transfer::fitting;
-use crate::pending::NotDurable;
+use crate::limits::body::Memory;
+use crate::record::pending::NotDurable;
 
 /// The shortest time between two rounds of writes. A fast bucket would otherwise get an object for each request, and a
 /// long outage would leave too many to list.

@@ -12,13 +12,13 @@ use hookgate_store::outage;
 use sqlx::{PgPool, Postgres, Transaction};
 use tokio::time::Instant;
 
-use super::fetches::Fetches;
 use super::name::Name;
 use super::object::Unreadable;
+use super::prefetch::Fetches;
 use super::settle::{Halt, Settler};
 use super::state::BucketLog;
 use super::store::Fetched;
-use crate::database_timeouts::ingest_query;
+use crate::database::timeouts::ingest_query;
 use crate::intake::log::StoredEntry;
 use crate::sql::intake;
 

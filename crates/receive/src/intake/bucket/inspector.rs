@@ -11,8 +11,8 @@ use metrics::gauge;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 
-use super::aside::SetAside;
 use super::name::{ASIDE, Name, WAITING, within};
+use super::set_aside::SetAside;
 use super::store::{Fault, Store};
 use crate::intake::Occupancy;
 use crate::sources::Sources;

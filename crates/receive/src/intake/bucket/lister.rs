@@ -11,7 +11,7 @@ use super::name::{Name, WAITING, within};
 use super::order::MARGIN;
 use super::state::BucketLog;
 use super::store::Fault;
-use crate::database_clock::DatabaseClock;
+use crate::database::clock::DatabaseClock;
 
 /// The time between listings while the log is being emptied.
 const DRAINING: Duration = Duration::from_millis(100);

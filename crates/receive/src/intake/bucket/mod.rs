@@ -1,23 +1,23 @@
 //! Keeps the intake log in a bucket that all gateways share. This file chooses between the database and the bucket.
 //!
 //! The log has no owner, so a gateway counts nothing itself: listings tell what waits (`lister.rs`), and `order.rs`
-//! draws the conclusions. `append.rs` writes objects, `drain.rs` records them, `sweeper.rs` deletes them, `examiner.rs`
-//! tries the bucket, and `keeper.rs` does the rest.
+//! draws the conclusions. `append.rs` writes objects, `drain.rs` records them, `sweeper.rs` deletes them, `health_check.rs`
+//! tries the bucket, and `maintenance.rs` does the rest.
 //!
 //! A write that is given up may still take effect, in the database or in the bucket. So a request can end up in both,
 //! which is harmless because recording is idempotent.
 
 mod append;
-mod aside;
 mod drain;
-mod examiner;
-mod fetches;
+mod health_check;
 mod inspector;
-mod keeper;
 mod lister;
+mod maintenance;
 pub mod name;
 pub(crate) mod object;
 mod order;
+mod prefetch;
+mod set_aside;
 mod settle;
 #[cfg(test)]
 mod simulation;
@@ -39,16 +39,16 @@ use super::counts::SpoolReason;
 use super::transfer::Transfer;
 use super::{LogError, Needs, Settings, spooled};
 use crate::arrival::Arrival;
-use crate::body::Memory;
-use crate::recorder::{NotDurable, Recorded, Recorder};
-use crate::write::Writer;
+use crate::limits::body::Memory;
+use crate::record::recorder::{NotDurable, Recorded, Recorder};
+use crate::record::write::Writer;
 use append::Appender;
-pub use aside::{Content, Resealed, SetAside, reseal};
 use drain::Drain;
 use hookgate_net::bucket::Bucket;
 pub use inspector::{Inspector, Survey};
-use keeper::Keeper;
+use maintenance::Keeper;
 use order::Way;
+pub use set_aside::{Content, Resealed, SetAside, reseal};
 use settle::Settler;
 pub(super) use state::BucketLog;
 pub use store::Fault;
@@ -134,7 +134,10 @@ impl BucketSpool {
             Arc::clone(&writer.clock),
         )));
         spawn(Box::pin(sweeper::run(Arc::clone(&log))));
-        spawn(Box::pin(examiner::run(Arc::clone(&log), fault.is_none())));
+        spawn(Box::pin(health_check::run(
+            Arc::clone(&log),
+            fault.is_none(),
+        )));
         spawn(Box::pin(
             writer
                 .startup

@@ -8,8 +8,8 @@ use super::{
 };
 use hookgate_operations::features::replay::api::Replayed;
 use hookgate_receive::arrival::Arrival;
-use hookgate_receive::recorder::{NotDurable, Recorded};
-use hookgate_receive::reply::Status;
+use hookgate_receive::record::recorder::{NotDurable, Recorded};
+use hookgate_receive::response::Status;
 
 impl World<'_> {
     /// Builds a request for each of `sendings`. An event that was never acknowledged counts as new when it is sent

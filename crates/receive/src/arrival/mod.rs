@@ -1,0 +1,300 @@
+//! Defines `Arrival`, a verified request that is not stored yet.
+
+mod at_endpoint;
+mod command;
+mod event;
+mod late;
+mod published;
+mod repaired;
+mod returned;
+mod routing;
+mod rows;
+mod spooled;
+mod test_event;
+mod unrecorded;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chrono::{DateTime, Utc};
+use hookgate_providers::{Event, Headers, Placed, Provider, Verified, signature_headers};
+use sha2::{Digest, Sha256};
+use uuid::Uuid;
+
+pub use event::described;
+use event::{ArrivedEvent, describe};
+use hookgate_base::headers;
+use hookgate_base::sealing::{DataKeys, SealedRequest, TooLarge};
+use hookgate_store::envelope::Envelope;
+use hookgate_store::hashes::READABLE;
+use hookgate_store::registry::{Placement, RoutingTable};
+use hookgate_store::sql::deliveries::Sender;
+use hookgate_store::sql::place::Place;
+use hookgate_store::sql::repeats::Guard;
+use hookgate_store::sql::request_events::RequestEvents;
+use hookgate_store::sql::sources::OwnIds;
+use hookgate_store::sql::storable;
+use hookgate_store::tenant::Tenants;
+pub(crate) use late::doubt_old_places;
+pub(crate) use repaired::find_missed;
+
+/// A verified request with its delivery id. An arrival owns its data, so the recorder can store it even if the sender
+/// disconnects.
+#[derive(Clone)]
+pub struct Arrival {
+    pub id: Uuid,
+    pub received_at: DateTime<Utc>,
+    pub source: Arc<str>,
+    /// Set once the source is an endpoint whose ids are known.
+    endpoint: Option<Arc<OwnIds>>,
+    /// The tenant that the endpoint had when the request was verified.
+    pub(crate) tenant: Option<Box<str>>,
+    pub method: String,
+    pub target: String,
+    pub headers: Vec<u8>,
+    pub body: Bytes,
+    secret: i16,
+    sender: Option<Sender>,
+    /// Set if the request may be recorded after newer ones. It then goes before them in its lanes.
+    pub(crate) place: Option<Place>,
+    /// Whether later requests may have been recorded first, because this one comes from the quarantine or the intake log.
+    pub(crate) is_late: bool,
+    /// When the event happened, if repair has found it missing.
+    happened_at: Option<DateTime<Utc>>,
+    content_type: Option<String>,
+    events: Vec<ArrivedEvent>,
+    batch: Option<RequestEvents>,
+    provider: Provider,
+    /// For a command that is a form, the fingerprint of its fields. Unlike the event's, it is the same in every retry.
+    form: Option<[u8; 16]>,
+    /// A handler may override where in a request the ordering key and version are found. This list has one entry for
+    /// each distinct override, with the key and version that it gives for every event.
+    placed: Vec<(Placement, Vec<Placed>)>,
+    /// The events' tenants and where they were read, if the source has or had `tenant_from`.
+    tenants: Option<(Arc<Placement>, Tenants)>,
+    /// The registry generation for which the handlers' filter conditions were last evaluated.
+    routed: Option<i64>,
+    /// The encrypted request, which is stored instead of the plaintext. The plaintext stays in memory, because a new
+    /// handler may be registered before this request is committed. That handler's conditions and ordering key must then
+    /// be evaluated on the plaintext.
+    sealed: Option<SealedRequest>,
+}
+
+/// Leaves out the headers and the body, which may hold secrets.
+impl std::fmt::Debug for Arrival {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Arrival")
+            .field("id", &self.id)
+            .field("source", &self.source)
+            .finish_non_exhaustive()
+    }
+}
+
+/// The request as received. It has no `Debug`, since it may hold secrets.
+pub struct RawRequest {
+    pub method: String,
+    pub target: String,
+    pub headers: Vec<u8>,
+    pub content_type: Option<String>,
+    pub body: Bytes,
+}
+
+impl RawRequest {
+    /// `target` is the request target to store, without the source's URL key.
+    pub fn new(method: &str, target: &str, headers: &Headers, body: Bytes) -> Self {
+        let content_type = headers.single("content-type").ok().flatten();
+        Self {
+            method: method.to_owned(),
+            target: target.to_owned(),
+            content_type: content_type.map(|value| value.escape_ascii().to_string()),
+            headers: headers::encode(headers),
+            body,
+        }
+    }
+
+    /// Takes out the source's token. It has done its work, and whoever reads it could send events.
+    fn without_token(self, provider: &Provider) -> Self {
+        let received = headers::decode(&self.headers);
+        let with_token = signature_headers(provider, &received);
+        let target = Envelope::without_token(&self.target, provider);
+        // Some proxies repeat the URL in a header.
+        let query = self
+            .target
+            .split_once('?')
+            .map(|(_, query)| query)
+            .filter(|_| target != self.target);
+        let repeats = |value: &[u8]| {
+            query.is_some_and(|query| memchr::memmem::find(value, query.as_bytes()).is_some())
+        };
+        let kept: Headers = received
+            .iter()
+            .filter(|(name, value)| !with_token.contains(name) && !repeats(value))
+            .collect();
+        Self {
+            headers: headers::encode(&kept),
+            target,
+            ..self
+        }
+    }
+}
+
+/// The result of successfully verifying a request.
+#[derive(Debug, Clone, Copy)]
+pub struct Verification<'v> {
+    pub provider: &'v Provider,
+    pub verified: &'v Verified,
+    /// Identifies the secret that verified the request. Configured secrets use their index in the configuration.
+    /// Secrets obtained by pairing are numbered from 100.
+    pub secret: i16,
+}
+
+impl Arrival {
+    /// Creates an arrival. Requires a `Verified`, which only the signature check returns, so an unverified request
+    /// can't become an arrival.
+    pub fn new(
+        stamp: (Uuid, DateTime<Utc>),
+        source: Arc<str>,
+        wire: RawRequest,
+        Verification {
+            provider,
+            verified,
+            secret,
+        }: Verification<'_>,
+    ) -> Self {
+        Self::of_request(stamp, source, wire, provider, verified.events(), secret)
+    }
+
+    fn of_request(
+        stamp @ (id, _): (Uuid, DateTime<Utc>),
+        source: Arc<str>,
+        wire: RawRequest,
+        provider: &Provider,
+        events: &[Event],
+        secret: i16,
+    ) -> Self {
+        let wire = if provider.is_plain_token() {
+            wire.without_token(provider)
+        } else {
+            wire
+        };
+        let sender = Envelope::sender(&wire.target, provider);
+        // The content of an event by GET is in its query. Its body is empty, like that of every other such event.
+        let by_get =
+            (wire.method == "GET").then(|| Envelope::new("GET", &wire.target, provider, None));
+        let content = by_get.and_then(|envelope| envelope.content(provider, &wire.body));
+        // Users of a plain token put what they like into the path and the query.
+        let by_token = provider
+            .is_plain_token()
+            .then(|| Envelope::new(&wire.method, &wire.target, provider, None));
+        let address = by_token.and_then(|envelope| {
+            match (envelope.path, envelope.query.unwrap_or_default()) {
+                (None, query) if query.is_empty() => None,
+                (path, query) => Some(format!("{}?{query}", path.unwrap_or_default())),
+            }
+        });
+        let arrived = |event: &Event| {
+            let hashed = match (&content, &address) {
+                (None, None) => return ArrivedEvent::new(id, event, provider.id_names),
+                (Some(content), _) => Sha256::digest(content),
+                (None, Some(address)) => Sha256::new_with_prefix(event.fingerprint)
+                    .chain_update(address)
+                    .finalize(),
+            };
+            let mut event = event.clone();
+            event.fingerprint = hashed.into();
+            ArrivedEvent::new(id, &event, provider.id_names)
+        };
+        let events = events.iter().map(arrived).collect();
+        let target = storable(&wire.target, usize::MAX);
+        let content_type = wire.content_type.map(|text| storable(&text, READABLE));
+        let wire = RawRequest {
+            target,
+            content_type,
+            ..wire
+        };
+        Self {
+            secret,
+            sender,
+            ..Self::of_events(stamp, source, wire, *provider, events)
+        }
+    }
+
+    /// What every kind of arrival starts from. `wire` must be in its stored form.
+    fn of_events(
+        (id, received_at): (Uuid, DateTime<Utc>),
+        source: Arc<str>,
+        wire: RawRequest,
+        provider: Provider,
+        events: Vec<ArrivedEvent>,
+    ) -> Self {
+        Self {
+            id,
+            received_at,
+            source,
+            endpoint: None,
+            tenant: None,
+            method: wire.method,
+            target: wire.target,
+            headers: wire.headers,
+            body: wire.body,
+            secret: 0,
+            sender: None,
+            place: None,
+            is_late: false,
+            happened_at: None,
+            content_type: wire.content_type,
+            batch: describe(&events),
+            events,
+            provider,
+            placed: Vec::new(),
+            tenants: None,
+            routed: None,
+            form: None,
+            sealed: None,
+        }
+    }
+
+    /// Sets how possible replay attacks are treated: events whose signed content was already received under another id.
+    pub fn guarded(mut self, guard: Guard) -> Self {
+        for event in self.events.iter_mut().filter(|event| !event.no_dedup) {
+            event.guard = guard;
+        }
+        self
+    }
+
+    /// Extracts the ordering keys that handlers configure, evaluates the handlers' conditions, and encrypts the request if
+    /// payloads are sealed. Runs before the arrival is queued, so that a large body does not delay a whole batch.
+    pub fn prepare(&mut self, table: &RoutingTable, keys: &DataKeys) -> Result<(), TooLarge> {
+        self.find_custom_keys(table);
+        self.apply_conditions(table);
+        self.sealed = keys.seal_request(self.id, &self.target, &self.headers, &self.body)?;
+        Ok(())
+    }
+
+    /// Estimates this request's size in bytes, including its rows. The estimate is used to limit the size of a write
+    /// batch.
+    pub fn size(&self) -> usize {
+        let sealed = self
+            .sealed
+            .as_ref()
+            .map_or(0, |sealed| sealed.head.len() + sealed.body.len());
+        self.body.len()
+            + self.target.len()
+            + self.headers.len()
+            + sealed
+            + 256 * self.events.len().max(1)
+    }
+
+    /// The number of events in the request.
+    pub fn events(&self) -> usize {
+        self.events.len()
+    }
+
+    /// The receipt keys of the events whose id may name an object.
+    pub(crate) fn own_ids(&self) -> impl Iterator<Item = [u8; 16]> {
+        self.events
+            .iter()
+            .filter(|event| event.has_own_id)
+            .map(|event| event.key)
+    }
+}

@@ -1,0 +1,4 @@
+//! Limits the size of request bodies, the memory that they use, and the rate of requests.
+
+pub mod body;
+pub(crate) mod rate;

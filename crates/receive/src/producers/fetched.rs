@@ -1,0 +1,288 @@
+//! Records an event that repair has fetched from its provider's API.
+//!
+//! The event is signed with the source's own secret, as its provider would have signed it. It then passes the
+//! verification of any webhook, and so does a forward to an application that checks the provider's signature.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chrono::{DateTime, Utc};
+use hookgate_base::headers::URL_KEY_REMOVED as KEY_REMOVED;
+use hookgate_providers::{Headers, Request, Unsigned, sign, signature_headers};
+use hookgate_store::database::query;
+use hookgate_store::hashes::receipt_key;
+use hookgate_store::sql::missing;
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use crate::Ingest;
+use crate::arrival::{Arrival, RawRequest};
+use crate::database::timeouts::with_ingest_timeout;
+use crate::limits::body::Memory;
+use crate::observe::request_spans::Spans;
+use crate::record::pending::{NotDurable, Pending, Recorded};
+use crate::rejected::release::Receiving;
+use crate::request::verify::{Authentic, NotAccepted};
+use crate::response::Status;
+use crate::sources::path::PathRules;
+use crate::sources::source::Source;
+
+/// Headers that describe how the webhook's own bytes were sent.
+const OF_TRANSPORT: [&str; 5] = [
+    "host",
+    "connection",
+    "content-length",
+    "content-encoding",
+    "transfer-encoding",
+];
+
+/// An event as its webhook would have been, but for the signature. It has no `Debug`, because it holds a payload.
+pub struct Fetched<'a> {
+    /// The dedup key under which the provider lists the event.
+    pub key: &'a str,
+    pub happened_at: DateTime<Utc>,
+    pub headers: &'a [(String, String)],
+    pub body: Bytes,
+}
+
+/// What became of a fetched event.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Admission {
+    /// It was recorded as this new delivery.
+    Recorded(Uuid),
+    /// It was received before, and nothing has changed. It may have expired or been erased since.
+    Known,
+    /// It is a handshake, such as GitHub's `ping`, which is never recorded.
+    Handshake,
+    /// It can't be recorded, for this reason.
+    Refused(String),
+}
+
+/// The outcome for one fetched event. After an error, try again later.
+pub type Admitted = Result<Admission, NotDurable>;
+
+impl Receiving {
+    /// Records fetched events together and in this order, but none that the source has received before. They never go to
+    /// the intake log, because their provider still has them. There is no outcome for those after one that must wait.
+    pub async fn record_fetched(
+        &self,
+        source: &str,
+        events: Vec<Fetched<'_>>,
+    ) -> Result<Vec<Admitted>, NotDurable> {
+        let ingest = self.ingest.upgrade().ok_or(NotDurable::Failed)?;
+        let source = ingest
+            .directory
+            .find(source)
+            .await
+            .map_err(|_| NotDurable::Failed)?;
+        let unknown = unknown(&ingest, &source, &events).await?;
+        let (mut outcomes, mut batch, mut answers) = (Vec::new(), Vec::new(), Vec::new());
+        for fetched in events {
+            let prepared = match unknown.contains(&receipt_key(fetched.key)) {
+                true => prepare(&ingest, &source, fetched).await,
+                false => Ok(Err(Admission::Known)),
+            };
+            match prepared {
+                Ok(Ok((arrival, memory))) => {
+                    let spans = Spans::begin(ingest.tracer.as_ref(), &arrival, None);
+                    let (pending, answered) = Pending::new(arrival, None);
+                    batch.push(pending);
+                    answers.push((outcomes.len(), answered, spans, memory));
+                    outcomes.push(Err(NotDurable::Failed));
+                }
+                Ok(Err(otherwise)) => outcomes.push(Ok(otherwise)),
+                Err(for_now) if outcomes.is_empty() => return Err(for_now),
+                Err(_) => break,
+            }
+        }
+        if !batch.is_empty() {
+            // The recorder's writers work side by side, and could commit a key's events in another order. The task lets
+            // the write end even if the caller is dropped.
+            let writer = Arc::clone(&ingest.writer);
+            tokio::spawn(async move { writer.write(batch).await });
+        }
+        for (at, answered, mut spans, _memory) in answers {
+            let recorded = answered.await.unwrap_or(Err(NotDurable::Failed));
+            spans.recorded(&recorded);
+            outcomes[at] = admission(recorded);
+        }
+        Ok(outcomes)
+    }
+}
+
+fn admission(recorded: Result<Recorded, NotDurable>) -> Admitted {
+    match recorded {
+        Ok(recorded) if recorded.status == Status::Duplicate => Ok(Admission::Known),
+        Ok(recorded) => Ok(Admission::Recorded(recorded.delivery)),
+        Err(NotDurable::Unstorable) => Ok(Admission::Refused(
+            "the database refuses its data; the log has the error".to_owned(),
+        )),
+        Err(for_now) => Err(for_now),
+    }
+}
+
+/// Makes an event ready to be written. The inner error says why there is nothing to record.
+async fn prepare(
+    ingest: &Ingest,
+    source: &Source,
+    fetched: Fetched<'_>,
+) -> Result<Result<(Box<Arrival>, Memory), Admission>, NotDurable> {
+    let size = fetched.body.len();
+    if size > source.max_body {
+        return Ok(Err(Admission::Refused(format!(
+            "it has {size} bytes: raise the source's `max_body`"
+        ))));
+    }
+    let memory = ingest
+        .limits
+        .hold(&fetched.body)
+        .map_err(|_| NotDurable::Busy)?;
+    let mut arrival = match arrival(ingest, source, fetched).await? {
+        Ok(arrival) => Box::new(arrival),
+        Err(otherwise) => return Ok(Err(otherwise)),
+    };
+    arrival
+        .prepare(&ingest.writer.routing_table(), &ingest.writer.data_keys)
+        .map_err(|_| NotDurable::Failed)?;
+    Ok(Ok((arrival, memory)))
+}
+
+/// The keys of the events that are still missing. One may have been erased since repair found it missing.
+async fn unknown(
+    ingest: &Ingest,
+    source: &Source,
+    events: &[Fetched<'_>],
+) -> Result<HashSet<[u8; 16]>, NotDurable> {
+    let writer = &ingest.writer;
+    // Only a write notices that a reload has added the source, and no webhook of any source may have come since.
+    if writer.routing_table().declared(&source.name).is_none() {
+        writer
+            .reload_routing_table()
+            .await
+            .map_err(|_| NotDurable::Failed)?;
+    }
+    if !writer.startup.is_complete() {
+        return Err(NotDurable::Failed);
+    }
+    let events: Vec<_> = events
+        .iter()
+        .map(|event| (receipt_key(event.key), event.happened_at))
+        .collect();
+    let asking = query(&writer.pool, async |conn| {
+        let id = writer
+            .source_id(&mut *conn, &source.name)
+            .await?
+            .ok_or(sqlx::Error::RowNotFound)?;
+        missing::unknown(conn, id, &events).await
+    });
+    with_ingest_timeout(asking)
+        .await
+        .map_err(|_| NotDurable::Failed)
+}
+
+/// Signs and verifies the event. The inner error says why there is nothing to record.
+async fn arrival(
+    ingest: &Ingest,
+    source: &Source,
+    fetched: Fetched<'_>,
+) -> Result<Result<Arrival, Admission>, NotDurable> {
+    let url_key = source.url_key();
+    let target = format!(
+        "/in/{}{}",
+        source.name,
+        url_key
+            .map(|_| format!("/{KEY_REMOVED}"))
+            .unwrap_or_default()
+    );
+    let base = source.public_url.as_ref().unwrap_or(&ingest.listens_at);
+    let url = format!("{base}{}", PathRules::restore(&target, url_key));
+    let now = ingest.clock.now();
+    let body = &*fetched.body;
+    let mut headers = unsigned_headers(source, fetched.headers);
+    let unsigned = Unsigned {
+        method: "POST",
+        url: &url,
+        headers: &headers,
+        body,
+        id: "",
+        now: now.timestamp(),
+    };
+    let signature = source
+        .secrets
+        .now()
+        .secrets()
+        .iter()
+        .find_map(|key| sign(&source.provider, &unsigned, key).ok());
+    headers.extend(
+        signature
+            .iter()
+            .flat_map(|added| added.iter())
+            .collect::<Vec<_>>(),
+    );
+    let request = Request {
+        method: "POST",
+        url: &url,
+        headers: &headers,
+        body,
+    };
+    let (events, secret) = match signature {
+        // Only the provider has the key, as with PayPal. The connection to its API vouches for the event instead.
+        None => (source.provider.claimed_events(&request), 0),
+        Some(_) => match ingest
+            .verify_with_secrets(source, &request, now, Instant::now())
+            .await
+        {
+            Ok(Authentic::Delivery {
+                verified, secret, ..
+            }) => (verified.into_events(), secret),
+            Ok(Authentic::Handshake(_)) => return Ok(Err(Admission::Handshake)),
+            Err(
+                NotAccepted::KeyUnavailable
+                | NotAccepted::NotOpened
+                | NotAccepted::NoMemory
+                | NotAccepted::Starting,
+            ) => {
+                return Err(NotDurable::Busy);
+            }
+            Err(why) => {
+                return Ok(Err(Admission::Refused(format!(
+                    "the source refuses it as `{}`",
+                    why.as_str()
+                ))));
+            }
+        },
+    };
+    // Under another id, the event would stay missing, and its webhook would run as well.
+    let event = match <[_; 1]>::try_from(events) {
+        Ok([event]) if event.dedup_key.as_deref() == Some(fetched.key) => event,
+        _ => {
+            return Ok(Err(Admission::Refused(
+                "it lacks the id under which the provider lists it".to_owned(),
+            )));
+        }
+    };
+    let wire = RawRequest::new("POST", &target, &headers, fetched.body);
+    let identified = (&source.provider, event, secret);
+    Ok(Ok(Arrival::fetched(
+        ingest.clock.stamp(),
+        source.name.clone(),
+        wire,
+        identified,
+        fetched.happened_at,
+    )))
+}
+
+/// Leaves out the headers that are true only of the webhook's own bytes. That includes signatures which hookgate does
+/// not check, such as GitHub's older one.
+fn unsigned_headers(source: &Source, listed: &[(String, String)]) -> Headers {
+    let listed: Headers = listed
+        .iter()
+        .map(|(name, value)| (name, value.as_str()))
+        .collect();
+    let signatures = signature_headers(&source.provider, &listed);
+    let is_void = |name: &str| {
+        signatures.contains(&name) || name.contains("signature") || OF_TRANSPORT.contains(&name)
+    };
+    listed.iter().filter(|(name, _)| !is_void(name)).collect()
+}

@@ -1,0 +1,160 @@
+//! Verifies and records a test event, which an operator made up. The limits on senders do not apply to it, and it does
+//! not count as a use of the secret.
+
+use std::sync::Arc;
+
+use hookgate_providers::{Headers, Provider, Request, Secret};
+use tokio::time::Instant;
+
+use crate::Ingest;
+use crate::arrival::{Arrival, RawRequest, Verification};
+use crate::record::recorder::{NotDurable, Recorded};
+use crate::rejected::release::Receiving;
+use crate::request::verify::Authentic;
+use crate::sources::directory::Absent;
+use crate::sources::path::{KEY_REMOVED, PathRules};
+use crate::sources::source::Source;
+
+/// A source or an endpoint that takes test events. A shutdown waits until this is dropped.
+pub struct Target {
+    ingest: Arc<Ingest>,
+    source: Arc<Source>,
+}
+
+impl Receiving {
+    /// The error says why this process can't send a test event to the source.
+    pub async fn test_target(&self, name: &str) -> Result<Target, &'static str> {
+        let ingest = self
+            .ingest
+            .upgrade()
+            .ok_or("this gateway receives no webhooks: use one with the role ingest")?;
+        if ingest.sources.template(name).is_some() {
+            return Err(
+                "a template receives nothing itself: send the event to one of its endpoints",
+            );
+        }
+        let source = ingest.directory.find(name).await.map_err(|why| match why {
+            Absent::Unknown => "this gateway has no source and no enabled endpoint of this name",
+            Absent::Unread => "the endpoint can't be read from the database now: try again",
+            Absent::Sealed => {
+                "this gateway can't unseal the endpoint's secrets: correct `secrets.sealing_key`"
+            }
+        })?;
+        if source.provider.takes_commands() {
+            return Err(
+                "this source takes commands, which run in their caller's name: post one with a caller's token",
+            );
+        }
+        Ok(Target { ingest, source })
+    }
+}
+
+impl Target {
+    pub fn provider(&self) -> &Provider {
+        &self.source.provider
+    }
+
+    pub fn secrets(&self) -> Vec<Secret> {
+        self.source.secrets.now().secrets().to_vec()
+    }
+
+    /// The time by which signatures are checked, in Unix seconds.
+    pub fn now(&self) -> i64 {
+        self.ingest.clock.now().timestamp()
+    }
+
+    /// The URL that a provider would sign, with its secret key.
+    pub fn url(&self) -> String {
+        let base = self
+            .source
+            .public_url
+            .as_ref()
+            .unwrap_or(&self.ingest.listens_at);
+        format!(
+            "{base}{}",
+            PathRules::restore(&self.kept_path(), self.source.url_key())
+        )
+    }
+
+    fn kept_path(&self) -> String {
+        let key = self
+            .source
+            .url_key()
+            .map(|_| format!("/{KEY_REMOVED}"))
+            .unwrap_or_default();
+        format!("/in/{}{key}", self.source.name)
+    }
+
+    /// Verifies the request like a webhook. `query` is empty or begins with `?`. The error says why it is refused.
+    pub async fn verify(
+        &self,
+        method: &str,
+        query: &str,
+        headers: &Headers,
+        body: &[u8],
+    ) -> Result<Arrival, String> {
+        let Self { ingest, source } = self;
+        if body.len() > source.max_body {
+            return Err(format!(
+                "the body is larger than the source's `max_body` of {} bytes",
+                source.max_body
+            ));
+        }
+        let url = self.url() + query;
+        let request = Request {
+            method,
+            url: &url,
+            headers,
+            body,
+        };
+        let (verified, secret) = match ingest
+            .verify_with_secrets(source, &request, ingest.clock.now(), Instant::now())
+            .await
+        {
+            Ok(Authentic::Delivery {
+                verified, secret, ..
+            }) => (verified, secret),
+            Ok(Authentic::Handshake(_)) => {
+                return Err("this body is a handshake, which no handler gets".to_owned());
+            }
+            Err(why) => {
+                return Err(format!(
+                    "the source refuses this request: {}",
+                    why.as_str().replace('_', " ")
+                ));
+            }
+        };
+        let wire = RawRequest::new(
+            method,
+            &(self.kept_path() + query),
+            headers,
+            body.to_vec().into(),
+        );
+        let verification = Verification {
+            provider: &source.provider,
+            verified: &verified,
+            secret,
+        };
+        let mut arrival = Arrival::test(
+            ingest.clock.stamp(),
+            Arc::clone(&source.name),
+            wire,
+            verification,
+        );
+        arrival.tenant = source.tenant().map(Box::from);
+        Ok(arrival)
+    }
+
+    /// Bypasses the intake log, so that the delivery exists once this returns.
+    pub async fn record(&self, arrival: Arrival) -> Result<Recorded, NotDurable> {
+        let memory = self
+            .ingest
+            .limits
+            .hold(&arrival.body)
+            .map_err(|_| NotDurable::Busy)?;
+        self.ingest
+            .intake
+            .record_or_refuse(Box::new(arrival), memory)
+            .await
+    }
+}

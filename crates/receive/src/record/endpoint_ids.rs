@@ -1,0 +1,128 @@
+//! Remembers the ids under which endpoints' events are recorded, and finds or creates those that are missing.
+//!
+//! The routing table has only the template. Ids change only if a backup is restored, or if a deleted endpoint's rows are
+//! removed and it is created again. Another endpoint may have them then, so the statement that records checks them.
+
+use std::collections::HashMap;
+use std::sync::{Arc, PoisonError, RwLock};
+
+use hookgate_store::database::single_on;
+use hookgate_store::endpoint::EndpointState;
+use hookgate_store::registry::{RoutingTable, Subscription};
+use hookgate_store::sql::endpoints::EndpointRow;
+use hookgate_store::sql::sources::{self, OwnIds};
+use sqlx::{PgConnection, PgPool};
+
+use crate::arrival::Arrival;
+
+/// The ids of endpoints, by name.
+#[derive(Debug, Default)]
+pub(crate) struct EndpointIds(RwLock<HashMap<Box<str>, Arc<OwnIds>>>);
+
+impl EndpointIds {
+    /// Takes the ids from a row that was read anyway, which spares the endpoint's first event a query.
+    pub(crate) fn learn(&self, row: &EndpointRow) {
+        let subscriptions = row
+            .parents
+            .iter()
+            .copied()
+            .zip(row.subscriptions.iter().copied())
+            .collect();
+        let ids = OwnIds {
+            source: row.source,
+            subscriptions,
+        };
+        self.set(
+            &row.name,
+            (row.state != EndpointState::Deleted).then(|| Arc::new(ids)),
+        );
+    }
+
+    /// Forgets the ids of an arrival's endpoint, because they may be outdated.
+    pub(crate) fn forget(&self, arrival: &mut Arrival) {
+        self.set(&arrival.source, None);
+        arrival.identify(None);
+    }
+
+    fn set(&self, name: &str, ids: Option<Arc<OwnIds>>) {
+        let mut known = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        match ids {
+            Some(ids) => known.insert(name.into(), ids),
+            None => known.remove(name),
+        };
+    }
+
+    pub(crate) fn get(&self, name: &str) -> Option<Arc<OwnIds>> {
+        self.0
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .get(name)
+            .cloned()
+    }
+
+    /// Gives each arrival at an endpoint the id of its source, and one for each active subscription of its template in
+    /// `table`. Asks the database only for what is not known yet. If the database lacks the endpoint, the arrival is left
+    /// without ids, and can't be recorded.
+    ///
+    /// Transaction: subscriptions for handlers that came after the endpoint commit by themselves.
+    pub(crate) async fn identify(
+        &self,
+        pool: &PgPool,
+        conn: &mut PgConnection,
+        arrivals: &mut [&mut Arrival],
+        table: &RoutingTable,
+    ) -> sqlx::Result<()> {
+        let mut unknown: Vec<String> = Vec::new();
+        for arrival in arrivals.iter_mut() {
+            if !arrival.is_at_endpoint() {
+                continue;
+            }
+            let ids = self
+                .get(&arrival.source)
+                .filter(|ids| lacking(ids, &arrival.source, table).is_empty());
+            if ids.is_none() {
+                unknown.push(arrival.source.to_string());
+            }
+            arrival.identify(ids);
+        }
+        if unknown.is_empty() {
+            return Ok(());
+        }
+        let mut single = single_on(pool, conn).await?;
+        let mut found = sources::own_ids(&mut single, &unknown).await?;
+        let (mut endpoints, mut parents) = (Vec::new(), Vec::new());
+        for (name, ids) in &found {
+            parents.extend(lacking(ids, name, table));
+            endpoints.resize(parents.len(), ids.source);
+        }
+        if !parents.is_empty() {
+            sources::subscribe_endpoints(&mut single, &endpoints, &parents).await?;
+            found = sources::own_ids(&mut single, &unknown).await?;
+        }
+        single.done().await?;
+        found.retain(|name, ids| lacking(ids, name, table).is_empty());
+        for arrival in arrivals {
+            if let Some(ids) = found.get(&*arrival.source) {
+                let ids = Arc::new(ids.clone());
+                self.set(&arrival.source, Some(Arc::clone(&ids)));
+                arrival.identify(Some(ids));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The active subscriptions of an endpoint's template for which it has none of its own.
+fn lacking(ids: &OwnIds, endpoint: &str, table: &RoutingTable) -> Vec<i32> {
+    let of_template = table
+        .declared(endpoint)
+        .map(|template| table.on(template.id))
+        .unwrap_or_default();
+    let is_lacking =
+        |parent: &&Arc<Subscription>| parent.active && ids.subscription(parent.id).is_none();
+    of_template
+        .iter()
+        .filter(is_lacking)
+        .map(|parent| parent.id)
+        .collect()
+}

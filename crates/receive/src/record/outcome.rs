@@ -1,0 +1,167 @@
+//! Acts on what a write has committed: tells the new requests' senders, passes the others on to `duplicates.rs`, and
+//! notifies the workers.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use hookgate_config::declared_name;
+use hookgate_store::registry::{RoutedSource, RoutingTable};
+use hookgate_store::sql::record::RecordedRows;
+use hookgate_store::sql::repeats::Repeat;
+use hookgate_telemetry as telemetry;
+use uuid::Uuid;
+
+use crate::arrival::Arrival;
+use crate::record::duplicates;
+use crate::record::pending::{NotDurable, Pending, Recorded};
+use crate::record::write::Writer;
+use crate::response::Status;
+
+/// Responds at once to the requests that were recorded as new. Possible duplicates are checked in the background
+/// while the next batch is written.
+pub(crate) fn report(writer: &Arc<Writer>, batch: Vec<Pending>, written: &RecordedRows) {
+    let table = writer.routing_table();
+    // This includes the deliveries without events.
+    let stored: HashSet<Uuid> = written.stored.iter().copied().collect();
+    let new_events = count(written.new.iter().map(|(delivery, _)| *delivery));
+    // A parked event is stored, but given to no handler.
+    let parked_events = count(
+        written
+            .repeats
+            .iter()
+            .filter(|repeat| repeat.parked)
+            .map(|repeat| repeat.delivery),
+    );
+    note_repeats(&batch, &written.repeats);
+    let mut known = Vec::new();
+    for mut pending in batch {
+        pending.arrival.apply_conditions(&table);
+        let arrival = &pending.arrival;
+        let Some(source) = arrival.routed_by(&table) else {
+            // The source's row was deleted, so nothing was written for the request.
+            pending.answer(Err(NotDurable::Unstorable));
+            continue;
+        };
+        if stored.contains(&arrival.id) {
+            let is_parked = parked_events.get(&arrival.id) == Some(&arrival.events());
+            let status = if is_parked {
+                Status::Conflict
+            } else {
+                arrival.status(source, &table)
+            };
+            count_filtered(arrival, source, &table, written);
+            let delivery = arrival.id;
+            if new_events.get(&delivery).copied().unwrap_or(0) == arrival.receipts(source).count() {
+                let responder = if is_parked {
+                    None
+                } else {
+                    arrival.responder(source, &table)
+                };
+                pending.answer(Ok(Recorded {
+                    delivery,
+                    event: 0,
+                    status,
+                    responder,
+                }));
+                continue;
+            }
+        }
+        if arrival.is_fetched() {
+            // Nobody sent it again, so it is no reason to revive a job, and its bytes are not compared.
+            let recorded = Recorded {
+                delivery: arrival.id,
+                event: 0,
+                status: Status::Duplicate,
+                responder: None,
+            };
+            pending.answer(Ok(recorded));
+            continue;
+        }
+        known.push(pending);
+    }
+    duplicates::look_up(writer, known);
+    if written.has_queued {
+        writer.wake.notify();
+    } else if !written.taken.is_empty() {
+        writer.wake.notify_in_passing();
+    }
+}
+
+/// Counts the new events that handlers' conditions filtered out.
+fn count_filtered(
+    arrival: &Arrival,
+    source: &RoutedSource,
+    table: &RoutingTable,
+    written: &RecordedRows,
+) {
+    if arrival.kept_from(|_| true).next().is_none() {
+        return;
+    }
+    let new: HashSet<i32> = written
+        .new
+        .iter()
+        .filter(|(id, _)| *id == arrival.id)
+        .map(|(_, event)| *event)
+        .collect();
+    for kept_from in arrival.kept_from(|event| new.contains(&event)) {
+        if let Some(subscription) = table
+            .on(source.id)
+            .iter()
+            .find(|subscription| subscription.id == kept_from)
+        {
+            metrics::counter!(telemetry::FILTERED, "handler" => subscription.handler.clone())
+                .increment(1);
+        }
+    }
+}
+
+/// Counts possible replay attacks: events whose signed content was already received under another id. If such an event
+/// was withheld from handlers, logs how an operator can run it.
+fn note_repeats(batch: &[Pending], repeats: &[Repeat]) {
+    if repeats.is_empty() {
+        return;
+    }
+    let sources: HashMap<Uuid, &str> = batch
+        .iter()
+        .map(|Pending { arrival, .. }| (arrival.id, &*arrival.source))
+        .collect();
+    for Repeat {
+        delivery,
+        first,
+        parked,
+        mistyped,
+        ..
+    } in repeats
+    {
+        let source = sources.get(delivery).copied().unwrap_or_default();
+        if *mistyped {
+            metrics::counter!(telemetry::CONFLICTS, "source" => declared_name(source).to_owned())
+                .increment(1);
+            tracing::warn!(
+                %source, %delivery,
+                "delivery.type_contradicted: the event type in the header does not match the signed body, so no \
+                 handler gets the delivery: `hookgate replay {delivery}` runs it"
+            );
+            continue;
+        }
+        metrics::counter!(telemetry::REPEATS, "source" => declared_name(source).to_owned(), "held" => parked.to_string()).increment(1);
+        if *parked {
+            tracing::warn!(
+                %source, %delivery, %first,
+                "delivery.repeated: signed content came again under another id, so no handler gets it: `hookgate replay {delivery}` \
+                 runs it"
+            );
+        } else {
+            tracing::debug!(%source, %delivery, %first, "delivery.repeated: signed content came again under another id");
+        }
+    }
+}
+
+/// Counts how often each delivery occurs.
+fn count(deliveries: impl Iterator<Item = Uuid>) -> HashMap<Uuid, usize> {
+    let mut counts = HashMap::with_capacity(deliveries.size_hint().0);
+    for delivery in deliveries {
+        *counts.entry(delivery).or_default() += 1;
+    }
+    counts
+}

@@ -1,0 +1,158 @@
+//! Queues verified requests and groups them into batches. `write.rs` runs the transaction for each batch.
+//!
+//! Promise: `Recorder::record` returns `Ok` only after the delivery, its receipts and its jobs are committed in one
+//! transaction. Once a request is handed over, a new event is recorded even if the sender disconnects. But if the event
+//! id is already known and the sender disconnects, the request may be dropped (see `duplicates.rs`).
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use tokio::sync::{Mutex, Semaphore};
+
+use crate::arrival::Arrival;
+use crate::limits::body::Memory;
+use crate::record::pending::Pending;
+pub use crate::record::pending::{NotDurable, Recorded};
+use crate::record::write::Writer;
+use hookgate_base::batcher::{self, Batcher, Batches};
+/// The recorder's limits.
+pub use hookgate_config::Recorder as Settings;
+use hookgate_telemetry as telemetry;
+
+/// Queues verified requests for the tasks that write them to the database.
+#[derive(Debug, Clone)]
+pub struct Recorder {
+    small: ArrivalQueue,
+    /// The queue for arrivals that fill a whole batch. It has its own writer and memory budget, so that large arrivals
+    /// do not hold up small ones.
+    large: ArrivalQueue,
+    large_from: usize,
+    timeout: Duration,
+    writer: Arc<Writer>,
+}
+
+/// A queue of arrivals, bounded in number and bytes.
+#[derive(Debug, Clone)]
+struct ArrivalQueue {
+    pending: Batcher<Pending>,
+    bytes: Arc<Semaphore>,
+}
+
+const PAGE: usize = 1024;
+
+impl Recorder {
+    /// Starts the writers. Once every clone of the recorder is dropped, they write the queued arrivals and exit.
+    pub fn start(settings: &Settings, writer: Arc<Writer>) -> (Self, tokio::task::JoinSet<()>) {
+        let mut tasks = tokio::task::JoinSet::new();
+        let mut served_by = |writers| {
+            let (pending, batches) = batcher::queue(settings.queue, settings.batch);
+            let batches = Arc::new(Mutex::new(batches));
+            for _ in 0..writers {
+                tasks.spawn(run(
+                    Arc::clone(&batches),
+                    Arc::clone(&writer),
+                    settings.batch_bytes,
+                ));
+            }
+            ArrivalQueue {
+                pending,
+                bytes: Arc::new(Semaphore::new(settings.queue_bytes.div_ceil(PAGE))),
+            }
+        };
+        let small = served_by(settings.writers);
+        let large = served_by(1);
+        (
+            Self {
+                small,
+                large,
+                large_from: settings.batch_bytes,
+                timeout: settings.timeout,
+                writer,
+            },
+            tasks,
+        )
+    }
+
+    /// Whether this request goes to the separate queue for large requests. That queue has only one writer, so a timeout
+    /// there does not imply a database problem.
+    pub(crate) fn is_large(&self, arrival: &Arrival) -> bool {
+        arrival.size() >= self.large_from
+    }
+
+    /// Queues an arrival and waits until it is durable or the timeout has passed.
+    pub async fn record(
+        &self,
+        arrival: impl Into<Box<Arrival>>,
+        memory: Memory,
+    ) -> Result<Recorded, NotDurable> {
+        if !self.writer.startup.is_complete() {
+            return Err(NotDurable::Failed);
+        }
+        let mut arrival = arrival.into();
+        arrival
+            .prepare(&self.writer.routing_table(), &self.writer.data_keys)
+            .map_err(|_| NotDurable::Failed)?;
+        let is_large = self.is_large(&arrival);
+        let queue = if is_large { &self.large } else { &self.small };
+        let pages = u32::try_from(arrival.size().div_ceil(PAGE)).map_err(|_| NotDurable::Busy)?;
+        let bytes = Arc::clone(&queue.bytes)
+            .try_acquire_many_owned(pages)
+            .map_err(|_| NotDurable::Busy)?;
+        let (pending, answered) = Pending::new(arrival, Some((bytes, memory)));
+        let timed_out = Arc::clone(&pending.timed_out);
+        let counted = || {
+            metrics::gauge!(telemetry::RECORDER_QUEUE).increment(1);
+            pending
+        };
+        queue.pending.push(counted).map_err(|_| NotDurable::Busy)?;
+        match tokio::time::timeout(self.timeout, answered).await {
+            Ok(Ok(outcome)) => outcome,
+            Ok(Err(_)) => Err(NotDurable::Failed),
+            Err(_) => {
+                timed_out.store(true, Ordering::Release);
+                if !is_large {
+                    self.writer.recording.failed();
+                }
+                Err(NotDurable::TooSlow)
+            }
+        }
+    }
+}
+
+async fn run(batches: Arc<Mutex<Batches<Pending>>>, writer: Arc<Writer>, batch_bytes: usize) {
+    loop {
+        // Only the writer that holds the lock waits for new requests. The other writers are writing a batch or waiting
+        // for the lock.
+        let mut queue = batches.lock().await;
+        let Some(mut taken) = queue.next().await else {
+            return;
+        };
+        queue.top_up(&mut taken).await;
+        drop(queue);
+        metrics::gauge!(telemetry::RECORDER_QUEUE).decrement(taken.len() as f64);
+        loop {
+            // Drop requests that have already timed out, so that no connection is acquired just for them.
+            taken.retain(|pending| !pending.has_timed_out());
+            if taken.is_empty() {
+                break;
+            }
+            let rest = taken.split_off(fitting(
+                taken.iter().map(|pending| pending.arrival.size()),
+                batch_bytes,
+            ));
+            metrics::histogram!(telemetry::RECORD_BATCH_SIZE).record(taken.len() as f64);
+            writer.write(std::mem::replace(&mut taken, rest)).await;
+        }
+    }
+}
+
+/// How many of the first `sizes` fit into `limit` together. The first counts even if it is too large.
+pub(crate) fn fitting(sizes: impl Iterator<Item = usize>, limit: usize) -> usize {
+    let mut bytes = 0;
+    let fitting = sizes.take_while(|size| {
+        bytes += size;
+        bytes <= limit
+    });
+    fitting.count().max(1)
+}

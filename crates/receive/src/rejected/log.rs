@@ -1,0 +1,305 @@
+//! Tracks refused requests and the reasons for refusing them. Only operators see the reasons; senders do not.
+//!
+//! This process keeps the last 500 refusals in memory, and a count for each source or template and reason. Payloads and header
+//! values are never kept. Header names are kept, but limited in length and number, because senders control them.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, VecDeque};
+use std::net::IpAddr;
+use std::sync::Mutex;
+
+use chrono::{DateTime, Utc};
+use hookgate_base::locked;
+use hookgate_config::{declared_name, is_endpoint};
+use hookgate_store::sql::search::Stamp;
+use hookgate_telemetry as telemetry;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+const KEPT: usize = 500;
+/// For how many endpoints the refusals outside the quarantine are remembered, and how many for each.
+const ENDPOINTS: usize = 5_000;
+const OF_AN_ENDPOINT: usize = 20;
+const NAMES: usize = 64;
+const NAME_BYTES: usize = 64;
+
+/// The metric label of refusals whose path names no configured source.
+const NO_SOURCE: &str = "unknown";
+
+/// A rejected request.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Refusal {
+    pub at: Stamp,
+    pub source: Option<String>,
+    pub reason: Cow<'static, str>,
+    pub peer: Option<IpAddr>,
+    pub size: u64,
+    headers: Vec<String>,
+    /// Whether an operator has since released the request from the quarantine, using this gateway process.
+    pub released: bool,
+    /// Whether the request was handed to the quarantine. Earlier releases omit this field.
+    #[serde(default)]
+    pub kept: Option<bool>,
+}
+
+/// The in-memory history and counts of the requests that this process refused.
+#[derive(Debug, Default)]
+pub struct Refusals {
+    inner: Mutex<Inner>,
+}
+
+#[derive(Debug, Default)]
+struct Inner {
+    recent: VecDeque<Refusal>,
+    /// The source or template, reason and time of the newest refusals that were not offered to the quarantine.
+    not_kept: VecDeque<(String, &'static str, DateTime<Utc>)>,
+    /// The same for each endpoint, unless the gateway was at fault. So one customer's flood hides nobody else's.
+    at_endpoints: BTreeMap<String, VecDeque<(&'static str, DateTime<Utc>)>>,
+    /// The keys of `at_endpoints`, oldest first.
+    endpoints: VecDeque<String>,
+    counts: BTreeMap<(Option<String>, &'static str), u64>,
+}
+
+impl Inner {
+    fn not_kept_at_endpoint(&mut self, name: &str, reason: &'static str, at: DateTime<Utc>) {
+        let refusals = self.at_endpoints.entry(name.to_owned()).or_default();
+        if refusals.is_empty() {
+            self.endpoints.push_back(name.to_owned());
+        } else if refusals.len() == OF_AN_ENDPOINT {
+            refusals.pop_front();
+        }
+        refusals.push_back((reason, at));
+        if self.endpoints.len() > ENDPOINTS
+            && let Some(oldest) = self.endpoints.pop_front()
+        {
+            self.at_endpoints.remove(&oldest);
+        }
+    }
+}
+
+/// Whether only those who run the gateway can end the refusals with this reason.
+pub fn is_fault_of_gateway(reason: &str) -> bool {
+    matches!(
+        reason,
+        "circle"
+            | "endpoint_unreadable"
+            | "key_unavailable"
+            | "no_memory"
+            | "not_opened"
+            | "pairing_no_key"
+            | "starting"
+    )
+}
+
+/// The number of rejected requests for one source and reason.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "RefusalCount")]
+pub struct Count {
+    pub source: Option<String>,
+    pub reason: Cow<'static, str>,
+    pub refusals: u64,
+}
+
+impl Refusals {
+    /// Records a refused request in memory and counts it. Does no I/O.
+    ///
+    /// `source` must be the name of a configured source or an existing endpoint, or `None`. Otherwise senders could create unlimited counters
+    /// and metric labels. `size` is the number of body bytes read, and `headers` lists header names without values.
+    pub fn note<'a>(
+        &self,
+        source: Option<&str>,
+        reason: &'static str,
+        peer: Option<IpAddr>,
+        at: DateTime<Utc>,
+        size: u64,
+        headers: impl IntoIterator<Item = &'a str>,
+    ) {
+        self.note_as(source, (reason, false), peer, at, size, headers);
+    }
+
+    /// Like [`Self::note`]. `is_kept` says that the request was handed to the quarantine.
+    pub(crate) fn note_as<'a>(
+        &self,
+        source: Option<&str>,
+        (reason, is_kept): (&'static str, bool),
+        peer: Option<IpAddr>,
+        at: DateTime<Utc>,
+        size: u64,
+        headers: impl IntoIterator<Item = &'a str>,
+    ) {
+        let declared = source.map(declared_name);
+        let label = declared.unwrap_or(NO_SOURCE).to_owned();
+        metrics::counter!(telemetry::REFUSALS, "source" => label, "reason" => reason).increment(1);
+        let headers = headers.into_iter().take(NAMES).map(cut).collect();
+        let source = source.map(str::to_owned);
+        let key = (declared.map(str::to_owned), reason);
+        let at = Stamp(at);
+        let kept = Some(is_kept);
+        let refusal = Refusal {
+            at,
+            source,
+            reason: reason.into(),
+            peer,
+            size,
+            headers,
+            released: false,
+            kept,
+        };
+
+        let mut inner = locked(&self.inner);
+        *inner.counts.entry(key).or_default() += 1;
+        if inner.recent.len() == KEPT {
+            inner.recent.pop_front();
+        }
+        inner.recent.push_back(refusal);
+    }
+
+    /// Remembers a refusal of a configured source that the database will not know of.
+    pub(crate) fn not_kept(&self, source: &str, reason: &'static str, at: DateTime<Utc>) {
+        let mut inner = locked(&self.inner);
+        if is_endpoint(source) && !is_fault_of_gateway(reason) {
+            return inner.not_kept_at_endpoint(source, reason, at);
+        }
+        if inner.not_kept.len() == KEPT {
+            inner.not_kept.pop_front();
+        }
+        inner
+            .not_kept
+            .push_back((declared_name(source).to_owned(), reason, at));
+    }
+
+    /// The source and reason of each refusal since `since` that the database does not know of, each source's
+    /// newest first.
+    pub(crate) fn not_kept_since(&self, since: DateTime<Utc>) -> Vec<(String, &'static str)> {
+        let inner = locked(&self.inner);
+        let recent = inner.not_kept.iter().rev().filter(|(.., at)| *at >= since);
+        let mut found: Vec<_> = recent
+            .map(|(source, reason, _)| (source.clone(), *reason))
+            .collect();
+        for (name, refusals) in &inner.at_endpoints {
+            let recent = refusals.iter().rev().filter(|(_, at)| *at >= since);
+            found.extend(recent.map(|(reason, _)| (name.clone(), *reason)));
+        }
+        found
+    }
+
+    /// Marks a refusal as released. Times are compared in microseconds, which is the precision that the quarantine
+    /// stores.
+    pub(crate) fn released(&self, source: &str, at: DateTime<Utc>) {
+        let mut inner = locked(&self.inner);
+        let is_it = |refusal: &&mut Refusal| {
+            refusal.source.as_deref() == Some(source)
+                && refusal.at.0.timestamp_micros() == at.timestamp_micros()
+        };
+        if let Some(refusal) = inner.recent.iter_mut().find(is_it) {
+            refusal.released = true;
+        }
+    }
+
+    /// The newest `limit` refusals, newest first.
+    pub fn recent(&self, limit: usize) -> Vec<Refusal> {
+        locked(&self.inner)
+            .recent
+            .iter()
+            .rev()
+            .take(limit)
+            .cloned()
+            .collect()
+    }
+
+    /// Every count since the process started, by source and reason.
+    pub fn counts(&self) -> Vec<Count> {
+        let inner = locked(&self.inner);
+        let counts = inner.counts.iter();
+        counts
+            .map(|((source, why), n)| Count {
+                source: source.clone(),
+                reason: (*why).into(),
+                refusals: *n,
+            })
+            .collect()
+    }
+}
+
+fn cut(name: &str) -> String {
+    name.chars()
+        .take(NAME_BYTES)
+        .filter(|c| c.is_ascii_graphic())
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flood_at_endpoints_hides_no_other_refusal_and_takes_bounded_memory() {
+        let refusals = Refusals::default();
+        let at = DateTime::from_timestamp(1_700_000_000, 0).unwrap();
+        let of = |name: &str| {
+            refusals
+                .not_kept_since(at)
+                .iter()
+                .filter(|(source, _)| source == name)
+                .count()
+        };
+        refusals.not_kept("stripe", "too_large", at);
+        refusals.not_kept("shop.sealed", "endpoint_unreadable", at);
+        refusals.not_kept("shop.quiet", "too_large", at);
+        (0..=KEPT).for_each(|_| refusals.not_kept("shop.loud", "wrong_url_key", at));
+        assert_eq!(
+            ["stripe", "shop", "shop.quiet", "shop.loud"].map(of),
+            [1, 1, 1, OF_AN_ENDPOINT]
+        );
+        (0..ENDPOINTS).for_each(|n| refusals.not_kept(&format!("shop.{n}"), "too_large", at));
+        assert_eq!(refusals.not_kept_since(at).len(), ENDPOINTS + 2);
+    }
+
+    #[test]
+    fn memory_is_bounded_and_counts_go_on() {
+        let refusals = Refusals::default();
+        let at = DateTime::from_timestamp(1_700_000_000, 0).unwrap();
+        let long = "x".repeat(10_000);
+        for n in 0..600 {
+            refusals.note(
+                Some("stripe"),
+                "bad_signature",
+                None,
+                at,
+                n,
+                vec![long.as_str(); 100],
+            );
+        }
+        refusals.note(None, "unknown_source", None, at, 0, []);
+        let recent = refusals.recent(10_000);
+        assert_eq!(recent.len(), KEPT);
+        assert_eq!(recent[0].reason, "unknown_source", "newest first");
+        assert_eq!(recent[1].size, 599);
+        assert_eq!(
+            (recent[1].headers.len(), recent[1].headers[0].len()),
+            (NAMES, NAME_BYTES)
+        );
+        let counts: Vec<_> = refusals
+            .counts()
+            .into_iter()
+            .map(|c| (c.source, c.refusals))
+            .collect();
+        assert_eq!(counts, [(None, 1), (Some("stripe".to_owned()), 600)]);
+    }
+
+    #[test]
+    fn a_release_marks_its_own_refusal() {
+        let refusals = Refusals::default();
+        let at = |nanos| DateTime::from_timestamp(1_700_000_000, nanos).unwrap();
+        for (source, nanos) in [("stripe", 1_999), ("github", 1_999), ("stripe", 2_000)] {
+            refusals.note(Some(source), "bad_signature", None, at(nanos), 0, []);
+        }
+        refusals.released("stripe", at(1_000));
+        let marked: Vec<_> = refusals
+            .recent(3)
+            .into_iter()
+            .map(|refusal| refusal.released)
+            .collect();
+        assert_eq!(marked, [false, false, true]);
+    }
+}

@@ -1,0 +1,8 @@
+//! Lets operators see rejected requests, and recover the ones that should have been accepted.
+
+pub mod erased_requests;
+pub mod log;
+pub mod misdirected;
+pub mod quarantine;
+pub mod release;
+pub(crate) mod sender;

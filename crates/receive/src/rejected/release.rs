@@ -1,0 +1,338 @@
+//! Verifies quarantined requests again, either to explain why they are refused or to release them. Releasing a request
+//! records it as a delivery if it now passes verification.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use hookgate_base::sealing::DataKeys;
+use hookgate_base::{headers, hops};
+use hookgate_config::explain::{self, CapturedRequest, Treatment};
+use hookgate_config::is_endpoint;
+use hookgate_idempotency::Problem;
+use hookgate_providers::Request;
+use hookgate_store::database::{begin, partition_creation, query, single};
+use hookgate_store::registry;
+use hookgate_store::sql::audit::audit;
+use hookgate_store::sql::refusals::{self as store, StoredRefusal};
+use serde_json::Value;
+use sqlx::PgPool;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use crate::arrival::{Arrival, RawRequest, Verification};
+use crate::intake::Logs;
+use crate::observe::request_spans::Spans;
+use crate::record::recorder::{NotDurable, Recorded};
+use crate::request::verify::Authentic;
+use crate::response::Status;
+use crate::sources::directory::Absent;
+use crate::sources::path::PathRules;
+use crate::sources::source::Source;
+use crate::{Ingest, command};
+
+/// The time limit for one API call that releases quarantined requests.
+const TURN: Duration = Duration::from_secs(5);
+
+/// Why a request could not be verified again. These say nothing about the request, so it keeps its stored reason.
+const NO_SOURCE: &str = "unknown_source";
+const NO_ENDPOINT: &str = "unknown_endpoint";
+const UNREADABLE: &str = "endpoint_unreadable";
+
+/// Gives the operator API access to this process's ingest role. Empty if the process does not receive webhooks, or is
+/// stopping.
+#[derive(Debug, Clone, Default)]
+pub struct Receiving {
+    pub(crate) ingest: Weak<Ingest>,
+    /// Ensures that only one refused request is diagnosed at a time, because a diagnosis hashes the body hundreds of
+    /// times.
+    explaining: Arc<Mutex<()>>,
+    /// A process knows of the bucket log also if it does not receive webhooks.
+    pub logs: Logs,
+    pub stores: crate::ownership::Stores,
+    /// Every process can read sealed payloads, whatever its roles.
+    pub data_keys: Option<Arc<DataKeys>>,
+}
+
+/// The result of releasing a refused request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Released {
+    /// The request was recorded as a new delivery or as a duplicate.
+    Recorded(Recorded),
+    /// The request is an authentic handshake, so there is nothing to record.
+    Handshake,
+    /// The request is still refused, for this reason.
+    Refused(&'static str),
+}
+
+impl Receiving {
+    pub fn of(ingest: &Arc<Ingest>) -> Self {
+        Self {
+            ingest: Arc::downgrade(ingest),
+            ..Self::default()
+        }
+    }
+
+    /// Why this process must refuse the requests of all endpoints, if it must.
+    pub fn obstacle_to_endpoints(&self) -> Option<&'static str> {
+        self.ingest.upgrade()?.directory.obstacle()
+    }
+
+    /// Whether this process receives webhooks.
+    pub fn is_on(&self) -> bool {
+        self.ingest.strong_count() > 0
+    }
+
+    /// Explains how the gateway would treat the request under the current configuration. The signature's timestamp is
+    /// checked against the request's original arrival time. Returns `None` if this process does not serve the request's
+    /// source.
+    pub async fn explain(&self, refusal: &StoredRefusal) -> Option<Treatment> {
+        let ingest = self.ingest.upgrade()?;
+        let source = verifier(&ingest, refusal).await.ok()?.ok()?;
+        let url = url(&ingest, &source, refusal).await;
+        // A shutdown waits for the `Ingest` to be dropped.
+        drop(ingest);
+        let live = source.secrets.now();
+        let refusal = refusal.clone();
+        let _alone = self.explaining.lock().await;
+        let explaining = tokio::task::spawn_blocking(move || {
+            let headers = headers::decode(&refusal.headers);
+            explain::answer(&CapturedRequest {
+                provider: &source.provider,
+                request: Request {
+                    method: &refusal.method,
+                    url: &url,
+                    headers: &headers,
+                    body: &refusal.body,
+                },
+                secrets: live.secrets(),
+                retired: &[],
+                max_body: source.max_body,
+                now: refusal.received_at.timestamp(),
+            })
+        });
+        explaining.await.ok()
+    }
+
+    /// Verifies a refused request again, with the current secrets and its original arrival time. If the request passes,
+    /// it is recorded. The new delivery reuses the refused request's id, so releasing a request twice records it only
+    /// once.
+    pub async fn release(&self, refusal: StoredRefusal) -> Result<Released, NotDurable> {
+        let ingest = self.ingest.upgrade().ok_or(NotDurable::Failed)?;
+        let source = refusal.source.clone();
+        let received_at = refusal.received_at;
+        let released = Self::record(&ingest, refusal).await?;
+        if !matches!(released, Released::Refused(_)) {
+            ingest.refusals.released(&source, received_at);
+        }
+        Ok(released)
+    }
+
+    /// Verifies the request and records it if it is accepted now.
+    async fn record(ingest: &Ingest, refusal: StoredRefusal) -> Result<Released, NotDurable> {
+        let source = match verifier(ingest, &refusal)
+            .await
+            .map_err(|_| NotDurable::Failed)?
+        {
+            Ok(source) => source,
+            Err(why) => return Ok(Released::Refused(why)),
+        };
+        let received = headers::decode(&refusal.headers);
+        let url = url(ingest, &source, &refusal).await;
+        let request = Request {
+            method: &refusal.method,
+            url: &url,
+            headers: &received,
+            body: &refusal.body,
+        };
+        let (verified, secret, unpacked) = match ingest
+            .verify_with_secrets(&source, &request, refusal.received_at, Instant::now())
+            .await
+        {
+            Ok(Authentic::Delivery { .. }) if hops::so_far(received.iter()) >= hops::MOST => {
+                return Ok(Released::Refused("circle"));
+            }
+            Ok(Authentic::Delivery {
+                verified,
+                secret,
+                unpacked,
+                ..
+            }) => (verified, secret, unpacked),
+            Ok(Authentic::Handshake(_)) => return Ok(Released::Handshake),
+            Err(why) => return Ok(Released::Refused(why.as_str())),
+        };
+        let memory = ingest
+            .limits
+            .hold(&refusal.body)
+            .map_err(|_| NotDurable::Busy)?;
+        let wire = RawRequest::new(
+            &refusal.method,
+            &refusal.target,
+            &received,
+            refusal.body.into(),
+        );
+        let verification = Verification {
+            provider: &source.provider,
+            verified: &verified,
+            secret,
+        };
+        let stamp = (refusal.id, refusal.received_at);
+        let mut arrival = Arrival::new(stamp, refusal.source.as_str().into(), wire, verification);
+        arrival.mark_released();
+        let is_command = arrival.is_command();
+        let arrival = if is_command {
+            let map = headers::decode_map(&refusal.headers);
+            let target = refusal.target.replacen(
+                &format!("/in/{}", refusal.source),
+                &format!("/in/{}", source.name),
+                1,
+            );
+            let parse = || {
+                command::parse(
+                    &source,
+                    source.caller(secret),
+                    &target,
+                    (&received, &map),
+                    &arrival.body,
+                )
+            };
+            match hookgate_base::unpack::aside(unpacked.is_some(), parse) {
+                Ok(command) => arrival.commanded(&command),
+                Err(problem) => return Ok(Released::Refused(command::word(&problem))),
+            }
+        } else {
+            arrival.guarded(source.guard)
+        };
+        let mut spans = Spans::begin(ingest.tracer.as_ref(), &arrival, None);
+        // Not through the intake log: the quarantine keeps the request meanwhile, and the log does not store that a
+        // request was released.
+        let recorded = ingest
+            .intake
+            .record_or_refuse(Box::new(arrival), memory)
+            .await;
+        spans.recorded(&recorded);
+        let recorded = recorded?;
+        // A command is a request to a source with `provider = "api"`. If it reuses an idempotency key with a different
+        // body, no delivery is stored. Report it as refused, so that it stays in the quarantine.
+        if is_command && recorded.status == Status::Conflict {
+            return Ok(Released::Refused(command::word(&Problem::KeyReused)));
+        }
+        Ok(Released::Recorded(recorded))
+    }
+}
+
+/// Releases refused requests in the order of `ids`. Stops early when [`TURN`] has elapsed or recording fails, and
+/// returns the results so far.
+///
+/// The audit entry is committed first, so that no release goes unaudited. Each request is then recorded like a new
+/// webhook. A final transaction deletes the released requests from the quarantine and updates the refusal reasons of
+/// the rest. If that transaction fails, the same requests can safely be released again.
+pub async fn release(
+    receiving: &Receiving,
+    pool: &PgPool,
+    keys: &DataKeys,
+    ids: &[Uuid],
+    (actor, order): (&str, &Value),
+) -> sqlx::Result<Vec<(Uuid, Released)>> {
+    query(pool, async |conn| {
+        audit(conn, actor, "refusals.release", "refusals", order).await
+    })
+    .await?;
+    let begun = Instant::now();
+    let mut results = Vec::with_capacity(ids.len());
+    let mut ensured = None;
+    for id in ids {
+        let refusal = store::load(&mut *single(pool).await?, keys, *id).await?;
+        // Another operator may have released the request meanwhile.
+        let Some(refusal) = refusal else { continue };
+        // The request's day may have been dropped, if a legal hold or a longer retention has kept the request.
+        let day = refusal.received_at.date_naive();
+        if ensured.replace(day) != Some(day) {
+            partition_creation::ensure_day(pool, day).await?;
+        }
+        match receiving.release(refusal).await {
+            Ok(released) => results.push((*id, released)),
+            Err(_) if results.is_empty() => return Err(sqlx::Error::PoolTimedOut),
+            Err(_) => break,
+        }
+        if begun.elapsed() > TURN {
+            break;
+        }
+    }
+    let mut tx = begin(pool).await?;
+    let (mut gone, mut refused) = (Vec::new(), Vec::new());
+    for (id, result) in &results {
+        match result {
+            Released::Refused(NO_SOURCE | NO_ENDPOINT | UNREADABLE) => {}
+            Released::Refused(why) => refused.push((*id, *why)),
+            Released::Recorded(_) | Released::Handshake => gone.push(*id),
+        }
+    }
+    store::delete(&mut tx, &gone).await?;
+    store::refuse_again(&mut tx, &refused).await?;
+    tx.commit().await?;
+    Ok(results)
+}
+
+/// Finds the source whose secrets verify a refused request: the one that it was sent to, under its new name if it was
+/// renamed. If several sources could be that one, none is chosen, because one sender's secret must not vouch for another.
+async fn verifier(
+    ingest: &Ingest,
+    refusal: &StoredRefusal,
+) -> sqlx::Result<Result<Arc<Source>, &'static str>> {
+    match ingest.directory.find(&refusal.source).await {
+        Ok(source) => return Ok(Ok(source)),
+        Err(Absent::Unread) => return Err(sqlx::Error::PoolTimedOut),
+        Err(Absent::Sealed) => return Ok(Err(UNREADABLE)),
+        // Endpoints are never renamed.
+        Err(Absent::Unknown) if is_endpoint(&refusal.source) => return Ok(Err(NO_ENDPOINT)),
+        Err(Absent::Unknown) => {}
+    }
+    let names = registry::new_names(&ingest.writer.pool, &refusal.source).await?;
+    let mut sources = ingest.sources.all();
+    sources.retain(|source| {
+        source.provider.name == refusal.provider
+            && names.iter().any(|name| name.matches(&source.name))
+    });
+    Ok(sources
+        .pop()
+        .filter(|_| sources.is_empty())
+        .ok_or(NO_SOURCE))
+}
+
+/// Reconstructs the URL that the sender requested, as closely as possible. An endpoint may have got another URL
+/// since. Some providers sign the URL, so the signature tells which one it was.
+async fn url(ingest: &Ingest, source: &Source, refusal: &StoredRefusal) -> String {
+    let base = source
+        .public_url
+        .as_ref()
+        .or(refusal.base.as_ref())
+        .unwrap_or(&ingest.listens_at);
+    let keys = ingest.directory.url_keys_ever(&refusal.source);
+    if keys.len() > 1 {
+        let headers = headers::decode(&refusal.headers);
+        let started = Instant::now();
+        for key in &keys {
+            let url = format!(
+                "{base}{}",
+                PathRules::restore(&refusal.target, Some(key.expose()))
+            );
+            let request = Request {
+                method: &refusal.method,
+                url: &url,
+                headers: &headers,
+                body: &refusal.body,
+            };
+            let verdict = ingest
+                .verify_with_secrets(source, &request, refusal.received_at, started)
+                .await;
+            if !verdict.is_err_and(|why| why.is_of_secret()) {
+                return url;
+            }
+        }
+    }
+    format!(
+        "{base}{}",
+        PathRules::restore(&refusal.target, source.url_key())
+    )
+}

@@ -1,0 +1,98 @@
+//! Takes a verified request: has it stored, and then acknowledges it.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use hookgate_base::hops;
+use tokio::time::Instant;
+
+use crate::arrival::{Arrival, RawRequest, Verification};
+use crate::limits::body::Memory;
+use crate::observe::request_spans::Spans;
+use crate::response;
+use crate::response::from_handler;
+use crate::response::slack_modal;
+use crate::{Answered, Ingest, SourceRequest, command};
+
+impl Ingest {
+    /// Hands a verified request to the intake, and responds once it is durable. The two limits here count only verified
+    /// requests, because anybody could otherwise forge a hop count or use up the source's rate.
+    pub(crate) async fn accept(
+        &self,
+        call: &SourceRequest<'_>,
+        body: Bytes,
+        memory: Memory,
+        verification: Verification<'_>,
+    ) -> Answered {
+        let source = call.source;
+        if hops::so_far(call.headers.iter()) >= hops::MOST {
+            self.circles.raise(&source.name);
+            return self.refuse(call, response::loop_detected(), "circle", body.len());
+        }
+        source
+            .heard_ms
+            .store(self.clock.now().timestamp_millis(), Ordering::Relaxed);
+        if let Some(Err(wait)) = source
+            .deliveries
+            .as_ref()
+            .map(|pace| pace.take(Instant::now()))
+        {
+            // Released from the quarantine, a tool's call would run without the approval that the tool asks for.
+            if command::ForTool::called(call.parts).is_none() {
+                self.quarantine_request(call, &body, "rate");
+            }
+            return self.refuse(call, response::too_many(wait), "rate", body.len());
+        }
+        if source.provider.takes_commands() {
+            return Box::pin(command::post(self, call, body, memory, verification)).await;
+        }
+
+        let is_modal = slack_modal::is_submission(&verification);
+        let arrival = Box::new(
+            self.build_arrival(call, body, verification)
+                .guarded(source.guard),
+        );
+        let mut spans = Spans::begin(self.tracer.as_ref(), &arrival, Some(call.started));
+        let recorded = self.intake.record_or_spool(arrival, memory).await;
+        spans.recorded(&recorded);
+
+        let Ok(recorded) = recorded else {
+            return (response::retry_later(), "not_durable");
+        };
+        if is_modal && !source.has_custom_reply {
+            return (
+                Box::pin(self.respond_to_modal(call, &recorded)).await,
+                recorded.status.as_str(),
+            );
+        }
+
+        let response = match from_handler::await_answer(&self.answers, call, &recorded).await {
+            Some(answer) => response::handler_response(&recorded, &answer),
+            None => response::recorded(&recorded, &source.acknowledgement),
+        };
+        (response, recorded.status.as_str())
+    }
+
+    pub(crate) fn build_arrival(
+        &self,
+        call: &SourceRequest<'_>,
+        body: Bytes,
+        verification: Verification<'_>,
+    ) -> Arrival {
+        let wire = RawRequest::new(
+            call.parts.method.as_str(),
+            &call.kept_target,
+            &call.headers,
+            body,
+        );
+        let mut arrival = Arrival::new(
+            self.clock.stamp(),
+            Arc::clone(&call.source.name),
+            wire,
+            verification,
+        );
+        arrival.tenant = call.source.tenant().map(Box::from);
+        arrival
+    }
+}

@@ -1,0 +1,97 @@
+//! What any step does when it refuses a request: it tells the operator why, and may keep the request.
+
+use axum::response::Response;
+use bytes::Bytes;
+
+use crate::arrival::RawRequest;
+use crate::rejected::quarantine::RefusedRequest;
+use crate::rejected::sender::Sender;
+use crate::{Answered, Ingest, SourceRequest};
+
+impl Ingest {
+    /// Queues a refused request for storage, so that operators can inspect it. Never waits: if the quarantine is full,
+    /// the request is not kept.
+    pub(crate) fn quarantine_request(
+        &self,
+        call: &SourceRequest<'_>,
+        body: &Bytes,
+        why: &'static str,
+    ) {
+        let SourceRequest {
+            source,
+            parts,
+            headers,
+            origin,
+            kept_target,
+            ..
+        } = call;
+        self.quarantine.keep(source, headers, body.len(), || {
+            let stamp = self.clock.stamp();
+            RefusedRequest {
+                stamp: (stamp.0, *call.kept_at.get_or_init(|| stamp.1)),
+                reason: why,
+                sender: Sender::of(
+                    &source.provider,
+                    parts.method.as_str(),
+                    headers,
+                    Some(body),
+                    why,
+                ),
+                peer: origin.client,
+                base: origin.base.clone(),
+                wire: RawRequest::new(parts.method.as_str(), kept_target, headers, body.clone()),
+            }
+        });
+    }
+
+    /// Records for the operator why the request was refused, and returns `response`. `read` is the number of body bytes
+    /// that were read.
+    pub(crate) fn refuse(
+        &self,
+        call: &SourceRequest<'_>,
+        response: Response,
+        why: &'static str,
+        read: usize,
+    ) -> Answered {
+        let names = call.headers.iter().map(|(name, _)| name);
+        let client = Some(call.origin.client);
+        // If the request was quarantined, log the refusal with the timestamp that the quarantine stores. When an
+        // operator releases the request, `Refusals::released` finds the log entry by that timestamp.
+        let at = call
+            .kept_at
+            .get()
+            .copied()
+            .unwrap_or_else(|| self.clock.now());
+        let is_kept = call.kept_at.get().is_some();
+        self.refusals.note_as(
+            Some(&call.source.name),
+            (why, is_kept),
+            client,
+            at,
+            read as u64,
+            names,
+        );
+        if !is_kept && may_lose_event(call, why) {
+            self.refusals.not_kept(&call.source.name, why, at);
+        }
+        (response, why)
+    }
+}
+
+/// Whether a rejection that is not quarantined concerns operators.
+fn may_lose_event(call: &SourceRequest<'_>, why: &str) -> bool {
+    // The authenticated caller of a command is told what is wrong with its request.
+    let is_callers_mistake = matches!(
+        why,
+        "key_missing" | "key_invalid" | "key_reused" | "operation_invalid"
+    );
+
+    !is_callers_mistake
+        && Sender::of(
+            &call.source.provider,
+            call.parts.method.as_str(),
+            &call.headers,
+            None,
+            why,
+        ) == Sender::Provider
+}

@@ -1,0 +1,360 @@
+//! Verifies a request against the source's current secrets and the current time. The checks themselves are in
+//! `providers/` and do no I/O. This module fetches the public keys that they need.
+
+use std::pin::pin;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chrono::{DateTime, Utc};
+use hookgate_base::unpack::{self, Packed};
+use hookgate_providers::{KeyRequest, Keys, Reject, Reply, Request, Verdict, Verified};
+use tokio::time::Instant;
+
+use crate::arrival::Verification;
+use crate::credentials::public_keys::{KeyStore, Unavailable};
+use crate::credentials::secrets::Live;
+use crate::limits::body::{BodyError, BodyLimits, Memory};
+use crate::request::handshake::{self, HandshakeOutcome};
+use crate::response;
+use crate::sources::source::Source;
+use crate::{Answered, Ingest, SourceRequest};
+
+/// The maximum number of key lookups for one request. Fetching an access token for a key server counts as a separate
+/// lookup.
+const ROUNDS: usize = 4;
+
+/// An authentic request.
+#[derive(Debug)]
+pub(crate) enum Authentic {
+    Delivery {
+        verified: Verified,
+        /// The stored number of the secret that verified the request.
+        secret: i16,
+        /// The id under which the secret's last use is stored (see `secret_usage.rs`). `None` if the request was
+        /// verified without a secret.
+        usage_id: Option<i32>,
+        /// The memory for the unpacked body, if it is [`Packed`].
+        unpacked: Option<Memory>,
+    },
+    Handshake(Reply),
+}
+
+/// Why a request was not accepted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum NotAccepted {
+    /// The request is not authentic, or not in the form that the provider sends.
+    Refused(Reject),
+    /// The request is authentic and is not a handshake, but it uses an HTTP method that the provider reserves for
+    /// handshakes.
+    ///
+    /// If such a GET were an event, opening a URL with a token in a browser would create a delivery.
+    NoEvent,
+    /// The request could not be verified, because the provider's public key is temporarily unavailable.
+    KeyUnavailable,
+    /// The request could not be verified, because too many large bodies are waiting to be decompressed.
+    NotOpened,
+    /// The request could not be verified, because `server.bytes_in_flight` has no room for its unpacked body.
+    NoMemory,
+    /// The request could not be verified, because the gateway has not read the database's clock and paired secrets yet.
+    Starting,
+}
+
+impl NotAccepted {
+    /// Returns the label that appears in metrics and in the operator API.
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::Refused(reject) => reject.as_str(),
+            Self::NoEvent => "no_event",
+            Self::KeyUnavailable => "key_unavailable",
+            Self::NotOpened => "not_opened",
+            Self::NoMemory => BodyError::NoMemory.as_str(),
+            Self::Starting => "starting",
+        }
+    }
+
+    /// Whether the refused request is a handshake. Handshakes may contain secrets, so they are not quarantined.
+    pub(crate) fn is_of_handshake(self) -> bool {
+        matches!(
+            self,
+            Self::Refused(Reject::HandshakeRefused | Reject::HandshakeIncomplete)
+        )
+    }
+
+    /// Whether the request might be accepted with a secret that this gateway does not have yet.
+    pub(crate) fn is_of_secret(self) -> bool {
+        matches!(
+            self,
+            Self::Refused(Reject::NoSecret | Reject::SignatureMismatch)
+        )
+    }
+
+    /// Whether the request might be accepted by another clock.
+    fn is_of_time(self) -> bool {
+        use Reject::{KeyExpired, KeyNotFetched, TimestampInFuture, TimestampTooOld};
+        matches!(
+            self,
+            Self::Refused(TimestampTooOld | TimestampInFuture | KeyNotFetched | KeyExpired)
+        )
+    }
+}
+
+impl From<Unavailable> for NotAccepted {
+    fn from(_: Unavailable) -> Self {
+        Self::KeyUnavailable
+    }
+}
+
+impl Ingest {
+    /// Verifies a request, and passes it on if it is an authentic event. Answers a handshake, and refuses the rest.
+    pub(crate) async fn verify(
+        &self,
+        call: &SourceRequest<'_>,
+        body: Bytes,
+        memory: Memory,
+    ) -> Answered {
+        let source = call.source;
+        let base = source
+            .public_url
+            .as_ref()
+            .or(call.origin.base.as_ref())
+            .unwrap_or(&self.listens_at);
+        let url = format!("{base}{}", call.target);
+        let request = Request {
+            method: call.parts.method.as_str(),
+            url: &url,
+            headers: &call.headers,
+            body: &body,
+        };
+        match self
+            .verify_with_secrets(source, &request, self.clock.now(), call.started)
+            .await
+        {
+            Ok(Authentic::Delivery {
+                ref verified,
+                secret,
+                usage_id,
+                ref unpacked,
+            }) => {
+                if let Some(usage_id) = usage_id {
+                    self.uses.note(&source.name, usage_id, self.clock.now());
+                }
+                let verification = Verification {
+                    provider: &source.provider,
+                    verified,
+                    secret,
+                };
+                unpack::polled_aside(
+                    unpacked.is_some(),
+                    pin!(self.accept(call, body, memory, verification)),
+                )
+                .await
+            }
+            Ok(Authentic::Handshake(reply)) => {
+                Box::pin(self.answer_handshake(call, &body, reply)).await
+            }
+            Err(why) => self.refuse_unverified(call, &body, why),
+        }
+    }
+
+    async fn answer_handshake(
+        &self,
+        call: &SourceRequest<'_>,
+        body: &Bytes,
+        reply: Reply,
+    ) -> Answered {
+        if reply.offers.is_some() && !self.writer.startup.is_complete() {
+            return self.refuse(
+                call,
+                response::retry_later(),
+                NotAccepted::Starting.as_str(),
+                body.len(),
+            );
+        }
+        let (response, outcome) =
+            handshake::answer(call.source, &self.keys, &self.pairing, reply).await;
+        if !matches!(outcome, HandshakeOutcome::Answered) {
+            return self.refuse(call, response, outcome.as_str(), body.len());
+        }
+        if call.source.provider.needs_handshakes_kept() {
+            self.quarantine_request(call, body, "handshake_kept");
+        }
+        (response, outcome.as_str())
+    }
+
+    fn refuse_unverified(
+        &self,
+        call: &SourceRequest<'_>,
+        body: &Bytes,
+        why: NotAccepted,
+    ) -> Answered {
+        if !why.is_of_handshake() {
+            self.quarantine_request(call, body, why.as_str());
+        }
+        let refuse = |response| self.refuse(call, response, why.as_str(), body.len());
+        match why {
+            NotAccepted::KeyUnavailable
+            | NotAccepted::NotOpened
+            | NotAccepted::NoMemory
+            | NotAccepted::Starting => refuse(response::retry_later()),
+            NotAccepted::Refused(Reject::TooManyEvents) => refuse(response::too_many_events()),
+            NotAccepted::Refused(_) | NotAccepted::NoEvent => {
+                (refuse(response::refused(&call.source.refusal)).0, "refused")
+            }
+        }
+    }
+
+    /// Verifies a request against the source's current secrets, with `at` as the current time. Fetches public keys if
+    /// needed.
+    pub(crate) async fn verify_with_secrets(
+        &self,
+        source: &Source,
+        request: &Request<'_>,
+        at: DateTime<Utc>,
+        started: Instant,
+    ) -> Result<Authentic, NotAccepted> {
+        let is_starting = !self.writer.startup.is_complete();
+        let live = source.secrets.now();
+        let verdict = source
+            .verify_signature(request, at, &self.keys, &self.limits)
+            .await;
+        if is_starting {
+            let is_open = |why: NotAccepted| {
+                why.is_of_time() || why.is_of_secret() && source.provider.offers_secrets()
+            };
+            return verdict.map_err(|why| {
+                if is_open(why) {
+                    NotAccepted::Starting
+                } else {
+                    why
+                }
+            });
+        }
+        if verdict.as_ref().is_err_and(|why| why.is_of_secret())
+            && Box::pin(self.secrets_changed(source, &live, started)).await
+        {
+            return source
+                .verify_signature(request, at, &self.keys, &self.limits)
+                .await;
+        }
+        verdict
+    }
+
+    /// A request that no secret verifies may be signed with one that another gateway has just stored. Asks the database,
+    /// and returns whether the source's secrets now differ from `verified_with`.
+    pub(crate) async fn secrets_changed(
+        &self,
+        source: &Source,
+        verified_with: &Arc<Live>,
+        since: Instant,
+    ) -> bool {
+        if source.is_endpoint() {
+            // The lookup puts the endpoint's new secrets into `source`.
+            let _ = self.directory.get_as_of(&source.name, since).await;
+        } else if source.provider.offers_secrets() {
+            self.pairing.catch_up(since).await;
+        }
+        !Arc::ptr_eq(&source.secrets.now(), verified_with)
+    }
+}
+
+impl Source {
+    /// Verifies the request against the source's current secrets, fetching the provider's public keys if needed.
+    async fn verify_signature(
+        &self,
+        request: &Request<'_>,
+        now: DateTime<Utc>,
+        store: &Arc<KeyStore>,
+        limits: &BodyLimits,
+    ) -> Result<Authentic, NotAccepted> {
+        let (mut keys, mut asked) = (Keys::new(), Vec::new());
+        let since = Instant::now();
+        let live = self.secrets.now();
+        let packed = Packed::of(request.headers, request.body);
+        loop {
+            let verify = || {
+                hookgate_providers::verify_with_keys(
+                    &self.provider,
+                    request,
+                    live.secrets(),
+                    &keys,
+                    now.timestamp(),
+                )
+            };
+            // A forgery that is never unpacked must not take the turn of an authentic body.
+            let decompresses = || {
+                self.provider
+                    .decompresses(request, live.secrets(), &keys, now.timestamp())
+            };
+            let (verdict, unpacked) = match packed.filter(|_| unpack::aside(true, decompresses)) {
+                None => (unpack::aside(packed.is_some(), verify), None),
+                Some(packed) => {
+                    match Box::pin(limits.unpacking(packed, &self.unpacking, verify)).await {
+                        Ok((verdict, memory)) => (verdict, Some(memory)),
+                        Err(BodyError::TooSlow) => return Err(NotAccepted::NotOpened),
+                        Err(_) => return Err(NotAccepted::NoMemory),
+                    }
+                }
+            };
+            match verdict {
+                Ok(Verdict::Handshake(reply)) => return Ok(Authentic::Handshake(reply)),
+                Ok(Verdict::Delivery(verified))
+                    if self.provider.sends_events_by(request.method) =>
+                {
+                    let place = verified.secret_index();
+                    let secret = live.number(place);
+                    return Ok(Authentic::Delivery {
+                        verified,
+                        secret,
+                        usage_id: live.usage_id(place),
+                        unpacked,
+                    });
+                }
+                Ok(Verdict::Delivery(_)) => return Err(NotAccepted::NoEvent),
+                Ok(Verdict::NeedKey(wanted)) if asked.len() < ROUNDS => {
+                    let answer = Box::pin(store.get(&wanted)).await?;
+                    keys.insert(&wanted, Arc::clone(&answer));
+                    asked.push((wanted, answer));
+                }
+                Ok(Verdict::NeedKey(_)) => return Err(NotAccepted::KeyUnavailable),
+                Err(reject)
+                    if may_be_outdated(reject)
+                        && Box::pin(renew(store, &mut asked, &mut keys, since)).await? => {}
+                Err(reject) => return Err(NotAccepted::Refused(reject)),
+            }
+        }
+    }
+}
+
+/// Whether the refusal may be due to a cached key that the provider has replaced since.
+fn may_be_outdated(reject: Reject) -> bool {
+    matches!(
+        reject,
+        Reject::KeyUnknown | Reject::KeyUnusable | Reject::KeyExpired
+    )
+}
+
+/// Refetches the public keys that failed to verify a request. Returns whether newer keys were obtained, or an error if
+/// the keys can't be refetched now.
+///
+/// Between fetches, an invented key looks like one that the provider has just added. The error leads to a 503, because
+/// some providers never retry after a 401.
+async fn renew(
+    store: &Arc<KeyStore>,
+    asked: &mut [(KeyRequest, Arc<[u8]>)],
+    keys: &mut Keys,
+    since: Instant,
+) -> Result<bool, Unavailable> {
+    let mut renewed = Ok(false);
+    for (request, answer) in asked {
+        match store.renew(request, answer, since).await {
+            Ok(Some(newer)) => {
+                keys.insert(request, Arc::clone(&newer));
+                *answer = newer;
+                renewed = Ok(true);
+            }
+            Err(unavailable) if renewed == Ok(false) => renewed = Err(unavailable),
+            Ok(None) | Err(_) => {}
+        }
+    }
+    renewed
+}

@@ -1,0 +1,130 @@
+//! Waits for a handler's answer, which becomes the HTTP response to a recorded request. The wait ends shortly before
+//! the provider's timeout.
+//!
+//! A single task polls the database for answers from other processes, on behalf of all waiting requests. It uses one
+//! connection at a time, so waiting requests can't use up the recorder's connections.
+//!
+//! A `NOTIFY` in the job's transaction would make such transactions commit one at a time. An answer is stored before it
+//! is sent, so that a duplicate request gets the same one, also after a crash.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use hookgate_base::answers::{Answer, AnswerKey, Answers, Waited};
+use hookgate_base::sealing::DataKeys;
+use hookgate_store::database::Replication;
+use hookgate_store::sql::answers as store;
+use hookgate_telemetry as telemetry;
+use sqlx::PgPool;
+use tokio::time::Instant;
+
+use crate::SourceRequest;
+use crate::database::timeouts::confirmed_query;
+use crate::record::recorder::Recorded;
+
+/// To allow for network latency, the gateway responds before the provider's timeout. The safety margin is `MARGIN` or
+/// `timeout / PART`, whichever is longer.
+const MARGIN: Duration = Duration::from_millis(500);
+const PART: u32 = 6;
+
+/// The interval at which the database is polled for handlers' responses while requests are waiting.
+const POLL: Duration = Duration::from_millis(50);
+/// The delay before the next poll when a new request starts waiting. It is shorter than [`POLL`], because the response
+/// for that request may already be stored.
+const POLL_SOON: Duration = Duration::from_millis(10);
+
+/// Waits for the handler's answer to this event. Returns `None` if no handler answers in time. Waiting is cheap,
+/// because the request's body was freed after recording. The request holds only its HTTP connection, and counts towards
+/// the limit on waiting requests.
+pub(crate) async fn await_answer(
+    answers: &Answers,
+    call: &SourceRequest<'_>,
+    recorded: &Recorded,
+) -> Option<Arc<Answer>> {
+    match wait(answers, call, answer_key(recorded)?).await {
+        Waited::Answered(answer) => Some(answer),
+        Waited::Nothing | Waited::Late | Waited::Full | Waited::Stopping => None,
+    }
+}
+
+/// Identifies the response to a request. `None` if no handler responds to it.
+pub(crate) fn answer_key(recorded: &Recorded) -> Option<AnswerKey> {
+    Some(AnswerKey {
+        delivery: recorded.delivery,
+        event: recorded.event,
+        subscription: recorded.responder?,
+    })
+}
+
+/// Like [`await_answer`], but also says why there is no response.
+pub(crate) async fn wait(answers: &Answers, call: &SourceRequest<'_>, key: AnswerKey) -> Waited {
+    let waited = answers
+        .wait(key, call.started + call.source.respond_within)
+        .await;
+    let source = call.source.label.to_string();
+    metrics::counter!(telemetry::RESPONSES, "source" => source, "outcome" => waited.as_str())
+        .increment(1);
+    waited
+}
+
+/// Returns how long to wait for a handler's response, given the provider's timeout `deadline`. The time counts from
+/// when the request's headers arrived.
+pub(crate) fn wait_limit(deadline: Duration) -> Duration {
+    deadline.saturating_sub(MARGIN.max(deadline / PART))
+}
+
+/// Polls the database for responses from handlers that ran in other processes. Polls only while a request in this
+/// process is waiting.
+pub async fn poll_answers(
+    answers: Arc<Answers>,
+    keys: Arc<DataKeys>,
+    pool: PgPool,
+    replication: Replication,
+) {
+    loop {
+        answers.one_more().await;
+        loop {
+            let wanted = answers.wanted();
+            if wanted.is_empty() {
+                break;
+            }
+            let now = Instant::now();
+            let wanted: Vec<_> = wanted
+                .iter()
+                .map(|(key, until)| (*key, until.saturating_duration_since(now)))
+                .collect();
+            match confirmed_query(&pool, &replication, async |conn| {
+                store::decided(conn, &keys, &wanted).await
+            })
+            .await
+            {
+                Ok(found) => found
+                    .into_iter()
+                    .for_each(|(key, told)| answers.tell(key, told.map(Arc::new))),
+                // A failed poll is only logged. At worst, the waiting requests time out and get the source's default
+                // response.
+                Err(error) => tracing::debug!(%error, "answers.look_failed"),
+            }
+            tokio::select! {
+                () = tokio::time::sleep(POLL) => {}
+                () = answers.one_more() => tokio::time::sleep(POLL_SOON).await,
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_answer_has_to_be_there_a_while_before_the_provider_gives_up() {
+        let table = [(3_000, 2_500), (15_000, 12_500), (1_000, 500), (300, 0)];
+        for (deadline, expected) in table {
+            assert_eq!(
+                wait_limit(Duration::from_millis(deadline)),
+                Duration::from_millis(expected)
+            );
+        }
+    }
+}

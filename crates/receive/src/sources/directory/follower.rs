@@ -1,0 +1,194 @@
+//! Reads the changes of endpoints into the directory: regularly, and sooner when a request waits for them.
+//!
+//! One task reads, however many requests wait, so unknown names can't load the database.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use hookgate_store::lookout::{Lookout, Sign};
+use hookgate_store::outage;
+use hookgate_store::sql::endpoints::{self, LastChange};
+use tokio::sync::{Mutex, Notify, watch};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::Directory;
+use crate::database::timeouts::ingest_query;
+use crate::sql::pairing;
+
+/// The pause between two readings, and the shortest one if a request waits.
+const PAUSE: Duration = Duration::from_millis(250);
+const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
+/// The pause between two looks while no endpoint gets requests. Even so, a change is served within a second.
+const AT_REST: Duration = Duration::from_millis(700);
+/// How long a request waits for a reading.
+const PATIENCE: Duration = Duration::from_secs(2);
+/// The most rows that one statement reads.
+const PAGE: usize = 2000;
+
+#[derive(Debug, Default)]
+pub(super) struct Follower {
+    cursor: Mutex<Cursor>,
+    last: watch::Sender<Reading>,
+    is_wanted: Notify,
+    /// Whether an endpoint was looked up since the last pause began.
+    is_used: AtomicBool,
+    /// Whether all endpoints have been read once.
+    is_filled: AtomicBool,
+}
+
+impl Follower {
+    pub(super) fn note_use(&self) {
+        self.is_used.store(true, Ordering::Relaxed);
+    }
+}
+
+/// How the last reading ended.
+#[derive(Debug, Clone, Copy, Default)]
+enum Reading {
+    #[default]
+    None,
+    Failed,
+    /// The directory has every change that was committed before this time.
+    UpTo(Instant),
+}
+
+/// How far the changes have been read.
+#[derive(Debug, Default)]
+struct Cursor {
+    /// The history that `version` belongs to.
+    history: Option<String>,
+    version: i64,
+    pass: u32,
+    /// Whether this pass has reached the last row once.
+    is_through: bool,
+}
+
+impl Cursor {
+    fn begin_again(&mut self) {
+        *self = Self {
+            pass: self.pass.wrapping_add(1),
+            ..Self::default()
+        };
+    }
+}
+
+impl Directory {
+    /// Waits for a reading that began at `since` or later. Returns `false` if there is none soon, and at once during an
+    /// outage.
+    pub(super) async fn catch_up(&self, since: Instant) -> bool {
+        if !self.writer.startup.is_complete() {
+            return false;
+        }
+        let mut readings = self.follower.last.subscribe();
+        let is_recent =
+            |reading: &Reading| matches!(reading, Reading::UpTo(began) if *began >= since);
+        let ended = readings.wait_for(|reading| {
+            let has_ended = is_recent(reading) || matches!(reading, Reading::Failed);
+            if !has_ended {
+                self.follower.is_wanted.notify_one();
+            }
+            has_ended
+        });
+        timeout(PATIENCE, ended)
+            .await
+            .is_ok_and(|reading| reading.is_ok_and(|reading| is_recent(&reading)))
+    }
+
+    /// Whether the endpoints were never read, and a request could not wait for that.
+    pub(super) fn is_unread(&self) -> bool {
+        !self.follower.is_filled.load(Ordering::Relaxed)
+            && (!self.writer.startup.is_complete()
+                || matches!(*self.follower.last.borrow(), Reading::Failed))
+    }
+
+    /// Reads what has changed since the last call, and everything at the first. Without a template, it reads nothing.
+    pub async fn read(&self) -> sqlx::Result<()> {
+        let mut cursor = self.follower.cursor.lock().await;
+        if !self.sources.has_templates() {
+            if cursor.history.is_some() {
+                cursor.begin_again();
+                self.keep_only(cursor.pass);
+                self.follower.is_filled.store(false, Ordering::Relaxed);
+                self.follower.last.send_replace(Reading::None);
+            }
+            return Ok(());
+        }
+        let began = Instant::now();
+        let read = self.read_changes(&mut cursor).await;
+        outage::noted("endpoints", &read);
+        self.follower.last.send_replace(if read.is_ok() {
+            Reading::UpTo(began)
+        } else {
+            Reading::Failed
+        });
+        read
+    }
+
+    /// Waits until it is time for the next reading.
+    async fn rest(&self, lookout: &Lookout) {
+        let has_failed = matches!(*self.follower.last.borrow(), Reading::Failed);
+        let is_used = || self.follower.is_used.swap(false, Ordering::Relaxed);
+        if has_failed || lookout.is_blind() || is_used() || !self.sources.has_templates() {
+            return sleep(PAUSE).await;
+        }
+        while let Some(seen) = lookout.look(&[Sign::Endpoints], AT_REST).await {
+            let cursor = self.follower.cursor.lock().await;
+            let is_current = cursor.is_through
+                && seen.sight.endpoints() == cursor.history.as_deref().zip(Some(cursor.version));
+            if !is_current || is_used() || !self.sources.has_templates() {
+                return;
+            }
+        }
+    }
+
+    async fn read_changes(&self, cursor: &mut Cursor) -> sqlx::Result<()> {
+        let pool = &self.writer.pool;
+        let LastChange {
+            history,
+            version,
+            forgotten,
+        } = ingest_query(pool, async |conn| endpoints::last_change(conn).await).await?;
+        if cursor.history.as_ref() != Some(&history)
+            || !(forgotten..=version).contains(&cursor.version)
+        {
+            cursor.begin_again();
+            cursor.history = Some(history);
+        }
+        let mut has_more = cursor.version < version || !cursor.is_through;
+        while has_more {
+            let after = cursor.version;
+            let rows = ingest_query(pool, async |conn| {
+                endpoints::changes(conn, after, PAGE as i64).await
+            })
+            .await?;
+            let Some(last) = rows.last().map(|row| row.version) else {
+                break;
+            };
+            // A pairing that commits between the two statements raises its endpoint's version again.
+            let ids: Vec<i32> = rows.iter().map(|row| row.source).collect();
+            let paired =
+                ingest_query(pool, async |conn| pairing::of_sources(conn, &ids).await).await?;
+            (has_more, cursor.version) = (rows.len() == PAGE, last);
+            self.apply(rows, paired, cursor.pass);
+        }
+        cursor.version = cursor.version.max(version);
+        if !std::mem::replace(&mut cursor.is_through, true) {
+            self.keep_only(cursor.pass);
+            self.follower.is_filled.store(true, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+}
+
+/// Keeps the directory up to date, until the future is dropped.
+pub async fn follow_forever(directory: Arc<Directory>, lookout: Lookout) {
+    loop {
+        tokio::select! {
+            () = directory.rest(&lookout) => {}
+            _ = async { tokio::join!(sleep(SHORTEST_PAUSE), directory.follower.is_wanted.notified()) } => {}
+        }
+        // `read` has logged the error.
+        let _ = directory.read().await;
+    }
+}

@@ -1,0 +1,271 @@
+//! Finds the source that a request's path names. This module does no I/O.
+//!
+//! The path is never percent-decoded, so a proxy and hookgate can't interpret it differently. Source names and URL keys
+//! contain no characters that need encoding. If a sender encodes one anyway, it does not match.
+
+use sha2::{Digest, Sha256};
+use subtle::ConstantTimeEq;
+
+pub(crate) use hookgate_base::headers::URL_KEY_REMOVED as KEY_REMOVED;
+
+/// A request path under `/in/`, split into the source's name and the remainder.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Address<'p> {
+    pub(crate) name: &'p str,
+    /// The rest of the path after `/in/NAME/`, or `None` if no slash follows the name.
+    behind: Option<&'p str>,
+}
+
+/// The key and subpaths that a source expects after its name in the path.
+#[derive(Debug)]
+pub(crate) struct PathRules {
+    /// Any of them will do. An endpoint has several while its URL is being replaced.
+    keys: Box<[UrlKey]>,
+    subpaths: bool,
+}
+
+/// The hash of the secret part of the URL. Hashes are compared instead of keys because they all have the same length.
+/// The time that a comparison takes then reveals nothing about the key.
+struct UrlKey([u8; 32]);
+
+/// Why a path under a known source is refused. The sender gets the same answer as for an unknown source.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PathError {
+    /// The secret key in the URL is wrong or missing.
+    WrongKey,
+    /// The request has a subpath, but the source does not allow subpaths.
+    NoSuchPath,
+}
+
+impl PathError {
+    /// Returns the label that appears in metrics and in the operator API.
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::WrongKey => "wrong_url_key",
+            Self::NoSuchPath => "unknown_path",
+        }
+    }
+}
+
+impl<'p> Address<'p> {
+    /// Reads a path; `None` if it is not below `/in/`.
+    pub(crate) fn of(path: &'p str) -> Option<Self> {
+        let below = path.strip_prefix("/in/")?;
+        match below.split_once('/') {
+            Some((name, behind)) => Some(Self {
+                name,
+                behind: Some(behind),
+            }),
+            None => Some(Self {
+                name: below,
+                behind: None,
+            }),
+        }
+    }
+}
+
+impl PathRules {
+    pub(crate) fn new<'k>(keys: impl IntoIterator<Item = &'k str>, subpaths: bool) -> Self {
+        Self {
+            keys: keys
+                .into_iter()
+                .map(|key| UrlKey(Sha256::digest(key).into()))
+                .collect(),
+            subpaths,
+        }
+    }
+
+    /// Checks the address's URL key and subpath. Returns the request target to store, with a placeholder instead of the
+    /// key.
+    pub(crate) fn check(&self, address: Address<'_>, target: &str) -> Result<String, PathError> {
+        if self.keys.is_empty() {
+            self.check_subpath(address.behind)?;
+            return Ok(target.to_owned());
+        }
+        let behind = address.behind.unwrap_or_default();
+        let (key, rest) = match behind.split_once('/') {
+            Some((key, rest)) => (key, Some(rest)),
+            None => (behind, None),
+        };
+        if !self.keys.iter().any(|expected| expected.is(key)) {
+            return Err(PathError::WrongKey);
+        }
+        self.check_subpath(rest)?;
+        let from = "/in/".len() + address.name.len() + 1;
+        let kept = (target.get(..from), target.get(from + key.len()..));
+        let (Some(before), Some(after)) = kept else {
+            return Err(PathError::NoSuchPath);
+        };
+        Ok(format!("{before}{KEY_REMOVED}{after}"))
+    }
+
+    /// Rebuilds the original request target by replacing the placeholder in the stored target with the key.
+    pub(crate) fn restore(target: &str, key: Option<&str>) -> String {
+        key.map_or_else(
+            || target.to_owned(),
+            |key| target.replacen(KEY_REMOVED, key, 1),
+        )
+    }
+
+    fn check_subpath(&self, rest: Option<&str>) -> Result<(), PathError> {
+        match rest {
+            None => Ok(()),
+            Some(rest) if self.subpaths && !rest.is_empty() && !has_path_traversal(rest) => Ok(()),
+            Some(_) => Err(PathError::NoSuchPath),
+        }
+    }
+}
+
+impl UrlKey {
+    fn is(&self, offered: &str) -> bool {
+        let offered: [u8; 32] = Sha256::digest(offered).into();
+        self.0.ct_eq(&offered).into()
+    }
+}
+
+impl std::fmt::Debug for UrlKey {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("UrlKey")
+    }
+}
+
+/// Whether the path has a `.` or `..` segment, however the dots and slashes are escaped. Such a segment could lead
+/// outside the source's path. Proxies also resolve these segments, so the path that hookgate receives could differ from
+/// the path that was signed or intended.
+fn has_path_traversal(rest: &str) -> bool {
+    let mut plain = rest.to_ascii_lowercase();
+    // Each iteration removes one layer of escaping. A path with more than four layers is refused, because no legitimate
+    // sender produces one.
+    for _ in 0..4 {
+        plain = plain
+            .replace("%2e", ".")
+            .replace("%2f", "/")
+            .replace("%5c", "/")
+            .replace('\\', "/");
+        if plain.contains("%00")
+            || plain
+                .split('/')
+                .any(|segment| matches!(segment.split(';').next(), Some("." | "..")))
+        {
+            return true;
+        }
+        if !plain.contains("%25") {
+            return false;
+        }
+        plain = plain.replace("%25", "%");
+    }
+    true
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const KEY: &str = "0123456789abcdef";
+
+    fn check(rules: &PathRules, target: &str) -> Result<String, PathError> {
+        let path = target.split('?').next().unwrap_or_default();
+        rules.check(Address::of(path).expect("below /in/"), target)
+    }
+
+    #[test]
+    fn a_path_is_read_as_it_is_written() {
+        let read = |path| Address::of(path).map(|address| (address.name, address.behind));
+        assert_eq!(read("/in/a"), Some(("a", None)));
+        assert_eq!(read("/in/a/"), Some(("a", Some(""))));
+        assert_eq!(read("/in/a/b//c"), Some(("a", Some("b//c"))));
+        assert_eq!(
+            read("/in/%61"),
+            Some(("%61", None)),
+            "no name of ours is written so"
+        );
+        assert_eq!(read("/in//a"), Some(("", Some("a"))));
+        for elsewhere in ["/in", "/", "", "/IN/a", "/inn/a", "//in/a", "in/a", "*"] {
+            assert_eq!(read(elsewhere), None, "{elsewhere}");
+        }
+    }
+
+    #[test]
+    fn a_key_is_wanted_where_there_is_one_and_never_kept() {
+        let rules = PathRules::new(Some(KEY), false);
+        assert_eq!(
+            check(&rules, "/in/a/0123456789abcdef?b=1").unwrap(),
+            "/in/a/{url_key}?b=1"
+        );
+        let wrong = [
+            "/in/a",
+            "/in/a/",
+            "/in/a?0123456789abcdef",
+            "/in/a/0123456789abcde",
+            "/in/a/0123456789abcdeF",
+            "/in/a/0123456789abcde%66",
+            "/in/a//0123456789abcdef",
+            "/in/a/x/../0123456789abcdef",
+        ];
+        for target in wrong {
+            assert_eq!(check(&rules, target), Err(PathError::WrongKey), "{target}");
+        }
+        for target in ["/in/a/0123456789abcdef/", "/in/a/0123456789abcdef/b"] {
+            assert_eq!(
+                check(&rules, target),
+                Err(PathError::NoSuchPath),
+                "{target}"
+            );
+        }
+        assert!(!format!("{rules:?}").contains("0123"));
+    }
+
+    #[test]
+    fn what_follows_is_taken_where_subpaths_are() {
+        let (closed, open) = (PathRules::new(None, false), PathRules::new(None, true));
+        for target in [
+            "/in/a/b",
+            "/in/a/b/c?d=..",
+            "/in/a/b%20c/",
+            "/in/a/..b",
+            "/in/a/b%2fc",
+            "/in/a/...",
+            "/in/a/b//c",
+        ] {
+            assert_eq!(
+                check(&closed, target),
+                Err(PathError::NoSuchPath),
+                "{target}"
+            );
+            assert_eq!(check(&open, target).as_deref(), Ok(target));
+        }
+        assert_eq!(check(&open, "/in/a").as_deref(), Ok("/in/a"));
+        let both = PathRules::new(Some(KEY), true);
+        assert_eq!(
+            check(&both, "/in/a/0123456789abcdef/b?c").unwrap(),
+            "/in/a/{url_key}/b?c"
+        );
+        assert_eq!(
+            check(&both, "/in/a/b/0123456789abcdef"),
+            Err(PathError::WrongKey)
+        );
+    }
+
+    #[test]
+    fn a_path_that_leaves_its_source_is_nobodys() {
+        let open = PathRules::new(None, true);
+        let climbing = [
+            "/in/a/",
+            "/in/a/.",
+            "/in/a/..",
+            "/in/a/b/../../c",
+            "/in/a/%2e%2E/c",
+            "/in/a/.%2e/c",
+            "/in/a/b%2f..%2fc",
+            "/in/a/b%5C..%5cc",
+            "/in/a/b\\..\\c",
+            "/in/a/%252e%252e/c",
+            "/in/a/%25252525252e%2e/c",
+            "/in/a/..;/c",
+            "/in/a/b%00",
+        ];
+        for target in climbing {
+            assert_eq!(check(&open, target), Err(PathError::NoSuchPath), "{target}");
+        }
+    }
+}

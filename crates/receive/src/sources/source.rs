@@ -1,0 +1,265 @@
+//! A source as requests meet it: its provider, secrets, limits and responses, made ready from the configuration.
+
+use std::ops::Deref;
+use std::sync::Arc;
+use std::sync::atomic::AtomicI64;
+use std::time::Duration;
+
+use hookgate_base::outbound::Network;
+use hookgate_config::{self as config, Rate, ReplayGuard};
+use hookgate_providers::Provider;
+use hookgate_store::endpoint::Hidden;
+use hookgate_store::sql::repeats::Guard;
+use http::HeaderValue;
+
+use crate::credentials::secrets::LiveSecrets;
+use crate::limits::rate::{PEERS, PEERS_OF_ENDPOINT, Paced, PacedPeers};
+use crate::observe::request_metrics::RequestMetrics;
+use crate::request::forwarded::Origin;
+use crate::request::handshake;
+use crate::response::Acknowledgement;
+use crate::response::from_handler::wait_limit;
+use crate::sources::path::PathRules;
+
+/// What the file says about a source. The endpoints of a template share it.
+#[derive(Debug)]
+pub(crate) struct Declared {
+    /// The name in the file, which labels metrics.
+    pub(crate) label: Arc<str>,
+    pub(crate) metrics: RequestMetrics,
+    pub(crate) provider: Provider,
+    pub(crate) max_body: usize,
+    /// The configured public base URL, without a trailing slash. Used to verify signatures that cover the URL.
+    pub(crate) public_url: Option<String>,
+    pub(crate) methods: Vec<&'static str>,
+    pub(crate) allow: HeaderValue,
+    pub(crate) acknowledgement: Acknowledgement,
+    /// Whether the acknowledgement comes from the option `reply`.
+    pub(crate) has_custom_reply: bool,
+    /// How long a request waits for a handler's response, counted from when the request's headers arrived.
+    pub(crate) respond_within: Duration,
+    pub(crate) refusal: Acknowledgement,
+    /// How to treat a possible replay attack: a request whose signed content was already received under another id.
+    pub(crate) guard: Guard,
+    /// When the last authentic event came, in Unix milliseconds; 0 if there was none.
+    pub(crate) heard_ms: AtomicI64,
+    allow_from: Vec<Network>,
+    subpaths: bool,
+    rate: Option<Rate>,
+    peer_rate: Option<Rate>,
+    quarantine_rate: Option<Rate>,
+}
+
+/// A source of the file, or an endpoint of a template.
+#[derive(Debug)]
+pub(crate) struct Source {
+    pub(crate) name: Arc<str>,
+    pub(crate) declared: Arc<Declared>,
+    pub(crate) secrets: LiveSecrets,
+    pub(crate) path_rules: PathRules,
+    pub(crate) handshakes: Paced,
+    /// The rate limit for authentic requests. Forged requests don't count, so an attacker can't use up the limit.
+    pub(crate) deliveries: Option<Paced>,
+    /// The rate limit per client address. It counts all requests, including those that fail verification.
+    pub(crate) peers: Option<PacedPeers>,
+    /// Limits the rate at which this process quarantines the source's refused requests. `None` if the source does not
+    /// use the quarantine.
+    pub(crate) quarantine: Option<Paced>,
+    /// The secret parts of the source's URLs, newest first. Stored request targets contain a placeholder instead.
+    pub(crate) url_keys: Vec<Hidden>,
+    pub(crate) unpacking: hookgate_base::unpack::Turns,
+    callers: Callers,
+}
+
+/// With `provider = "api"`, each secret is a caller's token.
+#[derive(Debug)]
+enum Callers {
+    /// The name of each secret in the file.
+    Named(Vec<String>),
+    /// All tokens of an endpoint are its tenant's.
+    Tenant(Box<str>),
+}
+
+impl Deref for Source {
+    type Target = Declared;
+
+    fn deref(&self) -> &Declared {
+        &self.declared
+    }
+}
+
+impl Source {
+    pub(crate) fn new(source: &config::SourceSettings, config: &config::Settings) -> Self {
+        let names = source
+            .secrets
+            .iter()
+            .map(|secret| secret.name().map(ToString::to_string).unwrap_or_default());
+        let url_keys = source
+            .url_key
+            .iter()
+            .map(|key| key.expose().to_owned().into())
+            .collect();
+        let declared = Arc::new(Declared::new(source, config));
+        Self {
+            secrets: LiveSecrets::new(source.keys.clone()),
+            ..Self::without_secrets(
+                source.name.as_str(),
+                declared,
+                url_keys,
+                Callers::Named(names.collect()),
+                PEERS,
+            )
+        }
+    }
+
+    /// An endpoint, whose secrets are still to be set.
+    pub(crate) fn of_endpoint(
+        name: &str,
+        template: Arc<Declared>,
+        url_keys: Vec<Hidden>,
+        tenant: &str,
+    ) -> Self {
+        Self::without_secrets(
+            name,
+            template,
+            url_keys,
+            Callers::Tenant(tenant.into()),
+            PEERS_OF_ENDPOINT,
+        )
+    }
+
+    fn without_secrets(
+        name: &str,
+        declared: Arc<Declared>,
+        url_keys: Vec<Hidden>,
+        callers: Callers,
+        peers: usize,
+    ) -> Self {
+        Self {
+            name: name.into(),
+            secrets: LiveSecrets::new(Vec::new()),
+            path_rules: PathRules::new(url_keys.iter().map(Hidden::expose), declared.subpaths),
+            handshakes: Paced::new(handshake::PACE),
+            deliveries: declared.rate.map(|rate| Paced::new(rate.into())),
+            peers: declared
+                .peer_rate
+                .map(|rate| PacedPeers::new(rate.into(), peers)),
+            quarantine: declared.quarantine_rate.map(|rate| Paced::new(rate.into())),
+            url_keys,
+            unpacking: hookgate_base::unpack::Turns::single(),
+            callers,
+            declared,
+        }
+    }
+
+    pub(crate) fn is_endpoint(&self) -> bool {
+        self.name.len() != self.label.len()
+    }
+
+    /// Whether this is an endpoint of the template as the file has it now.
+    pub(crate) fn is_of(&self, template: &Arc<Declared>) -> bool {
+        Arc::ptr_eq(&self.declared, template)
+    }
+
+    /// The secret part of the URL that senders should use.
+    pub(crate) fn url_key(&self) -> Option<&str> {
+        self.url_keys.first().map(Hidden::expose)
+    }
+
+    /// An endpoint's tenant. `None` for a source of the file.
+    pub(crate) fn tenant(&self) -> Option<&str> {
+        match &self.callers {
+            Callers::Named(_) => None,
+            Callers::Tenant(tenant) => Some(&**tenant),
+        }
+    }
+
+    /// Returns the name of the caller that authenticated with the secret whose number is `secret`.
+    pub(crate) fn caller(&self, secret: i16) -> &str {
+        match &self.callers {
+            Callers::Named(names) => usize::try_from(secret)
+                .ok()
+                .and_then(|at| names.get(at))
+                .map_or("", String::as_str),
+            Callers::Tenant(tenant) => tenant,
+        }
+    }
+}
+
+impl Declared {
+    pub(crate) fn new(source: &config::SourceSettings, config: &config::Settings) -> Self {
+        let server = &config.server;
+        let public_url = source.public_url.as_ref().or(server.public_url.as_ref());
+        let mut methods: Vec<&'static str> = source.provider.accepts().collect();
+        let mut provider = source.provider;
+        if provider.takes_commands() {
+            methods.extend(["GET", "HEAD"]);
+            // A command's event id is its idempotency key. Don't require it during verification. The key is validated
+            // later, which gives the caller a more specific error.
+            provider.delivery_id = &[];
+        }
+        let acknowledgement = match &source.reply {
+            Some(own) => Acknowledgement::configured(own),
+            None => Acknowledgement::of_provider(&source.provider.reply),
+        };
+        Self {
+            label: source.name.as_str().into(),
+            metrics: RequestMetrics::new(source.name.as_str()),
+            provider,
+            max_body: source.max_body.unwrap_or(server.max_body),
+            public_url: public_url.map(|url| url.trim_end_matches('/').to_owned()),
+            allow: HeaderValue::from_str(&methods.join(", "))
+                .unwrap_or(HeaderValue::from_static("POST")),
+            methods,
+            respond_within: source
+                .respond_within
+                .unwrap_or(wait_limit(source.provider.ack_deadline)),
+            acknowledgement,
+            has_custom_reply: source.reply.is_some(),
+            refusal: Acknowledgement::of_provider(&source.provider.refusal),
+            guard: guard(source),
+            heard_ms: AtomicI64::new(0),
+            allow_from: source.allow_from.clone(),
+            subpaths: source.subpaths || provider.takes_commands(),
+            rate: source.rate,
+            peer_rate: source.peer_rate,
+            quarantine_rate: source.quarantine.then_some(config.quarantine.rate),
+        }
+    }
+
+    /// The path prefix in `public_url`. A proxy strips this prefix before the request reaches hookgate.
+    pub(crate) fn prefix(&self) -> &str {
+        let behind_scheme = self
+            .public_url
+            .as_deref()
+            .and_then(|url| url.split_once("://"));
+        behind_scheme
+            .and_then(|(_, rest)| rest.find('/').map(|at| &rest[at..]))
+            .unwrap_or_default()
+    }
+
+    /// Whether `allow_from` permits this sender's address. Other senders get the same 404 as for an unknown source.
+    pub(crate) fn is_open_to(
+        &self,
+        Origin {
+            client, is_sender, ..
+        }: &Origin,
+    ) -> bool {
+        self.allow_from.is_empty()
+            || (*is_sender
+                && self
+                    .allow_from
+                    .iter()
+                    .any(|network| network.contains(*client)))
+    }
+}
+
+/// Chooses the source's replay guard. A guard is needed only if the provider signs the content but not the event id,
+/// because anybody could then resend a captured event under a new id.
+fn guard(source: &config::Source) -> Guard {
+    match source.replay_guard {
+        _ if !source.provider.takes_repeats() => Guard::Off,
+        ReplayGuard::Flag => Guard::Flag,
+        ReplayGuard::Park => Guard::Park,
+    }
+}
