@@ -17,10 +17,10 @@ use hookgate_providers::{
 };
 use hookgate_receive::arrival::{Arrival, RawRequest, Verification};
 use hookgate_store::registry::RoutingTable;
-use hookgate_store::sql::deliveries::Stored;
-use hookgate_store::sql::jobs::Job;
+use hookgate_store::sql::config::registry::{Snapshot, SubscriptionRow};
+use hookgate_store::sql::queue::jobs::Job;
 use hookgate_store::sql::record::NewRows;
-use hookgate_store::sql::registry::{Snapshot, SubscriptionRow};
+use hookgate_store::sql::requests::deliveries::Stored;
 use serde_json::{Value, json};
 use sqlx::types::Json;
 use uuid::Uuid;

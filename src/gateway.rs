@@ -21,7 +21,7 @@ use hookgate_operations::maintenance::watching_standbys;
 use hookgate_receive::credentials::public_keys::TestServer;
 use hookgate_receive::intake::bucket::{Resealed, reseal};
 use hookgate_store::database::{self, Pools, Route};
-use hookgate_store::sql::registry;
+use hookgate_store::sql::config::registry;
 use sqlx::PgPool;
 
 use crate::Error;

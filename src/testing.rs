@@ -44,7 +44,9 @@ use hookgate_deliver::handler::{
 use hookgate_deliver::internal::*;
 use hookgate_receive::credentials::public_keys::TestServer;
 use hookgate_store::database::begin_with;
-use hookgate_store::sql::{JobKey, Token, handler_tx, outbox};
+use hookgate_store::sql::effects::handler_tx;
+use hookgate_store::sql::requests::outbox;
+use hookgate_store::sql::{JobKey, Token};
 use http::header::CONTENT_TYPE;
 use http::{HeaderName, HeaderValue};
 use sqlx::postgres::{PgConnection, PgPool};

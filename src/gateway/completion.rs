@@ -21,8 +21,9 @@ use hookgate_receive::sources::directory::Directory;
 use hookgate_repair::scheduler;
 use hookgate_store::database::{self, Loss, Pools, Route, begin, query, single};
 use hookgate_store::outage;
-use hookgate_store::sql::marks::Incarnation;
-use hookgate_store::sql::{configuration, gaps, registry};
+use hookgate_store::sql::config::{configuration, registry};
+use hookgate_store::sql::gaps;
+use hookgate_store::sql::system::restore_counters::Incarnation;
 use sqlx::PgPool;
 
 use super::parts::{ProcessState, forget_former_breakers};

@@ -32,7 +32,7 @@ use hookgate_receive::sources::Sources;
 use hookgate_repair::scheduler::Scheduler;
 use hookgate_store::database::Pools;
 use hookgate_store::registry::RoutingTable;
-use hookgate_store::sql::breakers;
+use hookgate_store::sql::queue::breakers;
 use hookgate_store::wake;
 use hookgate_store::wake::Wake;
 use hookgate_telemetry::traces::Tracer;

@@ -20,8 +20,9 @@ use hookgate_operations::in_force::report::{self, Notice};
 use hookgate_operations::in_force::{self, FileSettings};
 use hookgate_repair::scheduler;
 use hookgate_store::database::{begin, polled, single, with_timeout};
-use hookgate_store::sql::audit::audit;
-use hookgate_store::sql::{configuration, workers};
+use hookgate_store::sql::admin::audit::audit;
+use hookgate_store::sql::config::configuration;
+use hookgate_store::sql::queue::workers;
 use serde_json::json;
 use tokio::sync::Mutex;
 

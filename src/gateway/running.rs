@@ -13,7 +13,7 @@ use hookgate_config::Name;
 use hookgate_deliver::Worker;
 use hookgate_operations::admin::{self, ReloadRequest};
 use hookgate_store::database::{query, with_timeout};
-use hookgate_store::sql::workers;
+use hookgate_store::sql::queue::workers;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;

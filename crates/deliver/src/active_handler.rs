@@ -11,8 +11,8 @@ use std::time::Instant;
 use hookgate_base::condition::HoldWhen;
 use hookgate_base::locked;
 use hookgate_store::registry::RoutingTable;
-use hookgate_store::sql::unserved::TOLERATED;
-use hookgate_store::sql::workers::Introduction;
+use hookgate_store::sql::queue::unserved::TOLERATED;
+use hookgate_store::sql::queue::workers::Introduction;
 
 use crate::Worker;
 use crate::attempt::OpenBatches;

@@ -8,7 +8,7 @@ use hookgate_store::database::{single, with_timeout};
 use hookgate_store::lookout::Sign;
 use hookgate_store::outage;
 use hookgate_store::registry::{self, RoutingTable};
-use hookgate_store::sql::jobs::Job;
+use hookgate_store::sql::queue::jobs::Job;
 use hookgate_telemetry as telemetry;
 use tokio::task::JoinHandle;
 
@@ -296,7 +296,8 @@ impl Worker {
         table: &'a mut Option<RoutingTable>,
     ) -> sqlx::Result<&'a RoutingTable> {
         let generation =
-            hookgate_store::sql::registry::generation(&mut *single(&self.pool).await?).await?;
+            hookgate_store::sql::config::registry::generation(&mut *single(&self.pool).await?)
+                .await?;
         match table.take().filter(|table| table.generation == generation) {
             Some(current) => Ok(table.insert(current)),
             None => Ok(table.insert(registry::load(&self.pool).await?)),

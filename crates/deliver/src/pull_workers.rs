@@ -16,11 +16,13 @@ use chrono::{DateTime, Utc};
 use hookgate_base::unpack::aside;
 use hookgate_base::{locked, sealing};
 use hookgate_store::database::{query, with_timeout};
-use hookgate_store::sql::deliveries::PayloadRow;
-use hookgate_store::sql::outbox::Message;
-use hookgate_store::sql::pulled::{self, Leased};
-use hookgate_store::sql::workers::{self, Lease};
-use hookgate_store::sql::{JobKey, Token, deliveries, holds};
+use hookgate_store::sql::queue::holds;
+use hookgate_store::sql::queue::pulled::{self, Leased};
+use hookgate_store::sql::queue::workers::{self, Lease};
+use hookgate_store::sql::requests::deliveries;
+use hookgate_store::sql::requests::deliveries::PayloadRow;
+use hookgate_store::sql::requests::outbox::Message;
+use hookgate_store::sql::{JobKey, Token};
 use sqlx::PgConnection;
 
 use crate::active_handler::ActiveHandler;

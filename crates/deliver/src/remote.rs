@@ -7,9 +7,10 @@ use hookgate_store::database::{single, with_timeout};
 use hookgate_store::envelope::in_ascii;
 use hookgate_store::job::{Outcome, Policy};
 use hookgate_store::object::WHOLE_LANE;
-use hookgate_store::sql::derived_keys::derived;
-use hookgate_store::sql::jobs::Job;
-use hookgate_store::sql::{decisions, discarded_steps, replays};
+use hookgate_store::sql::admin::replays;
+use hookgate_store::sql::effects::derived_keys::derived;
+use hookgate_store::sql::effects::{decisions, discarded_steps};
+use hookgate_store::sql::queue::jobs::Job;
 use uuid::Uuid;
 
 use crate::Worker;

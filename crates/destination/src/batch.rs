@@ -17,7 +17,7 @@ use hookgate_net::BoxError;
 use hookgate_net::http::caller::USER_AGENT;
 use hookgate_providers::{Headers, Request, decoded};
 use hookgate_store::envelope::MARKS;
-use hookgate_store::sql::derived_keys::derived;
+use hookgate_store::sql::effects::derived_keys::derived;
 use hookgate_telemetry::traces::TRACEPARENT;
 use http::{HeaderMap, HeaderValue, header};
 use serde_json::value::RawValue;

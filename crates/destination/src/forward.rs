@@ -27,7 +27,7 @@ use hookgate_deliver::remote;
 use hookgate_net::Dialer;
 use hookgate_net::{BoxError, Failure, Refusal, Retry};
 use hookgate_store::breaker::names;
-use hookgate_store::sql::scripts::{ScriptRow, Transformed};
+use hookgate_store::sql::config::scripts::{ScriptRow, Transformed};
 use hookgate_transform::Start;
 use hookgate_transform::recorded::{self, Definition};
 

@@ -15,7 +15,7 @@ use hookgate_config as config;
 use hookgate_deliver::handler::{CHOICES, Context, HandlerError};
 use hookgate_deliver::internal::*;
 use hookgate_net::{Failure, Retry};
-use hookgate_store::sql::attempts::EarlierAttempts;
+use hookgate_store::sql::queue::attempts::EarlierAttempts;
 use tokio::time::Instant;
 
 use super::forward::Forwarder;

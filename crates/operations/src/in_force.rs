@@ -18,9 +18,10 @@ use std::time::Duration;
 use chrono::TimeDelta;
 use hookgate_config::{OUTBOX, ProcessRole, RetentionClass};
 use hookgate_store::registry;
-use hookgate_store::sql::configuration::{self as store, Limits};
-use hookgate_store::sql::registry::{self as registry_rows, HandlerRow, SourceRow};
-use hookgate_store::sql::{gaps, partitions};
+use hookgate_store::sql::config::configuration::{self as store, Limits};
+use hookgate_store::sql::config::registry::{self as registry_rows, HandlerRow, SourceRow};
+use hookgate_store::sql::gaps;
+use hookgate_store::sql::retention::partitions;
 use sqlx::PgConnection;
 
 use crate::sql::removed_sources;

@@ -16,7 +16,7 @@ use hookgate_idempotency::contract::{Taken, named_key, preferred_wait};
 use hookgate_providers::fields::Fields;
 use hookgate_receive::command::AskApproval;
 use hookgate_receive::limits::body::BodyError;
-use hookgate_store::sql::notices;
+use hookgate_store::sql::admin::notices;
 use http::request::Parts;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use sha2::{Digest, Sha256};

@@ -2,7 +2,7 @@
 
 use chrono::{DateTime, Utc};
 use hookgate_base::counted;
-use hookgate_store::sql::processes::RUNNING;
+use hookgate_store::sql::config::processes::RUNNING;
 use hookgate_store::sql::search::Stamp;
 use hookgate_store::sql::sql;
 use schemars::JsonSchema;

@@ -8,7 +8,7 @@ use hookgate_config::internal::*;
 use hookgate_config::{Group, RepairSettings, Settings, SourceSettings};
 use hookgate_store::database::{polled, query};
 use hookgate_store::endpoint::Credentials;
-use hookgate_store::sql::endpoints;
+use hookgate_store::sql::config::endpoints;
 use sqlx::PgPool;
 use tokio_util::sync::CancellationToken;
 

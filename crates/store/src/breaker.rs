@@ -25,9 +25,9 @@ use chrono::{DateTime, Utc};
 
 use crate::job::Outcome;
 use crate::sql::Token;
-pub(crate) use crate::sql::breakers::Breaker;
-use crate::sql::breakers::Probe;
-pub use crate::sql::breakers::State;
+pub(crate) use crate::sql::queue::breakers::Breaker;
+use crate::sql::queue::breakers::Probe;
+pub use crate::sql::queue::breakers::State;
 pub use endpoints::{EndpointKey, endpoint_named};
 use hookgate_base::Backoff;
 /// When a breaker opens, and for how long.

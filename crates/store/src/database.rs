@@ -24,7 +24,7 @@ use hookgate_config as config;
 use sqlx::postgres::{PgPool, PgPoolOptions};
 use tokio_util::task::TaskTracker;
 
-use crate::sql::session::forget;
+use crate::sql::system::session::forget;
 
 pub use client_timeouts::{is_spent, polled, serves, with_timeout};
 pub use connections::{
@@ -232,7 +232,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::sql::session::may_write;
+    use crate::sql::system::session::may_write;
     use hookgate_config::{Mode, Settings};
     use hookgate_testkit::postgres::database;
 

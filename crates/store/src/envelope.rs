@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::breaker::{EndpointKey, endpoint_named};
-use crate::sql::deliveries::{Sender, Stored};
+use crate::sql::requests::deliveries::{Sender, Stored};
 use crate::tenant::{NOBODY, TenantKey};
 
 /// The content type of the body that an event by GET is given.

@@ -1,8 +1,8 @@
 //! Computes the hashes that identify receipts and lanes. Hashing gives a fixed size to providers' ids and keys, which
 //! may have any length.
 
-pub use crate::sql::derived_keys::receipt_key;
-pub use crate::sql::derived_keys::{READABLE, first_16, short_hash};
+pub use crate::sql::effects::derived_keys::receipt_key;
+pub use crate::sql::effects::derived_keys::{READABLE, first_16, short_hash};
 use crate::sql::{LaneKey, storable};
 
 /// The readable name of the lane for events without an ordering key.

@@ -23,9 +23,9 @@ use tokio::time::{sleep, timeout};
 use crate::database::{LookConnection, polled, single, without_rows};
 use crate::outage;
 use crate::sql::Statement;
-pub(crate) use crate::sql::signs::Sight;
-pub use crate::sql::signs::Sign;
-use crate::sql::signs::{self, Signs};
+pub(crate) use crate::sql::system::work_flags::Sight;
+pub use crate::sql::system::work_flags::Sign;
+use crate::sql::system::work_flags::{self, Signs};
 use hookgate_base::locked;
 
 /// Every process asks for a look each second. So an errand that can wait this long needs no look of its own.
@@ -275,7 +275,7 @@ async fn look(
     });
     let mut connection = LookConnection::take(pool, was_blind).await?;
     let mut session = connection.begin().await?;
-    let sight = signs::look(&mut session, asked, lease).await?;
+    let sight = work_flags::look(&mut session, asked, lease).await?;
     if !sight.may_write {
         // The pool closes the connection, so that the next one finds the new primary.
         return Err(std::io::Error::other("the server takes no writes").into());

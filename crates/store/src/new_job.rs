@@ -5,8 +5,8 @@ use uuid::Uuid;
 
 use super::hashes::lane;
 use crate::registry::Subscription;
+use crate::sql::config::registry::SubscriptionRow;
 use crate::sql::record::NewJob;
-use crate::sql::registry::SubscriptionRow;
 use crate::tenant::{self, TenantKey};
 
 /// The options of a subscription that decide what its jobs look like.

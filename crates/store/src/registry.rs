@@ -20,8 +20,8 @@ use hookgate_config::{OUTBOX, builtin_source, declared_name, sources_of};
 use sqlx::{PgConnection, PgPool};
 
 use crate::database::{begin, single};
-use crate::sql::pauses;
-use crate::sql::registry::{self as store, HandlerRow, Routing, SourceRow};
+use crate::sql::config::registry::{self as store, HandlerRow, Routing, SourceRow};
+use crate::sql::queue::pauses;
 pub use routing::{Placement, RequestParts};
 
 /// A copy of the registry at one generation. The recording transaction uses the copy to decide which jobs to

@@ -21,8 +21,8 @@ use crate::database::{Pools, with_timeout};
 use crate::lookout::Lookout;
 use crate::offer::Taker;
 use crate::outage;
-use crate::sql::pick::Queue;
-use crate::sql::session;
+use crate::sql::claim::Queue;
+use crate::sql::system::session;
 
 const CHANNEL: &str = "hookgate_wake";
 /// The shortest time between two notifications.

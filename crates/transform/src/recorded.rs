@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hookgate_config::{ForwardSettings, Reference, ScriptEnv, ScriptSource};
-use hookgate_store::sql::derived_keys::derived;
-use hookgate_store::sql::scripts::ScriptRow;
+use hookgate_store::sql::config::scripts::ScriptRow;
+use hookgate_store::sql::effects::derived_keys::derived;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 

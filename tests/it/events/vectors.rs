@@ -2,7 +2,7 @@
 
 use hookgate_base::handler_protocol::sign_headers;
 use hookgate_providers::scheme::SharedKey;
-use hookgate_store::sql::derived_keys::{of_once, of_step};
+use hookgate_store::sql::effects::derived_keys::{of_once, of_step};
 use http::HeaderMap;
 use serde_json::Value;
 

@@ -19,7 +19,7 @@ use hookgate_embedded::Embedded;
 use hookgate_store::breaker;
 use hookgate_store::database::Pools;
 use hookgate_store::registry;
-use hookgate_store::sql::registry::SourceRow;
+use hookgate_store::sql::config::registry::SourceRow;
 use hookgate_testkit::postgres::{TestDatabase, Watchdog, server_of_its_own};
 
 const PLACES: usize = 10;

@@ -4,8 +4,8 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use hookgate_store::breaker::{Availability, HealthReport};
-use hookgate_store::sql::deliveries::PayloadRow;
-use hookgate_store::sql::jobs::Job;
+use hookgate_store::sql::queue::jobs::Job;
+use hookgate_store::sql::requests::deliveries::PayloadRow;
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::Worker;

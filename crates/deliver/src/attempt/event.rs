@@ -7,10 +7,10 @@ use hookgate_config::Order;
 use hookgate_providers::{Provider, find};
 use hookgate_store::envelope::Envelope;
 use hookgate_store::registry::{Placement, RequestParts};
-use hookgate_store::sql::deliveries::Stored;
-use hookgate_store::sql::jobs::Job;
-use hookgate_store::sql::receipts::origins;
-use hookgate_store::sql::request_events;
+use hookgate_store::sql::queue::jobs::Job;
+use hookgate_store::sql::requests::deliveries::Stored;
+use hookgate_store::sql::requests::receipts::origins;
+use hookgate_store::sql::requests::request_events;
 
 use crate::attempt::payload::Payload;
 use crate::handler::{Delivery, Handler, HandlerError, HandlerKind};

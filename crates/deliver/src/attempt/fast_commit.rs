@@ -2,7 +2,7 @@
 //! that has nothing else to store. Whatever stands in its way is left to `commit_alone` in `store_result.rs`.
 
 use hookgate_store::database::Ended;
-use hookgate_store::sql::handler_tx;
+use hookgate_store::sql::effects::handler_tx;
 use hookgate_store::sql::job_updates::JobUpdate;
 use sqlx::{Postgres, Transaction};
 

@@ -8,7 +8,8 @@ use std::time::Duration;
 use hookgate_store::breaker::HealthReport;
 use hookgate_store::database::{query, with_timeout};
 use hookgate_store::outage;
-use hookgate_store::sql::{cancel, workers};
+use hookgate_store::sql::admin::cancel;
+use hookgate_store::sql::queue::workers;
 
 use super::{Attempt, AttemptResult};
 use crate::claim::unclaim::unclaim_stopped;

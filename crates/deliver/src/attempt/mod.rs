@@ -30,10 +30,10 @@ pub(super) use admit::may_start;
 use admit::{admit, next_in_turn};
 pub(super) use batch::OpenBatches;
 use hookgate_store::job::{self, History, Transition};
-use hookgate_store::sql::deliveries::PayloadRow;
 use hookgate_store::sql::job_updates::Applied;
-use hookgate_store::sql::jobs::Job;
-use hookgate_store::sql::lanes::Sequence;
+use hookgate_store::sql::queue::jobs::Job;
+use hookgate_store::sql::queue::lanes::Sequence;
+use hookgate_store::sql::requests::deliveries::PayloadRow;
 pub use run::AttemptResult;
 use store_result::NotStored;
 

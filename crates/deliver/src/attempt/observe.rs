@@ -6,7 +6,7 @@ use chrono::Utc;
 use hookgate_base::locked;
 use hookgate_store::breaker::{self, Availability, Caller, HealthReport};
 use hookgate_store::job::{Outcome, Transition};
-use hookgate_store::sql::partitions::stamped_at;
+use hookgate_store::sql::retention::partitions::stamped_at;
 use hookgate_telemetry as telemetry;
 
 use super::{Attempt, AttemptResult};

@@ -14,10 +14,10 @@ use hookgate_base::sqlstate::ErrorClass;
 use hookgate_base::unpack::{Packed, Turns};
 use hookgate_store::database::{single, with_timeout};
 use hookgate_store::outage;
-use hookgate_store::sql::deliveries::{self, PayloadRow, Stored};
-use hookgate_store::sql::jobs::Job;
-use hookgate_store::sql::pick::PayloadRoom;
-use hookgate_store::sql::receipts::origins;
+use hookgate_store::sql::claim::PayloadRoom;
+use hookgate_store::sql::queue::jobs::Job;
+use hookgate_store::sql::requests::deliveries::{self, PayloadRow, Stored};
+use hookgate_store::sql::requests::receipts::origins;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use crate::Worker;

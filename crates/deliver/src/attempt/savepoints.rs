@@ -5,8 +5,9 @@
 use hookgate_base::answers::Answer;
 use hookgate_base::sealing::DataKeys;
 use hookgate_store::database::without_rows;
+use hookgate_store::sql::JobKey;
 use hookgate_store::sql::job_updates::{self, Applied, JobUpdate};
-use hookgate_store::sql::{JobKey, answers};
+use hookgate_store::sql::requests::answers;
 use hookgate_telemetry as telemetry;
 use sqlx::{Connection, PgConnection};
 

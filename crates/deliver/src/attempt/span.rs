@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use hookgate_store::job::Outcome;
-use hookgate_store::sql::jobs::Job;
+use hookgate_store::sql::queue::jobs::Job;
 use hookgate_telemetry::traces::{
     Span, SpanContext, SpanKind, TRACEPARENT, Tracer, attribute, number,
 };

@@ -10,11 +10,13 @@ use hookgate_store::database::{begin, with_timeout, without_rows};
 use hookgate_store::hashes::storable_key;
 use hookgate_store::new_job::JobOptions;
 use hookgate_store::registry::RequestParts;
-use hookgate_store::sql::deliveries::{self, Stored};
-use hookgate_store::sql::jobs::{self, Job};
+use hookgate_store::sql::admin::replays::{self, Queued};
+use hookgate_store::sql::config::registry;
+use hookgate_store::sql::queue::jobs::{self, Job};
+use hookgate_store::sql::queue::{attempts, lanes};
 use hookgate_store::sql::record::NewJob;
-use hookgate_store::sql::replays::{self, Queued};
-use hookgate_store::sql::{attempts, lanes, registry, request_events};
+use hookgate_store::sql::requests::deliveries::{self, Stored};
+use hookgate_store::sql::requests::request_events;
 
 use super::Attempt;
 use crate::attempt::event;

@@ -13,15 +13,17 @@ use hookgate_base::sqlstate::ErrorClass;
 use hookgate_store::database::{begin, query, with_timeout, without_rows};
 use hookgate_store::job::{self, LaneTransition, Outcome, Transition};
 use hookgate_store::outage;
+use hookgate_store::sql::config::scripts::{self, ScriptRow, Transformed};
+use hookgate_store::sql::effects::{compensations, handler_tx};
 use hookgate_store::sql::job_updates::{
     Applied, AttemptRow, ERROR_LIMIT, JobUpdate, NextJob, Rank,
 };
-use hookgate_store::sql::jobs::Job;
-use hookgate_store::sql::lanes::{self, Sequence};
-use hookgate_store::sql::scripts::{self, ScriptRow, Transformed};
-use hookgate_store::sql::{
-    ClaimTarget, JobKey, compensations, dead, handler_tx, holds, outbox, storable, superseded,
-};
+use hookgate_store::sql::ordering::superseded;
+use hookgate_store::sql::queue::jobs::Job;
+use hookgate_store::sql::queue::lanes::{self, Sequence};
+use hookgate_store::sql::queue::{dead, holds};
+use hookgate_store::sql::requests::outbox;
+use hookgate_store::sql::{ClaimTarget, JobKey, storable};
 use hookgate_telemetry as telemetry;
 use sqlx::{Postgres, Transaction};
 

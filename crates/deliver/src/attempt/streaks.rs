@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use hookgate_base::locked;
 use hookgate_store::database::{query, with_timeout};
 use hookgate_store::outage;
-use hookgate_store::sql::streaks::{self, Streak};
+use hookgate_store::sql::queue::streaks::{self, Streak};
 use sqlx::PgPool;
 use tokio::sync::Notify;
 use uuid::Uuid;

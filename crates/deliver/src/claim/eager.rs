@@ -13,9 +13,9 @@ use hookgate_base::locked;
 use hookgate_store::offer::{Reservation, STALE, Taker};
 use hookgate_store::registry::RoutingTable;
 use hookgate_store::sql::Token;
-use hookgate_store::sql::deliveries::PayloadRow;
-use hookgate_store::sql::lanes::Sequence;
+use hookgate_store::sql::queue::lanes::Sequence;
 use hookgate_store::sql::record::{NewDelivery, NewJob, NewRows, Offer, RecordedRows};
+use hookgate_store::sql::requests::deliveries::PayloadRow;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use crate::active_handler::ActiveHandler;

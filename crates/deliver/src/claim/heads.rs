@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use hookgate_base::sealing::DataKeys;
 use hookgate_providers::ALL;
+use hookgate_store::sql::LaneKey;
 use hookgate_store::sql::job_updates::Rank;
-use hookgate_store::sql::jobs::{self, Job};
-use hookgate_store::sql::lanes::{ClaimedLane, Sequence};
-use hookgate_store::sql::{LaneKey, bursts, newest, tenants};
+use hookgate_store::sql::ordering::{debounce, newest};
+use hookgate_store::sql::queue::jobs::{self, Job};
+use hookgate_store::sql::queue::lanes::{ClaimedLane, Sequence};
+use hookgate_store::sql::requests::tenants;
 use sqlx::PgConnection;
 
 use super::objects;
@@ -57,7 +59,8 @@ pub(super) async fn load(
     let may_run =
         |lane: &&ClaimedLane| !behind.contains(&lane.lane) && !unread.contains(&lane.lane);
     let claimed = &claimed.iter().filter(may_run).cloned().collect::<Vec<_>>();
-    let mut quiet_in = bursts::release(tx, &keys(claimed, |lane| lane.is_debounced), true).await?;
+    let mut quiet_in =
+        debounce::release(tx, &keys(claimed, |lane| lane.is_debounced), true).await?;
     let tied = keys(claimed, |lane| {
         (lane.may_tie || lane.has_unread_objects)
             && matches!(lane.sequence, Sequence::Sorted | Sequence::Newest)
@@ -70,7 +73,7 @@ pub(super) async fn load(
     let stalled = keys(claimed, |lane| {
         !lane.is_debounced && heads.get(&lane.lane).is_none_or(|it| !it.jobs[0].is_due)
     });
-    quiet_in.extend(bursts::release(tx, &stalled, false).await?);
+    quiet_in.extend(debounce::release(tx, &stalled, false).await?);
     heads.extend(behind.into_iter().map(|lane| {
         (
             lane,

@@ -16,10 +16,10 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use hookgate_store::breaker::{Caller, EndpointKey};
-use hookgate_store::sql::deliveries::PayloadRow;
 use hookgate_store::sql::job_updates::Mark;
-use hookgate_store::sql::jobs::Job;
-use hookgate_store::sql::lanes::Sequence;
+use hookgate_store::sql::queue::jobs::Job;
+use hookgate_store::sql::queue::lanes::Sequence;
+use hookgate_store::sql::requests::deliveries::PayloadRow;
 use hookgate_store::sql::{ClaimTarget, Token};
 use tokio::sync::OwnedSemaphorePermit;
 

@@ -12,8 +12,9 @@ use std::collections::BTreeSet;
 use hookgate_base::headers;
 use hookgate_base::sealing::DataKeys;
 use hookgate_providers::{Request, find};
-use hookgate_store::sql::ties::{self, Placed, Tie, Verdict};
-use hookgate_store::sql::{LaneKey, deliveries};
+use hookgate_store::sql::LaneKey;
+use hookgate_store::sql::ordering::ties::{self, Placed, Tie, Verdict};
+use hookgate_store::sql::requests::deliveries;
 use sqlx::PgConnection;
 use uuid::Uuid;
 

@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 
 use hookgate_store::database::{Single, begin, single};
 use hookgate_store::job::LaneTransition;
-use hookgate_store::sql::deliveries::PayloadRow;
 use hookgate_store::sql::job_updates::{self, Applied, JobUpdate, NextJob};
-use hookgate_store::sql::jobs::Job;
-use hookgate_store::sql::lanes::{self, ClaimedLane, Sequence};
-use hookgate_store::sql::workers::{self, Lease};
-use hookgate_store::sql::{ClaimTarget, LaneKey, Token, pick};
+use hookgate_store::sql::queue::jobs::Job;
+use hookgate_store::sql::queue::lanes::{self, ClaimedLane, Sequence};
+use hookgate_store::sql::queue::workers::{self, Lease};
+use hookgate_store::sql::requests::deliveries::PayloadRow;
+use hookgate_store::sql::{ClaimTarget, LaneKey, Token, claim};
 use sqlx::PgConnection;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -89,7 +89,7 @@ pub async fn claim_jobs(
     // when the worker repeats its request and nothing new is claimed.
     let payloads = lease.is_none().then(|| payload::room(worker));
     let generation = requests.first().map_or(0, |request| request.generation);
-    let terms = pick::Terms {
+    let terms = claim::Terms {
         token,
         generation,
         within: worker.timeout() / 2,
@@ -97,7 +97,7 @@ pub async fn claim_jobs(
     };
     let groups: Vec<_> = requests.iter().map(|request| &request.group).collect();
     let unconfirmed = worker.own_claims.awaiting(n);
-    let Some(pick::Found { picked, jobs, took }) = pick::pick(&mut tx, &groups, terms).await?
+    let Some(claim::Found { picked, jobs, took }) = claim::pick(&mut tx, &groups, terms).await?
     else {
         unconfirmed.settle();
         return tx.done().await.map(|()| (Vec::new(), Some(TRY_AGAIN)));
@@ -170,7 +170,7 @@ pub async fn claim_jobs(
         .collect::<Vec<_>>()
     {
         let subscriptions = request.waiting(worker, &mut tx).await?;
-        if pick::run_one_now(&mut tx, &subscriptions).await? {
+        if claim::run_one_now(&mut tx, &subscriptions).await? {
             retried.extend(subscriptions);
             again_in = Some(Duration::ZERO);
         }
@@ -186,7 +186,7 @@ pub async fn claim_jobs(
     unconfirmed.settle();
     worker
         .wake
-        .hint_local(retried.into_iter().flat_map(pick::Queue::all_of));
+        .hint_local(retried.into_iter().flat_map(claim::Queue::all_of));
     for request in requests {
         request.is_confirmed = true;
         let next = request.record(&picked, took);

@@ -8,7 +8,8 @@ use hookgate_store::database::{begin, single, with_timeout};
 use hookgate_store::job::{self, LaneTransition, Policy, Transition};
 use hookgate_store::outage;
 use hookgate_store::sql::job_updates::{AttemptRow, JobUpdate};
-use hookgate_store::sql::{ClaimTarget, JobKey, Token, attempts, jobs, lanes, stretches, workers};
+use hookgate_store::sql::queue::{attempts, jobs, lane_batches, lanes, workers};
+use hookgate_store::sql::{ClaimTarget, JobKey, Token};
 use sqlx::{PgConnection, PgPool};
 
 use crate::Worker;
@@ -119,7 +120,7 @@ pub(crate) async fn unclaim_stretch(worker: &Worker, claim: &Claim) {
         let mut tx = begin(&worker.pool).await?;
         // The jobs have their own claims, so they return even if the lane's is lost.
         let is_held = lanes::lock_held(&mut tx, &lane, token).await?;
-        let mut running = stretches::running(&mut tx, &lane, token).await?;
+        let mut running = lane_batches::running(&mut tx, &lane, token).await?;
         let mut endless = if is_held {
             endless(&mut tx, &running, token, &claim.active.handler.policy).await?
         } else {
@@ -130,7 +131,7 @@ pub(crate) async fn unclaim_stretch(worker: &Worker, claim: &Claim) {
             endless.retain(|key| *key != first);
         }
         if !endless.is_empty() {
-            stretches::leave(&mut tx, &lane, &endless, true).await?;
+            lane_batches::leave(&mut tx, &lane, &endless, true).await?;
         }
         let stop = |key: JobKey| {
             let mut update =

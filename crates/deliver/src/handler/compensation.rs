@@ -4,9 +4,10 @@
 //! handler then processes the message in a separate job.
 
 use hookgate_config::{OUTBOX, Order};
-use hookgate_store::sql::durable_steps::StepRequest;
-use hookgate_store::sql::outbox::Message;
-use hookgate_store::sql::{JobKey, derived_keys as keys};
+use hookgate_store::sql::JobKey;
+use hookgate_store::sql::effects::derived_keys as keys;
+use hookgate_store::sql::effects::durable_steps::StepRequest;
+use hookgate_store::sql::requests::outbox::Message;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use uuid::Uuid;

@@ -9,7 +9,7 @@ use hookgate_config::internal::*;
 use hookgate_config::{HandlerPolicy, OnFailure, Order, Rate};
 use hookgate_store::job::Policy;
 use hookgate_store::registry::Placement;
-use hookgate_store::sql::registry::{HandlerRow, Routing};
+use hookgate_store::sql::config::registry::{HandlerRow, Routing};
 use uuid::Uuid;
 
 use super::{Batching, Call, Context, HandlerError, Run};

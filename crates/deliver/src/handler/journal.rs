@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use hookgate_base::sealing::DataKeys;
 use hookgate_store::database::{begin, query, single};
-use hookgate_store::sql::compensations::{self, Undoing};
-use hookgate_store::sql::durable_steps::{self as store, Begun, Left, StepRequest, StepState};
+use hookgate_store::sql::effects::compensations::{self, Undoing};
+use hookgate_store::sql::effects::durable_steps::{
+    self as store, Begun, Left, StepRequest, StepState,
+};
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 

@@ -2,14 +2,14 @@
 //! publishes. So a replay sends only the messages that no earlier run sent.
 //!
 //! Former releases numbered a job's messages by position. A job that still has their kind of downstream key (see
-//! `store/sql/receipts/origins.rs`) keeps those ids, so that both releases recognise its messages. Its message takes the position of
+//! `store/sql/requests/receipts/origins.rs`) keeps those ids, so that both releases recognise its messages. Its message takes the position of
 //! an equal earlier message, or else the first free position.
 
 use std::collections::{BTreeMap, HashMap};
 
 use hookgate_providers::without_repeated_keys;
-use hookgate_store::sql::derived_keys::{READABLE, derived};
-use hookgate_store::sql::receipts::earlier_messages::{self, EarlierMessage};
+use hookgate_store::sql::effects::derived_keys::{READABLE, derived};
+use hookgate_store::sql::requests::receipts::earlier_messages::{self, EarlierMessage};
 use hookgate_store::sql::storable;
 use sha2::{Digest, Sha256};
 use uuid::Uuid;

@@ -11,7 +11,7 @@ use super::journal::Journal;
 use super::{Context, HandlerError, message_ids};
 use crate::internal::*;
 pub use draft::Draft;
-use hookgate_store::sql::outbox;
+use hookgate_store::sql::requests::outbox;
 
 /// A message, made by [`Context::publish`]. It is published when it is awaited.
 #[must_use = "a message is not published until it is awaited"]

@@ -15,7 +15,7 @@ use crate::internal::*;
 use hookgate_base::condition::Pattern;
 use hookgate_config as config;
 use hookgate_store::breaker::names;
-use hookgate_store::sql::derived_keys as keys;
+use hookgate_store::sql::effects::derived_keys as keys;
 
 /// Makes the handler for a `[[pull]]` of the configuration.
 pub fn configured(pull: &config::PullSettings) -> Handler {

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Mutex;
 
 use hookgate_base::locked;
-use hookgate_store::sql::durable_steps::{Begun, StepRequest, StepState};
-use hookgate_store::sql::outbox::Message;
+use hookgate_store::sql::effects::durable_steps::{Begun, StepRequest, StepState};
+use hookgate_store::sql::requests::outbox::Message;
 use tokio::sync::Notify;
 use uuid::Uuid;
 

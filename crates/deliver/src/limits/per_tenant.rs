@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hookgate_base::locked;
-use hookgate_store::sql::jobs::Job;
-use hookgate_store::sql::pick::Owner;
+use hookgate_store::sql::claim::Owner;
+use hookgate_store::sql::queue::jobs::Job;
 use hookgate_store::tenant::TenantKey;
 use sqlx::PgConnection;
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use hookgate_store::breaker::{Breakers, PROBE_MARGIN, later};
 use hookgate_store::sql::Token;
-use hookgate_store::sql::breakers::{self, Named};
+use hookgate_store::sql::queue::breakers::{self, Named};
 use sqlx::PgConnection;
 
 use crate::internal::*;

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use hookgate_base::locked;
 use hookgate_store::database::single;
 use hookgate_store::registry::RoutingTable;
-use hookgate_store::sql::pick::{Owner, Scan};
+use hookgate_store::sql::claim::{Owner, Scan};
 use sqlx::PgConnection;
 
 use crate::active_handler::ActiveHandler;

@@ -14,9 +14,10 @@ use hookgate_store::database::{begin, polled, query, with_timeout};
 use hookgate_store::job::Outcome;
 use hookgate_store::lookout::Sign;
 use hookgate_store::outage;
-use hookgate_store::sql::deliveries::PayloadRow;
-use hookgate_store::sql::open_calls::{self as store, Abandoned};
-use hookgate_store::sql::{Token, compensations, durable_steps};
+use hookgate_store::sql::Token;
+use hookgate_store::sql::effects::open_calls::{self as store, Abandoned};
+use hookgate_store::sql::effects::{compensations, durable_steps};
+use hookgate_store::sql::requests::deliveries::PayloadRow;
 use sqlx::PgPool;
 use tracing::Instrument;
 

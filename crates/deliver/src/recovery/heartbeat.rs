@@ -13,7 +13,7 @@ use hookgate_base::locked;
 use hookgate_store::database::{Single, single, with_timeout};
 use hookgate_store::lookout::NEXT_LOOK;
 use hookgate_store::outage;
-use hookgate_store::sql::workers;
+use hookgate_store::sql::queue::workers;
 use sqlx::{PgPool, Row as _};
 use tokio::sync::Notify;
 

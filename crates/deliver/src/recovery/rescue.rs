@@ -12,12 +12,13 @@ use hookgate_store::database::{
 };
 use hookgate_store::job::{self, LaneTransition, Transition};
 use hookgate_store::outage;
+use hookgate_store::sql::effects::compensations;
 use hookgate_store::sql::job_updates::{AttemptRow, JobUpdate};
-use hookgate_store::sql::jobs::{self, Lost};
-use hookgate_store::sql::{
-    ClaimTarget, JobKey, LaneKey, Token, attempts, compensations, lanes, partitions, session,
-    stretches, workers,
-};
+use hookgate_store::sql::queue::jobs::{self, Lost};
+use hookgate_store::sql::queue::{attempts, lane_batches, lanes, workers};
+use hookgate_store::sql::retention::partitions;
+use hookgate_store::sql::system::session;
+use hookgate_store::sql::{ClaimTarget, JobKey, LaneKey, Token};
 use hookgate_telemetry as telemetry;
 use sqlx::{Connection, PgConnection, PgPool, Postgres, Transaction};
 use uuid::Uuid;
@@ -282,7 +283,7 @@ async fn revocations(
     });
     let mut updates: Vec<JobUpdate> = lanes.collect();
     for lost in singles {
-        // A job in a stretch (`store/sql/stretches.rs`) has a claim besides its lane's, and is requeued only once.
+        // A job in a stretch (`store/sql/queue/lane_batches.rs`) has a claim besides its lane's, and is requeued only once.
         if let Some(n) = lost
             .claim
             .filter(|_| running.iter().all(|first| first.key != lost.key))
@@ -297,7 +298,7 @@ async fn revocations(
             // A job leaves its lane only while that is locked.
             if endless.contains(&lost.key) && lost.lane.is_none_or(|lane| keys.contains(&lane)) {
                 if let Some(lane) = &lost.lane {
-                    stretches::leave(&mut *tx, lane, &[lost.key], true).await?;
+                    lane_batches::leave(&mut *tx, lane, &[lost.key], true).await?;
                 }
                 cut_off::give_up(&mut update, false);
             }

@@ -12,7 +12,7 @@ use hookgate_base::locked;
 use hookgate_store::breaker::Availability;
 use hookgate_store::database::{single, with_timeout};
 use hookgate_store::lookout::Sign;
-use hookgate_store::sql::unserved;
+use hookgate_store::sql::queue::unserved;
 use hookgate_telemetry as telemetry;
 use sqlx::PgPool;
 use uuid::Uuid;

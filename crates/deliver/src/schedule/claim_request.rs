@@ -11,7 +11,7 @@ use hookgate_config::Order;
 use hookgate_store::breaker::{Availability, Breakers};
 use hookgate_store::job::Policy;
 use hookgate_store::registry::RoutingTable;
-use hookgate_store::sql::pick::{Group, Picked, Queue, Scan};
+use hookgate_store::sql::claim::{Group, Picked, Queue, Scan};
 use sqlx::PgConnection;
 
 use crate::active_handler::ActiveHandler;

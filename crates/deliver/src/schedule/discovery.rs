@@ -16,8 +16,8 @@ use arc_swap::ArcSwap;
 use hookgate_base::locked;
 use hookgate_store::breaker::EndpointKey;
 use hookgate_store::database::single;
-use hookgate_store::sql::due::{self, Declared, Found, Position, START};
-use hookgate_store::sql::pick::{Owner, Queue};
+use hookgate_store::sql::claim::{Owner, Queue};
+use hookgate_store::sql::queue::due::{self, Declared, Found, Position, START};
 use hookgate_store::tenant::NOBODY;
 use sqlx::PgConnection;
 

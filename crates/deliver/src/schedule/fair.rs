@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use hookgate_store::sql::pick::{Owner, Queue};
+use hookgate_store::sql::claim::{Owner, Queue};
 
 /// A claim tries at least this many sources, because some may have been emptied by other processes.
 const FEWEST_TRIED: usize = 128;

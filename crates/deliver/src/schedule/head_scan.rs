@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use hookgate_base::locked;
 use hookgate_store::database::{single, with_timeout};
 use hookgate_store::outage;
-use hookgate_store::sql::pick;
+use hookgate_store::sql::claim;
 
 use crate::Worker;
 use crate::schedule::low_water;
@@ -47,7 +47,7 @@ async fn read_fronts(worker: &Worker) -> sqlx::Result<Duration> {
     if marks.is_empty() {
         return Ok(Duration::ZERO);
     }
-    let (found, took) = pick::first_before(&mut *single(&worker.pool).await?, &marks).await?;
+    let (found, took) = claim::first_before(&mut *single(&worker.pool).await?, &marks).await?;
     let pause = low_water::rest_of_scout(took);
     let now = Instant::now();
     for ((active, (queue, _)), first) in owners.iter().zip(&marks).zip(&found) {

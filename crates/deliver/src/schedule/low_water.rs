@@ -14,7 +14,7 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
-use hookgate_store::sql::pick::Queue;
+use hookgate_store::sql::claim::Queue;
 
 /// The due time at which a scan from the front begins.
 pub(crate) const FRONT: DateTime<Utc> = DateTime::UNIX_EPOCH;

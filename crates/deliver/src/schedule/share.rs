@@ -12,7 +12,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use hookgate_store::sql::pick::Queue;
+use hookgate_store::sql::claim::Queue;
 
 /// The scheduling state of a handler's queues.
 #[derive(Debug)]

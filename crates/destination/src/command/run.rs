@@ -12,7 +12,7 @@ use hookgate_config::{ForwardSettings, Program, Reference, show_duration};
 use hookgate_deliver::handler::Interruption;
 use hookgate_net::masking::MaskedSecrets;
 use hookgate_net::{BoxError, Dialer, Failure, Refusal, Retry};
-use hookgate_store::sql::dead;
+use hookgate_store::sql::queue::dead;
 use tokio::io::AsyncWriteExt;
 use tokio::process::{ChildStdin, Command};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -104,7 +104,7 @@ impl Destination for Runner {
                   its output.]\n",
             );
         }
-        // By this, `store/sql/dead.rs` knows that it was a program which was cut off, also if it printed nothing.
+        // By this, `store/sql/queue/dead.rs` knows that it was a program which was cut off, also if it printed nothing.
         match &ended {
             _ if message.printed.text().is_some() => {}
             Err(CutShort::Deadline) => message

@@ -7,7 +7,7 @@ use chrono::{DateTime, SecondsFormat, Utc};
 use hookgate_config::builtin_source::{
     INCIDENT_ACKNOWLEDGED, INCIDENT_MUTED, INCIDENT_RESOLVED, SOURCE,
 };
-use hookgate_store::sql::incidents::Problem;
+use hookgate_store::sql::admin::incidents::Problem;
 use serde_json::{Value, json};
 use uuid::Uuid;
 

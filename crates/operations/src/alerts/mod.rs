@@ -18,7 +18,7 @@ use hookgate_config::builtin_source::SOURCE;
 use hookgate_deliver::handler::Handler;
 use hookgate_store::database::{Pools, begin, single, with_timeout};
 use hookgate_store::lookout::{Lookout, Sign};
-use hookgate_store::sql::incidents::{self, Problem};
+use hookgate_store::sql::admin::incidents::{self, Problem};
 use serde_json::Value;
 use sqlx::PgConnection;
 use uuid::Uuid;

@@ -9,7 +9,7 @@ use chrono::{DateTime, Utc};
 use hookgate_config::builtin_source::SOURCE;
 use hookgate_config::findings::{IncidentKind, kinds};
 use hookgate_store::database::{Pools, begin, polled, single};
-use hookgate_store::sql::incidents;
+use hookgate_store::sql::admin::incidents;
 use sha2::{Digest, Sha256};
 use sqlx::PgPool;
 use uuid::Uuid;

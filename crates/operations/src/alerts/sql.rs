@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
-use hookgate_store::sql::{notices, sql};
+use hookgate_store::sql::admin::notices;
+use hookgate_store::sql::sql;
 use serde_json::{Value, json};
 use sqlx::PgConnection;
 use sqlx::types::Json;

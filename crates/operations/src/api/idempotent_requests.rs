@@ -19,7 +19,7 @@ use hookgate_idempotency::Problem;
 use hookgate_idempotency::contract::{self, Covers, Taken};
 use hookgate_store::database::single;
 use hookgate_store::outage;
-use hookgate_store::sql::request_keys::{self as store, EarlierRequest};
+use hookgate_store::sql::admin::request_keys::{self as store, EarlierRequest};
 use http::StatusCode;
 use sha2::{Digest, Sha256};
 use tracing::Instrument;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use hookgate_base::sqlstate::ErrorClass;
 use hookgate_store::database;
-use hookgate_store::sql::session;
+use hookgate_store::sql::system::session;
 use sqlx::{PgConnection, PgPool, Postgres, Transaction};
 use tokio::sync::{Semaphore, SemaphorePermit};
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use chrono::{DateTime, NaiveDate, Utc};
 use hookgate_base::sealing::DataKey;
-use hookgate_store::sql::scope::may_be_held;
+use hookgate_store::sql::retention::scope::may_be_held;
 use hookgate_store::sql::{Statement, sql};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;

@@ -2,8 +2,8 @@
 
 use hookgate_base::counted;
 use hookgate_config::findings::kinds;
-use hookgate_store::sql::notices::{self, Notice};
-use hookgate_store::sql::streaks::{self, Doubted};
+use hookgate_store::sql::admin::notices::{self, Notice};
+use hookgate_store::sql::queue::streaks::{self, Doubted};
 use serde_json::json;
 use sqlx::PgConnection;
 

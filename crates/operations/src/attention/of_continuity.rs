@@ -2,8 +2,8 @@
 
 use hookgate_config::findings::kinds;
 use hookgate_receive::rejected::release::Receiving;
-use hookgate_store::sql::marks::{self, WentBack};
 use hookgate_store::sql::search::Stamp;
+use hookgate_store::sql::system::restore_counters::{self, WentBack};
 use serde_json::json;
 use sqlx::PgConnection;
 
@@ -35,7 +35,7 @@ pub(super) async fn went_back(conn: &mut PgConnection) -> sqlx::Result<Vec<Findi
             finding.info()
         }
     };
-    Ok(marks::went_back(conn)
+    Ok(restore_counters::went_back(conn)
         .await?
         .into_iter()
         .map(finding)

@@ -2,7 +2,7 @@
 
 use hookgate_config::findings::kinds;
 use hookgate_store::database::ownership::missing_privilege;
-use hookgate_store::sql::partitions;
+use hookgate_store::sql::retention::partitions;
 use serde_json::json;
 use sqlx::PgConnection;
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use hookgate_base::counted;
 use hookgate_config::findings::kinds;
 use hookgate_config::show_duration;
-use hookgate_store::sql::streaks::{self, Failing};
+use hookgate_store::sql::queue::streaks::{self, Failing};
 use serde_json::json;
 use sqlx::PgConnection;
 

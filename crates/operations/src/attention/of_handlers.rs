@@ -8,8 +8,8 @@ use std::time::Duration;
 use hookgate_base::counted;
 use hookgate_config::findings::kinds;
 use hookgate_config::{is_endpoint, show_duration};
-use hookgate_store::sql::open_calls::{self, Unsettled};
-use hookgate_store::sql::pauses;
+use hookgate_store::sql::effects::open_calls::{self, Unsettled};
+use hookgate_store::sql::queue::pauses;
 use serde_json::json;
 use sqlx::PgConnection;
 

@@ -10,7 +10,7 @@ use hookgate_config::show_duration;
 use hookgate_receive::intake::bucket::Inspector;
 use hookgate_receive::intake::{BucketReport, Leftover, LogStatus};
 use hookgate_receive::rejected::release::Receiving;
-use hookgate_store::sql::processes;
+use hookgate_store::sql::config::processes;
 use serde_json::json;
 use sqlx::PgConnection;
 

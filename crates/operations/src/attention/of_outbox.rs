@@ -5,7 +5,7 @@ use std::time::Duration;
 use hookgate_base::counted;
 use hookgate_config::findings::kinds;
 use hookgate_config::{OUTBOX, show_duration};
-use hookgate_store::sql::outbox;
+use hookgate_store::sql::requests::outbox;
 use serde_json::json;
 use sqlx::PgConnection;
 

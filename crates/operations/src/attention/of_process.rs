@@ -5,7 +5,9 @@ use std::time::Duration;
 use hookgate_base::counted;
 use hookgate_config::findings::kinds;
 use hookgate_deliver::recovery::stall;
-use hookgate_store::sql::{gaps, processes, workers};
+use hookgate_store::sql::config::processes;
+use hookgate_store::sql::gaps;
+use hookgate_store::sql::queue::workers;
 use serde_json::json;
 use sqlx::PgConnection;
 

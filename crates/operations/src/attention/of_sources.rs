@@ -8,7 +8,7 @@ use hookgate_config::findings::kinds;
 use hookgate_config::is_endpoint;
 use hookgate_receive::rejected::release::Receiving;
 use hookgate_receive::sql::misdirected::{self, Misdirected};
-use hookgate_store::sql::partitions;
+use hookgate_store::sql::retention::partitions;
 use serde_json::json;
 use sqlx::PgConnection;
 

@@ -2,8 +2,9 @@
 
 use hookgate_base::counted;
 use hookgate_config::findings::kinds;
-use hookgate_store::sql::processes::RUNNING;
-use hookgate_store::sql::{sql, tenants};
+use hookgate_store::sql::config::processes::RUNNING;
+use hookgate_store::sql::requests::tenants;
+use hookgate_store::sql::sql;
 use sqlx::{AssertSqlSafe, PgConnection};
 
 use super::Finding;

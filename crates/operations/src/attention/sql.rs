@@ -7,14 +7,14 @@ use std::time::Duration;
 use chrono::{DateTime, TimeDelta, Utc};
 use hookgate_config::OUTBOX;
 use hookgate_config::builtin_source::SOURCE;
-use hookgate_store::sql::holds::MAY_HAVE_RUN;
-use hookgate_store::sql::incidents::{Heard, are_wanted};
-use hookgate_store::sql::notices;
-use hookgate_store::sql::partitions::{first_id_at, now};
+use hookgate_store::sql::admin::incidents::{Heard, are_wanted};
+use hookgate_store::sql::admin::notices;
+use hookgate_store::sql::config::sources::under;
+use hookgate_store::sql::queue::holds::MAY_HAVE_RUN;
+use hookgate_store::sql::queue::unserved::TOLERATED;
+use hookgate_store::sql::retention::partitions::{first_id_at, now};
 use hookgate_store::sql::search::{EXAMINED, Stamp, state};
-use hookgate_store::sql::sources::under;
 use hookgate_store::sql::sql;
-use hookgate_store::sql::unserved::TOLERATED;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
 /// How long a death, a refusal or a conflict counts as recent.
@@ -408,7 +408,7 @@ pub(super) async fn unused_secrets(
 mod tests {
     use sqlx::Executor as _;
 
-    use hookgate_store::sql::configuration;
+    use hookgate_store::sql::config::configuration;
     use hookgate_store::sql::search::lookup;
     use hookgate_testkit::postgres::database;
 

@@ -29,7 +29,7 @@ use hookgate_store::database::{begin, polled, single, with_timeout};
 use hookgate_store::lease::{Lease, LeaseRow};
 use hookgate_store::lookout::{Lookout, Sign};
 use hookgate_store::outage;
-use hookgate_store::sql::audit::audit;
+use hookgate_store::sql::admin::audit::audit;
 use hookgate_store::sql::{DecodeRow, Statement};
 
 /// The pause between two rounds if there is nothing to do.

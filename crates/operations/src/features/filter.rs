@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 use chrono::TimeDelta;
 use hookgate_receive::routing::stored_keys;
 use hookgate_store::hashes::{NO_KEY, storable_key};
-use hookgate_store::sql::partitions::{first_id_at, now};
-use hookgate_store::sql::scope::{self, Scope};
+use hookgate_store::sql::requests::tenants;
+use hookgate_store::sql::retention::partitions::{first_id_at, now};
+use hookgate_store::sql::retention::scope::{self, Scope};
 use hookgate_store::sql::search::like;
 use hookgate_store::sql::search::scan::{Range, just_before};
-use hookgate_store::sql::tenants;
 use schemars::JsonSchema;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -339,7 +339,7 @@ pub(super) async fn read_tenants(
         operator,
         Range {
             after: Uuid::nil(),
-            last: hookgate_store::sql::partitions::first_id_at(changed_at),
+            last: hookgate_store::sql::retention::partitions::first_id_at(changed_at),
         },
     )
     .await

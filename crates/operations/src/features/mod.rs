@@ -41,7 +41,7 @@ pub(crate) mod trials;
 use clap::{ArgMatches, CommandFactory, FromArgMatches};
 use futures_util::future::LocalBoxFuture;
 use hookgate_config::declared_name;
-use hookgate_store::sql::registry;
+use hookgate_store::sql::config::registry;
 use sqlx::PgConnection;
 
 pub use self::filter::cli::Arriving;

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 
 use hookgate_store::database::{begin, single};
-use hookgate_store::sql::audit::audit;
-use hookgate_store::sql::configuration::{self as store, Announced, Limits};
-use hookgate_store::sql::registry;
+use hookgate_store::sql::admin::audit::audit;
+use hookgate_store::sql::config::configuration::{self as store, Announced, Limits};
+use hookgate_store::sql::config::registry;
 use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

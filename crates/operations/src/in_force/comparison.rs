@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 
 use hookgate_config::{Guards, ProcessRole};
 use hookgate_proxy::sql::proxies;
-use hookgate_store::sql::configuration::{self as store, Limits, StoredHandler, StoredSource};
-use hookgate_store::sql::registry::{HandlerRow, SourceRow};
+use hookgate_store::sql::config::configuration::{
+    self as store, Limits, StoredHandler, StoredSource,
+};
+use hookgate_store::sql::config::registry::{HandlerRow, SourceRow};
 use hookgate_store::sql::treatments::Treatment;
 use sqlx::PgConnection;
 

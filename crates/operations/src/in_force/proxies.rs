@@ -2,7 +2,7 @@
 
 use hookgate_config::Guards;
 use hookgate_proxy::sql::proxies as store;
-use hookgate_store::sql::audit::audit;
+use hookgate_store::sql::admin::audit::audit;
 use serde_json::json;
 use sqlx::PgConnection;
 

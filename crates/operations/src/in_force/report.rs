@@ -1,8 +1,9 @@
 //! Says what an operator must know about the configuration in force. The log, `reload` and `status` use these words.
 
 use hookgate_config::findings::kinds;
-use hookgate_store::sql::processes::{self, ProcessRow};
-use hookgate_store::sql::{configuration, partitions, renames};
+use hookgate_store::sql::config::processes::{self, ProcessRow};
+use hookgate_store::sql::config::{configuration, renames};
+use hookgate_store::sql::retention::partitions;
 use sqlx::PgConnection;
 
 use super::announcement;

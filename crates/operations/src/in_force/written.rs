@@ -10,10 +10,10 @@ use hookgate_config::{
 };
 use hookgate_providers::Provider;
 use hookgate_receive::credentials::secret_usage::usage_id_of;
-use hookgate_store::sql::configuration::{
+use hookgate_store::sql::config::configuration::{
     ARCHIVE, FOR_EVER, KEEP, LONG, Limits, RECEIPTS, REQUESTS, SHORT, SIZE, STANDARD, StoredSource,
 };
-use hookgate_store::sql::registry::{HandlerRow, SourceRow};
+use hookgate_store::sql::config::registry::{HandlerRow, SourceRow};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 

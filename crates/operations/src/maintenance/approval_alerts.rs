@@ -11,7 +11,7 @@ use hookgate_receive::rejected::release::Receiving;
 use hookgate_store::database::{begin, polled, single, with_timeout};
 use hookgate_store::lookout::{Lookout, Sign};
 use hookgate_store::outage;
-use hookgate_store::sql::incidents::{Problem, are_wanted};
+use hookgate_store::sql::admin::incidents::{Problem, are_wanted};
 use serde_json::json;
 use sqlx::PgPool;
 

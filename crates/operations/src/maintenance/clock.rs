@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 use chrono::{DateTime, Utc};
 use hookgate_store::database::{partition_creation, query, single};
 use hookgate_store::lookout::Seen;
-use hookgate_store::sql::{clock_corrections, partitions as days};
+use hookgate_store::sql::retention::partitions as days;
+use hookgate_store::sql::system::clock_corrections;
 use sqlx::PgPool;
 
 /// Clock jumps up to this size are ignored, because they delay jobs only briefly.

@@ -7,10 +7,14 @@ use std::time::{Duration, Instant};
 use chrono::TimeDelta;
 use hookgate_receive::sql::{calls, secret_uses};
 use hookgate_store::database::{query, single};
-use hookgate_store::sql::expired::{self, GUARDS};
-use hookgate_store::sql::partitions::{self, first_id_at};
-use hookgate_store::sql::receipts::origins;
-use hookgate_store::sql::{lanes, missing, objects, receipts, replays, restored};
+use hookgate_store::sql::admin::replays;
+use hookgate_store::sql::ordering::objects;
+use hookgate_store::sql::queue::lanes;
+use hookgate_store::sql::requests::receipts::origins;
+use hookgate_store::sql::requests::{missing, receipts};
+use hookgate_store::sql::retention::expired::{self, GUARDS};
+use hookgate_store::sql::retention::partitions::{self, first_id_at};
+use hookgate_store::sql::retention::restored;
 use sqlx::PgPool;
 use uuid::Uuid;
 

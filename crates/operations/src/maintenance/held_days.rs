@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use hookgate_base::sealing::DataKeys;
 use hookgate_receive::routing::stored_keys;
 use hookgate_store::database::{begin, single};
-use hookgate_store::sql::expired::Day;
-use hookgate_store::sql::restored;
+use hookgate_store::sql::retention::expired::Day;
+use hookgate_store::sql::retention::restored;
 use sqlx::PgPool;
 use uuid::Uuid;
 

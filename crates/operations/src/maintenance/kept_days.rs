@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use hookgate_store::sql::expired::Day;
+use hookgate_store::sql::retention::expired::Day;
 
 const DAILY: Duration = Duration::from_secs(24 * 3600);
 /// How often to look up which handlers' jobs still need expired partitions.

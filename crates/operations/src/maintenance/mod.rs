@@ -25,7 +25,7 @@ use hookgate_deliver::recovery::rescue::{self, Contact};
 use hookgate_store::database::{Pools, single, sparing, with_timeout};
 use hookgate_store::lookout::{Lookout, Sign};
 use hookgate_store::outage;
-use hookgate_store::sql::unserved;
+use hookgate_store::sql::queue::unserved;
 use sqlx::PgPool;
 use tokio::sync::Notify;
 

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use hookgate_store::database::{begin, query, single};
-use hookgate_store::sql::{endpoints, registry};
+use hookgate_store::sql::config::{endpoints, registry};
 use sqlx::PgPool;
 use uuid::Uuid;
 

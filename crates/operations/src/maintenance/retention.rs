@@ -10,8 +10,9 @@ use chrono::TimeDelta;
 use hookgate_base::sqlstate::ErrorClass;
 use hookgate_config::{Retention, RetentionClass};
 use hookgate_store::database::{begin, single};
-use hookgate_store::sql::expired::{self, Attachment, Day};
-use hookgate_store::sql::{configuration, erasures, partitions, restored};
+use hookgate_store::sql::config::configuration;
+use hookgate_store::sql::retention::expired::{self, Attachment, Day};
+use hookgate_store::sql::retention::{erasures, partitions, restored};
 use sqlx::{PgPool, Postgres, Transaction};
 use uuid::Uuid;
 

@@ -12,9 +12,12 @@ use hookgate_store::database::{
     Pools, begin, partition_creation, query, single, with_timeout, without_rows,
 };
 use hookgate_store::outage;
-use hookgate_store::sql::{
-    breakers, compensations, configuration, erasures, lanes, pages, refusals, request_keys, scripts,
-};
+use hookgate_store::sql::admin::request_keys;
+use hookgate_store::sql::config::{configuration, scripts};
+use hookgate_store::sql::effects::compensations;
+use hookgate_store::sql::queue::{breakers, lanes};
+use hookgate_store::sql::requests::refusals;
+use hookgate_store::sql::retention::{erasures, pages};
 use hookgate_telemetry as telemetry;
 use sqlx::PgPool;
 use tokio::sync::Notify;
@@ -208,7 +211,7 @@ pub(super) async fn run_forever(
             .run(
                 "files_seen",
                 query(pool, async |conn| {
-                    hookgate_store::sql::marks::note_files(conn, false).await
+                    hookgate_store::sql::system::restore_counters::note_files(conn, false).await
                 }),
             )
             .await;

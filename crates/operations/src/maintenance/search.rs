@@ -7,9 +7,11 @@ use std::time::{Duration, Instant};
 
 use chrono::TimeDelta;
 use hookgate_store::database::{acquire, begin, is_pooled, query, single, with_timeout};
+use hookgate_store::sql::ordering::ordering_keys;
+use hookgate_store::sql::retention::partitions;
 use hookgate_store::sql::search::days::{self, Index, Partition};
 use hookgate_store::sql::search::hours::{self, Due};
-use hookgate_store::sql::{ordering_keys, partitions, session};
+use hookgate_store::sql::system::session;
 use sqlx::PgPool;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::BoxFuture;
 use hookgate_base::sqlstate::ErrorClass;
 use hookgate_store::database::{query, single};
-use hookgate_store::sql::pages;
+use hookgate_store::sql::retention::pages;
 use sqlx::{PgConnection, PgPool};
 
 /// How long a step should take. A request for a lane that a step has locked waits for as long.

@@ -1,9 +1,9 @@
 //! Applies the filters of erasures and legal holds to deliveries that are in the archive. Their columns come as JSON, so
 //! that the same SQL selects them as selects those in Postgres.
 
-use hookgate_store::sql::erase::{Member, kind};
-use hookgate_store::sql::ordering_keys::{KEYS, Unread, is_unread, places};
-use hookgate_store::sql::scope::{Scope, covers, given, is_held};
+use hookgate_store::sql::ordering::ordering_keys::{KEYS, Unread, is_unread, places};
+use hookgate_store::sql::retention::erase::{Member, kind};
+use hookgate_store::sql::retention::scope::{Scope, covers, given, is_held};
 use hookgate_store::sql::sql;
 use serde_json::Value;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};

@@ -1,9 +1,9 @@
 //! Queries for the table `missed_jobs`: the events that missed a handler while another file was in force.
 
 use chrono::{DateTime, Utc};
+use hookgate_store::sql::admin::replays::Queued;
 use hookgate_store::sql::gaps::{Candidate, Gap};
-use hookgate_store::sql::place::Place;
-use hookgate_store::sql::replays::Queued;
+use hookgate_store::sql::ordering::place::Place;
 use hookgate_store::sql::search::Stamp;
 use hookgate_store::sql::sql;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use hookgate_store::sql::processes::{RECENT, RUNNING};
+use hookgate_store::sql::config::processes::{RECENT, RUNNING};
 use hookgate_store::sql::sql;
 use sqlx::{AssertSqlSafe, PgConnection};
 use uuid::Uuid;
@@ -79,7 +79,7 @@ pub(crate) async fn unneeded(
         ("refusals", "id"),
     ];
     let guards = guards.map(none_in).join(" and ");
-    let of_it = hookgate_store::sql::sources::under("e.template", "s.id");
+    let of_it = hookgate_store::sql::config::sources::under("e.template", "s.id");
     let query = format!(
         "select s.id from hookgate.sources s
           where s.id = any($1) and {guards}

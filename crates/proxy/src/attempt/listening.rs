@@ -7,7 +7,7 @@ use axum::body::Body;
 use bytes::Bytes;
 use hookgate_base::judge::{Extent, Meaning};
 use hookgate_net::http::response::gather;
-use hookgate_store::sql::notices;
+use hookgate_store::sql::admin::notices;
 use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
 use tokio::sync::{mpsc, oneshot};

@@ -4,7 +4,7 @@
 use hookgate_base::sealing::{DataKeys, TooLarge, Unopened};
 use hookgate_config::is_surely_secret;
 use hookgate_idempotency::contract::Kept;
-use hookgate_store::sql::data_keys;
+use hookgate_store::sql::requests::data_keys;
 use serde::{Deserialize, Serialize};
 use sqlx::PgConnection;
 use uuid::Uuid;

@@ -9,7 +9,7 @@ use hookgate_base::{Backoff, locked};
 use hookgate_config::Retention;
 use hookgate_store::database::{Pools, Replication, acquire, polled, query, single_on};
 use hookgate_store::outage;
-use hookgate_store::sql::configuration;
+use hookgate_store::sql::config::configuration;
 use sqlx::pool::PoolConnection;
 use sqlx::{PgConnection, PgPool, Postgres};
 use tokio::sync::{Mutex as AsyncMutex, oneshot};

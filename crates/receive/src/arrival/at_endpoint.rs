@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use hookgate_config::is_endpoint;
 use hookgate_store::registry::{RoutedSource, RoutingTable};
-use hookgate_store::sql::sources::OwnIds;
+use hookgate_store::sql::config::sources::OwnIds;
 
 use super::Arrival;
 use super::event::describe;

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
 use hookgate_store::database::single_on;
-use hookgate_store::sql::expired;
-use hookgate_store::sql::lanes::IDLE_LANE;
-use hookgate_store::sql::place::Place;
+use hookgate_store::sql::ordering::place::Place;
+use hookgate_store::sql::queue::lanes::IDLE_LANE;
+use hookgate_store::sql::retention::expired;
 use sqlx::{PgConnection, PgPool};
 
 use super::Arrival;

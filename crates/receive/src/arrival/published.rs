@@ -7,7 +7,7 @@ use hookgate_base::{headers, hops};
 use hookgate_providers::{Headers, Provider};
 use hookgate_store::hashes::{first_16, receipt_key, storable_key};
 use hookgate_store::object::EventObject;
-use hookgate_store::sql::outbox::Message;
+use hookgate_store::sql::requests::outbox::Message;
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 

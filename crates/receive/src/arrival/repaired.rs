@@ -12,9 +12,9 @@ use chrono::{DateTime, Utc};
 use hookgate_providers::{Event, Provider};
 use hookgate_store::database::single_on;
 use hookgate_store::registry::{RoutedSource, RoutingTable};
-use hookgate_store::sql::listed_order::{self, Recovered};
-use hookgate_store::sql::missing;
-use hookgate_store::sql::place::Place;
+use hookgate_store::sql::ordering::listed_order::{self, Recovered};
+use hookgate_store::sql::ordering::place::Place;
+use hookgate_store::sql::requests::missing;
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 

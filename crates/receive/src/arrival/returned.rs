@@ -2,9 +2,9 @@
 
 use chrono::TimeDelta;
 use hookgate_store::hashes::short_hash;
-use hookgate_store::sql::deliveries::Stored;
-use hookgate_store::sql::place::Place;
-use hookgate_store::sql::request_events::RequestEvent;
+use hookgate_store::sql::ordering::place::Place;
+use hookgate_store::sql::requests::deliveries::Stored;
+use hookgate_store::sql::requests::request_events::RequestEvent;
 use uuid::{Builder, Uuid};
 
 use super::event::ArrivedEvent;

@@ -7,8 +7,8 @@ use hookgate_config::OUTBOX;
 use hookgate_store::hashes::storable_key;
 use hookgate_store::new_job::JobOptions;
 use hookgate_store::registry::{RoutedSource, RoutingTable};
-use hookgate_store::sql::receipts::origins;
 use hookgate_store::sql::record::{NewDelivery, NewJob, NewReceipt, NewRows};
+use hookgate_store::sql::requests::receipts::origins;
 
 use super::Arrival;
 use super::event::ArrivedEvent;

@@ -11,8 +11,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 use chrono::{DateTime, Utc};
 use hookgate_base::sealing::{DataKeys, KeyId, Sealed};
 use hookgate_providers::Provider;
-use hookgate_store::sql::deliveries::Sender;
-use hookgate_store::sql::place::Place;
+use hookgate_store::sql::ordering::place::Place;
+use hookgate_store::sql::requests::deliveries::Sender;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 

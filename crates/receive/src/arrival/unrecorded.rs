@@ -3,7 +3,7 @@
 use hookgate_base::sealing::DataKeys;
 use hookgate_providers::Provider;
 use hookgate_store::registry::RoutingTable;
-use hookgate_store::sql::set_aside::Unrecorded;
+use hookgate_store::sql::retention::set_aside::Unrecorded;
 
 use super::Arrival;
 use crate::intake::StoredEntry;

@@ -50,8 +50,10 @@ pub use for_tool::{ForTool, NoState};
 use hookgate_store::database::{polled, query};
 use hookgate_store::hashes::receipt_key;
 use hookgate_store::outage;
+use hookgate_store::sql::queue::workers;
+use hookgate_store::sql::requests::receipts;
 use hookgate_store::sql::search::Stamp;
-use hookgate_store::sql::{receipts, storable, workers};
+use hookgate_store::sql::storable;
 pub(crate) use pointer::Pointer;
 use state::{CommandStatus, Lookup};
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use hookgate_config::{is_endpoint, show_duration};
 use hookgate_store::database::begin;
-use hookgate_store::sql::audit::audit;
-use hookgate_store::sql::endpoints;
+use hookgate_store::sql::admin::audit::audit;
+use hookgate_store::sql::config::endpoints;
 use serde_json::json;
 use sqlx::PgPool;
 

@@ -12,7 +12,7 @@ use hookgate_base::locked;
 use hookgate_store::database::{self, single};
 use hookgate_store::lookout::Lookout;
 use hookgate_store::outage;
-use hookgate_store::sql::partitions;
+use hookgate_store::sql::retention::partitions;
 use sqlx::PgPool;
 use uuid::{ContextV7, Timestamp, Uuid};
 

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hookgate_store::database::query;
-use hookgate_store::sql::{erase, missing, partitions};
+use hookgate_store::sql::requests::missing;
+use hookgate_store::sql::retention::{erase, partitions};
 use tokio::sync::Notify;
 
 use super::counts::Counts;

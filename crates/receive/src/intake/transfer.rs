@@ -9,7 +9,8 @@ use hookgate_config::is_endpoint;
 use hookgate_store::database::partition_creation::ensure_day;
 use hookgate_store::database::query;
 use hookgate_store::outage;
-use hookgate_store::sql::{endpoints, erasures, partitions};
+use hookgate_store::sql::config::endpoints;
+use hookgate_store::sql::retention::{erasures, partitions};
 use uuid::Uuid;
 
 use super::log::{LogEntry, StoredEntry};

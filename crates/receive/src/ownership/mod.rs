@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use hookgate_net::bucket::{BucketError, Standing};
 use hookgate_store::database::{Continuity, Pools, acquire, polled, query};
-use hookgate_store::sql::marks::{self, Whereabouts};
+use hookgate_store::sql::system::restore_counters::{self, Whereabouts};
 use sqlx::PgPool;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, timeout};
@@ -306,10 +306,10 @@ impl Ownership {
 
     async fn ask(&self, deed: Option<&Deed>) -> sqlx::Result<(Database, bool)> {
         let mut conn = acquire(&self.pool).await?;
-        let place: Whereabouts = marks::look(&mut conn).await?.1.place;
+        let place: Whereabouts = restore_counters::look(&mut conn).await?.1.place;
         let (cluster, timeline) = (
-            marks::cluster(&mut conn).await?,
-            marks::timeline(&mut conn).await?,
+            restore_counters::cluster(&mut conn).await?,
+            restore_counters::timeline(&mut conn).await?,
         );
         let here = Database {
             place,
@@ -318,7 +318,7 @@ impl Ownership {
             addresses: self.addresses.clone(),
         };
         let is_behind = match deed {
-            Some(deed) => marks::mark(&mut conn, deed.process).await? < deed.mark,
+            Some(deed) => restore_counters::mark(&mut conn, deed.process).await? < deed.mark,
             None => false,
         };
         Ok((here, is_behind))
@@ -344,7 +344,7 @@ impl Ownership {
     async fn note_behind(&self) -> sqlx::Result<()> {
         let (process, _) = self.continuity.mark();
         polled(query(&self.pool, async |conn| {
-            marks::note_behind(conn, process).await
+            restore_counters::note_behind(conn, process).await
         }))
         .await
     }

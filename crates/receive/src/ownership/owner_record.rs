@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use hookgate_store::sql::marks::Whereabouts;
+use hookgate_store::sql::system::restore_counters::Whereabouts;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 

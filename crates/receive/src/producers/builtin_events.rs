@@ -9,7 +9,7 @@ use hookgate_config::builtin_source::{PROVIDER, SOURCE};
 use hookgate_providers::{
     Headers, Provider, Request, Secret, Unsigned, Verdict, Verified, find, sign, verify,
 };
-use hookgate_store::sql::incidents::Heard;
+use hookgate_store::sql::admin::incidents::Heard;
 use uuid::Uuid;
 
 use crate::arrival::{Arrival, RawRequest, Verification};

@@ -12,7 +12,7 @@ use hookgate_base::headers::URL_KEY_REMOVED as KEY_REMOVED;
 use hookgate_providers::{Headers, Request, Unsigned, sign, signature_headers};
 use hookgate_store::database::query;
 use hookgate_store::hashes::receipt_key;
-use hookgate_store::sql::missing;
+use hookgate_store::sql::requests::missing;
 use tokio::time::Instant;
 use uuid::Uuid;
 

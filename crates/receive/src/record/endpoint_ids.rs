@@ -9,8 +9,8 @@ use std::sync::{Arc, PoisonError, RwLock};
 use hookgate_store::database::single_on;
 use hookgate_store::endpoint::EndpointState;
 use hookgate_store::registry::{RoutingTable, Subscription};
-use hookgate_store::sql::endpoints::EndpointRow;
-use hookgate_store::sql::sources::{self, OwnIds};
+use hookgate_store::sql::config::endpoints::EndpointRow;
+use hookgate_store::sql::config::sources::{self, OwnIds};
 use sqlx::{PgConnection, PgPool};
 
 use crate::arrival::Arrival;

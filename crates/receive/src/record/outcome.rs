@@ -7,7 +7,7 @@ use std::sync::Arc;
 use hookgate_config::declared_name;
 use hookgate_store::registry::{RoutedSource, RoutingTable};
 use hookgate_store::sql::record::RecordedRows;
-use hookgate_store::sql::repeats::Repeat;
+use hookgate_store::sql::requests::repeats::Repeat;
 use hookgate_telemetry as telemetry;
 use uuid::Uuid;
 

@@ -17,9 +17,9 @@ use hookgate_store::database::{
 use hookgate_store::offer::STALE;
 use hookgate_store::outage;
 use hookgate_store::registry::{self, RoutingTable};
-use hookgate_store::sql::receipts::of_objects;
 use hookgate_store::sql::record::{self as store, NewRows, RecordedRows};
-use hookgate_store::sql::scope;
+use hookgate_store::sql::requests::receipts::of_objects;
+use hookgate_store::sql::retention::scope;
 use hookgate_store::wake::Wake;
 use hookgate_telemetry as telemetry;
 use sqlx::pool::PoolConnection;

@@ -4,7 +4,7 @@
 use hookgate_base::sealing::DataKeys;
 use hookgate_providers::find;
 use hookgate_store::hashes::receipt_key;
-use hookgate_store::sql::{missing, refusals};
+use hookgate_store::sql::requests::{missing, refusals};
 use sqlx::PgConnection;
 use uuid::Uuid;
 

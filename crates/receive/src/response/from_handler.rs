@@ -13,7 +13,7 @@ use std::time::Duration;
 use hookgate_base::answers::{Answer, AnswerKey, Answers, Waited};
 use hookgate_base::sealing::DataKeys;
 use hookgate_store::database::Replication;
-use hookgate_store::sql::answers as store;
+use hookgate_store::sql::requests::answers as store;
 use hookgate_telemetry as telemetry;
 use sqlx::PgPool;
 use tokio::time::Instant;

@@ -9,8 +9,9 @@ use std::time::Duration;
 use axum::response::Response;
 use hookgate_base::answers::{Answer, AnswerKey, Waited};
 use hookgate_base::sealing::DataKeys;
-use hookgate_store::sql::cancel::{self, CancelNote};
-use hookgate_store::sql::{JobKey, answers, sql};
+use hookgate_store::sql::admin::cancel::{self, CancelNote};
+use hookgate_store::sql::requests::answers;
+use hookgate_store::sql::{JobKey, sql};
 use sqlx::PgConnection;
 
 use crate::arrival::Verification;

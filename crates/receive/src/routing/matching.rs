@@ -11,8 +11,8 @@ use hookgate_base::headers;
 use hookgate_providers::fields::Fields;
 use hookgate_providers::{Provider, Request, elements};
 use hookgate_store::registry::{RequestParts, Subscription};
-use hookgate_store::sql::deliveries::Stored;
-use hookgate_store::sql::request_events;
+use hookgate_store::sql::requests::deliveries::Stored;
+use hookgate_store::sql::requests::request_events;
 
 /// For each event, the subscriptions that take its type but whose condition filters it out. `array` is the pointer
 /// to a batch's array, or `None` if the request is one event.

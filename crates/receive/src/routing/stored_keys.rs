@@ -1,4 +1,4 @@
-//! Reads the ordering keys of stored requests, so that SQL can select requests by key (`store/sql/ordering_keys.rs`).
+//! Reads the ordering keys of stored requests, so that SQL can select requests by key (`store/sql/ordering/ordering_keys.rs`).
 //!
 //! A delivery lacks a handler's keys if it was stored before the handler was declared, or by an earlier release.
 //! Whoever selects by key reads such deliveries first. Keys are only added, so a key stays known after its handler has
@@ -15,12 +15,12 @@ use hookgate_providers::{Coding, Event, Placed, Provider, Request, find};
 use hookgate_store::database::{begin, query, single};
 use hookgate_store::hashes::storable_key;
 use hookgate_store::registry::{Placement, RequestParts};
-use hookgate_store::sql::deliveries::{self, Locked, Stored};
-use hookgate_store::sql::ordering_keys::{self as store, Unread};
-use hookgate_store::sql::refusals::{self, StoredRefusal};
+use hookgate_store::sql::ordering::ordering_keys::{self as store, Unread};
+use hookgate_store::sql::requests::deliveries::{self, Locked, Stored};
+use hookgate_store::sql::requests::refusals::{self, StoredRefusal};
+use hookgate_store::sql::requests::tenants;
 use hookgate_store::sql::search::hours;
 use hookgate_store::sql::search::scan::{self, Order, Range, Window};
-use hookgate_store::sql::tenants;
 use hookgate_store::tenant::{self, Tenants};
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};

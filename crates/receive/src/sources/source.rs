@@ -9,7 +9,7 @@ use hookgate_base::outbound::Network;
 use hookgate_config::{self as config, Rate, ReplayGuard};
 use hookgate_providers::Provider;
 use hookgate_store::endpoint::Hidden;
-use hookgate_store::sql::repeats::Guard;
+use hookgate_store::sql::requests::repeats::Guard;
 use http::HeaderValue;
 
 use crate::credentials::secrets::LiveSecrets;

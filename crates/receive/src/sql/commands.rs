@@ -4,11 +4,13 @@
 use chrono::{DateTime, Utc};
 use hookgate_base::answers::Answer;
 use hookgate_base::sealing::DataKeys;
-use hookgate_store::sql::answers::Decided;
-use hookgate_store::sql::attempts::may_have_acted;
-use hookgate_store::sql::derived_keys::of_job;
-use hookgate_store::sql::holds::MAY_HAVE_RUN;
-use hookgate_store::sql::{data_keys, durable_steps, sql};
+use hookgate_store::sql::effects::derived_keys::of_job;
+use hookgate_store::sql::effects::durable_steps;
+use hookgate_store::sql::queue::attempts::may_have_acted;
+use hookgate_store::sql::queue::holds::MAY_HAVE_RUN;
+use hookgate_store::sql::requests::answers::Decided;
+use hookgate_store::sql::requests::data_keys;
+use hookgate_store::sql::sql;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 

@@ -3,10 +3,10 @@
 use std::collections::HashSet;
 
 use chrono::{DateTime, Utc};
-use hookgate_store::sql::dead::sender_requeues;
-use hookgate_store::sql::deliveries::sorted_unique;
-use hookgate_store::sql::receipts::BODIES;
+use hookgate_store::sql::queue::dead::sender_requeues;
 use hookgate_store::sql::record::NewReceipt;
+use hookgate_store::sql::requests::deliveries::sorted_unique;
+use hookgate_store::sql::requests::receipts::BODIES;
 use hookgate_store::sql::sql;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;

@@ -4,8 +4,8 @@ use std::ops::Range;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
-use hookgate_store::sql::pages::ON_PAGES;
-use hookgate_store::sql::processes::RECENT;
+use hookgate_store::sql::config::processes::RECENT;
+use hookgate_store::sql::retention::pages::ON_PAGES;
 use hookgate_store::sql::search::Stamp;
 use hookgate_store::sql::sql;
 use serde::Serialize;

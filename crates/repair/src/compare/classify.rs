@@ -3,9 +3,11 @@
 use std::collections::{BTreeMap, HashSet};
 
 use chrono::{DateTime, Utc};
-use hookgate_store::sql::derived_keys::receipt_key;
-use hookgate_store::sql::missing::unknown;
-use hookgate_store::sql::{listed_order, notices, storable};
+use hookgate_store::sql::admin::notices;
+use hookgate_store::sql::effects::derived_keys::receipt_key;
+use hookgate_store::sql::ordering::listed_order;
+use hookgate_store::sql::requests::missing::unknown;
+use hookgate_store::sql::storable;
 use sqlx::PgConnection;
 use tracing::field::display;
 

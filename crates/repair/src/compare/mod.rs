@@ -10,7 +10,7 @@ use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
-use hookgate_store::sql::expired;
+use hookgate_store::sql::retention::expired;
 use sqlx::PgConnection;
 use sqlx::types::Json;
 use tracing::field::display;

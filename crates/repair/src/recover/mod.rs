@@ -10,8 +10,9 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::{Duration, Instant};
 
 use hookgate_receive::producers::fetched::{Admission, Fetched};
-use hookgate_store::sql::missing::stop_awaiting;
-use hookgate_store::sql::{listed_order, storable};
+use hookgate_store::sql::ordering::listed_order;
+use hookgate_store::sql::requests::missing::stop_awaiting;
+use hookgate_store::sql::storable;
 use sqlx::PgConnection;
 
 use crate::api::Webhook;

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
 use hookgate_store::lease::{Lease, LeaseRow};
-use hookgate_store::sql::partitions::{self, stamped_at};
-use hookgate_store::sql::processes::RUNNING;
-use hookgate_store::sql::{configuration, sql};
+use hookgate_store::sql::config::configuration;
+use hookgate_store::sql::config::processes::RUNNING;
+use hookgate_store::sql::retention::partitions::{self, stamped_at};
+use hookgate_store::sql::sql;
 use sqlx::types::Json;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;

@@ -8,7 +8,8 @@ use chrono::{DateTime, TimeDelta, Utc};
 use hookgate_base::condition::Pattern;
 use hookgate_config::Group;
 use hookgate_store::hashes::receipt_key;
-use hookgate_store::sql::{notices, storable};
+use hookgate_store::sql::admin::notices;
+use hookgate_store::sql::storable;
 use sqlx::PgConnection;
 
 use crate::api::client::ErrorKind;

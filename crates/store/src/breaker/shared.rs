@@ -22,7 +22,7 @@ use super::{Breaker, HealthReport, Policy, State, later};
 use crate::database::{begin, single, with_timeout};
 use crate::outage;
 use crate::sql::Token;
-use crate::sql::breakers::{self as store, Named};
+use crate::sql::queue::breakers::{self as store, Named};
 use crate::wake::Wake;
 
 /// How long cached breaker rows are used before they are read again. A change by another gateway takes up to this long

@@ -11,7 +11,7 @@ use hookgate_base::sqlstate::ErrorClass;
 use sqlx::PgConnection;
 
 use super::Unreplicated;
-use crate::sql::session;
+use crate::sql::system::session;
 
 /// Waits for `exchange`, or returns an I/O error after the timeout `within`. After a timeout, the database may or may
 /// not have executed the statement.

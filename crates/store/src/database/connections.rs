@@ -17,7 +17,7 @@ use sqlx::{AssertSqlSafe, ConnectOptions, Connection, Postgres, SqlSafeStr, Tran
 
 use super::client_timeouts::is_spent;
 use super::unchecked::{Spared, is_sparing};
-use crate::sql::session::{self, ONCE_BY_INDEX, setting};
+use crate::sql::system::session::{self, ONCE_BY_INDEX, setting};
 
 /// The settings of a pool's sessions.
 #[derive(Debug)]

@@ -26,8 +26,9 @@ use tokio::sync::watch;
 use uuid::Uuid;
 
 use super::{acquire, query};
-use crate::sql::marks::{self, Incarnation, Whereabouts};
-use crate::sql::{Statement, session};
+use crate::sql::Statement;
+use crate::sql::system::restore_counters::{self, Incarnation, Whereabouts};
+use crate::sql::system::session;
 
 /// The pause before a new connection looks again, if Postgres has refused the look.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -192,7 +193,7 @@ impl Continuity {
             State::Joined(known) => known,
         };
         let examined = async {
-            let (is_usable, found) = marks::look(conn).await?;
+            let (is_usable, found) = restore_counters::look(conn).await?;
             let is_same = found == known;
             if !is_usable || is_same && !is_thorough {
                 return Ok(is_usable);
@@ -231,7 +232,7 @@ impl Continuity {
         known: &Incarnation,
         found: &Incarnation,
     ) -> sqlx::Result<bool> {
-        match marks::confirm(conn, self.process, &known.place).await {
+        match restore_counters::confirm(conn, self.process, &known.place).await {
             // A full disk or a lock timeout must not keep the process from connecting.
             Err(sqlx::Error::Database(error)) => {
                 tracing::warn!(%error, "database.not_confirmed: approved jobs may need to be approved again");
@@ -255,18 +256,18 @@ impl Continuity {
 
     async fn loss(&self, conn: &mut PgConnection, checks_rows: bool) -> sqlx::Result<Option<Loss>> {
         let Known { mark, recorded, .. } = *locked(&self.known);
-        let stored = marks::mark(conn, self.process).await?;
+        let stored = restore_counters::mark(conn, self.process).await?;
         // The next mark may have been on its way when the delivery was recorded. Any later one vouches for it, also
         // once it has expired.
         if let Some((delivery, _)) = recorded.filter(|(_, then)| checks_rows && stored <= then + 1)
-            && !marks::has_delivery(conn, delivery).await?
+            && !restore_counters::has_delivery(conn, delivery).await?
         {
             return Ok(Some(Loss::Deliveries));
         }
 
         let newest_key = locked(&self.proxy_keys).back().copied();
         if let Some((key, _)) = newest_key.filter(|(_, then)| checks_rows && stored <= then + 1)
-            && !marks::has_proxy_key(conn, key).await?
+            && !restore_counters::has_proxy_key(conn, key).await?
         {
             return Ok(Some(Loss::Commits));
         }
@@ -283,7 +284,7 @@ impl Continuity {
 
     /// The statement of [`Self::raise`]. Pass its rows to [`Self::raised`] after the commit.
     pub fn raising(&self) -> Statement {
-        marks::raising(self.process, locked(&self.known).mark)
+        restore_counters::raising(self.process, locked(&self.known).mark)
     }
 
     pub fn raised(&self, rows: &[PgRow]) -> sqlx::Result<()> {
@@ -304,7 +305,7 @@ impl Continuity {
     pub async fn leave(&self, pool: &PgPool) -> sqlx::Result<()> {
         let (process, mark) = self.mark();
         query(pool, async |conn| {
-            marks::note_stopped(conn, process, mark).await
+            restore_counters::note_stopped(conn, process, mark).await
         })
         .await
     }
@@ -312,23 +313,23 @@ impl Continuity {
     /// Begins to join the database. Returns its incarnation, or `None` while it is being restored.
     pub async fn approach(&self, pool: &PgPool) -> sqlx::Result<Option<Incarnation>> {
         let mut conn = acquire(pool).await?;
-        let (_, found) = marks::look(&mut conn).await?;
+        let (_, found) = restore_counters::look(&mut conn).await?;
         let are_new =
             matches!(&*self.state.borrow(), State::Broken(former) if former.file != found.file);
-        Ok((!marks::is_being_restored(&mut conn, are_new).await?).then_some(found))
+        Ok((!restore_counters::is_being_restored(&mut conn, are_new).await?).then_some(found))
     }
 
     /// Lets the process use the database, which now has all that it relies on. Fails, as in an outage, if the database
     /// is no longer the one that [`Self::approach`] found. Returns what it has lost.
     pub async fn join(&self, pool: &PgPool, approached: Incarnation) -> sqlx::Result<Option<Loss>> {
         let joining = query(pool, async |conn| {
-            if marks::look(conn).await?.1 != approached {
+            if restore_counters::look(conn).await?.1 != approached {
                 return Err(io::Error::other("the database has changed meanwhile").into());
             }
             let loss = self.loss(conn, true).await?;
             let (process, last) = self.mark();
             Ok((
-                marks::set(
+                restore_counters::set(
                     conn,
                     process,
                     last,

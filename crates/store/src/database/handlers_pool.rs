@@ -20,7 +20,7 @@ use tokio::sync::oneshot;
 
 use super::connections::{begin_again, begin_with, is_pooled};
 use super::{SILENT, with_timeout};
-use crate::sql::session::{self, Commit};
+use crate::sql::system::session::{self, Commit};
 
 /// How long a connection is kept for a handler that has not asked yet.
 const LINGER: Duration = Duration::from_millis(5);

@@ -8,7 +8,8 @@ use sqlx::PgPool;
 use sqlx::migrate::{MigrateError, Migrator};
 
 use super::{begin, ownership, partition_creation, single};
-use crate::sql::{partitions, schema, session};
+use crate::sql::retention::partitions;
+use crate::sql::system::{schema, session};
 
 /// The schema migrations, which can't be reverted. For each migration, the docs say which locks it takes, and whether
 /// the previous release can still run afterwards.

@@ -8,7 +8,7 @@ use sqlx::{PgConnection, PgPool};
 
 use super::migrations::MIGRATIONS;
 use super::single;
-use crate::sql::schema::{self, Lacking};
+use crate::sql::system::schema::{self, Lacking};
 
 /// Returns a sentence that says what the session's role lacks and how to grant it, or `None` if it lacks nothing.
 pub async fn missing_privilege(conn: &mut PgConnection) -> sqlx::Result<Option<String>> {

@@ -4,7 +4,7 @@ use chrono::{Days, NaiveDate};
 use sqlx::PgPool;
 
 use super::{begin, single};
-use crate::sql::partitions as store;
+use crate::sql::retention::partitions as store;
 
 /// How many days in advance partitions are created. A webhook can't be stored without its day's partition. With three
 /// days, ingest continues even if maintenance is down for a weekend.

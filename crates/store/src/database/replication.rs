@@ -18,7 +18,7 @@ use chrono::{DateTime, Utc};
 use sqlx::{Connection, PgConnection, PgPool};
 
 use super::{polled, single, single_on, with_timeout};
-use crate::sql::replication::standing;
+use crate::sql::system::replication::standing;
 pub use fault::Unreplicated;
 use hookgate_base::Backoff;
 use hookgate_base::locked;

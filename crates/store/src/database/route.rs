@@ -30,7 +30,7 @@ pub use self::search::Addresses;
 use self::search::Search;
 use super::connections::OPERATOR;
 use super::with_timeout;
-use crate::sql::session;
+use crate::sql::system::session;
 use hookgate_base::Error;
 use hookgate_base::is_of_a_pooler;
 use hookgate_base::sqlstate::is_at_connection_limit;

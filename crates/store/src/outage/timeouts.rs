@@ -85,6 +85,6 @@ pub async fn examine(pool: PgPool) {
 async fn reach(pool: &PgPool) -> sqlx::Result<()> {
     let mut conn = PgConnection::connect_with(&pool.connect_options()).await?;
     // A pooler accepts connections without its server, so run a statement too.
-    crate::sql::session::may_write(&mut conn).await?;
+    crate::sql::system::session::may_write(&mut conn).await?;
     conn.close().await
 }

@@ -5,7 +5,7 @@ use hookgate_config::{Settings, SourceSettings};
 use sqlx::types::Json;
 
 use super::{RoutingTable, takes};
-use crate::sql::registry::{HandlerRow, Routing, Snapshot, SubscriptionRow};
+use crate::sql::config::registry::{HandlerRow, Routing, Snapshot, SubscriptionRow};
 
 /// No registry has this generation, so the database would record nothing that was routed by the guess.
 const NO_GENERATION: i64 = -1;

@@ -6,8 +6,8 @@ use hookgate_base::headers;
 use hookgate_base::unpack::{Packed, aside};
 use hookgate_providers::{Locate, Object, Placed, Places, Provider, Request, find, place};
 
-use crate::sql::deliveries::Stored;
-use crate::sql::registry::Routing;
+use crate::sql::config::registry::Routing;
+use crate::sql::requests::deliveries::Stored;
 
 impl Routing {
     /// How long an idle lane waits after its first job is recorded.

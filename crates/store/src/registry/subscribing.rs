@@ -7,8 +7,9 @@ use hookgate_config::sources_of;
 use sqlx::PgConnection;
 
 use super::{is_internal, matches};
-use crate::sql::registry::{self as store, Candidates, HandlerRow, Link, SourceRow};
-use crate::sql::{pauses, renames};
+use crate::sql::config::registry::{self as store, Candidates, HandlerRow, Link, SourceRow};
+use crate::sql::config::renames;
+use crate::sql::queue::pauses;
 
 /// Subscribes every handler that is not retired to the sources that it takes, whichever gateway declared them, and
 /// deactivates the other subscriptions. Returns whether anything changed.

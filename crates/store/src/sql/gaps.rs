@@ -8,9 +8,9 @@ use sqlx::types::Json;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
-use super::partitions::first_id_at;
-use super::processes::RUNNING;
-use super::registry::HandlerRow;
+use super::config::processes::RUNNING;
+use super::config::registry::HandlerRow;
+use super::retention::partitions::first_id_at;
 use super::search::like;
 use super::search::scan::{self, Order, Range, takes};
 use super::sql;

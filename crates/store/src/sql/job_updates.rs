@@ -11,8 +11,8 @@ use serde::ser::{Serialize, SerializeMap, Serializer};
 use sqlx::{FromRow, PgConnection, Row as _};
 use uuid::Uuid;
 
-use super::deliveries::PayloadRow;
-use super::jobs::Started;
+use super::queue::jobs::Started;
+use super::requests::deliveries::PayloadRow;
 use super::{ClaimTarget, JobKey, Token, sql, storable};
 use crate::job::{HELD, LaneTransition, Transition};
 
@@ -88,7 +88,7 @@ pub struct AttemptRow {
     /// Whether the attempt may have called another system, if the outcome and the status don't show that.
     pub called: Option<bool>,
     pub error: Option<String>,
-    /// A forward's script and its result, as [`super::scripts::Transformed`] has them.
+    /// A forward's script and its result, as [`super::config::scripts::Transformed`] has them.
     pub script: Option<Uuid>,
     pub sent: Option<Uuid>,
     /// What a command printed, in its stored form.
@@ -155,7 +155,7 @@ impl Applied {
 
 /// Applies these updates, at most one per claim. The result for an update is `None` if the update changed nothing. In
 /// that case, either the claim was lost, or another session has locked or just changed the lane. To find out which,
-/// call [`super::lanes::lock_held`], which waits for the lane's lock. If `logged` is false, no attempts are recorded.
+/// call [`super::queue::lanes::lock_held`], which waits for the lane's lock. If `logged` is false, no attempts are recorded.
 pub async fn apply(
     conn: &mut PgConnection,
     updates: &[&JobUpdate],

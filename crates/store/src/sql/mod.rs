@@ -1,91 +1,33 @@
 //! The statements that lock jobs or lanes, and those that several crates share. Each file covers one table, or one
 //! statement that spans several tables. A feature's own SQL lies in the feature's crate.
 //!
-//! Functions take `&mut PgConnection`, not a pool (except [`session::notify`]). The caller begins and commits the
+//! Functions take `&mut PgConnection`, not a pool (except [`system::session::notify`]). The caller begins and commits the
 //! transaction. Statements are written with `sql!`, and are not checked at compile time ([`statement`] says why). So
 //! every new function needs a test that runs it on Postgres.
 //!
 //! To avoid deadlocks, every transaction locks rows in this order: `dead` → `lanes` (sorted by key) → `jobs`. For the
 //! same reason, receipts are sorted before they are inserted.
 
-pub mod answers;
-pub mod attempts;
-pub mod audit;
-pub mod breakers;
-pub mod bursts;
-pub mod cancel;
-pub mod clock_corrections;
-pub mod compensations;
-pub mod configuration;
-pub mod data_keys;
-pub mod dead;
-pub mod decisions;
-pub mod deliveries;
-pub mod derived_keys;
-pub mod discarded_steps;
-pub mod due;
-pub mod durable_steps;
-pub mod endpoints;
-pub mod erase;
-pub mod erasures;
-pub mod expired;
-pub mod gaps;
-pub mod handler_tx;
-pub mod handover;
-pub mod holds;
-pub mod incidents;
+// The main path.
+pub mod claim;
 pub mod job_updates;
-pub mod jobs;
-pub mod lane_actions;
-pub mod lanes;
-pub mod listed_order;
-pub mod marks;
-pub mod missing;
-pub mod newest;
-pub mod notices;
-pub mod objects;
-pub mod once;
-pub mod open_calls;
-pub mod ordering_keys;
-pub mod outbox;
-pub mod pages;
-pub mod partitions;
-pub mod pauses;
-pub mod pick;
-pub mod place;
-pub mod processes;
-pub mod pulled;
-pub mod readings;
-pub mod receipts;
 pub mod record;
-pub mod refusals;
-pub mod registry;
-pub mod renames;
-pub mod repeats;
-pub mod replays;
-pub(crate) mod replication;
-pub mod request_events;
-pub mod request_keys;
-pub mod restored;
+
+// Everything else, by topic.
+pub mod admin;
+pub mod config;
+pub mod effects;
+pub mod gaps;
+pub mod ordering;
+pub mod queue;
+pub mod readings;
+pub mod requests;
+pub mod retention;
 mod rivals;
-pub(crate) mod schema;
-pub mod scope;
-pub mod scripts;
 pub mod search;
-pub mod session;
-pub mod set_aside;
-pub(crate) mod signs;
-pub mod sources;
 mod statement;
-pub mod streaks;
-pub mod stretches;
-pub mod superseded;
-pub mod tenants;
-pub mod ties;
+pub mod system;
 pub mod treatments;
-pub mod unserved;
-pub mod waiting;
-pub mod workers;
 
 use sqlx::FromRow;
 use uuid::Uuid;

@@ -8,10 +8,10 @@ use chrono::{DateTime, Utc};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
+use super::config::processes::RUNNING;
 use super::gaps::{Period, REMEMBERED};
-use super::processes::RUNNING;
+use super::retention::scope::is_held;
 use super::rivals::Rivals;
-use super::scope::is_held;
 use super::sql;
 
 const READINGS: Rivals = Rivals {
@@ -123,7 +123,7 @@ pub async fn lock_given_up(
         .await
 }
 
-/// Ends a reading's period, and keeps its keys and versions apart from later ones (see [`super::lanes::take`]). The caller
+/// Ends a reading's period, and keeps its keys and versions apart from later ones (see [`super::queue::lanes::take`]). The caller
 /// has locked the registry.
 pub async fn begin_search(conn: &mut PgConnection, reading: &GivenUp) -> sqlx::Result<()> {
     let query = "\

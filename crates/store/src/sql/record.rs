@@ -17,13 +17,14 @@ use uuid::Uuid;
 
 pub use self::offer::{Offer, Taken};
 use self::statement::Needs;
-use super::deliveries::Sender;
-use super::jobs::Job;
-use super::place::Place;
-use super::repeats::{Guard, Repeat};
-use super::request_events::RequestEvents;
-use super::sources::OwnIds;
-use super::{LaneKey, Statement, receipts};
+use super::config::sources::OwnIds;
+use super::ordering::place::Place;
+use super::queue::jobs::Job;
+use super::requests::deliveries::Sender;
+use super::requests::receipts;
+use super::requests::repeats::{Guard, Repeat};
+use super::requests::request_events::RequestEvents;
+use super::{LaneKey, Statement};
 
 /// The rows of the requests that are recorded together. `Debug` is not implemented, because they contain payloads.
 #[derive(Default)]
@@ -129,8 +130,8 @@ impl NewJob {
     }
 
     /// The queue of first attempts that the job joins.
-    pub fn queue(&self) -> super::pick::Queue {
-        super::pick::Queue {
+    pub fn queue(&self) -> super::claim::Queue {
+        super::claim::Queue {
             subscription: self.subscription,
             tenant_key: self.tenant_key,
             class: 0,

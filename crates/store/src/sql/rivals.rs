@@ -5,7 +5,7 @@
 
 use sqlx::{AssertSqlSafe, PgConnection};
 
-use super::processes::has_mark;
+use super::config::processes::has_mark;
 use super::sql;
 
 /// A table with the columns `mark` and `has_rival`.

@@ -85,7 +85,7 @@ pub fn state(of: Option<&str>) -> String {
                   where x.retention = d.retention and x.delivery = d.id and {counts}
                   group by x.event
                  having bool_or(x.outcome = 'unhandled') and not bool_or(x.outcome in {}))",
-        super::attempts::FINAL_OUTCOMES
+        super::queue::attempts::FINAL_OUTCOMES
     );
 
     format!(

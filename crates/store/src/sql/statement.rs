@@ -26,7 +26,7 @@ use sqlx::{
 };
 
 use super::JobKey;
-use super::scope::Scope;
+use super::retention::scope::Scope;
 
 /// Makes a [`Statement`] from its text and the arguments for `$1`, `$2` and so on. A [`JobKey`] fills four
 /// parameters, and a [`Scope`] seven.
@@ -68,7 +68,7 @@ impl Argument<'_> for JobKey {
     }
 }
 
-/// Fills the seven parameters of [`super::scope::given`].
+/// Fills the seven parameters of [`super::retention::scope::given`].
 impl Argument<'_> for &Scope {
     fn bind_to(self, statement: Statement) -> Statement {
         let Scope {

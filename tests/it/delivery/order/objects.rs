@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use hookgate::{Gateway, HandlerError, Named, Order, on};
-use hookgate_store::sql::objects;
+use hookgate_store::sql::ordering::objects;
 use serde_json::{Value, json};
 use uuid::Uuid;
 

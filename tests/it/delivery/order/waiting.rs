@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use hookgate::{HandlerError, Order};
-use hookgate_store::sql::clock_corrections::CORRECTIONS;
+use hookgate_store::sql::system::clock_corrections::CORRECTIONS;
 use serde_json::Value;
 
 use super::{Scene, outcomes};

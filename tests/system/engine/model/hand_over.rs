@@ -16,7 +16,7 @@ use hookgate_deliver::internal::*;
 use hookgate_deliver::introduce;
 use hookgate_store::offer::STALE;
 use hookgate_store::registry;
-use hookgate_store::sql::place::Place;
+use hookgate_store::sql::ordering::place::Place;
 use hookgate_store::sql::record::{self, NewRows};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};

@@ -248,7 +248,7 @@ pub(super) fn handlers(policy: Policy) -> Vec<Handler> {
 }
 
 /// The handlers' rows in the registry.
-pub(super) fn rows(policy: Policy) -> Vec<hookgate_store::sql::registry::HandlerRow> {
+pub(super) fn rows(policy: Policy) -> Vec<hookgate_store::sql::config::registry::HandlerRow> {
     handlers(policy).iter().map(Handler::row).collect()
 }
 

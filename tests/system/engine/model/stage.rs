@@ -26,9 +26,10 @@ use hookgate_receive::record::write::Writer;
 use hookgate_store::database::ENGINE;
 use hookgate_store::hashes::lane;
 use hookgate_store::registry::{self, RoutingTable};
-use hookgate_store::sql::registry::SourceRow;
-use hookgate_store::sql::session::BY_INDEX;
-use hookgate_store::sql::{JobKey, LaneKey, partitions};
+use hookgate_store::sql::config::registry::SourceRow;
+use hookgate_store::sql::retention::partitions;
+use hookgate_store::sql::system::session::BY_INDEX;
+use hookgate_store::sql::{JobKey, LaneKey};
 use hookgate_store::wake::Wake;
 
 const SECRET: &str = "whsec_of_the_model";

@@ -225,7 +225,7 @@ impl<'s> World<'s> {
                     .execute(&mut self.stage.observer)
                     .await
                     .map_err(text)?;
-                store::lanes::purge_idle(
+                store::queue::lanes::purge_idle(
                     &mut self.stage.observer,
                     0..1 << 20,
                     (Duration::ZERO, Duration::ZERO),

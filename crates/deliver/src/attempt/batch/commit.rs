@@ -2,8 +2,10 @@
 
 use hookgate_store::database::with_timeout;
 use hookgate_store::outage;
+use hookgate_store::sql::effects::handler_tx;
 use hookgate_store::sql::job_updates::{Applied, JobUpdate};
-use hookgate_store::sql::{ClaimTarget, LaneKey, handler_tx, lanes};
+use hookgate_store::sql::queue::lanes;
+use hookgate_store::sql::{ClaimTarget, LaneKey};
 use sqlx::{Postgres, Transaction};
 
 use super::{Member, Ran};

@@ -1,7 +1,7 @@
 //! Makes a batch of a lane's running job and the jobs right behind it, so that one busy key gains from batches too.
 //!
 //! The jobs end in their order. A failure that one event may have caused halves the batch, and the jobs behind the one
-//! that fails alone return to the queue. Each job has a claim of its own meanwhile (`store/sql/stretches.rs`), so whatever
+//! that fails alone return to the queue. Each job has a claim of its own meanwhile (`store/sql/queue/lane_batches.rs`), so whatever
 //! this module can't store is requeued by `unclaim::sweep` or by crash recovery.
 
 use std::sync::Arc;
@@ -12,9 +12,11 @@ use hookgate_store::database::{begin, single, with_timeout};
 use hookgate_store::job::{Death, Outcome, Transition};
 use hookgate_store::outage;
 use hookgate_store::sql::job_updates::{Applied, JobUpdate};
-use hookgate_store::sql::jobs::Job;
-use hookgate_store::sql::lanes::{self, Sequence};
-use hookgate_store::sql::{ClaimTarget, JobKey, LaneKey, deliveries, stretches};
+use hookgate_store::sql::queue::jobs::Job;
+use hookgate_store::sql::queue::lane_batches;
+use hookgate_store::sql::queue::lanes::{self, Sequence};
+use hookgate_store::sql::requests::deliveries;
+use hookgate_store::sql::{ClaimTarget, JobKey, LaneKey};
 
 use super::lead::{for_all, may_split};
 use super::ready::{Ready, prepare};
@@ -217,7 +219,7 @@ impl<'w> Attempt<'w> {
         let token = self.claim.token;
         let is_held = lanes::lock_held(&mut tx, lane, token).await?;
         let started = if is_held {
-            stretches::start(&mut tx, lane, keys, token, self.tried_behind()).await?
+            lane_batches::start(&mut tx, lane, keys, token, self.tried_behind()).await?
         } else {
             0
         };

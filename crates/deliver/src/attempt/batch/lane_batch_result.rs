@@ -4,9 +4,11 @@ use hookgate_base::sqlstate::ErrorClass;
 use hookgate_store::database::{begin, with_timeout};
 use hookgate_store::job::{Outcome, Transition};
 use hookgate_store::outage;
+use hookgate_store::sql::effects::handler_tx;
 use hookgate_store::sql::job_updates::{Applied, JobUpdate};
-use hookgate_store::sql::jobs::Job;
-use hookgate_store::sql::{ClaimTarget, JobKey, LaneKey, handler_tx, lanes, stretches};
+use hookgate_store::sql::queue::jobs::Job;
+use hookgate_store::sql::queue::{lane_batches, lanes};
+use hookgate_store::sql::{ClaimTarget, JobKey, LaneKey};
 use sqlx::{Postgres, Transaction};
 
 use super::lane_batch::Stretch;
@@ -181,14 +183,14 @@ impl<'w> Attempt<'w> {
             });
         let unhandled = unhandled.into_iter().filter_map(own).count();
         if unhandled > 0 {
-            stretches::leave_unhandled(tx, lane, unhandled as i64).await?;
+            lane_batches::leave_unhandled(tx, lane, unhandled as i64).await?;
         }
         let leaving: Vec<JobKey> = others.into_iter().filter_map(own).collect();
         if !leaving.is_empty() {
             let die = updates
                 .iter()
                 .any(|update| matches!(update.job, Some((_, Transition::Dead(_)))));
-            stretches::leave(tx, lane, &leaving, die).await?;
+            lane_batches::leave(tx, lane, &leaving, die).await?;
         }
         let mut applied = savepoints::apply(tx, &updates.iter().collect::<Vec<_>>()).await?;
         let count = applied.iter().flatten().count();

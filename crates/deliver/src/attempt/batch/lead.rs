@@ -10,9 +10,10 @@ use std::time::{Duration, Instant};
 use chrono::Utc;
 use hookgate_store::database::{single, with_timeout};
 use hookgate_store::job::Outcome;
+use hookgate_store::sql::JobKey;
 use hookgate_store::sql::job_updates::Applied;
-use hookgate_store::sql::jobs::Job;
-use hookgate_store::sql::{JobKey, jobs};
+use hookgate_store::sql::queue::jobs;
+use hookgate_store::sql::queue::jobs::Job;
 use hookgate_telemetry::traces::SpanContext;
 
 use super::gathering::Forming;

@@ -21,9 +21,9 @@ use hookgate_base::handler_protocol::UnhandledJobs;
 use hookgate_store::database::without_rows;
 use hookgate_store::job::{self, Outcome, Transition};
 use hookgate_store::outage;
-use hookgate_store::sql::deliveries::PayloadRow;
 use hookgate_store::sql::job_updates::{Applied, JobUpdate};
-use hookgate_store::sql::jobs::Job;
+use hookgate_store::sql::queue::jobs::Job;
+use hookgate_store::sql::requests::deliveries::PayloadRow;
 use hookgate_telemetry::traces::SpanContext;
 use tokio::sync::oneshot;
 

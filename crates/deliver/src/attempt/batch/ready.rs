@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use hookgate_store::sql::jobs::Job;
+use hookgate_store::sql::queue::jobs::Job;
 use hookgate_telemetry::traces::{SpanContext, Tracer};
 
 use super::Ran;

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use hookgate_store::job::{self, Policy};
-use hookgate_store::sql::jobs::Job;
+use hookgate_store::sql::queue::jobs::Job;
 
 use crate::handler::Batch;
 

@@ -7,7 +7,9 @@ use hookgate_base::locked;
 use hookgate_store::breaker::names;
 use hookgate_store::database::single;
 use hookgate_store::job::Outcome;
-use hookgate_store::sql::{attempts, derived_keys as keys, holds, notices};
+use hookgate_store::sql::admin::notices;
+use hookgate_store::sql::effects::derived_keys as keys;
+use hookgate_store::sql::queue::{attempts, holds};
 use uuid::Uuid;
 
 use crate::handler::{Context, Delivery, Dependency, HandlerError, HandlerKind};

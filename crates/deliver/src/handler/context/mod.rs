@@ -25,7 +25,7 @@ use hookgate_base::answers::Answer;
 use hookgate_base::handler_protocol::UnhandledJobs;
 use hookgate_store::breaker::Breakers;
 use hookgate_store::database::{Continuity, HandlersPool};
-use hookgate_store::sql::scripts::Transformed;
+use hookgate_store::sql::config::scripts::Transformed;
 use hookgate_store::sql::{JobKey, Token};
 use hookgate_telemetry::traces::SpanContext;
 pub use interruption::Interruption;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use hookgate_store::database::begin_with;
 use hookgate_store::outage;
-use hookgate_store::sql::{derived_keys as keys, handler_tx, once};
+use hookgate_store::sql::effects::{derived_keys as keys, handler_tx, once};
 use sqlx::postgres::{PgConnection, Postgres};
 
 use crate::handler::{Context, HandlerError, Journal};

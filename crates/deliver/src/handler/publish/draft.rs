@@ -2,7 +2,7 @@
 
 use hookgate_base::hops;
 use hookgate_config::OUTBOX;
-use hookgate_store::sql::outbox::Message;
+use hookgate_store::sql::requests::outbox::Message;
 use uuid::Uuid;
 
 use crate::handler::message_ids::{MessageContent, MessageIds};

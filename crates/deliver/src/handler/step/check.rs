@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use hookgate_base::lookup_wait;
-use hookgate_store::sql::durable_steps::{StepRequest, StepState};
-use hookgate_store::sql::outbox::Message;
+use hookgate_store::sql::effects::durable_steps::{StepRequest, StepState};
+use hookgate_store::sql::requests::outbox::Message;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};

@@ -1,7 +1,7 @@
 //! Reads what a person has decided about a durable step whose call may or may not have taken effect.
 
 use hookgate_store::database::single;
-use hookgate_store::sql::decisions::{self, Decided};
+use hookgate_store::sql::effects::decisions::{self, Decided};
 use serde::de::DeserializeOwned;
 use uuid::Uuid;
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use hookgate_config::show_duration;
-use hookgate_store::sql::durable_steps::Begun;
+use hookgate_store::sql::effects::durable_steps::Begun;
 use uuid::Uuid;
 
 use super::decided::CHOICES;

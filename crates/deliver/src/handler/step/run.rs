@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use hookgate_base::lookup_wait;
 use hookgate_store::job::Outcome;
-use hookgate_store::sql::compensations::Undoing;
-use hookgate_store::sql::decisions::Decided;
-use hookgate_store::sql::derived_keys as keys;
-use hookgate_store::sql::durable_steps::{Left, StepRequest, StepState};
+use hookgate_store::sql::effects::compensations::Undoing;
+use hookgate_store::sql::effects::decisions::Decided;
+use hookgate_store::sql::effects::derived_keys as keys;
+use hookgate_store::sql::effects::durable_steps::{Left, StepRequest, StepState};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use uuid::Uuid;

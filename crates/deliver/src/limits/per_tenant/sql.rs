@@ -1,6 +1,6 @@
 //! Reads what tenants use of a handler, and writes the table `tenant_buckets`. A full bucket needs no row.
 
-use hookgate_store::sql::pick::Owner;
+use hookgate_store::sql::claim::Owner;
 use hookgate_store::sql::sql;
 use hookgate_store::tenant::TenantKey;
 use sqlx::{FromRow, PgConnection};

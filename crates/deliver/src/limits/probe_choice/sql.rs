@@ -1,7 +1,7 @@
 //! Queries for the jobs that could be a circuit breaker's probe.
 
 use chrono::{DateTime, Utc};
-use hookgate_store::sql::pick::Queue;
+use hookgate_store::sql::claim::Queue;
 use hookgate_store::sql::{JobKey, LaneKey, sql};
 use hookgate_store::tenant::TenantKey;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};

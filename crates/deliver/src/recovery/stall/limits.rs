@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 
 use hookgate_base::locked;
 use hookgate_store::database::{polled, single};
-use hookgate_store::sql::{notices, unserved};
+use hookgate_store::sql::admin::notices;
+use hookgate_store::sql::queue::unserved;
 use sqlx::PgPool;
 
 use super::Stage;

@@ -3,7 +3,7 @@
 use hookgate_proxy::keys::{derived_twin, name};
 use hookgate_proxy::sql::proxy_keys;
 use hookgate_store::database::begin;
-use hookgate_store::sql::audit::audit;
+use hookgate_store::sql::admin::audit::audit;
 use hookgate_store::sql::search::Stamp;
 use serde_json::json;
 

@@ -16,10 +16,11 @@ use hookgate_base::handler_protocol::LONGEST_RESULT;
 use hookgate_base::sealing::DataKeys;
 use hookgate_store::database::{begin, single};
 use hookgate_store::envelope::in_ascii;
-use hookgate_store::sql::audit::audit;
-use hookgate_store::sql::cancel::{self, CancelNote};
-use hookgate_store::sql::holds::{self as store, Hold};
-use hookgate_store::sql::{answers, compensations, decisions};
+use hookgate_store::sql::admin::audit::audit;
+use hookgate_store::sql::admin::cancel::{self, CancelNote};
+use hookgate_store::sql::effects::{compensations, decisions};
+use hookgate_store::sql::queue::holds::{self as store, Hold};
+use hookgate_store::sql::requests::answers;
 use serde_json::json;
 use sqlx::{PgConnection, PgPool};
 

@@ -15,8 +15,8 @@ use hookgate_proxy::keys::stored;
 use hookgate_proxy::sql::proxy_holds::{self as store, Hold};
 use hookgate_proxy::sql::proxy_keys::{self, End, Parked};
 use hookgate_store::database::{begin, single};
-use hookgate_store::sql::audit::audit;
-use hookgate_store::sql::configuration;
+use hookgate_store::sql::admin::audit::audit;
+use hookgate_store::sql::config::configuration;
 use serde_json::json;
 use sqlx::{PgConnection, PgPool};
 

@@ -5,7 +5,7 @@ use hookgate_deliver::handler::pull;
 use hookgate_proxy::sql::proxy_holds;
 use hookgate_store::database::query;
 use hookgate_store::database::single;
-use hookgate_store::sql::partitions::first_id_at;
+use hookgate_store::sql::retention::partitions::first_id_at;
 use serde_json::{Value, json};
 
 use super::api::{

@@ -5,12 +5,13 @@ use base64::prelude::BASE64_STANDARD;
 use hookgate_base::sealing::DataKeys;
 use hookgate_proxy::keys::stored::{self, Shown};
 use hookgate_proxy::sql::proxy_holds::{UNSENT, WAITS};
-use hookgate_store::sql::holds::MAY_HAVE_RUN;
-use hookgate_store::sql::scope::selects_by_name;
-use hookgate_store::sql::scope::serves;
+use hookgate_store::sql::queue::holds::MAY_HAVE_RUN;
+use hookgate_store::sql::requests::data_keys;
+use hookgate_store::sql::requests::tenants;
+use hookgate_store::sql::retention::scope::selects_by_name;
+use hookgate_store::sql::retention::scope::serves;
 use hookgate_store::sql::search::Stamp;
-use hookgate_store::sql::tenants;
-use hookgate_store::sql::{data_keys, sql};
+use hookgate_store::sql::sql;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 

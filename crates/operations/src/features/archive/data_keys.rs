@@ -3,7 +3,7 @@
 //! An object names its keys by number. In a database that has adopted the object, they may have other numbers.
 
 use hookgate_base::sealing::{Cipher, DataKeys, SealedRequest, Unopened, missing_key};
-use hookgate_store::sql::data_keys;
+use hookgate_store::sql::requests::data_keys;
 use sqlx::PgConnection;
 
 use crate::archive::Record;

@@ -22,7 +22,7 @@ use crate::archive::{Archive, ArchiveError, Object, Record, computed};
 use api::Discarded;
 pub(super) use data_keys::cipher_of;
 use hookgate_store::database::{begin, single};
-use hookgate_store::sql::audit::audit;
+use hookgate_store::sql::admin::audit::audit;
 pub(super) use lookup::or_archived;
 pub(crate) use restore::reattach;
 pub use restore::run;

@@ -6,7 +6,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use chrono::NaiveDate;
 use hookgate_config::parse_duration;
-use hookgate_store::sql::partitions::stamped_at;
+use hookgate_store::sql::retention::partitions::stamped_at;
 use uuid::Uuid;
 
 use super::api::{

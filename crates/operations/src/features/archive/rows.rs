@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use hookgate_base::sealing::{DataKeys, missing_key, renumbered_text};
 use hookgate_store::database::{begin, single};
 use hookgate_store::hashes::{NO_KEY, lane, receipt_key};
-use hookgate_store::sql::restored::rows::{self as store, JsonRows};
+use hookgate_store::sql::retention::restored::rows::{self as store, JsonRows};
 use serde_json::{Value, json};
 use sqlx::{PgConnection, PgPool};
 

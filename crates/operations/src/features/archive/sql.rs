@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use chrono::NaiveDate;
 use hookgate_base::sealing::DataKey;
-use hookgate_store::sql::expired::Day;
-use hookgate_store::sql::partitions::{CLASSES, stamped_at};
-use hookgate_store::sql::restored::KEEPS;
-use hookgate_store::sql::scope::may_be_held;
+use hookgate_store::sql::retention::expired::Day;
+use hookgate_store::sql::retention::partitions::{CLASSES, stamped_at};
+use hookgate_store::sql::retention::restored::KEEPS;
+use hookgate_store::sql::retention::scope::may_be_held;
 use hookgate_store::sql::sql;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
@@ -409,7 +409,7 @@ pub(super) async fn import_key(
         &key.key_id,
         &key.sealed,
         day,
-        hookgate_store::sql::data_keys::new_number()
+        hookgate_store::sql::requests::data_keys::new_number()
     )
     .run(tx)
     .await

@@ -6,8 +6,8 @@ use std::time::Instant;
 
 use hookgate_base::sealing::DataKeys;
 use hookgate_receive::routing::matching;
-use hookgate_store::sql::deliveries::{self, Stored};
-use hookgate_store::sql::replays::{self, ExistingJob};
+use hookgate_store::sql::admin::replays::{self, ExistingJob};
+use hookgate_store::sql::requests::deliveries::{self, Stored};
 use hookgate_store::sql::search::scan::Window;
 use sqlx::PgConnection;
 use uuid::Uuid;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use hookgate_base::sealing::DataKeys;
-use hookgate_store::sql::ordering_keys::without_jit;
+use hookgate_store::sql::ordering::ordering_keys::without_jit;
 use hookgate_store::sql::search::scan::Range;
 use sqlx::PgConnection;
 

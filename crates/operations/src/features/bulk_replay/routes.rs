@@ -2,7 +2,7 @@
 
 use axum::extract::FromRequestParts;
 use hookgate_idempotency::contract;
-use hookgate_store::sql::tenants;
+use hookgate_store::sql::requests::tenants;
 use http::request::Parts;
 use serde_json::{Value, json};
 

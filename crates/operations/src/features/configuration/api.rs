@@ -1,6 +1,6 @@
 //! The requests and responses of `/configuration`.
 
-use hookgate_store::sql::processes::ProcessRow;
+use hookgate_store::sql::config::processes::ProcessRow;
 use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

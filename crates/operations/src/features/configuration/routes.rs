@@ -2,8 +2,8 @@
 
 use hookgate_receive::ownership::NotTaken;
 use hookgate_store::database::begin;
-use hookgate_store::sql::audit::audit;
-use hookgate_store::sql::{configuration as store, processes};
+use hookgate_store::sql::admin::audit::audit;
+use hookgate_store::sql::config::{configuration as store, processes};
 
 use super::api::{Configuration, ConfirmRequest, KeptLimits, TakeOverRequest, TakenOver};
 use crate::api::{ApiError, Body, Caller, Json, JsonResult, OperatorState, Role, Routes};

@@ -11,7 +11,7 @@ use hookgate_providers::fields::layout::Layout;
 use hookgate_providers::fields::{Field, Fields, Found, Reading, Value};
 use hookgate_providers::{Provider, Request, decoded, elements, find};
 use hookgate_store::envelope::Envelope;
-use hookgate_store::sql::deliveries::{self, Stored};
+use hookgate_store::sql::requests::deliveries::{self, Stored};
 use sqlx::PgConnection;
 use uuid::Uuid;
 

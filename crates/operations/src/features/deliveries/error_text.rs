@@ -2,7 +2,7 @@
 
 use hookgate_base::sealing::DataKeys;
 use hookgate_net::http::response::without_markup;
-use hookgate_store::sql::data_keys;
+use hookgate_store::sql::requests::data_keys;
 use sqlx::PgConnection;
 use uuid::Uuid;
 

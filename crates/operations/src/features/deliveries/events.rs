@@ -1,8 +1,9 @@
 //! `/deliveries/{id}/events`: the events of a request, of which a batch has many.
 
-use hookgate_store::sql::receipts::origins;
-use hookgate_store::sql::request_events::RequestEvent;
-use hookgate_store::sql::{deliveries, derived_keys};
+use hookgate_store::sql::effects::derived_keys;
+use hookgate_store::sql::requests::deliveries;
+use hookgate_store::sql::requests::receipts::origins;
+use hookgate_store::sql::requests::request_events::RequestEvent;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;

@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use chrono::{DateTime, Utc};
-use hookgate_store::sql::scope;
+use hookgate_store::sql::retention::scope;
 use hookgate_store::sql::search::lookup::{self, Clue, Lead};
 use sqlx::PgConnection;
 use uuid::Uuid;

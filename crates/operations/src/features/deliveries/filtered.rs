@@ -6,7 +6,7 @@ use hookgate_base::condition::Filter;
 use hookgate_base::unpack::{Packed, aside};
 use hookgate_providers::Provider;
 use hookgate_receive::routing::matching;
-use hookgate_store::sql::deliveries::Stored;
+use hookgate_store::sql::requests::deliveries::Stored;
 use hookgate_store::sql::sql;
 use sqlx::PgConnection;
 

@@ -1,8 +1,9 @@
 //! Lists a delivery's jobs, whether queued, dead or finished, with their attempts and their handlers' responses.
 
 use hookgate_base::sealing::DataKeys;
-use hookgate_store::sql::restored::all_dead;
-use hookgate_store::sql::{data_keys, sql};
+use hookgate_store::sql::requests::data_keys;
+use hookgate_store::sql::retention::restored::all_dead;
+use hookgate_store::sql::sql;
 use sqlx::{AssertSqlSafe, PgConnection};
 use uuid::Uuid;
 

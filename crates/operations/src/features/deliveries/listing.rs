@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use hookgate_receive::routing::stored_keys;
-use hookgate_store::sql::partitions::stamped_at;
+use hookgate_store::sql::ordering::ordering_keys;
+use hookgate_store::sql::requests::tenants;
+use hookgate_store::sql::retention::partitions::stamped_at;
 use hookgate_store::sql::search::Stamp;
 use hookgate_store::sql::search::lookup::{self, Clue};
 use hookgate_store::sql::search::scan::{self, Order, Window};
-use hookgate_store::sql::{ordering_keys, tenants};
 use sqlx::PgConnection;
 use uuid::Uuid;
 

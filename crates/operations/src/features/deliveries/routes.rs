@@ -1,6 +1,6 @@
 //! `/deliveries`: searches deliveries, shows one in full, returns its body.
 
-use hookgate_store::sql::deliveries;
+use hookgate_store::sql::requests::deliveries;
 use uuid::Uuid;
 
 use super::api::{

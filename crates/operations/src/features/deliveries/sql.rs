@@ -5,13 +5,14 @@
 use chrono::{DateTime, Utc};
 use hookgate_base::sealing::DataKeys;
 use hookgate_config::OUTBOX;
-use hookgate_store::sql::ordering_keys::has_key;
-use hookgate_store::sql::restored::{UNGUARDED, all_dead};
+use hookgate_store::sql::ordering::ordering_keys::has_key;
+use hookgate_store::sql::requests::tenants::OF_DELIVERY;
+use hookgate_store::sql::retention::restored::{UNGUARDED, all_dead};
+use hookgate_store::sql::retention::scope;
 use hookgate_store::sql::search::lookup;
 use hookgate_store::sql::search::scan::{Range, Window, just_before};
 use hookgate_store::sql::search::{like, state};
-use hookgate_store::sql::tenants::OF_DELIVERY;
-use hookgate_store::sql::{Statement, scope, sql};
+use hookgate_store::sql::{Statement, sql};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 

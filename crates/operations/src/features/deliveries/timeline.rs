@@ -1,7 +1,7 @@
 //! Builds the history of one delivery as a single list, oldest first. The entries include its arrival, duplicates,
 //! replays, attempts, dead jobs, and handlers' responses to the sender.
 
-use hookgate_store::sql::replays::ReplayRow;
+use hookgate_store::sql::admin::replays::ReplayRow;
 
 use super::api::{Attempt, Delivery, Moment, Occurrence};
 use crate::features::approval::sql::DecisionRow;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
 use hookgate_receive::routing::stored_keys;
-use hookgate_store::sql::tenants;
+use hookgate_store::sql::requests::tenants;
 use http::request::Parts;
 use uuid::Uuid;
 

@@ -8,7 +8,7 @@ use hookgate_config::{SourceSettings, check_tenant, endpoint_key};
 use hookgate_store::endpoint::{
     Credentials, EndpointName, EndpointState, Hidden, RepairOptions, TooMany, check_metadata,
 };
-use hookgate_store::sql::endpoints::Written;
+use hookgate_store::sql::config::endpoints::Written;
 use hookgate_store::sql::search::Stamp;
 use serde_json::{Map, Value, json};
 

@@ -23,8 +23,8 @@ use hookgate_config::declared_name;
 use hookgate_repair::scheduler::enrol_endpoints;
 use hookgate_store::database::begin;
 use hookgate_store::endpoint::{EndpointName, EndpointState};
-use hookgate_store::sql::audit::audit_each;
-use hookgate_store::sql::endpoints as store;
+use hookgate_store::sql::admin::audit::audit_each;
+use hookgate_store::sql::config::endpoints as store;
 use hookgate_store::sql::search::Stamp;
 use sql::Stored;
 

@@ -1,8 +1,8 @@
-//! Reads endpoints as operators see them. The statements that write them are in `store/sql/endpoints.rs`.
+//! Reads endpoints as operators see them. The statements that write them are in `store/sql/config/endpoints.rs`.
 
 use hookgate_base::sealing::{Sealed, SealingKeys, Unopened};
 use hookgate_store::endpoint::{Credentials, EndpointState};
-use hookgate_store::sql::endpoints::Written;
+use hookgate_store::sql::config::endpoints::Written;
 use hookgate_store::sql::search::Stamp;
 use hookgate_store::sql::sql;
 use serde_json::{Map, Value, json};

@@ -32,9 +32,10 @@ use hookgate_base::sealing::DataKeys;
 use hookgate_config::OUTBOX;
 use hookgate_receive::routing::stored_keys;
 use hookgate_store::database::{begin, query, single};
-use hookgate_store::sql::scope::Scope;
+use hookgate_store::sql::ordering::ordering_keys;
+use hookgate_store::sql::retention::scope::Scope;
+use hookgate_store::sql::retention::{erase as content, partitions};
 use hookgate_store::sql::search::Stamp;
-use hookgate_store::sql::{erase as content, ordering_keys, partitions};
 
 /// The time limit for one step.
 const STEP: Duration = Duration::from_secs(40);

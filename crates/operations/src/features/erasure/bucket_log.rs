@@ -12,10 +12,10 @@ use hookgate_base::locked;
 use hookgate_receive::intake::bucket::{Content, Fault, Inspector, SetAside, Survey};
 use hookgate_store::database::{begin, query, single};
 use hookgate_store::registry::{self, RoutingTable};
-use hookgate_store::sql::missing;
-use hookgate_store::sql::partitions::{first_id_at, stamped_at};
-use hookgate_store::sql::scope::Scope;
-use hookgate_store::sql::set_aside::{self, Unrecorded};
+use hookgate_store::sql::requests::missing;
+use hookgate_store::sql::retention::partitions::{first_id_at, stamped_at};
+use hookgate_store::sql::retention::scope::Scope;
+use hookgate_store::sql::retention::set_aside::{self, Unrecorded};
 use sqlx::{PgConnection, PgPool};
 
 use super::api::ErasurePlan;

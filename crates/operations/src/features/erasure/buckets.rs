@@ -5,7 +5,7 @@ use std::sync::Arc;
 use hookgate_base::sealing::DataKeys;
 use hookgate_receive::intake::bucket::Inspector;
 use hookgate_store::database::single;
-use hookgate_store::sql::processes;
+use hookgate_store::sql::config::processes;
 use sqlx::PgPool;
 use uuid::Uuid;
 

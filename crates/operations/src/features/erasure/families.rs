@@ -9,9 +9,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use hookgate_receive::producers::outbox::children;
-use hookgate_store::sql::compensations;
-use hookgate_store::sql::erase::{self as store, Member};
-use hookgate_store::sql::scope::Scope;
+use hookgate_store::sql::effects::compensations;
+use hookgate_store::sql::retention::erase::{self as store, Member};
+use hookgate_store::sql::retention::scope::Scope;
 use sqlx::PgConnection;
 use uuid::Uuid;
 

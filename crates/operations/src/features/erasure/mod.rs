@@ -40,14 +40,15 @@ use hookgate_receive::routing::stored_keys;
 use hookgate_store::database::{begin, query, single};
 use hookgate_store::hashes::lane;
 use hookgate_store::lookout::{Lookout, Sign};
-use hookgate_store::sql::audit::audit;
-use hookgate_store::sql::scope::Scope;
+use hookgate_store::sql::LaneKey;
+use hookgate_store::sql::admin::audit::audit;
+use hookgate_store::sql::ordering::ordering_keys;
+use hookgate_store::sql::requests::tenants;
+use hookgate_store::sql::requests::{deliveries, refusals};
+use hookgate_store::sql::retention::scope::Scope;
+use hookgate_store::sql::retention::{erase as content, restored};
 use hookgate_store::sql::search::lookup::{self, Clue, Lead};
 use hookgate_store::sql::search::scan::{Order, Range};
-use hookgate_store::sql::tenants;
-use hookgate_store::sql::{
-    LaneKey, deliveries, erase as content, ordering_keys, refusals, restored,
-};
 pub(super) use plan::plan;
 pub(super) use routes::ask;
 use sql::{NewErasure, RunningErasure};

@@ -6,8 +6,10 @@ use std::time::{Duration, Instant};
 use hookgate_config::OUTBOX;
 use hookgate_receive::routing::stored_keys;
 use hookgate_store::database::begin;
-use hookgate_store::sql::scope::Scope;
-use hookgate_store::sql::{erase as content, ordering_keys, renames};
+use hookgate_store::sql::config::renames;
+use hookgate_store::sql::ordering::ordering_keys;
+use hookgate_store::sql::retention::erase as content;
+use hookgate_store::sql::retention::scope::Scope;
 
 use super::api::ErasurePlan;
 use super::{archive, idle_lanes, proxied, search};

@@ -1,8 +1,8 @@
 //! Queries for the table `erasures`, which stores each erasure that an operator requested, and its progress.
-//! `store/sql/erase.rs` has the statements that erase content.
+//! `store/sql/retention/erase.rs` has the statements that erase content.
 
 use hookgate_store::hashes::NO_KEY;
-use hookgate_store::sql::scope::{Scope, selects, serves};
+use hookgate_store::sql::retention::scope::{Scope, selects, serves};
 use hookgate_store::sql::{LaneKey, sql};
 use serde_json::Value;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};

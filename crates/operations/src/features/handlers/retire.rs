@@ -1,9 +1,11 @@
 //! Retires a handler: it gets no more events, and its queued jobs are cancelled.
 
 use hookgate_store::database::{begin, single};
-use hookgate_store::sql::audit::audit;
-use hookgate_store::sql::cancel::{JobSelection, count};
-use hookgate_store::sql::{compensations, registry, unserved};
+use hookgate_store::sql::admin::audit::audit;
+use hookgate_store::sql::admin::cancel::{JobSelection, count};
+use hookgate_store::sql::config::registry;
+use hookgate_store::sql::effects::compensations;
+use hookgate_store::sql::queue::unserved;
 use serde_json::json;
 use sqlx::PgPool;
 

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use hookgate_store::sql::{sql, unserved};
+use hookgate_store::sql::queue::unserved;
+use hookgate_store::sql::sql;
 use sqlx::PgConnection;
 
 use super::api::{DeclaredHandler, Worker};

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use hookgate_config::findings::kinds;
 use hookgate_store::database::begin;
-use hookgate_store::sql::audit::audit;
+use hookgate_store::sql::admin::audit::audit;
 use hookgate_store::sql::search::Stamp;
 use serde_json::json;
 use uuid::Uuid;

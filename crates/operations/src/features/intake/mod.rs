@@ -20,9 +20,9 @@ use hookgate_receive::intake::bucket::name::Reason;
 use hookgate_receive::intake::bucket::{Content, Inspector, SetAside};
 use hookgate_store::database::begin;
 use hookgate_store::registry::{self, RoutingTable};
-use hookgate_store::sql::audit::audit;
-use hookgate_store::sql::scope::Scope;
-use hookgate_store::sql::{partitions, set_aside};
+use hookgate_store::sql::admin::audit::audit;
+use hookgate_store::sql::retention::scope::Scope;
+use hookgate_store::sql::retention::{partitions, set_aside};
 
 pub(super) const FEATURE: Feature = Feature {
     routes: routes::table,

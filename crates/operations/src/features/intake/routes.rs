@@ -6,7 +6,7 @@ use hookgate_receive::intake::bucket::name::Reason;
 use hookgate_receive::intake::bucket::{Content, Inspector, SetAside};
 use hookgate_store::database::{single, with_timeout};
 use hookgate_store::sql::search::Stamp;
-use hookgate_store::sql::session;
+use hookgate_store::sql::system::session;
 
 use super::api::{SetAsideObject, SetAsideRequest, SetAsideResult, SetAsideSelection};
 use super::{Action, act, inspector};

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use hookgate_store::database::begin;
 use hookgate_store::sql::JobKey;
-use hookgate_store::sql::audit::audit;
+use hookgate_store::sql::admin::audit::audit;
 use serde_json::{Value, json};
 use sqlx::PgPool;
 use uuid::Uuid;

@@ -9,9 +9,11 @@ mod sql;
 use std::collections::BTreeSet;
 
 use hookgate_store::database::{begin, single};
-use hookgate_store::sql::audit::audit;
-use hookgate_store::sql::cancel::{self as store, CancelNote, FIRST, JobSelection, Picked};
-use hookgate_store::sql::{JobKey, registry, session};
+use hookgate_store::sql::JobKey;
+use hookgate_store::sql::admin::audit::audit;
+use hookgate_store::sql::admin::cancel::{self as store, CancelNote, FIRST, JobSelection, Picked};
+use hookgate_store::sql::config::registry;
+use hookgate_store::sql::system::session;
 use hookgate_telemetry as telemetry;
 use serde::Serialize;
 use serde_json::{Value, json};

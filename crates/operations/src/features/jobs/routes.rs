@@ -2,7 +2,8 @@
 
 use hookgate_config::check_tenant;
 use hookgate_store::hashes::storable_key;
-use hookgate_store::sql::{JobKey, registry};
+use hookgate_store::sql::JobKey;
+use hookgate_store::sql::config::registry;
 use sqlx::PgConnection;
 
 use super::api::{

@@ -1,10 +1,10 @@
 //! Lists the unfinished and the dead jobs of all handlers, and marks dead jobs as dismissed.
 
 use hookgate_base::sealing::DataKeys;
-use hookgate_store::sql::cancel::Picked;
-use hookgate_store::sql::restored::all_dead;
-use hookgate_store::sql::scope::{selects_by_name, serves};
-use hookgate_store::sql::tenants;
+use hookgate_store::sql::admin::cancel::Picked;
+use hookgate_store::sql::requests::tenants;
+use hookgate_store::sql::retention::restored::all_dead;
+use hookgate_store::sql::retention::scope::{selects_by_name, serves};
 use hookgate_store::sql::{JobKey, sql};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;

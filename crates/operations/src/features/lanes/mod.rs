@@ -12,10 +12,13 @@ mod routes;
 mod sql;
 
 use hookgate_store::database::begin;
-use hookgate_store::sql::audit::audit;
-use hookgate_store::sql::dead::{self, Requester};
-use hookgate_store::sql::lane_actions::{self, DeadHead, LockedLane};
-use hookgate_store::sql::{LaneKey, deliveries, lanes, ordering_keys};
+use hookgate_store::sql::LaneKey;
+use hookgate_store::sql::admin::audit::audit;
+use hookgate_store::sql::admin::lane_actions::{self, DeadHead, LockedLane};
+use hookgate_store::sql::ordering::ordering_keys;
+use hookgate_store::sql::queue::dead::{self, Requester};
+use hookgate_store::sql::queue::lanes;
+use hookgate_store::sql::requests::deliveries;
 use serde_json::json;
 use sqlx::{PgConnection, PgPool, Postgres, Transaction};
 use uuid::Uuid;

@@ -5,11 +5,12 @@
 //! the caller resumes from the last scanned key.
 
 use hookgate_base::sealing::DataKeys;
-use hookgate_store::sql::dead::is_uncertain;
-use hookgate_store::sql::lane_actions::DEAD_HEAD;
-use hookgate_store::sql::scope::serves;
-use hookgate_store::sql::tenants;
-use hookgate_store::sql::{LaneKey, ordering_keys, sql};
+use hookgate_store::sql::admin::lane_actions::DEAD_HEAD;
+use hookgate_store::sql::ordering::ordering_keys;
+use hookgate_store::sql::queue::dead::is_uncertain;
+use hookgate_store::sql::requests::tenants;
+use hookgate_store::sql::retention::scope::serves;
+use hookgate_store::sql::{LaneKey, sql};
 use sqlx::postgres::PgRow;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection, Row};
 use uuid::Uuid;

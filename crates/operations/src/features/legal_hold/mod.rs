@@ -6,9 +6,9 @@ mod routes;
 mod sql;
 
 use hookgate_store::database::begin;
-use hookgate_store::sql::audit::audit;
-use hookgate_store::sql::renames;
-use hookgate_store::sql::scope::Scope;
+use hookgate_store::sql::admin::audit::audit;
+use hookgate_store::sql::config::renames;
+use hookgate_store::sql::retention::scope::Scope;
 use serde_json::{Value, json};
 use sqlx::PgPool;
 

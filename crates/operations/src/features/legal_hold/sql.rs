@@ -1,6 +1,6 @@
 //! Queries for the table `legal_holds`. An operator creates a legal hold to protect deliveries from expiry and erasure.
 
-use hookgate_store::sql::scope::Scope;
+use hookgate_store::sql::retention::scope::Scope;
 use hookgate_store::sql::sql;
 use serde_json::Value;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};

@@ -1,6 +1,6 @@
 //! The requests and responses of `/pause` and `/resume`.
 
-use hookgate_store::sql::pauses::PauseRow;
+use hookgate_store::sql::queue::pauses::PauseRow;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

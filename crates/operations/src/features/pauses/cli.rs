@@ -2,7 +2,7 @@
 
 use hookgate_config::Name;
 use hookgate_config::internal::*;
-use hookgate_store::sql::pauses::{PauseKind, PauseRow};
+use hookgate_store::sql::queue::pauses::{PauseKind, PauseRow};
 
 use super::api::{PauseChange, PauseRequest};
 use crate::terminal::format::text;

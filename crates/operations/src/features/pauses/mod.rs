@@ -10,10 +10,11 @@ mod cli;
 mod routes;
 
 use hookgate_store::database::begin;
-use hookgate_store::sql::audit::audit;
-use hookgate_store::sql::pauses::{self, Scope};
-use hookgate_store::sql::sources::has_sources;
-use hookgate_store::sql::{endpoints, tenants};
+use hookgate_store::sql::admin::audit::audit;
+use hookgate_store::sql::config::endpoints;
+use hookgate_store::sql::config::sources::has_sources;
+use hookgate_store::sql::queue::pauses::{self, Scope};
+use hookgate_store::sql::requests::tenants;
 use serde_json::json;
 use sqlx::PgPool;
 

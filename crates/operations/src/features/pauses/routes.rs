@@ -1,7 +1,7 @@
 //! `/pauses`, `/pause` and `/resume`: list, start and end pauses. A pause stops handlers from running, but webhooks are
 //! still received. `crate::features` applies the change and writes the audit entry.
 
-use hookgate_store::sql::pauses::{self, PauseRow, Scope};
+use hookgate_store::sql::queue::pauses::{self, PauseRow, Scope};
 
 use super::api::{PauseChange, PauseRequest};
 use crate::api::confirmation::reason;

@@ -5,8 +5,9 @@ use hookgate_base::headers;
 use hookgate_config::explain::Treatment;
 use hookgate_providers::Request;
 use hookgate_receive::rejected::release;
+use hookgate_store::sql::config::registry;
+use hookgate_store::sql::requests::refusals as store;
 use hookgate_store::sql::search::Stamp;
-use hookgate_store::sql::{refusals as store, registry};
 use serde_json::{Value, json};
 use uuid::Uuid;
 

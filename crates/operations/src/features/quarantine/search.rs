@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use hookgate_base::headers;
 use hookgate_providers::Provider;
-use hookgate_store::sql::refusals::{self as store, StoredRefusal};
+use hookgate_store::sql::requests::refusals::{self as store, StoredRefusal};
 
 use super::api::{RefusalFilter, RefusalSummary};
 use super::sql;

@@ -1,6 +1,6 @@
 //! Lists stored refused requests, without their payloads.
 
-use hookgate_store::sql::ordering_keys;
+use hookgate_store::sql::ordering::ordering_keys;
 use hookgate_store::sql::{Statement, sql};
 use hookgate_store::tenant::MARK;
 use sqlx::{AssertSqlSafe, PgConnection};

@@ -15,7 +15,7 @@ use api::Repair;
 pub(super) use cli::first_sources;
 use hookgate_repair::state::{self, Request};
 use hookgate_store::database::begin;
-use hookgate_store::sql::audit::audit;
+use hookgate_store::sql::admin::audit::audit;
 
 pub(super) const FEATURE: Feature = Feature {
     routes: routes::table,

@@ -5,7 +5,7 @@ use hookgate_config::is_endpoint;
 use hookgate_repair::providers::KINDS;
 use hookgate_repair::report::{self, Completeness, Which};
 use hookgate_repair::state::{PassState, Request};
-use hookgate_store::sql::partitions;
+use hookgate_store::sql::retention::partitions;
 use sqlx::PgConnection;
 
 use super::api::{

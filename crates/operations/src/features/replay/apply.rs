@@ -4,10 +4,11 @@
 use std::collections::BTreeMap;
 
 use hookgate_base::states;
-use hookgate_store::sql::dead::{self, Requester};
-use hookgate_store::sql::replays::{self, Queued, WorkState};
-use hookgate_store::sql::waiting::Delays;
-use hookgate_store::sql::{holds, lanes, restored, waiting};
+use hookgate_store::sql::admin::replays::{self, Queued, WorkState};
+use hookgate_store::sql::queue::dead::{self, Requester};
+use hookgate_store::sql::queue::waiting::Delays;
+use hookgate_store::sql::queue::{holds, lanes, waiting};
+use hookgate_store::sql::retention::restored;
 use sqlx::PgConnection;
 use uuid::Uuid;
 

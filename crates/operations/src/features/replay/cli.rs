@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use hookgate_store::sql::pauses::PauseRow;
+use hookgate_store::sql::queue::pauses::PauseRow;
 use serde::Serialize;
 use uuid::Uuid;
 

@@ -6,7 +6,7 @@ use hookgate_base::condition::Filter;
 use hookgate_base::unpack::{Packed, aside};
 use hookgate_providers::{Provider, find};
 use hookgate_receive::routing::matching;
-use hookgate_store::sql::deliveries::Stored;
+use hookgate_store::sql::requests::deliveries::Stored;
 use serde_json::Value;
 
 /// Returns the indexes of the events that the condition excludes. `events` is the number of events in the delivery.

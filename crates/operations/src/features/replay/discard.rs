@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use hookgate_store::sql::discarded_steps::{self, MAX_STEPS};
-use hookgate_store::sql::replays;
+use hookgate_store::sql::admin::replays;
+use hookgate_store::sql::effects::discarded_steps::{self, MAX_STEPS};
 use sqlx::PgConnection;
 
 use super::api::{Only, ReplayRequest};

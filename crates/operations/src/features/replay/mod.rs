@@ -38,13 +38,13 @@ use hookgate_store::database::begin;
 use hookgate_store::hashes::storable_key;
 use hookgate_store::new_job::JobOptions;
 use hookgate_store::registry::RequestParts;
-use hookgate_store::sql::audit::audit;
-use hookgate_store::sql::deliveries::{self, Locked, Stored};
+use hookgate_store::sql::admin::audit::audit;
+use hookgate_store::sql::admin::replays::{self, ExistingJob};
+use hookgate_store::sql::config::registry::{self, SubscriptionRow};
 use hookgate_store::sql::record::NewJob;
-use hookgate_store::sql::registry::{self, SubscriptionRow};
-use hookgate_store::sql::replays::{self, ExistingJob};
-use hookgate_store::sql::request_events;
-use hookgate_store::sql::session;
+use hookgate_store::sql::requests::deliveries::{self, Locked, Stored};
+use hookgate_store::sql::requests::request_events;
+use hookgate_store::sql::system::session;
 use hookgate_telemetry as telemetry;
 
 pub(super) const FEATURE: Feature = Feature {

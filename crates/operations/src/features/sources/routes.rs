@@ -10,7 +10,7 @@ use hookgate_receive::credentials::pairing_window;
 use hookgate_receive::sql::pairing;
 use hookgate_receive::sql::secret_uses::{self, UseRow};
 use hookgate_repair::report::{self, Completeness, Which};
-use hookgate_store::sql::configuration::{self, Limits};
+use hookgate_store::sql::config::configuration::{self, Limits};
 use hookgate_store::sql::search::Stamp;
 use sqlx::PgConnection;
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use hookgate_config::TokenHash;
 use hookgate_store::database::begin;
-use hookgate_store::sql::audit::audit;
+use hookgate_store::sql::admin::audit::audit;
 use serde_json::json;
 use sqlx::PgPool;
 

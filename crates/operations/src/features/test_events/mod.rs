@@ -8,8 +8,8 @@ mod api;
 use hookgate_providers::{Provider, Secret};
 use hookgate_receive::producers::test_event::Target;
 use hookgate_store::database::query;
-use hookgate_store::sql::audit::audit;
-use hookgate_store::sql::workers;
+use hookgate_store::sql::admin::audit::audit;
+use hookgate_store::sql::queue::workers;
 use serde_json::json;
 use uuid::Uuid;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hookgate_config::parse_duration;
-use hookgate_store::sql::partitions::stamped_at;
+use hookgate_store::sql::retention::partitions::stamped_at;
 use hookgate_store::sql::search::Stamp;
 
 use super::api::{Backlog, Traffic};

@@ -11,8 +11,8 @@ use hookgate_deliver::{meets_hold, placed_delivery};
 use hookgate_destination::compose::stand_in;
 use hookgate_providers::{Provider, find};
 use hookgate_receive::routing::matching;
-use hookgate_store::sql::deliveries::Stored;
-use hookgate_store::sql::jobs::Job;
+use hookgate_store::sql::queue::jobs::Job;
+use hookgate_store::sql::requests::deliveries::Stored;
 
 use super::api::{DeployedText, Trial, TrialOutcome, TrialRequest, TrialResult};
 use super::deployed::Handler;

@@ -8,8 +8,8 @@ use hookgate_deliver::placed_delivery;
 use hookgate_destination::compose::{Composer, OwnSchemes, Preview, Shown, Verdict};
 use hookgate_providers::{Headers, Provider, Request};
 use hookgate_store::registry::Placement;
-use hookgate_store::sql::deliveries::Stored;
-use hookgate_store::sql::jobs::Job;
+use hookgate_store::sql::queue::jobs::Job;
+use hookgate_store::sql::requests::deliveries::Stored;
 use hookgate_transform::input::without_token;
 
 use super::api::{TrialMessage, TrialOutcome, TrialResult};

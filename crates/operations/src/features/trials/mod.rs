@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use axum::extract::State;
 use hookgate_providers::Provider;
 use hookgate_receive::routing::matching;
-use hookgate_store::sql::deliveries::{self as store, Stored};
+use hookgate_store::sql::requests::deliveries::{self as store, Stored};
 use hookgate_store::sql::sql;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;

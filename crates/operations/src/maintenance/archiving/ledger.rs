@@ -6,8 +6,8 @@
 //! delivery that the archive has already is merged with its line there.
 
 use chrono::NaiveDate;
-use hookgate_store::sql::expired::Day;
-use hookgate_store::sql::partitions::{CLASSES, name};
+use hookgate_store::sql::retention::expired::Day;
+use hookgate_store::sql::retention::partitions::{CLASSES, name};
 use hookgate_store::sql::sql;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use hookgate_config::OUTBOX;
 use hookgate_receive::producers::outbox::children;
-use hookgate_store::sql::expired::Day;
+use hookgate_store::sql::retention::erase;
+use hookgate_store::sql::retention::expired::Day;
 use hookgate_store::sql::search::{Stamp, state};
-use hookgate_store::sql::{erase, sql};
+use hookgate_store::sql::sql;
 use sqlx::types::Json;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;

@@ -4,7 +4,7 @@ use chrono::{DateTime, Utc};
 use hookgate_base::sealing::DataKeys;
 use hookgate_net::bucket::{Bucket, Listed};
 use hookgate_store::registry::RoutingTable;
-use hookgate_store::sql::set_aside::Unrecorded;
+use hookgate_store::sql::retention::set_aside::Unrecorded;
 use uuid::Uuid;
 
 use super::inspector::Inspector;

@@ -1,9 +1,9 @@
 //! Compares a request's events with the stored deduplication records (receipts). This module does no I/O.
 
 use hookgate_store::registry::{RoutedSource, RoutingTable};
-use hookgate_store::sql::partitions::stamped_at;
-use hookgate_store::sql::receipts::{Receipt, Receipts};
 use hookgate_store::sql::record::NewReceipt;
+use hookgate_store::sql::requests::receipts::{Receipt, Receipts};
+use hookgate_store::sql::retention::partitions::stamped_at;
 use uuid::Uuid;
 
 use crate::arrival::Arrival;

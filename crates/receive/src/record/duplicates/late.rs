@@ -5,9 +5,9 @@
 
 use hookgate_base::sealing::DataKeys;
 use hookgate_store::registry::{RoutedSource, RoutingTable};
-use hookgate_store::sql::receipts::ReceiptBody;
 use hookgate_store::sql::record::NewReceipt;
-use hookgate_store::sql::{deliveries, receipts};
+use hookgate_store::sql::requests::receipts::ReceiptBody;
+use hookgate_store::sql::requests::{deliveries, receipts};
 use sqlx::PgConnection;
 
 use crate::arrival::Arrival;

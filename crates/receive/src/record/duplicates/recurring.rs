@@ -4,7 +4,7 @@
 //! Only the id's latest body counts as a retry. An earlier body is a new event. It may also be a late retry, but nothing
 //! in the request tells the two apart, and in doubt an event runs.
 
-use hookgate_store::sql::receipts::ReceiptBody;
+use hookgate_store::sql::requests::receipts::ReceiptBody;
 
 /// Finds out which bodies of a request have returned, and gives each its [`ReceiptBody::turn`].
 ///

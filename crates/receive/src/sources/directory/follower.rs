@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use hookgate_store::lookout::{Lookout, Sign};
 use hookgate_store::outage;
-use hookgate_store::sql::endpoints::{self, LastChange};
+use hookgate_store::sql::config::endpoints::{self, LastChange};
 use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 

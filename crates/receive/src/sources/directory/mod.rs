@@ -22,7 +22,7 @@ use hookgate_base::locked;
 use hookgate_base::sealing::{KeyAge, SealingKeys, Unopened};
 use hookgate_config::{declared_name, template_of};
 use hookgate_store::endpoint::{Credentials, EndpointState, Hidden};
-use hookgate_store::sql::endpoints::EndpointRow;
+use hookgate_store::sql::config::endpoints::EndpointRow;
 
 /// The endpoints of all templates, as this process last read them.
 #[derive(Debug)]

@@ -2,7 +2,7 @@
 //! <https://www.postgresql.org/docs/current/runtime-config-replication.html#GUC-SYNCHRONOUS-STANDBY-NAMES>
 
 use super::Unreplicated;
-use crate::sql::replication::Standing;
+use crate::sql::system::replication::Standing;
 
 /// The position that as many standbys have reached as `synchronous_standby_names` asks for.
 pub(super) fn reached(standing: &Standing) -> Result<i64, Unreplicated> {
@@ -71,7 +71,7 @@ mod tests {
     use sqlx::types::Json;
 
     use super::*;
-    use crate::sql::replication::Standby;
+    use crate::sql::system::replication::Standby;
 
     fn judged(synchronous_commit: &str, setting: &str) -> Result<i64, String> {
         let standbys = [

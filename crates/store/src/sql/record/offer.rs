@@ -7,7 +7,7 @@ use sqlx::Row;
 use sqlx::postgres::PgRow;
 use uuid::Uuid;
 
-use crate::sql::receipts::origins::NO_FORMER_WORKER;
+use crate::sql::requests::receipts::origins::NO_FORMER_WORKER;
 use crate::sql::{Statement, Token};
 
 /// The jobs of a batch that a worker would start at once.

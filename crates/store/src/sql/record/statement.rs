@@ -21,11 +21,11 @@ use std::sync::OnceLock;
 
 use super::OTHER_IDS;
 use super::offer::{self, Claiming};
-use crate::sql::deliveries::NOTE_LATE;
-use crate::sql::place::{self, FIRST};
-use crate::sql::receipts::origins::NO_FORMER_WORKER;
-use crate::sql::registry::generation_sql;
-use crate::sql::repeats::{self, Clauses};
+use crate::sql::config::registry::generation_sql;
+use crate::sql::ordering::place::{self, FIRST};
+use crate::sql::requests::deliveries::NOTE_LATE;
+use crate::sql::requests::receipts::origins::NO_FORMER_WORKER;
+use crate::sql::requests::repeats::{self, Clauses};
 
 const GENERATION: &str = generation_sql!();
 

@@ -10,7 +10,7 @@ use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
 use super::scan::Range;
-use crate::sql::partitions::{CLASSES, first_id, name};
+use crate::sql::retention::partitions::{CLASSES, first_id, name};
 use crate::sql::sql;
 
 /// A partition below this size in bytes gets no indexes and no summaries, because a scan of it is as quick.

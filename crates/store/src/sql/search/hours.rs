@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use super::days::SMALL;
 use super::scan::Range;
-use crate::sql::ordering_keys::PLACES_HASH;
+use crate::sql::ordering::ordering_keys::PLACES_HASH;
 use crate::sql::sql;
 
 /// SQL: a row for each day with attached partitions. `tables` changes when one with deliveries comes or goes. Empty ones

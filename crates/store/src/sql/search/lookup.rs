@@ -10,8 +10,8 @@ use uuid::Uuid;
 
 use super::days::{self, Index, Partition, TERMS};
 use super::scan::{self, Order, Range, Window};
-use crate::sql::restored::all_dead;
-use crate::sql::sources::under;
+use crate::sql::config::sources::under;
+use crate::sql::retention::restored::all_dead;
 use crate::sql::{Statement, sql};
 
 /// How many of the nearest deliveries are scanned first. What is frequent is found there sooner than in a whole day.
@@ -119,7 +119,7 @@ impl Clue {
     }
 }
 
-/// The sources that [`crate::sql::scope::selects`] may select, or `None` if that may be any. A template with many
+/// The sources that [`crate::sql::retention::scope::selects`] may select, or `None` if that may be any. A template with many
 /// endpoints counts as any source.
 pub async fn sources(
     conn: &mut PgConnection,

@@ -6,7 +6,7 @@ use std::cmp::Ordering;
 use sqlx::{AssertSqlSafe, PgConnection};
 use uuid::Uuid;
 
-use crate::sql::partitions::CLASSES;
+use crate::sql::retention::partitions::CLASSES;
 use crate::sql::{Argument, Statement, sql};
 
 /// The bits of a delivery's id that follow its milliseconds.
@@ -144,7 +144,7 @@ impl Window {
         tenant: &str,
     ) -> sqlx::Result<()> {
         if let Some(ids) = &mut self.ids {
-            *ids = crate::sql::tenants::own(conn, ids, tenant).await?;
+            *ids = crate::sql::requests::tenants::own(conn, ids, tenant).await?;
         }
         Ok(())
     }

@@ -4,7 +4,7 @@ use super::{Key, Operation, Violation, World, text};
 use hookgate_operations::features::approval::{self, Decision};
 use hookgate_operations::features::lanes::{self, LaneError};
 use hookgate_operations::features::pauses;
-use hookgate_store::sql::pauses::Scope;
+use hookgate_store::sql::queue::pauses::Scope;
 
 impl World<'_> {
     pub(super) async fn pause_handler(&mut self, pauses: bool) -> Result<bool, Violation> {

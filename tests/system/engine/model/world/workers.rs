@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::{Command, Doing, Operation, Polled, Violation, Work, World, reference, text};
 use hookgate_deliver::claim::unclaim::{UnclaimReason, sweep, unclaim};
 use hookgate_deliver::introduce;
-use hookgate_store::sql::workers;
+use hookgate_store::sql::queue::workers;
 
 impl World<'_> {
     pub(super) async fn poll_in_vain(

@@ -7,7 +7,7 @@ use axum::response::AppendHeaders;
 use axum::{Extension, Json};
 use chrono::Utc;
 use hookgate_store::database::{query, with_timeout};
-use hookgate_store::sql::audit::audit;
+use hookgate_store::sql::admin::audit::audit;
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -8,7 +8,7 @@ mod sql;
 
 use std::time::{Duration, Instant};
 
-use hookgate_store::sql::deliveries;
+use hookgate_store::sql::requests::deliveries;
 use tokio::sync::Semaphore;
 use uuid::Uuid;
 

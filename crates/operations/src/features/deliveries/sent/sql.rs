@@ -1,6 +1,6 @@
 //! Reads what the attempts of forwards recorded of their scripts.
 
-use hookgate_store::sql::registry::Routing;
+use hookgate_store::sql::config::registry::Routing;
 use hookgate_store::sql::sql;
 use sqlx::types::Json;
 use sqlx::{FromRow, PgConnection};

@@ -3,8 +3,8 @@
 
 use chrono::{DateTime, Utc};
 use hookgate_config::OUTBOX;
-use hookgate_store::sql::partitions::stamped_at;
-use hookgate_store::sql::scope::{Scope, given, may_cover, selects_object};
+use hookgate_store::sql::retention::partitions::stamped_at;
+use hookgate_store::sql::retention::scope::{Scope, given, may_cover, selects_object};
 use hookgate_store::sql::sql;
 use sqlx::{AssertSqlSafe, PgConnection};
 use uuid::Uuid;

@@ -1,0 +1,75 @@
+//! Queries for the table `notices`, by which `status` tells of what a log line alone would hide.
+
+use sqlx::{FromRow, PgConnection};
+
+use crate::sql::sql;
+
+/// A request was sent again on the word of a lookup. The detail is its downstream key.
+pub const RESENT: &str = "lookup.resent";
+/// A late answer speaks against how its request was settled. The detail says what it was.
+pub const LATE_ANSWER: &str = "proxy.late_answer";
+/// A request got 409 because it may be another caller's. The detail is its route.
+pub const OTHER_CALLER: &str = "proxy.other_caller";
+/// A key came again with other headers of unknown meaning. The detail has their names.
+pub const OTHER_HEADERS: &str = "proxy.other_headers";
+/// Postgres has started while no gateway ran, as it does from a snapshot. The detail says when the last one was seen.
+pub const UNWATCHED: &str = "database.unwatched";
+/// A webhook has changed between two of repair's looks. The detail says which, and when.
+pub const EDITED: &str = "repair.edited";
+/// Repair has taken events for the source's, and the provider can't confirm that. The detail says what it assumed.
+pub const ASSUMED: &str = "repair.assumed";
+/// An event that was recorded late became stale, though it may be the newest of its version. The detail is its delivery.
+pub const UNTOLD_TIE: &str = "lane.untold_tie";
+/// A newer event has replaced a job that was held for a call with an unknown effect. The detail is its delivery.
+pub const UNDECIDED: &str = "lane.undecided";
+/// A newer event has replaced a job that was to be tried again. The detail is its delivery.
+pub const UNFINISHED: &str = "lane.unfinished";
+/// Migration 0074 has found keys of an earlier release.
+pub const UPGRADED: &str = "proxy.upgraded";
+/// A gateway could not write to the database. The detail says when and why.
+pub const OUTAGE: &str = "database.outage";
+/// A handler's jobs were waiting for a limit. This is not shown, but keeps them from counting as overdue.
+pub const LIMITED: &str = "handler.limited";
+
+/// The last of one kind about one forward, proxy or source.
+#[derive(Debug, FromRow)]
+pub struct Notice {
+    pub kind: String,
+    pub about: String,
+    pub detail: String,
+    pub seen_at: chrono::DateTime<chrono::Utc>,
+}
+
+/// `detail` is stored in the clear, so it must quote nothing of a request or a response.
+pub async fn note(
+    conn: &mut PgConnection,
+    kind: &str,
+    about: &str,
+    detail: &str,
+) -> sqlx::Result<()> {
+    let query = "\
+         insert into hookgate.notices (kind, about, detail) values ($1, $2, $3)
+             on conflict (kind, about) do update set detail = excluded.detail, seen_at = excluded.seen_at";
+    sql!(query, kind, about, detail).run(conn).await
+}
+
+/// Logs and notes [`RESENT`].
+pub async fn note_resent(
+    conn: &mut PgConnection,
+    handler: &str,
+    downstream_key: &str,
+) -> sqlx::Result<()> {
+    tracing::warn!(
+        handler,
+        downstream_key,
+        "lookup.resent: `lookup` found nothing, so the request is sent again"
+    );
+    note(conn, RESENT, handler, downstream_key).await
+}
+
+/// Those of the last day.
+pub async fn recent(conn: &mut PgConnection) -> sqlx::Result<Vec<Notice>> {
+    let query = "\
+         select kind, about, detail, seen_at from hookgate.notices where seen_at > now() - interval '1 day' order by 1, 2";
+    sql!(query).all(conn).await
+}

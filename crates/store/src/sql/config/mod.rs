@@ -1,0 +1,9 @@
+//! The configuration as it is stored in the database, and the processes that run with it.
+
+pub mod configuration;
+pub mod endpoints;
+pub mod processes;
+pub mod registry;
+pub mod renames;
+pub mod scripts;
+pub mod sources;

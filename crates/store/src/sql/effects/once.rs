@@ -1,0 +1,34 @@
+//! Queries for the table `once`. It records the business keys (such as order numbers) that handlers have processed, so
+//! that each is processed only once.
+
+use sqlx::PgConnection;
+use uuid::Uuid;
+
+use crate::sql::sql;
+
+pub async fn is_known(conn: &mut PgConnection, key: Uuid) -> sqlx::Result<bool> {
+    sql!(
+        "select exists (select from hookgate.once where key = $1)",
+        key
+    )
+    .value(conn)
+    .await
+}
+
+/// Records the key as processed, in the handler's transaction. Returns `false` if the key was already processed. If
+/// another open transaction has inserted the same key, waits until that transaction commits or rolls back.
+pub async fn claim(conn: &mut PgConnection, key: Uuid, delivery: Uuid) -> sqlx::Result<bool> {
+    let query = "insert into hookgate.once (key, delivery) values ($1, $2) on conflict do nothing";
+    if sql!(query, key, delivery).affected(conn).await? == 1 {
+        return Ok(true);
+    }
+    // Link the key to the newest delivery, so that the key is kept as long as that delivery can be replayed.
+    sql!(
+        "update hookgate.once set delivery = $2 where key = $1 and delivery < $2",
+        key,
+        delivery
+    )
+    .run(conn)
+    .await?;
+    Ok(false)
+}

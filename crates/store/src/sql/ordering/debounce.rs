@@ -1,0 +1,45 @@
+//! Ends the wait of a debounced lane's jobs.
+//!
+//! Such a job is recorded with its upper bound as its due time, and its lane is due once it may be quiet. So a further event
+//! rewrites no job, and a job runs by its bound whatever becomes of its handler's options.
+
+use std::collections::HashMap;
+
+use sqlx::PgConnection;
+
+use crate::sql::{LaneKey, sql};
+
+/// SQL condition: the job `j` still waits on purpose. All statements of a claim agree on that.
+pub(crate) const WAITS: &str = "(j.waits_since is not null and j.due > now())";
+
+/// Makes the jobs due in those of these locked lanes that are quiet, or whose oldest job has reached its bound. For each of the
+/// others that has such jobs, returns the seconds until then. Unless they `are_debounced` now, only those count whose first job was.
+pub async fn release(
+    conn: &mut PgConnection,
+    lanes: &[LaneKey],
+    are_debounced: bool,
+) -> sqlx::Result<HashMap<LaneKey, f64>> {
+    if lanes.is_empty() {
+        return Ok(HashMap::new());
+    }
+    // The bound counts a moment early, or the claim's next statement could find the oldest job due without the others.
+    let query = "\
+         with burst as materialized (
+             select c.lane, b.jobs, extract(epoch from least(b.bound, b.quiet) - clock_timestamp())::float8 as ends_in
+               from unnest($1::bytea[]) as c(lane)
+              cross join lateral (
+                    select array_agg(ctid) as jobs, max(waits_since + quiet_ms * interval '1 ms') as quiet,
+                           min(due) - interval '100 ms' as bound
+                      from hookgate.jobs where lane = c.lane and waits_since is not null and quiet_ms is not null
+                       and ($2 or (select quiet_ms from hookgate.jobs where lane = c.lane order by seq limit 1) > 0)) b
+         ), released as (
+             update hookgate.jobs set due = least(due, now()), waits_since = null
+              where ctid = any(array(select unnest(jobs) from burst where ends_in <= 0))
+         )
+         select lane, ends_in from burst where ends_in > 0";
+    Ok(sql!(query, lanes, are_debounced)
+        .all::<(LaneKey, f64)>(conn)
+        .await?
+        .into_iter()
+        .collect())
+}

@@ -1,0 +1,10 @@
+//! The order of the jobs within a lane: late events, versions, ties and debouncing.
+
+pub mod debounce;
+pub mod listed_order;
+pub mod newest;
+pub mod objects;
+pub mod ordering_keys;
+pub mod place;
+pub mod superseded;
+pub mod ties;

@@ -1,0 +1,211 @@
+//! Stores the objects of jobs and marks that have none yet, and expires the table `object_marks`.
+//!
+//! Only a request's arrival gives its jobs their objects. Replays, restores and earlier releases leave that to the worker
+//! that claims the lane (`deliver/claim/objects.rs`), and so do jobs with several objects. That worker has locked the lanes.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use sqlx::types::Json;
+use sqlx::{AssertSqlSafe, FromRow, PgConnection};
+use uuid::Uuid;
+
+use crate::object::{ObjectKey, UNKNOWN, WHOLE_LANE};
+use crate::sql::config::registry::Routing;
+use crate::sql::retention::pages::ON_PAGES;
+use crate::sql::{JobKey, LaneKey, sql};
+use crate::tenant::TenantKey;
+
+/// A job, or the job behind a lane's mark, whose object must be read.
+#[derive(Debug, FromRow)]
+pub struct Unread {
+    pub lane: LaneKey,
+    /// The delivery is nil if a lane does not know which job set its mark.
+    #[sqlx(flatten)]
+    pub job: JobKey,
+    pub version: Option<i64>,
+    pub elements: Option<Vec<i32>>,
+    pub tenant_key: Option<TenantKey>,
+    pub provider: String,
+    pub routing: Json<Routing>,
+    pub is_latest: bool,
+    pub source_sets_key: bool,
+    pub source_sets_version: bool,
+}
+
+/// SQL for the options of an [`Unread`] in the lane `l`.
+const OPTIONS: &str = "
+    select s.provider, u.routing, u.ordering = 'latest' as is_latest,
+           (r.has_own_key or r.keys <> '') is true as source_sets_key, (r.versions <> '') is true as source_sets_version
+      from hookgate.routes u
+      join hookgate.sources s on s.id = u.source
+      left join lateral (select * from hookgate.readings
+                          where source = (select name from hookgate.sources where id = coalesce(s.template, s.id))
+                          order by ended_at is not null, began_at desc limit 1) r on true
+     where u.id = l.subscription
+    offset 0";
+
+/// Returns the first `limit` jobs without an object in each of these lanes.
+pub async fn unread_jobs(
+    conn: &mut PgConnection,
+    lanes: &[LaneKey],
+    limit: i64,
+) -> sqlx::Result<Vec<Unread>> {
+    let query = format!(
+        "select l.lane, j.*, o.*
+           from unnest($1::bytea[]) as c(lane)
+          cross join lateral (select * from hookgate.lanes where lane = c.lane offset 0) l
+          cross join lateral ({OPTIONS}) o
+          cross join lateral (select delivery, event, subscription, run, version, elements, tenant_key from hookgate.jobs
+                               where lane = l.lane and object is null order by seq limit $2) j"
+    );
+    sql!(AssertSqlSafe(query), lanes, limit).all(conn).await
+}
+
+/// Returns the marks of these lanes that an earlier release has set.
+pub async fn unread_marks(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Result<Vec<Unread>> {
+    let query = format!(
+        "select l.lane, coalesce(a.delivery, $2) as delivery, coalesce(a.event, 0) as event, l.subscription, 0 as run,
+                l.version, null::int[] as elements, l.tenant_key, o.*
+           from unnest($1::bytea[]) as c(lane)
+          cross join lateral (select * from hookgate.lanes
+                               where lane = c.lane and mark_seq is distinct from assigned_seq offset 0) l
+          cross join lateral ({OPTIONS}) o
+           left join lateral (select delivery, event from hookgate.attempts
+                               where (delivery, subscription, seq) = (l.mark_delivery, l.subscription, l.mark_seq)
+                                 and outcome in ('ok', 'skipped')
+                               limit 1) a on true"
+    );
+    sql!(AssertSqlSafe(query), lanes, Uuid::nil())
+        .all(conn)
+        .await
+}
+
+/// What was read for an [`Unread`].
+#[derive(Debug)]
+pub struct Read {
+    pub lane: LaneKey,
+    pub job: JobKey,
+    /// `None` if the request is no longer readable.
+    pub object: Option<ObjectKey>,
+    pub version: Option<i64>,
+    /// For a job with the states of several objects: the lane that each would have alone, and its version.
+    pub bundled: Vec<(LaneKey, Option<i64>)>,
+}
+
+/// Gives jobs their objects and versions. A job can't be ordered if its request was unreadable or if it has several objects,
+/// so it is ambiguous.
+pub async fn assign_jobs(conn: &mut PgConnection, jobs: &[Read]) -> sqlx::Result<()> {
+    if jobs.is_empty() {
+        return Ok(());
+    }
+    let query = format!(
+        "with found as materialized (
+             select r.object, r.version, r.is_ambiguous, j.ctid as job_at
+               from unnest($1::uuid[], $2::int[], $3::int[], $4::int[], $5::bigint[], $6::bigint[], $7::bool[])
+                    as r(delivery, event, subscription, run, object, version, is_ambiguous)
+              cross join lateral (select ctid from hookgate.jobs
+                                   where (delivery, event, subscription, run) = (r.delivery, r.event, r.subscription, r.run)
+                                  offset 0) j
+         )
+         update hookgate.jobs j
+            set object = coalesce(f.object, {UNKNOWN}), version = f.version, ambiguous = j.ambiguous or f.is_ambiguous,
+                tie = null, tie_place = null
+           from found f where j.ctid = f.job_at"
+    );
+    let keys: Vec<JobKey> = jobs.iter().map(|read| read.job).collect();
+    sql!(AssertSqlSafe(query))
+        .bind_jobs(&keys)
+        .bind_column(jobs, |read| read.object)
+        .bind_column(jobs, |read| read.version)
+        .bind_column(jobs, |read| {
+            read.object.is_none() || !read.bundled.is_empty()
+        })
+        .run(conn)
+        .await
+}
+
+/// Stores the highest [bundled](Read::bundled) version of each lane, without an object. It makes events with no higher version
+/// ambiguous (see [`super::newest::take`]), and never stale, because the job may yet fail.
+///
+/// The caller has not locked these lanes, so the rows are written in a fixed order.
+pub async fn record_bundled(conn: &mut PgConnection, jobs: &[Read]) -> sqlx::Result<()> {
+    let bundled: Vec<(LaneKey, Option<i64>)> = jobs
+        .iter()
+        .flat_map(|read| read.bundled.iter().copied())
+        .collect();
+    if bundled.is_empty() {
+        return Ok(());
+    }
+
+    let query = "\
+         insert into hookgate.object_marks as m (lane, object, version)
+         select lane, $3, max(version) from unnest($1::bytea[], $2::bigint[]) as b(lane, version)
+          where version is not null group by lane order by lane
+             on conflict (lane, object) do update set version = excluded.version, touched_at = excluded.touched_at
+          where m.version is null or m.version < excluded.version";
+    let (lanes, versions): (Vec<LaneKey>, Vec<Option<i64>>) = bundled.into_iter().unzip();
+    sql!(query, lanes.as_slice(), versions.as_slice(), UNKNOWN)
+        .run(conn)
+        .await
+}
+
+/// Copies a lane's mark to its object. If the request was unreadable, the version is kept without an object, and makes
+/// events with no higher version ambiguous (see [`super::newest::take`]).
+pub async fn assign_mark(conn: &mut PgConnection, mark: &Read) -> sqlx::Result<()> {
+    let query = format!(
+        "with lane as (
+             update hookgate.lanes
+                set assigned_seq = mark_seq, lacks_version = version is null,
+                    version = case when version is not null then coalesce($3, version) end
+              where lane = $1
+             returning *
+         )
+         insert into hookgate.object_marks as m (lane, object, version, seq, delivery, lacks_version, tied_version, tied)
+         select lane, coalesce($2::bigint, {UNKNOWN}), $3, mark_seq, mark_delivery, $3 is null, tied_version, tied
+           from lane
+          where $2 is null or $2 < {WHOLE_LANE}
+             on conflict (lane, object) do update
+            set version = coalesce(excluded.version, m.version), seq = excluded.seq, delivery = excluded.delivery,
+                lacks_version = excluded.lacks_version, tied_version = excluded.tied_version, tied = excluded.tied,
+                touched_at = excluded.touched_at
+          where hookgate.passes_mark(m.lane, m.object, $4, excluded.version, excluded.seq)"
+    );
+    sql!(
+        AssertSqlSafe(query),
+        mark.lane.as_slice(),
+        mark.object,
+        mark.version,
+        mark.job.subscription
+    )
+    .run(conn)
+    .await
+}
+
+/// Scans a range of table pages, and deletes up to `limit` marks that have not changed for `age`. A mark is kept while
+/// its object may have a dead job, which a replay would compare with it.
+pub async fn purge_marks(
+    conn: &mut PgConnection,
+    pages: Range<i64>,
+    age: Duration,
+    limit: i64,
+) -> sqlx::Result<u64> {
+    let query = format!(
+        "delete from hookgate.object_marks
+          where ctid = any(array(
+                select ctid from hookgate.object_marks m
+                 where {ON_PAGES} and touched_at < now() - $3::float8 * interval '1 second'
+                   and not exists (select from hookgate.dead d
+                                    where d.lane = m.lane and coalesce(d.object, m.object) = m.object offset 0)
+                 limit $4 for update skip locked))"
+    );
+    sql!(
+        AssertSqlSafe(query),
+        pages.start,
+        pages.end,
+        age.as_secs_f64(),
+        limit
+    )
+    .affected(conn)
+    .await
+}

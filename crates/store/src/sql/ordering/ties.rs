@@ -1,0 +1,145 @@
+//! Finds the events of an object that have one version, and stores their order (`deliver/claim/ties.rs`). The caller has locked the lanes.
+
+use sqlx::{AssertSqlSafe, FromRow, PgConnection};
+use uuid::Uuid;
+
+use super::debounce::WAITS;
+use super::newest::{SORTED, competing_jobs};
+use crate::object::{ObjectKey, UNKNOWN, WHOLE_LANE};
+use crate::sql::{LaneKey, sql};
+
+/// The events of one lane, object and version, by their deliveries.
+#[derive(Debug, FromRow)]
+pub struct Tie {
+    pub lane: LaneKey,
+    pub subscription: i32,
+    pub object: ObjectKey,
+    pub version: i64,
+    pub is_latest: bool,
+    /// Those whose order can still be chosen.
+    pub queued: Vec<Uuid>,
+    /// Those that have been seen before. Some may be `queued` or the `mark`.
+    pub earlier: Vec<Uuid>,
+    /// The one that was handled last. It is nil if the lane does not know which that was.
+    pub mark: Option<Uuid>,
+}
+
+/// The ties in these lanes that have a new event. With `order = "latest"`, only that of each object's highest version.
+pub async fn find(
+    conn: &mut PgConnection,
+    lanes: &[LaneKey],
+    providers: &[&str],
+) -> sqlx::Result<Vec<Tie>> {
+    let competing = competing_jobs();
+    let query = format!(
+        "select l.lane, l.subscription, s.is_latest, g.object, g.version, g.queued,
+                g.begun || d.dead || case when m.tied_version = g.version then m.tied else '{{}}' end as earlier,
+                case when m.version = g.version then coalesce(
+                     (select a.delivery from hookgate.attempts a
+                       where (a.delivery, a.subscription, a.seq) = (m.delivery, l.subscription, m.seq) limit 1),
+                     $3) end as mark
+           from unnest($1::bytea[]) as c(lane)
+          cross join lateral (select * from hookgate.lanes where lane = c.lane offset 0) l
+          cross join lateral (select u.ordering = 'latest' as is_latest from hookgate.routes u
+                               where u.id = l.subscription
+                                 and (select provider from hookgate.sources where id = u.source) = any($2) offset 0) s
+          cross join lateral (
+                select object, version, count(*) as jobs, bool_or(is_free and tie_place is null) as is_new,
+                       version = max(version) over (partition by object) as is_highest,
+                       array_agg(delivery) filter (where is_free) as queued,
+                       array_agg(delivery) filter (where not is_free) as begun
+                  -- Events are named by their deliveries, so only the first of a request can be placed.
+                  from (select delivery, object, version, tie_place, event = 0 as is_free
+                          from ({competing}) j
+                         where s.is_latest and run = 0 and version is not null and not {WAITS}
+                         union all
+                        (select delivery, object, version, tie_place, event = 0 and attempt = 0 and state = 'ready'
+                           from hookgate.jobs
+                          where not s.is_latest and lane = l.lane and run = 0 and version is not null
+                          order by seq limit {SORTED})) j
+                 where object <> {UNKNOWN}
+                 group by object, version) g
+           left join lateral hookgate.mark_of(l.lane, g.object, l.subscription) m on true
+          cross join lateral (select array_agg(delivery) as dead from hookgate.dead
+                               where s.is_latest and lane = l.lane and coalesce(object, g.object) = g.object
+                                 and version = g.version and run = 0) d
+          where g.is_new and (g.is_highest or not s.is_latest) and (g.jobs > 1 or g.version = m.version or d.dead is not null)"
+    );
+    sql!(AssertSqlSafe(query), lanes, providers, Uuid::nil())
+        .all(conn)
+        .await
+}
+
+/// What is known of a queued event's place in its tie.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, sqlx::Type)]
+#[sqlx(type_name = "text", rename_all = "snake_case")]
+pub enum Verdict {
+    /// It is in order with each of the others.
+    Clear,
+    /// A newer one has run.
+    Older,
+}
+
+#[derive(Debug)]
+pub struct Placed<'a> {
+    pub tie: &'a Tie,
+    pub delivery: Uuid,
+    /// How many are surely older.
+    pub place: i16,
+    pub verdict: Option<Verdict>,
+    /// Whether it is surely newer than its object's mark, which must then not make it stale for being recorded late.
+    pub passes_mark: bool,
+}
+
+/// Stores the places. Each object remembers up to `most` events of its highest tie.
+pub async fn store(conn: &mut PgConnection, placed: &[Placed<'_>], most: i32) -> sqlx::Result<()> {
+    let query = format!(
+        "with placed as materialized (
+             select p.*, j.ctid as job_at, l.ctid as lane_at,
+                    case when p.passes_mark and j.seq <= (select seq from hookgate.mark_of(p.lane, p.object, p.subscription))
+                         then l.next_seq + row_number() over (partition by p.lane order by j.seq) end as seq
+               from unnest($1::bytea[], $2::int[], $3::bigint[], $4::uuid[], $5::uuid[], $6::smallint[], $7::text[], $8::bool[],
+                           $9::bigint[])
+                    as p(lane, subscription, version, mark, delivery, place, verdict, passes_mark, object)
+              cross join lateral (select ctid, next_seq from hookgate.lanes where lane = p.lane offset 0) l
+              cross join lateral (select ctid, seq from hookgate.jobs
+                                   where (delivery, event, subscription, run) = (p.delivery, 0, p.subscription, 0) offset 0) j
+         ), told as (
+             update hookgate.jobs j set tie_place = p.place, tie = p.verdict, seq = coalesce(p.seq, j.seq)
+               from placed p where j.ctid = p.job_at
+         ), highest as materialized (
+             select p.lane, p.object, p.version,
+                    array(select distinct id from unnest(p.seen || case when m.tied_version = p.version then m.tied end) id
+                           where id is not null limit $10) as tied
+               from (select distinct on (lane, object) lane, object, subscription, version,
+                            array_agg(delivery) || array_agg(mark) as seen
+                       from placed group by lane, object, subscription, version order by lane, object, version desc) p
+               left join lateral hookgate.mark_of(p.lane, p.object, p.subscription) m on true
+              where (p.version < m.version) is not true
+         ), remembered as (
+             insert into hookgate.object_marks (lane, object, tied_version, tied)
+             select lane, object, version, tied from highest where object <> {WHOLE_LANE}
+                 on conflict (lane, object) do update
+                set tied_version = excluded.tied_version, tied = excluded.tied, touched_at = excluded.touched_at
+         )
+         update hookgate.lanes l
+            set next_seq = greatest(l.next_seq, p.seq + 1), tied_version = coalesce(h.version, l.tied_version),
+                tied = coalesce(h.tied, l.tied)
+           from (select lane, lane_at, max(seq) as seq from placed group by lane, lane_at) p
+           left join highest h on h.lane = p.lane and h.object = {WHOLE_LANE}
+          where l.ctid = p.lane_at"
+    );
+    sql!(AssertSqlSafe(query))
+        .bind_column(placed, |it| it.tie.lane)
+        .bind_column(placed, |it| it.tie.subscription)
+        .bind_column(placed, |it| it.tie.version)
+        .bind_column(placed, |it| it.tie.mark)
+        .bind_column(placed, |it| it.delivery)
+        .bind_column(placed, |it| it.place)
+        .bind_column(placed, |it| it.verdict)
+        .bind_column(placed, |it| it.passes_mark)
+        .bind_column(placed, |it| it.tie.object)
+        .bind(most)
+        .run(conn)
+        .await
+}

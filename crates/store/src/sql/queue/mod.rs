@@ -1,0 +1,16 @@
+//! The job queue: jobs, lanes, attempts and workers, and what keeps a job from running.
+
+pub mod attempts;
+pub mod breakers;
+pub mod dead;
+pub mod due;
+pub mod holds;
+pub mod jobs;
+pub mod lane_batches;
+pub mod lanes;
+pub mod pauses;
+pub mod pulled;
+pub mod streaks;
+pub mod unserved;
+pub mod waiting;
+pub mod workers;

@@ -1,0 +1,196 @@
+//! The one statement with which the lookout finds out whether any background task may have something to do.
+
+use std::time::Duration;
+
+use chrono::{DateTime, Utc};
+use hookgate_config::builtin_source;
+use sqlx::{AssertSqlSafe, FromRow, PgConnection};
+
+use crate::sql::admin::incidents;
+use crate::sql::config::endpoints;
+use crate::sql::config::registry::generation_sql;
+use crate::sql::queue::unserved;
+use crate::sql::requests::outbox;
+use crate::sql::{readings, sql, treatments};
+
+/// Something that a task waits for. A sign may show although its task then finds nothing to do. It must never be absent
+/// while the task would find something, so each condition is wider than the task's own.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Sign {
+    /// Any job is ready, running or waiting for its time.
+    Jobs,
+    Messages,
+    /// A handler subscribes to messages.
+    Takers,
+    Replays,
+    /// Events may have missed a handler.
+    Gaps,
+    /// A release that was rolled back has read events otherwise.
+    Readings,
+    /// No process has a former order, script, key or version any more.
+    Treatments,
+    Erasures,
+    Restores,
+    Repairs,
+    OpenCalls,
+    /// A handler subscribes to alerts, or a stored incident may have to be resolved.
+    Alerts,
+    UnalertedHolds,
+    ExpiredHolds,
+    /// Crash recovery may have a claim, a lease or a session to end.
+    Rescue,
+    /// A handler has gained or lost its workers, or its loss may have to be reported.
+    Unserved,
+    /// Asks for [`Sight::endpoints`].
+    Endpoints,
+}
+
+impl Sign {
+    const ALL: [Self; 17] = [
+        Self::Jobs,
+        Self::Messages,
+        Self::Takers,
+        Self::Replays,
+        Self::Gaps,
+        Self::Readings,
+        Self::Treatments,
+        Self::Erasures,
+        Self::Restores,
+        Self::Repairs,
+        Self::OpenCalls,
+        Self::Alerts,
+        Self::UnalertedHolds,
+        Self::ExpiredHolds,
+        Self::Rescue,
+        Self::Unserved,
+        Self::Endpoints,
+    ];
+
+    fn bit(self) -> i32 {
+        1 << self as u32
+    }
+
+    /// `$1` is the workers' lease in milliseconds.
+    fn condition(self) -> String {
+        const CLAIMED_LANE: &str = "exists (select from hookgate.lanes where worker is not null)";
+        let running =
+            |table| format!("exists (select from hookgate.{table} where state = 'running')");
+        let alerts = || incidents::has_subscriber(&format!("'{}'", builtin_source::SOURCE));
+        match self {
+            Self::Jobs => format!(
+                "exists (select from hookgate.jobs where lane is null)
+                 or exists (select from hookgate.lanes where state = 'ready') or {CLAIMED_LANE}"
+            ),
+            Self::Messages => outbox::HAS_MESSAGES.to_owned(),
+            Self::Takers => outbox::has_takers(),
+            Self::Replays => running("bulk_replays"),
+            Self::Gaps => "exists (select from hookgate.selection_gaps)".to_owned(),
+            Self::Readings => format!("exists (select {})", readings::given_up("true")),
+            Self::Treatments => format!("exists (select {})", treatments::TREATMENTS.given_up("true")),
+            Self::Erasures => running("erasures"),
+            Self::Restores => running("restores"),
+            Self::Repairs => "exists (select from hookgate.repair_sources where due_at <= now())".to_owned(),
+            Self::OpenCalls => "exists (select from hookgate.open_calls where check_at <= now())".to_owned(),
+            Self::Alerts => format!("{} or exists (select from hookgate.open_incidents)", alerts()),
+            Self::UnalertedHolds => format!(
+                "{} and (exists (select from hookgate.holds where alerted_at is null and decision is null)
+                         or exists (select from hookgate.proxy_holds where alerted_at is null and decision is null))",
+                alerts()
+            ),
+            Self::ExpiredHolds => "\
+                 exists (select from hookgate.holds where decision is null and expires_at <= now())
+                 or exists (select from hookgate.proxy_holds where decision is null and expires_at <= now())
+                 or exists (select from hookgate.proxy_keys
+                             where began_at is not null and status is null and lease_until <= now())"
+                .to_owned(),
+            Self::Rescue => format!(
+                "exists (select from hookgate.workers
+                          where coalesce(leased_until, heartbeat_at + $1 * interval '1 millisecond') < clock_timestamp())
+                 or exists (select from hookgate.jobs where worker is not null) or {CLAIMED_LANE}
+                 or exists (select from pg_stat_get_activity(null)
+                             where wait_event = 'ClientWrite' and backend_xid is not null)"
+            ),
+            Self::Unserved => format!(
+                "exists (select from hookgate.handlers h
+                          where (h.unserved_since is null) <> ({})
+                             or h.unserved_since is not null and not h.unserved_told and exists (select from hookgate.jobs))",
+                unserved::IS_SERVED
+            ),
+            Self::Endpoints => "false".to_owned(),
+        }
+    }
+}
+
+/// A set of signs.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Signs(i32);
+
+impl Signs {
+    pub(crate) fn with(self, signs: &[Sign]) -> Self {
+        Self(signs.iter().fold(self.0, |bits, sign| bits | sign.bit()))
+    }
+
+    fn has(self, sign: Sign) -> bool {
+        self.0 & sign.bit() != 0
+    }
+}
+
+/// What one look has found.
+#[derive(Debug, Clone, FromRow)]
+pub struct Sight {
+    pub now: DateTime<Utc>,
+    pub(crate) may_write: bool,
+    /// That of the registry.
+    pub generation: i64,
+    shown: i32,
+    history: Option<String>,
+    version: Option<i64>,
+}
+
+impl Sight {
+    /// Whether a sign shows. The answer holds only for a sign that was asked for.
+    pub fn shows(&self, sign: Sign) -> bool {
+        Signs(self.shown).has(sign)
+    }
+
+    /// The `history` and the `version` of [`endpoints::LastChange`], if [`Sign::Endpoints`] was asked for.
+    pub fn endpoints(&self) -> Option<(&str, i64)> {
+        self.history.as_deref().zip(self.version)
+    }
+}
+
+/// Looks for the signs in `asked`. The others cost nothing to run: `case` does not evaluate their subqueries.
+///
+/// There are only two texts, so that a session keeps their plans. The short one is for the outbox's frequent looks,
+/// because behind a pooler each is planned anew.
+pub(crate) async fn look(
+    conn: &mut PgConnection,
+    asked: Signs,
+    lease: Duration,
+) -> sqlx::Result<Sight> {
+    let of_outbox = Signs::default().with(&[Sign::Messages, Sign::Takers]);
+    let written = Sign::ALL
+        .into_iter()
+        .filter(|sign| asked != of_outbox || of_outbox.has(*sign));
+    let shown = written.map(|sign| {
+        let (bit, condition) = (sign.bit(), sign.condition());
+        format!("case when $2 & {bit} = 0 then 0 when {condition} then {bit} else 0 end")
+    });
+    let query = format!(
+        "select clock_timestamp() as now, current_setting('transaction_read_only') = 'off' as may_write,
+                (select {generation} from hookgate.registry) as generation, {shown} as shown,
+                case when $3 then (select {history} from hookgate.endpoint_changes) end as history,
+                case when $3 then (select version from hookgate.endpoint_changes) end as version",
+        shown = shown.collect::<Vec<_>>().join(" + "),
+        generation = generation_sql!(),
+        history = endpoints::HISTORY
+    );
+    sql!(
+        AssertSqlSafe(query),
+        lease.as_millis() as f64,
+        asked.0,
+        asked.has(Sign::Endpoints)
+    )
+    .one(conn)
+    .await
+}
