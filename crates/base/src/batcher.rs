@@ -2,16 +2,23 @@
 //! thus adds no delay, and a busy one shares each commit among many items.
 
 use std::fmt;
+use std::sync::Arc;
 
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::{Mutex, Semaphore, mpsc, oneshot};
 
 /// The capacity of a queue whose length something else limits.
 pub const UNLIMITED: usize = Semaphore::MAX_PERMITS;
 
-/// Creates a queue for `capacity` items, which are taken `most` at a time.
-pub fn queue<T>(capacity: usize, most: usize) -> (Batcher<T>, Batches<T>) {
+/// Creates a queue for `capacity` items, which are taken `max_batch_size` at a time.
+pub fn queue<T>(capacity: usize, max_batch_size: usize) -> (Batcher<T>, Batches<T>) {
     let (sender, receiver) = mpsc::channel(capacity);
-    (Batcher(sender), Batches { receiver, most })
+    (
+        Batcher(sender),
+        Batches {
+            receiver,
+            max_batch_size,
+        },
+    )
 }
 
 /// The end of a queue at which items are added.
@@ -59,14 +66,27 @@ impl<T> fmt::Debug for Batcher<T> {
 #[derive(Debug)]
 pub struct Batches<T> {
     receiver: mpsc::Receiver<T>,
-    most: usize,
+    max_batch_size: usize,
 }
 
+/// The receiving end of a queue, shared by several tasks or by successive runs of a supervised task.
+pub type SharedBatches<T> = Arc<Mutex<Batches<T>>>;
+
 impl<T> Batches<T> {
+    /// Lets the queue outlive a task that panics. The panic releases the lock, and does not poison it.
+    pub fn into_shared(self) -> SharedBatches<T> {
+        Arc::new(Mutex::new(self))
+    }
+
     /// Waits for at least one item. Returns `None` once every [`Batcher`] is dropped and the queue is empty.
     pub async fn next(&mut self) -> Option<Vec<T>> {
-        let mut batch = Vec::with_capacity(self.waiting().min(self.most));
-        (self.receiver.recv_many(&mut batch, self.most).await > 0).then_some(batch)
+        let mut batch = Vec::with_capacity(self.waiting().min(self.max_batch_size));
+        (self
+            .receiver
+            .recv_many(&mut batch, self.max_batch_size)
+            .await
+            > 0)
+        .then_some(batch)
     }
 
     /// Lets the tasks that are ready run first, and adds their items to `batch`. The first of many items wakes the
@@ -77,7 +97,7 @@ impl<T> Batches<T> {
             let before = batch.len();
             batch.extend(
                 std::iter::from_fn(|| self.receiver.try_recv().ok())
-                    .take(self.most.saturating_sub(before)),
+                    .take(self.max_batch_size.saturating_sub(before)),
             );
             if batch.len() == before {
                 return;

@@ -7,6 +7,7 @@
 //!   network.
 //! - A sealed value opens only for the row that it was sealed for.
 //! - A condition has three results. If a field is unclear, `when` lets the event run and `hold_when` holds the job.
+//! - A background task that panics is restarted (`supervisor.rs`).
 //! - Log lines have the targets `hookgate::…`, whichever crate writes them (`log_target.rs`).
 
 #![allow(
@@ -40,6 +41,7 @@ pub mod sealing;
 pub mod sqlstate;
 mod startup;
 mod states;
+pub mod supervisor;
 mod text;
 pub mod unpack;
 

@@ -24,6 +24,7 @@ use std::sync::OnceLock;
 
 use hookgate_base::Error;
 use hookgate_base::internal::*;
+use hookgate_base::supervisor::TASK_RESTARTS;
 use metrics::{Unit, describe_counter, describe_gauge, describe_histogram};
 use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};
 use tracing::{Level, Metadata};
@@ -354,6 +355,10 @@ const COUNTERS: &[(&str, &str)] = &[
         "Maintenance rounds in which the archive could not be written",
     ),
     (SAMPLE_FAILURES, "Failed attempts to sample the gauges"),
+    (
+        TASK_RESTARTS,
+        "Restarts of background tasks after a panic, by task",
+    ),
 ];
 
 const GAUGES: &[(&str, &str)] = &[
@@ -467,6 +472,7 @@ mod tests {
             .lines()
             .filter_map(|line| line.strip_prefix("pub const "))
             .filter_map(|line| line.split('"').nth(1))
+            .chain([TASK_RESTARTS])
             .collect();
         let described: Vec<&str> = (COUNTERS.iter().map(|c| c.0))
             .chain(GAUGES.iter().map(|g| g.0))
