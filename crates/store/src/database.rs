@@ -34,6 +34,7 @@ pub use connections::{
 pub use continuity::{Continuity, Loss};
 pub use error_text::without_rows;
 pub use handlers_pool::{Ended, HandlersPool};
+pub(crate) use migrations::schema_version;
 pub use migrations::{migrate, pending, pending_on, refuse_other_schema, refuse_unwritable};
 pub use replication::{Replication, Unreplicated};
 pub use route::Route;

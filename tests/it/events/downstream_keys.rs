@@ -8,8 +8,8 @@ use sqlx::PgPool;
 use uuid::Uuid;
 
 use super::{
-    TOKEN, all_done, command, former_key, former_worker_starts, former_worker_stops, forward,
-    operate, replay_first, send, source, url,
+    TOKEN, all_done, command, former_key, forward, operate, remove_origins, replay_first, send,
+    source, url,
 };
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
@@ -169,14 +169,15 @@ async fn an_id_that_is_used_again_after_its_receipt_expired_has_a_new_key() {
 }
 
 #[tokio::test]
-async fn what_is_recorded_beside_a_former_worker_keeps_that_workers_key() {
+async fn a_delivery_without_origins_keeps_the_key_from_its_id() {
     let (database, mut app) = (database().await, Destination::answering(&[500]).await);
     let pool = database.pool().await;
-    former_worker_starts(&pool).await;
     let gateway = start(&database, &forward("*", &app), vec![]).await;
+    operate(&gateway, "pause", json!({"handler": "app"})).await;
     let former = former_key(stripe(&gateway).await, "app").to_string();
+    remove_origins(&pool).await;
+    operate(&gateway, "resume", json!({"handler": "app"})).await;
     assert_eq!(key(&mut app).await, former);
-    former_worker_stops(&pool).await;
     eventually("it waits", 1, async || {
         count(&pool, "jobs where state = 'waiting'").await
     })
@@ -215,8 +216,8 @@ async fn a_job_that_a_former_worker_began_keeps_that_workers_key() {
         insert into hookgate.attempts (retention, delivery, event, subscription, run, attempt, outcome, started_at, ended_at, worker)
         select retention, delivery, event, subscription, run, 1, 'failed', now(), now(), gen_random_uuid() from hookgate.jobs";
     let crashed =
-        "insert into hookgate.workers (id, host, release, config_hash, handlers, heartbeat_at)
-        values (gen_random_uuid(), 'former', 0, '', '{app}', now() - interval '1 hour');
+        "insert into hookgate.workers (schema_version, id, host, release, config_hash, handlers, heartbeat_at, former_keys)
+        values (91, gen_random_uuid(), 'former', 0, '', '{app}', now() - interval '1 hour', true);
         update hookgate.jobs set attempt = 1, state = 'running', claim = 1, started_at = now(),
                                  worker = (select id from hookgate.workers where host = 'former')";
     assert!(has_former_key_after(failed).await);

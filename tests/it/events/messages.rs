@@ -1,12 +1,11 @@
 //! A message is identified by what it says, and not by its position among the messages of a run.
 
 use hookgate::{Context, HandlerError, Raw, on};
+use serde_json::json;
 use serde_json::value::RawValue;
 use sqlx::PgPool;
 
-use super::{
-    all_done, former_key, former_worker_starts, former_worker_stops, key_of, replay_first,
-};
+use super::{all_done, former_key, key_of, operate, remove_origins, replay_first};
 use crate::support::gateway::{Signed, start};
 use crate::support::postgres::database;
 use crate::support::work::execute;
@@ -56,9 +55,6 @@ const RUNS: [(&[&str], &[&str]); 4] = [
 async fn run_and_replay(is_former: bool) {
     let database = database().await;
     let pool = database.pool().await;
-    if is_former {
-        former_worker_starts(&pool).await;
-    }
     let gateway = start(
         &database,
         "",
@@ -69,10 +65,14 @@ async fn run_and_replay(is_former: bool) {
     for (run, (lines, new)) in RUNS.into_iter().enumerate() {
         set_lines(&pool, lines).await;
         if run == 0 {
+            operate(&gateway, "pause", json!({"handler": "book"})).await;
             Signed::stripe_event("evt_1", "a.b", "in_1")
                 .send(gateway.ingest_addr().unwrap())
                 .await;
-            former_worker_stops(&pool).await;
+            if is_former {
+                remove_origins(&pool).await;
+            }
+            operate(&gateway, "resume", json!({"handler": "book"})).await;
         } else {
             replay_first(&gateway, &pool).await;
         }
@@ -85,7 +85,7 @@ async fn run_and_replay(is_former: bool) {
         assert_eq!(payloads, expected, "run {run}");
     }
     if is_former {
-        // The former release must find its own ids, in case one of its workers replays the job.
+        // The ids must match those that the former release has already sent.
         let job = former_key(replay_first(&gateway, &pool).await, "book");
         for (position, (id, _)) in (0u32..).zip(sent(&pool).await) {
             let [sixteen, six, four] = [16u64, 6, 4].map(u64::to_be_bytes);

@@ -94,16 +94,9 @@ async fn replay_first(gateway: &Running, pool: &PgPool) -> Uuid {
     first
 }
 
-/// Registers a worker in the way of a release that derives keys from delivery ids. The worker stays alive for an hour.
-async fn former_worker_starts(pool: &PgPool) {
-    let worker =
-        "insert into hookgate.workers (id, host, release, config_hash, handlers, heartbeat_at)
-                  values (gen_random_uuid(), 'former', 0, '', '{}', now() + interval '1 hour')";
-    execute(pool, worker).await;
-}
-
-async fn former_worker_stops(pool: &PgPool) {
-    execute(pool, "delete from hookgate.workers where host = 'former'").await;
+/// Makes the stored deliveries look like those of a release that derived keys from delivery ids.
+async fn remove_origins(pool: &PgPool) {
+    execute(pool, "update hookgate.deliveries set origins = null").await;
 }
 
 /// The downstream key that such a release gives to the first event of a delivery.

@@ -94,7 +94,7 @@ async fn a_missing_privilege_is_named_at_the_start_with_the_statement_that_grant
         "revoke execute on all functions in schema hookgate from public",
     )
     .await;
-    let function = "execute on function hookgate.small_payloads";
+    let function = "execute on function hookgate.small_deliveries";
     for taken in [
         "create on schema hookgate",
         "usage on schema hookgate",

@@ -27,15 +27,6 @@ async fn count_replay(gateway: &Running, pool: &PgPool, asked: &Value, expected:
         .await
         .unwrap();
     assert_eq!(started["expected"], expected, "{started}");
-    let as_earlier_release = sqlx::query("update hookgate.bulk_replays set cursor = last")
-        .execute(pool)
-        .await;
-    assert!(
-        as_earlier_release
-            .unwrap_err()
-            .to_string()
-            .contains("only a newer release")
-    );
 }
 
 /// Lets the replay run. Returns its deliveries, and the jobs that were new or dead.
@@ -126,31 +117,5 @@ async fn a_counted_delivery_takes_no_later_cancellation_and_no_new_handler_along
         (count(&pool, "jobs").await, count(&pool, "dead").await),
         (1, 3)
     );
-    gateway.shutdown().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn it_says_that_it_waits_while_only_an_earlier_release_runs() {
-    let database = database().await;
-    let pool = database.pool().await;
-    let gateway = start(&database, "", Vec::new()).await;
-    let replay =
-        "insert into hookgate.bulk_replays (asked_by, reason, request, rate, expected, state, cursor, last, is_guarded)
-                  values ('me', 'mine', '{}', 1, 1, 'paused', gen_random_uuid(), gen_random_uuid(), true)";
-    for statement in [replay, crate::operations::test_events::EARLIER_WORKER] {
-        sqlx::query(statement).execute(&pool).await.unwrap();
-    }
-    assert_eq!(count(&pool, "bulk_replays where reason = 'mine'").await, 1);
-    gateway.shutdown().await;
-    assert_eq!(
-        count(
-            &pool,
-            "bulk_replays where reason like '[waits for a newer release%] mine'"
-        )
-        .await,
-        1
-    );
-    let gateway = start(&database, "", Vec::new()).await;
-    assert_eq!(count(&pool, "bulk_replays where reason = 'mine'").await, 1);
     gateway.shutdown().await;
 }

@@ -255,7 +255,7 @@ async fn a_handler_takes_the_sources_in_its_list_and_no_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_earlier_release_takes_no_source_from_a_handler_with_a_list() {
+async fn a_shorter_list_in_from_unsubscribes_the_removed_sources() {
     let database = database().await;
     let pool = database.pool().await;
     let file = |from: &str| format!("[[pull]]\nname = 'app'\nfrom = {from}\n");
@@ -264,29 +264,7 @@ async fn an_earlier_release_takes_no_source_from_a_handler_with_a_list() {
         .shutdown()
         .await;
     let active = async || crate::support::rows::count(&pool, "subscriptions where active").await;
-    let before = active().await;
-
-    sqlx::query("update hookgate.subscriptions set active = false")
-        .execute(&pool)
-        .await
-        .unwrap();
-    assert_eq!(active().await, before);
-    let add = async |lock: &str, name: &str| {
-        let script = format!(
-            "lock hookgate.registry in {lock} mode;
-             insert into hookgate.sources (name, provider, release) values ('{name}', 'github', 0)"
-        );
-        sqlx::raw_sql(sqlx::AssertSqlSafe(script))
-            .execute(&pool)
-            .await
-    };
-    add("exclusive", "other").await.unwrap();
-    add("access share", "git_restored").await.unwrap();
-    let refused = add("exclusive", "git_eu").await.unwrap_err().to_string();
-    assert!(
-        refused.contains("the handler app has it in a list"),
-        "{refused}"
-    );
+    assert!(active().await > 1);
 
     start(&database, &file("'stripe'"), Vec::new())
         .await

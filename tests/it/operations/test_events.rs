@@ -7,13 +7,8 @@ use serde_json::json;
 
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, start};
-use crate::support::operator::erase;
 use crate::support::postgres::database;
 use crate::support::rows::count;
-
-pub(crate) const EARLIER_WORKER: &str =
-    "insert into hookgate.workers (id, host, release, config_hash, handlers, heartbeat_at)
-                              values (gen_random_uuid(), 'old', 0, '', '{}', now() + interval '1 hour')";
 
 async fn send_test(gateway: &Running) -> (u16, String) {
     let url = format!(
@@ -64,11 +59,6 @@ async fn its_429_is_its_own_failure_and_pauses_no_real_event() {
         1,
         "behind 500 kB of styles"
     );
-    assert_eq!(
-        count(&pool, "deliveries where sender ? 'asks_approval'").await,
-        1,
-        "an earlier release holds it"
-    );
     Signed::stripe_event("evt_1", "invoice.paid", "in_1")
         .send(gateway.ingest_addr().unwrap())
         .await;
@@ -76,45 +66,5 @@ async fn its_429_is_its_own_failure_and_pauses_no_real_event() {
         count(&pool, "attempts where outcome = 'ok'").await
     })
     .await;
-    gateway.shutdown().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn none_is_sent_while_a_worker_of_an_earlier_release_runs() {
-    let database = database().await;
-    let pool = database.pool().await;
-    let gateway = start(&database, "", Vec::new()).await;
-    sqlx::query(EARLIER_WORKER).execute(&pool).await.unwrap();
-    let (status, said) = send_test(&gateway).await;
-    assert!(
-        status == 409 && said.contains("earlier release"),
-        "{status} {said}"
-    );
-    assert_eq!(count(&pool, "deliveries").await, 0);
-    gateway.shutdown().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_worker_that_would_not_hold_it_starts_only_after_its_erasure() {
-    let database = database().await;
-    let pool = database.pool().await;
-    let gateway = start(&database, "", Vec::new()).await;
-    let sent: serde_json::Value = serde_json::from_str(&send_test(&gateway).await.1).unwrap();
-    let said = sqlx::query(EARLIER_WORKER)
-        .execute(&pool)
-        .await
-        .unwrap_err()
-        .to_string();
-    let advice = format!(
-        "hookgate erase --unfinished --id {}",
-        sent["delivery"].as_str().unwrap()
-    );
-    assert!(said.contains(&advice), "{said}");
-    erase(
-        &gateway,
-        json!({"filter": {"source": "stripe"}, "unfinished": true}),
-    )
-    .await;
-    sqlx::query(EARLIER_WORKER).execute(&pool).await.unwrap();
     gateway.shutdown().await;
 }

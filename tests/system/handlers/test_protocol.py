@@ -6,10 +6,6 @@ import time
 import pytest
 from programs import Failure, eventually
 
-AS_AN_EARLIER_RELEASE = """
-update hookgate.holds set decision = 'confirmed', decided_by = 'a', decided_at = now() where decision is null
-"""
-
 
 @pytest.mark.parametrize(
     ("way", "order"), [("forward", "none"), ("pull", "none"), ("json", "lane"), ("ndjson", "none")]
@@ -71,8 +67,6 @@ def test_nothing_is_written_behind_the_newest(scene):
     scene.script["evt_3"].append(500)
     scene.send("evt_3", "a", created=3, do="keyless")
     eventually("the question", lambda: scene.gateway.items("held"))
-    with pytest.raises(Failure, match="only a newer release"):
-        scene.in_gateway(AS_AN_EARLIER_RELEASE)
     scene.send("evt_4", "a", created=4)
     assert scene.written()[2:] == ["evt_4"]
     eventually("the finding", lambda: "lane.undecided" in str(scene.gateway.api("attention")))

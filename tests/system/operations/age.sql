@@ -15,8 +15,6 @@ do $$
 declare
     one record;
 begin
-    -- Only a gateway that says so may move a replay's cursor.
-    set local hookgate.keeps_plan = 'on';
     for one in
         select distinct parent || '_' || retention as parent, day,
                to_char(to_timestamp(day * 86400) at time zone 'utc', 'YYYYMMDD') as name

@@ -428,8 +428,7 @@ declare! {
         .link("sources/{about}");
 
     TENANT_UNPAUSED = FindingKind::notice("tenant.unpaused")
-        .meaning("Tenants are paused, but the pause is not enforced because `tenant_from` was removed or an older \
-                  release is running.")
+        .meaning("Tenants are paused, but the pause is not enforced because `tenant_from` was removed.")
         .advice("Set `tenant_from` again, or end the pauses")
         .link("sources/{about}");
 

@@ -2,10 +2,9 @@
 
 use hookgate_base::counted;
 use hookgate_config::findings::kinds;
-use hookgate_store::sql::config::processes::RUNNING;
 use hookgate_store::sql::requests::tenants;
 use hookgate_store::sql::sql;
-use sqlx::{AssertSqlSafe, PgConnection};
+use sqlx::PgConnection;
 
 use super::Finding;
 
@@ -71,36 +70,24 @@ pub(super) async fn missing(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding
 }
 
 pub(super) async fn unpaused(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
-    let query = format!(
-        "select s.name, s.reads_tenants, count(*) from hookgate.sources s, hookgate.tenant_pauses p
-          where s.tenant_place is not null
-            and case when s.reads_tenants then exists (select from hookgate.processes where {RUNNING} and not knows_tenants)
-                     else not exists (select from hookgate.sources where tenant = p.tenant) end
-          group by 1, 2 order by 1"
-    );
-    let finding = |(source, has_option, pauses): (String, bool, i64)| {
-        let (cause, advice) = match has_option {
-            true => (
-                format!("an earlier release may run their events of source {source}"),
-                "Upgrade every gateway, or pause the source",
-            ),
-            false => (
-                format!("source {source} no longer has `tenant_from`, so their new events run"),
-                kinds::TENANT_UNPAUSED.advice,
-            ),
-        };
+    let query = "\
+         select s.name, count(*) from hookgate.sources s, hookgate.tenant_pauses p
+          where s.tenant_place is not null and not s.reads_tenants
+            and not exists (select from hookgate.sources where tenant = p.tenant)
+          group by 1 order by 1";
+    let rows: Vec<(String, i64)> = sql!(query).all(conn).await?;
+
+    let mut findings = Vec::new();
+    for (source, pauses) in rows {
         let summary = format!(
-            "{} paused, but {cause}",
+            "{} paused, but source {source} no longer has `tenant_from`, so their new events run",
             counted(pauses, "tenant is", "tenants are")
         );
-        Finding::new(&kinds::TENANT_UNPAUSED, &source, summary)
-            .advice(advice)
-            .count(pauses)
-    };
-    Ok(sql!(AssertSqlSafe(query))
-        .all(conn)
-        .await?
-        .into_iter()
-        .map(finding)
-        .collect())
+        findings.push(
+            Finding::new(&kinds::TENANT_UNPAUSED, &source, summary)
+                .advice(kinds::TENANT_UNPAUSED.advice)
+                .count(pauses),
+        );
+    }
+    Ok(findings)
 }

@@ -28,9 +28,7 @@ impl Arrival {
             event.ordering_key = Some(format!("test:{id}"));
         }
         let mut arrival = Self::of_request(stamp, source, wire, provider, &events, secret);
-        let sender = arrival.sender.get_or_insert_default();
-        // A release that knows no test events holds this one for a person, and does not pass it on as a real one.
-        (sender.test, sender.asks_approval) = (true, true);
+        arrival.sender.get_or_insert_default().test = true;
         arrival
     }
 

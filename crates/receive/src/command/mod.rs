@@ -50,7 +50,6 @@ pub use for_tool::{ForTool, NoState};
 use hookgate_store::database::{polled, query};
 use hookgate_store::hashes::receipt_key;
 use hookgate_store::outage;
-use hookgate_store::sql::queue::workers;
 use hookgate_store::sql::requests::receipts;
 use hookgate_store::sql::search::Stamp;
 use hookgate_store::sql::storable;
@@ -176,26 +175,6 @@ impl Commands {
         }))
     }
 
-    /// Whether a command may be recorded with [`AskApproval`]. A worker of an earlier release would run it unasked.
-    async fn can_ask(&self) -> bool {
-        if !self.writer.startup.is_complete() {
-            return false;
-        }
-        let Writer {
-            pool, replication, ..
-        } = &*self.writer;
-        let heeded = confirmed_query(pool, replication, async |conn| {
-            workers::all_heed_asking(conn).await
-        })
-        .await;
-        if matches!(heeded, Ok(false)) {
-            tracing::warn!(
-                "command.not_held: a command that needs approval gets 503 until every worker is upgraded"
-            );
-        }
-        heeded.unwrap_or(false)
-    }
-
     /// Stores a record of the request and its outcome, if it names a task or is a tool's call (see `call_log.rs`).
     async fn keep(
         &self,
@@ -270,9 +249,6 @@ pub(crate) async fn post(
         }
     };
     let asked = call.parts.extensions.get::<AskApproval>();
-    if asked.is_some() && !commands.can_ask().await {
-        return (Problem::Unavailable.into_response(), "not_durable");
-    }
     let arrival = Box::new(
         ingest
             .build_arrival(call, body, verification)

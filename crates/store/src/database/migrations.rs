@@ -15,6 +15,15 @@ use crate::sql::system::{schema, session};
 /// the previous release can still run afterwards.
 pub(super) static MIGRATIONS: Migrator = sqlx::migrate!("./migrations");
 
+/// The number of the last migration in this binary. A gateway registers with it, and the database rejects a gateway
+/// below the minimum version. See "Upgrade policy" in `migrations/README.md`.
+pub(crate) fn schema_version() -> i64 {
+    MIGRATIONS
+        .iter()
+        .last()
+        .map_or(0, |migration| migration.version)
+}
+
 /// Applies pending migrations, and creates table partitions for the days around the current date. Waits for other
 /// processes that do the same, and leaves the schema of a newer release as it is.
 pub async fn migrate(pool: &PgPool) -> Result<(), Error> {

@@ -53,7 +53,6 @@ pub(super) async fn subscribe(
             "config.source_renamed: pauses and legal holds follow; duplicates, order, paired secrets and repair begin anew"
         );
     }
-    renames::copy_holds(tx).await?;
     Ok(changed)
 }
 

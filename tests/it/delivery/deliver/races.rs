@@ -132,8 +132,8 @@ async fn a_completion_under_way_wins_over_the_rescue_that_meets_it() {
         let mut settle = pool.begin().await.unwrap();
         for sql in [
             format!(
-                "insert into hookgate.workers (id, host, release, config_hash, handlers, heartbeat_at)
-                 values ('{STRANGER}', 'here', 1, 'abc', '{{}}', 'infinity')"
+                "insert into hookgate.workers (schema_version, id, host, release, config_hash, handlers, heartbeat_at)
+                 values (91, '{STRANGER}', 'here', 1, 'abc', '{{}}', 'infinity')"
             ),
             format!("update hookgate.lanes set worker = '{STRANGER}' where worker is not null"),
             format!("update hookgate.jobs set worker = '{STRANGER}' where worker is not null"),

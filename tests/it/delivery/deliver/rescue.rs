@@ -163,8 +163,8 @@ async fn a_worker_that_resumes_during_a_rescue_keeps_its_claims() {
         // as crash recovery revokes the first claim. The second worker must then keep its claim.
         let setup = format!(
             "update {claims} set worker = gen_random_uuid();
-             insert into hookgate.workers (id, host, release, config_hash, handlers, heartbeat_at)
-                 select worker, 'frozen', 0, '', '{{}}', now() - interval '1 hour' from {claims};
+             insert into hookgate.workers (schema_version, id, host, release, config_hash, handlers, heartbeat_at)
+                 select 91, worker, 'frozen', 0, '', '{{}}', now() - interval '1 hour' from {claims};
              create function resume() returns trigger language plpgsql as $$ begin
                  update hookgate.workers set heartbeat_at = now() + interval '1 hour' where host = 'frozen';
                  return new;
@@ -176,8 +176,8 @@ async fn a_worker_that_resumes_during_a_rescue_keeps_its_claims() {
         // Wait until the current pass of crash recovery has finished. To detect that, insert an expired worker and wait
         // until it is deleted, which only a later pass will do.
         let expired =
-            "insert into hookgate.workers (id, host, release, config_hash, handlers, leased_until)
-                       values (gen_random_uuid(), 'expired', 0, '', '{}', now())";
+            "insert into hookgate.workers (schema_version, id, host, release, config_hash, handlers, leased_until)
+                       values (91, gen_random_uuid(), 'expired', 0, '', '{}', now())";
         execute(&pool, expired).await;
         let left = "select count(*) from hookgate.workers where host = 'expired'";
         eventually("another round", 0, async || number(&pool, left).await).await;

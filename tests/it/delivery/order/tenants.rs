@@ -186,22 +186,6 @@ async fn holds_and_erasures_reach_deliveries_from_before_the_option() {
 }
 
 #[tokio::test]
-async fn an_earlier_release_heeds_a_tenants_hold() {
-    let scene = Scene::new(|it| it)
-        .await
-        .with_tenants(Order::None, "")
-        .await;
-    scene
-        .post(
-            "legal-holds",
-            json!({"filter": {"tenant": "b"}, "reason": "a suit"}),
-        )
-        .await;
-    let as_it_asks = "select count(*) from hookgate.legal_holds l join hookgate.sources s on l.tenant = any(s.former_tenants)";
-    assert_eq!(number(&scene.pool, as_it_asks).await, 1);
-}
-
-#[tokio::test]
 async fn a_pause_that_may_stop_nothing_says_so() {
     let mut scene = Scene::new(|it| it)
         .await
@@ -217,20 +201,6 @@ async fn a_pause_that_may_stop_nothing_says_so() {
             "{tenant}"
         );
     }
-    let is_told = async || {
-        scene
-            .read("attention")
-            .await
-            .to_string()
-            .contains("an earlier release may run")
-    };
-    assert!(!is_told().await);
-    execute(
-        &scene.pool,
-        "update hookgate.processes set knows_tenants = default",
-    )
-    .await;
-    eventually("the finding", true, is_told).await;
 }
 
 #[tokio::test]

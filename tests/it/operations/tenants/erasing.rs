@@ -238,9 +238,8 @@ async fn an_erasure_and_a_hold_reach_only_the_tenants_objects_in_the_archive() {
     second.shutdown().await;
 }
 
-/// The statements are those of the previous release.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_previous_release_can_neither_widen_nor_end_the_erasure_of_a_tenant() {
+async fn a_tenants_erasure_that_the_previous_release_started_is_finished() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(&database, SHOP, vec![]).await;
@@ -263,22 +262,6 @@ async fn the_previous_release_can_neither_widen_nor_end_the_erasure_of_a_tenant(
     // As when they began.
     execute(&pool, "update hookgate.erasures set state = 'running', ended_at = null, cursor = after, reach = after")
         .await;
-    for change in [
-        "cursor = last where id = 1",
-        "cursor = last where id = 2",
-        "state = 'done' where id = 1",
-    ] {
-        let update = sqlx::AssertSqlSafe(format!("update hookgate.erasures set {change}"));
-        let refused = sqlx::query(update)
-            .execute(&pool)
-            .await
-            .unwrap_err()
-            .to_string();
-        assert!(
-            refused.contains("erasures_need_a_release_that_knows_tenants"),
-            "{refused}"
-        );
-    }
     let gateway = start(&database, SHOP, vec![]).await;
     eventually("this release ends them", 2, async || {
         count(&pool, "erasures where state = 'done'").await

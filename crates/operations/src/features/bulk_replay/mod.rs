@@ -283,7 +283,7 @@ async fn advance(
     }
     if (ids.len() as i64) < limit {
         let mut tx = begin(pool).await?;
-        sql::move_cursor(&mut tx, running.id, cursor, end).await?;
+        bulk::move_cursor::<BulkReplay>(&mut tx, running.id, cursor, end).await?;
         tx.commit().await?;
     }
     Ok(true)
@@ -348,7 +348,7 @@ async fn replay(
     (request, bulk): (&ReplayRequest, &Bulk<'_>),
 ) -> sqlx::Result<bool> {
     let mut tx = begin(pool).await?;
-    if !sql::move_cursor(&mut tx, running.id, from, Some(to)).await? {
+    if !bulk::move_cursor::<BulkReplay>(&mut tx, running.id, from, Some(to)).await? {
         return Ok(false);
     }
     let done =

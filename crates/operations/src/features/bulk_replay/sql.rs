@@ -24,7 +24,6 @@ use uuid::Uuid;
 use super::api::BulkReplay;
 use super::conditions::ConditionResults;
 use crate::api::ApiError;
-use crate::features::bulk;
 use crate::features::deliveries::Filter;
 use crate::features::deliveries::Matches;
 use crate::features::numbered::Numbered;
@@ -71,8 +70,8 @@ pub(super) async fn insert(
 ) -> sqlx::Result<Option<BulkReplay>> {
     let query = format!(
         "insert into hookgate.bulk_replays (asked_by, reason, request, key, rate, expected, cursor, last, unguarded, uncertain,
-                                            last_subscription, is_guarded)
-         values ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, (select max(id) from hookgate.subscriptions), true)
+                                            last_subscription)
+         values ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, (select max(id) from hookgate.subscriptions))
              on conflict do nothing returning {COLUMNS}"
     );
     let NewBulkReplay {
@@ -147,18 +146,6 @@ pub(super) const RUNNING: &str = "
     select id, asked_at, last_subscription, asked_by, request, cursor, last,
            floor(least(extract(epoch from clock_timestamp() - paced_at), 1) * rate)::bigint as allowed
       from hookgate.bulk_replays where state = 'running' order by id";
-
-/// Like [`bulk::move_cursor`], in a transaction. The trigger `check_replay_plan` refuses that to earlier releases, which don't
-/// know [`Counted`].
-pub(super) async fn move_cursor(
-    tx: &mut PgConnection,
-    id: i64,
-    from: Uuid,
-    to: Option<Uuid>,
-) -> sqlx::Result<bool> {
-    sql!("set local hookgate.keeps_plan = 'on'").run(tx).await?;
-    bulk::move_cursor::<BulkReplay>(tx, id, from, to).await
-}
 
 /// Adds a batch of `deliveries` to a bulk replay's counters, and charges it to the rate limit.
 pub(super) async fn tally(

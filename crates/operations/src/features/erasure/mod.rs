@@ -278,7 +278,6 @@ async fn erase_batch(pool: &PgPool, running: &RunningErasure, found: &Matches) -
         return Ok(());
     }
     let end = found.end.unwrap_or(running.scope.last);
-    sql::extend_reach(&mut tx, running.id, running.cursor, Some(end)).await?;
     if !bulk::move_cursor::<Erasure>(&mut tx, running.id, running.cursor, Some(end)).await? {
         return Ok(());
     }
@@ -404,7 +403,6 @@ async fn finish(pool: &PgPool, keys: &DataKeys, running: &RunningErasure) -> sql
         };
         let (_, held) = content::count_refusals(&mut tx, &running.scope).await?;
         sql::tally_rest(&mut tx, running.id, 0, messages, Some(held)).await?;
-        sql::extend_reach(&mut tx, running.id, running.cursor, None).await?;
         bulk::move_cursor::<Erasure>(&mut tx, running.id, running.cursor, None).await?;
         return tx.commit().await;
     }

@@ -41,7 +41,7 @@ pub(super) struct NewErasure<'a> {
     pub(super) expected: i64,
 }
 
-/// Stores an erasure that has cleared the labels of this many `lanes`. Migration 0049 explains `reach` and the source 0.
+/// Stores an erasure that has cleared the labels of this many `lanes`. The erasure of a whole tenant has the source 0.
 pub(super) async fn insert(
     conn: &mut PgConnection,
     scope: &Scope,
@@ -51,10 +51,9 @@ pub(super) async fn insert(
     let query = format!(
         "insert into hookgate.erasures
                 (source, event, ordering_key, ids, after, last, tenant, asked_by, reason, request, unfinished, expected,
-                 cursor, lanes, reach)
+                 cursor, lanes)
          values (coalesce($1::int, case when $7::text is not null then 0 end), $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12,
-                 $5, $13,
-                 case when $7 is not null or (select is_template from hookgate.sources where id = $1) then $5::uuid end)
+                 $5, $13)
          returning {COLUMNS}"
     );
     let NewErasure {
@@ -115,22 +114,6 @@ pub(super) async fn is_current(
 ) -> sqlx::Result<bool> {
     let query = "select rescans from hookgate.erasures where id = $1 for no key update";
     Ok(sql!(query, running.id).optional_value(tx).await? == Some(running.rescans))
-}
-
-/// Lets the cursor of a tenant's or template's erasure move from `from` to `to`, or with `None` lets the erasure end.
-/// Call it in the transaction that moves the cursor.
-pub(super) async fn extend_reach(
-    tx: &mut PgConnection,
-    id: i64,
-    from: Uuid,
-    to: Option<Uuid>,
-) -> sqlx::Result<()> {
-    let query = "\
-         update hookgate.erasures set reach = $3
-          where id = $1 and cursor = $2 and state = 'running' and reach is not null";
-    sql!(query, id, from, to.unwrap_or(Uuid::max()))
-        .run(tx)
-        .await
 }
 
 /// Returns the id and the source of each subscription of these sources.

@@ -7,7 +7,6 @@ mod sql;
 
 use hookgate_store::database::begin;
 use hookgate_store::sql::admin::audit::audit;
-use hookgate_store::sql::config::renames;
 use hookgate_store::sql::retention::scope::Scope;
 use serde_json::{Value, json};
 use sqlx::PgPool;
@@ -31,7 +30,6 @@ async fn add(
 ) -> sqlx::Result<LegalHold> {
     let mut tx = begin(pool).await?;
     let hold = sql::insert(&mut tx, scope, (actor, reason, filter)).await?;
-    renames::copy_holds(&mut tx).await?;
     let detail = json!({ "filter": filter, "reason": reason });
     audit(
         &mut tx,

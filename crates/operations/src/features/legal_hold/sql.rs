@@ -16,7 +16,7 @@ const COLUMNS: &str = "id, made_at, made_by, reason, filter, released_at, releas
            order by 1) as also_covers";
 
 impl Numbered for LegalHold {
-    const TABLE: &str = "(select * from hookgate.legal_holds where copy_of is null) legal_holds";
+    const TABLE: &str = "hookgate.legal_holds";
     const COLUMNS: &str = COLUMNS;
     const NOT_FOUND: ApiError = ApiError::NotFound(
         "there is no legal hold with this number; GET /api/v1/legal-holds lists them",
@@ -81,7 +81,7 @@ pub(super) async fn release(
 ) -> sqlx::Result<bool> {
     let query = "\
          update hookgate.legal_holds set released_at = clock_timestamp(), released_by = $2
-          where id = $1 and released_at is null and copy_of is null";
+          where id = $1 and released_at is null";
     Ok(sql!(query, id, released_by).affected(conn).await? == 1)
 }
 

@@ -9,7 +9,6 @@ use hookgate_providers::{Provider, Secret};
 use hookgate_receive::producers::test_event::Target;
 use hookgate_store::database::query;
 use hookgate_store::sql::admin::audit::audit;
-use hookgate_store::sql::queue::workers;
 use serde_json::json;
 use uuid::Uuid;
 
@@ -87,8 +86,6 @@ async fn send(
         audit(conn, &caller.name, "source.test", &name, &detail).await
     })
     .await?;
-    // From now on, the trigger `check_test_events` keeps out the workers that would not hold it.
-    check_workers(&operator).await?;
     let recorded = target
         .record(arrival)
         .await
@@ -106,7 +103,6 @@ async fn target(operator: &Operator, name: &str) -> Result<Target, ApiError> {
         .test_target(name)
         .await
         .map_err(|why| ApiError::Conflict(why.to_owned()))?;
-    check_workers(operator).await?;
     let event = target
         .provider()
         .samples
@@ -114,14 +110,6 @@ async fn target(operator: &Operator, name: &str) -> Result<Target, ApiError> {
         .map_or(PLAIN, |sample| sample.event);
     sign(&target, event, None).map_err(|why| ApiError::Conflict(told(&why)))?;
     Ok(target)
-}
-
-async fn check_workers(operator: &Operator) -> Result<(), ApiError> {
-    if !workers::all_mark_tests(&mut *operator.read().await?).await? {
-        let why = "a worker of an earlier release is running, and would pass a test event on as a real one: upgrade it first";
-        return Err(ApiError::Conflict(why.to_owned()));
-    }
-    Ok(())
 }
 
 /// Signs with the first secret that can. A public key, for example, only verifies.

@@ -24,7 +24,7 @@ pub const SIZE: &str = "quarantine.size";
 /// 1 if days go to an archive before they are dropped. So giving the archive up is lowering a limit.
 pub const ARCHIVE: &str = "archive.url";
 pub const KEEP: &str = "archive.keep";
-/// The prefix under which the retention of payloads is stored while there is an archive.
+/// The prefix under which the previous release (d1b99aa8) stores the retention of payloads while there is an archive.
 const BEFORE_ARCHIVE: &str = "before_archive.";
 
 /// The retention while none is in force: a thousand years, which is the most that a file may ask for.
@@ -59,25 +59,16 @@ impl Limits {
         (self.archives() && keep < FOR_EVER).then_some(keep)
     }
 
-    /// The rows that store the limits. Releases that know no archive would drop expired days without it. So while there
-    /// is one, the rows that they read say that nothing expires.
+    /// The rows that store the limits.
     fn into_rows(mut self) -> BTreeMap<String, i64> {
         if !self.archives() {
             self.0.remove(ARCHIVE);
-            return self.0;
-        }
-        for setting in [SHORT, STANDARD, LONG] {
-            if let Some(value) = self
-                .0
-                .insert(setting.to_owned(), FOR_EVER.as_millis() as i64)
-            {
-                self.0.insert(format!("{BEFORE_ARCHIVE}{setting}"), value);
-            }
         }
         self.0
     }
 
-    /// The inverse of [`Self::into_rows`]. A value that an operator has confirmed to such a release counts.
+    /// The inverse of [`Self::into_rows`]. Also reads the rows of the previous release, which stores an endless
+    /// retention as a placeholder and the real one under [`BEFORE_ARCHIVE`].
     fn of_rows(mut rows: BTreeMap<String, i64>) -> Self {
         for setting in [SHORT, STANDARD, LONG] {
             let value = rows.remove(&format!("{BEFORE_ARCHIVE}{setting}"));

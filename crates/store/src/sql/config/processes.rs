@@ -66,8 +66,8 @@ pub async fn put(
          )
          insert into hookgate.processes as p
                 (id, host, pid, address, roles, release, fingerprint, differences, step, sources, asks_for, intake_log,
-                 holds_requests, secret_marks, marks, knows_tenants)
-         values ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, true)
+                 holds_requests, secret_marks, marks, schema_version, knows_tenants)
+         values ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, true)
              on conflict (id) do update
             set release = excluded.release, fingerprint = excluded.fingerprint, differences = excluded.differences,
                 step = excluded.step, sources = excluded.sources, asks_for = excluded.asks_for,
@@ -102,7 +102,8 @@ pub async fn put(
         intake_log,
         holds_requests,
         secret_marks,
-        marks
+        marks,
+        crate::database::schema_version()
     )
     .run(conn)
     .await
@@ -129,8 +130,8 @@ pub async fn intake_faults(conn: &mut PgConnection) -> sqlx::Result<Vec<(String,
 /// Returns each mark `settings[i]` that no running process has, unless one that ranks above the process `id` has the mark
 /// `names[i]`.
 ///
-/// Returns none while a process may run whose marks are unknown: one of an earlier release with another file, or one that
-/// has just declared its file and not stored its row yet.
+/// Returns none while a process may run whose marks are unknown: one that has just
+/// declared its file and not stored its row yet.
 pub async fn unclaimed(
     conn: &mut PgConnection,
     id: Uuid,
@@ -147,10 +148,6 @@ pub async fn unclaimed(
          select w.setting from unnest($2::bigint[], $3::bigint[]) as w(setting, name), own
           where not exists (select from claimed where mark = w.setting)
             and not exists (select from claimed where mark = w.name and is_above)
-            and not exists (select from running p where p.marks is null and p.fingerprint <> own.fingerprint)
-            and not exists (select from hookgate.workers
-                             where former_keys and leased_until is null
-                               and heartbeat_at > clock_timestamp() - interval '1 minute')
             and not exists (select from hookgate.configuration
                              where declared_at > clock_timestamp() - interval '15 seconds'
                                and declared not in (select fingerprint from running))"
@@ -236,16 +233,10 @@ pub async fn unreceived(conn: &mut PgConnection, by_accident: bool) -> sqlx::Res
 }
 
 /// Whether sources are in force, although no running process receives webhooks.
-///
-/// A gateway from before this table may receive them unseen. So a source counts only once a later gateway has put it in
-/// force, and none counts while a worker of that age has a heartbeat, because it may have the role `ingest` too.
 pub async fn none_receives(conn: &mut PgConnection) -> sqlx::Result<bool> {
     let query = format!(
         "select exists (select from hookgate.setting_digests where kind = 'source' and name not in ('@outbox', 'hookgate'))
-            and not exists (select from hookgate.processes where {RUNNING} and 'ingest' = any(roles))
-            and not exists (select from hookgate.workers
-                             where former_keys and leased_until is null
-                               and heartbeat_at > clock_timestamp() - interval '1 minute')"
+            and not exists (select from hookgate.processes where {RUNNING} and 'ingest' = any(roles))"
     );
     sql!(AssertSqlSafe(query)).value(conn).await
 }

@@ -22,13 +22,6 @@ pub(crate) async fn connect(
     sql!(query, old, new).one(conn).await
 }
 
-/// Restates the legal holds for releases that know no `aliases` or no `tenant_from`. This one needs no copy.
-pub async fn copy_holds(conn: &mut PgConnection) -> sqlx::Result<()> {
-    sql!("select hookgate.copy_holds(), hookgate.widen_holds()")
-        .run(conn)
-        .await
-}
-
 /// The other names of a source.
 pub async fn other_names(
     conn: &mut PgConnection,
@@ -61,7 +54,7 @@ pub async fn holds_left_behind(
               where template is null and name not in ('@outbox', 'hookgate') and name not in (select unnest($2::text[]))
          )
          select h.id, s.name from hookgate.legal_holds h join hookgate.sources s on s.id = coalesce(h.source, h.template)
-          where h.released_at is null and h.copy_of is null and h.last > $1 and s.name = any($2)
+          where h.released_at is null and h.last > $1 and s.name = any($2)
             and coalesce(s.removed_at, now()) > greatest(h.made_at, now() - interval '7 days')
             and not exists (select from received r where r.id = any(s.aliases))
             and exists (select from received r where r.id > s.id)

@@ -23,8 +23,8 @@ pub struct Introduction {
 /// the process dead and deleted its row.
 pub async fn introduce(conn: &mut PgConnection, worker: &Introduction) -> sqlx::Result<()> {
     let query = "\
-         insert into hookgate.workers (id, host, release, config_hash, handlers, former_keys, heeds_asking, marks_tests, keeps_plans)
-         values ($1, $2, $3, $4, $5, false, true, true, true)
+         insert into hookgate.workers (id, host, release, config_hash, handlers, schema_version)
+         values ($1, $2, $3, $4, $5, $6)
              on conflict (id) do update
             set heartbeat_at = clock_timestamp(), release = excluded.release, config_hash = excluded.config_hash,
                 handlers = excluded.handlers";
@@ -34,29 +34,11 @@ pub async fn introduce(conn: &mut PgConnection, worker: &Introduction) -> sqlx::
         &worker.host,
         worker.release,
         &worker.config_hash,
-        &worker.handlers
+        &worker.handlers,
+        crate::database::schema_version()
     )
     .run(conn)
     .await
-}
-
-/// Whether every running worker holds a command that asks for approval.
-pub async fn all_heed_asking(conn: &mut PgConnection) -> sqlx::Result<bool> {
-    all(conn, "heeds_asking").await
-}
-
-/// Whether every running worker tells its handlers that an event is a test.
-pub async fn all_mark_tests(conn: &mut PgConnection) -> sqlx::Result<bool> {
-    all(conn, "marks_tests").await
-}
-
-/// The time limit passes over the rows of a restored backup.
-async fn all(conn: &mut PgConnection, column: &'static str) -> sqlx::Result<bool> {
-    let query = format!(
-        "select not exists (select from hookgate.workers
-                             where not {column} and leased_until is null and heartbeat_at > now() - interval '1 minute')"
-    );
-    sql!(sqlx::AssertSqlSafe(query)).value(conn).await
 }
 
 const BEAT: &str =
@@ -103,8 +85,8 @@ pub struct Lease {
 /// lease, waits for that transaction to end.
 pub async fn lend(conn: &mut PgConnection, lease: &Lease) -> sqlx::Result<bool> {
     let query = "\
-         insert into hookgate.workers (id, host, release, config_hash, handlers, former_keys, leased_until)
-         values ($1, $2, 0, '', array[$3], false, clock_timestamp() + $4 * interval '1 millisecond') on conflict (id) do nothing";
+         insert into hookgate.workers (id, host, release, config_hash, handlers, leased_until)
+         values ($1, $2, 0, '', array[$3], clock_timestamp() + $4 * interval '1 millisecond') on conflict (id) do nothing";
     let Lease {
         token,
         claim,

@@ -7,7 +7,6 @@ use sqlx::Row;
 use sqlx::postgres::PgRow;
 use uuid::Uuid;
 
-use crate::sql::requests::receipts::origins::NO_FORMER_WORKER;
 use crate::sql::{Statement, Token};
 
 /// The jobs of a batch that a worker would start at once.
@@ -83,8 +82,7 @@ impl Claiming {
                   where not (select paused from hookgate.subscriptions where id = o.id)
                     -- An idle worker does not read its breakers.
                     and (select state <> 'closed' or failures > 0 from hookgate.breakers where name = o.breaker) is not true
-                    -- In these two cases, the downstream key does not follow from the request alone.
-                    and {NO_FORMER_WORKER}
+                    -- If an event id is reused, the downstream key does not follow from the request alone.
                     and not exists (select from reused)))"
         );
         Self {

@@ -24,7 +24,6 @@ use super::offer::{self, Claiming};
 use crate::sql::config::registry::generation_sql;
 use crate::sql::ordering::place::{self, FIRST};
 use crate::sql::requests::deliveries::NOTE_LATE;
-use crate::sql::requests::receipts::origins::NO_FORMER_WORKER;
 use crate::sql::requests::repeats::{self, Clauses};
 
 const GENERATION: &str = generation_sql!();
@@ -176,7 +175,7 @@ with registry_lock as materialized (
            )
     select d.retention, d.id, d.source, d.received_at, d.method, d.target, d.headers, d.body, d.content_type, d.secret,
            d.provider_id, d.event_type, d.ordering_key, d.version, d.events, d.batch, d.no_dedup, d.filtered::int[],
-           d.data_key, d.sender, case when {NO_FORMER_WORKER} then d.origins end, d.handler_keys,
+           d.data_key, d.sender, d.origins, d.handler_keys,
            (select u.reused from reused u where u.delivery = d.id),
            case when d.events > 1
                 then (select array_agg(r.event order by r.event) from receipt r where r.delivery = d.id) end

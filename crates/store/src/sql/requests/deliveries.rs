@@ -13,7 +13,6 @@ use sqlx::{AssertSqlSafe, FromRow, PgConnection, Row as _};
 use uuid::Uuid;
 
 use super::data_keys;
-use super::receipts::origins::NO_FORMER_WORKER;
 use super::request_events::RequestEvents;
 use crate::sql::config::registry::SourceLabels;
 use crate::sql::queue::jobs::Job;
@@ -312,7 +311,7 @@ pub async fn insert_conflict(
                  provider_id, event_type, ordering_key, version, events, batch, conflict_with, filtered, own, data_key,
                  sender, origins, reused, handler_keys)
          values ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $19,
-                 case when $15 > 1 then array[$18::int] end, $20, $21, case when {NO_FORMER_WORKER} then $22::bytea end,
+                 case when $15 > 1 then array[$18::int] end, $20, $21, $22::bytea,
                  (select jsonb_build_object($18::int, earlier)
                     from concat((select delivery from hookgate.expired_receipts where source = $3 and key = $23),
                                 encode($25::bytea, 'hex')) as earlier

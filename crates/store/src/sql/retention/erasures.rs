@@ -17,8 +17,7 @@ fn rewind(to: &str) -> String {
         "case when left_unfinished + left_held > 0 then after else greatest(after, {to}) end"
     );
     format!(
-        "state = 'running', ended_at = null, left_unfinished = 0, left_held = 0, cursor = {cursor},
-         reach = case when reach is not null then {cursor} end"
+        "state = 'running', ended_at = null, left_unfinished = 0, left_held = 0, cursor = {cursor}"
     )
 }
 

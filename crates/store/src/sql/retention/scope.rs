@@ -222,16 +222,16 @@ pub fn may_be_held() -> String {
 fn under_a_hold(covers: &str) -> String {
     format!(
         "exists (select from (select coalesce(source, template) as source, event, ordering_key, ids, after, last, tenant
-                                from hookgate.legal_holds where released_at is null and copy_of is null
+                                from hookgate.legal_holds where released_at is null
                                union all
                               select s.id, l.event, l.ordering_key, l.ids, l.after, l.last, null
                                 from hookgate.legal_holds l join hookgate.sources s on l.tenant = any(s.former_tenants)
-                               where l.released_at is null and s.former_tenants <> '{{}}' and l.tenant <> all(s.held_tenants)
+                               where l.released_at is null and s.former_tenants <> '{{}}'
                                  and coalesce(l.source, l.template, s.id) = s.id
                                union all
                               select s.id, l.event, l.ordering_key, l.ids, l.after, l.last, l.tenant
                                 from hookgate.legal_holds l
                                 join hookgate.sources s on coalesce(l.source, l.template) = any(s.aliases)
-                               where l.released_at is null and l.copy_of is null and s.aliases <> '{{}}') h where {covers})"
+                               where l.released_at is null and s.aliases <> '{{}}') h where {covers})"
     )
 }

@@ -29,7 +29,7 @@ const CLOSE: &str = "delete from hookgate.breakers";
 
 /// What can be special about one recording, with the SQL that brings it about and that ends it.
 #[rustfmt::skip]
-pub(super) const TWISTS: [(&str, &str, &str); 19] = [
+pub(super) const TWISTS: [(&str, &str, &str); 18] = [
     ("large", "select", "select"),
     ("events", "select", "select"),
     ("late", "select", "select"),
@@ -44,7 +44,6 @@ pub(super) const TWISTS: [(&str, &str, &str); 19] = [
     ("blind search", OPEN, CLOSE),
     ("probe elsewhere", "insert into hookgate.breakers (name, state, open_until) values ('b', 'open', now() - interval '1 day')", CLOSE),
     ("failures", "insert into hookgate.breakers (name, state, failures, counting_since) values ('b', 'closed', 1, now())", CLOSE),
-    ("former worker", "update hookgate.workers set former_keys = true", "update hookgate.workers set former_keys = false"),
     ("reused id", r"insert into hookgate.expired_receipts select id, '\xKEY', gen_random_uuid() from hookgate.sources", "select"),
     ("lane ahead", "update hookgate.lanes set done_seq = 9e18", "update hookgate.lanes set done_seq = 0"),
     ("lane version", "update hookgate.lanes set version = 1", "update hookgate.lanes set version = null"),

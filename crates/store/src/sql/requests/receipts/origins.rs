@@ -6,7 +6,7 @@
 //! former kind in these cases:
 //!
 //! - A former release recorded the delivery, and so stored no origins.
-//! - A former worker was running when the delivery was recorded ([`NO_FORMER_WORKER`]). No origins are stored then.
+//! - A former worker was running when the delivery was recorded, so no origins were stored.
 //! - A former worker started later, and made the job's first attempt ([`began_formerly`]).
 
 use sqlx::{AssertSqlSafe, PgConnection};
@@ -17,11 +17,6 @@ use crate::sql::queue::jobs::Job;
 use crate::sql::requests::deliveries::{Stored, is_missing_table};
 use crate::sql::retention::partitions;
 use crate::sql::sql;
-
-/// SQL condition: no running worker derives downstream keys from delivery ids. The time limit passes over the rows of
-/// a restored backup.
-pub(in crate::sql) const NO_FORMER_WORKER: &str = "not exists (select from hookgate.workers
-     where former_keys and leased_until is null and heartbeat_at > now() - interval '1 minute')";
 
 /// SQL that stores what is left of the expired receipts in the CTE `gone`. Without such a row, an id that is used
 /// again with the same content would have the same origin. A caller may reuse a command's key at any time, so the row
