@@ -224,7 +224,7 @@ impl Builder {
     pub(crate) async fn rewrap(&self, forget: bool) -> Result<(Rewrapped, Resealed), Error> {
         let config = self.complete_settings()?;
         if config.secrets.sealing_key.is_none() {
-            return Err(Error::contradiction(
+            return Err(Error::invalid_config(
                 "there is no `secrets.sealing_key` to seal with",
             ));
         }
@@ -235,7 +235,7 @@ impl Builder {
         database.close(config.server.shutdown_grace).await;
         let rewrapped = rewrapped.map_err(Error::database("nothing could be sealed anew"))?;
         let unsealed = |why: &dyn std::fmt::Display| {
-            Error::contradiction(format!(
+            Error::invalid_config(format!(
                 "the intake log is not sealed anew, so keep the old key and run this again: {why}"
             ))
         };
@@ -333,7 +333,7 @@ fn buffers(config: &Settings) -> bool {
 /// webhooks, so it listens on loopback only.
 fn or_defaults(supplied: Option<Result<Settings, String>>) -> Result<Settings, Error> {
     if let Some(settings) = supplied {
-        return settings.map_err(Error::contradiction);
+        return settings.map_err(Error::invalid_config);
     }
     tracing::warn!(
         "config.problem: the gateway has no configuration, so it has no sources and listens on loopback only: call \

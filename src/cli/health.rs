@@ -65,7 +65,7 @@ fn listeners(server: &ServerSettings) -> Vec<Url> {
 
 async fn ask(listeners: &[Url], path: &str) -> Result<(), Failure> {
     // The certificate is for the public name, not for loopback. The request holds no secret.
-    let dialer = Dialer::trusting_anybody();
+    let dialer = Dialer::without_certificate_check();
     for listener in listeners {
         let mut url = listener.clone();
         url.set_path(path);

@@ -60,7 +60,7 @@ impl Program {
             .values()
             .filter(|source| source.repair.is_some())
         {
-            let resolver = Resolver::of_operators(&config.outbound.allow, self.names.clone());
+            let resolver = Resolver::for_operator_urls(&config.outbound.allow, self.names.clone());
             hookgate_repair::check(source, &config, resolver)
                 .map_err(Error::in_setting(format!("`source.{}`", source.name)))?;
         }
@@ -78,9 +78,9 @@ impl Program {
     }
 
     pub(super) fn proxies(&self, config: &Settings) -> Result<BTreeMap<Name, Arc<Proxy>>, Error> {
-        let dialer = Dialer::of(
+        let dialer = Dialer::new(
             &config.outbound,
-            Resolver::of_operators(&config.outbound.allow, self.names.clone()),
+            Resolver::for_operator_urls(&config.outbound.allow, self.names.clone()),
         );
         proxy::configured(config, &dialer)
     }
@@ -118,15 +118,15 @@ impl Program {
         remarks: &mut Vec<Problem>,
     ) -> Result<Vec<Handler>, Error> {
         let mut handlers = self.handlers.clone();
-        let dialer = Dialer::of(
+        let dialer = Dialer::new(
             &config.outbound,
-            Resolver::of_operators(&config.outbound.allow, self.names.clone()),
+            Resolver::for_operator_urls(&config.outbound.allow, self.names.clone()),
         );
         let schemes = forward::OwnSchemes::of(config);
         for forward in &config.forwards {
             handlers.push(
                 forward::configured(forward, &dialer, &schemes).map_err(|error| {
-                    Error::contradiction(format!("[[forward]] `{}`: {error}", forward.name))
+                    Error::invalid_config(format!("[[forward]] `{}`: {error}", forward.name))
                 })?,
             );
         }
@@ -138,7 +138,7 @@ impl Program {
         for handler in &handlers {
             handler.check().map_err(Error::configuration)?;
             if !names.insert(handler.name()) {
-                return Err(Error::contradiction(format!(
+                return Err(Error::invalid_config(format!(
                     "two handlers are named `{}`: give one of them, in the program, as [[forward]] or as [[pull]], another name",
                     handler.name()
                 )));
@@ -237,7 +237,7 @@ fn refuse_file_as_folder(config: &Settings) -> Result<(), Error> {
             .find(|path| path.exists())
             .filter(|path| !path.is_dir())
         {
-            return Err(Error::contradiction(format!(
+            return Err(Error::invalid_config(format!(
                 "`{setting}` ({}) can't be used, because {} is not a folder: choose another",
                 folder.display(),
                 file.display()

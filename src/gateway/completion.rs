@@ -384,7 +384,7 @@ impl Completion {
             .await
             .map_err(|why| match why {
                 Unusable::Database(error) => Error::database("the data keys can't be read")(error),
-                Unusable::Unreadable { .. } => Error::contradiction(why.to_string()),
+                Unusable::Unreadable { .. } => Error::invalid_config(why.to_string()),
             })
     }
 

@@ -249,7 +249,7 @@ async fn ingest(
         answers: Arc::clone(answers),
         commands,
         keys: KeyStore::new(Outbound::new(&config.outbound, test_server)),
-        circles: hops::Alarm::default(),
+        circles: hops::LoopWarning::default(),
         uses: Arc::default(),
         tracer: tracer.clone(),
     };
@@ -279,7 +279,7 @@ async fn intake(
     };
     if let Some(bucket) = super::stores::bucket_log(config, stores)? {
         let unusable =
-            |why: &dyn std::fmt::Display| Error::contradiction(format!("`intake.url`: {why}"));
+            |why: &dyn std::fmt::Display| Error::invalid_config(format!("`intake.url`: {why}"));
         let log = (bucket, pools.operator.clone());
         let with_bucket =
             Intake::with_bucket(recorder, writer, log, Arc::clone(sources), settings, tasks);
@@ -291,7 +291,7 @@ async fn intake(
         return Ok(Intake::without_log(recorder));
     };
     let unusable = |why: &dyn std::fmt::Display| {
-        Error::contradiction(format!(
+        Error::invalid_config(format!(
             "the intake log in {} can't be used: {why}",
             config.intake.folder.display()
         ))

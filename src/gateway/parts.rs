@@ -137,9 +137,9 @@ pub(super) async fn start(
     let api_settings = Arc::new(ArcSwap::from_pointee(admin::Settings::of(&config)));
     running.api_settings = Arc::clone(&api_settings);
     let sources = Arc::new(Sources::new(&config));
-    let resolver = Resolver::of_operators(&config.outbound.allow, program.names.clone());
+    let resolver = Resolver::for_operator_urls(&config.outbound.allow, program.names.clone());
     let repair = Arc::new(Scheduler::new(pools.operator.clone(), &config, &resolver));
-    let dialer = hookgate_net::Dialer::of(&config.outbound, resolver);
+    let dialer = hookgate_net::Dialer::new(&config.outbound, resolver);
     let tracer = Tracer::new(&config.traces, &dialer).map(|(tracer, sending)| {
         running.at_once(sending);
         tracer

@@ -21,20 +21,20 @@ impl Provided {
     pub(super) fn complete(&self, mut config: Settings) -> Result<Settings, Error> {
         if let Some(pool) = &self.pool {
             if config.database.url.is_some() {
-                return Err(Error::contradiction(
+                return Err(Error::invalid_config(
                     "`database.url` is set, and the program gives a pool with `Builder::pool`: remove one of them",
                 ));
             }
             config.database.url = Some(DatabaseUrl::of_pool(&pool.connect_options()));
         }
         if config.database.url.is_none() && config.server.platform {
-            return Err(Error::contradiction(
+            return Err(Error::invalid_config(
                 "neither DATABASE_URL nor `database.url` is set, and with `server.platform` hookgate runs no Postgres of \
                  its own, because the disk does not last: attach a Postgres, and set DATABASE_URL",
             ));
         }
         if config.database.url.is_none() && !config.database.own_postgres {
-            return Err(Error::contradiction(
+            return Err(Error::invalid_config(
                 "`database.url` is not set, and `database.own_postgres` is off, as in the container image: set \
                  HOOKGATE__DATABASE__URL to the URL of a Postgres, or HOOKGATE_PLATFORM=1 to use DATABASE_URL",
             ));
@@ -45,7 +45,7 @@ impl Provided {
             && config.server.roles.contains(&ProcessRole::Operator)
             && !config.operator.is_guarded()
         {
-            return Err(Error::contradiction(
+            return Err(Error::invalid_config(
                 "the operator API would be open to everybody who reaches the program: add an `[[operator.token]]`, or leave \
                  \"operator\" out of `server.roles`",
             ));

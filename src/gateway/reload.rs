@@ -113,7 +113,7 @@ impl Reload {
         let mut config = self.config.lock().await;
         self.loader()?;
         if !self.process.startup.is_complete() {
-            return Err(Error::contradiction(
+            return Err(Error::invalid_config(
                 "the start still waits for the database, and a reload needs it: reload when it is back, or restart",
             ));
         }
@@ -212,8 +212,9 @@ impl Reload {
     /// The alert forwards that can run without the database. Batches and approvals need it.
     pub(super) async fn alert_forwards(self: Arc<Self>) -> Vec<Handler> {
         let config = Arc::clone(&*self.config.lock().await);
-        let resolver = Resolver::of_operators(&config.outbound.allow, self.program.names.clone());
-        let dialer = hookgate_net::Dialer::of(&config.outbound, resolver);
+        let resolver =
+            Resolver::for_operator_urls(&config.outbound.allow, self.program.names.clone());
+        let dialer = hookgate_net::Dialer::new(&config.outbound, resolver);
         let schemes = forward::OwnSchemes::of(&config);
         config
             .forwards
@@ -226,7 +227,7 @@ impl Reload {
 
     fn loader(&self) -> Result<&Loader, Error> {
         self.program.loader.as_ref().ok_or_else(|| {
-            Error::contradiction(
+            Error::invalid_config(
                 "this program built its configuration itself, so there is none to read again: restart it, or let it call \
                  `Builder::reload_with`",
             )
@@ -295,7 +296,7 @@ impl Reload {
             })
             .collect();
         if !unconfirmed.is_empty() {
-            return Err(Error::contradiction(unconfirmed.join("\n")));
+            return Err(Error::invalid_config(unconfirmed.join("\n")));
         }
         Ok(found.into_iter().map(|one| one.sentence).collect())
     }
@@ -380,7 +381,8 @@ impl Reload {
         self.process.sources.replace(config, &changes.sources);
         #[cfg(feature = "mcp")]
         self.process.tools.replace(config);
-        let resolver = Resolver::of_operators(&config.outbound.allow, self.program.names.clone());
+        let resolver =
+            Resolver::for_operator_urls(&config.outbound.allow, self.program.names.clone());
         self.process
             .repair
             .follow(config, &resolver, &changes.sources);
@@ -400,7 +402,7 @@ fn refuse_removals(changes: &Changes) -> Result<(), Error> {
     if removed.is_empty() {
         return Ok(());
     }
-    Err(Error::contradiction(format!(
+    Err(Error::invalid_config(format!(
         "it would remove {}: if that is intended, run `hookgate reload --yes`",
         removed.join(", ")
     )))

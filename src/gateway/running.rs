@@ -293,7 +293,7 @@ impl Running {
         let reload = self
             .reload
             .clone()
-            .ok_or_else(|| Error::contradiction("this gateway can't reload: restart it"))?;
+            .ok_or_else(|| Error::invalid_config("this gateway can't reload: restart it"))?;
         reload.run_unasked(SELF).await
     }
 

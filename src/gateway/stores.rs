@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use hookgate_base::internal::*;
 use hookgate_config::{BucketUrl, ProcessRole, Settings};
-use hookgate_net::bucket::{Bucket, DEED};
+use hookgate_net::bucket::{Bucket, OWNER_RECORD};
 use hookgate_operations::archive::{Archive, catalog};
 use hookgate_receive::ownership::{Ownership, Shelf, Stores};
 use hookgate_store::database::{Pools, polled, query};
@@ -33,7 +33,7 @@ pub(super) fn start(
         stores.bucket = Some(ownership.clone());
         running.at_once(async move {
             ownership
-                .keep(Shelf::Bucket(bucket, DEED.to_owned()), || false)
+                .keep(Shelf::Bucket(bucket, OWNER_RECORD.to_owned()), || false)
                 .await
         });
     }
@@ -55,7 +55,7 @@ pub(super) fn start(
             };
             ownership
                 .keep(
-                    Shelf::Bucket(bucket, format!("{DEED}-{deployment}")),
+                    Shelf::Bucket(bucket, format!("{OWNER_RECORD}-{deployment}")),
                     || false,
                 )
                 .await;
@@ -70,7 +70,7 @@ fn of_bucket_log(url: &BucketUrl, pools: &Pools) -> std::sync::Arc<Ownership> {
 
 fn open(url: &BucketUrl, config: &Settings) -> Result<Bucket, Error> {
     Bucket::open(url, &config.s3, &config.outbound)
-        .map_err(|why| Error::contradiction(format!("`intake.url`: {why}")))
+        .map_err(|why| Error::invalid_config(format!("`intake.url`: {why}")))
 }
 
 /// Opens the bucket of the intake log, if there is one.
@@ -92,8 +92,8 @@ pub(super) async fn bucket_log_once(
     let ownership = of_bucket_log(url, pools);
     let bucket = open(url, config)?;
     let judged = ownership
-        .glance(&Shelf::Bucket(bucket.clone(), DEED.to_owned()))
+        .glance(&Shelf::Bucket(bucket.clone(), OWNER_RECORD.to_owned()))
         .await;
-    judged.map_err(|why| Error::contradiction(why.to_string()))?;
+    judged.map_err(|why| Error::invalid_config(why.to_string()))?;
     Ok(Some(bucket.guarded(ownership.standing())))
 }

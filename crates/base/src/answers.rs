@@ -18,7 +18,7 @@ use uuid::Uuid;
 use crate::locked;
 
 /// The largest body of an answer, in bytes.
-pub const LARGEST: usize = 256 * 1024;
+pub const MAX_ANSWER_BYTES: usize = 256 * 1024;
 
 /// The HTTP response that a handler produced, as stored with the job's result.
 #[derive(Clone, PartialEq, Eq)]
@@ -51,7 +51,7 @@ pub struct AnswerKey {
 
 /// The outcome of waiting for a handler's answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Waited {
+pub enum WaitOutcome {
     Answered(Arc<Answer>),
     /// The job ended without an answer, or will not run before the deadline.
     Nothing,
@@ -63,7 +63,7 @@ pub enum Waited {
     Stopping,
 }
 
-impl Waited {
+impl WaitOutcome {
     /// The label used in metrics.
     pub fn as_str(&self) -> &'static str {
         match self {
@@ -77,11 +77,11 @@ impl Waited {
 }
 
 /// The value sent to a waiting request: the handler's answer, or `None` if no answer will come.
-pub type Told = Option<Arc<Answer>>;
+pub type AnswerNotification = Option<Arc<Answer>>;
 
 struct Waiter {
     until: Instant,
-    told: oneshot::Sender<Told>,
+    notification: oneshot::Sender<AnswerNotification>,
 }
 
 /// Tracks the HTTP requests in this process that are waiting for a handler's answer.
@@ -113,48 +113,48 @@ impl Answers {
     }
 
     /// Waits for the answer until the deadline `until`.
-    pub async fn wait(&self, key: AnswerKey, until: Instant) -> Waited {
+    pub async fn wait(&self, key: AnswerKey, until: Instant) -> WaitOutcome {
         let Ok(_place) = self.places.try_acquire() else {
-            return Waited::Full;
+            return WaitOutcome::Full;
         };
-        let (told, hears) = oneshot::channel();
-        locked(&self.waiting)
-            .entry(key)
-            .or_default()
-            .push(Waiter { until, told });
+        let (notification, hears) = oneshot::channel();
+        locked(&self.waiting).entry(key).or_default().push(Waiter {
+            until,
+            notification,
+        });
         // This guard removes the request from `waiting`, even if the sender disconnects and this future is dropped.
-        let _leaves = Leaves { answers: self, key };
+        let _leaves = WaiterGuard { answers: self, key };
         self.one_more.notify_one();
         let hears = async move { hears.await.ok().flatten() };
         tokio::select! {
             biased;
-            heard = hears => heard.map_or(Waited::Nothing, Waited::Answered),
-            () = self.stop.cancelled() => Waited::Stopping,
-            () = tokio::time::sleep_until(until) => Waited::Late,
+            heard = hears => heard.map_or(WaitOutcome::Nothing, WaitOutcome::Answered),
+            () = self.stop.cancelled() => WaitOutcome::Stopping,
+            () = tokio::time::sleep_until(until) => WaitOutcome::Late,
         }
     }
 
     /// Sends the answer to the requests that wait for it. Call this only after the job's result is committed.
-    pub fn tell(&self, key: AnswerKey, told: Told) {
+    pub fn notify(&self, key: AnswerKey, notification: AnswerNotification) {
         for waiting in locked(&self.waiting).remove(&key).into_iter().flatten() {
-            let _ = waiting.told.send(told.clone());
+            let _ = waiting.notification.send(notification.clone());
         }
     }
 
     /// Has the answer read from the database soon, if a request waits for it.
-    pub fn have_read(&self, key: AnswerKey) {
+    pub fn request_read(&self, key: AnswerKey) {
         if locked(&self.waiting).contains_key(&key) {
             self.one_more.notify_one();
         }
     }
 
     /// Completes when a request starts waiting. Completes at once if a request has started waiting since the last call.
-    pub async fn one_more(&self) {
+    pub async fn wait_for_new_waiter(&self) {
         self.one_more.notified().await;
     }
 
     /// Lists the answers that requests are waiting for, each with the latest deadline among those requests.
-    pub fn wanted(&self) -> Vec<(AnswerKey, Instant)> {
+    pub fn pending_keys(&self) -> Vec<(AnswerKey, Instant)> {
         let waiting = locked(&self.waiting);
         waiting
             .iter()
@@ -164,18 +164,18 @@ impl Answers {
 }
 
 /// A drop guard that removes a request from the list of waiting requests.
-struct Leaves<'a> {
+struct WaiterGuard<'a> {
     answers: &'a Answers,
     key: AnswerKey,
 }
 
-impl Drop for Leaves<'_> {
+impl Drop for WaiterGuard<'_> {
     fn drop(&mut self) {
         let mut waiting = locked(&self.answers.waiting);
         if let Some(all) = waiting.get_mut(&self.key) {
             // Remove this request's entry. The request dropped its end of the channel before this guard, so `is_closed`
             // is true for that entry.
-            all.retain(|one| !one.told.is_closed());
+            all.retain(|one| !one.notification.is_closed());
             if all.is_empty() {
                 waiting.remove(&self.key);
             }
@@ -197,7 +197,7 @@ mod tests {
         }
     }
 
-    fn answer() -> Told {
+    fn answer() -> AnswerNotification {
         Some(Arc::new(Answer {
             status: StatusCode::OK,
             headers: HeaderMap::new(),
@@ -216,29 +216,29 @@ mod tests {
             tokio::spawn(async move { answers.wait(key(event), until).await })
         };
         let (first, second) = (wait(1), wait(1));
-        while answers.wanted().is_empty() || answers.places.available_permits() > 0 {
+        while answers.pending_keys().is_empty() || answers.places.available_permits() > 0 {
             tokio::task::yield_now().await;
         }
-        assert_eq!(answers.wait(key(2), until).await, Waited::Full);
-        answers.tell(key(1), answer());
+        assert_eq!(answers.wait(key(2), until).await, WaitOutcome::Full);
+        answers.notify(key(1), answer());
         for heard in [first, second] {
             assert_eq!(
                 heard.await.expect("no panic"),
-                Waited::Answered(answer().expect("one"))
+                WaitOutcome::Answered(answer().expect("one"))
             );
         }
         let nothing = wait(3);
-        while answers.wanted().is_empty() {
+        while answers.pending_keys().is_empty() {
             tokio::task::yield_now().await;
         }
-        answers.tell(key(3), None);
-        assert_eq!(nothing.await.expect("no panic"), Waited::Nothing);
-        assert_eq!(answers.wait(key(4), until).await, Waited::Late);
+        answers.notify(key(3), None);
+        assert_eq!(nothing.await.expect("no panic"), WaitOutcome::Nothing);
+        assert_eq!(answers.wait(key(4), until).await, WaitOutcome::Late);
         stop.cancel();
         assert_eq!(
             answers.wait(key(5), until + Duration::from_secs(60)).await,
-            Waited::Stopping
+            WaitOutcome::Stopping
         );
-        assert!(answers.wanted().is_empty() && answers.places.available_permits() == 2);
+        assert!(answers.pending_keys().is_empty() && answers.places.available_permits() == 2);
     }
 }

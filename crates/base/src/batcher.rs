@@ -29,21 +29,21 @@ pub type Awaited<T, R> = (T, oneshot::Sender<R>);
 
 /// The queue is full, or nothing takes its batches any more.
 #[derive(Debug)]
-pub struct NoRoom;
+pub struct QueueFull;
 
 impl<T> Batcher<T> {
     /// Adds an item without waiting. `item` is called only if there is room.
-    pub fn push(&self, item: impl FnOnce() -> T) -> Result<(), NoRoom> {
+    pub fn push(&self, item: impl FnOnce() -> T) -> Result<(), QueueFull> {
         self.0
             .try_reserve()
             .map(|room| room.send(item()))
-            .map_err(|_| NoRoom)
+            .map_err(|_| QueueFull)
     }
 }
 
 impl<T, R> Batcher<Awaited<T, R>> {
     /// Adds an item without waiting, and returns the channel on which its result arrives.
-    pub fn submit(&self, item: T) -> Result<oneshot::Receiver<R>, NoRoom> {
+    pub fn submit(&self, item: T) -> Result<oneshot::Receiver<R>, QueueFull> {
         let (reply, result) = oneshot::channel();
         self.push(|| (item, reply)).map(|()| result)
     }

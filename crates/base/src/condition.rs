@@ -144,9 +144,9 @@ pub impl Condition {
     fn widen(&mut self, widened: &dyn Fn(&[String]) -> Vec<String>) {
         if let Some(patterns) = &mut self.event {
             let all = widened(patterns.each());
-            // Keep the original patterns if the new list is longer than `MOST_VALUES`, because validation would refuse
+            // Keep the original patterns if the new list is longer than `MAX_LIST_VALUES`, because validation would refuse
             // that list.
-            if all.len() > patterns.each().len() && all.len() <= filter::MOST_VALUES {
+            if all.len() > patterns.each().len() && all.len() <= filter::MAX_LIST_VALUES {
                 *patterns = Patterns::Several(all);
             }
         }

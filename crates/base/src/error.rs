@@ -102,7 +102,7 @@ where
         Self::transparent(ErrorKind::Configuration, source)
     }
 
-    fn contradiction(text: impl Into<String>) -> Self {
+    fn invalid_config(text: impl Into<String>) -> Self {
         Self {
             kind: ErrorKind::Configuration,
             text: text.into(),
@@ -129,7 +129,7 @@ where
         move |source| {
             let error: &(dyn StdError + 'static) = &source;
             let error = error.downcast_ref::<sqlx::Error>();
-            let kind = if error.is_some_and(sqlstate::may_pass) {
+            let kind = if error.is_some_and(sqlstate::is_transient_error) {
                 ErrorKind::Outage
             } else {
                 ErrorKind::Database
@@ -210,11 +210,11 @@ pub fn with_causes(error: &dyn StdError) -> String {
 
 /// Suggests what to change for a database error.
 fn hint(error: &sqlx::Error) -> Option<&'static str> {
-    if ErrorClass::of(error)? == ErrorClass::Password {
+    if ErrorClass::from_error(error)? == ErrorClass::Password {
         Some(
             "the password in `database.url` is wrong, or contains an unescaped character (write % as %25 and @ as %40)",
         )
-    } else if is_of_a_pooler(error) {
+    } else if is_pooler_error(error) {
         Some(
             "`database.url` points to a pooler such as PgBouncer, so set `database.pooler` to true and \
              `database.listen` to false",
@@ -229,14 +229,14 @@ fn hint(error: &sqlx::Error) -> Option<&'static str> {
 
 /// Two errors indicate a connection pooler. One is a refused startup parameter. The other is a prepared statement that
 /// is missing or already exists, which happens when the pooler switches the client to another Postgres session.
-pub fn is_of_a_pooler(error: &sqlx::Error) -> bool {
+pub fn is_pooler_error(error: &sqlx::Error) -> bool {
     // The words of PgBouncer and of RDS Proxy.
     let names_option = |text: &str| {
         ["unsupported startup parameter", "command-line option"]
             .iter()
             .any(|it| text.contains(it))
     };
-    ErrorClass::of(error) == Some(ErrorClass::OtherSession)
+    ErrorClass::from_error(error) == Some(ErrorClass::OtherSession)
         || error
             .as_database_error()
             .is_some_and(|refusal| names_option(refusal.message()))

@@ -42,7 +42,7 @@ pub fn parse(text: &str) -> Result<Field, FieldError> {
 }
 
 /// The fields of a request. `query` is without its `?`. `body` is as it was received, and so may be compressed.
-pub fn of<'a>(headers: &HeaderMap, query: Option<&'a str>, body: &'a [u8]) -> Fields<'a> {
+pub fn from_request<'a>(headers: &HeaderMap, query: Option<&'a str>, body: &'a [u8]) -> Fields<'a> {
     let headers = headers
         .iter()
         .map(|(name, value)| (name.as_str(), value.as_bytes()))

@@ -29,7 +29,7 @@ pub const INTAKE: &[&str] = &[
     "owner.json.new",
 ];
 /// Names that a project may have too. What hookgate keeps under them is no secret, or ignores itself.
-const USUAL: [&str; 3] = ["server", "socket", "demo"];
+const COMMON_NAMES: [&str; 3] = ["server", "socket", "demo"];
 
 /// Makes a folder ignore itself. If it holds more than `own`, as `.` does, only those are ignored. A failure stops nothing.
 pub fn folder(folder: &Path, own: &[&str]) {
@@ -57,7 +57,7 @@ pub fn folder(folder: &Path, own: &[&str]) {
         let written = read(&folder)?;
         let lines = own
             .iter()
-            .filter(|own| !USUAL.contains(own))
+            .filter(|own| !COMMON_NAMES.contains(own))
             .map(|own| format!("/{own}"));
         let lacking: Vec<_> = lines.filter(|line| !has(&written, &["*", line])).collect();
         if is_in_project(&folder) {
@@ -104,7 +104,7 @@ fn ignore_file(file: &Path, is_wanted: impl FnOnce(&Path) -> bool) -> Option<Str
     let file = file.display();
     let line = format!("/{}", escaped(&name));
     let is_ignored = || {
-        git_says(
+        git_succeeds(
             folder,
             &[
                 "check-ignore",
@@ -120,7 +120,7 @@ fn ignore_file(file: &Path, is_wanted: impl FnOnce(&Path) -> bool) -> Option<Str
         true => None,
         false => Some(append(folder, std::slice::from_ref(&line))),
     };
-    if git_says(
+    if git_succeeds(
         folder,
         &[
             "--literal-pathspecs",
@@ -145,7 +145,7 @@ fn ignore_file(file: &Path, is_wanted: impl FnOnce(&Path) -> bool) -> Option<Str
 }
 
 /// Returns `None` without git, and outside a repository.
-fn git_says(folder: &Path, arguments: &[&str]) -> Option<bool> {
+fn git_succeeds(folder: &Path, arguments: &[&str]) -> Option<bool> {
     let mut git = Command::new("git");
     git.current_dir(folder)
         .args(["-c", "core.fsmonitor=false"])

@@ -19,7 +19,7 @@ const MAX_SUMMARY_BYTES: usize = 1024;
 const MAX_DETAILS_BYTES: usize = 8192;
 
 /// The most bytes of a confirmed result, which has to fit a header.
-pub const LONGEST_RESULT: usize = 2000;
+pub const MAX_RESULT_BYTES: usize = 2000;
 
 /// Adds `hookgate-signature` to headers that have a `webhook-signature` for the time `now`. It covers that one, and with
 /// it the key and the body.
@@ -53,7 +53,7 @@ pub enum Stated {
 
 impl Stated {
     /// Reads the header `hookgate-outcome`. The error says why it can't be understood.
-    pub fn of(headers: &HeaderMap) -> Option<Result<Self, &'static str>> {
+    pub fn from_headers(headers: &HeaderMap) -> Option<Result<Self, &'static str>> {
         Some(
             match &*headers
                 .get("hookgate-outcome")?
@@ -90,7 +90,7 @@ impl UnhandledJobs {
     pub const NONE: Self = Self { mask: None };
 
     /// Reads the header `hookgate-unhandled`, and ignores a value that is not hexadecimal.
-    pub fn of(headers: &HeaderMap) -> Self {
+    pub fn from_headers(headers: &HeaderMap) -> Self {
         let mask = headers
             .get("hookgate-unhandled")
             .filter(|mask| mask.as_bytes().iter().all(u8::is_ascii_hexdigit));
@@ -124,7 +124,7 @@ pub enum FailedPart {
 
 impl FailedPart {
     /// Reads the header `hookgate-failure`. If it is present, the body is a [`FailureReport`].
-    pub fn of(headers: &HeaderMap) -> Option<Self> {
+    pub fn from_headers(headers: &HeaderMap) -> Option<Self> {
         let is_handler = headers
             .get("hookgate-failure")?
             .as_bytes()
@@ -174,7 +174,7 @@ mod tests {
     fn unhandled_positions(mask: &'static str) -> Vec<usize> {
         let mut headers = HeaderMap::new();
         headers.insert("hookgate-unhandled", HeaderValue::from_static(mask));
-        let unhandled = UnhandledJobs::of(&headers);
+        let unhandled = UnhandledJobs::from_headers(&headers);
         (0..100)
             .filter(|position| unhandled.contains(*position))
             .collect()

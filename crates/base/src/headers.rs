@@ -3,14 +3,14 @@
 //!
 //! `jsonb` is unsuitable, because header values are bytes, names may repeat, and the order matters.
 
-mod of_proxies;
 mod pattern;
+mod proxy_headers;
 
 use hookgate_providers::{Headers, Provider, Scheme};
 use http::{HeaderMap, HeaderName, HeaderValue};
 
-pub use of_proxies::is_of_a_proxy;
 pub use pattern::{HeaderPattern, is_kept};
+pub use proxy_headers::is_proxy_header;
 
 /// The header with the id of the operation that a published message belongs to.
 pub const OPERATION: &str = "hookgate-operation-id";
@@ -43,7 +43,7 @@ pub fn is_sensitive(name: &str) -> bool {
 
 /// A `key` that follows one of these words is a name, as in Bitbucket's `X-Event-Key`. A routing key is none of them,
 /// because PagerDuty's is a credential.
-const NAMED_BY_KEYS: [&str; 10] = [
+const NON_SECRET_KEY_PREFIXES: [&str; 10] = [
     "event",
     "idempotency",
     "ordering",
@@ -75,7 +75,7 @@ fn suggests_credential(name: &str) -> bool {
             .chain(words())
             .zip(words())
             .any(|(before, word)| match word {
-                "key" => !NAMED_BY_KEYS.contains(&before),
+                "key" => !NON_SECRET_KEY_PREFIXES.contains(&before),
                 "token" => before != "idempotency",
                 _ => is_sensitive(word) && !HARMLESS.contains(&word),
             })

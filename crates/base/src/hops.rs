@@ -14,23 +14,23 @@ pub const HEADER: &str = "hookgate-hops";
 
 /// The limit on the number of gateways that an event passes through. It is low because loops can grow exponentially: if
 /// each gateway forwards every event twice, each hop doubles the number of events.
-pub const MOST: u32 = 5;
+pub const MAX_HOPS: u32 = 5;
 
 /// The header with a message's position in its chain of messages. Other deliveries don't have it.
 pub const MESSAGES: &str = "hookgate-messages";
 
 /// The maximum length of a message chain, in which handling one message publishes the next. The limit is high enough
 /// for long workflows. A loop that doubles its messages in each round stops at about 2^16 (65,536) messages.
-pub const MOST_MESSAGES: u32 = 16;
+pub const MAX_CHAIN_LENGTH: u32 = 16;
 
 /// Reads the hop count from a request's headers, or returns 0 if no gateway forwarded the request. If the header is
 /// repeated, the highest value is used.
-pub fn so_far<'h>(headers: impl IntoIterator<Item = (&'h str, &'h [u8])>) -> u32 {
+pub fn hop_count<'h>(headers: impl IntoIterator<Item = (&'h str, &'h [u8])>) -> u32 {
     read_counter(HEADER, headers)
 }
 
 /// Reads the length of the message chain from a delivery's headers, or returns 0 if the delivery is not a message.
-pub fn messages_so_far<'h>(headers: impl IntoIterator<Item = (&'h str, &'h [u8])>) -> u32 {
+pub fn chain_length<'h>(headers: impl IntoIterator<Item = (&'h str, &'h [u8])>) -> u32 {
     read_counter(MESSAGES, headers)
 }
 
@@ -44,11 +44,11 @@ fn read_counter<'h>(header: &str, headers: impl IntoIterator<Item = (&'h str, &'
 /// A rate-limited log message about events that are looping. It is logged on the first detection, and then at most once
 /// a minute.
 #[derive(Debug, Default)]
-pub struct Alarm(Mutex<Option<Instant>>);
+pub struct LoopWarning(Mutex<Option<Instant>>);
 
-const BETWEEN_ALARMS: Duration = Duration::from_secs(60);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-impl Alarm {
+impl LoopWarning {
     pub fn raise(&self, source: &str) {
         if self.is_due(Instant::now()) {
             tracing::error!(
@@ -60,7 +60,7 @@ impl Alarm {
 
     fn is_due(&self, now: Instant) -> bool {
         let mut last = locked(&self.0);
-        let is_due = last.is_none_or(|last| now.duration_since(last) >= BETWEEN_ALARMS);
+        let is_due = last.is_none_or(|last| now.duration_since(last) >= WARNING_INTERVAL);
         if is_due {
             *last = Some(now);
         }
@@ -74,8 +74,9 @@ mod tests {
 
     #[test]
     fn the_most_that_is_said_counts_and_nonsense_does_not() {
-        let said =
-            |values: &[&'static str]| so_far(values.iter().map(|value| (HEADER, value.as_bytes())));
+        let said = |values: &[&'static str]| {
+            hop_count(values.iter().map(|value| (HEADER, value.as_bytes())))
+        };
         assert_eq!(
             [
                 said(&[]),
@@ -85,12 +86,12 @@ mod tests {
             ],
             [0, 3, 4, 0]
         );
-        assert_eq!(so_far([("hops", b"3".as_slice())]), 0);
+        assert_eq!(hop_count([("hops", b"3".as_slice())]), 0);
     }
 
     #[test]
     fn a_circle_of_many_events_is_told_once_a_minute() {
-        let (alarm, start) = (Alarm::default(), Instant::now());
+        let (alarm, start) = (LoopWarning::default(), Instant::now());
         let due = [0, 1, 59, 60, 61, 120].map(|s| alarm.is_due(start + Duration::from_secs(s)));
         assert_eq!(due, [true, false, false, true, false, true]);
     }

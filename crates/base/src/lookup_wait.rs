@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-const SOONEST: Duration = Duration::from_secs(1);
+const MIN_DELAY: Duration = Duration::from_secs(1);
 
 /// The time for which "not found" still proves nothing, or `None` if it can be trusted. `ago` is the number of seconds
 /// between the end of the call and the moment *before* the question was asked.
@@ -17,7 +17,7 @@ pub fn left(wait: Duration, ago: f64) -> Option<Duration> {
 /// Like [`left`], but returns when to ask again. The pauses double, so that a call that was only a little late is found
 /// soon.
 pub fn pause(wait: Duration, ago: f64) -> Option<Duration> {
-    left(wait, ago).map(|left| left.min(seconds(ago).max(SOONEST)))
+    left(wait, ago).map(|left| left.min(seconds(ago).max(MIN_DELAY)))
 }
 
 fn seconds(ago: f64) -> Duration {

@@ -10,7 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use ring::{digest, hmac, pbkdf2};
 
 /// Hashing can't be interrupted, so a server must not ask for minutes of it. Postgres' default is 4,096.
-const MOST_ITERATIONS: u32 = 10_000_000;
+const MAX_ITERATIONS: u32 = 10_000_000;
 
 pub enum Binding {
     /// The client can't bind the login to the connection.
@@ -89,7 +89,7 @@ impl Scram {
         let iterations = part("i=")?
             .parse::<NonZeroU32>()
             .ok()
-            .filter(|count| count.get() <= MOST_ITERATIONS)?;
+            .filter(|count| count.get() <= MAX_ITERATIONS)?;
         let Hash(signing, stretching) = self.hash;
         let mut salted = vec![0; signing.digest_algorithm().output_len()];
         pbkdf2::derive(
@@ -128,7 +128,7 @@ impl Scram {
 }
 
 impl Expected {
-    pub fn is_met_by(&self, last: &[u8]) -> bool {
+    pub fn verify(&self, last: &[u8]) -> bool {
         let signature = last
             .strip_prefix(b"v=")
             .and_then(|signature| STANDARD.decode(signature).ok());
@@ -155,10 +155,10 @@ mod tests {
             answer.ends_with(",p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ="),
             "{answer}"
         );
-        assert!(expected.is_met_by(b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4="));
+        assert!(expected.verify(b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4="));
         assert!(
-            !expected.is_met_by(b"v=7rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=")
-                && !expected.is_met_by(b"v=")
+            !expected.verify(b"v=7rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=")
+                && !expected.verify(b"v=")
         );
         for wrong in [
             challenge.replace("rOpr", "else"),

@@ -57,17 +57,17 @@ impl Cipher {
         Some(sealed)
     }
 
-    pub fn open(&self, sealed: &[u8], row: &str) -> Result<Vec<u8>, Unopened> {
+    pub fn open(&self, sealed: &[u8], row: &str) -> Result<Vec<u8>, UnsealError> {
         let (nonce, sealed) = sealed
             .split_first_chunk::<NONCE>()
-            .ok_or(Unopened::Altered)?;
+            .ok_or(UnsealError::Altered)?;
         let payload = Payload {
             msg: sealed,
             aad: row.as_bytes(),
         };
         self.0
             .decrypt(&XNonce::from(*nonce), payload)
-            .map_err(|_| Unopened::Altered)
+            .map_err(|_| UnsealError::Altered)
     }
 }
 
@@ -127,7 +127,7 @@ pub struct Sealed {
 
 /// Why a sealed secret can't be decrypted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum Unopened {
+pub enum UnsealError {
     #[error(
         "it was sealed with the key {}, which is not configured: set `secrets.sealing_key` to it, or list it in \
          `secrets.sealing_key_old`",
@@ -165,7 +165,7 @@ impl SealingKeys {
     }
 
     /// The MAC key for operators' sessions. Gateways with the same newest sealing key derive the same MAC key.
-    pub fn of_sessions(&self) -> Option<&[u8; 32]> {
+    pub fn session_key(&self) -> Option<&[u8; 32]> {
         self.newest.as_ref().map(|key| &key.sessions)
     }
 
@@ -197,24 +197,24 @@ impl SealingKeys {
     }
 
     /// Decrypts a secret that was sealed for this row.
-    pub fn open(&self, key: &[u8], sealed: &[u8], row: &str) -> Result<Secret, Unopened> {
-        Secret::new(self.open_bytes(key, sealed, row)?).map_err(|_| Unopened::Altered)
+    pub fn open(&self, key: &[u8], sealed: &[u8], row: &str) -> Result<Secret, UnsealError> {
+        Secret::new(self.open_bytes(key, sealed, row)?).map_err(|_| UnsealError::Altered)
     }
 
-    pub fn open_bytes(&self, key: &[u8], sealed: &[u8], row: &str) -> Result<Vec<u8>, Unopened> {
+    pub fn open_bytes(&self, key: &[u8], sealed: &[u8], row: &str) -> Result<Vec<u8>, UnsealError> {
         let known = self
             .newest
             .iter()
             .chain(&self.older)
             .find(|known| known.id == key);
-        let unknown = || Unopened::KeyUnknown(key.try_into().unwrap_or_default());
+        let unknown = || UnsealError::KeyUnknown(key.try_into().unwrap_or_default());
         known.ok_or_else(unknown)?.cipher.open(sealed, row)
     }
 
     /// Re-encrypts a stored secret with the newest sealing key.
-    pub fn reseal(&self, key: &[u8], sealed: &[u8], row: &str) -> Result<Sealed, Unopened> {
+    pub fn reseal(&self, key: &[u8], sealed: &[u8], row: &str) -> Result<Sealed, UnsealError> {
         self.seal(&self.open(key, sealed, row)?, row)
-            .ok_or(Unopened::Altered)
+            .ok_or(UnsealError::Altered)
     }
 }
 
@@ -257,22 +257,22 @@ mod tests {
         );
         assert_eq!(
             keys(2, &[]).open(&sealed.key, &sealed.bytes, "asana/100"),
-            Err(Unopened::KeyUnknown(key(1).id))
+            Err(UnsealError::KeyUnknown(key(1).id))
         );
         assert_eq!(
             keys(1, &[]).open(&sealed.key, &sealed.bytes, "asana/101"),
-            Err(Unopened::Altered)
+            Err(UnsealError::Altered)
         );
         assert_eq!(
             keys(1, &[]).open(&sealed.key, &sealed.bytes[..10], "asana/100"),
-            Err(Unopened::Altered)
+            Err(UnsealError::Altered)
         );
         for at in 0..sealed.bytes.len() {
             let mut altered = sealed.bytes.clone();
             altered[at] ^= 1;
             assert_eq!(
                 keys(1, &[]).open(&sealed.key, &altered, "asana/100"),
-                Err(Unopened::Altered),
+                Err(UnsealError::Altered),
                 "byte {at}"
             );
         }

@@ -63,16 +63,16 @@ pub enum ErrorClass {
 
 impl ErrorClass {
     /// Classifies an error by its SQLSTATE. Returns `None` if the error did not come from Postgres.
-    pub fn of(error: &sqlx::Error) -> Option<Self> {
+    pub fn from_error(error: &sqlx::Error) -> Option<Self> {
         let refusal = error.as_database_error()?;
         Some(match &*refusal.code().unwrap_or_default() {
             // Postgres reports a missing partition as a check_violation without a constraint name.
             "23514" if refusal.constraint().is_none() => Self::NoPartition,
-            code => Self::of_code(code),
+            code => Self::from_code(code),
         })
     }
 
-    fn of_code(code: &str) -> Self {
+    fn from_code(code: &str) -> Self {
         match code {
             // Postgres also reports a NUL character in JSON as 22P05 (untranslatable_character).
             "22021" | "22P05" => Self::Character,
@@ -105,7 +105,7 @@ impl ErrorClass {
 
     /// Whether the server would refuse the same statement every time.
     pub fn is_final(self) -> bool {
-        self.is_of_the_value()
+        self.is_caused_by_value()
             || matches!(
                 self,
                 Self::NoPartition
@@ -117,7 +117,7 @@ impl ErrorClass {
     }
 
     /// Whether the error was caused by a value that was passed to the statement.
-    pub fn is_of_the_value(self) -> bool {
+    pub fn is_caused_by_value(self) -> bool {
         matches!(self, Self::Character | Self::Value | Self::TooLarge)
     }
 }
@@ -143,20 +143,20 @@ pub fn is_login_refused(error: &sqlx::Error) -> bool {
 }
 
 /// Whether the error may end by itself: the server is away, read-only, out of resources or too busy.
-pub fn may_pass(error: &sqlx::Error) -> bool {
+pub fn is_transient_error(error: &sqlx::Error) -> bool {
     match error {
-        sqlx::Error::Io(error) => is_of_the_network(error),
+        sqlx::Error::Io(error) => is_network_error(error),
         sqlx::Error::PoolTimedOut => true,
         // This is how sqlx reports a connection that was closed before its first byte, as by a proxy without a server.
         sqlx::Error::Protocol(text) => text.contains("SSLRequest: 0x00"),
         sqlx::Error::Database(refusal) => {
-            refusal_may_pass(&refusal.code().unwrap_or_default(), refusal.message())
+            is_transient_rejection(&refusal.code().unwrap_or_default(), refusal.message())
         }
         _ => false,
     }
 }
 
-fn refusal_may_pass(code: &str, message: &str) -> bool {
+fn is_transient_rejection(code: &str, message: &str) -> bool {
     match code {
         // The client gave up, as it does for a certificate that it can't trust.
         "08001" => false,
@@ -166,7 +166,7 @@ fn refusal_may_pass(code: &str, message: &str) -> bool {
         // A database with `allow_connections = false`.
         "55000" => true,
         code => {
-            let class = ErrorClass::of_code(code);
+            let class = ErrorClass::from_code(code);
             class.is_outage()
                 || matches!(
                     class,
@@ -178,7 +178,7 @@ fn refusal_may_pass(code: &str, message: &str) -> bool {
 
 /// Whether a connection failed for want of a way to the server. That includes a name that does not resolve, whose error
 /// has no kind of its own.
-pub fn is_of_the_network(error: &io::Error) -> bool {
+pub fn is_network_error(error: &io::Error) -> bool {
     !matches!(
         error.kind(),
         io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidData | io::ErrorKind::InvalidInput
@@ -208,13 +208,13 @@ mod tests {
             ("XX000", ErrorClass::Other),
         ];
         for (code, expected) in table {
-            assert_eq!(ErrorClass::of_code(code), expected, "{code}");
+            assert_eq!(ErrorClass::from_code(code), expected, "{code}");
         }
     }
 
     #[test]
     fn a_refusal_that_needs_a_person_does_not_pass() {
-        let pooler = |message| refusal_may_pass("08P01", message);
+        let pooler = |message| is_transient_rejection("08P01", message);
         assert!(
             pooler("no more connections allowed (max_client_conn)")
                 && pooler("client_login_timeout (server down)")
@@ -226,19 +226,19 @@ mod tests {
         assert!(
             ["57P03", "53300", "25006", "08006", "55000"]
                 .iter()
-                .all(|code| refusal_may_pass(code, ""))
+                .all(|code| is_transient_rejection(code, ""))
         );
         assert!(
             !["28P01", "28000", "3D000", "08001", "42501"]
                 .iter()
-                .any(|code| refusal_may_pass(code, ""))
+                .any(|code| is_transient_rejection(code, ""))
         );
     }
 
     #[test]
     fn an_outage_is_never_final() {
         for code in ["08006", "25006", "53300", "57P01", "58030"] {
-            let refusal = ErrorClass::of_code(code);
+            let refusal = ErrorClass::from_code(code);
             assert!(refusal.is_outage() && !refusal.is_final(), "{code}");
         }
     }

@@ -59,10 +59,10 @@ impl Startup {
         matches!(*self.stage.borrow(), Stage::Complete)
     }
 
-    /// Waits for a stage that satisfies `is_meant`, which may be the present one.
-    pub async fn until(&self, is_meant: impl FnMut(&Stage) -> bool) -> Stage {
+    /// Waits for a stage that satisfies `predicate`, which may be the present one.
+    pub async fn until(&self, predicate: impl FnMut(&Stage) -> bool) -> Stage {
         let mut stages = self.stage.subscribe();
-        let reached = stages.wait_for(is_meant).await.map(|stage| stage.clone());
+        let reached = stages.wait_for(predicate).await.map(|stage| stage.clone());
         // `self` owns the channel's sender, so the wait can't fail.
         reached.unwrap_or_else(|_| self.stage())
     }

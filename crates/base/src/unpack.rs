@@ -1,7 +1,7 @@
 //! Keeps compressed bodies from stalling the gateway. A few kilobytes may unpack to 64 MB, which takes a second.
 //!
 //! So whoever unpacks a body first weighs it, and counts that size against its limits. Weighing keeps nothing, and is done
-//! in turns. The work on such a body is done [`aside`].
+//! in turns. The work on such a body is done [`run_blocking_if`].
 //!
 //! A body is stored as it came, because a destination may verify its signature. Unpacking at each read costs less than
 //! storing both forms. Duplicates are compared unpacked, because a provider may compress a retry differently.
@@ -32,8 +32,8 @@ pub struct Packed<'b> {
 }
 
 impl<'b> Packed<'b> {
-    pub fn of(headers: &Headers, body: &'b [u8]) -> Option<Self> {
-        let coding = Coding::of(headers)?;
+    pub fn new(headers: &Headers, body: &'b [u8]) -> Option<Self> {
+        let coding = Coding::new(headers)?;
         let is_cheap = match coding {
             Coding::Identity => true,
             Coding::Gzip | Coding::Deflate => coding.decoded_len(body, SMALL) < SMALL,
@@ -43,27 +43,27 @@ impl<'b> Packed<'b> {
         (!is_cheap).then_some(Self { coding, body })
     }
 
-    pub fn of_map(headers: &HeaderMap, body: &'b [u8]) -> Option<Self> {
-        Self::of(&codings(headers)?, body)
+    pub fn from_header_map(headers: &HeaderMap, body: &'b [u8]) -> Option<Self> {
+        Self::new(&codings(headers)?, body)
     }
 
     /// `headers` are in their stored form.
-    pub fn of_stored(headers: &[u8], body: &'b [u8]) -> Option<Self> {
+    pub fn from_stored(headers: &[u8], body: &'b [u8]) -> Option<Self> {
         let name = CONTENT_ENCODING;
         let name = name.as_str().as_bytes();
         headers
             .windows(name.len())
             .any(|it| it == name)
-            .then(|| Self::of(&headers::decode(headers), body))?
+            .then(|| Self::new(&headers::decode(headers), body))?
     }
 
-    /// The unpacked size, or `most` if it is larger.
-    pub fn size_up_to(self, most: usize) -> usize {
-        aside(true, || self.coding.decoded_len(self.body, most))
+    /// The unpacked size, or `limit` if it is larger.
+    pub fn size_up_to(self, limit: usize) -> usize {
+        run_blocking_if(true, || self.coding.decoded_len(self.body, limit))
     }
 
     /// Waits for a turn at each of `turns`, and returns the memory that unpacking takes. Keep the turn while unpacking.
-    pub async fn weigh<'t>(self, turns: &[&'t Turns]) -> (usize, Vec<SemaphorePermit<'t>>) {
+    pub async fn weigh<'t>(self, turns: &[&'t UnpackLimiter]) -> (usize, Vec<SemaphorePermit<'t>>) {
         let turn = take(turns, false).await;
         let size = self.size_up_to(MEDIUM);
         if size < MEDIUM {
@@ -79,7 +79,7 @@ impl<'b> Packed<'b> {
 pub fn size(headers: &HeaderMap, body: &[u8]) -> usize {
     match codings(headers).as_ref().and_then(Coding::of) {
         None | Some(Coding::Identity) => body.len(),
-        Some(coding) => aside(Packed::of_map(headers, body).is_some(), || {
+        Some(coding) => run_blocking_if(Packed::from_header_map(headers, body).is_some(), || {
             coding.decoded_len(body, MAX_DECODED)
         }),
     }
@@ -117,12 +117,12 @@ fn codings(headers: &HeaderMap) -> Option<Headers> {
 
 /// Limits how many bodies are unpacked at once: so many of medium size, and as many large ones.
 #[derive(Debug)]
-pub struct Turns {
+pub struct UnpackLimiter {
     medium: Semaphore,
     large: Semaphore,
 }
 
-impl Turns {
+impl UnpackLimiter {
     /// For the bodies of one sender.
     pub fn single() -> Self {
         Self::new(1)
@@ -141,7 +141,7 @@ impl Turns {
     }
 }
 
-async fn take<'t>(turns: &[&'t Turns], is_large: bool) -> Vec<SemaphorePermit<'t>> {
+async fn take<'t>(turns: &[&'t UnpackLimiter], is_large: bool) -> Vec<SemaphorePermit<'t>> {
     let mut taken = Vec::with_capacity(turns.len());
     for &turns in turns {
         let turns = if is_large {
@@ -156,7 +156,7 @@ async fn take<'t>(turns: &[&'t Turns], is_large: bool) -> Vec<SemaphorePermit<'t
 
 /// Does `work`. If it `is_heavy`, another thread takes over this one's tasks meanwhile. A runtime with a single thread
 /// can't do that.
-pub fn aside<T>(is_heavy: bool, work: impl FnOnce() -> T) -> T {
+pub fn run_blocking_if<T>(is_heavy: bool, work: impl FnOnce() -> T) -> T {
     if is_heavy
         && Handle::try_current()
             .is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread)
@@ -166,10 +166,10 @@ pub fn aside<T>(is_heavy: bool, work: impl FnOnce() -> T) -> T {
     work()
 }
 
-/// Like [`aside`], for a future that may unpack a body at any of its steps.
-pub fn polled_aside<F: Future>(
+/// Like [`run_blocking_if`], for a future that may unpack a body at any of its steps.
+pub fn poll_blocking_if<F: Future>(
     is_heavy: bool,
     mut future: Pin<&mut F>,
 ) -> impl Future<Output = F::Output> {
-    poll_fn(move |cx| aside(is_heavy, || future.as_mut().poll(cx)))
+    poll_fn(move |cx| run_blocking_if(is_heavy, || future.as_mut().poll(cx)))
 }

@@ -69,7 +69,7 @@ impl Value for Conditions {
     fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
         let When(conditions) = entry.deserialize()?;
         if !conditions.is_empty() {
-            reader.errors.take(Filter::of(&entry.key, &conditions));
+            reader.errors.take(Filter::new(&entry.key, &conditions));
         }
         Ok(Self(conditions))
     }

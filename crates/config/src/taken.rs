@@ -20,7 +20,7 @@ checked!(Taken => "pattern or list of patterns", from: |key, written: OneOrMore,
 
 /// Checks a handler's `from`. Hookgate's own sources stand alone, because their handlers are treated apart, as in alerts.
 pub fn sources_of(from: &str) -> Result<Pattern, String> {
-    let pattern = Pattern::of_sources(from)?;
+    let pattern = Pattern::parse_sources(from)?;
     let is_own = |one: &Pattern| [OUTBOX, builtin_source::SOURCE].contains(&one.as_str());
     match pattern.listed().into_iter().find(is_own) {
         Some(own) if own != pattern => Err(format!(

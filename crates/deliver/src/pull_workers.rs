@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
-use hookgate_base::unpack::aside;
+use hookgate_base::unpack::run_blocking_if;
 use hookgate_base::{locked, sealing};
 use hookgate_store::database::{query, with_timeout};
 use hookgate_store::sql::queue::holds;
@@ -280,14 +280,13 @@ impl Worker {
                 };
             let is_packed = payload::packed(&payload).is_some();
             let event = event::for_handler(payload, job, handler).and_then(|event| {
-                aside(is_packed, || {
+                run_blocking_if(is_packed, || {
                     Pulled::of(active.under_hold_in_force(event), &handler.name)
                 })
             });
-            if event
-                .as_ref()
-                .is_ok_and(|event| aside(is_packed, || handler.needs_approval(&event.delivery)))
-            {
+            if event.as_ref().is_ok_and(|event| {
+                run_blocking_if(is_packed, || handler.needs_approval(&event.delivery))
+            }) {
                 if !self
                     .query(async |conn| holds::is_approved(conn, job.key()).await)
                     .await?

@@ -145,7 +145,7 @@ impl Packer {
         Ok(Item {
             key: key.to_owned(),
             tenant: delivery.tenant().map(str::to_owned),
-            hops: hops::so_far(lines()),
+            hops: hops::hop_count(lines()),
             run: message
                 .headers
                 .get("hookgate-run")

@@ -1,6 +1,6 @@
 //! Builds the headers that a forward sends. This module does no I/O.
 
-use hookgate_base::headers::{is_kept, is_login, is_of_a_proxy, is_secret};
+use hookgate_base::headers::{is_kept, is_login, is_proxy_header, is_secret};
 use hookgate_base::hops;
 use hookgate_base::percent::{IN_HEADER, percent_encoded};
 use hookgate_config::{ForwardSettings, Signing, is_of_a_hop, is_ours};
@@ -91,7 +91,7 @@ pub(super) fn outgoing(delivery: &Delivery, facts: Facts<'_>) -> Result<HeaderMa
         .headers()
         .iter()
         .map(|(name, value)| (name.as_str(), value.as_bytes()));
-    set_header(hops::HEADER, &(hops::so_far(received) + 1).to_string());
+    set_header(hops::HEADER, &(hops::hop_count(received) + 1).to_string());
     set_header(
         "hookgate-replay",
         if delivery.is_replay() {
@@ -166,7 +166,7 @@ fn is_unwanted(
             !(matches!(forward.signing, Signing::Provider { .. })
                 && provider.signature_needs(name, lines))
         }
-        None => is_of_a_proxy(name, provider, lines),
+        None => is_proxy_header(name, provider, lines),
     }
 }
 

@@ -176,7 +176,7 @@ impl<T: Shared> Kept<T> {
 pub(super) async fn until_moved(resolver: Resolver, hosts: Vec<String>) {
     let mut known = Vec::new();
     for host in hosts {
-        let addresses = resolver.addresses_of(&host).await.unwrap_or_default();
+        let addresses = resolver.resolve_host(&host).await.unwrap_or_default();
         known.push((host, addresses));
     }
     loop {

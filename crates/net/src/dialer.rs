@@ -30,8 +30,8 @@ use crate::{BoxError, Reset, certificate, left};
 
 /// The interval between TCP keepalive probes on an idle connection, so that firewalls keep the connection open and a
 /// dead peer is noticed.
-pub(super) const PROBE: Duration = Duration::from_secs(15);
-pub(super) const PROBES: u32 = 3;
+pub(super) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
+pub(super) const KEEPALIVE_RETRIES: u32 = 3;
 
 /// A connection's byte stream, with or without TLS.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
@@ -59,7 +59,7 @@ pub struct Dialer {
 
 impl Dialer {
     /// The dialer for a gateway's calls, which heed the proxy and the certificates of `outbound`.
-    pub fn of(outbound: &OutboundSettings, resolver: Resolver) -> Arc<Self> {
+    pub fn new(outbound: &OutboundSettings, resolver: Resolver) -> Arc<Self> {
         Arc::new(Self {
             resolver,
             outbound: Some(Arc::new(outbound.clone())),
@@ -82,7 +82,7 @@ impl Dialer {
     }
 
     /// Like [`Self::direct`], but accepts every certificate. Only for requests that hold no secret.
-    pub fn trusting_anybody() -> Self {
+    pub fn without_certificate_check() -> Self {
         let dialer = Self::direct();
         let algorithms = dialer.provider.signature_verification_algorithms;
         dialer.system.get_or_init(|| {
@@ -115,7 +115,7 @@ impl Dialer {
     pub async fn addresses(&self, host: &str, port: u16) -> Result<Vec<SocketAddr>, BoxError> {
         Ok(self
             .resolver
-            .addresses_of(host)
+            .resolve_host(host)
             .await?
             .into_iter()
             .map(|address| (address, port).into())
@@ -148,7 +148,9 @@ impl Dialer {
                 reset,
             })
         };
-        timeout_at(deadline, connecting).await.map_err(|_| SILENT)?
+        timeout_at(deadline, connecting)
+            .await
+            .map_err(|_| CONNECT_TIMED_OUT)?
     }
 
     /// Builds a forward's TLS configuration. If `ca` is set, it replaces the system's root certificates, so that only
@@ -192,11 +194,11 @@ pub(crate) fn tls_name(host: &str) -> Result<ServerName<'static>, BoxError> {
     )?)
 }
 
-const SILENT: &str = "it did not answer within `connect_timeout`";
+const CONNECT_TIMED_OUT: &str = "it did not answer within `connect_timeout`";
 
 /// Connects to the first address that answers. Each gets its share of the time that is left.
 async fn reach(addresses: Vec<SocketAddr>, deadline: Instant) -> Result<TcpStream, BoxError> {
-    let mut why = BoxError::from(SILENT);
+    let mut why = BoxError::from(CONNECT_TIMED_OUT);
     for (tried, address) in addresses.iter().enumerate() {
         match timeout(
             left(deadline) / (addresses.len() - tried) as u32,
@@ -207,14 +209,14 @@ async fn reach(addresses: Vec<SocketAddr>, deadline: Instant) -> Result<TcpStrea
             Ok(Ok(tcp)) => {
                 tcp.set_nodelay(true)?;
                 let probes = TcpKeepalive::new()
-                    .with_time(PROBE)
-                    .with_interval(PROBE)
-                    .with_retries(PROBES);
+                    .with_time(KEEPALIVE_INTERVAL)
+                    .with_interval(KEEPALIVE_INTERVAL)
+                    .with_retries(KEEPALIVE_RETRIES);
                 SockRef::from(&tcp).set_tcp_keepalive(&probes)?;
                 return Ok(tcp);
             }
             Ok(Err(error)) => why = error.into(),
-            Err(_) => why = SILENT.into(),
+            Err(_) => why = CONNECT_TIMED_OUT.into(),
         }
     }
     Err(why)

@@ -42,7 +42,7 @@ impl Failure {
     }
 
     /// A failure after which the message may have reached some of its places, or may still do so.
-    pub fn perhaps_taken(status: u16, why: String) -> Self {
+    pub fn maybe_accepted(status: u16, why: String) -> Self {
         Self::Refused(Refusal {
             status,
             why,

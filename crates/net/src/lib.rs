@@ -28,7 +28,7 @@ pub mod masking;
 mod socket;
 
 pub use dialer::{Dialed, Dialer, Stream};
-use dialer::{PROBE, PROBES};
+use dialer::{KEEPALIVE_INTERVAL, KEEPALIVE_RETRIES};
 use failure::cause;
 pub use failure::{BoxError, Failure, Refusal, Retry, left};
 pub use socket::Reset;

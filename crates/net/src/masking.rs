@@ -2,7 +2,7 @@
 //! the secrets. This module does no I/O.
 
 /// The minimum length of a secret to mask. Shorter secrets would often match unrelated text.
-const SHORTEST: usize = 4;
+const MIN_SECRET_BYTES: usize = 4;
 const MASK: &[u8] = b"***";
 
 /// The secrets to mask. They are sorted longest first, since one secret may be part of another.
@@ -10,20 +10,24 @@ pub struct MaskedSecrets(Vec<Vec<u8>>);
 
 impl MaskedSecrets {
     pub fn new(mut secrets: Vec<Vec<u8>>) -> Self {
-        secrets.retain(|secret| secret.len() >= SHORTEST);
+        secrets.retain(|secret| secret.len() >= MIN_SECRET_BYTES);
         secrets.sort_unstable_by_key(|secret| std::cmp::Reverse(secret.len()));
         Self(secrets)
     }
 
     /// Replaces each secret with `***`. A partial secret at the end of truncated text is masked too.
     pub fn mask(&self, text: &[u8]) -> Vec<u8> {
-        let (mut masked, rest) = self.mask_so_far(text);
-        masked.extend_from_slice(if rest.len() >= SHORTEST { MASK } else { rest });
+        let (mut masked, rest) = self.mask_partial(text);
+        masked.extend_from_slice(if rest.len() >= MIN_SECRET_BYTES {
+            MASK
+        } else {
+            rest
+        });
         masked
     }
 
     /// Masks a text that goes on. Also returns its end, unmasked, if a secret may begin there.
-    pub fn mask_so_far<'t>(&self, text: &'t [u8]) -> (Vec<u8>, &'t [u8]) {
+    pub fn mask_partial<'t>(&self, text: &'t [u8]) -> (Vec<u8>, &'t [u8]) {
         let mut masked = Vec::with_capacity(text.len());
         let mut is_first_byte = [false; 256];
         self.0
@@ -72,7 +76,7 @@ mod tests {
         ]);
         let text = b"a sssecret, ssecret-too and ss";
         for cut in 0..text.len() {
-            let (mut masked, rest) = secrets.mask_so_far(&text[..cut]);
+            let (mut masked, rest) = secrets.mask_partial(&text[..cut]);
             masked.extend(secrets.mask(&[rest, &text[cut..]].concat()));
             assert_eq!(masked, b"a s***, *** and ss", "{cut}");
         }

@@ -14,7 +14,7 @@ use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-pub(crate) const GIVEN_UP: &str = "a message on the connection was given up";
+pub(crate) const ABANDONED: &str = "a message on the connection was given up";
 
 /// It closes in the ordinary way only if the server has had the last word, or after a shutdown.
 pub(crate) struct Socket(Arc<Mutex<State>>);
@@ -126,7 +126,7 @@ impl Socket {
         operation: impl FnOnce(Pin<&mut TcpStream>, &mut Context<'_>) -> Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
         let mut state = locked(&self.0);
-        let given_up = || io::Error::new(io::ErrorKind::ConnectionAborted, GIVEN_UP);
+        let given_up = || io::Error::new(io::ErrorKind::ConnectionAborted, ABANDONED);
         let polled = operation(Pin::new(state.tcp.as_mut().ok_or_else(given_up)?), cx);
         match polled {
             Poll::Pending => state.waiting[side as usize] = Some(cx.waker().clone()),

@@ -11,7 +11,8 @@ use axum::response::Response;
 use bytes::Bytes;
 use hookgate_base::fields;
 use hookgate_base::judge::{
-    Asked, Extent, Heard, Meaning, Verdict, are_namesakes, is_of_a_login, judge,
+    Extent, Meaning, ObservedResponse, RequestKind, Verdict, have_same_last_segment, is_login_path,
+    judge,
 };
 use hookgate_config::{Applied, RouteSettings};
 use hookgate_idempotency::contract::REPLAYED;
@@ -87,7 +88,7 @@ impl Attempt<'_> {
             .iter()
             .map(|(name, value)| (name.as_str(), value.as_str()));
         let own: Vec<(&str, &str)> = named.chain([("key", key)]).collect();
-        let fields = fields::of(&self.parts.headers, self.parts.uri.query(), &self.body);
+        let fields = fields::from_request(&self.parts.headers, self.parts.uri.query(), &self.body);
         let mut url = fields::url::fill(&self.proxy.settings.url_of(written)?, &fields, &own)
             .map_err(|error| error.to_string())?;
         for parameter in parameters {
@@ -225,7 +226,7 @@ impl Attempt<'_> {
                             && diverted.is_none_or(|it| it.is_namesake)
                         {
                             diverted = Some(message::Diverted {
-                                is_namesake: are_namesakes(self.parts.uri.path(), &path),
+                                is_namesake: have_same_last_segment(self.parts.uri.path(), &path),
                             });
                         }
                         claimed
@@ -252,7 +253,7 @@ impl Attempt<'_> {
     /// Another route with a key or an approval of its own must see the request, so the client has to go there. And what
     /// a login answers says nothing about the request.
     fn may_follow(&self, method: &Method, path: &str) -> bool {
-        if is_of_a_login(path) && !is_of_a_login(self.parts.uri.path()) {
+        if is_login_path(path) && !is_login_path(self.parts.uri.path()) {
             return false;
         }
         let there = self.proxy.route(self.proxy.matching(method, path).as_ref());
@@ -264,13 +265,13 @@ impl Attempt<'_> {
 
     fn judge(
         &self,
-        asked: Asked<'_>,
+        asked: RequestKind<'_>,
         head: &http::response::Parts,
         body: &[u8],
         extent: Extent,
     ) -> Verdict {
-        let may_be_a_proxys = self.proxy.upstream.may_be_a_proxys(head.status);
-        let heard = Heard {
+        let may_be_a_proxys = self.proxy.upstream.may_be_from_proxy(head.status);
+        let heard = ObservedResponse {
             status: head.status.as_u16(),
             headers: &head.headers,
             body,
@@ -303,7 +304,7 @@ impl Attempt<'_> {
         ]
         .concat();
         self.judge(
-            Asked::Call {
+            RequestKind::Call {
                 path,
                 is_json: kind.is_some_and(|kind| kind.contains("json")),
             },
@@ -395,7 +396,7 @@ impl Attempt<'_> {
                 judged.set(Meaning::NotNow);
                 // An agent can't follow a redirect.
                 let is_called = self.parts.extensions.get::<crate::DerivedKey>().is_some();
-                if head.status == StatusCode::NOT_FOUND && verdict.is_of_a_router()
+                if head.status == StatusCode::NOT_FOUND && verdict.is_from_router()
                     || is_called && head.status == StatusCode::PERMANENT_REDIRECT
                 {
                     response.extensions_mut().insert(message::Astray);

@@ -9,7 +9,7 @@ use axum::response::IntoResponse;
 use bytes::Bytes;
 use hookgate_base::fields;
 use hookgate_base::judge::Meaning;
-use hookgate_base::unpack::{Packed, polled_aside};
+use hookgate_base::unpack::{Packed, poll_blocking_if};
 use hookgate_config::{KeyField, RouteSettings};
 use hookgate_idempotency::Problem;
 use hookgate_idempotency::contract::{Taken, named_key, preferred_wait};
@@ -53,7 +53,7 @@ pub(super) async fn answer(
         let route = proxy.route(matched.as_ref());
         let values = matched.map(|(_, values)| values).unwrap_or_default();
         let preparing = || prepare(&proxy, &in_task, route, &values, &parts, body.clone());
-        let (prepared, unpacked) = match Packed::of_map(&parts.headers, &body) {
+        let (prepared, unpacked) = match Packed::from_header_map(&parts.headers, &body) {
             None => (preparing(), None),
             Some(packed) => match in_task
                 .limits
@@ -66,7 +66,7 @@ pub(super) async fn answer(
         };
         let answer = match prepared {
             Ok((request, attempt)) => {
-                polled_aside(
+                poll_blocking_if(
                     unpacked.is_some(),
                     pin!(claim(&request, attempt, &mut reply)),
                 )
@@ -192,7 +192,7 @@ fn prepare<'a>(
     let content = message::content(&parts.headers, &body);
     let (derived, is_held) = match route.filter(is_read) {
         Some(route) => {
-            let fields = fields::of(&parts.headers, parts.uri.query(), &body);
+            let fields = fields::from_request(&parts.headers, parts.uri.query(), &body);
             let key = route
                 .key
                 .as_deref()

@@ -42,7 +42,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::Response;
-use hookgate_base::unpack::Turns;
+use hookgate_base::unpack::UnpackLimiter;
 use hookgate_base::{Error, InternalError, hops, locked};
 use hookgate_config::{ApiProxySettings, Guards, Name, RouteSettings, Settings, climbs};
 use hookgate_net::Dialer;
@@ -81,7 +81,7 @@ pub struct Proxy {
     health: Health,
     max_body: usize,
     upstream: Upstream,
-    unpacking: Turns,
+    unpacking: UnpackLimiter,
     no_answer: Warning,
     other_caller: Warning,
     /// The counter of the most frequent outcome, so that a read need not look it up.
@@ -125,7 +125,7 @@ pub fn configured(config: &Settings, dialer: &Dialer) -> Result<BTreeMap<Name, A
             health: Health::default(),
             max_body: config.server.max_body,
             upstream,
-            unpacking: Turns::single(),
+            unpacking: UnpackLimiter::single(),
             no_answer: Warning::default(),
             other_caller: Warning::default(),
             passed: OnceLock::new(),
@@ -212,7 +212,7 @@ impl Proxy {
                 "the path has `..` in it, which could lead out of the API: remove that",
             );
         }
-        if message::prepare(&mut parts, self.settings.pass_host) >= hops::MOST {
+        if message::prepare(&mut parts, self.settings.pass_host) >= hops::MAX_HOPS {
             return outcome::circle();
         }
         let matched = self.matched(&parts);

@@ -23,7 +23,7 @@ const HOPS: HeaderName = HeaderName::from_static(hops::HEADER);
 pub(super) fn prepare(parts: &mut Parts, passes_host: bool) -> u32 {
     let host = passes_host.then(|| host(parts)).flatten();
     let headers = &mut parts.headers;
-    let passed = hops::so_far(
+    let passed = hops::hop_count(
         headers
             .get_all(HOPS)
             .iter()

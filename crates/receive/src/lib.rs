@@ -87,7 +87,7 @@ pub struct Ingest {
     pub commands: command::Commands,
     pub keys: Arc<KeyStore>,
     pub pairing: Arc<Pairing>,
-    pub circles: hops::Alarm,
+    pub circles: hops::LoopWarning,
     pub uses: Arc<Uses>,
     /// If `None`, nothing is traced.
     pub tracer: Option<Tracer>,

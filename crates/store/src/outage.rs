@@ -135,7 +135,7 @@ impl OutageCause {
             _ if Unreplicated::of(error).is_some() => Self::Unreplicated,
             _ if is_at_connection_limit(error) => Self::Full,
             _ if is_login_refused(error) => Self::Login,
-            _ if ErrorClass::of(error).is_none_or(ErrorClass::is_outage) => Self::Database,
+            _ if ErrorClass::from_error(error).is_none_or(ErrorClass::is_outage) => Self::Database,
             _ => Self::Step(step),
         }
     }
@@ -292,7 +292,7 @@ impl Outages {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hookgate_base::sealing::Unopened;
+    use hookgate_base::sealing::UnsealError;
 
     const SECOND: Duration = Duration::from_secs(1);
 
@@ -404,7 +404,7 @@ mod tests {
 
     #[test]
     fn a_missing_key_is_no_outage_of_the_database() {
-        for why in [Unopened::KeyUnknown([0; 8]), Unopened::Forgotten(1)] {
+        for why in [UnsealError::KeyUnknown([0; 8]), UnsealError::Forgotten(1)] {
             assert_eq!(
                 OutageCause::of("payload", &why.into()),
                 OutageCause::Step("payload")

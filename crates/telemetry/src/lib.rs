@@ -66,7 +66,7 @@ pub enum TelemetryError {
 /// Crates whose `debug` and `trace` logs are suppressed, because those logs may contain request data. Some of these
 /// crates log no such data today. They are listed because another dependency in the build could select a version or
 /// feature that logs it.
-const CARRIERS: [&str; 13] = [
+const CRATES_THAT_LOG_REQUESTS: [&str; 13] = [
     "axum",
     "h2",
     "hyper",
@@ -134,7 +134,7 @@ fn is_safe_to_log(event: &Metadata<'_>) -> bool {
     event.target() != NOTICES
         && from != NATS
         && from != MCP
-        && (*event.level() <= Level::INFO || !CARRIERS.contains(&from))
+        && (*event.level() <= Level::INFO || !CRATES_THAT_LOG_REQUESTS.contains(&from))
 }
 
 /// The process's metrics recorder, installed on first use. All gateways in the process share it.
@@ -450,14 +450,14 @@ const HISTOGRAMS: &[(&str, Unit, &str)] = &[
 
 /// Registers each metric's description with the recorder.
 pub fn describe() {
-    for (name, says) in COUNTERS {
-        describe_counter!(*name, *says);
+    for (name, description) in COUNTERS {
+        describe_counter!(*name, *description);
     }
-    for (name, says) in GAUGES {
-        describe_gauge!(*name, *says);
+    for (name, description) in GAUGES {
+        describe_gauge!(*name, *description);
     }
-    for (name, unit, says) in HISTOGRAMS {
-        describe_histogram!(*name, *unit, *says);
+    for (name, unit, description) in HISTOGRAMS {
+        describe_histogram!(*name, *unit, *description);
     }
 }
 

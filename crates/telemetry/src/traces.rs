@@ -8,9 +8,9 @@
 //! - The id of the `record` span is the second half of the delivery's id. This span is the parent of all attempts.
 
 mod collector;
+mod export_error;
 mod messages;
 mod otlp;
-mod trouble;
 
 use std::fmt;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ pub use messages::{attribute, number};
 pub const TRACEPARENT: &str = "traceparent";
 
 /// How long the gateway waits at shutdown for queued spans to be sent to the collector.
-const FAREWELL: Duration = Duration::from_secs(2);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The ids of a span, as a `traceparent` header passes them on: <https://www.w3.org/TR/trace-context/>.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -149,7 +149,7 @@ impl Tracer {
             queue,
             lost,
             closing,
-            log: trouble::TroubleLog::default(),
+            log: export_error::ExportErrorLog::default(),
         };
         Some((tracer, Box::pin(exporter.run(collector))))
     }
@@ -188,7 +188,7 @@ impl Tracer {
         }
     }
 
-    /// Ends retries, and waits until the queued spans are sent, for at most `FAREWELL`.
+    /// Ends retries, and waits until the queued spans are sent, for at most `FLUSH_TIMEOUT`.
     pub async fn flush(&self) {
         self.closing.cancel();
         let (flushed, all_sent) = oneshot::channel();
@@ -197,7 +197,7 @@ impl Tracer {
                 let _ = all_sent.await;
             }
         };
-        if tokio::time::timeout(FAREWELL, sent).await.is_err() {
+        if tokio::time::timeout(FLUSH_TIMEOUT, sent).await.is_err() {
             tracing::warn!(
                 "traces.dropped: the collector did not take the last spans before the gateway stopped"
             );

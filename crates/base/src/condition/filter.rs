@@ -1,7 +1,7 @@
 //! Validates a handler's conditions, and evaluates them against events.
 
+mod lints;
 mod misses;
-mod suspicions;
 mod verdict;
 
 use std::cmp::Ordering;
@@ -16,13 +16,13 @@ pub use misses::{Flaw, Miss};
 pub use verdict::Subject;
 
 /// The maximum number of conditions per handler, including nested conditions.
-const MOST: usize = 64;
+const MAX_CONDITIONS: usize = 64;
 /// The maximum nesting depth of conditions.
-const DEEPEST: usize = 8;
+const MAX_DEPTH: usize = 8;
 /// The maximum number of values in one `in` list.
-pub(super) const MOST_VALUES: usize = 256;
+pub(super) const MAX_LIST_VALUES: usize = 256;
 /// The maximum length of a string in a condition, in bytes.
-const LONGEST: usize = 1024;
+const MAX_STRING_BYTES: usize = 1024;
 
 /// Conditions that must all hold.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,7 +36,7 @@ pub struct Filter {
 enum Test {
     Event(Vec<Pattern>),
     /// The text is the comparison as it is written, such as `equals = 5`.
-    Field(Field, Is, String),
+    Field(Field, Comparison, String),
     Not(Box<Test>),
     Any(Vec<Test>),
     All(Vec<Test>),
@@ -44,7 +44,7 @@ enum Test {
 
 /// The comparison that a condition applies to a field.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Is {
+enum Comparison {
     OneOf(Vec<Value>),
     Prefix(String),
     /// The value is a number on this side of the limit.
@@ -68,9 +68,9 @@ pub struct ConditionError(String);
 impl Filter {
     /// Validates the conditions and combines them into a filter. An error names the invalid condition and says how to
     /// fix it. `setting` is the configuration key to show in errors, such as `when`.
-    pub fn of(setting: &str, conditions: &[Condition]) -> Result<Self, ConditionError> {
-        let mut reader = Reader {
-            left: MOST,
+    pub fn new(setting: &str, conditions: &[Condition]) -> Result<Self, ConditionError> {
+        let mut reader = Validator {
+            left: MAX_CONDITIONS,
             pointers: Vec::new(),
             reads_parameters: false,
         };
@@ -90,7 +90,7 @@ impl Filter {
     pub fn stored(when: &serde_json::Value) -> Self {
         let conditions = serde_json::from_value::<Vec<Condition>>(when.clone())
             .map_err(|error| error.to_string());
-        conditions.and_then(|conditions| Self::of("when", &conditions).map_err(|it| it.0)).unwrap_or_else(|why| {
+        conditions.and_then(|conditions| Self::new("when", &conditions).map_err(|it| it.0)).unwrap_or_else(|why| {
             tracing::error!(
                 why,
                 "handler.condition_unreadable: this process treats the condition as matching no event"
@@ -116,13 +116,13 @@ impl Filter {
 }
 
 /// Validates conditions, and enforces the limit on their total number.
-struct Reader {
+struct Validator {
     left: usize,
     pointers: Vec<String>,
     reads_parameters: bool,
 }
 
-impl Reader {
+impl Validator {
     fn list(
         &mut self,
         at: &str,
@@ -141,11 +141,11 @@ impl Reader {
 
     fn one(&mut self, at: &str, condition: &Condition, depth: usize) -> Result<Test, String> {
         self.left = self.left.checked_sub(1).ok_or_else(|| {
-            format!("`{at}` is one condition too many: the limit per handler is {MOST}, including nested conditions")
+            format!("`{at}` is one condition too many: the limit per handler is {MAX_CONDITIONS}, including nested conditions")
         })?;
-        if depth > DEEPEST {
+        if depth > MAX_DEPTH {
             return Err(format!(
-                "`{at}` is nested more than {DEEPEST} deep: reduce the nesting"
+                "`{at}` is nested more than {MAX_DEPTH} deep: reduce the nesting"
             ));
         }
         let Condition {
@@ -182,7 +182,7 @@ impl Reader {
                 ));
             }
             [] | ["header" | "json" | "form" | "query"] => {}
-            [about] => refuse_operators(at, condition, about)?,
+            [about] => reject_operators(at, condition, about)?,
         }
         match condition {
             Condition {
@@ -255,7 +255,7 @@ impl Reader {
             ));
         }
         let is = operator(at, condition)?;
-        if matches!(is, Is::Null(_)) {
+        if matches!(is, Comparison::Null(_)) {
             return Err(format!(
                 "`{at}.null` applies only to JSON: write exists = false"
             ));
@@ -292,7 +292,7 @@ impl Reader {
     }
 }
 
-fn refuse_operators(at: &str, condition: &Condition, about: &str) -> Result<(), String> {
+fn reject_operators(at: &str, condition: &Condition, about: &str) -> Result<(), String> {
     match operators(condition)[..] {
         [] => Ok(()),
         [first, ..] if about == "event" => Err(format!(
@@ -331,7 +331,7 @@ fn written(condition: &Condition) -> String {
         .collect()
 }
 
-fn operator(at: &str, condition: &Condition) -> Result<Is, String> {
+fn operator(at: &str, condition: &Condition) -> Result<Comparison, String> {
     if let [one, other, ..] = operators(condition)[..] {
         return Err(format!(
             "`{at}` has both `{one}` and `{other}`: write two conditions, one for each"
@@ -341,7 +341,7 @@ fn operator(at: &str, condition: &Condition) -> Result<Is, String> {
         Condition {
             equals: Some(scalar),
             ..
-        } => Ok(Is::OneOf(vec![value(at, "equals", scalar)?])),
+        } => Ok(Comparison::OneOf(vec![value(at, "equals", scalar)?])),
         Condition {
             one_of: Some(scalars),
             ..
@@ -351,8 +351,8 @@ fn operator(at: &str, condition: &Condition) -> Result<Is, String> {
         Condition {
             one_of: Some(scalars),
             ..
-        } if scalars.len() > MOST_VALUES => Err(format!(
-            "`{at}.in` has {} values: at most {MOST_VALUES}",
+        } if scalars.len() > MAX_LIST_VALUES => Err(format!(
+            "`{at}.in` has {} values: at most {MAX_LIST_VALUES}",
             scalars.len()
         )),
         Condition {
@@ -362,7 +362,7 @@ fn operator(at: &str, condition: &Condition) -> Result<Is, String> {
             .iter()
             .map(|scalar| value(at, "in", scalar))
             .collect::<Result<_, _>>()
-            .map(Is::OneOf),
+            .map(Comparison::OneOf),
         Condition {
             prefix: Some(prefix),
             ..
@@ -372,22 +372,24 @@ fn operator(at: &str, condition: &Condition) -> Result<Is, String> {
         Condition {
             prefix: Some(prefix),
             ..
-        } => Ok(Is::Prefix(validate_text(at, "prefix", prefix)?.to_owned())),
+        } => Ok(Comparison::Prefix(
+            validate_text(at, "prefix", prefix)?.to_owned(),
+        )),
         Condition {
             above: Some(scalar),
             ..
-        } => limit(at, "above", scalar).map(|it| Is::Beyond(Ordering::Greater, it)),
+        } => limit(at, "above", scalar).map(|it| Comparison::Beyond(Ordering::Greater, it)),
         Condition {
             below: Some(scalar),
             ..
-        } => limit(at, "below", scalar).map(|it| Is::Beyond(Ordering::Less, it)),
+        } => limit(at, "below", scalar).map(|it| Comparison::Beyond(Ordering::Less, it)),
         Condition {
             exists: Some(wanted),
             ..
-        } => Ok(Is::There(*wanted)),
+        } => Ok(Comparison::There(*wanted)),
         Condition {
             null: Some(wanted), ..
-        } => Ok(Is::Null(*wanted)),
+        } => Ok(Comparison::Null(*wanted)),
         _ => Err(format!(
             "`{at}` names a field but no condition for it: add equals, in, prefix, above, below or exists"
         )),
@@ -395,12 +397,14 @@ fn operator(at: &str, condition: &Condition) -> Result<Is, String> {
 }
 
 /// Refuses operators that can't apply to headers, whose values are always strings.
-fn validate_header_test(at: &str, is: &Is) -> Result<(), String> {
+fn validate_header_test(at: &str, is: &Comparison) -> Result<(), String> {
     match is {
-        Is::Null(_) => Err(format!(
+        Comparison::Null(_) => Err(format!(
             "`{at}.null` applies only to JSON, not to headers: write exists = false"
         )),
-        Is::OneOf(values) if !values.iter().all(|value| matches!(value, Value::Text(_))) => {
+        Comparison::OneOf(values)
+            if !values.iter().all(|value| matches!(value, Value::Text(_))) =>
+        {
             Err(format!(
                 "`{at}` compares a header with a value that is not a string: write it in quotes, as in \"1\""
             ))
@@ -438,9 +442,9 @@ fn event_patterns(at: &str, patterns: &Patterns) -> Result<Vec<Pattern>, String>
             "`{at}.event` is an empty list, so no event could match: write a pattern"
         ));
     }
-    if patterns.len() > MOST_VALUES {
+    if patterns.len() > MAX_LIST_VALUES {
         return Err(format!(
-            "`{at}.event` has {} patterns: at most {MOST_VALUES}",
+            "`{at}.event` has {} patterns: at most {MAX_LIST_VALUES}",
             patterns.len()
         ));
     }
@@ -455,9 +459,9 @@ fn event_patterns(at: &str, patterns: &Patterns) -> Result<Vec<Pattern>, String>
 }
 
 fn validate_text<'t>(at: &str, key: &str, text: &'t str) -> Result<&'t str, String> {
-    if text.len() > LONGEST {
+    if text.len() > MAX_STRING_BYTES {
         return Err(format!(
-            "`{at}.{key}` has {} bytes: at most {LONGEST}",
+            "`{at}.{key}` has {} bytes: at most {MAX_STRING_BYTES}",
             text.len()
         ));
     }

@@ -29,7 +29,7 @@ impl HoldWhen {
     ) -> Result<Self, super::ConditionError> {
         let filter = when
             .as_ref()
-            .map(|When(conditions)| Filter::of(setting, conditions))
+            .map(|When(conditions)| Filter::new(setting, conditions))
             .transpose()?;
         Ok(Self {
             written: when.unwrap_or_default().0,
@@ -62,7 +62,7 @@ impl HoldWhen {
     pub fn applies(&self, event_type: Option<&str>, fields: &Fields<'_>) -> bool {
         self.filter
             .as_ref()
-            .and_then(|filter| filter.verdict(Subject::wary(event_type, fields)))
+            .and_then(|filter| filter.verdict(Subject::conservative(event_type, fields)))
             != Some(false)
     }
 }

@@ -10,7 +10,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 /// Stands between the patterns of a list. No name of a source has it.
-const OR: &str = ", ";
+const LIST_SEPARATOR: &str = ", ";
 
 /// A wildcard pattern for event types (`invoice.*`), or for source names in the `from` setting (`github-*`). That setting may
 /// list several, and its text then has commas between them.
@@ -66,13 +66,13 @@ impl Pattern {
         match self.is_list {
             true => self
                 .text
-                .split(OR)
-                .any(|one| Self::fits(one.as_bytes(), text.as_bytes())),
-            false => Self::fits(self.text.as_bytes(), text.as_bytes()),
+                .split(LIST_SEPARATOR)
+                .any(|one| Self::matches_wildcard(one.as_bytes(), text.as_bytes())),
+            false => Self::matches_wildcard(self.text.as_bytes(), text.as_bytes()),
         }
     }
 
-    fn fits(pattern: &[u8], text: &[u8]) -> bool {
+    fn matches_wildcard(pattern: &[u8], text: &[u8]) -> bool {
         let (mut p, mut t) = (0, 0);
         // The backtracking point: after a mismatch, the last star consumes one more byte and matching resumes after
         // that star. Earlier stars never need backtracking, because the last star can consume any extra bytes instead.
@@ -101,7 +101,7 @@ impl Pattern {
 #[easy_ext::ext(InternalPattern)]
 pub impl Pattern {
     /// Reads a handler's `from`: a pattern, or several with commas between them. Their order does not matter.
-    fn of_sources(text: &str) -> Result<Pattern, String> {
+    fn parse_sources(text: &str) -> Result<Pattern, String> {
         let all: BTreeSet<&str> = if text.contains(',') {
             text.split(',').map(str::trim).collect()
         } else {
@@ -111,7 +111,7 @@ pub impl Pattern {
             .try_for_each(|one| one.parse::<Pattern>().map(drop))?;
         Ok(Pattern {
             is_list: all.len() > 1,
-            text: Vec::from_iter(all).join(OR),
+            text: Vec::from_iter(all).join(LIST_SEPARATOR),
         })
     }
 
@@ -122,7 +122,7 @@ pub impl Pattern {
             is_list: false,
         };
         if self.is_list {
-            self.text.split(OR).map(one).collect()
+            self.text.split(LIST_SEPARATOR).map(one).collect()
         } else {
             vec![self.clone()]
         }
@@ -255,7 +255,7 @@ mod tests {
 
     #[test]
     fn a_list_of_sources_matches_what_one_of_them_matches() {
-        let list = Pattern::of_sources("stripe,shop-*, stripe").unwrap();
+        let list = Pattern::parse_sources("stripe,shop-*, stripe").unwrap();
         assert_eq!(list.as_str(), "shop-*, stripe");
         assert!(list.matches("stripe") && list.matches("shop-eu") && !list.matches("github"));
         assert!(
@@ -264,7 +264,8 @@ mod tests {
                 && !list.overlaps(&pattern("g*"))
         );
         assert!(
-            !Pattern::of_sources("a, b").unwrap().is_exact() && Pattern::of_sources("a,").is_err()
+            !Pattern::parse_sources("a, b").unwrap().is_exact()
+                && Pattern::parse_sources("a,").is_err()
         );
         assert!(
             !pattern("a,b").matches("a"),
@@ -333,7 +334,7 @@ mod tests {
         for text in [
             "a", "ab", "c", "a*", "ab*", "*c", "a*c", "*", "c*", "bc,a", "a*, *c",
         ] {
-            let pattern = Pattern::of_sources(text).unwrap();
+            let pattern = Pattern::parse_sources(text).unwrap();
             let matching: Vec<_> = map.values().filter(|name| pattern.matches(name)).collect();
             assert_eq!(pattern.among(&map), matching, "{text}");
         }

@@ -17,7 +17,7 @@ fn filled(to: &str, body: &str) -> Result<String, String> {
     .collect();
     url::fill(
         &Url::parse(to).unwrap(),
-        &of(&headers, Some("n=7"), body.as_bytes()),
+        &from_request(&headers, Some("n=7"), body.as_bytes()),
         &[("key", "k-1")],
     )
     .map_err(|error| error.to_string())

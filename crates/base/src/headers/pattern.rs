@@ -16,7 +16,7 @@ impl HeaderPattern {
     }
 
     /// How closely the pattern describes `name`, or `None` if it does not match.
-    fn closeness(&self, name: &str) -> Option<usize> {
+    fn specificity(&self, name: &str) -> Option<usize> {
         matches(&self.0, name).then(|| self.0.strip_suffix('*').map_or(usize::MAX, str::len))
     }
 }
@@ -63,7 +63,7 @@ pub fn is_kept(name: &str, keep: &[HeaderPattern], drop: &[HeaderPattern]) -> Op
     let closest = |patterns: &[HeaderPattern]| {
         patterns
             .iter()
-            .filter_map(|pattern| pattern.closeness(name))
+            .filter_map(|pattern| pattern.specificity(name))
             .max()
     };
     let (keep, drop) = (closest(keep), closest(drop));

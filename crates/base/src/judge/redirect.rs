@@ -5,11 +5,11 @@ use http::HeaderMap;
 use http::header::LOCATION;
 use reqwest::Url;
 
-use super::{Asked, Meaning};
+use super::{Meaning, RequestKind};
 
 /// The parameters in which a login page is told where to return to: those of Django, NextAuth, ASP.NET, Spring and Google, and of
 /// oauth2-proxy and Authelia.
-const WAYS_BACK: [&str; 8] = [
+const RETURN_URL_PARAMETERS: [&str; 8] = [
     "next",
     "callbackurl",
     "returnurl",
@@ -19,7 +19,7 @@ const WAYS_BACK: [&str; 8] = [
     "redirect_uri",
     "redirect_url",
 ];
-const OF_LOGINS: [&str; 6] = [
+const LOGIN_WORDS: [&str; 6] = [
     "login",
     "log-in",
     "signin",
@@ -31,8 +31,8 @@ const OF_LOGINS: [&str; 6] = [
 /// that of a payment that was made, and that a bank asks its customer to confirm.
 const CALLBACKS: [&str; 3] = ["/oauth2/callback", "/oauth2/idpresponse", "/signin-oidc"];
 /// Where an application sends its user back to a form, or to an explanation.
-const OF_FAILURES: [&str; 7] = ["new", "edit", "error", "fail", "cancel", "denied", "declin"];
-const OF_RESULTS: [&str; 8] = [
+const FAILURE_WORDS: [&str; 7] = ["new", "edit", "error", "fail", "cancel", "denied", "declin"];
+const RESULT_WORDS: [&str; 8] = [
     "thank",
     "success",
     "confirm",
@@ -45,10 +45,10 @@ const OF_RESULTS: [&str; 8] = [
 
 pub(super) const UNCLEAR: &str = "a redirect that does not show whether the request took effect";
 
-pub fn is_of_a_login(path: &str) -> bool {
+pub fn is_login_path(path: &str) -> bool {
     // Not the "sso" in /lessons.
     let path = path.to_ascii_lowercase();
-    OF_LOGINS.iter().any(|word| path.contains(word))
+    LOGIN_WORDS.iter().any(|word| path.contains(word))
         || path.split('/').any(|segment| segment == "sso")
 }
 
@@ -70,15 +70,15 @@ pub(super) fn may_follow_work(path: &str, headers: &HeaderMap) -> bool {
     let there = target.path().trim_end_matches('/').to_ascii_lowercase();
     let last = there.rsplit('/').next().unwrap_or_default();
     let is_result = last.contains(|it: char| it.is_ascii_digit())
-        || OF_RESULTS.iter().any(|word| last.contains(word));
+        || RESULT_WORDS.iter().any(|word| last.contains(word));
     let is_list = path
         .to_ascii_lowercase()
         .trim_end_matches('/')
         .starts_with(&format!("{there}/"))
         || target.path() == path && target.query().is_some();
-    (is_list || !are_namesakes(path, &there) && (is_result || is_of_a_login(&there)))
+    (is_list || !have_same_last_segment(path, &there) && (is_result || is_login_path(&there)))
         && meaning(
-            Asked::Call {
+            RequestKind::Call {
                 path,
                 is_json: false,
             },
@@ -88,7 +88,7 @@ pub(super) fn may_follow_work(path: &str, headers: &HeaderMap) -> bool {
 }
 
 /// Whether two paths end in the same segment.
-pub fn are_namesakes(one: &str, other: &str) -> bool {
+pub fn have_same_last_segment(one: &str, other: &str) -> bool {
     let last = |path: &str| {
         path.trim_end_matches('/')
             .rsplit('/')
@@ -98,8 +98,11 @@ pub fn are_namesakes(one: &str, other: &str) -> bool {
     last(one) == last(other)
 }
 
-pub(super) fn meaning(asked: Asked<'_>, headers: &HeaderMap) -> (Meaning, Option<&'static str>) {
-    let path = if let Asked::Call { path, .. } = asked {
+pub(super) fn meaning(
+    request: RequestKind<'_>,
+    headers: &HeaderMap,
+) -> (Meaning, Option<&'static str>) {
+    let path = if let RequestKind::Call { path, .. } = request {
         path
     } else {
         "/"
@@ -117,7 +120,7 @@ pub(super) fn meaning(asked: Asked<'_>, headers: &HeaderMap) -> (Meaning, Option
             .iter()
             .any(|word| text.to_ascii_lowercase().contains(word))
     };
-    let is_login = is_of_a_login(below.unwrap_or(target.path()));
+    let is_login = is_login_path(below.unwrap_or(target.path()));
     // A form that creates something leads to the login too, but does not ask to be sent again.
     let is_this = |back: &str| {
         let back = back.split('?').next().unwrap_or_default();
@@ -132,7 +135,7 @@ pub(super) fn meaning(asked: Asked<'_>, headers: &HeaderMap) -> (Meaning, Option
                 "redirect_uri" if CALLBACKS.iter().any(|callback| value.ends_with(callback)) => {
                     true
                 }
-                name => is_login && WAYS_BACK.contains(&name) && is_this(&value),
+                name => is_login && RETURN_URL_PARAMETERS.contains(&name) && is_this(&value),
             });
     let is_made = |rest: &str| rest.contains(|it: char| it.is_ascii_digit()) && !rest.contains('.');
     match below {
@@ -140,7 +143,7 @@ pub(super) fn meaning(asked: Asked<'_>, headers: &HeaderMap) -> (Meaning, Option
         Some(rest)
             if is_made(rest)
                 && !is_login
-                && !has(rest, &OF_FAILURES)
+                && !has(rest, &FAILURE_WORDS)
                 && target.query().is_none() =>
         {
             (Meaning::Done, None)

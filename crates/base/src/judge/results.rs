@@ -52,7 +52,7 @@ pub(super) fn names_an_id(json: &Value) -> bool {
 }
 
 /// Without case and punctuation.
-fn plain(text: &str) -> String {
+fn normalize(text: &str) -> String {
     text.to_ascii_lowercase().replace(['_', '-', ' '], "")
 }
 
@@ -85,13 +85,20 @@ fn is_empty_text(text: &str) -> bool {
         && text
             .chars()
             .all(|it| it.is_alphabetic() || ",_\"".contains(it));
-    let is_negative = matches!(plain(text).as_str(), "" | "no" | "none" | "null" | "false");
-    is_negative || is_empty_xml || is_csv_header || denies(text) || plain(text).starts_with("error")
+    let is_negative = matches!(
+        normalize(text).as_str(),
+        "" | "no" | "none" | "null" | "false"
+    );
+    is_negative
+        || is_empty_xml
+        || is_csv_header
+        || says_not_found(text)
+        || normalize(text).starts_with("error")
 }
 
 /// Whether it has an id under a name such as `refund_id`, and more than an envelope repeats of the question.
 fn is_a_record(members: &Map<String, Value>) -> bool {
-    const OF_ENVELOPES: [&str; 12] = [
+    const ENVELOPE_WORDS: [&str; 12] = [
         "data",
         "result",
         "item",
@@ -114,21 +121,21 @@ fn is_a_record(members: &Map<String, Value>) -> bool {
         && filled().any(|(name, _)| {
             ["id", "number"]
                 .iter()
-                .any(|end| plain(name).ends_with(end))
+                .any(|end| normalize(name).ends_with(end))
         })
         && !members.keys().any(|name| {
-            OF_ENVELOPES
+            ENVELOPE_WORDS
                 .iter()
-                .any(|start| plain(name).starts_with(start))
+                .any(|start| normalize(name).starts_with(start))
         })
         && !members.values().filter_map(Value::as_str).any(denies)
 }
 
-fn denies(text: &str) -> bool {
+fn says_not_found(text: &str) -> bool {
     const PHRASES: [&str; 7] = [
         "notfound", "nosuch", "notexist", "norecord", "noresult", "nothing", "unknown",
     ];
-    let words = plain(text);
+    let words = normalize(text);
     text.to_ascii_lowercase().starts_with("no ")
         || words == "missing"
         || PHRASES.iter().any(|it| words.contains(it))
@@ -149,7 +156,7 @@ fn is_empty_envelope(members: &Map<String, Value>) -> bool {
     let content = || {
         members
             .iter()
-            .filter(|(name, _)| !REMARKS.contains(&plain(name).as_str()))
+            .filter(|(name, _)| !REMARKS.contains(&normalize(name).as_str()))
     };
     let is_thing =
         |value: &Value| has_id(value) || value.as_array().is_some_and(|items| !items.is_empty());
@@ -159,9 +166,9 @@ fn is_empty_envelope(members: &Map<String, Value>) -> bool {
     members.values().filter_map(Value::as_str).any(denies)
         || members.values().any(is_error)
         || content()
-            .any(|(name, value)| COUNTS.contains(&plain(name).as_str()) && has_nothing(value))
+            .any(|(name, value)| COUNTS.contains(&normalize(name).as_str()) && has_nothing(value))
         || content()
-            .any(|(name, value)| is_vacant(value) && !EXTRAS.contains(&plain(name).as_str()))
+            .any(|(name, value)| is_vacant(value) && !EXTRAS.contains(&normalize(name).as_str()))
             && !content().any(|(_, value)| is_thing(value))
 }
 

@@ -6,7 +6,7 @@ use hookgate_providers::fields::{Field, Fields, Found, Value};
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::value::RawValue;
 
-use super::{Extent, Heard, Meaning, results, signs};
+use super::{Extent, Meaning, ObservedResponse, heuristics, results};
 use crate::condition::{Filter, Subject, When};
 use crate::{fields, unpack};
 
@@ -77,25 +77,26 @@ impl AnswerRules {
     pub(super) fn decide(
         &self,
         is_lookup: bool,
-        heard: &Heard<'_>,
+        response: &ObservedResponse<'_>,
     ) -> Option<(Meaning, &'static str)> {
         let is_about = |rule: &&Rule| {
-            rule.is_of_lookup() == is_lookup
+            rule.is_lookup_rule() == is_lookup
                 && rule
                     .statuses
                     .iter()
-                    .any(|range| range.contains(&heard.status))
+                    .any(|range| range.contains(&response.status))
         };
         let mut lacks_success = false;
         let mut lacks_absence = false;
         for rule in self.0.iter().filter(is_about) {
             let meaning = rule.meaning();
-            match rule.applies(heard) {
-                Some(true) if meaning == Meaning::Done && heard.extent == Extent::Cut => {}
+            match rule.applies(response) {
+                Some(true) if meaning == Meaning::Done && response.extent == Extent::Cut => {}
                 Some(true) => return Some((meaning, rule.why())),
                 Some(false) => {
-                    lacks_success |= meaning == Meaning::Done && (200..300).contains(&heard.status);
-                    lacks_absence |= rule.written.means == Means::Missing && heard.status == 404;
+                    lacks_success |=
+                        meaning == Meaning::Done && (200..300).contains(&response.status);
+                    lacks_absence |= rule.written.means == Means::Missing && response.status == 404;
                     continue;
                 }
                 None => {}
@@ -120,7 +121,7 @@ impl Rule {
         let filter = written
             .when
             .as_ref()
-            .map(|When(conditions)| Filter::of(&format!("{at}.when"), conditions));
+            .map(|When(conditions)| Filter::new(&format!("{at}.when"), conditions));
         let filter = filter.transpose().map_err(|error| error.to_string())?;
         let statuses = match &written.status {
             None if filter.is_none() => {
@@ -152,7 +153,7 @@ impl Rule {
         })
     }
 
-    fn is_of_lookup(&self) -> bool {
+    fn is_lookup_rule(&self) -> bool {
         matches!(self.written.means, Means::Found | Means::Missing)
     }
 
@@ -182,12 +183,12 @@ impl Rule {
 
     /// Whether a rule may match because a field is absent. A web page has no fields at all, and a lookup that has failed
     /// does not show that the record is missing.
-    fn absence_counts(&self, heard: &Heard<'_>) -> bool {
-        let (body, is_all) = unpack::start(heard.headers, heard.body);
-        let allows_resend = self.written.means == Means::Missing && heard.status < 300;
-        match signs::json(&Heard {
+    fn absence_counts(&self, response: &ObservedResponse<'_>) -> bool {
+        let (body, is_all) = unpack::start(response.headers, response.body);
+        let allows_resend = self.written.means == Means::Missing && response.status < 300;
+        match heuristics::json(&ObservedResponse {
             body: &body,
-            ..*heard
+            ..*response
         }) {
             Some(json) if allows_resend => !results::is_error(&json) && json["status"] != "failed",
             Some(_) => true,
@@ -197,14 +198,14 @@ impl Rule {
     }
 
     /// `None` if the answer does not tell.
-    fn applies(&self, heard: &Heard<'_>) -> Option<bool> {
+    fn applies(&self, response: &ObservedResponse<'_>) -> Option<bool> {
         let Some(filter) = &self.filter else {
             return Some(true);
         };
-        if self.reads_body() && heard.extent != Extent::Whole {
+        if self.reads_body() && response.extent != Extent::Whole {
             return None;
         }
-        let all = fields::of(heard.headers, None, heard.body);
+        let all = fields::from_request(response.headers, None, response.body);
         let pointers: Vec<&str> = filter.pointers().collect();
         let holds = |part: &Fields<'_>| {
             let json: Vec<_> = pointers
@@ -218,7 +219,7 @@ impl Rule {
             let is_met = holds(&all)?;
             let is_by_absence =
                 is_met && !pointers.is_empty() && holds(&all.with_json(b"{}")) == Some(true);
-            return (!is_by_absence || self.absence_counts(heard)).then_some(is_met);
+            return (!is_by_absence || self.absence_counts(response)).then_some(is_met);
         };
         let results: Vec<&RawValue> = match all.find(list) {
             Found::Value(Value::Json(json)) => serde_json::from_str(json).ok()?,

@@ -5,13 +5,13 @@ use serde_json::json;
 use super::Meaning::{Done, NotNow, Refused, Unknown};
 use super::*;
 
-const CALL: Asked<'_> = Asked::Call {
+const CALL: RequestKind<'_> = RequestKind::Call {
     path: "/orders",
     is_json: true,
 };
 
 /// `answer` is a status, and then a body or one header.
-fn judged(asked: Asked<'_>, answer: &str, extent: Extent, rules: &AnswerRules) -> Meaning {
+fn judged(request: RequestKind<'_>, answer: &str, extent: Extent, rules: &AnswerRules) -> Meaning {
     let (status, rest) = answer.split_once(' ').unwrap_or((answer, ""));
     let header = rest
         .split_once(": ")
@@ -19,8 +19,8 @@ fn judged(asked: Asked<'_>, answer: &str, extent: Extent, rules: &AnswerRules) -
     let body = if header.is_some() { "" } else { rest }.as_bytes();
     let headers = &HeaderMap::from_iter(header);
     judge(
-        asked,
-        &Heard {
+        request,
+        &ObservedResponse {
             status: status.parse().unwrap(),
             headers,
             body,
@@ -32,8 +32,8 @@ fn judged(asked: Asked<'_>, answer: &str, extent: Extent, rules: &AnswerRules) -
     .meaning
 }
 
-fn by_default(asked: Asked<'_>, answer: &str) -> Meaning {
-    judged(asked, answer, Extent::Whole, AnswerRules::NONE)
+fn by_default(request: RequestKind<'_>, answer: &str) -> Meaning {
+    judged(request, answer, Extent::Whole, AnswerRules::NONE)
 }
 
 fn rules(written: serde_json::Value) -> Result<AnswerRules, String> {
@@ -53,7 +53,7 @@ fn the_manuals_table_is_what_the_judge_does() {
     let rows: Vec<_> = rows.filter(|cells| cells[1].starts_with('`')).collect();
     assert!(rows.len() > 15);
     for cells in rows {
-        for (asked, cell) in [Asked::Event, CALL, Asked::Lookup]
+        for (request, cell) in [RequestKind::Event, CALL, RequestKind::Lookup]
             .into_iter()
             .zip(&cells[2..])
         {
@@ -61,7 +61,7 @@ fn the_manuals_table_is_what_the_judge_does() {
                 serde_json::from_value(cell.trim_end_matches(" |").replace(' ', "_").into())
                     .unwrap();
             assert_eq!(
-                by_default(asked, cells[1].trim_matches('`')),
+                by_default(request, cells[1].trim_matches('`')),
                 written,
                 "{cells:?} {cell}"
             );
@@ -102,7 +102,7 @@ fn a_lookup_finds_a_record_in_any_state_but_no_empty_result() {
         r#"{"resourceType":"Bundle","id":"b1","total":0}"#,
     ] {
         assert_eq!(
-            by_default(Asked::Lookup, &format!("200 {nothing}")),
+            by_default(RequestKind::Lookup, &format!("200 {nothing}")),
             Unknown,
             "{nothing}"
         );
@@ -125,7 +125,7 @@ fn a_lookup_finds_a_record_in_any_state_but_no_empty_result() {
         "<order><status>failed</status></order>",
     ] {
         assert_eq!(
-            by_default(Asked::Lookup, &format!("200 {thing}")),
+            by_default(RequestKind::Lookup, &format!("200 {thing}")),
             Done,
             "{thing}"
         );
@@ -134,13 +134,13 @@ fn a_lookup_finds_a_record_in_any_state_but_no_empty_result() {
 
 #[test]
 fn errors_and_routers_are_known_in_other_words_and_encodings() {
-    for (asked, answer, meaning) in [
+    for (request, answer, meaning) in [
         (CALL, r#"200 {"errcode":0,"errmsg":"ok"}"#, Done),
         (CALL, "200 <br /><b>Fatal error</b>", Unknown),
         (CALL, "200 x-amzn-waf-action: challenge", Unknown),
-        (Asked::Event, "207 accepted", Done),
+        (RequestKind::Event, "207 accepted", Done),
         (
-            Asked::Event,
+            RequestKind::Event,
             r#"207 {"results":[{"status":201}],"numErrors":1}"#,
             Unknown,
         ),
@@ -154,12 +154,12 @@ fn errors_and_routers_are_known_in_other_words_and_encodings() {
             NotNow,
         ),
         (
-            Asked::Lookup,
+            RequestKind::Lookup,
             r#"404 {"message":"Route GET:/orders/7 not found"}"#,
             NotNow,
         ),
     ] {
-        assert_eq!(by_default(asked, answer), meaning, "{answer}");
+        assert_eq!(by_default(request, answer), meaning, "{answer}");
     }
     // One stored block of deflate.
     let packed = [b"\x01\x0c\0\xf3\xff", &br#"{"ok":false}"#[..]].concat();
@@ -191,7 +191,7 @@ fn errors_and_routers_are_known_in_other_words_and_encodings() {
         ),
     ] {
         let headers = &HeaderMap::from_iter([(name.parse().unwrap(), value.parse().unwrap())]);
-        let heard = Heard {
+        let response = ObservedResponse {
             status,
             headers,
             body,
@@ -199,12 +199,12 @@ fn errors_and_routers_are_known_in_other_words_and_encodings() {
             may_be_a_proxys: false,
         };
         assert_eq!(
-            judge(CALL, &heard, AnswerRules::NONE).meaning,
+            judge(CALL, &response, AnswerRules::NONE).meaning,
             meaning,
             "{value}"
         );
         assert_eq!(
-            judge(Asked::Event, &heard, AnswerRules::NONE).is_doubted_success(),
+            judge(RequestKind::Event, &response, AnswerRules::NONE).is_doubted_success(),
             status == 200,
             "{value}"
         );
@@ -235,14 +235,14 @@ fn a_complete_2xx_is_final_and_only_an_explicit_error_is_reported() {
         (r#"{"errors":true,"items":[]}"#, true),
     ] {
         let headers = &HeaderMap::new();
-        let heard = Heard {
+        let response = ObservedResponse {
             status: 201,
             headers,
             body: body.as_bytes(),
             extent: Extent::Whole,
             may_be_a_proxys: false,
         };
-        let verdict = judge(CALL, &heard, AnswerRules::NONE);
+        let verdict = judge(CALL, &response, AnswerRules::NONE);
         assert_eq!(
             (verdict.meaning, verdict.is_doubted_success()),
             (Done, is_reported),
@@ -261,14 +261,14 @@ fn a_404_that_speaks_of_the_way_to_the_api_is_a_routers() {
         "x-render-routing: no-server",
     ] {
         assert_eq!(
-            [CALL, Asked::Lookup].map(|asked| by_default(asked, &format!("404 {said}"))),
+            [CALL, RequestKind::Lookup].map(|request| by_default(request, &format!("404 {said}"))),
             [NotNow; 2],
             "{said}"
         );
     }
     let of_api =
         r#"404 {"error":"no such order","host":"a","doc":"https://api.example/route/errors"}"#;
-    assert_eq!(by_default(Asked::Lookup, of_api), Refused);
+    assert_eq!(by_default(RequestKind::Lookup, of_api), Refused);
 }
 
 #[test]
@@ -312,34 +312,38 @@ fn rules_come_first_and_never_guess() {
         {"when": {"json": "/state", "equals": "paid"}, "means": "found"},
     ]))
     .unwrap();
-    for (asked, answer, meaning) in [
+    for (request, answer, meaning) in [
         (CALL, "409", Done),
         (CALL, "302", Done),
         (CALL, "404 404 page not found", NotNow),
-        (Asked::Event, r#"200 {"ok":false}"#, Refused),
+        (RequestKind::Event, r#"200 {"ok":false}"#, Refused),
         (
-            Asked::Event,
+            RequestKind::Event,
             r#"200 {"ok":true,"items":[{"status":201}]}"#,
             Done,
         ),
         (
-            Asked::Event,
+            RequestKind::Event,
             r#"200 {"ok":true,"items":[{"status":503}]}"#,
             NotNow,
         ),
         (
-            Asked::Event,
+            RequestKind::Event,
             r#"200 {"ok":true,"items":[{"status":201},{"status":503}]}"#,
             Unknown,
         ),
-        (Asked::Event, "200 thanks", Unknown),
-        (Asked::Lookup, "409", NotNow),
-        (Asked::Lookup, "404 <html>", Refused),
-        (Asked::Lookup, r#"200 {"state":"paid"}"#, Done),
-        (Asked::Lookup, r#"200 {"id":1,"state":"open"}"#, Unknown),
+        (RequestKind::Event, "200 thanks", Unknown),
+        (RequestKind::Lookup, "409", NotNow),
+        (RequestKind::Lookup, "404 <html>", Refused),
+        (RequestKind::Lookup, r#"200 {"state":"paid"}"#, Done),
+        (
+            RequestKind::Lookup,
+            r#"200 {"id":1,"state":"open"}"#,
+            Unknown,
+        ),
     ] {
         assert_eq!(
-            judged(asked, answer, Extent::Whole, &own),
+            judged(request, answer, Extent::Whole, &own),
             meaning,
             "{answer}"
         );
@@ -347,7 +351,7 @@ fn rules_come_first_and_never_guess() {
     let exact =
         rules(json!([{"status": 404, "when": {"json": "/code", "equals": 7}, "means": "missing"}]))
             .unwrap();
-    let looked_up = |answer| judged(Asked::Lookup, answer, Extent::Whole, &exact);
+    let looked_up = |answer| judged(RequestKind::Lookup, answer, Extent::Whole, &exact);
     assert_eq!(
         [looked_up(r#"404 {"code":7}"#), looked_up("404 {}")],
         [Refused, NotNow]
@@ -363,17 +367,27 @@ fn what_a_page_or_an_error_lacks_proves_nothing() {
     let lacking = |means: &str| {
         rules(json!([{"when": {"json": "/a", "exists": false}, "means": means}])).unwrap()
     };
-    for (asked, means, answer, meaning) in [
+    for (request, means, answer, meaning) in [
         (CALL, "done", "200 <html>", Unknown),
         (CALL, "done", "204", Done),
         (CALL, "done", r#"200 {"ok":false}"#, Done),
         (CALL, "refused", "204", Unknown),
         (CALL, "refused", r#"200 {"ok":false}"#, Refused),
-        (Asked::Lookup, "missing", r#"200 {"ok":false}"#, Unknown),
-        (Asked::Lookup, "missing", r#"200 {"ok":true}"#, Refused),
+        (
+            RequestKind::Lookup,
+            "missing",
+            r#"200 {"ok":false}"#,
+            Unknown,
+        ),
+        (
+            RequestKind::Lookup,
+            "missing",
+            r#"200 {"ok":true}"#,
+            Refused,
+        ),
     ] {
         assert_eq!(
-            judged(asked, answer, Extent::Whole, &lacking(means)),
+            judged(request, answer, Extent::Whole, &lacking(means)),
             meaning,
             "{means} {answer}"
         );
@@ -384,14 +398,14 @@ fn what_a_page_or_an_error_lacks_proves_nothing() {
 fn ordinary_things_need_no_person() {
     assert_eq!(
         by_default(
-            Asked::Lookup,
+            RequestKind::Lookup,
             r#"200 {"refund_id":"re_1","order":"A","amount":9,"note":null}"#
         ),
         Done
     );
     assert_eq!(
         by_default(
-            Asked::Lookup,
+            RequestKind::Lookup,
             r#"200 {"order_id":"A","status":"ok","refund":null}"#
         ),
         Unknown
@@ -432,8 +446,8 @@ proptest! {
     #[test]
     fn a_body_that_broke_off_settles_no_call(status in 100..600u16, body in "[ -~]{0,40}|\\{\"(ok|id|data)\":(false|1|\\[\\])\\}") {
         let body = if (300..400).contains(&status) { "" } else { &body };
-        for asked in [CALL, Asked::Lookup] {
-            let meaning = judged(asked, &format!("{status} {body}"), Extent::Cut, AnswerRules::NONE);
+        for request in [CALL, RequestKind::Lookup] {
+            let meaning = judged(request, &format!("{status} {body}"), Extent::Cut, AnswerRules::NONE);
             prop_assert!(matches!(meaning, NotNow | Unknown));
         }
     }

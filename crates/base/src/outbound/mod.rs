@@ -4,18 +4,18 @@
 //! the client receives only the allowed addresses. An attacker therefore gains nothing by changing the DNS record after
 //! the check (DNS rebinding).
 
-mod moves;
+mod dns_changes;
+mod host_kind;
 pub(crate) mod network;
-mod place;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
-pub use moves::{RECHECK, Renewable, is_address};
+pub use dns_changes::{RECHECK, Renewable, is_address};
+use host_kind::HostKind;
 pub use network::Network;
-use place::HostKind;
 
 /// The party that controls which IP address a destination resolves to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,7 +30,7 @@ impl Controller {
     /// Decides who controls a host name's address. The operator controls names without a dot, and names reserved for
     /// private networks (RFC 6761, 6762, 8375, and `.internal`). The operator also controls names under `.svc`, which
     /// is not a public domain but is used for services in clusters.
-    fn of(name: &str) -> Self {
+    fn from_name(name: &str) -> Self {
         let name = name.trim_end_matches('.').to_ascii_lowercase();
         let is_own = match name.rsplit_once('.') {
             None => true,
@@ -46,8 +46,8 @@ impl Controller {
 /// Whether a URL's host can be on the internet. A name is not resolved.
 pub fn is_public(host: &str) -> bool {
     match host.trim_matches(['[', ']']).parse() {
-        Ok(address) => HostKind::of(address) == HostKind::Public,
-        Err(_) => Controller::of(host) == Controller::Owner,
+        Ok(address) => HostKind::classify(address) == HostKind::Public,
+        Err(_) => Controller::from_name(host) == Controller::Owner,
     }
 }
 
@@ -63,8 +63,12 @@ pub struct Unexpected {
 
 /// Checks whether hookgate may connect to `address`, given who controls the destination (`controller`). `allow` is the
 /// operator's list of additional networks.
-pub fn judge(controller: Controller, address: IpAddr, allow: &[Network]) -> Result<(), Unexpected> {
-    let what = match (HostKind::of(address), controller) {
+pub fn check_address(
+    controller: Controller,
+    address: IpAddr,
+    allow: &[Network],
+) -> Result<(), Unexpected> {
+    let what = match (HostKind::classify(address), controller) {
         (HostKind::Public, _) | (HostKind::Private, Controller::Operator) => return Ok(()),
         (HostKind::Private, Controller::Owner) => "an address of a private network",
         (HostKind::Special(what), _) => what,
@@ -79,12 +83,12 @@ pub fn judge(controller: Controller, address: IpAddr, allow: &[Network]) -> Resu
 /// Replaces the system's name resolution in tests.
 #[derive(Clone)]
 pub struct Names {
-    pub lead: Arc<Lead>,
+    pub lead: Arc<LookupFn>,
     /// Replaces [`RECHECK`].
     pub recheck: Duration,
 }
 
-pub type Lead = dyn Fn(&str) -> Vec<IpAddr> + Send + Sync;
+pub type LookupFn = dyn Fn(&str) -> Vec<IpAddr> + Send + Sync;
 
 /// Resolves names as the system does, and leaves out addresses that are not allowed.
 #[derive(Debug, Clone)]
@@ -98,9 +102,9 @@ pub struct Resolver {
 
 impl Resolver {
     /// Creates a resolver for destinations that the operator configured.
-    pub fn of_operators(allow: &[Network], names: Option<Names>) -> Self {
+    pub fn for_operator_urls(allow: &[Network], names: Option<Names>) -> Self {
         Self {
-            controller: Controller::of,
+            controller: Controller::from_name,
             allow: allow.into(),
             names,
             always: None,
@@ -109,10 +113,10 @@ impl Resolver {
 
     /// Creates a resolver for outgoing requests that a webhook's sender can trigger, such as key fetches. The resolver
     /// allows only public addresses.
-    pub fn of_strangers() -> Self {
+    pub fn for_untrusted_urls() -> Self {
         Self {
             controller: |_| Controller::Owner,
-            ..Self::of_operators(&[], None)
+            ..Self::for_operator_urls(&[], None)
         }
     }
 
@@ -122,14 +126,14 @@ impl Resolver {
             .iter()
             .filter_map(|all| all.parse().ok())
             .collect();
-        Self::of_operators(&everybody, None)
+        Self::for_operator_urls(&everybody, None)
     }
 
     /// Creates a resolver for tests, which leads every name to one address and port.
     pub fn always(at: SocketAddr) -> Self {
         Self {
             always: Some(at),
-            ..Self::of_strangers()
+            ..Self::for_untrusted_urls()
         }
     }
 
@@ -142,8 +146,8 @@ impl Resolver {
     }
 
     /// The resolver for a proxy. The operator has named it, whoever has chosen the address behind it.
-    pub fn of_proxy(&self, allow: &[Network]) -> Self {
-        Self::of_operators(allow, self.names.clone())
+    pub fn for_proxy(&self, allow: &[Network]) -> Self {
+        Self::for_operator_urls(allow, self.names.clone())
     }
 
     async fn look_up(&self, name: &str) -> io::Result<Vec<SocketAddr>> {
@@ -156,17 +160,16 @@ impl Resolver {
         }
     }
 
-    /// Like [`Self::right_addresses`], for the host of a URL, which may be an address itself.
-    pub async fn addresses_of(
+    /// Like [`Self::resolve_allowed`], for the host of a URL, which may be an address itself.
+    pub async fn resolve_host(
         &self,
         host: &str,
     ) -> Result<Vec<IpAddr>, Box<dyn std::error::Error + Send + Sync>> {
         match host.trim_matches(['[', ']']).parse() {
-            Ok(address) => {
-                Ok(judge(Controller::Operator, address, &self.allow).map(|()| vec![address])?)
-            }
+            Ok(address) => Ok(check_address(Controller::Operator, address, &self.allow)
+                .map(|()| vec![address])?),
             Err(_) => Ok(self
-                .right_addresses(host)
+                .resolve_allowed(host)
                 .await?
                 .iter()
                 .map(SocketAddr::ip)
@@ -176,7 +179,7 @@ impl Resolver {
 
     /// Resolves a name and returns its allowed addresses. If all are refused, the error describes the last refused
     /// address.
-    pub async fn right_addresses(
+    pub async fn resolve_allowed(
         &self,
         name: &str,
     ) -> Result<Vec<SocketAddr>, Box<dyn std::error::Error + Send + Sync>> {
@@ -186,7 +189,7 @@ impl Resolver {
         let mut why: Box<dyn std::error::Error + Send + Sync> = "the name has no address".into();
         let mut right = Vec::new();
         for address in self.look_up(name).await? {
-            match judge((self.controller)(name), address.ip(), &self.allow) {
+            match check_address((self.controller)(name), address.ip(), &self.allow) {
                 Ok(()) => right.push(address),
                 Err(unexpected) => why = unexpected.into(),
             }
@@ -222,7 +225,7 @@ mod tests {
             "shop.test",
             "nas.home.arpa",
         ] {
-            assert_eq!(Controller::of(own), Controller::Operator, "{own}");
+            assert_eq!(Controller::from_name(own), Controller::Operator, "{own}");
         }
         for anybodys in [
             "example.com",
@@ -234,7 +237,11 @@ mod tests {
             "test.com",
             "app.lan",
         ] {
-            assert_eq!(Controller::of(anybodys), Controller::Owner, "{anybodys}");
+            assert_eq!(
+                Controller::from_name(anybodys),
+                Controller::Owner,
+                "{anybodys}"
+            );
         }
     }
 
@@ -257,7 +264,7 @@ mod tests {
         ];
         for (address, expected) in table {
             let right = |controller, allow: &[Network]| {
-                judge(controller, address.parse().unwrap(), allow).is_ok()
+                check_address(controller, address.parse().unwrap(), allow).is_ok()
             };
             let found = [
                 right(Controller::Operator, &[]),
@@ -274,14 +281,14 @@ mod tests {
             lead: Arc::new(|_| vec!["10.0.0.1".parse().unwrap(), "1.1.1.1".parse().unwrap()]),
             recheck: RECHECK,
         };
-        let resolver = Resolver::of_operators(&[], Some(names));
+        let resolver = Resolver::for_operator_urls(&[], Some(names));
         assert_eq!(
-            resolver.right_addresses("example.com").await.unwrap(),
+            resolver.resolve_allowed("example.com").await.unwrap(),
             ["1.1.1.1:0".parse().unwrap()]
         );
         assert_eq!(
             resolver
-                .right_addresses("app.internal")
+                .resolve_allowed("app.internal")
                 .await
                 .unwrap()
                 .len(),

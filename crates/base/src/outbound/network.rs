@@ -23,7 +23,7 @@ impl Network {
 #[easy_ext::ext(InternalNetwork)]
 pub impl Network {
     /// Whether the network contains every address of its family.
-    fn is_everybody(&self) -> bool {
+    fn contains_all_addresses(&self) -> bool {
         self.0.prefix_len() == 0
     }
 }

@@ -12,7 +12,7 @@ use chacha20poly1305::aead::Generate;
 use hookgate_providers::Secret;
 use sqlx::FromRow;
 
-use super::{Cipher, Sealed, SealingKeys, Unopened};
+use super::{Cipher, Sealed, SealingKeys, UnsealError};
 
 /// The associated data used to encrypt data keys. A source's secret is encrypted with associated data that contains the
 /// source's name. `ROW` is not a valid source name, so a data key can't be decrypted as a source's secret.
@@ -29,7 +29,7 @@ pub struct DataKey {
 
 impl DataKey {
     /// Seals the key again, with the newest sealing key.
-    pub fn reseal(&self, sealing: &SealingKeys) -> Result<Sealed, Unopened> {
+    pub fn reseal(&self, sealing: &SealingKeys) -> Result<Sealed, UnsealError> {
         sealing.reseal(&self.key_id, &self.sealed, ROW)
     }
 }
@@ -68,15 +68,15 @@ impl DataKeys {
     }
 
     /// Generates a new data key, and returns it encrypted for storage.
-    pub fn make(&self) -> Result<Sealed, Unopened> {
-        let key = Secret::new(Key::generate().to_vec()).map_err(|_| Unopened::Altered)?;
-        self.sealing.seal(&key, ROW).ok_or(Unopened::Altered)
+    pub fn make(&self) -> Result<Sealed, UnsealError> {
+        let key = Secret::new(Key::generate().to_vec()).map_err(|_| UnsealError::Altered)?;
+        self.sealing.seal(&key, ROW).ok_or(UnsealError::Altered)
     }
 
     /// Decrypts a stored data key and caches its cipher.
-    pub fn learn(&self, row: &DataKey) -> Result<Cipher, Unopened> {
+    pub fn learn(&self, row: &DataKey) -> Result<Cipher, UnsealError> {
         let key = self.sealing.open(&row.key_id, &row.sealed, ROW)?;
-        let cipher = Cipher::new(key.expose()).ok_or(Unopened::Altered)?;
+        let cipher = Cipher::new(key.expose()).ok_or(UnsealError::Altered)?;
         self.known
             .write()
             .unwrap_or_else(PoisonError::into_inner)
@@ -86,7 +86,7 @@ impl DataKeys {
 
     /// Encrypts new payloads with this key from now on. The key's row must already be committed: if the row were lost,
     /// those payloads could never be decrypted.
-    pub fn seal_with(&self, row: DataKey) -> Result<(), Unopened> {
+    pub fn seal_with(&self, row: DataKey) -> Result<(), UnsealError> {
         let cipher = self.learn(&row)?;
         *self.current.write().unwrap_or_else(PoisonError::into_inner) = Some((row, cipher));
         Ok(())
@@ -139,7 +139,12 @@ impl DataKeys {
         self.sealing.seal_bytes(plain, name)
     }
 
-    pub fn open_on_disk(&self, key: &[u8], sealed: &[u8], name: &str) -> Result<Vec<u8>, Unopened> {
+    pub fn open_on_disk(
+        &self,
+        key: &[u8],
+        sealed: &[u8],
+        name: &str,
+    ) -> Result<Vec<u8>, UnsealError> {
         self.sealing.open_bytes(key, sealed, name)
     }
 }

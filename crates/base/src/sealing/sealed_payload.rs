@@ -5,12 +5,12 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use uuid::Uuid;
 
-use super::{Cipher, DataKeys, Unopened};
+use super::{Cipher, DataKeys, UnsealError};
 use crate::answers::AnswerKey;
 
 /// Error texts are cut to this many bytes before encryption. The encrypted text is stored as base64, which is a third
 /// longer, and must still fit the limit of 4,096 bytes for a stored error.
-const LONGEST_TEXT: usize = 3000;
+const MAX_TEXT_BYTES: usize = 3000;
 const TEXT: &str = "sealed:";
 
 /// An encrypted request, in the form in which it is stored.
@@ -128,7 +128,7 @@ impl DataKeys {
 
     /// Encrypts a handler's error text, because the text may quote the payload.
     pub fn seal_text(&self, delivery: Uuid, text: &str) -> String {
-        self.seal_text_within(delivery, text, LONGEST_TEXT)
+        self.seal_text_within(delivery, text, MAX_TEXT_BYTES)
     }
 
     /// Encrypts a command's output, whose size is limited already. It is opened like an error text.
@@ -136,11 +136,11 @@ impl DataKeys {
         self.seal_text_within(delivery, text, text.len())
     }
 
-    fn seal_text_within(&self, delivery: Uuid, text: &str, longest: usize) -> String {
+    fn seal_text_within(&self, delivery: Uuid, text: &str, max_bytes: usize) -> String {
         let Some((number, cipher)) = self.current() else {
             return text.to_owned();
         };
-        let text = &text[..text.floor_char_boundary(longest)];
+        let text = &text[..text.floor_char_boundary(max_bytes)];
         let sealed = cipher.seal(text.as_bytes(), &format!("{delivery}/text"));
         format!(
             "{TEXT}{number}:{}",
@@ -155,12 +155,12 @@ impl Cipher {
         &self,
         id: Uuid,
         SealedRequest { head, body, .. }: &SealedRequest,
-    ) -> Result<(String, Vec<u8>, Vec<u8>), Unopened> {
+    ) -> Result<(String, Vec<u8>, Vec<u8>), UnsealError> {
         let head = self.open(head, &format!("{id}/head"))?;
-        let (length, rest) = head.split_first_chunk::<4>().ok_or(Unopened::Altered)?;
+        let (length, rest) = head.split_first_chunk::<4>().ok_or(UnsealError::Altered)?;
         let (target, headers) = rest
             .split_at_checked(u32::from_le_bytes(*length) as usize)
-            .ok_or(Unopened::Altered)?;
+            .ok_or(UnsealError::Altered)?;
         let target = String::from_utf8_lossy(target).into_owned();
         Ok((
             target,
@@ -175,26 +175,26 @@ impl Cipher {
         key: AnswerKey,
         headers: &[u8],
         body: &[u8],
-    ) -> Result<(Vec<u8>, Vec<u8>), Unopened> {
+    ) -> Result<(Vec<u8>, Vec<u8>), UnsealError> {
         Ok((
             self.open(headers, &answer_row(key, "headers"))?,
             self.open(body, &answer_row(key, "body"))?,
         ))
     }
 
-    pub fn open_result(&self, step: Uuid, sealed: &[u8]) -> Result<Vec<u8>, Unopened> {
+    pub fn open_result(&self, step: Uuid, sealed: &[u8]) -> Result<Vec<u8>, UnsealError> {
         self.open(sealed, &format!("{step}/result"))
     }
 
-    pub fn open_message(&self, message: Uuid, sealed: &str) -> Result<String, Unopened> {
+    pub fn open_message(&self, message: Uuid, sealed: &str) -> Result<String, UnsealError> {
         let sealed = BASE64_STANDARD
             .decode(sealed.trim_matches('"'))
-            .map_err(|_| Unopened::Altered)?;
+            .map_err(|_| UnsealError::Altered)?;
         let json = self.open(&sealed, &format!("{message}/message"))?;
-        String::from_utf8(json).map_err(|_| Unopened::Altered)
+        String::from_utf8(json).map_err(|_| UnsealError::Altered)
     }
 
-    pub fn open_text(&self, delivery: Uuid, sealed: &[u8]) -> Result<String, Unopened> {
+    pub fn open_text(&self, delivery: Uuid, sealed: &[u8]) -> Result<String, UnsealError> {
         let plain = self.open(sealed, &format!("{delivery}/text"))?;
         Ok(String::from_utf8_lossy(&plain).into_owned())
     }
@@ -228,7 +228,7 @@ fn answer_row(
 }
 
 /// If `error` was caused by a sealing key that is not configured, returns the underlying decryption error.
-pub fn missing_key(error: &sqlx::Error) -> Option<&Unopened> {
+pub fn missing_key(error: &sqlx::Error) -> Option<&UnsealError> {
     match error {
         sqlx::Error::Configuration(why) => why.downcast_ref(),
         _ => None,
@@ -236,11 +236,11 @@ pub fn missing_key(error: &sqlx::Error) -> Option<&Unopened> {
 }
 
 /// Reports an unknown sealing key as a configuration error, and any other decryption failure as a row decoding error.
-impl From<Unopened> for sqlx::Error {
-    fn from(why: Unopened) -> Self {
+impl From<UnsealError> for sqlx::Error {
+    fn from(why: UnsealError) -> Self {
         match why {
-            Unopened::KeyUnknown(_) => Self::Configuration(why.into()),
-            Unopened::Forgotten(_) | Unopened::Altered => Self::Decode(why.into()),
+            UnsealError::KeyUnknown(_) => Self::Configuration(why.into()),
+            UnsealError::Forgotten(_) | UnsealError::Altered => Self::Decode(why.into()),
         }
     }
 }

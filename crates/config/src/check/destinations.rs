@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 
-use hookgate_base::outbound::{Controller, Network, judge};
+use hookgate_base::outbound::{Controller, Network, check_address};
 use reqwest::Url;
 
 use super::Findings;
@@ -10,7 +10,12 @@ use crate::internal::*;
 use crate::{Connection, ForwardSettings, Http2, Settings};
 
 pub(super) fn check(config: &Settings, found: &mut Findings) {
-    if config.outbound.allow.iter().any(Network::is_everybody) {
+    if config
+        .outbound
+        .allow
+        .iter()
+        .any(Network::contains_all_addresses)
+    {
         found.warning(
             "`outbound.allow` includes every IP address, so anyone who controls a destination's DNS name can point \
              the forward at any of your machines: list only the networks that your destinations are in",
@@ -124,7 +129,8 @@ pub(super) fn refuse_forbidden<'u>(
     config: &Settings,
     found: &mut Findings,
 ) {
-    let forbidden = |url| judge(Controller::Operator, address(url)?, &config.outbound.allow).err();
+    let forbidden =
+        |url| check_address(Controller::Operator, address(url)?, &config.outbound.allow).err();
     for unexpected in urls.into_iter().filter_map(forbidden) {
         found.error(format!("`{option}` {unexpected}"));
     }

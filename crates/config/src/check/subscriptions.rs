@@ -89,7 +89,7 @@ pub fn suspicions(
     from: &Pattern,
     when: &[Condition],
 ) -> Vec<Problem> {
-    let Ok(filter) = Filter::of("when", when) else {
+    let Ok(filter) = Filter::new("when", when) else {
         return Vec::new();
     };
     let mut providers = events::providers_of(config, from);
@@ -111,11 +111,7 @@ pub fn suspicions(
         },
         sentence: format!("{setting} has {why}"),
     };
-    filter
-        .suspicions(&samples)
-        .into_iter()
-        .map(problem)
-        .collect()
+    filter.lints(&samples).into_iter().map(problem).collect()
 }
 
 /// The JSON of a sample's first event.

@@ -120,7 +120,11 @@ fn listeners(config: &Settings, found: &mut Findings) {
     if let Some(Err(why)) = server.tls.as_ref().map(ServerTls::read) {
         found.error(why);
     }
-    if server.trusted_proxies.iter().any(Network::is_everybody) {
+    if server
+        .trusted_proxies
+        .iter()
+        .any(Network::contains_all_addresses)
+    {
         found.warning(
             "`server.trusted_proxies` includes every IP address, so any sender can forge its address and the request \
              URL: list the networks of your proxies",
@@ -176,11 +180,19 @@ fn addresses(config: &Settings, found: &mut Findings) {
         .filter(|source| !source.allow_from.is_empty())
     {
         let setting = format!("source.{}.allow_from", source.name);
-        if source.allow_from.iter().any(Network::is_everybody) {
+        if source
+            .allow_from
+            .iter()
+            .any(Network::contains_all_addresses)
+        {
             found.warning(format!(
                 "`{setting}` includes every IP address, so it blocks no sender: list the sender's networks"
             ));
-        } else if server.trusted_proxies.iter().any(Network::is_everybody) {
+        } else if server
+            .trusted_proxies
+            .iter()
+            .any(Network::contains_all_addresses)
+        {
             found.error(format!(
                 "`{setting}` is set and `server.trusted_proxies` includes every IP address, so any sender could forge \
                  an allowed address: list the networks of your proxies"

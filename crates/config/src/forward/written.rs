@@ -205,7 +205,7 @@ impl WrittenForward {
         }
         let when = self.when.map(|When(conditions)| conditions);
         if let Some(conditions) = &when {
-            errors.take(Filter::of(&table.key("when"), conditions));
+            errors.take(Filter::new(&table.key("when"), conditions));
         }
         let address = address?;
         let forward = Forward {

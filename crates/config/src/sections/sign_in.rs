@@ -169,7 +169,7 @@ fn some_peers(peers: &[Network]) -> Result<(), String> {
         "is empty, so nobody could sign in: name the proxy's addresses",
     )?;
     refuse_if(
-        peers.iter().any(Network::is_everybody),
+        peers.iter().any(Network::contains_all_addresses),
         "includes every IP address, so anyone could claim to be an admin: name the proxy's addresses",
     )
 }

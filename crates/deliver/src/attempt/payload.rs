@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use hookgate_base::sealing;
 use hookgate_base::sqlstate::ErrorClass;
-use hookgate_base::unpack::{Packed, Turns};
+use hookgate_base::unpack::{Packed, UnpackLimiter};
 use hookgate_store::database::{single, with_timeout};
 use hookgate_store::outage;
 use hookgate_store::sql::claim::PayloadRoom;
@@ -53,7 +53,7 @@ pub(crate) struct Memory {
     waiting: watch::Sender<usize>,
     /// Each claim whose payload is in a batch holds a clone.
     in_batches: Arc<()>,
-    weighing: Turns,
+    weighing: UnpackLimiter,
 }
 
 /// Memory for payloads in a batch.
@@ -82,7 +82,7 @@ impl Memory {
             free,
             waiting,
             in_batches: Arc::default(),
-            weighing: Turns::shared(),
+            weighing: UnpackLimiter::shared(),
         }
     }
 
@@ -187,7 +187,7 @@ pub(crate) fn packed(payload: &Payload) -> Option<Packed<'_>> {
     payload
         .as_ref()
         .ok()
-        .and_then(|stored| Packed::of_stored(&stored.headers, &stored.body))
+        .and_then(|stored| Packed::from_stored(&stored.headers, &stored.body))
 }
 
 /// Adds the memory for the unpacked payload.
@@ -324,7 +324,7 @@ async fn read_in_turn<T>(
 /// missing table or privilege.
 fn is_of_the_payload(error: &sqlx::Error) -> bool {
     use ErrorClass::{Conflict, Locked, NoRight, NoTable, OtherState, Transaction};
-    match ErrorClass::of(error) {
+    match ErrorClass::from_error(error) {
         Some(Conflict | Locked | NoRight | NoTable | OtherState | Transaction) => false,
         Some(refusal) => !refusal.is_outage(),
         None => matches!(

@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use hookgate_base::answers::Answer;
 use hookgate_base::handler_protocol::UnhandledJobs;
-use hookgate_base::unpack::{Packed, polled_aside};
+use hookgate_base::unpack::{Packed, poll_blocking_if};
 use hookgate_store::job::Outcome;
 use hookgate_store::sql::Token;
 use hookgate_store::sql::config::scripts::Transformed;
@@ -188,7 +188,8 @@ impl<'a> Attempt<'a> {
         let timeout = handler.timeout.min(LONGEST);
         let is_test = delivery.facts.envelope.test;
         let event_type = Some(TypeKey::of(delivery.event_type()));
-        let is_packed = Packed::of_map(&delivery.facts.headers, &delivery.facts.body).is_some();
+        let is_packed =
+            Packed::from_header_map(&delivery.facts.headers, &delivery.facts.body).is_some();
         let mut cx =
             Context::new(worker.context_parts(handler, job, claim.token, delivery, timeout));
         cx.span = span;
@@ -203,7 +204,7 @@ impl<'a> Attempt<'a> {
         let guarded = async {
             let running = async {
                 let handling = pin!(handler.run(call, &mut cx));
-                let handling = polled_aside(is_packed, handling);
+                let handling = poll_blocking_if(is_packed, handling);
                 match &interruption {
                     Some(interruption) => Box::pin(self.watch(handling, interruption)).await,
                     None => handling.await,

@@ -92,8 +92,9 @@ impl Attempt<'_> {
             // Count errors that a retry is unlikely to fix. Never give up if the handler committed or rolled back its
             // transaction itself: its writes may be committed, and another run would repeat them.
             let may_give_up = result.outcome != Outcome::Escaped;
-            refusals +=
-                u32::from(may_give_up && ErrorClass::of(&error).is_some_and(ErrorClass::is_final));
+            refusals += u32::from(
+                may_give_up && ErrorClass::from_error(&error).is_some_and(ErrorClass::is_final),
+            );
             // The handler's transaction is gone, and it is unknown whether it committed. So try to record a failure. If
             // the transaction rolled back, a failure is the correct result. If it committed, the job is already
             // finished and recording the failure changes nothing.
@@ -229,9 +230,11 @@ impl Attempt<'_> {
             subscription,
         };
         if self.worker.replication.is_required() {
-            self.worker.answers.have_read(key);
+            self.worker.answers.request_read(key);
         } else {
-            self.worker.answers.tell(key, answer.cloned().map(Arc::new));
+            self.worker
+                .answers
+                .notify(key, answer.cloned().map(Arc::new));
         }
     }
 
@@ -241,7 +244,7 @@ impl Attempt<'_> {
             scripts::write(conn, script).await
         });
         match with_timeout(self.worker.timeout(), writing).await {
-            Err(error) if ErrorClass::of(&error).is_some_and(ErrorClass::is_final) => {
+            Err(error) if ErrorClass::from_error(&error).is_some_and(ErrorClass::is_final) => {
                 let handler = &self.claim.active.handler.name;
                 tracing::error!(error = without_rows(&error), %handler, "script.not_kept");
             }

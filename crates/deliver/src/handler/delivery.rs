@@ -284,7 +284,7 @@ where
 
     /// The fields of the whole request.
     fn fields(&self) -> Fields<'_> {
-        fields::of(&self.facts.headers, self.query(), &self.facts.body)
+        fields::from_request(&self.facts.headers, self.query(), &self.facts.body)
     }
 
     /// Calls `read` with the fields of this event. In a batch, its JSON is its element.

@@ -125,7 +125,7 @@ pub impl Handler {
             })?;
         }
         if !self.when.is_empty() {
-            Filter::of("when", &self.when).map_err(|why| E::Condition {
+            Filter::new("when", &self.when).map_err(|why| E::Condition {
                 handler: name(),
                 why: why.to_string(),
             })?;

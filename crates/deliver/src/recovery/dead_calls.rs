@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use hookgate_base::Backoff;
-use hookgate_base::unpack::polled_aside;
+use hookgate_base::unpack::poll_blocking_if;
 use hookgate_store::database::{begin, polled, query, with_timeout};
 use hookgate_store::job::Outcome;
 use hookgate_store::lookout::Sign;
@@ -142,7 +142,7 @@ async fn check(
     });
     let span =
         tracing::error_span!("check", delivery = %call.job.delivery, handler = %handler.name);
-    polled_aside(
+    poll_blocking_if(
         is_packed,
         std::pin::pin!(check_call(handler, cx, call.step, call.quiet).instrument(span)),
     )

@@ -1,7 +1,7 @@
 //! Reads what a program prints, and masks its secrets before anything is kept.
 
 use bytes::Bytes;
-use hookgate_base::answers::{Answer, LARGEST};
+use hookgate_base::answers::{Answer, MAX_ANSWER_BYTES};
 use hookgate_deliver::handler::Printed;
 use hookgate_net::masking::MaskedSecrets;
 use http::header::CONTENT_TYPE;
@@ -14,7 +14,7 @@ const PIECE: usize = 64 * 1024;
 /// How much of standard error is searched for its last line.
 pub(super) const FOR_LAST_LINE: usize = 4096;
 /// One byte more than an answer may have, which shows that it is too large.
-pub(super) const FOR_ANSWER: usize = LARGEST + 1;
+pub(super) const FOR_ANSWER: usize = MAX_ANSWER_BYTES + 1;
 /// How many characters of the last line an error quotes.
 const QUOTED: usize = 300;
 
@@ -51,7 +51,7 @@ impl<'a> Stream<'a> {
             {
                 return;
             }
-            let (masked, rest) = self.secrets.mask_so_far(&self.unmasked);
+            let (masked, rest) = self.secrets.mask_partial(&self.unmasked);
             let settled = self.unmasked.len() - rest.len();
             self.unmasked.drain(..settled);
             self.keep(&masked);
@@ -101,8 +101,11 @@ fn plain(line: &str) -> String {
 
 /// Standard output as the answer to the event's sender.
 pub(super) fn answer(output: Vec<u8>) -> Option<Answer> {
-    if output.len() > LARGEST {
-        let why = format!("the command printed more than {} kB", LARGEST / 1024);
+    if output.len() > MAX_ANSWER_BYTES {
+        let why = format!(
+            "the command printed more than {} kB",
+            MAX_ANSWER_BYTES / 1024
+        );
         tracing::warn!(
             why,
             "answer.not_relayed: the destination's answer can't be passed on"

@@ -129,9 +129,8 @@ impl Credentials {
                 tokens.refused(sent.get(AUTHORIZATION)?);
                 Some("the retry has a new token".to_owned())
             }
-            Source::Aws(signer) => {
-                Rejection::of(status.as_u16(), said).map(|rejection| signer.rejected(rejection))
-            }
+            Source::Aws(signer) => Rejection::from_response(status.as_u16(), said)
+                .map(|rejection| signer.rejected(rejection)),
             Source::Fixed | Source::OAuth2(_) => None,
         }
     }

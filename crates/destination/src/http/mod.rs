@@ -16,7 +16,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use chrono::Utc;
 use hookgate_base::handler_protocol::{FailedPart, FailureReport, Stated};
-use hookgate_base::judge::{AnswerRules, Asked, Heard, Meaning, Verdict, judge};
+use hookgate_base::judge::{AnswerRules, Meaning, ObservedResponse, RequestKind, Verdict, judge};
 use hookgate_base::unpack;
 use hookgate_config::{ForwardSettings, Permanent};
 use hookgate_deliver::internal::*;
@@ -79,10 +79,12 @@ impl Destination for Http {
         let is_json = headers
             .get(CONTENT_TYPE)
             .is_some_and(|kind| kind.to_str().is_ok_and(|it| it.contains("json")));
-        let asked = called.as_ref().map_or(Asked::Event, |url| Asked::Call {
-            path: url.path(),
-            is_json,
-        });
+        let asked = called
+            .as_ref()
+            .map_or(RequestKind::Event, |url| RequestKind::Call {
+                path: url.path(),
+                is_json,
+            });
         let response = self
             .request(method, url, &mut headers, body, deadline)
             .await?;
@@ -91,7 +93,7 @@ impl Destination for Http {
         if verdict.meaning != Meaning::Done {
             let mut refusal = self.refusal(asked, &read, verdict, &headers);
             refusal.is_handler_failure =
-                FailedPart::of(&read.head.headers) == Some(FailedPart::Handler);
+                FailedPart::from_headers(&read.head.headers) == Some(FailedPart::Handler);
             if let Some(report) = self.failure_report(&read, &headers) {
                 refusal.why = report.summary;
                 printed.push(report.details.unwrap_or_default().as_bytes());
@@ -127,7 +129,7 @@ impl Destination for Http {
             .await?;
         let read = Read::of(response, true, self.rules(), deadline).await;
         let status = read.head.status;
-        let verdict = self.judge(Asked::Lookup, &read);
+        let verdict = self.judge(RequestKind::Lookup, &read);
         if verdict.meaning == Meaning::Done {
             self.credentials.accepted();
             return Ok(Looked::Found(read.accepted(true)));
@@ -137,7 +139,7 @@ impl Destination for Http {
         }
         let mut refusal = Refusal {
             proves_no_effect: true,
-            ..self.refusal(Asked::Lookup, &read, verdict, &headers)
+            ..self.refusal(RequestKind::Lookup, &read, verdict, &headers)
         };
         if !status.is_success() && status != StatusCode::NOT_FOUND {
             return Err(Failure::Refused(refusal));
@@ -174,7 +176,7 @@ impl Http {
 
     /// Reads a handler package's description of a failure, and masks the forward's secrets in it.
     fn failure_report(&self, read: &Read, sent: &HeaderMap) -> Option<FailureReport> {
-        FailedPart::of(&read.head.headers)?;
+        FailedPart::from_headers(&read.head.headers)?;
 
         let (body, _) = unpack::start(&read.head.headers, &read.body);
         let masked = self.endpoint.secrets(&self.forward, sent).mask(&body);
@@ -190,12 +192,12 @@ impl Http {
         self.forward.answers.as_ref().unwrap_or(AnswerRules::NONE)
     }
 
-    fn judge(&self, asked: Asked<'_>, Read { head, body, extent }: &Read) -> Verdict {
-        let may_be_a_proxys = self.endpoint.may_be_a_proxys(head.status);
+    fn judge(&self, asked: RequestKind<'_>, Read { head, body, extent }: &Read) -> Verdict {
+        let may_be_a_proxys = self.endpoint.may_be_from_proxy(head.status);
         let status = head.status.as_u16();
         judge(
             asked,
-            &Heard {
+            &ObservedResponse {
                 status,
                 headers: &head.headers,
                 body,
@@ -210,7 +212,7 @@ impl Http {
     /// refusal for good is retried, because a faulty deploy refuses valid events.
     fn refusal(
         &self,
-        asked: Asked<'_>,
+        asked: RequestKind<'_>,
         read: &Read,
         verdict: Verdict,
         sent: &HeaderMap,
@@ -219,10 +221,10 @@ impl Http {
         let excerpt = read.excerpt(&self.endpoint.secrets(&self.forward, sent));
         let advice = self.credentials.refused(status, &excerpt.text(), sent);
         // `permanent = [404]` is about the event. It must not end a job whose lookup only reached a router.
-        let is_unclear_lookup = asked == Asked::Lookup && status == StatusCode::NOT_FOUND;
+        let is_unclear_lookup = asked == RequestKind::Lookup && status == StatusCode::NOT_FOUND;
         // A 401 is about the forward's credentials. A command's caller could not send it again once they are fixed.
         let is_unauthorized_command = status == StatusCode::UNAUTHORIZED
-            && matches!(asked, Asked::Call { .. } | Asked::Lookup)
+            && matches!(asked, RequestKind::Call { .. } | RequestKind::Lookup)
             && !self.forward.permanent.names(status.as_u16());
         let stated = verdict.stated(headers);
         let may_pass = stated.is_some()
@@ -230,7 +232,7 @@ impl Http {
             || advice.is_some()
             || is_unclear_lookup
             || verdict.is_by_rule
-            || self.endpoint.may_be_a_proxys(status);
+            || self.endpoint.may_be_from_proxy(status);
         let permanent = if may_pass {
             &Permanent::default()
         } else {

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use hookgate_base::answers::{Answer, LARGEST};
+use hookgate_base::answers::{Answer, MAX_ANSWER_BYTES};
 use hookgate_base::handler_protocol::UnhandledJobs;
 use hookgate_base::judge::{AnswerRules, Extent};
 use hookgate_base::unpack;
 use hookgate_net::http::echoed_secrets::MaskedSecrets;
-use hookgate_net::http::response::{Excerpt, LONGEST_PAGE, LONGEST_READ, gather};
+use hookgate_net::http::response::{Excerpt, MAX_ERROR_PAGE_BYTES, MAX_READ_BYTES, gather};
 use hookgate_net::left;
 use http::header::{CACHE_CONTROL, CONTENT_ENCODING, CONTENT_LANGUAGE, CONTENT_TYPE};
 use http::response::Parts;
@@ -61,11 +61,11 @@ impl Read {
             status if rules.reads_body() || status == StatusCode::MULTI_STATUS => {
                 (LONGEST_JUDGED, Duration::MAX)
             }
-            status if !status.is_success() && is_page => (LONGEST_PAGE, EXPLAIN),
-            status if !status.is_success() => (LONGEST_READ, EXPLAIN),
-            _ if is_wanted => (LARGEST, Duration::MAX),
-            _ if is_telling => (LONGEST_READ, LOOK),
-            _ => (LONGEST_READ, GLANCE),
+            status if !status.is_success() && is_page => (MAX_ERROR_PAGE_BYTES, EXPLAIN),
+            status if !status.is_success() => (MAX_READ_BYTES, EXPLAIN),
+            _ if is_wanted => (MAX_ANSWER_BYTES, Duration::MAX),
+            _ if is_telling => (MAX_READ_BYTES, LOOK),
+            _ => (MAX_READ_BYTES, GLANCE),
         };
         let mut body = Vec::new();
         let extent = gather(
@@ -80,7 +80,7 @@ impl Read {
                 gather(
                     &mut rest,
                     &mut Vec::new(),
-                    LONGEST_READ,
+                    MAX_READ_BYTES,
                     Instant::now() + DRAIN,
                 )
                 .await
@@ -115,11 +115,14 @@ impl Read {
             body,
             extent,
         } = self;
-        let is_whole = extent == Extent::Whole && body.len() <= LARGEST;
+        let is_whole = extent == Extent::Whole && body.len() <= MAX_ANSWER_BYTES;
         if is_wanted && !is_whole {
             let why = match extent {
                 Extent::Cut => "the response body broke off, or reading it timed out".to_owned(),
-                _ => format!("the response body has more than {} kB", LARGEST / 1024),
+                _ => format!(
+                    "the response body has more than {} kB",
+                    MAX_ANSWER_BYTES / 1024
+                ),
             };
             tracing::warn!(
                 why,
@@ -138,7 +141,7 @@ impl Read {
             status: status.as_u16(),
             answer,
             is_doubted: false,
-            unhandled: UnhandledJobs::of(&headers),
+            unhandled: UnhandledJobs::from_headers(&headers),
         }
     }
 }

@@ -89,7 +89,7 @@ async fn prove(
         .ok()
         .flatten()
         .ok_or("its SCRAM challenge is malformed")?;
-    if expected.is_met_by(&say(connection, &answer).await?.ok_or_else(wrong)?) {
+    if expected.verify(&say(connection, &answer).await?.ok_or_else(wrong)?) {
         Ok(())
     } else {
         Err(

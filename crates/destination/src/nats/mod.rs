@@ -104,7 +104,7 @@ impl Nats {
             failure = denied(violations, &subject, permanent) => return Err(failure),
             Some(true) = lacks_stream(client, &subject, LATE.min(left(message.deadline) / 2)) => {
                 let (status, why) = self.no_stream(&subject);
-                return Err(Failure::perhaps_taken(status, why + "; a plain subscriber has got the event, or a slow stream of another domain"));
+                return Err(Failure::maybe_accepted(status, why + "; a plain subscriber has got the event, or a slow stream of another domain"));
             }
         };
         let reply = reply.map_err(|error| match error.kind() {

@@ -148,7 +148,7 @@ impl RabbitMq {
                      bind one"
                 ),
             ),
-            Confirmation::Nacked => Failure::perhaps_taken(
+            Confirmation::Nacked => Failure::maybe_accepted(
                 503,
                 format!(
                     "a queue for the routing key `{key}` refused the message (nack), because it is full or unavailable: \
@@ -224,7 +224,7 @@ async fn publish(
     };
     tokio::select! {
         outcome = connection.publish(message) => Ok(outcome),
-        Some(why) = alarm => Err(Failure::perhaps_taken(503, why)),
+        Some(why) = alarm => Err(Failure::maybe_accepted(503, why)),
     }
 }
 

@@ -305,7 +305,7 @@ impl Redis {
 
 /// The server itself takes entries, and consumers can read them, so this opens no breaker.
 fn unreplicated(why: &str) -> Failure {
-    Failure::perhaps_taken(
+    Failure::maybe_accepted(
         424,
         format!("the server has the entry, but `min_replicas` is not met: {why}"),
     )

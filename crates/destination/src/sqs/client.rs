@@ -98,7 +98,7 @@ impl Destination for Sqs {
         );
         let may_be_a_proxys = error.code.is_empty()
             && status.is_client_error()
-            && self.endpoint.may_be_a_proxys(status);
+            && self.endpoint.may_be_from_proxy(status);
         Err(match self.credentials.refused(status, &said, &headers) {
             None if may_be_a_proxys => Failure::refused(
                 status.as_u16(),

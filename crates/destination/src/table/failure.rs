@@ -37,12 +37,12 @@ impl Fault {
         };
         // A policy for rows refuses one with the code of a missing privilege.
         let is_doubtful = |class| matches!(class, ErrorClass::Conflict | ErrorClass::NoRight);
-        ErrorClass::of(error).is_some_and(|class| is_of_a_row(class) || is_doubtful(class))
+        ErrorClass::from_error(error).is_some_and(|class| is_of_a_row(class) || is_doubtful(class))
     }
 
     /// Whether a value was refused, as JSON is that `jsonb` can't hold.
     pub(super) fn may_be_of_json(&self) -> bool {
-        matches!(self, Self::Writing(error) if ErrorClass::of(error).is_some_and(ErrorClass::is_of_the_value))
+        matches!(self, Self::Writing(error) if ErrorClass::from_error(error).is_some_and(ErrorClass::is_caused_by_value))
     }
 
     /// `table` has its schema if that is known, and `role` is who logs in.
@@ -71,38 +71,40 @@ impl Fault {
                 &forward.permanent,
             ),
             Self::Unfit(why) => Failure::refused(503, why.clone(), &forward.permanent),
-            Self::Writing(error) | Self::Committing(error) => match (ErrorClass::of(error), self) {
-                // A server or pooler that ends the session may do so after the commit.
-                (
-                    None | Some(ErrorClass::Unavailable | ErrorClass::Restarting),
-                    Self::Committing(_),
-                ) => Failure::Unanswered(format!(
-                    "{server} did not confirm the commit: {}",
-                    text(error)
-                )),
-                (None, _) => Failure::Unreachable(format!(
-                    "the connection to {server} broke: {}",
-                    text(error)
-                )),
-                (Some(ErrorClass::TooLarge), _) => {
-                    Failure::above(&format!("{table} refuses it: {}", text(error)))
+            Self::Writing(error) | Self::Committing(error) => {
+                match (ErrorClass::from_error(error), self) {
+                    // A server or pooler that ends the session may do so after the commit.
+                    (
+                        None | Some(ErrorClass::Unavailable | ErrorClass::Restarting),
+                        Self::Committing(_),
+                    ) => Failure::Unanswered(format!(
+                        "{server} did not confirm the commit: {}",
+                        text(error)
+                    )),
+                    (None, _) => Failure::Unreachable(format!(
+                        "the connection to {server} broke: {}",
+                        text(error)
+                    )),
+                    (Some(ErrorClass::TooLarge), _) => {
+                        Failure::above(&format!("{table} refuses it: {}", text(error)))
+                    }
+                    (Some(class), _) => {
+                        let status = if is_of_a_row(class) { 422 } else { 503 };
+                        Failure::refused(
+                            status,
+                            refusal(error, class, table, role),
+                            &forward.permanent,
+                        )
+                    }
                 }
-                (Some(class), _) => {
-                    let status = if is_of_a_row(class) { 422 } else { 503 };
-                    Failure::refused(
-                        status,
-                        refusal(error, class, table, role),
-                        &forward.permanent,
-                    )
-                }
-            },
+            }
         }
     }
 }
 
 /// A trigger may raise any code.
 fn is_of_a_row(class: ErrorClass) -> bool {
-    class.is_of_the_value()
+    class.is_caused_by_value()
         || matches!(
             class,
             ErrorClass::Raised | ErrorClass::NoPartition | ErrorClass::Other
@@ -152,7 +154,7 @@ pub(super) fn text(error: &sqlx::Error) -> String {
         (None, Some(refusal)) if refusal.code().is_some_and(|code| code.starts_with("23")) => {
             refusal.message().into()
         }
-        (None, Some(refusal)) if !ErrorClass::of(error).is_some_and(is_of_a_row) => {
+        (None, Some(refusal)) if !ErrorClass::from_error(error).is_some_and(is_of_a_row) => {
             refusal.message().into()
         }
         (None, _) => without_rows(error),

@@ -251,7 +251,9 @@ impl Writer {
         }
         let definition = sql::definition(table, sql::has_schema(conn, table).await?);
         match run(conn, definition.clone()).await {
-            Err(error) if ErrorClass::of(&error).is_some_and(|class| !class.is_outage()) => {
+            Err(error)
+                if ErrorClass::from_error(&error).is_some_and(|class| !class.is_outage()) =>
+            {
                 Err(Fault::Unfit(format!(
                     "{table} does not exist, and can't be created ({}). As the database's owner, run: {definition} {}",
                     text(&error),

@@ -11,7 +11,7 @@ use object_store::CredentialProvider;
 use object_store::aws::{AwsCredential, AwsCredentialProvider};
 use tokio::task::AbortHandle;
 
-use super::sources::Asker;
+use super::sources::CredentialFetcher;
 use crate::Dialer;
 
 /// How long credentials are used at least before their source is asked again.
@@ -27,16 +27,16 @@ const MARGIN: TimeDelta = TimeDelta::minutes(5);
 pub(crate) struct NoCredentials {
     pub(super) text: String,
     /// Whether the source is merely away.
-    pub(crate) is_passing: bool,
+    pub(crate) is_retriable: bool,
 }
 
 /// Credentials for a client of `object_store`.
 pub(crate) fn provider(access: &Access, dialer: &Dialer) -> AwsCredentialProvider {
-    Arc::new(Provider(Renewing::new(access, dialer)))
+    Arc::new(Provider(CredentialCache::new(access, dialer)))
 }
 
 #[derive(Debug)]
-struct Held {
+struct CachedCredentials {
     credential: Arc<AwsCredential>,
     renew_at: DateTime<Utc>,
     expires: DateTime<Utc>,
@@ -45,17 +45,17 @@ struct Held {
 type Renewal = Shared<BoxFuture<'static, Result<Arc<AwsCredential>, NoCredentials>>>;
 
 #[derive(Debug)]
-pub(super) struct Renewing {
-    asker: Asker,
-    held: Mutex<Option<Held>>,
+pub(super) struct CredentialCache {
+    asker: CredentialFetcher,
+    held: Mutex<Option<CachedCredentials>>,
     /// The latest renewal, with its task.
     latest: Mutex<Option<(Renewal, AbortHandle)>>,
 }
 
-impl Renewing {
+impl CredentialCache {
     /// Asks nobody until the first request is signed.
     pub(super) fn new(access: &Access, dialer: &Dialer) -> Arc<Self> {
-        let asker = Asker {
+        let asker = CredentialFetcher {
             access: access.clone(),
             dialer: dialer.for_aws(),
             sso: Default::default(),
@@ -105,7 +105,7 @@ impl Renewing {
         let broken = |error: tokio::task::JoinError| {
             Err(NoCredentials {
                 text: error.to_string(),
-                is_passing: true,
+                is_retriable: true,
             })
         };
         let renewal = task
@@ -124,7 +124,7 @@ impl Renewing {
             _ => (expires - now - MARGIN).clamp(RENEW_AFTER, RENEW_WITHIN),
         };
         let credential = Arc::new(credential);
-        *locked(&self.held) = Some(Held {
+        *locked(&self.held) = Some(CachedCredentials {
             credential: Arc::clone(&credential),
             renew_at: now + pause,
             expires,
@@ -134,7 +134,7 @@ impl Renewing {
 }
 
 #[derive(Debug)]
-struct Provider(Arc<Renewing>);
+struct Provider(Arc<CredentialCache>);
 
 impl CredentialProvider for Provider {
     type Credential = AwsCredential;

@@ -13,7 +13,7 @@ use object_store::client::HttpRequestBody;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 use reqwest::Url;
 
-use super::credentials::Renewing;
+use super::credentials::CredentialCache;
 use crate::{BoxError, Dialer};
 
 /// All but the unreserved characters of RFC 3986.
@@ -38,7 +38,7 @@ pub enum Unsigned {
 pub struct Signer {
     service: String,
     region: String,
-    credentials: Arc<Renewing>,
+    credentials: Arc<CredentialCache>,
 }
 
 impl Signer {
@@ -47,7 +47,7 @@ impl Signer {
         Self {
             service: service.to_owned(),
             region: access.region.clone(),
-            credentials: Renewing::new(access, dialer),
+            credentials: CredentialCache::new(access, dialer),
         }
     }
 
@@ -197,8 +197,8 @@ pub enum Rejection {
 impl Rejection {
     /// Finds it in the error's code and message. Services use different codes, and API Gateway mostly none:
     /// <https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_sigv-troubleshooting.html>.
-    pub fn of(status: u16, said: &str) -> Option<Self> {
-        const SIGNS: [(Rejection, &[&str]); 3] = [
+    pub fn from_response(status: u16, said: &str) -> Option<Self> {
+        const PHRASES: [(Rejection, &[&str]); 3] = [
             (
                 Rejection::Clock,
                 &[
@@ -229,7 +229,7 @@ impl Rejection {
                 ],
             ),
         ];
-        let found = SIGNS
+        let found = PHRASES
             .iter()
             .find(|(_, signs)| signs.iter().any(|sign| said.contains(sign)));
         found

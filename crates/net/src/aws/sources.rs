@@ -39,14 +39,14 @@ const PROCESS_TIMEOUT: Duration = Duration::from_secs(60);
 type Expiring = (AwsCredential, DateTime<Utc>);
 
 #[derive(Debug)]
-pub(super) struct Asker {
+pub(super) struct CredentialFetcher {
     pub(super) access: Access,
     pub(super) dialer: Dialer,
     /// It and its clones remember a login that they have refreshed.
     pub(super) sso: Mutex<SSOCredentialProvider>,
 }
 
-impl Asker {
+impl CredentialFetcher {
     pub(super) async fn ask(&self, from: &Credentials) -> Result<Expiring, NoCredentials> {
         self.fetch(from)
             .await
@@ -76,7 +76,7 @@ impl Asker {
             Credentials::Container { url, authorization } => {
                 let transport =
                     Transport::new(url, authorities.as_ref(), TIMEOUT, &Dialer::direct())?;
-                return ask_agent(&transport, url, authorization.as_ref()).await;
+                return fetch_from_agent(&transport, url, authorization.as_ref()).await;
             }
             Credentials::Instance(url) => {
                 http = Http::new(Dialer::direct(), authorities.clone(), INSTANCE_TIMEOUT);
@@ -140,7 +140,7 @@ impl Asker {
             Credentials::Process {
                 command, variables, ..
             } => {
-                return ask_program(command.expose_secret(), variables).await;
+                return fetch_from_program(command.expose_secret(), variables).await;
             }
         };
         let provided = provided.map_err(|error| {
@@ -154,7 +154,7 @@ impl Asker {
             expires_in,
         } = provided.ok_or(NONE)?;
         let expires = expires_in.map(|time| time.as_system_time().into());
-        handed_out(
+        validate_credentials(
             &access_key_id,
             &secret_access_key,
             session_token.as_deref(),
@@ -168,9 +168,9 @@ const NONE: &str = "its answer holds none";
 fn explain(from: &Credentials, error: &(dyn std::error::Error + 'static)) -> NoCredentials {
     let failure = cause::<Failure>(error);
     let mut why = failure.map_or_else(|| with_causes(error), ToString::to_string);
-    let is_passing = failure.is_some_and(Failure::is_passing);
+    let is_retriable = failure.is_some_and(Failure::is_retriable);
     // The instance is the last resort, so its silence most likely means that this machine is none.
-    let is_unset = !is_passing || matches!(failure, Some(Failure::Unreachable(_)));
+    let is_unset = !is_retriable || matches!(failure, Some(Failure::Unreachable(_)));
     match (from, failure) {
         (Credentials::Instance(_), _) if is_unset => {
             let text = format!(
@@ -179,17 +179,17 @@ fn explain(from: &Credentials, error: &(dyn std::error::Error + 'static)) -> NoC
             );
             return NoCredentials {
                 text,
-                is_passing: false,
+                is_retriable: false,
             };
         }
-        (Credentials::Sso { .. }, Some(Failure::Refused { .. })) if !is_passing => {
+        (Credentials::Sso { .. }, Some(Failure::Refused { .. })) if !is_retriable => {
             why.push_str(": run `aws sso login`, and check `sso_account_id` and `sso_role_name`");
         }
         _ => {}
     }
     NoCredentials {
         text: format!("{from} gave no credentials: {why}"),
-        is_passing,
+        is_retriable,
     }
 }
 
@@ -210,7 +210,7 @@ fn lasting(keys: &Keys, until: Option<DateTime<Utc>>) -> Expiring {
 }
 
 /// Checks what a source has answered.
-fn handed_out(
+fn validate_credentials(
     id: &str,
     secret: &str,
     token: Option<&str>,
@@ -240,7 +240,7 @@ impl Answer {
     fn read(json: &[u8]) -> Option<Result<Expiring, BoxError>> {
         let answer: Self = serde_json::from_slice(json).ok()?;
         let token = answer.token.or(answer.session_token);
-        Some(handed_out(
+        Some(validate_credentials(
             &answer.access_key_id,
             &answer.secret_access_key,
             token.as_deref(),
@@ -251,7 +251,7 @@ impl Answer {
 
 /// `reqsign` knows no single quotes, which AWS's own command line does, and takes an expiry that it can't read for none:
 /// <https://github.com/boto/botocore/blob/develop/botocore/compat.py>, `compat_shell_split`.
-async fn ask_program(command: &str, variables: &Variables) -> Result<Expiring, BoxError> {
+async fn fetch_from_program(command: &str, variables: &Variables) -> Result<Expiring, BoxError> {
     let words = shlex::split(command).unwrap_or_default();
     let (program, arguments) = words
         .split_first()
@@ -284,7 +284,7 @@ async fn ask_program(command: &str, variables: &Variables) -> Result<Expiring, B
 }
 
 /// `reqsign` refuses an agent's answer without a token or an expiry.
-async fn ask_agent(
+async fn fetch_from_agent(
     transport: &Transport,
     url: &Url,
     authorization: Option<&Authorization>,

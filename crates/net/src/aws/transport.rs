@@ -24,7 +24,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_WITHIN: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_millis(25);
 /// The most characters of a service's message that are shown.
-const LONGEST_MESSAGE: usize = 400;
+const MAX_MESSAGE_CHARS: usize = 400;
 
 /// Why a request failed.
 #[derive(Debug, Clone)]
@@ -44,7 +44,7 @@ pub(crate) enum Failure {
 
 impl Failure {
     /// Whether the same request may succeed later.
-    pub(crate) fn is_passing(&self) -> bool {
+    pub(crate) fn is_retriable(&self) -> bool {
         match self {
             Self::Unreachable(_) => true,
             Self::Tls(_) => false,
@@ -62,7 +62,7 @@ impl Failure {
         }
     }
 
-    fn of_connection(error: &CallError) -> Self {
+    fn from_connection_error(error: &CallError) -> Self {
         let root = std::iter::successors(Some(error as &dyn std::error::Error), |&error| {
             error.source()
         })
@@ -76,7 +76,7 @@ impl Failure {
     }
 
     /// Takes only these elements of the body, because others repeat the request with its session token.
-    fn of_response(response: &Response<Bytes>) -> Self {
+    fn from_response(response: &Response<Bytes>) -> Self {
         let body = String::from_utf8_lossy(response.body());
         let region = response
             .headers()
@@ -123,7 +123,7 @@ impl std::error::Error for Failure {}
 pub(super) fn printable(text: &str) -> String {
     text.chars()
         .filter(|c| !c.is_control())
-        .take(LONGEST_MESSAGE)
+        .take(MAX_MESSAGE_CHARS)
         .collect()
 }
 
@@ -168,7 +168,7 @@ impl Transport {
     pub(crate) async fn send(&self, request: &HttpRequest) -> Result<Response<Bytes>, Failure> {
         let began = Instant::now();
         match self.send_once(request).await {
-            Err(failure) if failure.is_passing() && began.elapsed() < RETRY_WITHIN => {
+            Err(failure) if failure.is_retriable() && began.elapsed() < RETRY_WITHIN => {
                 tokio::time::sleep(RETRY_PAUSE).await;
                 self.send_once(request).await
             }
@@ -183,10 +183,10 @@ impl Transport {
             .caller
             .call(copy)
             .await
-            .map_err(|error| Failure::of_connection(&error))?
+            .map_err(|error| Failure::from_connection_error(&error))?
             .into_parts();
         if !head.status.is_success() {
-            return Err(Failure::of_response(&Response::from_parts(head, body)));
+            return Err(Failure::from_response(&Response::from_parts(head, body)));
         }
         Ok(Response::from_parts(head, (self.amend)(request, body)?))
     }

@@ -85,7 +85,7 @@ pub(super) struct BucketLabel {
 }
 
 impl BucketLabel {
-    pub(super) fn away(&self, why: &dyn std::fmt::Display) -> BucketError {
+    pub(super) fn unavailable(&self, why: &dyn std::fmt::Display) -> BucketError {
         let Self { url, address, .. } = self;
         BucketError::outage(format!(
             "the bucket {url} is unavailable ({why}): check the store at {address}"
@@ -98,11 +98,11 @@ impl BucketLabel {
 
     pub(super) fn explain(&self, action: Action, error: &object_store::Error) -> BucketError {
         match (cause::<NoCredentials>(error), cause::<Failure>(error)) {
-            (Some(none), _) if none.is_passing => {
+            (Some(none), _) if none.is_retriable => {
                 BucketError::outage(format!("the bucket {} is unavailable: {none}", self.url))
             }
             (Some(none), _) => self.unusable(none),
-            (None, Some(failure)) if failure.is_passing() => self.away(failure),
+            (None, Some(failure)) if failure.is_retriable() => self.unavailable(failure),
             (None, Some(failure)) => self.refused(action, failure),
             (None, None) => self.unusable(&self.is_no_store(&with_causes(error))),
         }

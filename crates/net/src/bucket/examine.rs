@@ -20,7 +20,7 @@ pub(super) const CONTENT: Bytes =
 /// The probes in the order in which they are written, which is not that of their names.
 const PROBES: [&str; 6] = ["3", "5", "1", "6", "2", "4"];
 /// The time limit for each step. A store that takes longer counts as away.
-const PATIENCE: Duration = Duration::from_secs(5);
+const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Older probes were left by a gateway that was interrupted.
 const ABANDONED_AFTER: TimeDelta = TimeDelta::hours(1);
 
@@ -44,7 +44,7 @@ impl Bucket {
             .await;
         if checked.as_ref().is_err_and(|error| !error.is_outage()) {
             // The fault matters more than a failure to tidy up.
-            let _ = self.in_time(self.delete(&probes)).await;
+            let _ = self.with_timeout(self.delete(&probes)).await;
         }
         checked
     }
@@ -53,15 +53,19 @@ impl Bucket {
     pub(super) async fn check_permissions(&self, probe: &String) -> Result<(), BucketError> {
         let mut denials = Denials(Vec::new());
         // The listing comes first, because SeaweedFS creates a mistyped bucket for an administrator who writes to it.
-        denials.note(Action::List, self.probes(None).await)?;
-        denials.note(Action::Put, self.in_time(self.put(probe, CONTENT)).await)?;
-        let read = denials.note(
-            Action::Get,
-            self.in_time(self.get_with_version(probe)).await,
+        denials.record(Action::List, self.probes(None).await)?;
+        denials.record(
+            Action::Put,
+            self.with_timeout(self.put(probe, CONTENT)).await,
         )?;
-        denials.note(
+        let read = denials.record(
+            Action::Get,
+            self.with_timeout(self.get_with_version(probe)).await,
+        )?;
+        denials.record(
             Action::Delete,
-            self.in_time(self.delete(std::slice::from_ref(probe))).await,
+            self.with_timeout(self.delete(std::slice::from_ref(probe)))
+                .await,
         )?;
         if let Some((_, first)) = denials.0.first() {
             let others: Vec<&str> = denials
@@ -89,7 +93,7 @@ impl Bucket {
         if content != CONTENT {
             return Err(self.inconsistent("does not return an object that it has just written"));
         }
-        match self.in_time(self.get(probe)).await {
+        match self.with_timeout(self.get(probe)).await {
             Ok(None) => Ok(()),
             Ok(Some(_)) => Err(self.inconsistent("still returns an object that it has deleted")),
             // https://docs.aws.amazon.com/AmazonS3/latest/API/API_GetObject.html
@@ -105,7 +109,7 @@ impl Bucket {
     async fn check_listing(&self, probes: &[String; 6], own: &str) -> Result<(), BucketError> {
         for round in probes.chunks(3) {
             let puts: Vec<_> = round.iter().map(|probe| self.put(probe, CONTENT)).collect();
-            self.in_time(try_join_all(puts)).await?;
+            self.with_timeout(try_join_all(puts)).await?;
         }
         let mut sorted = probes.to_vec();
         sorted.sort();
@@ -139,7 +143,7 @@ impl Bucket {
                 .map(|it| it.name)
                 .take(100),
         );
-        self.in_time(self.delete(&sorted)).await?;
+        self.with_timeout(self.delete(&sorted)).await?;
         if !ours(&self.probes(None).await?).is_empty() {
             return Err(self.inconsistent("still lists an object that it has deleted"));
         }
@@ -148,17 +152,17 @@ impl Bucket {
 
     /// The probes of all gateways.
     async fn probes(&self, after: Option<&str>) -> Result<Vec<Listed>, BucketError> {
-        self.in_time(self.list_all(FOLDER, after).try_collect())
+        self.with_timeout(self.list_all(FOLDER, after).try_collect())
             .await
     }
 
-    pub(super) async fn in_time<T>(
+    pub(super) async fn with_timeout<T>(
         &self,
         step: impl Future<Output = Result<T, BucketError>>,
     ) -> Result<T, BucketError> {
-        tokio::time::timeout(PATIENCE, step)
+        tokio::time::timeout(STEP_TIMEOUT, step)
             .await
-            .unwrap_or_else(|_| Err(self.place.away(&"no answer in time")))
+            .unwrap_or_else(|_| Err(self.place.unavailable(&"no answer in time")))
     }
 
     fn inconsistent(&self, what: &str) -> BucketError {
@@ -173,7 +177,7 @@ struct Denials(Vec<(Action, BucketError)>);
 
 impl Denials {
     /// Turns a denial into `None`, so that the examination goes on to find more.
-    fn note<T>(
+    fn record<T>(
         &mut self,
         action: Action,
         result: Result<T, BucketError>,

@@ -5,8 +5,8 @@
 mod error;
 mod examine;
 mod listing;
+mod ownership;
 mod probe;
-mod standing;
 #[cfg(test)]
 mod tests;
 
@@ -30,20 +30,20 @@ use error::{Action, BucketLabel};
 use hookgate_base::outbound::Resolver;
 use hookgate_base::with_causes;
 use hookgate_config::{BucketUrl, OutboundSettings, S3Settings};
+pub use ownership::{OWNER_RECORD, OwnershipStatus};
 pub use probe::Probe;
-pub use standing::{DEED, Standing};
 
 /// The time limit for one request with its answer.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// How many objects are deleted at once. Not every store can delete several with one request.
-const DELETES_AT_ONCE: usize = 16;
+const MAX_CONCURRENT_DELETES: usize = 16;
 
 /// A prefix of a bucket. All names are relative to it, and have `/` between their parts.
 #[derive(Clone)]
 pub struct Bucket {
     store: Arc<dyn ObjectStore>,
     place: Arc<BucketLabel>,
-    guard: Option<standing::Guard>,
+    guard: Option<ownership::Guard>,
 }
 
 /// An object in a listing.
@@ -70,7 +70,8 @@ impl Bucket {
             .map_err(|why| unusable(why.into()))?;
         let server = Url::parse(&address)
             .map_err(|error| unusable(format!("{address} is not a URL: {error}")))?;
-        let dialer = Dialer::of(outbound, Resolver::of_operators(&outbound.allow, None)).for_aws();
+        let dialer =
+            Dialer::new(outbound, Resolver::for_operator_urls(&outbound.allow, None)).for_aws();
         let transport = Transport::new(&server, access.authorities.as_ref(), TIMEOUT, &dialer)
             .map_err(|error| unusable(with_causes(&error)))?;
         let mut builder = AmazonS3Builder::new();
@@ -174,7 +175,7 @@ impl Bucket {
     pub async fn delete(&self, names: &[String]) -> Result<(), BucketError> {
         let each: Vec<_> = names.iter().map(|name| self.delete_one(name)).collect();
         stream::iter(each)
-            .buffer_unordered(DELETES_AT_ONCE)
+            .buffer_unordered(MAX_CONCURRENT_DELETES)
             .try_collect()
             .await
     }
@@ -198,7 +199,7 @@ impl Bucket {
         folder: &str,
         after: Option<&str>,
     ) -> BoxStream<'static, Result<Listed, BucketError>> {
-        let is_shown = |name: &str| !examine::is_probe(name) && !name.starts_with(DEED);
+        let is_shown = |name: &str| !examine::is_probe(name) && !name.starts_with(OWNER_RECORD);
         self.list_all(folder, after)
             .try_filter(move |it| std::future::ready(is_shown(&it.name)))
             .boxed()

@@ -6,9 +6,9 @@ use super::examine::{CONTENT, probe_name};
 use super::{Bucket, BucketError};
 
 /// The pause between two checks. With the time limits of a silent store, a fault is known within 40 seconds.
-const EVERY: Duration = Duration::from_secs(20);
+const CHECK_INTERVAL: Duration = Duration::from_secs(20);
 /// The pause after an outage, and after a lasting fault.
-const SOON: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(5));
+const RETRY_DELAYS: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(5));
 
 /// One process's regular check of a bucket.
 #[derive(Debug)]
@@ -24,7 +24,7 @@ impl Probe {
         Self {
             bucket,
             name: probe_name(),
-            pause: EVERY,
+            pause: CHECK_INTERVAL,
         }
     }
 
@@ -37,17 +37,17 @@ impl Probe {
     /// away gets a second try, so that one bad moment causes no alert.
     pub async fn check(&mut self, whole: bool) -> Result<(), BucketError> {
         let mut checked = self.bucket.check_permissions(&self.name).await;
-        if self.pause == EVERY && checked.as_ref().is_err_and(BucketError::is_outage) {
-            tokio::time::sleep(SOON.0).await;
+        if self.pause == CHECK_INTERVAL && checked.as_ref().is_err_and(BucketError::is_outage) {
+            tokio::time::sleep(RETRY_DELAYS.0).await;
             checked = self.bucket.check_permissions(&self.name).await;
         }
         if whole && checked.is_ok() {
             checked = self.bucket.examine().await;
         }
         self.pause = match &checked {
-            Ok(()) => EVERY,
-            Err(error) if error.is_outage() => SOON.0,
-            Err(_) => SOON.1,
+            Ok(()) => CHECK_INTERVAL,
+            Err(error) if error.is_outage() => RETRY_DELAYS.0,
+            Err(_) => RETRY_DELAYS.1,
         };
         checked
     }
@@ -55,7 +55,7 @@ impl Probe {
     /// Tries only a write. The next check that passes deletes the object.
     pub async fn write(&self) -> Result<(), BucketError> {
         self.bucket
-            .in_time(self.bucket.put(&self.name, CONTENT))
+            .with_timeout(self.bucket.put(&self.name, CONTENT))
             .await
     }
 }

@@ -18,7 +18,7 @@ use hyper_util::client::legacy;
 use percent_encoding::percent_decode_str;
 use reqwest::Url;
 
-use super::client::{Client, IDLE};
+use super::client::{Client, IDLE_TIMEOUT};
 use super::diagnosis::through;
 use crate::{BoxError, Dialer, cause};
 
@@ -100,7 +100,8 @@ impl Caller {
             proxy_auth: None,
         };
         Ok(Self {
-            client: Client::new(&server, &connection, IDLE, dialer).map_err(CallError::Setup)?,
+            client: Client::new(&server, &connection, IDLE_TIMEOUT, dialer)
+                .map_err(CallError::Setup)?,
             limits,
         })
     }
@@ -110,7 +111,7 @@ impl Caller {
         &self,
         request: Request<impl Into<Body>>,
     ) -> Result<Response<Bytes>, CallError> {
-        self.in_time(async {
+        self.with_timeout(async {
             let (head, body) = self.send(request.map(Into::into)).await?.into_parts();
             match Limited::new(body, self.limits.bytes).collect().await {
                 Ok(body) => Ok(Response::from_parts(head, body.to_bytes())),
@@ -124,7 +125,7 @@ impl Caller {
     /// Like [`Self::call`], but does not wait for the answer's body.
     pub async fn status(&self, request: Request<impl Into<Body>>) -> Result<StatusCode, CallError> {
         Ok(self
-            .in_time(self.send(request.map(Into::into)))
+            .with_timeout(self.send(request.map(Into::into)))
             .await?
             .status())
     }
@@ -147,7 +148,7 @@ impl Caller {
         })
     }
 
-    async fn in_time<T>(
+    async fn with_timeout<T>(
         &self,
         call: impl Future<Output = Result<T, CallError>>,
     ) -> Result<T, CallError> {

@@ -18,13 +18,13 @@ use hyper_util::rt::{TokioExecutor, TokioTimer};
 use reqwest::Url;
 
 use super::connect::{Connector, Via};
-use super::pool::{Answered, Pool};
+use super::pool::{Pool, ResponseResult};
 use crate::{BoxError, Dialer};
 
 /// How long an idle connection is kept. If the server closes a connection just as an attempt reuses it, the attempt
 /// fails. So hookgate should close idle connections first. The value is therefore just below the 5 s after which a
 /// Node.js server closes them (<https://nodejs.org/api/http.html#serverkeepalivetimeout>).
-pub(super) const IDLE: Duration = Duration::from_secs(4);
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Sends requests to one destination, without following redirects or decompressing responses. Only the configured proxy
 /// is used. HTTP_PROXY and NO_PROXY are ignored, so they can't change where payloads go.
@@ -67,9 +67,9 @@ impl Client {
         let resolver = match outbound.filter(|_| via.is_some()) {
             // A company's proxy usually has a private address.
             Some(outbound) if connection.proxy.is_none() => {
-                dialer.resolver.of_proxy(&outbound.allow).with_private()
+                dialer.resolver.for_proxy(&outbound.allow).with_private()
             }
-            Some(outbound) => dialer.resolver.of_proxy(&outbound.allow),
+            Some(outbound) => dialer.resolver.for_proxy(&outbound.allow),
             None => dialer.resolver.clone(),
         };
         let is_secure = to.scheme() == Some(&Scheme::HTTPS);
@@ -123,7 +123,7 @@ impl Client {
         to: Uri,
         mut headers: HeaderMap,
         body: Bytes,
-    ) -> Answered {
+    ) -> ResponseResult {
         headers
             .entry(ACCEPT)
             .or_insert(HeaderValue::from_static("*/*"));
@@ -135,7 +135,7 @@ impl Client {
     }
 
     /// Like [`Client::request`], but adds no header that the destination sees, except `host`.
-    pub(super) async fn pass(&self, mut request: Request<Body>) -> Answered {
+    pub(super) async fn pass(&self, mut request: Request<Body>) -> ResponseResult {
         if let Some(auth) = &self.proxy_auth {
             request
                 .headers_mut()

@@ -22,10 +22,10 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tower::{Service, ServiceExt as _};
 
-use super::wire::{Speaks, Wire};
+use super::wire::{Protocol, Wire};
 use crate::dialer::tls_name;
 use crate::socket::Socket;
-use crate::{BoxError, Dialer, PROBE, PROBES, Reset};
+use crate::{BoxError, Dialer, KEEPALIVE_INTERVAL, KEEPALIVE_RETRIES, Reset};
 
 /// A connection's byte stream, with or without TLS.
 pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -89,9 +89,9 @@ impl Connector {
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
         tcp.set_connect_timeout(Some(within));
-        tcp.set_keepalive(Some(PROBE));
-        tcp.set_keepalive_interval(Some(PROBE));
-        tcp.set_keepalive_retries(Some(PROBES));
+        tcp.set_keepalive(Some(KEEPALIVE_INTERVAL));
+        tcp.set_keepalive_interval(Some(KEEPALIVE_INTERVAL));
+        tcp.set_keepalive_retries(Some(KEEPALIVE_RETRIES));
         Self {
             tcp,
             resolver,
@@ -104,7 +104,7 @@ impl Connector {
     }
 
     /// A connector like this one that has made no connection yet.
-    pub(super) fn anew(&self) -> Self {
+    pub(super) fn fresh_copy(&self) -> Self {
         Self {
             used: Arc::default(),
             ..self.clone()
@@ -118,7 +118,7 @@ impl Connector {
             // Only the proxy knows where the name leads. So the connections are replaced whenever a new one can be
             // made, which a trial without a request shows.
             Some(_) if !used.is_empty() && !is_address(to.host().unwrap_or_default()) => {
-                self.anew().oneshot(to.clone()).await.is_ok()
+                self.fresh_copy().oneshot(to.clone()).await.is_ok()
             }
             via => {
                 let next_hop = via.as_ref().map_or(to, |via| &via.proxy);
@@ -139,7 +139,7 @@ impl Connector {
                 stream = Box::new(TlsConnector::from(tls).connect(name, stream).await?);
             }
             if !via.tunnels {
-                return Ok(Wire::new(stream, Speaks::Http1ToProxy, reset));
+                return Ok(Wire::new(stream, Protocol::Http1ToProxy, reset));
             }
             let mut opened = Some(TokioIo::new(stream));
             let once = move |_| {
@@ -156,7 +156,7 @@ impl Connector {
             stream = tunnel.call(to.clone()).await?.into_inner();
         }
         if to.scheme() != Some(&Scheme::HTTPS) {
-            return Ok(Wire::new(stream, Speaks::Http1, reset));
+            return Ok(Wire::new(stream, Protocol::Http1, reset));
         }
         let tls = self.tls.ok_or("there is no TLS configuration")?;
         let name = tls_name(
@@ -170,9 +170,9 @@ impl Connector {
         Ok(Wire::new(
             Box::new(stream),
             if is_http2 {
-                Speaks::Http2
+                Protocol::Http2
             } else {
-                Speaks::Http1
+                Protocol::Http1
             },
             reset,
         ))
@@ -181,7 +181,7 @@ impl Connector {
     async fn reach(&self, to: &Uri) -> Result<(Box<dyn Stream>, Reset), BoxError> {
         // hyper asks the resolver only about names.
         if let Some(address) = to.host().filter(|host| is_address(host)) {
-            self.resolver.addresses_of(address).await?;
+            self.resolver.resolve_host(address).await?;
         }
         let tcp = self.tcp.clone().oneshot(to.clone()).await?.into_inner();
         let mut used = locked(&self.used);
@@ -233,6 +233,6 @@ impl Service<Name> for Names {
 
     fn call(&mut self, name: Name) -> Self::Future {
         let resolver = self.0.clone();
-        Box::pin(async move { Ok(resolver.right_addresses(name.as_str()).await?.into_iter()) })
+        Box::pin(async move { Ok(resolver.resolve_allowed(name.as_str()).await?.into_iter()) })
     }
 }

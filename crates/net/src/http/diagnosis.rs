@@ -14,7 +14,7 @@ use rustls::CertificateError;
 use super::echoed_secrets::MaskedSecrets;
 use super::endpoint::{Endpoint, Wording};
 use super::response::Excerpt;
-use super::wire::Heard;
+use super::wire::ResponsePrefix;
 use crate::cause;
 
 type DynError = dyn Error + 'static;
@@ -78,8 +78,8 @@ fn received_bytes(error: &legacy::Error) -> Vec<u8> {
         connected.get_extras(&mut extensions);
     }
     let heard = extensions
-        .get::<Heard>()
-        .map(Heard::bytes)
+        .get::<ResponsePrefix>()
+        .map(ResponsePrefix::bytes)
         .unwrap_or_default();
     // Omit HTTP/2 frames from the excerpt: they are binary, and may belong to other requests.
     let is_http1 = error
@@ -206,7 +206,7 @@ fn unanswered(chain: &[&DynError], host: &str, heard: &[u8], endpoint: &Endpoint
         }
         _ if chain
             .iter()
-            .any(|error| error.to_string().contains(crate::socket::GIVEN_UP)) =>
+            .any(|error| error.to_string().contains(crate::socket::ABANDONED)) =>
         {
             format!(
                 "hookgate reset the connection to {host}, because another request was stuck on it{doubt}"

@@ -12,11 +12,11 @@ use hookgate_config::{ForwardSettings, Signing};
 
 /// A path segment or query value of at least this length counts as a secret. Ordinary words, such as `webhooks`, are
 /// shorter.
-const LONG: usize = 16;
+const MIN_TOKEN_LENGTH: usize = 16;
 
 impl MaskedSecrets {
     /// Collects the secrets in a request's URL, its configured headers, and the headers that were actually sent.
-    pub(super) fn of(forward: &ForwardSettings, sent: &HeaderMap) -> Self {
+    pub(super) fn from_request(forward: &ForwardSettings, sent: &HeaderMap) -> Self {
         let is_signature = |name: &str| matches!(&forward.signing, Signing::Provider { provider, .. } if provider.vouches_in_header(name));
         let configured = forward
             .headers
@@ -31,11 +31,11 @@ impl MaskedSecrets {
             .chain(sent.map(|(_, value)| value));
         let mut secrets: Vec<_> = values.flat_map(in_header).collect();
         secrets.extend(in_url(&forward.to, forward.to_is_secret));
-        Self::escaped_too(secrets)
+        Self::with_escaped_forms(secrets)
     }
 
     /// Also masks each secret as it is written in JSON, and in a form or a query.
-    pub fn escaped_too(mut secrets: Vec<Vec<u8>>) -> Self {
+    pub fn with_escaped_forms(mut secrets: Vec<Vec<u8>>) -> Self {
         let texts = secrets
             .iter()
             .filter_map(|secret| std::str::from_utf8(secret).ok());
@@ -101,7 +101,7 @@ fn in_url(to: &Url, all: bool) -> impl Iterator<Item = Vec<u8>> {
 }
 
 fn looks_like_secret(part: &str) -> bool {
-    part.len() >= LONG
+    part.len() >= MIN_TOKEN_LENGTH
         || part
             .bytes()
             .any(|byte| byte.is_ascii_digit() || byte.is_ascii_uppercase())
@@ -128,7 +128,7 @@ mod tests {
         let sent = headers
             .iter()
             .map(|(name, value)| (name.parse().unwrap(), HeaderValue::from_static(value)));
-        let secrets = MaskedSecrets::of(&settings(to, UNSIGNED), &sent.collect());
+        let secrets = MaskedSecrets::from_request(&settings(to, UNSIGNED), &sent.collect());
         String::from_utf8(secrets.mask(text.as_bytes())).unwrap()
     }
 
@@ -137,7 +137,7 @@ mod tests {
         let mut forward = settings("https://example.com/our-alerts", UNSIGNED);
         let mut mask = |is_secret| {
             forward.to_is_secret = is_secret;
-            MaskedSecrets::of(&forward, &HeaderMap::new()).mask(b"POST /our-alerts")
+            MaskedSecrets::from_request(&forward, &HeaderMap::new()).mask(b"POST /our-alerts")
         };
         assert_eq!(
             (mask(true), mask(false)),

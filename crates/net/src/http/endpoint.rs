@@ -11,10 +11,10 @@ use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use reqwest::Url;
 
-use super::client::{Client, IDLE};
+use super::client::{Client, IDLE_TIMEOUT};
 use super::diagnosis;
 use super::echoed_secrets::MaskedSecrets;
-use super::response::{Excerpt, LONGEST_READ};
+use super::response::{Excerpt, MAX_READ_BYTES};
 use super::service::NoAnswer;
 use crate::{BoxError, Dialer, Failure};
 
@@ -60,11 +60,11 @@ impl Endpoint {
         wording: &'static Wording,
         dialer: &Dialer,
     ) -> Result<Self, BoxError> {
-        Self::keeping(IDLE, url, connection, wording, dialer)
+        Self::with_idle_timeout(IDLE_TIMEOUT, url, connection, wording, dialer)
     }
 
     /// Like [`Self::new`], but keeps an unused connection for `idle`.
-    pub(super) fn keeping(
+    pub(super) fn with_idle_timeout(
         idle: Duration,
         url: Url,
         connection: Connection,
@@ -113,7 +113,8 @@ impl Endpoint {
                     Failure::Unanswered(why)
                 }
             })?;
-        self.past_proxy(response).map_err(Failure::Unreachable)
+        self.reject_proxy_auth_error(response)
+            .map_err(Failure::Unreachable)
     }
 
     /// Sends a request as it is. An error quotes nothing of what the server sent.
@@ -122,28 +123,35 @@ impl Endpoint {
         request: Request<Body>,
     ) -> Result<Response<Incoming>, NoAnswer> {
         let response = self.client.pass(request).await.map_err(|error| {
-            let mut why =
-                diagnosis::attempt_error(&error, self, &MaskedSecrets::escaped_too(Vec::new()));
+            let mut why = diagnosis::attempt_error(
+                &error,
+                self,
+                &MaskedSecrets::with_escaped_forms(Vec::new()),
+            );
             why.truncate(why.find(diagnosis::QUOTE).unwrap_or(why.len()));
             NoAnswer {
                 why,
                 was_sent: !error.is_connect(),
             }
         })?;
-        self.past_proxy(response).map_err(|why| NoAnswer {
-            why,
-            was_sent: false,
-        })
+        self.reject_proxy_auth_error(response)
+            .map_err(|why| NoAnswer {
+                why,
+                was_sent: false,
+            })
     }
 
     /// Whether a proxy that reads the request may have given this answer itself, so that it is not the server's last
     /// word: <https://www.rfc-editor.org/rfc/rfc9209#section-2.3>. Only an application speaks of money, state or content.
-    pub fn may_be_a_proxys(&self, status: StatusCode) -> bool {
+    pub fn may_be_from_proxy(&self, status: StatusCode) -> bool {
         self.client.is_relayed && !matches!(status.as_u16(), ..300 | 402 | 409 | 410 | 422)
     }
 
     /// Only a proxy answers 407, and it has then passed nothing on: <https://www.rfc-editor.org/rfc/rfc9110#section-15.5.8>.
-    fn past_proxy(&self, response: Response<Incoming>) -> Result<Response<Incoming>, String> {
+    fn reject_proxy_auth_error(
+        &self,
+        response: Response<Incoming>,
+    ) -> Result<Response<Incoming>, String> {
         if self.client.is_relayed && response.status() == StatusCode::PROXY_AUTHENTICATION_REQUIRED
         {
             let through = diagnosis::through(self.client.proxy.as_ref());
@@ -163,7 +171,7 @@ impl Endpoint {
                 .clone()
                 .map(|login| (PROXY_AUTHORIZATION, login)),
         );
-        MaskedSecrets::of(forward, &sent)
+        MaskedSecrets::from_request(forward, &sent)
     }
 }
 
@@ -175,7 +183,7 @@ pub fn invalid_url() -> Failure {
 
 /// Reads a body that should be short. It is empty if it is not, or if it breaks off.
 pub async fn short_body(body: Incoming) -> Bytes {
-    Limited::new(body, LONGEST_READ)
+    Limited::new(body, MAX_READ_BYTES)
         .collect()
         .await
         .map(|all| all.to_bytes())

@@ -12,7 +12,7 @@ use hyper_util::client::legacy::connect::{CaptureConnection, capture_connection}
 use super::connect::Connector;
 use crate::Reset;
 
-pub(super) type Answered = Result<Response<Incoming>, legacy::Error>;
+pub(super) type ResponseResult = Result<Response<Incoming>, legacy::Error>;
 
 pub(super) struct Pool {
     to: Uri,
@@ -52,7 +52,7 @@ impl Pool {
         }
     }
 
-    pub(super) async fn request(&self, mut request: Request<Body>) -> Answered {
+    pub(super) async fn request(&self, mut request: Request<Body>) -> ResponseResult {
         let current = self.connections.current();
         self.connections.check_if_due(|| {
             let to = self.to.clone();
@@ -62,13 +62,13 @@ impl Pool {
                 connector
                     .is_outdated(&to)
                     .await
-                    .then(|| Connections::new(&builder, connector.anew()))
+                    .then(|| Connections::new(&builder, connector.fresh_copy()))
             }
         });
         let connection = Some(capture_connection(&mut request));
         let mut answer = current.client.request(request);
         // It is dropped first, while no other request can have the connection.
-        let mut awaited = Awaited {
+        let mut awaited = ResetOnDrop {
             connection,
             is_http2: self.is_http2,
         };
@@ -79,12 +79,12 @@ impl Pool {
 }
 
 /// Gives up a request's connection if the request is dropped before its answer.
-struct Awaited {
+struct ResetOnDrop {
     connection: Option<CaptureConnection>,
     is_http2: bool,
 }
 
-impl Drop for Awaited {
+impl Drop for ResetOnDrop {
     fn drop(&mut self) {
         let Some(captured) = self
             .connection

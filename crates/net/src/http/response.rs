@@ -19,13 +19,13 @@ use crate::{Refusal, Retry};
 
 /// The maximum number of bytes to read from a response body. Reading the whole body allows the connection to be reused.
 /// If the body is longer, the connection is closed instead.
-pub const LONGEST_READ: usize = 64 * 1024;
+pub const MAX_READ_BYTES: usize = 64 * 1024;
 
 /// The same for the web page of an error. Frameworks put some hundred kilobytes of styles and scripts before the cause.
-pub const LONGEST_PAGE: usize = 1 << 20;
+pub const MAX_ERROR_PAGE_BYTES: usize = 1 << 20;
 
 /// The maximum number of bytes of a response's body that are kept for the operator.
-pub(super) const LONGEST_KEPT: usize = 1024;
+pub(super) const MAX_EXCERPT_BYTES: usize = 1024;
 
 const ANSWERED: &str = "the destination answered";
 const CUT_OFF: &str = " … (cut off here)";
@@ -60,13 +60,13 @@ pub struct Excerpt {
 impl Excerpt {
     /// Adds a part of the body. Returns `Break` when enough has been read.
     pub fn take(&mut self, chunk: &[u8]) -> ControlFlow<()> {
-        let room = LONGEST_PAGE - self.kept.len();
+        let room = MAX_ERROR_PAGE_BYTES - self.kept.len();
         self.kept.extend_from_slice(&chunk[..chunk.len().min(room)]);
         self.read += chunk.len();
         let longest = if web_page::is_markup(&self.kept) {
-            LONGEST_PAGE
+            MAX_ERROR_PAGE_BYTES
         } else {
-            LONGEST_READ
+            MAX_READ_BYTES
         };
         if self.read >= longest {
             ControlFlow::Break(())
@@ -88,9 +88,9 @@ impl Excerpt {
         let (all, read) = page.as_ref().map_or((&self.kept[..], self.read), |text| {
             (text.as_bytes(), text.len())
         });
-        let ended = self.ended && self.read <= LONGEST_PAGE;
+        let ended = self.ended && self.read <= MAX_ERROR_PAGE_BYTES;
         Self {
-            kept: secrets.mask(&all[..all.len().min(LONGEST_KEPT)]),
+            kept: secrets.mask(&all[..all.len().min(MAX_EXCERPT_BYTES)]),
             read,
             ended,
         }
@@ -104,7 +104,7 @@ impl Excerpt {
             .filter(|word| !word.is_empty())
             .collect::<Vec<_>>()
             .join(" ");
-        if !text.is_empty() && (!self.ended || self.read > LONGEST_KEPT) {
+        if !text.is_empty() && (!self.ended || self.read > MAX_EXCERPT_BYTES) {
             text.push_str(CUT_OFF);
         }
         text

@@ -45,7 +45,7 @@ impl Echoes {
     }
 
     fn masked(&self) -> MaskedSecrets {
-        MaskedSecrets::escaped_too(self.0.clone())
+        MaskedSecrets::with_escaped_forms(self.0.clone())
     }
 }
 

@@ -13,7 +13,7 @@ use crate::{BoxError, Dialer};
 
 /// How long an idle connection is kept. A request that meets the API's closing of it is uncertain, and may need a person.
 /// Gunicorn closes one after 2 s: <https://docs.gunicorn.org/en/stable/settings.html#keepalive>
-const IDLE: Duration = Duration::from_secs(1);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Follows no redirect, decompresses nothing, and never sends a request again of which a byte was written.
 pub struct Upstream(Endpoint);
@@ -31,8 +31,8 @@ impl Upstream {
             connect_timeout: proxy.connect_timeout.min(shortest / 2),
             ..proxy.frozen.clone()
         };
-        Endpoint::keeping(
-            IDLE,
+        Endpoint::with_idle_timeout(
+            IDLE_TIMEOUT,
             proxy.to.clone(),
             connection,
             &Wording::DESTINATION,
@@ -41,8 +41,8 @@ impl Upstream {
         .map(Self)
     }
 
-    pub fn may_be_a_proxys(&self, status: http::StatusCode) -> bool {
-        self.0.may_be_a_proxys(status)
+    pub fn may_be_from_proxy(&self, status: http::StatusCode) -> bool {
+        self.0.may_be_from_proxy(status)
     }
 
     /// Waits for the head of the response, without a time limit.

@@ -5,7 +5,7 @@ use hookgate_base::readable;
 use html5gum::{DefaultEmitter, Token, Tokenizer};
 
 /// Elements whose content is not the page's text.
-const UNSEEN: [&str; 6] = ["title", "style", "script", "noscript", "template", "svg"];
+const HIDDEN_ELEMENTS: [&str; 6] = ["title", "style", "script", "noscript", "template", "svg"];
 /// Elements that may stand inside a word.
 const INLINE: [&str; 7] = ["a", "b", "code", "em", "i", "span", "strong"];
 
@@ -44,7 +44,9 @@ pub(super) fn text(page: &[u8]) -> String {
         };
         let name = String::from_utf8_lossy(&name);
         inside = match inside {
-            None => UNSEEN.into_iter().find(|unseen| opens && *unseen == name),
+            None => HIDDEN_ELEMENTS
+                .into_iter()
+                .find(|unseen| opens && *unseen == name),
             Some(open) => (opens || open != name).then_some(open),
         };
         if !INLINE.contains(&&*name) {

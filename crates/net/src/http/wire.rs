@@ -21,11 +21,11 @@ use hyper_util::client::legacy::connect::{Connected, Connection};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::connect::Stream;
-use super::response::LONGEST_KEPT;
+use super::response::MAX_EXCERPT_BYTES;
 use crate::Reset;
 
 /// How many bytes a connection may read in a row, before other tasks get their turn.
-const TURN: usize = 4096;
+const MAX_BYTES_BEFORE_YIELD: usize = 4096;
 
 /// Whether these bytes start with a request line: `METHOD TARGET HTTP/1.1`. hyper sends a request's head in a single
 /// write, so the line is not split.
@@ -43,10 +43,10 @@ fn is_head(bytes: &[u8]) -> bool {
 
 /// The first bytes of the destination's response to the current request.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Heard(Arc<Mutex<Vec<u8>>>);
+pub(super) struct ResponsePrefix(Arc<Mutex<Vec<u8>>>);
 
-impl Heard {
-    /// Returns the recorded start of the response. Operators are shown at most `LONGEST_KEPT` bytes. One more byte is
+impl ResponsePrefix {
+    /// Returns the recorded start of the response. Operators are shown at most `MAX_EXCERPT_BYTES` bytes. One more byte is
     /// recorded, which reveals whether the response was longer than that.
     pub(super) fn bytes(&self) -> Vec<u8> {
         locked(&self.0).clone()
@@ -54,14 +54,14 @@ impl Heard {
 
     fn add(&self, bytes: &[u8]) {
         let mut heard = locked(&self.0);
-        let room = (LONGEST_KEPT + 1).saturating_sub(heard.len());
+        let room = (MAX_EXCERPT_BYTES + 1).saturating_sub(heard.len());
         heard.extend_from_slice(&bytes[..bytes.len().min(room)]);
     }
 }
 
 /// The connection's protocol, which is reported to hyper.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Speaks {
+pub(super) enum Protocol {
     Http1,
     /// HTTP/1 to a proxy, which needs the whole URL in the request line.
     Http1ToProxy,
@@ -70,9 +70,9 @@ pub(super) enum Speaks {
 
 pub(super) struct Wire {
     io: Box<dyn Stream>,
-    speaks: Speaks,
+    speaks: Protocol,
     reset: Reset,
-    heard: Heard,
+    heard: ResponsePrefix,
     /// Whether a write to this connection has failed.
     lost: bool,
     /// Whether the read side of this connection has closed.
@@ -84,15 +84,15 @@ pub(super) struct Wire {
 }
 
 impl Wire {
-    pub(super) fn new(io: Box<dyn Stream>, speaks: Speaks, reset: Reset) -> Self {
+    pub(super) fn new(io: Box<dyn Stream>, speaks: Protocol, reset: Reset) -> Self {
         Self {
             io,
             speaks,
             reset,
-            heard: Heard::default(),
+            heard: ResponsePrefix::default(),
             lost: false,
             ended: false,
-            turn: TURN,
+            turn: MAX_BYTES_BEFORE_YIELD,
             next_turn: None,
         }
     }
@@ -127,9 +127,9 @@ impl Connection for Wire {
             .extra(self.heard.clone())
             .extra(self.reset.clone());
         match self.speaks {
-            Speaks::Http1 => connected,
-            Speaks::Http1ToProxy => connected.proxy(true),
-            Speaks::Http2 => connected.negotiated_h2(),
+            Protocol::Http1 => connected,
+            Protocol::Http1ToProxy => connected.proxy(true),
+            Protocol::Http2 => connected.negotiated_h2(),
         }
     }
 }
@@ -148,14 +148,14 @@ impl AsyncRead for Wire {
                     .poll(cx)
             );
             self.next_turn = None;
-            self.turn = TURN;
+            self.turn = MAX_BYTES_BEFORE_YIELD;
         }
         let room = self.turn.min(buffer.remaining());
         // To copy what was read costs less than to zero the room for it at every poll.
-        let mut space = [MaybeUninit::uninit(); TURN];
+        let mut space = [MaybeUninit::uninit(); MAX_BYTES_BEFORE_YIELD];
         let mut part = ReadBuf::uninit(&mut space[..room]);
         let Poll::Ready(read) = Pin::new(&mut self.io).poll_read(cx, &mut part) else {
-            self.turn = TURN;
+            self.turn = MAX_BYTES_BEFORE_YIELD;
             return Poll::Pending;
         };
         let count = part.filled().len();
@@ -212,15 +212,18 @@ mod tests {
 
     #[tokio::test]
     async fn a_destination_that_sends_without_a_break_lets_other_tasks_run() {
-        let sent: Vec<u8> = (0..=250).cycle().take(10 * TURN).collect();
+        let sent: Vec<u8> = (0..=250)
+            .cycle()
+            .take(10 * MAX_BYTES_BEFORE_YIELD)
+            .collect();
         let mut wire = Wire::new(
             Box::new(io::Cursor::new(sent.clone())),
-            Speaks::Http1,
+            Protocol::Http1,
             Reset::default(),
         );
         let mut read = Vec::new();
         assert!(futures_util::FutureExt::now_or_never(wire.read_to_end(&mut read)).is_none());
-        assert_eq!(read.len(), TURN);
+        assert_eq!(read.len(), MAX_BYTES_BEFORE_YIELD);
         wire.read_to_end(&mut read).await.unwrap();
         assert_eq!(read, sent);
     }
@@ -231,7 +234,7 @@ mod tests {
         for method in ["POST", "PUT", "GET"] {
             let head = format!("{method} /a HTTP/1.1\r\nhost: a\r\n\r\n");
             let (near, mut far) = tokio::io::duplex(1024);
-            let mut wire = Wire::new(Box::new(near), Speaks::Http1, Reset::default());
+            let mut wire = Wire::new(Box::new(near), Protocol::Http1, Reset::default());
             wire.write_all(head.as_bytes()).await.unwrap();
             far.write_all(b"HTTP/1.1 200 OK\r\n").await.unwrap();
             wire.read_exact(&mut [0; 17]).await.unwrap();

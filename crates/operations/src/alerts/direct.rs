@@ -69,7 +69,7 @@ fn subscribes(forward: &Handler, request: &Stored) -> bool {
             .iter()
             .all(Option::is_none)
     };
-    forward.when().is_empty() || Filter::of("when", forward.when()).is_ok_and(meets)
+    forward.when().is_empty() || Filter::new("when", forward.when()).is_ok_and(meets)
 }
 
 async fn attempt(forward: &Handler, request: &Stored) -> bool {

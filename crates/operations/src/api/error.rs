@@ -189,7 +189,7 @@ impl ApiError {
                 Problem::new(ProblemType::Sealed, sentence(&format!("the payload can't be read: {why}")))
                     .advise("Give this gateway the key that the detail names, and restart it.")
             }
-            Self::Database(error) if ErrorClass::of(error) == Some(ErrorClass::Canceled) => Problem::new(
+            Self::Database(error) if ErrorClass::from_error(error) == Some(ErrorClass::Canceled) => Problem::new(
                 ProblemType::SearchTooLong,
                 "The search was stopped after 5 s so that it does not slow down ingest.",
             )
@@ -217,7 +217,7 @@ impl ApiError {
 
 impl From<sqlx::Error> for ApiError {
     fn from(error: sqlx::Error) -> Self {
-        match ErrorClass::of(&error) {
+        match ErrorClass::from_error(&error) {
             Some(ErrorClass::Character) => Self::Invalid(
                 "the filter contains a NUL character, which hookgate stores as ␀: search for ␀ instead".to_owned(),
             ),
@@ -233,7 +233,7 @@ fn is_our_mistake(error: &sqlx::Error) -> bool {
     matches!(
         error,
         ColumnDecode { .. } | ColumnNotFound(_) | Decode(_) | Encode(_) | RowNotFound
-    ) || ErrorClass::of(error).is_some_and(ErrorClass::is_final)
+    ) || ErrorClass::from_error(error).is_some_and(ErrorClass::is_final)
 }
 
 /// Capitalizes `text` and adds a full stop. A leading field name (`filter.source: …`, `rate must …`) stays lowercase.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use hookgate_base::headers::{is_credential, is_of_a_proxy, is_sensitive};
+use hookgate_base::headers::{is_credential, is_proxy_header, is_sensitive};
 use hookgate_config::{is_of_a_hop, is_ours};
 use hookgate_providers::{Headers, Provider};
 use http::header::{CONTENT_ENCODING, HeaderMap};
@@ -29,7 +29,7 @@ pub struct HeaderLine {
 /// The header lines in their order, with sensitive values masked.
 pub(crate) fn headers(received: &Headers, provider: Option<&Provider>) -> Vec<HeaderLine> {
     let line = |(name, value)| HeaderLine {
-        of_proxy: is_of_a_proxy(
+        of_proxy: is_proxy_header(
             name,
             provider.unwrap_or(&Provider::DEFAULT),
             received.iter(),

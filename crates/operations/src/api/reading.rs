@@ -94,5 +94,6 @@ impl Operator {
 }
 
 fn is_of_a_dead_connection(error: &sqlx::Error) -> bool {
-    matches!(error, sqlx::Error::Io(_)) || ErrorClass::of(error) == Some(ErrorClass::Restarting)
+    matches!(error, sqlx::Error::Io(_))
+        || ErrorClass::from_error(error) == Some(ErrorClass::Restarting)
 }

@@ -42,7 +42,9 @@ impl ArchiveError {
         match self {
             Self::Bucket(error) => error.is_outage(),
             Self::Silent { .. } => true,
-            Self::Database(error) => ErrorClass::of(error).is_none_or(|class| class.is_outage()),
+            Self::Database(error) => {
+                ErrorClass::from_error(error).is_none_or(|class| class.is_outage())
+            }
             _ => false,
         }
     }

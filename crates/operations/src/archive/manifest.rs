@@ -1,7 +1,7 @@
 //! The manifest beside each object. With it, the object can be checked and restored without the database that wrote it.
 
 use chrono::NaiveDate;
-use hookgate_base::sealing::{DataKey, SealingKeys, Unopened};
+use hookgate_base::sealing::{DataKey, SealingKeys, UnsealError};
 use hookgate_store::sql::search::Stamp;
 use serde::{Deserialize, Serialize};
 use sqlx::FromRow;
@@ -101,7 +101,7 @@ impl Manifest {
     }
 
     /// Checks that a gateway with one of these keys wrote the manifest. Returns `None` if it has no proof.
-    pub(crate) fn authenticate(&self, keys: &SealingKeys) -> Option<Result<(), Unopened>> {
+    pub(crate) fn authenticate(&self, keys: &SealingKeys) -> Option<Result<(), UnsealError>> {
         let Proof {
             sealing_key,
             sealed,

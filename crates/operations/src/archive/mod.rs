@@ -111,7 +111,7 @@ impl Archive {
     /// Opens and examines the archive that the file names. A bucket that is away is no reason not to start, because Postgres
     /// keeps the days meanwhile.
     pub async fn start(settings: &Settings) -> Result<Option<Self>, Error> {
-        let unusable = |error: BucketError| Error::contradiction(format!("archive.url: {error}"));
+        let unusable = |error: BucketError| Error::invalid_config(format!("archive.url: {error}"));
         let Some(archive) = Self::of(settings).map_err(unusable)? else {
             return Ok(None);
         };

@@ -108,7 +108,7 @@ async fn roll_back(conn: &mut PgConnection) -> sqlx::Result<()> {
 /// Turns a refused statement into a finding, because what could not be checked is not known to be well. An outage stays
 /// an error.
 fn not_checked(what: &str, error: sqlx::Error) -> sqlx::Result<Vec<Finding>> {
-    let why = match ErrorClass::of(&error) {
+    let why = match ErrorClass::from_error(&error) {
         Some(ErrorClass::Canceled | ErrorClass::Locked) => "the database took too long".to_owned(),
         Some(refusal) if !refusal.is_outage() => hookgate_store::database::without_rows(&error),
         _ => return Err(error),

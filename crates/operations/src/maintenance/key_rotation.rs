@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hookgate_base::sealing::{DataKey, DataKeys, KeyAge, SealingKeys, Unopened};
+use hookgate_base::sealing::{DataKey, DataKeys, KeyAge, SealingKeys, UnsealError};
 use hookgate_config::Secrets;
 use hookgate_config::internal::*;
 use hookgate_receive::sql::pairing;
@@ -32,7 +32,7 @@ pub enum Unusable {
         "this gateway can't decrypt the payloads stored with data key {number}: {why}. A restored backup needs the \
          key of its time. If the sealing key is lost, `hookgate rewrap --forget` lets the gateway start, but those payloads are then lost"
     )]
-    Unreadable { number: i32, why: Unopened },
+    Unreadable { number: i32, why: UnsealError },
     #[error("the data keys can't be read")]
     Database(#[from] sqlx::Error),
 }
@@ -104,7 +104,7 @@ pub struct Rewrapped {
     /// The numbers that identify the deleted data keys.
     pub forgotten: Vec<i32>,
     /// The keys and secrets that could not be decrypted, each with the reason. Their rows are left unchanged.
-    pub unreadable: Vec<(String, Unopened)>,
+    pub unreadable: Vec<(String, UnsealError)>,
 }
 
 /// Re-encrypts the credentials of endpoints, every data key, and every signing secret obtained by pairing, with the

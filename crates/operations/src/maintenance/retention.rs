@@ -115,7 +115,7 @@ pub(super) async fn drop_days(
 /// Whether the error is a lock or statement timeout, which means that another session uses the partition.
 fn is_in_use(error: &sqlx::Error) -> bool {
     matches!(
-        ErrorClass::of(error),
+        ErrorClass::from_error(error),
         Some(ErrorClass::Locked | ErrorClass::Canceled)
     )
 }
@@ -177,7 +177,7 @@ async fn drop_day_with_retries(
         // Don't retry after a lock or statement timeout: the retry would only block again.
         if !expiry
             .as_ref()
-            .is_err_and(|error| ErrorClass::of(error).is_some() && !is_in_use(error))
+            .is_err_and(|error| ErrorClass::from_error(error).is_some() && !is_in_use(error))
         {
             return expiry;
         }

@@ -75,7 +75,8 @@ impl Round {
         let Err(error) = outcome else {
             return self.passed.push(task);
         };
-        if let Some(refusal) = ErrorClass::of(error).filter(|refusal| !refusal.is_outage()) {
+        if let Some(refusal) = ErrorClass::from_error(error).filter(|refusal| !refusal.is_outage())
+        {
             let is_timeout = matches!(
                 refusal,
                 ErrorClass::Locked | ErrorClass::Canceled | ErrorClass::Conflict

@@ -108,7 +108,8 @@ impl Sweep {
                 Ok(!is_full)
             }
             Err(error)
-                if ErrorClass::of(&error) == Some(ErrorClass::Canceled) && self.rows < limit =>
+                if ErrorClass::from_error(&error) == Some(ErrorClass::Canceled)
+                    && self.rows < limit =>
             {
                 Ok(false)
             }

@@ -390,7 +390,7 @@ impl Stage<'_> {
                 let answer = sender
                     .send(sender.open().await?, self.handler.request(event)?)
                     .await?;
-                if UnhandledJobs::of(&answer.headers).contains(0) {
+                if UnhandledJobs::from_headers(&answer.headers).contains(0) {
                     return Err(Trouble::new(
                         "the application has no handler for the event: check its `type`",
                     ));

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::response::Response;
-use hookgate_base::judge::{Asked, Extent, Meaning};
+use hookgate_base::judge::{Extent, Meaning, RequestKind};
 use hookgate_base::{fields, lookup_wait};
 use hookgate_config::KeyField;
 use hookgate_idempotency::contract::REPLAYED;
@@ -109,7 +109,7 @@ impl Attempt<'_> {
 
     /// Whether each value of a derived key is in the lookup's URL, its headers or its result.
     fn has_whole_key(&self, url: &str, found: &[u8]) -> bool {
-        let all = fields::of(&self.parts.headers, self.parts.uri.query(), &self.body);
+        let all = fields::from_request(&self.parts.headers, self.parts.uri.query(), &self.body);
         let value = |field: &KeyField| match field {
             KeyField::Other(field) => fields::text(&all, field).ok().map(String::from),
             KeyField::Path(name) => self
@@ -187,7 +187,7 @@ impl Attempt<'_> {
         )
         .await;
         let extent = extent.unwrap_or(Extent::Cut);
-        let verdict = self.judge(Asked::Lookup, &head, &body, extent);
+        let verdict = self.judge(RequestKind::Lookup, &head, &body, extent);
         let is_by_downstream_key =
             written.contains("{key}") && self.key(claimed) == claimed.downstream.to_string();
         if verdict.meaning == Meaning::Done && claimed.follows_other_work && !is_by_downstream_key {

@@ -1,7 +1,7 @@
 //! The form in which proxied requests and responses are stored: without their caller's credentials, and sealed if
 //! payloads are.
 
-use hookgate_base::sealing::{DataKeys, TooLarge, Unopened};
+use hookgate_base::sealing::{DataKeys, TooLarge, UnsealError};
 use hookgate_config::is_surely_secret;
 use hookgate_idempotency::contract::Kept;
 use hookgate_store::sql::requests::data_keys;
@@ -169,8 +169,10 @@ pub(super) fn seal(keys: &DataKeys, id: Uuid, plain: &[u8]) -> Result<Vec<u8>, T
     .concat())
 }
 
-fn parts(stored: &[u8]) -> Result<(i32, &[u8]), Unopened> {
-    let (number, content) = stored.split_first_chunk::<4>().ok_or(Unopened::Altered)?;
+fn parts(stored: &[u8]) -> Result<(i32, &[u8]), UnsealError> {
+    let (number, content) = stored
+        .split_first_chunk::<4>()
+        .ok_or(UnsealError::Altered)?;
     Ok((i32::from_be_bytes(*number), content))
 }
 

@@ -7,7 +7,7 @@ use axum::Router;
 use axum::body::Body;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
-use hookgate_base::judge::{AnswerRules, Asked, Extent, Heard, Meaning, judge};
+use hookgate_base::judge::{AnswerRules, Extent, Meaning, ObservedResponse, RequestKind, judge};
 use hookgate_config::{ApiProxySettings, RouteSettings};
 use hookgate_receive::Ingest;
 use hookgate_receive::command::ProxiedCall;
@@ -131,7 +131,7 @@ impl Proxy {
             .map(Judged::meaning)
             .unwrap_or_else(|| {
                 let status = parts.status.as_u16();
-                let heard = Heard {
+                let heard = ObservedResponse {
                     status,
                     headers: &parts.headers,
                     body: &body,
@@ -142,9 +142,9 @@ impl Proxy {
                 let only_shows =
                     route.only_reads() && parts.status.is_success() && extent != Extent::Cut;
                 let asked = if only_shows {
-                    Asked::Event
+                    RequestKind::Event
                 } else {
-                    Asked::Call {
+                    RequestKind::Call {
                         path: &path,
                         is_json: false,
                     }

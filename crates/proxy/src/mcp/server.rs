@@ -120,7 +120,7 @@ impl<'a> Call<'a> {
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         if when.applies(
             Some(self.tool.operation()),
-            &fields::of(&headers, None, body.as_bytes()),
+            &fields::from_request(&headers, None, body.as_bytes()),
         ) {
             request.extensions_mut().insert(AskApproval {
                 hold_for: self.tool.hold_for,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use hookgate_base::unpack::{Packed, aside};
+use hookgate_base::unpack::{Packed, run_blocking_if};
 use hookgate_providers::Placed;
 use hookgate_store::hashes::storable_key;
 use hookgate_store::object::ObjectKey;
@@ -143,8 +143,8 @@ impl Arrival {
                 table.on(source.id),
             )
         };
-        let mut decided = aside(
-            Packed::of_stored(&self.headers, &self.body).is_some(),
+        let mut decided = run_blocking_if(
+            Packed::from_stored(&self.headers, &self.body).is_some(),
             decide,
         )
         .into_iter();

@@ -6,7 +6,7 @@
 
 use hookgate_base::headers;
 use hookgate_base::sealing::DataKeys;
-use hookgate_base::unpack::{Packed, aside};
+use hookgate_base::unpack::{Packed, run_blocking_if};
 use hookgate_idempotency::contract::Covers;
 use hookgate_providers::{Headers, Request, decoded};
 use hookgate_store::database::query;
@@ -43,7 +43,7 @@ fn of_stored(target: &str, headers: &[u8], body: &[u8]) -> Option<[u8; 16]> {
         headers: &headers,
         body,
     };
-    aside(Packed::of(&headers, body).is_some(), || {
+    run_blocking_if(Packed::new(&headers, body).is_some(), || {
         fingerprint(target, &headers, &decoded(&request))
     })
 }

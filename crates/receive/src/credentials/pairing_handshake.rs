@@ -254,7 +254,7 @@ impl Pairing {
     }
 
     /// Logs an unreadable secret once, instead of after every read.
-    fn log_unreadable_once(&self, row: &pairing::Row, why: hookgate_base::sealing::Unopened) {
+    fn log_unreadable_once(&self, row: &pairing::Row, why: hookgate_base::sealing::UnsealError) {
         let mut told = locked(&self.told);
         if told.insert((row.source.clone(), row.number)) {
             tracing::error!(

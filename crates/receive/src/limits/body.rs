@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
-use hookgate_base::unpack::{self, Packed, Turns};
+use hookgate_base::unpack::{self, Packed, UnpackLimiter};
 use http::request::Parts;
 use http::{HeaderMap, Version};
 use http_body_util::{BodyExt, Limited};
@@ -56,7 +56,7 @@ pub struct BodyLimits {
     /// The longest wait between two parts of a body.
     stall_timeout: Duration,
     memory: Arc<Semaphore>,
-    unpacking: Arc<Turns>,
+    unpacking: Arc<UnpackLimiter>,
 }
 
 impl BodyLimits {
@@ -66,7 +66,7 @@ impl BodyLimits {
             timeout,
             stall_timeout,
             memory,
-            unpacking: Arc::new(Turns::shared()),
+            unpacking: Arc::new(UnpackLimiter::shared()),
         }
     }
 
@@ -121,7 +121,7 @@ impl BodyLimits {
     pub async fn unpacking<T>(
         &self,
         packed: Packed<'_>,
-        own: &Turns,
+        own: &UnpackLimiter,
         work: impl FnOnce() -> T,
     ) -> Result<(T, Memory), BodyError> {
         let turns = [own, &*self.unpacking];
@@ -129,7 +129,7 @@ impl BodyLimits {
             .await
             .map_err(|_| BodyError::TooSlow)?;
         let memory = Arc::new(self.reserve(size, 0)?);
-        Ok((unpack::aside(true, work), memory))
+        Ok((unpack::run_blocking_if(true, work), memory))
     }
 
     /// Reserves memory for a body that did not come from a connection: a quarantined request, or an event that hookgate

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use hookgate_net::bucket::{BucketError, Standing};
+use hookgate_net::bucket::{BucketError, OwnershipStatus};
 use hookgate_store::database::{Continuity, Pools, acquire, polled, query};
 use hookgate_store::sql::system::restore_counters::{self, Whereabouts};
 use sqlx::PgPool;
@@ -60,8 +60,8 @@ impl Stores {
             .into_iter()
             .flatten();
         all.filter_map(|store| match &*store.standing.borrow() {
-            Standing::Foreign(sentence) => Some((&**store, Arc::clone(sentence))),
-            Standing::Unknown(_) | Standing::Own => None,
+            OwnershipStatus::Foreign(sentence) => Some((&**store, Arc::clone(sentence))),
+            OwnershipStatus::Unknown(_) | OwnershipStatus::Own => None,
         })
     }
 }
@@ -76,7 +76,7 @@ pub struct Ownership {
     pool: PgPool,
     continuity: Arc<Continuity>,
     addresses: Vec<String>,
-    standing: watch::Sender<Standing>,
+    standing: watch::Sender<OwnershipStatus>,
     memory: Mutex<Memory>,
 }
 
@@ -110,17 +110,17 @@ impl Ownership {
             pool: pools.operator.clone(),
             continuity: Arc::clone(&pools.continuity),
             addresses: pools.addresses.clone(),
-            standing: watch::Sender::new(Standing::Unknown(None)),
+            standing: watch::Sender::new(OwnershipStatus::Unknown(None)),
             memory: Mutex::default(),
         })
     }
 
-    pub fn standing(&self) -> watch::Receiver<Standing> {
+    pub fn standing(&self) -> watch::Receiver<OwnershipStatus> {
         self.standing.subscribe()
     }
 
     pub fn is_foreign(&self) -> bool {
-        matches!(*self.standing.borrow(), Standing::Foreign(_))
+        matches!(*self.standing.borrow(), OwnershipStatus::Foreign(_))
     }
 
     /// Waits until the store is known to belong to this database.
@@ -128,7 +128,7 @@ impl Ownership {
         // `self` owns the channel's sender, so the wait can't fail.
         let _ = self
             .standing()
-            .wait_for(|standing| matches!(standing, Standing::Own))
+            .wait_for(|standing| matches!(standing, OwnershipStatus::Own))
             .await;
     }
 
@@ -150,14 +150,15 @@ impl Ownership {
                 }
                 Err(error) => {
                     memory.seen = None;
-                    if matches!(*self.standing.borrow(), Standing::Unknown(_)) {
-                        self.standing.send_replace(Standing::Unknown(Some(error)));
+                    if matches!(*self.standing.borrow(), OwnershipStatus::Unknown(_)) {
+                        self.standing
+                            .send_replace(OwnershipStatus::Unknown(Some(error)));
                     }
                 }
             }
             is_free &= memory.held.is_none();
             drop(memory);
-            let pause = if matches!(*self.standing.borrow(), Standing::Unknown(_)) {
+            let pause = if matches!(*self.standing.borrow(), OwnershipStatus::Unknown(_)) {
                 IN_DOUBT
             } else {
                 ROUND
@@ -243,7 +244,7 @@ impl Ownership {
         // it may be their successor with a new `database.url`, and nobody else is left to spool.
         if !memory.has_met && !deed.database.is_at(&self.addresses) {
             if deed.has_left || since.elapsed() >= SILENCE {
-                self.standing.send_replace(Standing::Unknown(None));
+                self.standing.send_replace(OwnershipStatus::Unknown(None));
             } else if is_renewed {
                 self.lose(memory, &described(&deed.database));
             }
@@ -285,7 +286,7 @@ impl Ownership {
                     < PATIENCE =>
             {
                 memory.held = None;
-                self.standing.send_replace(Standing::Unknown(None));
+                self.standing.send_replace(OwnershipStatus::Unknown(None));
             }
             Verdict::Wait | Verdict::Ask if deed.database.was_promoted_from(&here) => {
                 self.lose(memory, "a standby that was promoted from this server (after a failover, stop this server)");
@@ -380,8 +381,8 @@ impl Ownership {
     fn own(&self, memory: &mut Memory, deed: Deed) {
         (memory.held, memory.lacked, memory.waits_since) = (Some(deed), BTreeMap::new(), None);
         if matches!(
-            self.standing.send_replace(Standing::Own),
-            Standing::Foreign(_)
+            self.standing.send_replace(OwnershipStatus::Own),
+            OwnershipStatus::Foreign(_)
         ) {
             tracing::info!("store.own: {} belongs to this database now", self.name);
         }
@@ -392,8 +393,8 @@ impl Ownership {
         let sentence = self.sentence(owner);
         if !matches!(
             self.standing
-                .send_replace(Standing::Foreign(Arc::clone(&sentence))),
-            Standing::Foreign(_)
+                .send_replace(OwnershipStatus::Foreign(Arc::clone(&sentence))),
+            OwnershipStatus::Foreign(_)
         ) {
             tracing::error!(
                 "store.foreign: {sentence}, so this gateway leaves it alone; see `hookgate status`"
@@ -442,9 +443,9 @@ impl Ownership {
     pub async fn glance(&self, shelf: &Shelf) -> Result<(), NotTaken> {
         let standing = match (shelf.read().await?, self.ask(None).await?) {
             (Found::Deed(deed), (here, _)) if !here.continues(&deed.database) => {
-                Standing::Foreign(self.sentence(&described(&deed.database)))
+                OwnershipStatus::Foreign(self.sentence(&described(&deed.database)))
             }
-            _ => Standing::Own,
+            _ => OwnershipStatus::Own,
         };
         self.standing.send_replace(standing);
         Ok(())

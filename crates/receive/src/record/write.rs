@@ -179,7 +179,7 @@ impl Writer {
                     written.has_queued |= tries.again;
                     outcome::report(self, batch, &written);
                 }
-                Err(error) => match ErrorClass::of(&error) {
+                Err(error) => match ErrorClass::from_error(&error) {
                     Some(ErrorClass::NoPartition) if !tries.partitions => {
                         outage::noted(
                             "partitions",
@@ -193,13 +193,13 @@ impl Writer {
                             },
                         ));
                     }
-                    Some(class) if class.is_of_the_value() && batch.len() > 1 => {
+                    Some(class) if class.is_caused_by_value() && batch.len() > 1 => {
                         let mut first = batch;
                         let second = first.split_off(first.len() / 2);
                         todo.push((second, tries));
                         todo.push((first, tries));
                     }
-                    Some(class) if class.is_of_the_value() => self.refuse(batch, &error),
+                    Some(class) if class.is_caused_by_value() => self.refuse(batch, &error),
                     // An unknown error counts as a server failure, so the batch is not split to search for a bad row.
                     class if class != Some(ErrorClass::NoPartition) && !tries.again => {
                         todo.push((

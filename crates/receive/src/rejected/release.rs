@@ -149,7 +149,9 @@ impl Receiving {
             .verify_with_secrets(&source, &request, refusal.received_at, Instant::now())
             .await
         {
-            Ok(Authentic::Delivery { .. }) if hops::so_far(received.iter()) >= hops::MOST => {
+            Ok(Authentic::Delivery { .. })
+                if hops::hop_count(received.iter()) >= hops::MAX_HOPS =>
+            {
                 return Ok(Released::Refused("circle"));
             }
             Ok(Authentic::Delivery {
@@ -196,7 +198,7 @@ impl Receiving {
                     &arrival.body,
                 )
             };
-            match hookgate_base::unpack::aside(unpacked.is_some(), parse) {
+            match hookgate_base::unpack::run_blocking_if(unpacked.is_some(), parse) {
                 Ok(command) => arrival.commanded(&command),
                 Err(problem) => return Ok(Released::Refused(command::word(&problem))),
             }

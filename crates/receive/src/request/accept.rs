@@ -26,7 +26,7 @@ impl Ingest {
         verification: Verification<'_>,
     ) -> Answered {
         let source = call.source;
-        if hops::so_far(call.headers.iter()) >= hops::MOST {
+        if hops::hop_count(call.headers.iter()) >= hops::MAX_HOPS {
             self.circles.raise(&source.name);
             return self.refuse(call, response::loop_detected(), "circle", body.len());
         }

@@ -143,7 +143,7 @@ impl Ingest {
                     verified,
                     secret,
                 };
-                unpack::polled_aside(
+                unpack::poll_blocking_if(
                     unpacked.is_some(),
                     pin!(self.accept(call, body, memory, verification)),
                 )
@@ -269,7 +269,7 @@ impl Source {
         let (mut keys, mut asked) = (Keys::new(), Vec::new());
         let since = Instant::now();
         let live = self.secrets.now();
-        let packed = Packed::of(request.headers, request.body);
+        let packed = Packed::new(request.headers, request.body);
         loop {
             let verify = || {
                 hookgate_providers::verify_with_keys(
@@ -285,16 +285,17 @@ impl Source {
                 self.provider
                     .decompresses(request, live.secrets(), &keys, now.timestamp())
             };
-            let (verdict, unpacked) = match packed.filter(|_| unpack::aside(true, decompresses)) {
-                None => (unpack::aside(packed.is_some(), verify), None),
-                Some(packed) => {
-                    match Box::pin(limits.unpacking(packed, &self.unpacking, verify)).await {
-                        Ok((verdict, memory)) => (verdict, Some(memory)),
-                        Err(BodyError::TooSlow) => return Err(NotAccepted::NotOpened),
-                        Err(_) => return Err(NotAccepted::NoMemory),
+            let (verdict, unpacked) =
+                match packed.filter(|_| unpack::run_blocking_if(true, decompresses)) {
+                    None => (unpack::run_blocking_if(packed.is_some(), verify), None),
+                    Some(packed) => {
+                        match Box::pin(limits.unpacking(packed, &self.unpacking, verify)).await {
+                            Ok((verdict, memory)) => (verdict, Some(memory)),
+                            Err(BodyError::TooSlow) => return Err(NotAccepted::NotOpened),
+                            Err(_) => return Err(NotAccepted::NoMemory),
+                        }
                     }
-                }
-            };
+                };
             match verdict {
                 Ok(Verdict::Handshake(reply)) => return Ok(Authentic::Handshake(reply)),
                 Ok(Verdict::Delivery(verified))

@@ -10,7 +10,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hookgate_base::answers::{Answer, AnswerKey, Answers, Waited};
+use hookgate_base::answers::{Answer, AnswerKey, Answers, WaitOutcome};
 use hookgate_base::sealing::DataKeys;
 use hookgate_store::database::Replication;
 use hookgate_store::sql::requests::answers as store;
@@ -42,8 +42,10 @@ pub(crate) async fn await_answer(
     recorded: &Recorded,
 ) -> Option<Arc<Answer>> {
     match wait(answers, call, answer_key(recorded)?).await {
-        Waited::Answered(answer) => Some(answer),
-        Waited::Nothing | Waited::Late | Waited::Full | Waited::Stopping => None,
+        WaitOutcome::Answered(answer) => Some(answer),
+        WaitOutcome::Nothing | WaitOutcome::Late | WaitOutcome::Full | WaitOutcome::Stopping => {
+            None
+        }
     }
 }
 
@@ -57,7 +59,11 @@ pub(crate) fn answer_key(recorded: &Recorded) -> Option<AnswerKey> {
 }
 
 /// Like [`await_answer`], but also says why there is no response.
-pub(crate) async fn wait(answers: &Answers, call: &SourceRequest<'_>, key: AnswerKey) -> Waited {
+pub(crate) async fn wait(
+    answers: &Answers,
+    call: &SourceRequest<'_>,
+    key: AnswerKey,
+) -> WaitOutcome {
     let waited = answers
         .wait(key, call.started + call.source.respond_within)
         .await;
@@ -82,9 +88,9 @@ pub async fn poll_answers(
     replication: Replication,
 ) {
     loop {
-        answers.one_more().await;
+        answers.wait_for_new_waiter().await;
         loop {
-            let wanted = answers.wanted();
+            let wanted = answers.pending_keys();
             if wanted.is_empty() {
                 break;
             }
@@ -100,14 +106,14 @@ pub async fn poll_answers(
             {
                 Ok(found) => found
                     .into_iter()
-                    .for_each(|(key, told)| answers.tell(key, told.map(Arc::new))),
+                    .for_each(|(key, told)| answers.notify(key, told.map(Arc::new))),
                 // A failed poll is only logged. At worst, the waiting requests time out and get the source's default
                 // response.
                 Err(error) => tracing::debug!(%error, "answers.look_failed"),
             }
             tokio::select! {
                 () = tokio::time::sleep(POLL) => {}
-                () = answers.one_more() => tokio::time::sleep(POLL_SOON).await,
+                () = answers.wait_for_new_waiter() => tokio::time::sleep(POLL_SOON).await,
             }
         }
     }

@@ -230,7 +230,7 @@ pub(crate) fn loop_detected() -> Response {
     let mut response = plain(StatusCode::LOOP_DETECTED, "loop detected");
     response
         .headers_mut()
-        .insert(hops::HEADER, HeaderValue::from(hops::MOST));
+        .insert(hops::HEADER, HeaderValue::from(hops::MAX_HOPS));
     response
 }
 

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use axum::response::Response;
-use hookgate_base::answers::{Answer, AnswerKey, Waited};
+use hookgate_base::answers::{Answer, AnswerKey, WaitOutcome};
 use hookgate_base::sealing::DataKeys;
 use hookgate_store::sql::admin::cancel::{self, CancelNote};
 use hookgate_store::sql::requests::answers;
@@ -56,10 +56,10 @@ impl Ingest {
         };
 
         match from_handler::wait(&self.answers, call, key).await {
-            Waited::Answered(answer) => return response::handler_response(recorded, &answer),
+            WaitOutcome::Answered(answer) => return response::handler_response(recorded, &answer),
             // The gateway can't wait, but the handler is probably working on it.
-            Waited::Full | Waited::Stopping => return acknowledge(),
-            Waited::Nothing | Waited::Late => {}
+            WaitOutcome::Full | WaitOutcome::Stopping => return acknowledge(),
+            WaitOutcome::Nothing | WaitOutcome::Late => {}
         }
 
         let writer = &self.writer;

@@ -67,7 +67,7 @@ pub(crate) struct Source {
     pub(crate) quarantine: Option<Paced>,
     /// The secret parts of the source's URLs, newest first. Stored request targets contain a placeholder instead.
     pub(crate) url_keys: Vec<Hidden>,
-    pub(crate) unpacking: hookgate_base::unpack::Turns,
+    pub(crate) unpacking: hookgate_base::unpack::UnpackLimiter,
     callers: Callers,
 }
 
@@ -146,7 +146,7 @@ impl Source {
                 .map(|rate| PacedPeers::new(rate.into(), peers)),
             quarantine: declared.quarantine_rate.map(|rate| Paced::new(rate.into())),
             url_keys,
-            unpacking: hookgate_base::unpack::Turns::single(),
+            unpacking: hookgate_base::unpack::UnpackLimiter::single(),
             callers,
             declared,
         }

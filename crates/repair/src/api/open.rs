@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use hookgate_base::outbound::{Controller, Resolver, Unexpected, judge};
+use hookgate_base::outbound::{Controller, Resolver, Unexpected, check_address};
 use hookgate_config::{Settings, SourceSettings};
 use hookgate_net::{BoxError, Dialer};
 use reqwest::Url;
@@ -52,7 +52,7 @@ pub fn check(
     Client::new(
         url,
         repair.connection(),
-        &Dialer::of(&settings.outbound, resolver),
+        &Dialer::new(&settings.outbound, resolver),
     )?;
     Ok(())
 }
@@ -81,12 +81,12 @@ pub fn open(
         .trim_matches(['[', ']'])
         .parse()
     {
-        judge(Controller::Operator, address, &settings.outbound.allow)?;
+        check_address(Controller::Operator, address, &settings.outbound.allow)?;
     }
     let client = Client::new(
         url,
         repair.connection(),
-        &Dialer::of(&settings.outbound, resolver),
+        &Dialer::new(&settings.outbound, resolver),
     )?;
     let api = (kind.open)(repair, client.clone());
     let mut abilities = api.abilities();

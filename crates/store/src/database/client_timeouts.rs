@@ -44,6 +44,6 @@ pub async fn serves(connection: &mut PgConnection, within: Duration) -> sqlx::Re
 /// Whether a connection with this error must be closed instead of going back to its pool.
 pub fn is_spent(error: &sqlx::Error) -> bool {
     matches!(error, sqlx::Error::Io(_))
-        || ErrorClass::of(error) == Some(ErrorClass::ReadOnly)
+        || ErrorClass::from_error(error) == Some(ErrorClass::ReadOnly)
         || Unreplicated::of(error).is_some_and(|fault| fault.is_of_the_session)
 }

@@ -213,12 +213,12 @@ impl Continuity {
             Ok(goes_on)
         };
         match examined.await {
-            Err(error) if ErrorClass::of(&error) == Some(ErrorClass::NoTable) => {
+            Err(error) if ErrorClass::from_error(&error) == Some(ErrorClass::NoTable) => {
                 self.replace(&known, State::Broken(known.clone()));
                 Ok(false)
             }
             // Every other statement fails too, and the findings need a connection to say which privilege is missing.
-            Err(error) if ErrorClass::of(&error) == Some(ErrorClass::NoRight) => {
+            Err(error) if ErrorClass::from_error(&error) == Some(ErrorClass::NoRight) => {
                 session::is_usable(conn).await
             }
             examined => examined,

@@ -13,7 +13,7 @@ pub fn without_rows(error: &sqlx::Error) -> String {
         return fault.to_string();
     }
     let quotes = matches!(
-        ErrorClass::of(error),
+        ErrorClass::from_error(error),
         Some(Character | NoPartition | Raised | Value)
     );
     let Some(refusal) = error.as_database_error().filter(|_| quotes) else {

@@ -78,7 +78,7 @@ fn explained(error: MigrateError) -> Error {
             other_history(format!("migration {version} is marked as failed"))
         }
         MigrateError::ExecuteMigration(error, version)
-            if ErrorClass::of(&error) == Some(ErrorClass::Locked) =>
+            if ErrorClass::from_error(&error) == Some(ErrorClass::Locked) =>
         {
             Error::schema(format!(
                 "migration {version} gave up waiting for a table that another session uses: find that session in \
@@ -87,11 +87,13 @@ fn explained(error: MigrateError) -> Error {
         }
         MigrateError::ExecuteMigration(error, version)
             if matches!(error, sqlx::Error::Io(_))
-                || ErrorClass::of(&error).is_some_and(ErrorClass::is_outage) =>
+                || ErrorClass::from_error(&error).is_some_and(ErrorClass::is_outage) =>
         {
             Error::database(&format!("the database failed during migration {version}"))(error)
         }
-        MigrateError::Execute(error) if ErrorClass::of(&error) == Some(ErrorClass::NoRight) => {
+        MigrateError::Execute(error)
+            if ErrorClass::from_error(&error) == Some(ErrorClass::NoRight) =>
+        {
             Error::database(
                 "the schema `hookgate` can't be made or read: grant CREATE on the database, or migrate as the schema's owner",
             )(error)

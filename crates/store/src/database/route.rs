@@ -32,7 +32,7 @@ use super::connections::OPERATOR;
 use super::with_timeout;
 use crate::sql::system::session;
 use hookgate_base::Error;
-use hookgate_base::is_of_a_pooler;
+use hookgate_base::is_pooler_error;
 use hookgate_base::sqlstate::is_at_connection_limit;
 use hookgate_config::internal::*;
 use hookgate_config::target::{Host, Target};
@@ -80,9 +80,9 @@ impl From<&PgConnectOptions> for Route {
 impl Route {
     /// Prepares the route, without connecting.
     pub fn to(url: &DatabaseUrl) -> Result<Self, Error> {
-        let target = url
-            .target()
-            .ok_or_else(|| Error::contradiction("`database.url` stands for a pool: set it anew"))?;
+        let target = url.target().ok_or_else(|| {
+            Error::invalid_config("`database.url` stands for a pool: set it anew")
+        })?;
         Self::check_files(url)?;
         let options = session_options(target)
             .map_err(Error::database("`database.url` has unusable `options`"))?;
@@ -184,7 +184,7 @@ impl Route {
         });
         let (encoding, lost) = asked.await.map_err(|error| self.explained(error))?;
         if let Some(limit) = lost {
-            return Err(Error::contradiction(format!(
+            return Err(Error::invalid_config(format!(
                 "`database.url` leads to a pooler that drops the settings of a connection, so `{limit}` and hookgate's other \
                  limits would not hold: set `database.pooler` to true and `database.listen` to false, or connect to \
                  Postgres itself"
@@ -207,7 +207,7 @@ impl Route {
             .as_ref()
             .map(|place| format!(" at {place}"))
             .unwrap_or_default();
-        let text = match is_of_a_pooler(&error) || is_at_connection_limit(&error) {
+        let text = match is_pooler_error(&error) || is_at_connection_limit(&error) {
             true => format!("the database{at} refuses the connection"),
             false => format!(
                 "the database can't be reached{at}: check database.url, and that the server runs"

@@ -4,7 +4,7 @@
 use std::fmt;
 
 use chrono::{DateTime, Utc};
-use hookgate_base::sealing::{Sealed, SealingKeys, Unopened};
+use hookgate_base::sealing::{Sealed, SealingKeys, UnsealError};
 use schemars::JsonSchema;
 use secrecy::zeroize::{Zeroize, Zeroizing};
 use serde::{Deserialize, Deserializer, Serialize};
@@ -258,9 +258,9 @@ impl Credentials {
         name: &str,
         key_id: &[u8],
         sealed: &[u8],
-    ) -> Result<Self, Unopened> {
+    ) -> Result<Self, UnsealError> {
         let json = Zeroizing::new(keys.open_bytes(key_id, sealed, &row_name(name))?);
-        serde_json::from_slice(&json).map_err(|_| Unopened::Altered)
+        serde_json::from_slice(&json).map_err(|_| UnsealError::Altered)
     }
 
     /// Seals the same bytes with the newest key, so that what a newer release has added stays.
@@ -269,7 +269,7 @@ impl Credentials {
         name: &str,
         key_id: &[u8],
         sealed: &[u8],
-    ) -> Result<Sealed, Unopened> {
+    ) -> Result<Sealed, UnsealError> {
         keys.reseal(key_id, sealed, &row_name(name))
     }
 }

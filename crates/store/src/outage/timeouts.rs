@@ -72,7 +72,7 @@ pub async fn examine(pool: PgPool) {
                 }
                 // The timeout has been counted towards that outage.
                 _ if is_known_away() => {}
-                Err(error) if ErrorClass::of(error) != Some(ErrorClass::Canceled) => {
+                Err(error) if ErrorClass::from_error(error) != Some(ErrorClass::Canceled) => {
                     tell(OutageCause::Database, step, &without_rows(error));
                 }
                 _ => tell(OutageCause::Slow, step, &said),

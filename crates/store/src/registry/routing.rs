@@ -3,7 +3,7 @@
 //! because the handler may run in another process.
 
 use hookgate_base::headers;
-use hookgate_base::unpack::{Packed, aside};
+use hookgate_base::unpack::{Packed, run_blocking_if};
 use hookgate_providers::{Locate, Object, Placed, Places, Provider, Request, find, place};
 
 use crate::sql::config::registry::Routing;
@@ -88,7 +88,9 @@ impl<'a> RequestParts<'a> {
             headers: &headers,
             body: self.body,
         };
-        aside(Packed::of(&headers, self.body).is_some(), || read(&request))
+        run_blocking_if(Packed::new(&headers, self.body).is_some(), || {
+            read(&request)
+        })
     }
 
     /// Extracts each event's ordering key and version, once for each set of locations in `placements`. Values that
@@ -116,7 +118,7 @@ impl<'a> RequestParts<'a> {
                 version: &placement.version,
             })
             .collect();
-        let by_event = aside(Packed::of(&headers, self.body).is_some(), || {
+        let by_event = run_blocking_if(Packed::new(&headers, self.body).is_some(), || {
             place(provider, &request, pointers, &places)
         });
         (0..placements.len())

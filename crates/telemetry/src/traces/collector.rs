@@ -17,11 +17,11 @@ use opentelemetry_proto::tonic::common::v1::KeyValue;
 use prost::Message;
 use reqwest::Url;
 
-use super::messages::{Request, attribute, json_answer, number, protobuf_answer};
-use super::trouble::Trouble;
+use super::export_error::ExportError;
+use super::messages::{Request, attribute, number, parse_json_response, parse_protobuf_response};
 
 /// The most bytes that are read of a response.
-const LONGEST_BODY: usize = 4 * 1024 * 1024;
+const MAX_RESPONSE_BYTES: usize = 4 * 1024 * 1024;
 const JSON: &str = "application/json";
 const PROTOBUF: &str = "application/x-protobuf";
 const WORDING: Wording = Wording {
@@ -44,7 +44,7 @@ pub(super) struct Collector {
 }
 
 impl Collector {
-    pub(super) fn new(url: Url, traces: &Traces, dialer: &Dialer) -> Result<Self, Trouble> {
+    pub(super) fn new(url: Url, traces: &Traces, dialer: &Dialer) -> Result<Self, ExportError> {
         let standard = traces.standard();
         let tls = standard.tls.clone();
         let connection = Connection {
@@ -55,7 +55,7 @@ impl Collector {
             proxy_auth: None,
         };
         let service =
-            Service::new(url.clone(), connection, &WORDING, dialer).map_err(Trouble::Client)?;
+            Service::new(url.clone(), connection, &WORDING, dialer).map_err(ExportError::Client)?;
         let mut headers = standard.headers.clone();
         headers.entry(header::USER_AGENT).or_insert(USER_AGENT);
         if let Some(auth) = &traces.auth {
@@ -79,11 +79,11 @@ impl Collector {
         &mut self,
         request: &Request,
         timeout: Duration,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), ExportError> {
         let sent = self.post(request, timeout).await;
         let wants_other = matches!(
             sent,
-            Err(Trouble::Refused {
+            Err(ExportError::Refused {
                 status: StatusCode::UNSUPPORTED_MEDIA_TYPE,
                 ..
             })
@@ -95,12 +95,12 @@ impl Collector {
         self.post(request, timeout).await
     }
 
-    async fn post(&self, request: &Request, timeout: Duration) -> Result<(), Trouble> {
+    async fn post(&self, request: &Request, timeout: Duration) -> Result<(), ExportError> {
         let (content_type, mut body) = match self.protobuf {
             Some(true) => (PROTOBUF, request.encode_to_vec()),
             Some(false) | None => (
                 JSON,
-                serde_json::to_vec(request).map_err(|error| Trouble::Client(error.into()))?,
+                serde_json::to_vec(request).map_err(|error| ExportError::Client(error.into()))?,
             ),
         };
         let mut headers = self.headers.clone();
@@ -116,12 +116,12 @@ impl Collector {
             headers,
             body.into(),
             &self.echoes,
-            LONGEST_BODY,
+            MAX_RESPONSE_BYTES,
         );
         let sent = tokio::time::timeout(timeout, sent)
             .await
-            .map_err(|late| Trouble::Unreachable(late.into()))?;
-        let response = sent.map_err(|failure| Trouble::Unreachable(failure.why.into()))?;
+            .map_err(|late| ExportError::Unreachable(late.into()))?;
+        let response = sent.map_err(|failure| ExportError::Unreachable(failure.why.into()))?;
         let status = response.status();
         let wait = retry_after(response.headers(), chrono::Utc::now());
         let named = response
@@ -129,21 +129,21 @@ impl Collector {
             .get(header::CONTENT_TYPE)
             .map_or(content_type.as_bytes(), HeaderValue::as_bytes);
         let read = if named.starts_with(PROTOBUF.as_bytes()) {
-            protobuf_answer
+            parse_protobuf_response
         } else {
-            json_answer
+            parse_json_response
         };
         let answer = read(response.body(), status.is_success()).unwrap_or_default();
         let message = self.echoes.quote(answer.error_message.as_bytes());
         match answer.rejected_spans {
-            _ if !status.is_success() => Err(Trouble::Refused {
+            _ if !status.is_success() => Err(ExportError::Refused {
                 status,
                 wait,
                 message,
             }),
             0 if message.is_empty() => Ok(()),
-            0 => Err(Trouble::Remark(message)),
-            spans => Err(Trouble::Rejected { spans, message }),
+            0 => Err(ExportError::Remark(message)),
+            spans => Err(ExportError::Rejected { spans, message }),
         }
     }
 }

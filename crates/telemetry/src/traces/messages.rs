@@ -19,7 +19,7 @@ use super::Span;
 pub(super) type Ended = otlp::Span;
 pub(super) type Request = ExportTraceServiceRequest;
 /// What a collector says in the body of its response.
-pub(super) type Answer = ExportTracePartialSuccess;
+pub(super) type CollectorResponse = ExportTracePartialSuccess;
 
 pub fn attribute(key: impl Into<String>, value: impl Display) -> KeyValue {
     pair(key.into(), any_value::Value::StringValue(value.to_string()))
@@ -86,18 +86,18 @@ pub(super) fn request(resource: &[KeyValue], spans: Vec<Ended>) -> Request {
 }
 
 /// A failure's body is a `google.rpc.Status`, whose message is field 2, like that of a partial success.
-pub(super) fn protobuf_answer(body: &[u8], is_success: bool) -> Option<Answer> {
+pub(super) fn parse_protobuf_response(body: &[u8], is_success: bool) -> Option<CollectorResponse> {
     if is_success {
         ExportTraceServiceResponse::decode(body)
             .ok()?
             .partial_success
     } else {
-        Answer::decode(body).ok()
+        CollectorResponse::decode(body).ok()
     }
 }
 
 /// The crate's own reader refuses a count in quotes, which is how OTLP writes it.
-pub(super) fn json_answer(body: &[u8], is_success: bool) -> Option<Answer> {
+pub(super) fn parse_json_response(body: &[u8], is_success: bool) -> Option<CollectorResponse> {
     let body: Value = serde_json::from_slice(body).ok()?;
     let count = &body["partialSuccess"]["rejectedSpans"];
     let message = if is_success {
@@ -105,7 +105,7 @@ pub(super) fn json_answer(body: &[u8], is_success: bool) -> Option<Answer> {
     } else {
         &body["message"]
     };
-    Some(Answer {
+    Some(CollectorResponse {
         rejected_spans: count
             .as_i64()
             .or_else(|| count.as_str()?.parse().ok())
@@ -151,8 +151,11 @@ mod tests {
 
     #[test]
     fn the_message_of_a_failure_is_read() {
-        let json = json_answer(br#"{"code": 3, "message": "no"}"#, false);
-        for answer in [json, protobuf_answer(b"\x08\x03\x12\x02no\x1a\x00", false)] {
+        let json = parse_json_response(br#"{"code": 3, "message": "no"}"#, false);
+        for answer in [
+            json,
+            parse_protobuf_response(b"\x08\x03\x12\x02no\x1a\x00", false),
+        ] {
             assert_eq!(answer.unwrap().error_message, "no");
         }
     }

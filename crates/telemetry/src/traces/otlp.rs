@@ -15,13 +15,13 @@ use tokio_util::sync::CancellationToken;
 
 use super::Item;
 use super::collector::Collector;
+use super::export_error::{ExportError, ExportErrorLog};
 use super::messages::{self, Ended};
-use super::trouble::{Trouble, TroubleLog};
 
 /// The waits between the attempts at a batch.
 const BACKOFF: Backoff = Backoff::doubling(Duration::from_secs(1), Duration::from_secs(16));
 /// A longer `Retry-After` is cut to this, so that a wrong one does not end tracing for good.
-const LONGEST_PAUSE: Duration = Duration::from_secs(5 * 60);
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(5 * 60);
 
 pub(super) struct Exporter {
     pub(super) traces: Traces,
@@ -30,12 +30,12 @@ pub(super) struct Exporter {
     pub(super) lost: Arc<AtomicU64>,
     /// Cancelled when the gateway stops. From then on, the exporter does not wait to retry.
     pub(super) closing: CancellationToken,
-    pub(super) log: TroubleLog,
+    pub(super) log: ExportErrorLog,
 }
 
 impl Exporter {
     /// Sends spans until every tracer is dropped, or the collector fails while the gateway stops.
-    pub(super) async fn run(mut self, collector: Result<Collector, Trouble>) {
+    pub(super) async fn run(mut self, collector: Result<Collector, ExportError>) {
         let mut collector = match collector {
             Ok(collector) => collector,
             Err(trouble) => return self.log.ended(Err(trouble)),
@@ -63,7 +63,7 @@ impl Exporter {
             };
             match self.lost.swap(0, Ordering::Relaxed) {
                 0 => {}
-                spans => self.log.ended(Err(Trouble::TooMany(spans))),
+                spans => self.log.ended(Err(ExportError::TooMany(spans))),
             }
             if let Some(until) = pause
                 && !self.wait(until).await
@@ -92,7 +92,7 @@ impl Exporter {
                 }
             };
             // The jitter keeps gateways from returning to a collector all at once.
-            let asked = trouble.wait().unwrap_or_default().min(LONGEST_PAUSE);
+            let asked = trouble.wait().unwrap_or_default().min(MAX_RETRY_AFTER);
             let next =
                 Instant::now() + asked.max(BACKOFF.jittered(waits, rand::random_range(0.5..1.0)));
             waits += 1;

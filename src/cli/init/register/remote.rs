@@ -68,7 +68,7 @@ impl<'a> Remote<'a> {
         let api = hookgate_repair::open(
             source,
             settings,
-            Resolver::of_operators(&settings.outbound.allow, None),
+            Resolver::for_operator_urls(&settings.outbound.allow, None),
         )
         .map_err(|why| Failure::no(format!("`source.{name}.repair`: {why}")))?;
         Ok(Self {

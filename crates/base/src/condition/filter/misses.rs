@@ -6,11 +6,11 @@ use hookgate_providers::Provider;
 use hookgate_providers::fields::{Cause, Field, Found, Reading, Value as Sent};
 use serde_json::json;
 
-use super::{Filter, Is, Pattern, Subject, Test};
+use super::{Comparison, Filter, Pattern, Subject, Test};
 use crate::headers::{is_credential, is_sensitive};
 
 /// The most characters that are shown of a value or an operand.
-const SHOWN: usize = 120;
+const MAX_SHOWN_CHARS: usize = 120;
 const MASK: &str = "***";
 
 /// A test that an event failed. It is displayed with the event's value, so it must be neither stored nor logged.
@@ -45,7 +45,7 @@ impl Filter {
         let mut misses = Vec::new();
         self.tests
             .iter()
-            .for_each(|test| test.blame(true, subject, provider, &mut misses));
+            .for_each(|test| test.collect_misses(true, subject, provider, &mut misses));
         self.excludes(subject).then_some(misses)
     }
 
@@ -64,13 +64,13 @@ impl Test {
             Self::Any(tests) | Self::All(tests) => tests
                 .iter()
                 .find_map(|test| test.compared_credential(provider)),
-            Self::Event(_) | Self::Field(_, Is::There(_), _) => None,
+            Self::Event(_) | Self::Field(_, Comparison::There(_), _) => None,
             Self::Field(field, ..) => is_secret(field, provider).then_some(field),
         }
     }
 
     /// Adds the innermost tests because of which this one is not as `wanted`.
-    fn blame(
+    fn collect_misses(
         &self,
         wanted: bool,
         subject: Subject<'_>,
@@ -81,20 +81,20 @@ impl Test {
             return;
         }
         let Miss { test, flaw, found } = match self {
-            Self::Not(test) => return test.blame(!wanted, subject, provider, misses),
+            Self::Not(test) => return test.collect_misses(!wanted, subject, provider, misses),
             Self::Any(tests) | Self::All(tests) => {
                 return tests
                     .iter()
-                    .for_each(|test| test.blame(wanted, subject, provider, misses));
+                    .for_each(|test| test.collect_misses(wanted, subject, provider, misses));
             }
             Self::Event(patterns) => {
                 let patterns: Vec<&str> = patterns.iter().map(Pattern::as_str).collect();
                 let found = match subject.event_type.unwrap_or_default() {
                     "" => "the event has no type".to_owned(),
-                    name => format!("the event's type is {}", cut(&json!(name).to_string())),
+                    name => format!("the event's type is {}", truncate(&json!(name).to_string())),
                 };
                 Miss {
-                    test: format!("{{ event = {} }}", cut(&json!(patterns).to_string())),
+                    test: format!("{{ event = {} }}", truncate(&json!(patterns).to_string())),
                     flaw: None,
                     found,
                 }
@@ -104,7 +104,7 @@ impl Test {
                 let (flaw, found) = described(is, &subject.find(field), is_secret);
                 let masked = written
                     .split_once(" = ")
-                    .filter(|_| is_secret && !matches!(is, Is::There(_)));
+                    .filter(|_| is_secret && !matches!(is, Comparison::There(_)));
                 let masked = masked.map(|(operator, _)| format!("{operator} = {MASK}"));
                 Miss {
                     test: shown(field, masked.as_ref().unwrap_or(written)),
@@ -138,11 +138,11 @@ fn is_secret(field: &Field, provider: &Provider) -> bool {
 pub(super) fn shown(field: &Field, comparison: &str) -> String {
     let field = field.to_string();
     let (kind, name) = field.split_once(':').unwrap_or_default();
-    format!("{{ {kind} = {}, {} }}", json!(name), cut(comparison))
+    format!("{{ {kind} = {}, {} }}", json!(name), truncate(comparison))
 }
 
-fn described(is: &Is, found: &Found<'_>, is_secret: bool) -> (Option<Flaw>, String) {
-    let absent = Some(if matches!(is, Is::There(_)) {
+fn described(is: &Comparison, found: &Found<'_>, is_secret: bool) -> (Option<Flaw>, String) {
+    let absent = Some(if matches!(is, Comparison::There(_)) {
         Flaw::Awaited
     } else {
         Flaw::Absent
@@ -150,8 +150,8 @@ fn described(is: &Is, found: &Found<'_>, is_secret: bool) -> (Option<Flaw>, Stri
     let show = |value: &Sent<'_>| match value {
         _ if is_secret => MASK.to_owned(),
         Sent::Json(json) if json.starts_with(['{', '[']) => kind(json).to_owned(),
-        Sent::Json(json) => cut(json),
-        Sent::Text(text) => cut(&json!(text).to_string()),
+        Sent::Json(json) => truncate(json),
+        Sent::Text(text) => truncate(&json!(text).to_string()),
     };
     match found {
         Found::Absent => (absent, "the event has no such field".to_owned()),
@@ -187,7 +187,7 @@ fn described(is: &Is, found: &Found<'_>, is_secret: bool) -> (Option<Flaw>, Stri
 }
 
 /// The type of a JSON value, if the test can't match that type. Null says nothing about a field's type.
-pub(super) fn other_type(is: &Is, value: &Sent<'_>) -> Option<&'static str> {
+pub(super) fn other_type(is: &Comparison, value: &Sent<'_>) -> Option<&'static str> {
     match value {
         Sent::Json(json) if *json != "null" && is.compare(value, true).is_err() => Some(kind(json)),
         _ => None,
@@ -204,8 +204,8 @@ fn kind(json: &str) -> &'static str {
     }
 }
 
-fn cut(text: &str) -> String {
+fn truncate(text: &str) -> String {
     text.char_indices()
-        .nth(SHOWN)
+        .nth(MAX_SHOWN_CHARS)
         .map_or_else(|| text.to_owned(), |(end, _)| format!("{}…", &text[..end]))
 }

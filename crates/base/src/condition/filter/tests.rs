@@ -16,7 +16,7 @@ fn holds(
     body: &str,
 ) -> bool {
     let filter =
-        Filter::of("when", &conditions(serde_json::json!([condition]))).expect("a good condition");
+        Filter::new("when", &conditions(serde_json::json!([condition]))).expect("a good condition");
     let headers: Headers = headers
         .iter()
         .map(|(name, value)| (*name, *value))
@@ -297,16 +297,16 @@ fn what_cannot_be_meant_is_refused_with_its_place_and_what_to_write() {
         ),
     ];
     for (written, expected) in table {
-        let refused = Filter::of("when", &conditions(written.clone()))
+        let refused = Filter::new("when", &conditions(written.clone()))
             .expect_err(expected)
             .to_string();
         assert!(refused.contains(expected), "{written}: {refused}");
     }
-    assert!(Filter::of("when", &conditions(serde_json::json!([nested(8)]))).is_ok());
-    assert!(Filter::of("when", &conditions(many(64))).is_ok());
+    assert!(Filter::new("when", &conditions(serde_json::json!([nested(8)]))).is_ok());
+    assert!(Filter::new("when", &conditions(many(64))).is_ok());
     let infinite = Condition::json("/a").equals(f64::INFINITY);
     assert!(
-        Filter::of("when", &[infinite])
+        Filter::new("when", &[infinite])
             .is_err_and(|why| why.to_string().contains("JSON can't represent"))
     );
 }
@@ -335,7 +335,7 @@ fn a_condition_is_stored_as_it_is_written() {
     );
     assert_eq!(
         Filter::stored(&stored),
-        Filter::of("when", &written).expect("good conditions")
+        Filter::new("when", &written).expect("good conditions")
     );
 }
 

@@ -2,7 +2,7 @@
 
 use hookgate_providers::fields::{Field, Fields, Found, Reading, Value as Sent};
 
-use super::{Decimal, Filter, Is, Test, Value};
+use super::{Comparison, Decimal, Filter, Test, Value};
 
 /// An event, and how its fields are judged.
 #[derive(Clone, Copy)]
@@ -30,7 +30,7 @@ impl<'a> Subject<'a> {
 
     /// For `hold_when`, which asks what another program may make of the request. That may have a default for an absent
     /// value, convert one of another type, or join several. So each of these leaves doubt.
-    pub(crate) fn wary(event_type: Option<&'a str>, fields: &'a Fields<'a>) -> Self {
+    pub(crate) fn conservative(event_type: Option<&'a str>, fields: &'a Fields<'a>) -> Self {
         Self {
             event_type,
             fields,
@@ -88,9 +88,9 @@ fn combined(decisive: bool, verdicts: impl Iterator<Item = Option<bool>>) -> Opt
 }
 
 /// A value can't be compared, because it has another type than the condition expects.
-pub(super) struct OtherType;
+pub(super) struct TypeMismatch;
 
-impl Is {
+impl Comparison {
     fn verdict(&self, field: &Field, subject: Subject<'_>) -> Option<bool> {
         let is_literal = subject.json.is_some();
         let no_match = is_literal.then_some(false);
@@ -121,7 +121,7 @@ impl Is {
         &self,
         value: &Sent<'_>,
         is_literal: bool,
-    ) -> Result<Option<bool>, OtherType> {
+    ) -> Result<Option<bool>, TypeMismatch> {
         let (is_text, is_typed) = match value {
             Sent::Json(json) => (json.starts_with('"'), is_literal && json.starts_with('"')),
             Sent::Text(_) => (true, false),
@@ -146,6 +146,6 @@ impl Is {
             Self::Beyond(side, limit) => number().map(|number| number.compare(limit) == *side),
             Self::There(_) | Self::Null(_) => None,
         };
-        result.map(Some).ok_or(OtherType)
+        result.map(Some).ok_or(TypeMismatch)
     }
 }

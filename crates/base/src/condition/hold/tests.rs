@@ -25,7 +25,7 @@ fn is_held(when: &Value, content_type: &'static str, query: &str, body: &str) ->
     .collect();
     read(when).unwrap().applies(
         Some("refund"),
-        &crate::fields::of(&headers, Some(query), body.as_bytes()),
+        &crate::fields::from_request(&headers, Some(query), body.as_bytes()),
     )
 }
 

@@ -167,7 +167,7 @@ impl<'w> Attempt<'w> {
                 .get(&job.delivery)
                 .and_then(|row| row.open(&worker.data_keys));
             let Some(mut stored) = stored else { break };
-            if Packed::of_stored(&stored.headers, &stored.body)
+            if Packed::from_stored(&stored.headers, &stored.body)
                 .is_some_and(|it| it.size_up_to(SMALL + 1) > SMALL)
             {
                 break;

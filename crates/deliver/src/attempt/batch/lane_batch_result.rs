@@ -136,7 +136,8 @@ impl<'w> Attempt<'w> {
             match stored {
                 Ok(applied) => return applied,
                 Err(error) => {
-                    refusals += u32::from(ErrorClass::of(&error).is_some_and(ErrorClass::is_final))
+                    refusals +=
+                        u32::from(ErrorClass::from_error(&error).is_some_and(ErrorClass::is_final))
                 }
             }
             if refusals == REFUSALS {

@@ -1,7 +1,7 @@
 //! The response that a handler gives to the sender of a webhook or command.
 
 use bytes::Bytes;
-use hookgate_base::answers::{Answer, LARGEST};
+use hookgate_base::answers::{Answer, MAX_ANSWER_BYTES};
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, StatusCode};
 use serde::Serialize;
@@ -62,11 +62,11 @@ fn answer(status: u16, content_type: &str, body: Bytes) -> Result<Answer, String
         .ok_or_else(|| {
             format!("cx.respond with status {status}: the status must be 200 to 299 or 400 to 499")
         })?;
-    if body.len() > LARGEST {
+    if body.len() > MAX_ANSWER_BYTES {
         return Err(format!(
             "cx.respond with {} bytes: the body may have at most {} kB",
             body.len(),
-            LARGEST / 1024
+            MAX_ANSWER_BYTES / 1024
         ));
     }
     let content_type = HeaderValue::from_str(content_type)

@@ -119,11 +119,11 @@ impl Draft {
         // messages in such a chain. Trust the header only on outbox messages, where hookgate wrote it. On a webhook,
         // the sender could forge the header.
         let before = if cause.facts.source == OUTBOX {
-            hops::messages_so_far(received())
+            hops::chain_length(received())
         } else {
             0
         };
-        if before >= hops::MOST_MESSAGES {
+        if before >= hops::MAX_CHAIN_LENGTH {
             let why = format!(
                 "`{topic}` would be message {} in a row, each published while handling the previous message. The \
                  handlers probably trigger each other, or themselves, in an endless loop: change their topics to \
@@ -140,7 +140,7 @@ impl Draft {
             ordering_key: key.map(|key| key.replace('\0', "\u{2400}")),
             payload,
             operation: cause.operation(),
-            hops: i32::try_from(hops::so_far(received())).unwrap_or(i32::MAX),
+            hops: i32::try_from(hops::hop_count(received())).unwrap_or(i32::MAX),
             depth: before as i32 + 1,
         })
     }

@@ -140,7 +140,7 @@ impl Grant {
     }
 
     fn masked(&self) -> MaskedSecrets {
-        MaskedSecrets::escaped_too(self.secrets.clone())
+        MaskedSecrets::with_escaped_forms(self.secrets.clone())
     }
 
     async fn exchange(&self) -> Result<Granted, NotGranted> {

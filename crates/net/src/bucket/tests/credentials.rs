@@ -36,7 +36,7 @@ pub(super) async fn signer(s3: &S3, bucket: &Bucket) -> String {
     )
 }
 
-fn handed_out(id: &str, lasts: TimeDelta) -> Json<Value> {
+fn validate_credentials(id: &str, lasts: TimeDelta) -> Json<Value> {
     // An agent that also serves as a `credential_process` has the token under both names.
     Json(json!({
         "Code": "Success", "AccessKeyId": id, "SecretAccessKey": "secret", "Token": "token", "SessionToken": "token",
@@ -84,7 +84,7 @@ async fn a_container_agent_is_asked_again_only_for_expired_credentials() {
             return Err(StatusCode::UNAUTHORIZED);
         }
         let number = ASKED.fetch_add(1, Ordering::Relaxed);
-        Ok(handed_out(
+        Ok(validate_credentials(
             &format!("test-key-{number}"),
             TimeDelta::hours(if number == 0 { -1 } else { 1 }),
         ))
@@ -189,7 +189,7 @@ async fn an_instance_gives_its_role_and_a_machine_without_one_is_told_to_set_key
         .route(ROLES, get(async || "gateway"))
         .route(
             &format!("{ROLES}gateway"),
-            get(async || handed_out("test-key-ec2", TimeDelta::hours(1))),
+            get(async || validate_credentials("test-key-ec2", TimeDelta::hours(1))),
         );
     let (s3, instance, absent) = (S3::start().await, serve(routes).await, S3::start().await);
     absent.stop();

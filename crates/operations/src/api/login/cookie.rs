@@ -186,7 +186,7 @@ fn mac(settings: &Settings, token: &OperatorToken, purpose: &str, terms: &str) -
     match TokenHash::parse(secret) {
         None => signed(secret.as_bytes(), text.as_bytes()),
         Some(hash) => {
-            let shared = settings.configured.sealing.of_sessions().unwrap_or(&OWN);
+            let shared = settings.configured.sealing.session_key().unwrap_or(&OWN);
             signed(shared, &[&hash.0, text.as_bytes()].concat())
         }
     }

@@ -12,7 +12,7 @@ mod routes;
 pub(crate) mod sql;
 
 use hookgate_base::answers::Answer;
-use hookgate_base::handler_protocol::LONGEST_RESULT;
+use hookgate_base::handler_protocol::MAX_RESULT_BYTES;
 use hookgate_base::sealing::DataKeys;
 use hookgate_store::database::{begin, single};
 use hookgate_store::envelope::in_ascii;
@@ -80,7 +80,7 @@ pub enum HeldError {
     )]
     NoCall,
     #[error(
-        "this result travels in a header, so it may have {LONGEST_RESULT} bytes: give only what the handler uses"
+        "this result travels in a header, so it may have {MAX_RESULT_BYTES} bytes: give only what the handler uses"
     )]
     LongResult,
     #[error("the request was already {decision} by {by}")]
@@ -163,7 +163,7 @@ pub(crate) async fn confirm(
         }
     } else {
         let result = result.map_or(b"null".as_slice(), |answer| &answer.body[..]);
-        if hold.is_question && in_ascii(&String::from_utf8_lossy(result)).len() > LONGEST_RESULT {
+        if hold.is_question && in_ascii(&String::from_utf8_lossy(result)).len() > MAX_RESULT_BYTES {
             return Err(HeldError::LongResult);
         }
         decisions::keep_result(&mut tx, keys, &hold, result).await?;

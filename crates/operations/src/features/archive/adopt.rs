@@ -124,7 +124,7 @@ impl Adoption<'_> {
         }
         match manifest.authenticate(&self.operator.settings().configured.sealing) {
             Some(Ok(())) => {}
-            Some(Err(hookgate_base::sealing::Unopened::Altered)) => {
+            Some(Err(hookgate_base::sealing::UnsealError::Altered)) => {
                 return Err(damaged("it was altered"));
             }
             _ if self.asked.trust_bucket => {}

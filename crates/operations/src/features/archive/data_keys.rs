@@ -2,7 +2,7 @@
 //!
 //! An object names its keys by number. In a database that has adopted the object, they may have other numbers.
 
-use hookgate_base::sealing::{Cipher, DataKeys, SealedRequest, Unopened, missing_key};
+use hookgate_base::sealing::{Cipher, DataKeys, SealedRequest, UnsealError, missing_key};
 use hookgate_store::sql::requests::data_keys;
 use sqlx::PgConnection;
 
@@ -19,7 +19,7 @@ pub(super) async fn find(
     let locked_out = match data_keys::cipher(conn, keys, named).await {
         Ok(cipher) if opens(&cipher) => return Ok(Some((named, cipher))),
         Err(error) if missing_key(&error).is_some() => Some(error),
-        Err(sqlx::Error::Decode(why)) if why.is::<Unopened>() => None,
+        Err(sqlx::Error::Decode(why)) if why.is::<UnsealError>() => None,
         Err(error) => return Err(error),
         Ok(_) => None,
     };

@@ -3,7 +3,7 @@
 use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use hookgate_base::unpack::{Packed, aside};
+use hookgate_base::unpack::{Packed, run_blocking_if};
 use hookgate_providers::{Coding, MAX_DECODED, Provider, Request, document, element, find};
 use http::{HeaderValue, StatusCode, header};
 use serde_json::json;
@@ -22,8 +22,8 @@ impl Body {
     pub fn of(request: &Request<'_>, content_type: Option<String>, provider: &str) -> Self {
         let Request { headers, body, .. } = *request;
         let coding = Coding::of(headers).unwrap_or(Coding::Identity);
-        let packed = Packed::of(headers, body);
-        let mut shown = aside(packed.is_some(), || {
+        let packed = Packed::new(headers, body);
+        let mut shown = run_blocking_if(packed.is_some(), || {
             coding.decode_beginning(body, PREVIEW + 1)
         });
         let size = packed
@@ -53,9 +53,9 @@ impl Body {
             encoding: encoding.to_owned(),
             truncated,
             parsed: match size {
-                ..=EXAMINED_BYTES => {
-                    Some(aside(packed.is_some(), || carries_json(provider, request)))
-                }
+                ..=EXAMINED_BYTES => Some(run_blocking_if(packed.is_some(), || {
+                    carries_json(provider, request)
+                })),
                 // Nothing is read from a body that unpacks to more.
                 _ => (packed.is_some() && size > MAX_DECODED).then_some(false),
             },

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::time::Instant;
 
 use hookgate_base::condition::is_same_number;
-use hookgate_base::sealing::{DataKeys, Unopened};
+use hookgate_base::sealing::{DataKeys, UnsealError};
 use hookgate_base::{headers, readable};
 use hookgate_config::OUTBOX;
 use hookgate_providers::fields::layout::Layout;
@@ -238,7 +238,7 @@ pub(super) async fn matching(
             let stored = stored.iter().find(|stored| stored.id == one.id);
             // The stored size says nothing of the work on a compressed body, so the time is checked before each.
             let is_packed = |stored: &Stored| {
-                hookgate_base::unpack::Packed::of_stored(&stored.headers, &stored.body).is_some()
+                hookgate_base::unpack::Packed::from_stored(&stored.headers, &stored.body).is_some()
             };
             if place > 0 && Instant::now() >= until && stored.is_some_and(is_packed) {
                 return (matches, Some(one.id));
@@ -269,7 +269,7 @@ async fn load(conn: &mut PgConnection, keys: &DataKeys, ids: &[Uuid]) -> sqlx::R
     while let Some(part) = parts.pop() {
         match deliveries::load_many(conn, keys, part).await {
             Err(sqlx::Error::Decode(cause))
-                if matches!(cause.downcast_ref(), Some(Unopened::Forgotten(_))) =>
+                if matches!(cause.downcast_ref(), Some(UnsealError::Forgotten(_))) =>
             {
                 parts.extend(part.chunks(1).filter(|_| part.len() > 1));
             }

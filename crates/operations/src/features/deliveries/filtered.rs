@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use hookgate_base::condition::Filter;
-use hookgate_base::unpack::{Packed, aside};
+use hookgate_base::unpack::{Packed, run_blocking_if};
 use hookgate_providers::Provider;
 use hookgate_receive::routing::matching;
 use hookgate_store::sql::requests::deliveries::Stored;
@@ -44,8 +44,9 @@ pub(super) async fn explain(
         .iter()
         .filter_map(|job| Some((job.event, filters.get(&job.handler)?)))
         .collect();
-    let is_packed = Packed::of_stored(&stored.headers, &stored.body).is_some();
-    let mut found = aside(is_packed, || matching::misses(provider, stored, &asked)).into_iter();
+    let is_packed = Packed::from_stored(&stored.headers, &stored.body).is_some();
+    let mut found =
+        run_blocking_if(is_packed, || matching::misses(provider, stored, &asked)).into_iter();
     for job in &mut jobs {
         let misses = filters.get(&job.handler).and_then(|_| found.next()?);
         job.filtered_because = match misses {

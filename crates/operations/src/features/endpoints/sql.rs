@@ -1,6 +1,6 @@
 //! Reads endpoints as operators see them. The statements that write them are in `store/sql/config/endpoints.rs`.
 
-use hookgate_base::sealing::{Sealed, SealingKeys, Unopened};
+use hookgate_base::sealing::{Sealed, SealingKeys, UnsealError};
 use hookgate_store::endpoint::{Credentials, EndpointState};
 use hookgate_store::sql::config::endpoints::Written;
 use hookgate_store::sql::search::Stamp;
@@ -34,7 +34,10 @@ pub(super) struct Stored {
 
 impl Stored {
     /// Returns `None` for a deleted endpoint.
-    pub(super) fn credentials(&self, keys: &SealingKeys) -> Option<Result<Credentials, Unopened>> {
+    pub(super) fn credentials(
+        &self,
+        keys: &SealingKeys,
+    ) -> Option<Result<Credentials, UnsealError>> {
         Some(Credentials::open(
             keys,
             &self.name,

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use hookgate_base::condition::Filter;
-use hookgate_base::unpack::{Packed, aside};
+use hookgate_base::unpack::{Packed, run_blocking_if};
 use hookgate_providers::{Provider, find};
 use hookgate_receive::routing::matching;
 use hookgate_store::sql::requests::deliveries::Stored;
@@ -21,12 +21,12 @@ pub(in crate::features) fn excluded_events(
     let provider = find(&stored.provider).copied().unwrap_or(Provider::DEFAULT);
     let checks: Vec<_> = (0..events).map(|event| (event, &condition)).collect();
 
-    let is_compressed = Packed::of(
+    let is_compressed = Packed::new(
         &hookgate_base::headers::decode(&stored.headers),
         &stored.body,
     )
     .is_some();
-    let misses = aside(is_compressed, || {
+    let misses = run_blocking_if(is_compressed, || {
         matching::misses(&provider, stored, &checks)
     });
     (0..events)

@@ -3,7 +3,7 @@
 use chrono::Utc;
 use hookgate_base::condition::{Condition, Filter, HoldWhen, Pattern};
 use hookgate_base::internal::*;
-use hookgate_base::unpack::aside;
+use hookgate_base::unpack::run_blocking_if;
 use hookgate_config::events::widened;
 use hookgate_config::{ScriptSource, declared_name};
 use hookgate_deliver::internal::*;
@@ -57,7 +57,7 @@ impl Draft {
     ) -> Result<Self, String> {
         let providers = providers(asked, handler, configured);
         let is_hidden = |condition: &Condition| {
-            let Ok(filter) = Filter::of("when", std::slice::from_ref(condition)) else {
+            let Ok(filter) = Filter::new("when", std::slice::from_ref(condition)) else {
                 return false;
             };
             filter.compared_credential(&Provider::DEFAULT).is_some()
@@ -188,10 +188,10 @@ impl Draft {
         }
         let maker = self.maker.as_ref();
         let deployed_maker = self.deployed_maker.as_ref().or(maker);
-        let routed = aside(true, || {
+        let routed = run_blocking_if(true, || {
             self.route(arrived, event, self.tried.as_ref(), maker)
         });
-        let as_deployed = aside(true, || {
+        let as_deployed = run_blocking_if(true, || {
             self.route(arrived, event, self.deployed.as_ref(), deployed_maker)
         });
         let is_alike = routed.passing == as_deployed.passing && self.deployed_maker.is_none();
@@ -290,7 +290,7 @@ impl Draft {
                 TrialOutcome::Parked,
                 "an earlier event has this id and another body, so only a replay runs this one",
             )
-        } else if aside(true, || self.is_held(arrived.stored, &job)) {
+        } else if run_blocking_if(true, || self.is_held(arrived.stored, &job)) {
             (TrialOutcome::Held, "its job would wait for approval first")
         } else {
             return result;
@@ -353,7 +353,7 @@ fn filter(when: &[Condition], providers: &[&Provider]) -> Result<Option<Filter>,
     when.iter_mut()
         .for_each(|condition| condition.widen(&|patterns| widened(patterns, providers)));
     (!when.is_empty())
-        .then(|| Filter::of("when", &when))
+        .then(|| Filter::new("when", &when))
         .transpose()
         .map_err(|error| error.to_string())
 }

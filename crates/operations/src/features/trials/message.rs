@@ -1,6 +1,6 @@
 //! Makes the message that a forward would send for a stored event, without what the API masks elsewhere.
 
-use hookgate_base::unpack::{Packed, polled_aside};
+use hookgate_base::unpack::{Packed, poll_blocking_if};
 use hookgate_config::ForwardSettings;
 use hookgate_deliver::handler::downstream_key;
 use hookgate_deliver::internal::*;
@@ -65,9 +65,9 @@ impl Maker {
         let envelope = &mut delivery.facts_mut().envelope;
         envelope.query = envelope.shown_query();
         let key = downstream_key(&delivery, self.forward.name.as_str(), 0).to_string();
-        let is_packed = Packed::of_stored(&stored.headers, &stored.body).is_some();
+        let is_packed = Packed::from_stored(&stored.headers, &stored.body).is_some();
         let preview = std::pin::pin!(self.composer.preview(&delivery, &key));
-        let Preview { verdict, log } = polled_aside(is_packed, preview).await;
+        let Preview { verdict, log } = poll_blocking_if(is_packed, preview).await;
         let (outcome, reasons, message) = match verdict {
             Verdict::Sent(shown) => {
                 let packed = self

@@ -22,7 +22,7 @@ use std::time::Duration;
 use chrono::{NaiveDate, TimeDelta};
 use hookgate_base::counted;
 use hookgate_base::sealing::DataKeys;
-use hookgate_base::sqlstate::may_pass;
+use hookgate_base::sqlstate::is_transient_error;
 use hookgate_config::RetentionClass;
 use hookgate_store::database::{begin, query, single, with_timeout};
 use hookgate_store::lease::Lease;
@@ -74,7 +74,7 @@ pub(super) async fn run_forever(
             match taken {
                 // Whoever has the lease may be gone, as after a restart.
                 Ok(None) if archive.is_some() => tokio::time::sleep(lease_time / 2).await,
-                Err(error) if may_pass(&error) => tokio::time::sleep(RETRY).await,
+                Err(error) if is_transient_error(&error) => tokio::time::sleep(RETRY).await,
                 taken => break taken.ok().flatten(),
             }
         };
@@ -101,7 +101,7 @@ pub(super) async fn run_forever(
             )
             .await
             {
-                Err(error) if may_pass(&error) => tokio::time::sleep(RETRY).await,
+                Err(error) if is_transient_error(&error) => tokio::time::sleep(RETRY).await,
                 released => break released,
             }
         };
@@ -109,7 +109,7 @@ pub(super) async fn run_forever(
         if matches!(released, Ok(false)) {
             continue;
         }
-        let was_interrupted = pass.database_error(&days).is_some_and(may_pass);
+        let was_interrupted = pass.database_error(&days).is_some_and(is_transient_error);
         pass.report(&days).await;
         if was_interrupted {
             tokio::time::sleep(RETRY).await;

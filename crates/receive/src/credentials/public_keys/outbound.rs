@@ -85,11 +85,13 @@ impl Outbound {
     pub fn new(outbound: &OutboundSettings, test_server: Option<TestServer>) -> Self {
         let resolver = test_server
             .as_ref()
-            .map_or_else(Resolver::of_strangers, |server| Resolver::always(server.at));
+            .map_or_else(Resolver::for_untrusted_urls, |server| {
+                Resolver::always(server.at)
+            });
         let tls =
             test_server.map(|server| trusting(String::from_utf8_lossy(&server.root).into_owned()));
         Self {
-            dialer: Dialer::of(outbound, resolver),
+            dialer: Dialer::new(outbound, resolver),
             tls,
         }
     }

@@ -14,7 +14,7 @@
 
 use bytes::{Buf, BufMut, Bytes};
 use chrono::DateTime;
-use hookgate_base::sealing::{DataKeys, KeyId, Sealed, Unopened};
+use hookgate_base::sealing::{DataKeys, KeyId, Sealed, UnsealError};
 
 use super::name::{Name, Reason};
 use crate::intake::log::{LogEntry, Position, StoredEntry};
@@ -29,7 +29,7 @@ const VERSION: u8 = 1;
 pub(crate) enum Unreadable {
     #[error("it is damaged, was renamed, or was not written by hookgate")]
     Damaged,
-    #[error("{}", Unopened::KeyUnknown(*.0))]
+    #[error("{}", UnsealError::KeyUnknown(*.0))]
     UnknownKey(KeyId),
     #[error(
         "it has format version {0}, which this release does not know: start a gateway of a newer release"
@@ -91,8 +91,8 @@ pub(crate) fn open(
     let plain = keys
         .open_on_disk(key, sealed, &bound_to(name))
         .map_err(|why| match why {
-            Unopened::KeyUnknown(key) => Unreadable::UnknownKey(key),
-            Unopened::Forgotten(_) | Unopened::Altered => Unreadable::Damaged,
+            UnsealError::KeyUnknown(key) => Unreadable::UnknownKey(key),
+            UnsealError::Forgotten(_) | UnsealError::Altered => Unreadable::Damaged,
         })?;
     let mut rest = Bytes::from(plain);
     let mut entries = Vec::new();

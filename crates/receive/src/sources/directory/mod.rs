@@ -19,7 +19,7 @@ use crate::sql::pairing;
 use follower::Follower;
 pub use follower::follow_forever;
 use hookgate_base::locked;
-use hookgate_base::sealing::{KeyAge, SealingKeys, Unopened};
+use hookgate_base::sealing::{KeyAge, SealingKeys, UnsealError};
 use hookgate_config::{declared_name, template_of};
 use hookgate_store::endpoint::{Credentials, EndpointState, Hidden};
 use hookgate_store::sql::config::endpoints::EndpointRow;
@@ -66,7 +66,7 @@ struct Stored {
 #[derive(Debug, Clone, Copy)]
 enum State {
     /// The source is missing, or older than what is stored.
-    Unopened,
+    UnsealError,
     /// The source is up to date until a secret or a URL key expires.
     Open {
         until: Option<DateTime<Utc>>,
@@ -192,14 +192,14 @@ impl Directory {
             match entries.get_mut(row.name.as_str()) {
                 Some(entry) if entry.stored == stored => entry.pass = pass,
                 Some(entry) => {
-                    (entry.stored, entry.pass, entry.state) = (stored, pass, State::Unopened)
+                    (entry.stored, entry.pass, entry.state) = (stored, pass, State::UnsealError)
                 }
                 None => {
                     let entry = CachedEndpoint {
                         stored,
                         pass,
                         source: None,
-                        state: State::Unopened,
+                        state: State::UnsealError,
                     };
                     entries.insert(row.name.into(), Box::new(entry));
                 }
@@ -249,7 +249,7 @@ impl CachedEndpoint {
         template: &Arc<Declared>,
         keys: &SealingKeys,
         now: DateTime<Utc>,
-    ) -> Result<Arc<Source>, Unopened> {
+    ) -> Result<Arc<Source>, UnsealError> {
         let Credentials {
             url_key,
             mut former_url_keys,
@@ -286,7 +286,7 @@ impl CachedEndpoint {
                 &row.sealed,
                 &pairing::row_name(name, row.number),
             );
-            let log = |why: &Unopened| {
+            let log = |why: &UnsealError| {
                 tracing::error!(
                     source = name,
                     number = row.number,

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::io::{self, ErrorKind};
 
-use hookgate_base::sqlstate::is_of_the_network;
+use hookgate_base::sqlstate::is_network_error;
 use sqlx::postgres::PgDatabaseError;
 
 /// `cannot_connect_now`. A pool tries again until its caller's time is up.
@@ -76,7 +76,7 @@ impl From<io::Error> for Failure {
         match error.kind() {
             ErrorKind::ConnectionRefused => Self::passing(error),
             ErrorKind::UnexpectedEof => Self::no_way("the server closed the connection"),
-            _ if is_of_the_network(&error) => Self::no_way(error),
+            _ if is_network_error(&error) => Self::no_way(error),
             _ => Self::lasting(error),
         }
     }

@@ -184,7 +184,7 @@ async fn prove(
         .map_err(Failure::lasting)?
         .ok_or_else(out_of_turn)?;
     wire::send(stream, &wire::message(b'p', answer.as_bytes())).await?;
-    if !expected.is_met_by(&expect(stream, SASL_FINAL).await?) {
+    if !expected.verify(&expect(stream, SASL_FINAL).await?) {
         return Err(Failure::lasting(
             "the server does not know the password, so it is not the right one: check the host",
         ));

@@ -5,7 +5,7 @@
 //! reader that has seen a version has seen all lower ones.
 
 use chrono::{DateTime, Utc};
-use hookgate_base::sealing::{Sealed, SealingKeys, Unopened};
+use hookgate_base::sealing::{Sealed, SealingKeys, UnsealError};
 use serde_json::Value;
 use sqlx::{FromRow, PgConnection};
 
@@ -35,7 +35,7 @@ pub struct EndpointRow {
 
 impl EndpointRow {
     /// Returns `None` for a deleted endpoint.
-    pub fn credentials(&self, keys: &SealingKeys) -> Option<Result<Credentials, Unopened>> {
+    pub fn credentials(&self, keys: &SealingKeys) -> Option<Result<Credentials, UnsealError>> {
         Some(Credentials::open(
             keys,
             &self.name,

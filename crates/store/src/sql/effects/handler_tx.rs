@@ -117,7 +117,7 @@ pub async fn undo_finishing(
 ) -> sqlx::Result<()> {
     match step {
         // There is no transaction, which `take_back` will find.
-        1 if ErrorClass::of(&error) == Some(ErrorClass::Transaction) => Ok(()),
+        1 if ErrorClass::from_error(&error) == Some(ErrorClass::Transaction) => Ok(()),
         2 => sqlx::raw_sql("rollback to savepoint finishing")
             .execute(conn)
             .await

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use hookgate_base::sealing::{Cipher, DataKey, DataKeys, Sealed, Unopened, sealed_text};
+use hookgate_base::sealing::{Cipher, DataKey, DataKeys, Sealed, UnsealError, sealed_text};
 use sqlx::PgConnection;
 use uuid::Uuid;
 
@@ -28,7 +28,7 @@ pub async fn cipher(conn: &mut PgConnection, keys: &DataKeys, number: i32) -> sq
     }
     let query = "select number, key_id, sealed from hookgate.data_keys where number = $1";
     let row: Option<DataKey> = sql!(query, number).optional(conn).await?;
-    Ok(keys.learn(&row.ok_or(Unopened::Forgotten(number))?)?)
+    Ok(keys.learn(&row.ok_or(UnsealError::Forgotten(number))?)?)
 }
 
 /// Decrypts `text` in place. If decryption fails, replaces the text with the reason. Unencrypted text is unchanged.

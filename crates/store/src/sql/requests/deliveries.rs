@@ -285,7 +285,7 @@ pub async fn size(conn: &mut PgConnection, id: Uuid, retention: &str) -> sqlx::R
 /// Whether the error says that the daily partition `table` does not exist, which means that it was purged. Returns
 /// `false` if the missing table is a different one.
 pub(crate) fn is_missing_table(table: &str, error: &sqlx::Error) -> bool {
-    ErrorClass::of(error) == Some(ErrorClass::NoTable)
+    ErrorClass::from_error(error) == Some(ErrorClass::NoTable)
         && error
             .as_database_error()
             .is_some_and(|refusal| refusal.message().contains(table))

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use hookgate_base::outbound::{Controller, Network, Resolver, judge};
+use hookgate_base::outbound::{Controller, Network, Resolver, check_address};
 use hookgate_base::percent::{IN_CREDENTIAL, percent_encoded};
 use hookgate_config::{ClientAuth, OidcSettings, OutboundSettings};
 use hookgate_net::Dialer;
@@ -82,7 +82,7 @@ impl std::fmt::Debug for Provider {
 impl Provider {
     /// Asks nobody yet, so that a gateway starts while the provider is away.
     pub(super) fn new(settings: OidcSettings, outbound: &OutboundSettings) -> Self {
-        let dialer = Dialer::of(outbound, Resolver::of_operators(&outbound.allow, None));
+        let dialer = Dialer::new(outbound, Resolver::for_operator_urls(&outbound.allow, None));
         Self {
             settings,
             allow: outbound.allow.clone(),
@@ -251,7 +251,7 @@ impl Provider {
                 .trim_matches(['[', ']'])
                 .parse()
             {
-                judge(Controller::Operator, address, &self.allow)
+                check_address(Controller::Operator, address, &self.allow)
                     .map_err(|unexpected| format!("it {unexpected}"))?;
             }
             let service = Service::new(

@@ -129,8 +129,9 @@ async fn run(
     let fails = |why: &dyn ToString| format!("the script now fails: {}", why.to_string());
     let key = downstream_key(delivery, handler, 0).to_string();
     let is_packed =
-        hookgate_base::unpack::Packed::of_map(delivery.headers(), delivery.body()).is_some();
-    let input = hookgate_base::unpack::aside(is_packed, || {
+        hookgate_base::unpack::Packed::from_header_map(delivery.headers(), delivery.body())
+            .is_some();
+    let input = hookgate_base::unpack::run_blocking_if(is_packed, || {
         input::of(delivery, &key, definition.env(), provider)
     })
     .map_err(|error| error.describe())?;

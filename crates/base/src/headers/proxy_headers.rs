@@ -11,7 +11,7 @@ use hookgate_providers::Provider;
 use super::pattern::matches;
 
 #[rustfmt::skip]
-const OF_PROXIES: &[&str] = &[
+const PROXY_HEADERS: &[&str] = &[
     // RFC 7239, RFC 9110 section 7.6.3, RFC 8586, and their customary forms.
     "forwarded", "via", "cdn-loop", "x-forwarded", "x-forwarded-*", "x-real-ip", "x-client-ip", "client-ip",
     "x-original-forwarded-*", "x-original-uri", "x-rewrite-url", "x-scheme",
@@ -40,17 +40,17 @@ const OF_PROXIES: &[&str] = &[
 ];
 
 /// Cloudflare's own notifications carry their secret in `cf-webhook-auth`.
-const OF_SENDERS: &str = "cf-webhook-*";
+const SENDER_HEADERS: &str = "cf-webhook-*";
 
 /// Whether a proxy wrote the header `name` (in lower case). A header that belongs to the provider's signature is the
 /// sender's, whatever its name. `lines` are all headers of the request.
-pub fn is_of_a_proxy<'h>(
+pub fn is_proxy_header<'h>(
     name: &str,
     provider: &Provider,
     lines: impl Iterator<Item = (&'h str, &'h [u8])>,
 ) -> bool {
-    OF_PROXIES.iter().any(|pattern| matches(pattern, name))
-        && !matches(OF_SENDERS, name)
+    PROXY_HEADERS.iter().any(|pattern| matches(pattern, name))
+        && !matches(SENDER_HEADERS, name)
         && !provider.signature_needs(name, lines)
 }
 
@@ -60,7 +60,7 @@ mod tests {
 
     fn is_dropped(name: &str, provider: &str, lines: &[(&str, &str)]) -> bool {
         let provider = hookgate_providers::find(provider).expect("a provider");
-        is_of_a_proxy(
+        is_proxy_header(
             name,
             provider,
             lines.iter().map(|(name, value)| (*name, value.as_bytes())),

@@ -6,23 +6,24 @@ use http::HeaderMap;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
-use super::{Extent, Heard};
+use super::{Extent, ObservedResponse};
 
 /// How much of a body that is no JSON is searched for words.
-const SEARCHED: usize = 16 * 1024;
+const MAX_SEARCHED_BYTES: usize = 16 * 1024;
 
 fn start(body: &[u8]) -> String {
-    let text = String::from_utf8_lossy(&body[..body.len().min(SEARCHED)]).to_ascii_lowercase();
+    let text =
+        String::from_utf8_lossy(&body[..body.len().min(MAX_SEARCHED_BYTES)]).to_ascii_lowercase();
     text.trim_start_matches('\u{feff}').trim().to_owned()
 }
 
-pub(super) fn json(heard: &Heard<'_>) -> Option<Value> {
+pub(super) fn json(response: &ObservedResponse<'_>) -> Option<Value> {
     // Its texts may be in Latin-1.
     let read = || {
-        serde_json::from_str(String::from_utf8_lossy(heard.body).trim_start_matches('\u{feff}'))
+        serde_json::from_str(String::from_utf8_lossy(response.body).trim_start_matches('\u{feff}'))
             .ok()
     };
-    (heard.extent == Extent::Whole).then(read).flatten()
+    (response.extent == Extent::Whole).then(read).flatten()
 }
 
 /// By its content, because Express and Flask declare every text as HTML.
@@ -57,33 +58,36 @@ pub(super) fn should_retry(headers: &HeaderMap, answer: &str) -> bool {
 /// The 4xx of a server that has no route to the API: a web page, or the words of Traefik and Go, ingress-nginx, Kong,
 /// Heroku, Vercel, Spring, Nest, Fastify, AWS's API Gateway or Envoy. Envoy writes no body, and adds its time header only to what it passes on:
 /// <https://www.envoyproxy.io/docs/envoy/latest/configuration/http/http_filters/router_filter#x-envoy-upstream-service-time>
-pub(super) fn is_of_a_router(heard: &Heard<'_>) -> bool {
+pub(super) fn is_from_router(response: &ObservedResponse<'_>) -> bool {
     #[rustfmt::skip]
     const WORDS: [&str; 11] = [
         "404 page not found", "default backend", "no route matched", "no such app", "deployment_not_found",
         "no static resource", "no endpoint", "cannot get /", "cannot post /", "route get:/", "route post:/",
     ];
-    let text = start(heard.body);
-    let is_envoy = heard
+    let text = start(response.body);
+    let is_envoy = response
         .headers
         .get("server")
         .is_some_and(|name| name.as_bytes().ends_with(b"envoy"));
-    is_web_page(heard.body)
+    is_web_page(response.body)
         || WORDS.iter().any(|words| text.contains(words))
-        || heard.headers.contains_key("apigw-requestid") && text == r#"{"message":"not found"}"#
-        || is_envoy && !heard.headers.contains_key("x-envoy-upstream-service-time")
-        || heard.extent == Extent::Cut
-        || heard.status == 404 && misses_the_way(heard, &text)
+        || response.headers.contains_key("apigw-requestid") && text == r#"{"message":"not found"}"#
+        || is_envoy
+            && !response
+                .headers
+                .contains_key("x-envoy-upstream-service-time")
+        || response.extent == Extent::Cut
+        || response.status == 404 && reports_missing_route(response, &text)
 }
 
 /// Whatever router it is, it misses a route or an application, where an API misses an order.
-fn misses_the_way(heard: &Heard<'_>, text: &str) -> bool {
+fn reports_missing_route(response: &ObservedResponse<'_>, text: &str) -> bool {
     #[rustfmt::skip]
-    const WAYS: [&str; 18] = [
+    const ROUTING_WORDS: [&str; 18] = [
         "route", "routes", "routing", "endpoint", "application", "app", "deployment", "service", "upstream", "backend",
         "proxy", "tunnel", "host", "site", "function", "handler", "url", "uri",
     ];
-    const MARKS: [&str; 4] = [
+    const ROUTER_MARKERS: [&str; 4] = [
         "routererror",
         "render-routing",
         "railway-fallback",
@@ -96,11 +100,12 @@ fn misses_the_way(heard: &Heard<'_>, text: &str) -> bool {
         .filter_map(|it| it.rsplit("\":").next());
     prose
         .flat_map(|part| part.split(|it: char| !it.is_alphanumeric()))
-        .any(|word| WAYS.contains(&word))
-        || heard
-            .headers
-            .keys()
-            .any(|name| MARKS.iter().any(|mark| name.as_str().contains(mark)))
+        .any(|word| ROUTING_WORDS.contains(&word))
+        || response.headers.keys().any(|name| {
+            ROUTER_MARKERS
+                .iter()
+                .any(|mark| name.as_str().contains(mark))
+        })
 }
 
 /// - <https://docs.aws.amazon.com/waf/latest/developerguide/waf-captcha-and-challenge-actions.html>
@@ -114,16 +119,16 @@ pub(super) fn has_error_header(headers: &HeaderMap) -> bool {
 
 /// The 503 of Envoy, Traefik or Kong when it has passed the request to nobody. HAProxy's words are not among these,
 /// because it may have tried a server first.
-pub(super) fn has_no_backend(heard: &Heard<'_>) -> bool {
-    let text = start(heard.body);
+pub(super) fn has_no_backend(response: &ObservedResponse<'_>) -> bool {
+    let text = start(response.body);
     ["no healthy upstream", "no available server"].contains(&text.as_str())
         || text.contains("from the ring-balancer")
 }
 
 /// The 503 of Varnish or Envoy when the API broke off or took too long. Varnish adds `Retry-After` to each:
 /// <https://github.com/varnishcache/varnish-cache/blob/master/bin/varnishd/builtin.vcl>
-pub(super) fn has_lost_backend(heard: &Heard<'_>) -> bool {
-    let text = start(heard.body);
+pub(super) fn has_lost_backend(response: &ObservedResponse<'_>) -> bool {
+    let text = start(response.body);
     [
         "backend fetch failed",
         "reset before headers",
@@ -135,7 +140,7 @@ pub(super) fn has_lost_backend(heard: &Heard<'_>) -> bool {
 }
 
 /// Whether a 404 says no more than "not found", as those of routers and frameworks do.
-pub(super) fn names_nothing(heard: &Heard<'_>) -> bool {
+pub(super) fn is_generic_not_found(response: &ObservedResponse<'_>) -> bool {
     let is_bare = |text: &str| {
         let letters: String = text
             .to_ascii_lowercase()
@@ -144,19 +149,19 @@ pub(super) fn names_nothing(heard: &Heard<'_>) -> bool {
             .collect();
         matches!(letters.as_str(), "" | "notfound" | "resourcenotfound")
     };
-    match json(heard) {
+    match json(response) {
         Some(Value::Object(members)) => members.iter().all(|(name, value)| {
             ["timestamp", "path"].contains(&name.as_str())
                 || value.is_number()
                 || value.as_str().is_some_and(is_bare)
         }),
-        _ => is_bare(&start(heard.body)),
+        _ => is_bare(&start(response.body)),
     }
 }
 
 /// Whether a 409 says that the thing exists, and not that it is busy.
-pub(super) fn is_a_duplicate(heard: &Heard<'_>) -> bool {
-    let text = start(heard.body);
+pub(super) fn is_a_duplicate(response: &ObservedResponse<'_>) -> bool {
+    let text = start(response.body);
     let has = |words: &[&str]| words.iter().any(|word| text.contains(word));
     has(&["already", "duplicate"])
         && !has(&[
@@ -172,45 +177,45 @@ pub(super) fn is_a_duplicate(heard: &Heard<'_>) -> bool {
             "try again",
             "wait",
         ])
-        && !heard.headers.contains_key("retry-after")
-        && !should_retry(heard.headers, "true")
+        && !response.headers.contains_key("retry-after")
+        && !should_retry(response.headers, "true")
 }
 
-pub(super) fn is_of_kind(heard: &Heard<'_>, kind: &str) -> bool {
-    heard
+pub(super) fn has_content_type(response: &ObservedResponse<'_>, kind: &str) -> bool {
+    response
         .headers
         .get("content-type")
         .is_some_and(|it| it.to_str().is_ok_and(|it| it.contains(kind)))
 }
 
 /// Whether JSON or an event stops in the middle. Without a length or chunks, HTTP can't tell that from a whole body.
-pub(super) fn ends_early(heard: &Heard<'_>) -> bool {
-    let is_open = || match heard.extent {
-        Extent::Ends => !matches!(heard.body.trim_ascii().last(), Some(b'}' | b']')),
+pub(super) fn ends_early(response: &ObservedResponse<'_>) -> bool {
+    let is_open = || match response.extent {
+        Extent::Ends => !matches!(response.body.trim_ascii().last(), Some(b'}' | b']')),
         _ => {
             let mut values =
-                serde_json::Deserializer::from_slice(heard.body).into_iter::<IgnoredAny>();
+                serde_json::Deserializer::from_slice(response.body).into_iter::<IgnoredAny>();
             values
                 .find_map(Result::err)
                 .is_some_and(|error| error.is_eof())
         }
     };
-    matches!(heard.extent, Extent::Whole | Extent::Ends)
-        && !heard.body.trim_ascii().is_empty()
-        && (is_of_kind(heard, "json") && is_open()
-            || is_of_kind(heard, "event-stream")
-                && !matches!(heard.body.last(), Some(b'\n' | b'\r')))
+    matches!(response.extent, Extent::Whole | Extent::Ends)
+        && !response.body.trim_ascii().is_empty()
+        && (has_content_type(response, "json") && is_open()
+            || has_content_type(response, "event-stream")
+                && !matches!(response.body.last(), Some(b'\n' | b'\r')))
 }
 
 /// Elasticsearch says at the start of a long bulk answer that a part has failed.
-pub(super) fn begins_partial(heard: &Heard<'_>) -> bool {
-    heard.body.starts_with(b"{")
-        && start(&heard.body[..heard.body.len().min(60)]).contains(r#""errors":true"#)
+pub(super) fn begins_partial(response: &ObservedResponse<'_>) -> bool {
+    response.body.starts_with(b"{")
+        && start(&response.body[..response.body.len().min(60)]).contains(r#""errors":true"#)
 }
 
 /// AWS and Meta answer 400 to too many requests, and to a token that has expired.
-pub(super) fn will_pass(heard: &Heard<'_>) -> bool {
-    let text = start(heard.body);
+pub(super) fn is_transient_400(response: &ObservedResponse<'_>) -> bool {
+    let text = start(response.body);
     [
         "throttl",
         "rate limit",

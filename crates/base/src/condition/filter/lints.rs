@@ -4,37 +4,37 @@ use hookgate_providers::element;
 use hookgate_providers::fields::{Field, Value as Sent};
 
 use super::misses::{other_type, shown};
-use super::{Filter, Is, Test, Value};
+use super::{Comparison, Filter, Test, Value};
 
 impl Filter {
     /// A clause for each suspicious test, and whether `samples`, the JSON of typical events, confirm the mistake.
-    pub fn suspicions(&self, samples: &[Vec<u8>]) -> Vec<(bool, String)> {
+    pub fn lints(&self, samples: &[Vec<u8>]) -> Vec<(bool, String)> {
         let mut found = Vec::new();
         self.tests
             .iter()
-            .for_each(|test| test.suspect(samples, &mut found));
+            .for_each(|test| test.collect_lints(samples, &mut found));
         found
     }
 }
 
 impl Test {
-    fn suspect(&self, samples: &[Vec<u8>], found: &mut Vec<(bool, String)>) {
+    fn collect_lints(&self, samples: &[Vec<u8>], found: &mut Vec<(bool, String)>) {
         match self {
-            Self::Not(test) => test.suspect(samples, found),
-            Self::Any(tests) | Self::All(tests) => {
-                tests.iter().for_each(|test| test.suspect(samples, found))
-            }
+            Self::Not(test) => test.collect_lints(samples, found),
+            Self::Any(tests) | Self::All(tests) => tests
+                .iter()
+                .for_each(|test| test.collect_lints(samples, found)),
             Self::Field(field @ Field::Json(pointer), is, written) => {
                 let told =
                     |(is_certain, why)| (is_certain, format!("{}, {why}", shown(field, written)));
-                found.extend(suspicion(pointer, is, samples).map(told));
+                found.extend(lint(pointer, is, samples).map(told));
             }
             Self::Event(_) | Self::Field(..) => {}
         }
     }
 }
 
-fn suspicion(pointer: &str, is: &Is, samples: &[Vec<u8>]) -> Option<(bool, String)> {
+fn lint(pointer: &str, is: &Comparison, samples: &[Vec<u8>]) -> Option<(bool, String)> {
     let values = |pointer: &str| {
         samples
             .iter()
@@ -76,7 +76,7 @@ fn suspicion(pointer: &str, is: &Is, samples: &[Vec<u8>]) -> Option<(bool, Strin
     }
     let is_quoted =
         |value: &Value| matches!(value, Value::Text(text) if text == "true" || text == "false");
-    matches!(is, Is::OneOf(wanted) if wanted.iter().all(is_quoted)).then(|| {
+    matches!(is, Comparison::OneOf(wanted) if wanted.iter().all(is_quoted)).then(|| {
         (
             false,
             "which matches only a string: for a boolean, leave out the quotes".to_owned(),

@@ -24,14 +24,14 @@ const WRAPPED: HostKind =
     HostKind::Special("an IPv4 address embedded in IPv6; write the IPv4 address itself");
 
 impl HostKind {
-    pub(super) fn of(address: IpAddr) -> Self {
+    pub(super) fn classify(address: IpAddr) -> Self {
         match address {
-            IpAddr::V4(v4) => Self::of_v4(v4),
-            IpAddr::V6(v6) => Self::of_v6(v6),
+            IpAddr::V4(v4) => Self::classify_v4(v4),
+            IpAddr::V6(v6) => Self::classify_v6(v6),
         }
     }
 
-    fn of_v4(address: Ipv4Addr) -> Self {
+    fn classify_v4(address: Ipv4Addr) -> Self {
         match address.octets() {
             [0, ..] => NOBODY,
             // The whole link-local range, plus Alibaba's and Azure's metadata addresses, which are outside that range.
@@ -50,7 +50,7 @@ impl HostKind {
         }
     }
 
-    fn of_v6(address: Ipv6Addr) -> Self {
+    fn classify_v6(address: Ipv6Addr) -> Self {
         match address.segments() {
             [0, 0, 0, 0, 0, 0, 0, 0] => NOBODY,
             [0, 0, 0, 0, 0, 0, 0, 1] => Self::Private,
@@ -58,7 +58,7 @@ impl HostKind {
             // host through such an address (DNS64). So treat it as public if the IPv4 address is public.
             [0x64, 0xff9b, 0, 0, 0, 0, high, low] => {
                 let [[a, b], [c, d]] = [high.to_be_bytes(), low.to_be_bytes()];
-                let leads_to = Self::of_v4(Ipv4Addr::new(a, b, c, d));
+                let leads_to = Self::classify_v4(Ipv4Addr::new(a, b, c, d));
                 if leads_to == Self::Public {
                     leads_to
                 } else {
@@ -87,7 +87,11 @@ mod tests {
 
     fn are(place: HostKind, addresses: &[&str]) {
         for address in addresses {
-            assert_eq!(HostKind::of(address.parse().unwrap()), place, "{address}");
+            assert_eq!(
+                HostKind::classify(address.parse().unwrap()),
+                place,
+                "{address}"
+            );
         }
     }
 

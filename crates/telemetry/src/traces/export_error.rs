@@ -10,10 +10,10 @@ use http::StatusCode;
 
 /// A trouble is over after this long without it. Otherwise a collector that refuses every second request would flood
 /// the log.
-const QUIET: Duration = Duration::from_secs(60);
+const RECOVERED_AFTER: Duration = Duration::from_secs(60);
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Trouble {
+pub(super) enum ExportError {
     #[error("the spans can't be sent")]
     Client(#[source] BoxError),
     #[error("the collector can't be reached; it must take OTLP over HTTP, usually on port 4318")]
@@ -42,7 +42,7 @@ fn quoted(message: &str) -> String {
     }
 }
 
-impl Trouble {
+impl ExportError {
     /// <https://opentelemetry.io/docs/specs/otlp/#retryable-response-codes>
     pub(super) fn is_transient(&self) -> bool {
         match self {
@@ -64,13 +64,13 @@ impl Trouble {
 
 /// Logs each kind of trouble when it begins, and once that all is well again.
 #[derive(Default)]
-pub(super) struct TroubleLog {
+pub(super) struct ExportErrorLog {
     /// When each kind was last seen. The flag says whether the spans were kept for a retry.
-    seen: HashMap<(Discriminant<Trouble>, bool), Instant>,
+    seen: HashMap<(Discriminant<ExportError>, bool), Instant>,
 }
 
-impl TroubleLog {
-    pub(super) fn retrying(&mut self, trouble: &Trouble) {
+impl ExportErrorLog {
+    pub(super) fn retrying(&mut self, trouble: &ExportError) {
         if self.begins(trouble, true) {
             let error = trouble as &dyn Error;
             tracing::warn!(
@@ -81,10 +81,10 @@ impl TroubleLog {
     }
 
     /// Logs how the export of a batch ended.
-    pub(super) fn ended(&mut self, sent: Result<(), Trouble>) {
+    pub(super) fn ended(&mut self, sent: Result<(), ExportError>) {
         match sent {
             Err(trouble) if !self.begins(&trouble, false) => {}
-            Err(remark @ Trouble::Remark(_)) => tracing::warn!("traces.remark: {remark}"),
+            Err(remark @ ExportError::Remark(_)) => tracing::warn!("traces.remark: {remark}"),
             Err(trouble) => {
                 let error = &trouble as &dyn Error;
                 tracing::warn!(
@@ -94,7 +94,7 @@ impl TroubleLog {
             }
             Ok(()) if self.seen.is_empty() => {}
             Ok(()) => {
-                self.seen.retain(|_, last| last.elapsed() < QUIET);
+                self.seen.retain(|_, last| last.elapsed() < RECOVERED_AFTER);
                 if self.seen.is_empty() {
                     tracing::info!("traces.sent_again");
                 }
@@ -102,7 +102,7 @@ impl TroubleLog {
         }
     }
 
-    fn begins(&mut self, trouble: &Trouble, is_retried: bool) -> bool {
+    fn begins(&mut self, trouble: &ExportError, is_retried: bool) -> bool {
         self.seen
             .insert((discriminant(trouble), is_retried), Instant::now())
             .is_none()

@@ -8,13 +8,13 @@ use tokio::sync::watch;
 use super::{Bucket, BucketError, examine};
 
 /// The beginning of the names of the objects that say whose the others are. [`Bucket::list`] never shows them.
-pub const DEED: &str = "_hookgate-owner";
+pub const OWNER_RECORD: &str = "_hookgate-owner";
 /// How long a change waits for a bucket that could not be asked whose it is.
-const PATIENCE: Duration = Duration::from_secs(2);
+const OWNERSHIP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Whether a store belongs to this process's database.
 #[derive(Debug, Clone)]
-pub enum Standing {
+pub enum OwnershipStatus {
     /// It is not known yet. The error is why the bucket could not be asked.
     Unknown(Option<BucketError>),
     Own,
@@ -24,14 +24,14 @@ pub enum Standing {
 
 #[derive(Debug, Clone)]
 pub(super) struct Guard {
-    standing: watch::Receiver<Standing>,
+    standing: watch::Receiver<OwnershipStatus>,
     /// Whether writes go ahead while the standing is unknown.
     is_log: bool,
 }
 
 impl Bucket {
     /// The same bucket, in which objects are written and deleted only if `standing` allows it.
-    pub fn guarded(self, standing: watch::Receiver<Standing>) -> Self {
+    pub fn guarded(self, standing: watch::Receiver<OwnershipStatus>) -> Self {
         Self {
             guard: Some(Guard {
                 standing,
@@ -42,7 +42,7 @@ impl Bucket {
     }
 
     /// Like [`Self::guarded`], for an intake log. It takes requests also before its database has ever answered.
-    pub fn guarded_log(self, standing: watch::Receiver<Standing>) -> Self {
+    pub fn guarded_log(self, standing: watch::Receiver<OwnershipStatus>) -> Self {
         Self {
             guard: Some(Guard {
                 standing,
@@ -63,7 +63,7 @@ impl Bucket {
     pub fn is_own(&self) -> bool {
         self.guard
             .as_ref()
-            .is_none_or(|guard| matches!(*guard.standing.borrow(), Standing::Own))
+            .is_none_or(|guard| matches!(*guard.standing.borrow(), OwnershipStatus::Own))
     }
 
     /// Waits until it is known whether `name` may be changed.
@@ -77,18 +77,19 @@ impl Bucket {
         let mut has_waited = false;
         loop {
             match &*standing.borrow() {
-                Standing::Own => return Ok(()),
-                Standing::Unknown(_) if *is_log && is_write => return Ok(()),
-                Standing::Unknown(Some(error)) if has_waited => return Err(error.clone()),
-                Standing::Unknown(_) => {}
-                Standing::Foreign(sentence) => {
+                OwnershipStatus::Own => return Ok(()),
+                OwnershipStatus::Unknown(_) if *is_log && is_write => return Ok(()),
+                OwnershipStatus::Unknown(Some(error)) if has_waited => return Err(error.clone()),
+                OwnershipStatus::Unknown(_) => {}
+                OwnershipStatus::Foreign(sentence) => {
                     return Err(BucketError::fault(format!(
                         "{sentence}; `hookgate status` says what to do"
                     )));
                 }
             }
-            let known = standing.wait_for(|standing| !matches!(standing, Standing::Unknown(_)));
-            if let Ok(Err(_)) = tokio::time::timeout(PATIENCE, known).await {
+            let known =
+                standing.wait_for(|standing| !matches!(standing, OwnershipStatus::Unknown(_)));
+            if let Ok(Err(_)) = tokio::time::timeout(OWNERSHIP_TIMEOUT, known).await {
                 return Err(BucketError::outage("the gateway is stopping".to_owned()));
             }
             has_waited = true;
