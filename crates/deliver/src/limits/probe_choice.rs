@@ -132,7 +132,7 @@ impl Worker {
         let mut all: HashSet<i32> = subscriptions.into_iter().collect();
         all.extend(
             locked(&active.schedule)
-                .rotation
+                .scheduler
                 .owners()
                 .map(|(subscription, _)| subscription),
         );
@@ -160,7 +160,7 @@ impl Worker {
 fn has_untried_tenant(active: &ActiveHandler) -> bool {
     let is_untried =
         |(_, tenant): Owner| tenant.is_some_and(|key| key < 0 && !active.slots.has_failed(key));
-    locked(&active.schedule).rotation.owners().any(is_untried)
+    locked(&active.schedule).scheduler.owners().any(is_untried)
 }
 
 fn type_of(candidate: &Candidate) -> TypeKey {

@@ -20,9 +20,8 @@ use crate::internal::*;
 use crate::limits::per_tenant::Waits;
 use crate::limits::slots::DOUBLING;
 use crate::recovery::suspects;
-use crate::schedule::fair::{Rotation, Turn};
+use crate::schedule::fair::{FairScheduler, Plan, ScanResult};
 use crate::schedule::low_water::{FRONT, LowWater};
-use crate::schedule::share::Shares;
 use crate::{Worker, sooner};
 
 /// The minimum interval between two early retries. An early retry cuts a job's retry delay short, to test a failing
@@ -38,9 +37,7 @@ const AT_ONCE: Duration = Duration::from_millis(1);
 /// The facts that a worker remembers from its earlier claim queries for one handler.
 #[derive(Debug)]
 pub(crate) struct Schedule {
-    shares: Shares,
-    /// Takes the place of `shares` if the survey serves the handler.
-    pub(crate) rotation: Rotation,
+    pub(crate) scheduler: FairScheduler,
     pub(crate) low_water: LowWater,
     pub(crate) waits: Waits,
     /// Until this time, the handler's rate limit or breaker prevents jobs from starting.
@@ -63,8 +60,7 @@ pub(crate) struct Schedule {
 impl Schedule {
     pub(crate) fn new(shares: [u32; 3]) -> Self {
         Self {
-            shares: Shares::new(shares),
-            rotation: Rotation::new(shares),
+            scheduler: FairScheduler::new(shares),
             low_water: LowWater::default(),
             waits: Waits::default(),
             blocked_until: None,
@@ -94,19 +90,19 @@ impl Schedule {
             && times(policy) == times(&Policy::default())
     }
 
-    /// Asks the rotation which queues to read. Returns `Err` like [`ClaimRequest::new`].
-    fn turn(
+    /// Asks the scheduler which queues to read. Returns `Err` like [`ClaimRequest::new`].
+    fn plan(
         &self,
         worker: &Worker,
         active: &ActiveHandler,
         slots: i64,
         probes: bool,
-    ) -> Result<Turn, Option<Duration>> {
+    ) -> Result<Plan, Option<Duration>> {
         let handler = &active.handler;
         let breakers = &worker.breakers;
         // Without due work, a claim is needed only to make a retry due.
         let tests = probes || self.is_retest_due(handler, breakers);
-        if self.rotation.is_empty() && !tests {
+        if self.scheduler.is_empty() && !tests {
             return Err(None);
         }
         let held = active.slots.held();
@@ -141,17 +137,17 @@ impl Schedule {
                 .customer(&handler.name, owner)
                 .is_some_and(|it| active.slots.has_failed(it))
         };
-        let mut turn = self.rotation.turn(slots, |owner, free| {
+        let mut plan = self.scheduler.plan_discovered(slots, |owner, free| {
             if probes && has_failed(owner) {
                 0
             } else {
                 room(owner, free)
             }
         });
-        if probes && turn.queues.is_empty() {
-            turn = self.rotation.turn(slots, room);
+        if probes && plan.queues.is_empty() {
+            plan = self.scheduler.plan_discovered(slots, room);
         }
-        if turn.queues.is_empty() && !tests {
+        if plan.queues.is_empty() && !tests {
             let grows_in = (active.slots.claimed() > 0).then_some(DOUBLING);
             return Err(paused
                 .into_values()
@@ -160,8 +156,8 @@ impl Schedule {
                 .min());
         }
         // Scans for fresh jobs may find nothing in a queue that has older ones.
-        turn.is_partial |= self.favours_fresh;
-        Ok(turn)
+        plan.is_partial |= self.favours_fresh;
+        Ok(plan)
     }
 
     /// Turns queues and their limits into scans. During a backlog, scans for fresh jobs come first. `split` takes a
@@ -202,7 +198,7 @@ impl Schedule {
 #[derive(Debug)]
 pub struct ClaimRequest {
     pub(crate) active: Arc<ActiveHandler>,
-    /// The subscriptions that the query reads. Each has its weight, unless the rotation has chosen them.
+    /// The subscriptions that the query reads. Each has its weight, unless queue discovery has found them.
     pub(crate) sources: HashMap<i32, f64>,
     pub(crate) group: Group,
     /// The name of the handler's circuit breaker, if the next job would be that breaker's probe.
@@ -218,8 +214,10 @@ pub struct ClaimRequest {
     /// Whether a tenant could not take the slots that were planned for it.
     pub(crate) is_trimmed: bool,
     made_at: Instant,
-    /// Set if the rotation has chosen the queues.
-    turn: Option<Turn>,
+    /// The number of slots before a rate limit or breaker lowered it.
+    planned_slots: i64,
+    /// Set if queue discovery has found the queues.
+    plan: Option<Plan>,
 }
 
 impl ClaimRequest {
@@ -259,10 +257,10 @@ impl ClaimRequest {
         if slots == 0 {
             return Err(None);
         }
-        let (sources, scans, turn): (HashMap<i32, f64>, _, _) =
+        let (sources, scans, plan): (HashMap<i32, f64>, _, _) =
             if worker.survey.serves(&handler.name) {
-                let turn = schedule.turn(worker, active, slots, probes.is_some())?;
-                let sources = turn
+                let plan = schedule.plan(worker, active, slots, probes.is_some())?;
+                let sources = plan
                     .queues
                     .iter()
                     .map(|(queue, _)| (queue.subscription, 0.0))
@@ -270,8 +268,8 @@ impl ClaimRequest {
                 // The two scans of a queue share its limit, which may be all that its endpoint is allowed.
                 (
                     sources,
-                    schedule.scans(&turn.queues, |limit| (limit - limit / 2, limit / 2), now),
-                    Some(turn),
+                    schedule.scans(&plan.queues, |limit| (limit - limit / 2, limit / 2), now),
+                    Some(plan),
                 )
             } else {
                 let sources: HashMap<i32, f64> = table
@@ -281,7 +279,7 @@ impl ClaimRequest {
                 if sources.is_empty() {
                     return Err(None);
                 }
-                let queues = schedule.shares.order(&sources, slots);
+                let queues = schedule.scheduler.plan_polling(&sources, slots);
                 (
                     sources,
                     schedule.scans(&queues, |limit| ((slots + 1) / 2, limit), now),
@@ -307,7 +305,8 @@ impl ClaimRequest {
             is_confirmed,
             is_trimmed: false,
             made_at: now,
-            turn,
+            planned_slots: slots,
+            plan,
         })
     }
 
@@ -327,7 +326,7 @@ impl ClaimRequest {
         worker: &Worker,
         tx: &mut PgConnection,
     ) -> sqlx::Result<Vec<i32>> {
-        if self.turn.is_none() {
+        if self.plan.is_none() {
             return Ok(self.sources.keys().copied().collect());
         }
         let after = locked(&self.active.schedule).last_retried;
@@ -395,7 +394,11 @@ impl ClaimRequest {
                 .get(&scan.queue)
                 .map_or((0, None), |&(jobs, first)| (jobs, Some(first)));
             left -= jobs;
-            read.push((scan.queue, jobs, jobs >= scan.at_most || left == 0));
+            read.push(ScanResult {
+                queue: scan.queue,
+                jobs,
+                may_have_more: jobs >= scan.at_most || left == 0,
+            });
             front_in = front_in.max(schedule.low_water.learn(
                 scan.queue,
                 (from, first),
@@ -403,23 +406,32 @@ impl ClaimRequest {
                 took,
             ));
         }
-        let is_cut = (left <= 0 && !mine.is_empty())
-            || read.iter().any(|(_, _, may_have_more)| *may_have_more);
+        let is_cut =
+            (left <= 0 && !mine.is_empty()) || read.iter().any(|result| result.may_have_more);
         // Endpoints and tenants take turns, which only a search gives out.
-        let is_caught_up = !is_cut && self.turn.is_none() && self.blocked_for.is_none();
+        let is_caught_up = !is_cut && self.plan.is_none() && self.blocked_for.is_none();
         *locked(&self.active.caught_up) = is_caught_up.then_some(self.generation);
-        match &self.turn {
-            Some(turn) => {
+        match &self.plan {
+            Some(plan) => {
                 read.extend(
                     mine.iter()
                         .filter(|row| row.is_fresh)
-                        .map(|row| (row.queue(), 1, true)),
+                        .map(|row| ScanResult {
+                            queue: row.queue(),
+                            jobs: 1,
+                            may_have_more: true,
+                        }),
                 );
-                schedule.rotation.charge(turn.planned_at, &read);
+                schedule.scheduler.record_discovered(plan.planned_at, &read);
             }
-            None => schedule.shares.charge(&self.sources, &read),
+            None => {
+                let was_throttled = self.group.slots < self.planned_slots;
+                schedule
+                    .scheduler
+                    .record_polling(&self.sources, &read, was_throttled);
+            }
         }
-        let is_partial = self.turn.as_ref().is_some_and(|turn| turn.is_partial) || self.is_trimmed;
+        let is_partial = self.plan.as_ref().is_some_and(|plan| plan.is_partial) || self.is_trimmed;
         let more_in = if is_partial && self.group.slots > 0 {
             Some(AT_ONCE)
         } else {

@@ -284,7 +284,7 @@ impl Worker {
         Ok(goes_on.then(|| round.rests_until.map_or(Duration::ZERO, left)))
     }
 
-    /// Adds the queues to their handlers' rotations. Returns how many were new there, apart from those of hints.
+    /// Adds the queues to their handlers' schedulers. Returns how many were new there, apart from those of hints.
     fn hand_out(&self, catalog: &Catalog, found: &[Found]) -> usize {
         let mut by_handler: HashMap<&str, Vec<(&Found, &Declared)>> = HashMap::new();
         for queue in found {
@@ -306,7 +306,7 @@ impl Worker {
             let mut schedule = locked(&active.schedule);
             let mut has_new = false;
             for (queue, declared) in queues {
-                let is_new = schedule.rotation.add(queue.queue(), declared.weight);
+                let is_new = schedule.scheduler.add(queue.queue(), declared.weight);
                 has_new |= is_new;
                 new += usize::from(is_new && !queue.is_hinted);
             }

@@ -9,4 +9,3 @@ pub(crate) mod discovery;
 pub(crate) mod fair;
 pub(crate) mod head_scan;
 pub(crate) mod low_water;
-mod share;

@@ -1,10 +1,12 @@
+//! Tests the shares of a handler whose busy queues are reported by queue discovery.
+
 use super::*;
 
 const CLASSES: [u32; 3] = [6, 3, 1];
 
-/// A rotation, and the number of jobs in each queue.
+/// A scheduler, and the number of jobs in each queue.
 struct Backlog {
-    rotation: Rotation,
+    scheduler: FairScheduler,
     waiting: HashMap<Queue, i64>,
     taken: HashMap<Queue, i64>,
 }
@@ -21,7 +23,7 @@ fn queue(subscription: i32, class: i16) -> Queue {
 impl Backlog {
     fn new() -> Self {
         Self {
-            rotation: Rotation::new(CLASSES),
+            scheduler: FairScheduler::new(CLASSES),
             waiting: HashMap::new(),
             taken: HashMap::new(),
         }
@@ -29,14 +31,14 @@ impl Backlog {
 
     fn add(&mut self, queue: Queue, weight: f64, jobs: i64) {
         *self.waiting.entry(queue).or_default() += jobs;
-        self.rotation.add(queue, weight);
+        self.scheduler.add(queue, weight);
     }
 
     /// Simulates a claim query, and returns how many queues it asked for.
     fn claim(&mut self, slots: i64) -> usize {
-        let turn = self.rotation.turn(slots, |_, _| i64::MAX);
+        let plan = self.scheduler.plan_discovered(slots, |_, _| i64::MAX);
         let (mut read, mut left) = (Vec::new(), slots);
-        for &(queue, at_most) in &turn.queues {
+        for &(queue, at_most) in &plan.queues {
             if left == 0 {
                 break;
             }
@@ -44,10 +46,14 @@ impl Backlog {
             let got = at_most.min(*waiting).min(left);
             (*waiting, left) = (*waiting - got, left - got);
             *self.taken.entry(queue).or_default() += got;
-            read.push((queue, got, got == at_most || left == 0));
+            read.push(ScanResult {
+                queue,
+                jobs: got,
+                may_have_more: got == at_most || left == 0,
+            });
         }
-        self.rotation.charge(turn.planned_at, &read);
-        turn.queues.len()
+        self.scheduler.record_discovered(plan.planned_at, &read);
+        plan.queues.len()
     }
 
     /// The queue's part of all jobs that were taken.
@@ -118,19 +124,26 @@ fn a_claim_asks_for_few_of_many_busy_queues_and_each_leaves_when_it_is_empty() {
     let mut backlog = Backlog::new();
     (0..2000).for_each(|subscription| backlog.add(queue(subscription, 0), 1.0, 1));
     for _ in 0..=200 {
-        assert!(backlog.claim(10) <= FEWEST_TRIED);
+        assert!(backlog.claim(10) <= MIN_SOURCES_TRIED);
     }
     assert_eq!(backlog.waiting.values().sum::<i64>(), 0);
     (0..3).for_each(|_| _ = backlog.claim(10));
-    assert!(backlog.rotation.is_empty() && backlog.rotation.line.is_empty());
+    assert!(backlog.scheduler.is_empty() && backlog.scheduler.order.is_empty());
 }
 
 #[test]
 fn a_queue_that_got_work_during_a_claim_stays() {
-    let mut rotation = Rotation::new(CLASSES);
-    assert!(rotation.add(queue(1, 0), 1.0));
-    let turn = rotation.turn(1, |_, _| 1);
-    assert!(!rotation.add(queue(1, 0), 1.0));
-    rotation.charge(turn.planned_at, &[(queue(1, 0), 0, false)]);
-    assert!(!rotation.is_empty());
+    let mut scheduler = FairScheduler::new(CLASSES);
+    assert!(scheduler.add(queue(1, 0), 1.0));
+    let plan = scheduler.plan_discovered(1, |_, _| 1);
+    assert!(!scheduler.add(queue(1, 0), 1.0));
+    scheduler.record_discovered(
+        plan.planned_at,
+        &[ScanResult {
+            queue: queue(1, 0),
+            jobs: 0,
+            may_have_more: false,
+        }],
+    );
+    assert!(!scheduler.is_empty());
 }

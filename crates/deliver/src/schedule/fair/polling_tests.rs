@@ -1,3 +1,5 @@
+//! Tests the shares of a handler with few sources, whose claims poll every queue.
+
 use std::collections::BTreeMap;
 
 use super::*;
@@ -16,20 +18,40 @@ fn key(queue: Queue) -> (i32, i16, bool) {
 }
 
 /// Simulates one claim query. Returns the number of jobs taken from each queue.
-fn claim(shares: &mut Shares, sources: &[(i32, u16)], places: i64, work: &mut Backlog) -> Backlog {
+fn claim(
+    scheduler: &mut FairScheduler,
+    sources: &[(i32, u16)],
+    slots: i64,
+    work: &mut Backlog,
+) -> Backlog {
+    throttled_claim(scheduler, sources, slots, slots, work)
+}
+
+/// Simulates a claim that is planned for `slots` jobs, of which a rate limit allows only `tokens`.
+fn throttled_claim(
+    scheduler: &mut FairScheduler,
+    sources: &[(i32, u16)],
+    slots: i64,
+    tokens: i64,
+    work: &mut Backlog,
+) -> Backlog {
     let sources = weights(sources);
-    let (mut read, mut taken, mut left) = (Vec::new(), Backlog::new(), places);
-    for (queue, at_most) in shares.order(&sources, places) {
+    let (mut read, mut taken, mut left) = (Vec::new(), Backlog::new(), tokens);
+    for (queue, at_most) in scheduler.plan_polling(&sources, slots) {
         if left == 0 {
             break;
         }
         let there = work.entry(key(queue)).or_default();
         let got = at_most.min(*there).min(left);
         (*there, left) = (*there - got, left - got);
-        read.push((queue, got, got >= at_most || left == 0));
+        read.push(ScanResult {
+            queue,
+            jobs: got,
+            may_have_more: got >= at_most || left == 0,
+        });
         taken.extend((got > 0).then_some((key(queue), got)));
     }
-    shares.charge(&sources, &read);
+    scheduler.record_polling(&sources, &read, tokens < slots);
     taken
 }
 
@@ -42,14 +64,14 @@ fn weights(sources: &[(i32, u16)]) -> HashMap<i32, f64> {
 
 /// Claims repeatedly, cycling through `sizes`, until a total of `until` jobs has been claimed.
 fn taken(sources: &[(i32, u16)], sizes: &[i64], until: i64, work: &mut Backlog) -> Backlog {
-    let mut shares = Shares::new(LIVE);
+    let mut scheduler = FairScheduler::new(LIVE);
     let mut taken = Backlog::new();
     for size in sizes.iter().cycle() {
         let left = until - taken.values().sum::<i64>();
         if left <= 0 {
             break;
         }
-        let now = claim(&mut shares, sources, (*size).min(left), work);
+        let now = claim(&mut scheduler, sources, (*size).min(left), work);
         assert!(
             !now.is_empty(),
             "there is work, and a place for it: {work:?}"
@@ -89,11 +111,11 @@ fn what_one_class_does_not_use_the_others_get_in_proportion() {
 
 #[test]
 fn an_idle_class_costs_a_full_claim_nothing() {
-    let mut shares = Shares::new(LIVE);
+    let mut scheduler = FairScheduler::new(LIVE);
     let mut work = work(&[((1, 0, true), 100)]);
     for _ in 0..10 {
         assert_eq!(
-            claim(&mut shares, &[(1, 1)], 10, &mut work)
+            claim(&mut scheduler, &[(1, 1)], 10, &mut work)
                 .values()
                 .sum::<i64>(),
             10
@@ -127,15 +149,15 @@ fn a_source_does_not_get_more_for_having_work_of_more_kinds() {
 #[test]
 fn a_few_jobs_beside_a_great_backlog_are_next() {
     let sources = [(1, 1), (2, 1)];
-    let mut shares = Shares::new(LIVE);
+    let mut scheduler = FairScheduler::new(LIVE);
     let mut work = work(&[((1, 0, false), 200_000)]);
     for _ in 0..500 {
-        claim(&mut shares, &sources, 4, &mut work);
+        claim(&mut scheduler, &sources, 4, &mut work);
     }
     work.insert((2, 0, false), 10);
     let mut claims = 0;
     while work[&(2, 0, false)] > 0 {
-        claim(&mut shares, &sources, 4, &mut work);
+        claim(&mut scheduler, &sources, 4, &mut work);
         claims += 1;
     }
     assert!(claims <= 6, "10 jobs took {claims} claims of 4");
@@ -144,15 +166,15 @@ fn a_few_jobs_beside_a_great_backlog_are_next() {
 #[test]
 fn who_had_nothing_for_long_is_owed_nothing_for_it() {
     let sources = [(1, 1), (2, 1)];
-    let mut shares = Shares::new(LIVE);
+    let mut scheduler = FairScheduler::new(LIVE);
     let mut work = work(&[((1, 0, false), 99_999)]);
     for _ in 0..5_000 {
-        claim(&mut shares, &sources, 1, &mut work);
+        claim(&mut scheduler, &sources, 1, &mut work);
     }
     work.insert((2, 0, false), 99_999);
     let mut first = 0;
     for _ in 0..100 {
-        first += claim(&mut shares, &sources, 1, &mut work)
+        first += claim(&mut scheduler, &sources, 1, &mut work)
             .get(&(1, 0, false))
             .copied()
             .unwrap_or_default();
@@ -176,32 +198,37 @@ fn fewer_places_than_sources_leave_nobody_out() {
 
 #[test]
 fn everything_is_asked_for_so_a_claim_that_gets_nothing_has_seen_all() {
-    let mut shares = Shares::new(LIVE);
+    let mut scheduler = FairScheduler::new(LIVE);
     let sources = [(1, 1), (2, 100)];
-    for places in [1, 2, 50] {
-        let queues = shares.order(&weights(&sources), places);
+    for slots in [1, 2, 50] {
+        let queues = scheduler.plan_polling(&weights(&sources), slots);
         assert_eq!(queues.len(), 12);
         assert!(queues.iter().all(|(_, at_most)| *at_most >= 1));
-        shares.charge(
+        scheduler.record_polling(
             &weights(&sources),
             &queues
                 .iter()
-                .map(|(queue, _)| (*queue, 1, true))
+                .map(|(queue, _)| ScanResult {
+                    queue: *queue,
+                    jobs: 1,
+                    may_have_more: true,
+                })
                 .collect::<Vec<_>>(),
+            false,
         );
     }
 }
 
 #[test]
 fn a_new_weight_counts_from_the_next_claim() {
-    let mut shares = Shares::new(LIVE);
+    let mut scheduler = FairScheduler::new(LIVE);
     let mut work = work(&[((1, 0, true), 9_999), ((2, 0, true), 9_999)]);
     for _ in 0..200 {
-        claim(&mut shares, &[(1, 1), (2, 1)], 2, &mut work);
+        claim(&mut scheduler, &[(1, 1), (2, 1)], 2, &mut work);
     }
     let mut first = 0;
     for _ in 0..200 {
-        first += claim(&mut shares, &[(1, 9), (2, 1)], 2, &mut work)
+        first += claim(&mut scheduler, &[(1, 9), (2, 1)], 2, &mut work)
             .get(&(1, 0, true))
             .copied()
             .unwrap_or_default();
@@ -212,25 +239,29 @@ fn a_new_weight_counts_from_the_next_claim() {
 #[test]
 fn a_large_claim_leaves_room_for_a_source_that_had_work_in_the_claim_before() {
     let sources = [(1, 1), (2, 1)];
-    let mut shares = Shares::new(LIVE);
+    let mut scheduler = FairScheduler::new(LIVE);
     let mut work = work(&[((1, 0, false), 9_999)]);
-    claim(&mut shares, &sources, 4, &mut work);
+    claim(&mut scheduler, &sources, 4, &mut work);
     work.insert((2, 0, false), 10);
-    claim(&mut shares, &sources, 4, &mut work);
-    claim(&mut shares, &sources, 500, &mut work);
+    claim(&mut scheduler, &sources, 4, &mut work);
+    claim(&mut scheduler, &sources, 500, &mut work);
     assert_eq!(work[&(2, 0, false)], 0);
 }
 
 #[test]
 fn a_busy_source_gets_every_slot_that_idle_sources_leave() {
     let sources: Vec<(i32, u16)> = (1..=20).map(|id| (id, 1)).collect();
-    let mut shares = Shares::new(LIVE);
+    let mut scheduler = FairScheduler::new(LIVE);
     let mut work: Backlog = sources
         .iter()
         .map(|(id, _)| ((*id, 0, false), if *id == 7 { 9_999 } else { 1 }))
         .collect();
     let sizes: Vec<i64> = (0..8)
-        .map(|_| claim(&mut shares, &sources, 100, &mut work).values().sum())
+        .map(|_| {
+            claim(&mut scheduler, &sources, 100, &mut work)
+                .values()
+                .sum()
+        })
         .collect();
     assert_eq!(sizes[4..], [100; 4], "{sizes:?}");
 }
@@ -238,14 +269,14 @@ fn a_busy_source_gets_every_slot_that_idle_sources_leave() {
 #[test]
 fn a_source_that_used_idle_slots_is_not_shut_out_afterwards() {
     let sources = [(1, 1), (2, 1)];
-    let mut shares = Shares::new(LIVE);
+    let mut scheduler = FairScheduler::new(LIVE);
     let mut work = work(&[((1, 0, false), 9_999)]);
     for _ in 0..2 {
-        claim(&mut shares, &sources, 64, &mut work);
+        claim(&mut scheduler, &sources, 64, &mut work);
     }
     work.insert((2, 0, false), 9_999);
     let first = (0..20)
-        .filter(|_| claim(&mut shares, &sources, 1, &mut work).contains_key(&(1, 0, false)))
+        .filter(|_| claim(&mut scheduler, &sources, 1, &mut work).contains_key(&(1, 0, false)))
         .count();
     assert!(first.abs_diff(10) <= 1, "the first got {first} of 20");
 }
@@ -268,13 +299,53 @@ fn weights_hold_for_claims_of_any_size_and_any_number_of_busy_classes() {
 
 #[test]
 fn busy_classes_share_each_large_claim() {
-    let mut shares = Shares::new(LIVE);
+    let mut scheduler = FairScheduler::new(LIVE);
     let mut work = work(&[0, 1, 2].map(|class| ((1, class, false), 9_999)));
     let last = (0..20)
-        .map(|_| claim(&mut shares, &[(1, 1)], 100, &mut work))
+        .map(|_| claim(&mut scheduler, &[(1, 1)], 100, &mut work))
         .last()
         .unwrap();
     for (class, share) in [(0, 60), (1, 30), (2, 10)] {
         assert!((last[&(1, class, false)] - share).abs() <= 2, "{last:?}");
     }
+}
+
+#[test]
+fn a_steady_trickle_gets_only_its_share_of_a_rate_limit() {
+    let mut scheduler = FairScheduler::new(LIVE);
+    let mut work = work(&[((1, 0, false), 9_999)]);
+    claim(&mut scheduler, &[(1, 9), (2, 1)], 3, &mut work);
+
+    for _ in 0..200 {
+        *work.entry((2, 0, false)).or_default() += 2;
+        throttled_claim(&mut scheduler, &[(1, 9), (2, 1)], 32, 3, &mut work);
+    }
+
+    let taken = 400 - work[&(2, 0, false)];
+    assert!((taken - 60).abs() <= 6, "the second got {taken} of 600");
+}
+
+#[test]
+fn polling_forgets_removed_subscriptions_and_tenants() {
+    let mut scheduler = FairScheduler::new(LIVE);
+    for queue in Queue::all_of(1) {
+        scheduler.add(
+            Queue {
+                subscription: 2,
+                ..queue
+            },
+            1.0,
+        );
+        scheduler.add(
+            Queue {
+                tenant_key: Some(7),
+                ..queue
+            },
+            1.0,
+        );
+    }
+
+    let expected: Vec<_> = Queue::all_of(1).map(|queue| (queue, 10)).collect();
+    assert_eq!(scheduler.plan_polling(&weights(&[(1, 1)]), 10), expected);
+    assert!(scheduler.is_empty() && scheduler.order.is_empty());
 }
