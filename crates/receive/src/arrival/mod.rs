@@ -182,16 +182,8 @@ impl Arrival {
         let by_get =
             (wire.method == "GET").then(|| Envelope::new("GET", &wire.target, provider, None));
         let content = by_get.and_then(|envelope| envelope.content(provider, &wire.body));
-        // Users of a plain token put what they like into the path and the query.
-        let by_token = provider
-            .is_plain_token()
-            .then(|| Envelope::new(&wire.method, &wire.target, provider, None));
-        let address = by_token.and_then(|envelope| {
-            match (envelope.path, envelope.query.unwrap_or_default()) {
-                (None, query) if query.is_empty() => None,
-                (path, query) => Some(format!("{}?{query}", path.unwrap_or_default())),
-            }
-        });
+        let address = token_path_and_query(&wire, provider);
+
         let arrived = |event: &Event| {
             let hashed = match (&content, &address) {
                 (None, None) => return ArrivedEvent::new(id, event, provider.id_names),
@@ -296,5 +288,19 @@ impl Arrival {
             .iter()
             .filter(|event| event.has_own_id)
             .map(|event| event.key)
+    }
+}
+
+/// Returns the subpath and query of a request that is authenticated with a plain token, if it has either. Such senders
+/// may put data there, so both count towards the event's fingerprint.
+fn token_path_and_query(wire: &RawRequest, provider: &Provider) -> Option<String> {
+    if !provider.is_plain_token() {
+        return None;
+    }
+
+    let envelope = Envelope::new(&wire.method, &wire.target, provider, None);
+    match (envelope.path, envelope.query.unwrap_or_default()) {
+        (None, query) if query.is_empty() => None,
+        (path, query) => Some(format!("{}?{query}", path.unwrap_or_default())),
     }
 }

@@ -1,4 +1,4 @@
-//! What is different about an event that repair has found missing, whether it is then fetched or comes as a webhook.
+//! Handles events that repair has found missing, whether they are then fetched or resent as webhooks.
 //!
 //! Its bytes may differ from those of the webhook that was missed, so it is known by its id alone. It gets a new
 //! delivery id, and the [`Place`] of the time when it happened.
@@ -27,7 +27,9 @@ impl Arrival {
         stamp: (Uuid, DateTime<Utc>),
         source: Arc<str>,
         wire: RawRequest,
-        (provider, event, secret): (&Provider, Event, i16),
+        provider: &Provider,
+        event: Event,
+        secret: i16,
         happened_at: DateTime<Utc>,
     ) -> Self {
         let mut arrival = Self::of_request(stamp, source, wire, provider, &[event], secret);
@@ -106,17 +108,34 @@ pub(crate) async fn find_missed(
             arrival.mark_missed(*happened_at);
         }
     }
-    let (events, missed): (Vec<_>, Vec<_>) = arrivals
-        .iter_mut()
-        .filter_map(|arrival| Some((arrival.recovered(table)?, arrival)))
-        .unzip();
-    if !events.is_empty() {
-        for (arrival, place) in missed
-            .into_iter()
-            .zip(listed_order::places(&mut single, &events).await?)
-        {
-            place.into_iter().for_each(|at| arrival.place_at(at));
+
+    place_in_provider_order(&mut single, arrivals, table).await?;
+    single.done().await
+}
+
+/// Positions each missed event among the events with the same ordering key, as the provider lists them.
+async fn place_in_provider_order(
+    conn: &mut PgConnection,
+    arrivals: &mut [&mut Arrival],
+    table: &RoutingTable,
+) -> sqlx::Result<()> {
+    let mut events = Vec::new();
+    let mut missed = Vec::new();
+    for arrival in arrivals {
+        if let Some(event) = arrival.recovered(table) {
+            events.push(event);
+            missed.push(arrival);
         }
     }
-    single.done().await
+    if events.is_empty() {
+        return Ok(());
+    }
+
+    let places = listed_order::places(conn, &events).await?;
+    for (arrival, place) in missed.into_iter().zip(places) {
+        if let Some(at) = place {
+            arrival.place_at(at);
+        }
+    }
+    Ok(())
 }

@@ -8,9 +8,10 @@ use http::StatusCode;
 use http::request::Parts;
 
 use super::{LONGEST_NAME, behind};
+use crate::Ingest;
+use crate::request::SourceRequest;
 use crate::response;
 use crate::sql::calls::Called;
-use crate::{Ingest, SourceRequest};
 
 /// An extension of a request. Only code in this process can set it.
 #[derive(Debug, Clone)]

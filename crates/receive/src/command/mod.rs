@@ -30,6 +30,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use uuid::Uuid;
 
+use crate::Ingest;
 use crate::arrival::Verification;
 use crate::credentials::secrets::Live;
 use crate::database::timeouts::confirmed_query;
@@ -38,12 +39,12 @@ use crate::observe::request_spans::Spans;
 use crate::record::duplicates::is_past;
 use crate::record::recorder::Recorded;
 use crate::record::write::Writer;
+use crate::request::{Handled, SourceRequest};
 use crate::response::from_handler;
 use crate::response::{self, Status};
 use crate::sources::source::Source;
 use crate::sql::calls::Called;
 use crate::sql::commands;
-use crate::{Answered, Ingest, SourceRequest};
 use call_log::Calls;
 pub use for_tool::{Admitted, ProxiedCall};
 pub use for_tool::{ForTool, NoState};
@@ -229,7 +230,7 @@ pub(crate) async fn post(
     body: Bytes,
     memory: Memory,
     verification: Verification<'_>,
-) -> Answered {
+) -> Handled {
     let commands = &ingest.commands;
     let size = body.len();
     let tenant = call.source.caller(verification.secret);
@@ -261,7 +262,7 @@ pub(crate) async fn post(
     let recorded = ingest.intake.record_or_refuse(arrival, memory).await;
     spans.recorded(&recorded);
     let Ok(recorded) = recorded else {
-        return (Problem::Unavailable.into_response(), "not_durable");
+        return Handled::new(Problem::Unavailable.into_response(), "not_durable");
     };
     if recorded.status == Status::Conflict {
         let word = word(&Problem::KeyReused);
@@ -318,7 +319,7 @@ pub(crate) async fn post(
     if recorded.status == Status::Duplicate {
         headers.insert(contract::REPLAYED, HeaderValue::from_static("true"));
     }
-    (response, recorded.status.as_str())
+    Handled::new(response, recorded.status.as_str())
 }
 
 /// The response of the handler with `respond`. Its caller may read no state, so a failed command must not get a 2xx.
@@ -342,7 +343,7 @@ async fn responded(
 }
 
 /// Answers with the state of a command and the results of its handlers.
-pub(crate) async fn get(ingest: &Ingest, call: &SourceRequest<'_>) -> Answered {
+pub(crate) async fn get(ingest: &Ingest, call: &SourceRequest<'_>) -> Handled {
     let source = call.source;
     let request = hookgate_providers::Request {
         method: "GET",
@@ -372,20 +373,20 @@ pub(crate) async fn get(ingest: &Ingest, call: &SourceRequest<'_>) -> Answered {
             source.caller(live.number(place))
         }
         Err(why) => {
-            let (response, _) =
+            let Handled { response, .. } =
                 ingest.refuse(call, response::refused(&source.refusal), why.as_str(), 0);
-            return (response, "refused");
+            return Handled::new(response, "refused");
         }
     };
     if let Some(asked) = call.parts.extensions.get::<ForTool>()
         && let Some(response) = asked.answer(ingest, call, tenant).await
     {
-        return (response, "shown");
+        return Handled::new(response, "shown");
     }
     let wait = contract::preferred_wait(&call.parts.headers).min(source.respond_within);
     match state(ingest, call, tenant, wait).await {
-        Ok(response) => (response, "shown"),
-        Err(problem) => (problem.into_response(), "not_shown"),
+        Ok(response) => Handled::new(response, "shown"),
+        Err(problem) => Handled::new(problem.into_response(), "not_shown"),
     }
 }
 

@@ -9,10 +9,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chrono::{DateTime, Utc};
 use hookgate_base::headers::URL_KEY_REMOVED as KEY_REMOVED;
-use hookgate_providers::{Headers, Request, Unsigned, sign, signature_headers};
+use hookgate_providers::{Event, Headers, Request, Unsigned, sign, signature_headers};
 use hookgate_store::database::query;
 use hookgate_store::hashes::receipt_key;
 use hookgate_store::sql::requests::missing;
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -62,6 +63,22 @@ pub enum Admission {
 /// The outcome for one fetched event. After an error, try again later.
 pub type Admitted = Result<Admission, NotDurable>;
 
+/// Why a fetched event is not written.
+enum Skipped {
+    Handshake,
+    Rejected(String),
+    RetryLater(NotDurable),
+}
+
+/// An event that is being written.
+struct InFlight {
+    /// The event's position among the outcomes.
+    index: usize,
+    result: oneshot::Receiver<Result<Recorded, NotDurable>>,
+    spans: Spans,
+    _memory: Memory,
+}
+
 impl Receiving {
     /// Records fetched events together and in this order, but none that the source has received before. They never go to
     /// the intake log, because their provider still has them. There is no outcome for those after one that must wait.
@@ -76,36 +93,49 @@ impl Receiving {
             .find(source)
             .await
             .map_err(|_| NotDurable::Failed)?;
-        let unknown = unknown(&ingest, &source, &events).await?;
-        let (mut outcomes, mut batch, mut answers) = (Vec::new(), Vec::new(), Vec::new());
+        let unknown = still_missing(&ingest, &source, &events).await?;
+
+        let mut outcomes = Vec::new();
+        let mut batch = Vec::new();
+        let mut in_flight = Vec::new();
         for fetched in events {
-            let prepared = match unknown.contains(&receipt_key(fetched.key)) {
-                true => prepare(&ingest, &source, fetched).await,
-                false => Ok(Err(Admission::Known)),
-            };
-            match prepared {
-                Ok(Ok((arrival, memory))) => {
+            if !unknown.contains(&receipt_key(fetched.key)) {
+                outcomes.push(Ok(Admission::Known));
+                continue;
+            }
+
+            match prepare(&ingest, &source, fetched).await {
+                Ok((arrival, memory)) => {
                     let spans = Spans::begin(ingest.tracer.as_ref(), &arrival, None);
-                    let (pending, answered) = Pending::new(arrival, None);
+                    let (pending, result) = Pending::new(arrival, None);
                     batch.push(pending);
-                    answers.push((outcomes.len(), answered, spans, memory));
+                    in_flight.push(InFlight {
+                        index: outcomes.len(),
+                        result,
+                        spans,
+                        _memory: memory,
+                    });
+                    // A placeholder for the result of the write.
                     outcomes.push(Err(NotDurable::Failed));
                 }
-                Ok(Err(otherwise)) => outcomes.push(Ok(otherwise)),
-                Err(for_now) if outcomes.is_empty() => return Err(for_now),
-                Err(_) => break,
+                Err(Skipped::Handshake) => outcomes.push(Ok(Admission::Handshake)),
+                Err(Skipped::Rejected(why)) => outcomes.push(Ok(Admission::Refused(why))),
+                Err(Skipped::RetryLater(error)) if outcomes.is_empty() => return Err(error),
+                Err(Skipped::RetryLater(_)) => break,
             }
         }
+
         if !batch.is_empty() {
             // The recorder's writers work side by side, and could commit a key's events in another order. The task lets
             // the write end even if the caller is dropped.
             let writer = Arc::clone(&ingest.writer);
             tokio::spawn(async move { writer.write(batch).await });
         }
-        for (at, answered, mut spans, _memory) in answers {
-            let recorded = answered.await.unwrap_or(Err(NotDurable::Failed));
-            spans.recorded(&recorded);
-            outcomes[at] = admission(recorded);
+
+        for mut event in in_flight {
+            let recorded = event.result.await.unwrap_or(Err(NotDurable::Failed));
+            event.spans.recorded(&recorded);
+            outcomes[event.index] = admission(recorded);
         }
         Ok(outcomes)
     }
@@ -118,38 +148,36 @@ fn admission(recorded: Result<Recorded, NotDurable>) -> Admitted {
         Err(NotDurable::Unstorable) => Ok(Admission::Refused(
             "the database refuses its data; the log has the error".to_owned(),
         )),
-        Err(for_now) => Err(for_now),
+        Err(error) => Err(error),
     }
 }
 
-/// Makes an event ready to be written. The inner error says why there is nothing to record.
+/// Makes an event ready to be written, and reserves memory for it.
 async fn prepare(
     ingest: &Ingest,
     source: &Source,
     fetched: Fetched<'_>,
-) -> Result<Result<(Box<Arrival>, Memory), Admission>, NotDurable> {
+) -> Result<(Box<Arrival>, Memory), Skipped> {
     let size = fetched.body.len();
     if size > source.max_body {
-        return Ok(Err(Admission::Refused(format!(
+        return Err(Skipped::Rejected(format!(
             "it has {size} bytes: raise the source's `max_body`"
-        ))));
+        )));
     }
     let memory = ingest
         .limits
         .hold(&fetched.body)
-        .map_err(|_| NotDurable::Busy)?;
-    let mut arrival = match arrival(ingest, source, fetched).await? {
-        Ok(arrival) => Box::new(arrival),
-        Err(otherwise) => return Ok(Err(otherwise)),
-    };
+        .map_err(|_| Skipped::RetryLater(NotDurable::Busy))?;
+
+    let mut arrival = Box::new(build_arrival(ingest, source, fetched).await?);
     arrival
         .prepare(&ingest.writer.routing_table(), &ingest.writer.data_keys)
-        .map_err(|_| NotDurable::Failed)?;
-    Ok(Ok((arrival, memory)))
+        .map_err(|_| Skipped::RetryLater(NotDurable::Failed))?;
+    Ok((arrival, memory))
 }
 
 /// The keys of the events that are still missing. One may have been erased since repair found it missing.
-async fn unknown(
+async fn still_missing(
     ingest: &Ingest,
     source: &Source,
     events: &[Fetched<'_>],
@@ -181,22 +209,20 @@ async fn unknown(
         .map_err(|_| NotDurable::Failed)
 }
 
-/// Signs and verifies the event. The inner error says why there is nothing to record.
-async fn arrival(
+/// Builds the request that the provider would have sent, signs it and verifies it.
+async fn build_arrival(
     ingest: &Ingest,
     source: &Source,
     fetched: Fetched<'_>,
-) -> Result<Result<Arrival, Admission>, NotDurable> {
+) -> Result<Arrival, Skipped> {
     let url_key = source.url_key();
-    let target = format!(
-        "/in/{}{}",
-        source.name,
-        url_key
-            .map(|_| format!("/{KEY_REMOVED}"))
-            .unwrap_or_default()
-    );
+    let target = match url_key {
+        Some(_) => format!("/in/{}/{KEY_REMOVED}", source.name),
+        None => format!("/in/{}", source.name),
+    };
     let base = source.public_url.as_ref().unwrap_or(&ingest.listens_at);
     let url = format!("{base}{}", PathRules::restore(&target, url_key));
+
     let now = ingest.clock.now();
     let body = &*fetched.body;
     let mut headers = unsigned_headers(source, fetched.headers);
@@ -214,12 +240,10 @@ async fn arrival(
         .secrets()
         .iter()
         .find_map(|key| sign(&source.provider, &unsigned, key).ok());
-    headers.extend(
-        signature
-            .iter()
-            .flat_map(|added| added.iter())
-            .collect::<Vec<_>>(),
-    );
+    if let Some(signature) = &signature {
+        headers.extend(signature.iter());
+    }
+
     let request = Request {
         method: "POST",
         url: &url,
@@ -229,48 +253,57 @@ async fn arrival(
     let (events, secret) = match signature {
         // Only the provider has the key, as with PayPal. The connection to its API vouches for the event instead.
         None => (source.provider.claimed_events(&request), 0),
-        Some(_) => match ingest
-            .verify_with_secrets(source, &request, now, Instant::now())
-            .await
-        {
-            Ok(Authentic::Delivery {
-                verified, secret, ..
-            }) => (verified.into_events(), secret),
-            Ok(Authentic::Handshake(_)) => return Ok(Err(Admission::Handshake)),
-            Err(
-                NotAccepted::KeyUnavailable
-                | NotAccepted::NotOpened
-                | NotAccepted::NoMemory
-                | NotAccepted::Starting,
-            ) => {
-                return Err(NotDurable::Busy);
-            }
-            Err(why) => {
-                return Ok(Err(Admission::Refused(format!(
-                    "the source refuses it as `{}`",
-                    why.as_str()
-                ))));
-            }
-        },
+        Some(_) => verify(ingest, source, &request, now).await?,
     };
+
     // Under another id, the event would stay missing, and its webhook would run as well.
     let event = match <[_; 1]>::try_from(events) {
         Ok([event]) if event.dedup_key.as_deref() == Some(fetched.key) => event,
         _ => {
-            return Ok(Err(Admission::Refused(
+            return Err(Skipped::Rejected(
                 "it lacks the id under which the provider lists it".to_owned(),
-            )));
+            ));
         }
     };
+
     let wire = RawRequest::new("POST", &target, &headers, fetched.body);
-    let identified = (&source.provider, event, secret);
-    Ok(Ok(Arrival::fetched(
+    Ok(Arrival::fetched(
         ingest.clock.stamp(),
         source.name.clone(),
         wire,
-        identified,
+        &source.provider,
+        event,
+        secret,
         fetched.happened_at,
-    )))
+    ))
+}
+
+/// Verifies the request like a webhook. Returns its events, and the number of the secret that verified it.
+async fn verify(
+    ingest: &Ingest,
+    source: &Source,
+    request: &Request<'_>,
+    now: DateTime<Utc>,
+) -> Result<(Vec<Event>, i16), Skipped> {
+    let result = ingest
+        .verify_with_secrets(source, request, now, Instant::now())
+        .await;
+    match result {
+        Ok(Authentic::Delivery {
+            verified, secret, ..
+        }) => Ok((verified.into_events(), secret)),
+        Ok(Authentic::Handshake(_)) => Err(Skipped::Handshake),
+        Err(
+            NotAccepted::KeyUnavailable
+            | NotAccepted::NotOpened
+            | NotAccepted::NoMemory
+            | NotAccepted::Starting,
+        ) => Err(Skipped::RetryLater(NotDurable::Busy)),
+        Err(why) => Err(Skipped::Rejected(format!(
+            "the source refuses it as `{}`",
+            why.as_str()
+        ))),
+    }
 }
 
 /// Leaves out the headers that are true only of the webhook's own bytes. That includes signatures which hookgate does

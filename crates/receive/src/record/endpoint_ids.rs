@@ -1,14 +1,15 @@
-//! Remembers the ids under which endpoints' events are recorded, and finds or creates those that are missing.
+//! Caches the source id and subscription ids of each customer endpoint, and loads or creates those that are missing.
 //!
-//! The routing table has only the template. Ids change only if a backup is restored, or if a deleted endpoint's rows are
-//! removed and it is created again. Another endpoint may have them then, so the statement that records checks them.
+//! The routing table contains only templates, but an endpoint's rows need its own ids. These change only if a backup is
+//! restored, or if the endpoint is deleted and created again. Another endpoint may have the old ids by then, so the
+//! statement that records requests checks them.
 
 use std::collections::HashMap;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use hookgate_store::database::single_on;
 use hookgate_store::endpoint::EndpointState;
-use hookgate_store::registry::{RoutingTable, Subscription};
+use hookgate_store::registry::RoutingTable;
 use hookgate_store::sql::config::endpoints::EndpointRow;
 use hookgate_store::sql::config::sources::{self, OwnIds};
 use sqlx::{PgConnection, PgPool};
@@ -20,7 +21,7 @@ use crate::arrival::Arrival;
 pub(crate) struct EndpointIds(RwLock<HashMap<Box<str>, Arc<OwnIds>>>);
 
 impl EndpointIds {
-    /// Takes the ids from a row that was read anyway, which spares the endpoint's first event a query.
+    /// Caches the ids from a row that was read anyway, so that the endpoint's first event needs no query.
     pub(crate) fn learn(&self, row: &EndpointRow) {
         let subscriptions = row
             .parents
@@ -85,22 +86,12 @@ impl EndpointIds {
             }
             arrival.identify(ids);
         }
+
         if unknown.is_empty() {
             return Ok(());
         }
-        let mut single = single_on(pool, conn).await?;
-        let mut found = sources::own_ids(&mut single, &unknown).await?;
-        let (mut endpoints, mut parents) = (Vec::new(), Vec::new());
-        for (name, ids) in &found {
-            parents.extend(lacking(ids, name, table));
-            endpoints.resize(parents.len(), ids.source);
-        }
-        if !parents.is_empty() {
-            sources::subscribe_endpoints(&mut single, &endpoints, &parents).await?;
-            found = sources::own_ids(&mut single, &unknown).await?;
-        }
-        single.done().await?;
-        found.retain(|name, ids| lacking(ids, name, table).is_empty());
+
+        let found = load_ids(pool, conn, &unknown, table).await?;
         for arrival in arrivals {
             if let Some(ids) = found.get(&*arrival.source) {
                 let ids = Arc::new(ids.clone());
@@ -118,11 +109,36 @@ fn lacking(ids: &OwnIds, endpoint: &str, table: &RoutingTable) -> Vec<i32> {
         .declared(endpoint)
         .map(|template| table.on(template.id))
         .unwrap_or_default();
-    let is_lacking =
-        |parent: &&Arc<Subscription>| parent.active && ids.subscription(parent.id).is_none();
+
     of_template
         .iter()
-        .filter(is_lacking)
+        .filter(|parent| parent.active && ids.subscription(parent.id).is_none())
         .map(|parent| parent.id)
         .collect()
+}
+
+/// Reads the ids of these endpoints, and subscribes them to handlers that were added to their templates since. Leaves
+/// out any endpoint whose ids are still incomplete.
+async fn load_ids(
+    pool: &PgPool,
+    conn: &mut PgConnection,
+    names: &[String],
+    table: &RoutingTable,
+) -> sqlx::Result<HashMap<String, OwnIds>> {
+    let mut single = single_on(pool, conn).await?;
+    let mut found = sources::own_ids(&mut single, names).await?;
+
+    let (mut endpoints, mut parents) = (Vec::new(), Vec::new());
+    for (name, ids) in &found {
+        parents.extend(lacking(ids, name, table));
+        endpoints.resize(parents.len(), ids.source);
+    }
+    if !parents.is_empty() {
+        sources::subscribe_endpoints(&mut single, &endpoints, &parents).await?;
+        found = sources::own_ids(&mut single, names).await?;
+    }
+    single.done().await?;
+
+    found.retain(|name, ids| lacking(ids, name, table).is_empty());
+    Ok(found)
 }

@@ -1,4 +1,4 @@
-//! Acts on what a write has committed: tells the new requests' senders, passes the others on to `duplicates.rs`, and
+//! Runs after a batch is committed: completes the requests that were new, passes the others to `duplicates/`, and
 //! notifies the workers.
 
 use std::collections::{HashMap, HashSet};
@@ -21,18 +21,9 @@ use crate::response::Status;
 /// while the next batch is written.
 pub(crate) fn report(writer: &Arc<Writer>, batch: Vec<Pending>, written: &RecordedRows) {
     let table = writer.routing_table();
-    // This includes the deliveries without events.
-    let stored: HashSet<Uuid> = written.stored.iter().copied().collect();
-    let new_events = count(written.new.iter().map(|(delivery, _)| *delivery));
-    // A parked event is stored, but given to no handler.
-    let parked_events = count(
-        written
-            .repeats
-            .iter()
-            .filter(|repeat| repeat.parked)
-            .map(|repeat| repeat.delivery),
-    );
+    let summary = WriteSummary::new(written);
     note_repeats(&batch, &written.repeats);
+
     let mut known = Vec::new();
     for mut pending in batch {
         pending.arrival.apply_conditions(&table);
@@ -42,48 +33,75 @@ pub(crate) fn report(writer: &Arc<Writer>, batch: Vec<Pending>, written: &Record
             pending.answer(Err(NotDurable::Unstorable));
             continue;
         };
-        if stored.contains(&arrival.id) {
-            let is_parked = parked_events.get(&arrival.id) == Some(&arrival.events());
-            let status = if is_parked {
-                Status::Conflict
-            } else {
-                arrival.status(source, &table)
-            };
+
+        if summary.stored.contains(&arrival.id) {
             count_filtered(arrival, source, &table, written);
-            let delivery = arrival.id;
-            if new_events.get(&delivery).copied().unwrap_or(0) == arrival.receipts(source).count() {
-                let responder = if is_parked {
-                    None
-                } else {
-                    arrival.responder(source, &table)
-                };
-                pending.answer(Ok(Recorded {
-                    delivery,
-                    event: 0,
-                    status,
-                    responder,
-                }));
-                continue;
-            }
         }
-        if arrival.is_fetched() {
-            // Nobody sent it again, so it is no reason to revive a job, and its bytes are not compared.
-            let recorded = Recorded {
-                delivery: arrival.id,
-                event: 0,
-                status: Status::Duplicate,
-                responder: None,
-            };
-            pending.answer(Ok(recorded));
-            continue;
+
+        match summary.result(arrival, source, &table) {
+            Some(recorded) => pending.answer(Ok(recorded)),
+            None => known.push(pending),
         }
-        known.push(pending);
     }
     duplicates::look_up(writer, known);
+
     if written.has_queued {
         writer.wake.notify();
     } else if !written.taken.is_empty() {
         writer.wake.notify_in_passing();
+    }
+}
+
+/// What the insert did, indexed by delivery id.
+struct WriteSummary {
+    /// The deliveries that were stored, including those without events.
+    stored: HashSet<Uuid>,
+    new_events: HashMap<Uuid, usize>,
+    /// A parked event is stored, but given to no handler.
+    parked_events: HashMap<Uuid, usize>,
+}
+
+impl WriteSummary {
+    fn new(written: &RecordedRows) -> Self {
+        let parked = written.repeats.iter().filter(|repeat| repeat.parked);
+        Self {
+            stored: written.stored.iter().copied().collect(),
+            new_events: count(written.new.iter().map(|(delivery, _)| *delivery)),
+            parked_events: count(parked.map(|repeat| repeat.delivery)),
+        }
+    }
+
+    /// Returns the request's result, or `None` if it has known events that must be compared with their receipts.
+    fn result(
+        &self,
+        arrival: &Arrival,
+        source: &RoutedSource,
+        table: &RoutingTable,
+    ) -> Option<Recorded> {
+        let new_events = self.new_events.get(&arrival.id).copied().unwrap_or(0);
+        let is_new = self.stored.contains(&arrival.id) && new_events == arrival.events();
+        let is_parked = self.parked_events.get(&arrival.id) == Some(&arrival.events());
+
+        let (status, responder) = if is_new && is_parked {
+            (Status::Conflict, None)
+        } else if is_new {
+            (
+                arrival.status(source, table),
+                arrival.responder(source, table),
+            )
+        } else if arrival.is_fetched() {
+            // Nobody resent this event, so it requeues no job, and its bytes are not compared.
+            (Status::Duplicate, None)
+        } else {
+            return None;
+        };
+
+        Some(Recorded {
+            delivery: arrival.id,
+            event: 0,
+            status,
+            responder,
+        })
     }
 }
 
@@ -97,12 +115,14 @@ fn count_filtered(
     if arrival.kept_from(|_| true).next().is_none() {
         return;
     }
+
     let new: HashSet<i32> = written
         .new
         .iter()
         .filter(|(id, _)| *id == arrival.id)
         .map(|(_, event)| *event)
         .collect();
+
     for kept_from in arrival.kept_from(|event| new.contains(&event)) {
         if let Some(subscription) = table
             .on(source.id)
@@ -121,10 +141,12 @@ fn note_repeats(batch: &[Pending], repeats: &[Repeat]) {
     if repeats.is_empty() {
         return;
     }
+
     let sources: HashMap<Uuid, &str> = batch
         .iter()
         .map(|Pending { arrival, .. }| (arrival.id, &*arrival.source))
         .collect();
+
     for Repeat {
         delivery,
         first,
@@ -144,6 +166,7 @@ fn note_repeats(batch: &[Pending], repeats: &[Repeat]) {
             );
             continue;
         }
+
         metrics::counter!(telemetry::REPEATS, "source" => declared_name(source).to_owned(), "held" => parked.to_string()).increment(1);
         if *parked {
             tracing::warn!(

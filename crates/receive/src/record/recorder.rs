@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::sync::{Mutex, Semaphore};
+use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
+use tokio::task::JoinSet;
 
 use crate::arrival::Arrival;
 use crate::limits::body::Memory;
@@ -39,39 +40,21 @@ struct ArrivalQueue {
     bytes: Arc<Semaphore>,
 }
 
+/// A queue's memory budget has one permit for this many bytes.
 const PAGE: usize = 1024;
 
 impl Recorder {
     /// Starts the writers. Once every clone of the recorder is dropped, they write the queued arrivals and exit.
-    pub fn start(settings: &Settings, writer: Arc<Writer>) -> (Self, tokio::task::JoinSet<()>) {
-        let mut tasks = tokio::task::JoinSet::new();
-        let mut served_by = |writers| {
-            let (pending, batches) = batcher::queue(settings.queue, settings.batch);
-            let batches = Arc::new(Mutex::new(batches));
-            for _ in 0..writers {
-                tasks.spawn(run(
-                    Arc::clone(&batches),
-                    Arc::clone(&writer),
-                    settings.batch_bytes,
-                ));
-            }
-            ArrivalQueue {
-                pending,
-                bytes: Arc::new(Semaphore::new(settings.queue_bytes.div_ceil(PAGE))),
-            }
+    pub fn start(settings: &Settings, writer: Arc<Writer>) -> (Self, JoinSet<()>) {
+        let mut tasks = JoinSet::new();
+        let recorder = Self {
+            small: ArrivalQueue::start(settings, &writer, settings.writers, &mut tasks),
+            large: ArrivalQueue::start(settings, &writer, 1, &mut tasks),
+            large_from: settings.batch_bytes,
+            timeout: settings.timeout,
+            writer,
         };
-        let small = served_by(settings.writers);
-        let large = served_by(1);
-        (
-            Self {
-                small,
-                large,
-                large_from: settings.batch_bytes,
-                timeout: settings.timeout,
-                writer,
-            },
-            tasks,
-        )
+        (recorder, tasks)
     }
 
     /// Whether this request goes to the separate queue for large requests. That queue has only one writer, so a timeout
@@ -89,23 +72,20 @@ impl Recorder {
         if !self.writer.startup.is_complete() {
             return Err(NotDurable::Failed);
         }
+
         let mut arrival = arrival.into();
         arrival
             .prepare(&self.writer.routing_table(), &self.writer.data_keys)
             .map_err(|_| NotDurable::Failed)?;
+
         let is_large = self.is_large(&arrival);
         let queue = if is_large { &self.large } else { &self.small };
-        let pages = u32::try_from(arrival.size().div_ceil(PAGE)).map_err(|_| NotDurable::Busy)?;
-        let bytes = Arc::clone(&queue.bytes)
-            .try_acquire_many_owned(pages)
-            .map_err(|_| NotDurable::Busy)?;
+        let bytes = queue.reserve(arrival.size())?;
+
         let (pending, answered) = Pending::new(arrival, Some((bytes, memory)));
         let timed_out = Arc::clone(&pending.timed_out);
-        let counted = || {
-            metrics::gauge!(telemetry::RECORDER_QUEUE).increment(1);
-            pending
-        };
-        queue.pending.push(counted).map_err(|_| NotDurable::Busy)?;
+        queue.push(pending)?;
+
         match tokio::time::timeout(self.timeout, answered).await {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(_)) => Err(NotDurable::Failed),
@@ -120,6 +100,50 @@ impl Recorder {
     }
 }
 
+impl ArrivalQueue {
+    /// Creates a queue, and spawns `writers` tasks that take batches from it.
+    fn start(
+        settings: &Settings,
+        writer: &Arc<Writer>,
+        writers: usize,
+        tasks: &mut JoinSet<()>,
+    ) -> Self {
+        let (pending, batches) = batcher::queue(settings.queue, settings.batch);
+        let batches = Arc::new(Mutex::new(batches));
+
+        for _ in 0..writers {
+            tasks.spawn(run(
+                Arc::clone(&batches),
+                Arc::clone(writer),
+                settings.batch_bytes,
+            ));
+        }
+
+        Self {
+            pending,
+            bytes: Arc::new(Semaphore::new(settings.queue_bytes.div_ceil(PAGE))),
+        }
+    }
+
+    /// Reserves `size` bytes of the queue's memory budget, without waiting.
+    fn reserve(&self, size: usize) -> Result<OwnedSemaphorePermit, NotDurable> {
+        let pages = u32::try_from(size.div_ceil(PAGE)).map_err(|_| NotDurable::Busy)?;
+        Arc::clone(&self.bytes)
+            .try_acquire_many_owned(pages)
+            .map_err(|_| NotDurable::Busy)
+    }
+
+    fn push(&self, pending: Pending) -> Result<(), NotDurable> {
+        // The closure runs only if the queue has room.
+        let pushed = self.pending.push(|| {
+            metrics::gauge!(telemetry::RECORDER_QUEUE).increment(1);
+            pending
+        });
+        pushed.map_err(|_| NotDurable::Busy)
+    }
+}
+
+/// A writer task. It exits when the queue is closed and empty.
 async fn run(batches: Arc<Mutex<Batches<Pending>>>, writer: Arc<Writer>, batch_bytes: usize) {
     loop {
         // Only the writer that holds the lock waits for new requests. The other writers are writing a batch or waiting
@@ -131,19 +155,29 @@ async fn run(batches: Arc<Mutex<Batches<Pending>>>, writer: Arc<Writer>, batch_b
         queue.top_up(&mut taken).await;
         drop(queue);
         metrics::gauge!(telemetry::RECORDER_QUEUE).decrement(taken.len() as f64);
-        loop {
-            // Drop requests that have already timed out, so that no connection is acquired just for them.
-            taken.retain(|pending| !pending.has_timed_out());
-            if taken.is_empty() {
-                break;
-            }
-            let rest = taken.split_off(fitting(
-                taken.iter().map(|pending| pending.arrival.size()),
-                batch_bytes,
-            ));
-            metrics::histogram!(telemetry::RECORD_BATCH_SIZE).record(taken.len() as f64);
-            writer.write(std::mem::replace(&mut taken, rest)).await;
+
+        write_in_batches(&writer, taken, batch_bytes).await;
+    }
+}
+
+/// Writes the requests in order, in batches of at most `batch_bytes`.
+async fn write_in_batches(writer: &Arc<Writer>, mut batch: Vec<Pending>, batch_bytes: usize) {
+    loop {
+        // Drop requests that have already timed out, so that no connection is acquired just for them.
+        batch.retain(|pending| !pending.has_timed_out());
+        if batch.is_empty() {
+            return;
         }
+
+        let count = fitting(
+            batch.iter().map(|pending| pending.arrival.size()),
+            batch_bytes,
+        );
+        let rest = batch.split_off(count);
+
+        metrics::histogram!(telemetry::RECORD_BATCH_SIZE).record(batch.len() as f64);
+        writer.write(batch).await;
+        batch = rest;
     }
 }
 

@@ -17,8 +17,8 @@ use hookgate_store::database::{
 use hookgate_store::offer::STALE;
 use hookgate_store::outage;
 use hookgate_store::registry::{self, RoutingTable};
-use hookgate_store::sql::record::{self as store, NewRows, RecordedRows};
-use hookgate_store::sql::requests::receipts::of_objects;
+use hookgate_store::sql::record::{self as store, NewRows, Offer, RecordedRows};
+use hookgate_store::sql::requests::receipts::of_objects::{self, ObjectReceipt};
 use hookgate_store::sql::retention::scope;
 use hookgate_store::wake::Wake;
 use hookgate_telemetry as telemetry;
@@ -166,57 +166,45 @@ impl Writer {
     ///   try did commit, the stored receipts contain these delivery ids, and nothing is recorded twice.
     pub async fn write(self: &Arc<Self>, batch: Vec<Pending>) {
         if !self.startup.is_complete() {
-            return batch
-                .into_iter()
-                .for_each(|pending| pending.answer(Err(NotDurable::Failed)));
+            return fail_all(batch, NotDurable::Failed);
         }
+
         // A stack of batches still to be written, since halves may be halved again.
         let mut todo = vec![(batch, Tries::default())];
-        while let Some((mut batch, tries)) = todo.pop() {
-            match self.try_write(&mut batch, tries).await {
+        while let Some((mut batch, mut tries)) = todo.pop() {
+            let error = match self.try_write(&mut batch, tries).await {
                 Ok(mut written) => {
                     // The first try may have queued the jobs.
                     written.has_queued |= tries.again;
                     outcome::report(self, batch, &written);
+                    continue;
                 }
-                Err(error) => match ErrorClass::from_error(&error) {
-                    Some(ErrorClass::NoPartition) if !tries.partitions => {
-                        outage::noted(
-                            "partitions",
-                            &with_ingest_timeout(partition_creation::ensure(&self.pool)).await,
-                        );
-                        todo.push((
-                            batch,
-                            Tries {
-                                partitions: true,
-                                ..tries
-                            },
-                        ));
-                    }
-                    Some(class) if class.is_caused_by_value() && batch.len() > 1 => {
-                        let mut first = batch;
-                        let second = first.split_off(first.len() / 2);
-                        todo.push((second, tries));
-                        todo.push((first, tries));
-                    }
-                    Some(class) if class.is_caused_by_value() => self.refuse(batch, &error),
-                    // An unknown error counts as a server failure, so the batch is not split to search for a bad row.
-                    class if class != Some(ErrorClass::NoPartition) && !tries.again => {
-                        todo.push((
-                            batch,
-                            Tries {
-                                again: true,
-                                ..tries
-                            },
-                        ));
-                    }
-                    _ => {
-                        // Also fail the batches that are still in `todo`. They hold later requests, which must not be
-                        // recorded first: this batch may still be saved in the intake log and recorded from there.
-                        let rest = todo.drain(..).flat_map(|(rest, _)| rest);
-                        return self.give_up(batch.into_iter().chain(rest), &error);
-                    }
-                },
+                Err(error) => error,
+            };
+
+            match Recovery::choose(&error, batch.len(), tries) {
+                Recovery::CreatePartitions => {
+                    let created = with_ingest_timeout(partition_creation::ensure(&self.pool)).await;
+                    outage::noted("partitions", &created);
+                    tries.partitions = true;
+                    todo.push((batch, tries));
+                }
+                Recovery::Split => {
+                    let second_half = batch.split_off(batch.len() / 2);
+                    todo.push((second_half, tries));
+                    todo.push((batch, tries));
+                }
+                Recovery::Reject => self.refuse(batch, &error),
+                Recovery::Retry => {
+                    tries.again = true;
+                    todo.push((batch, tries));
+                }
+                Recovery::GiveUp => {
+                    // Also fail the batches that are still in `todo`. They hold later requests, which must not be
+                    // recorded first: this batch may still be saved in the intake log and recorded from there.
+                    let rest = todo.drain(..).flat_map(|(rest, _)| rest);
+                    return self.give_up(batch.into_iter().chain(rest), &error);
+                }
             }
         }
     }
@@ -228,9 +216,7 @@ impl Writer {
             error = without_rows(error),
             "record.refused: the database can't store the content of a request"
         );
-        culprit
-            .into_iter()
-            .for_each(|pending| pending.answer(Err(NotDurable::Unstorable)));
+        fail_all(culprit, NotDurable::Unstorable);
     }
 
     /// Fails all these requests after a database failure, and marks the gateway as not ready.
@@ -238,7 +224,7 @@ impl Writer {
         count_failure(error);
         outage::failed("record", error);
         self.recording.failed();
-        all.for_each(|pending| pending.answer(Err(NotDurable::Failed)));
+        fail_all(all, NotDurable::Failed);
     }
 
     /// Writes one batch of requests. If the cached registry turns out to be outdated, reloads it and writes the batch
@@ -254,78 +240,84 @@ impl Writer {
             } else {
                 acquire(&self.pool).await?
             };
+
             // Acquiring a connection may have taken seconds. Skip requests that timed out meanwhile. Their senders got
             // an error and may already have sent newer events, so a late write could put an older event behind a newer
             // one.
             pending.retain(|pending| !pending.has_timed_out());
+
             let table = self.routing_table();
-            let placed = with_ingest_timeout(self.look_up(&mut conn, pending, &table)).await;
-            let mut batch = NewRows::default();
-            let mut former = Vec::new();
-            for pending in &mut *pending {
-                pending.arrival.apply_conditions(&table);
-            }
-            for pending in &*pending {
-                if let Some(source) = pending.arrival.routed_by(&table) {
-                    pending.arrival.push_into(&mut batch, source, &table);
-                    former.extend(
-                        pending
-                            .arrival
-                            .object_receipts(pending.arrival.source_id(source)),
-                    );
-                }
-            }
+            let looked_up = with_ingest_timeout(self.look_up(&mut conn, pending, &table)).await;
+            let rows = BatchRows::build(pending, &table);
+
+            // If this process has a worker with free slots, the insert also claims jobs for it.
             let taker = self
                 .wake
                 .taker()
                 .filter(|_| !self.is_slow.load(Ordering::Relaxed));
-            let reservation = taker.and_then(|worker| worker.reserve(&batch, &table));
+            let reservation = taker.and_then(|worker| worker.reserve(&rows.new, &table));
             let offer = reservation.as_ref().map(|reservation| reservation.offer());
+
             let started = Instant::now();
-            let outcome = with_ingest_timeout(async {
-                placed?;
-                let mut single = single_on(&self.pool, &mut conn).await?;
-                let examined = self.replication.examine(&mut single).await?;
-                of_objects::carry_over(&mut single, &former, self.oldest_receipt()).await?;
-                let written = store::record(&mut single, table.generation, &batch, offer).await?;
-                single.done().await?;
-                self.replication
-                    .confirm(&self.pool, &mut conn, examined)
-                    .await?;
-                Ok(written)
-            })
-            .await;
+            let outcome = match looked_up {
+                Ok(()) => with_ingest_timeout(self.insert(&mut conn, &rows, &table, offer)).await,
+                Err(error) => Err(error),
+            };
             self.is_slow
                 .store(started.elapsed() > STALE, Ordering::Relaxed);
+
             match &outcome {
-                // The generation also stands for the server's run and the database's files.
+                // An unchanged generation also proves that the database was not restarted or replaced.
                 Ok(written) if written.generation == table.generation => vouch(conn),
                 _ => give_back(conn, &outcome),
             }
+
             let written = outcome?;
             if let Some(reservation) = reservation {
-                reservation.start(&batch, &table, &written);
+                reservation.start(&rows.new, &table, &written);
             }
+
             outage::went_well("record");
             self.recording.worked();
             metrics::histogram!(telemetry::RECORD_SECONDS).record(started.elapsed());
             self.clock.correct(written.at, started.elapsed());
+
             if written.generation == table.generation {
-                written
-                    .stored
-                    .last()
-                    .into_iter()
-                    .for_each(|delivery| self.continuity.note_recorded(*delivery));
-                self.wake.hint(batch.jobs.iter().map(store::NewJob::queue));
+                if let Some(delivery) = written.stored.last() {
+                    self.continuity.note_recorded(*delivery);
+                }
+                self.wake
+                    .hint(rows.new.jobs.iter().map(store::NewJob::queue));
                 return Ok(written);
             }
+
+            // Nothing was inserted, because the routing table or the ids of an endpoint were outdated.
             if written.generation == store::OTHER_IDS {
-                pending
-                    .iter_mut()
-                    .for_each(|pending| self.endpoint_ids.forget(&mut pending.arrival));
+                for pending in &mut *pending {
+                    self.endpoint_ids.forget(&mut pending.arrival);
+                }
             }
             self.reload_routing_table().await?;
         }
+    }
+
+    /// Inserts the rows, commits, and waits for a standby's confirmation if that is required.
+    async fn insert(
+        &self,
+        conn: &mut PgConnection,
+        rows: &BatchRows<'_>,
+        table: &RoutingTable,
+        offer: Option<&Offer>,
+    ) -> sqlx::Result<RecordedRows> {
+        let mut single = single_on(&self.pool, conn).await?;
+        let examined = self.replication.examine(&mut single).await?;
+
+        of_objects::carry_over(&mut single, &rows.legacy_receipts, self.oldest_receipt()).await?;
+        let written = store::record(&mut single, table.generation, &rows.new, offer).await?;
+        single.done().await?;
+
+        self.replication.confirm(&self.pool, conn, examined).await?;
+        Ok(written)
     }
 
     /// Looks up the ids of endpoints, and what decides the places of late requests. Usually nothing needs a query.
@@ -339,6 +331,7 @@ impl Writer {
             .iter_mut()
             .map(|pending| &mut *pending.arrival)
             .collect();
+
         self.endpoint_ids
             .identify(&self.pool, conn, &mut arrivals, table)
             .await?;
@@ -367,6 +360,39 @@ impl Writer {
     }
 }
 
+/// The rows for a batch of requests. They borrow the requests' bodies.
+#[derive(Default)]
+struct BatchRows<'a> {
+    new: NewRows<'a>,
+    /// Receipts that earlier releases may have stored for the same events, under other keys.
+    legacy_receipts: Vec<ObjectReceipt<'a>>,
+}
+
+impl<'a> BatchRows<'a> {
+    /// Applies the handlers' filters and builds the rows. A request whose source is unknown gets none.
+    fn build(batch: &'a mut [Pending], table: &'a RoutingTable) -> Self {
+        let mut rows = Self::default();
+        for Pending { arrival, .. } in batch {
+            arrival.apply_conditions(table);
+            let Some(source) = arrival.routed_by(table) else {
+                continue;
+            };
+
+            arrival.push_into(&mut rows.new, source, table);
+            let source_id = arrival.source_id(source);
+            rows.legacy_receipts
+                .extend(arrival.object_receipts(source_id));
+        }
+        rows
+    }
+}
+
+fn fail_all(batch: impl IntoIterator<Item = Pending>, error: NotDurable) {
+    for pending in batch {
+        pending.answer(Err(error));
+    }
+}
+
 fn count_failure(error: &sqlx::Error) {
     let class = error
         .as_database_error()
@@ -378,6 +404,33 @@ fn count_failure(error: &sqlx::Error) {
 /// The recovery steps that were already tried after a batch failed to be written.
 #[derive(Debug, Clone, Copy, Default)]
 struct Tries {
+    /// The batch was retried on another connection.
     again: bool,
+    /// Missing partitions were created.
     partitions: bool,
+}
+
+/// What to do after a batch failed to be written.
+enum Recovery {
+    CreatePartitions,
+    /// A request has data that the database can't store. Write each half separately to find it.
+    Split,
+    /// The batch consists of that request alone.
+    Reject,
+    Retry,
+    GiveUp,
+}
+
+impl Recovery {
+    fn choose(error: &sqlx::Error, batch_size: usize, tries: Tries) -> Self {
+        match ErrorClass::from_error(error) {
+            Some(ErrorClass::NoPartition) if tries.partitions => Self::GiveUp,
+            Some(ErrorClass::NoPartition) => Self::CreatePartitions,
+            Some(class) if class.is_caused_by_value() && batch_size > 1 => Self::Split,
+            Some(class) if class.is_caused_by_value() => Self::Reject,
+            // An unknown error counts as a server failure, so the batch is not split to search for a bad row.
+            _ if tries.again => Self::GiveUp,
+            _ => Self::Retry,
+        }
+    }
 }

@@ -1,4 +1,4 @@
-//! Takes a verified request: has it stored, and then acknowledges it.
+//! Stores a verified request, and then acknowledges it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -10,10 +10,11 @@ use tokio::time::Instant;
 use crate::arrival::{Arrival, RawRequest, Verification};
 use crate::limits::body::Memory;
 use crate::observe::request_spans::Spans;
+use crate::request::{Handled, SourceRequest};
 use crate::response;
 use crate::response::from_handler;
 use crate::response::slack_modal;
-use crate::{Answered, Ingest, SourceRequest, command};
+use crate::{Ingest, command};
 
 impl Ingest {
     /// Hands a verified request to the intake, and responds once it is durable. The two limits here count only verified
@@ -24,19 +25,18 @@ impl Ingest {
         body: Bytes,
         memory: Memory,
         verification: Verification<'_>,
-    ) -> Answered {
+    ) -> Handled {
         let source = call.source;
         if hops::hop_count(call.headers.iter()) >= hops::MAX_HOPS {
             self.circles.raise(&source.name);
             return self.refuse(call, response::loop_detected(), "circle", body.len());
         }
-        source
-            .heard_ms
-            .store(self.clock.now().timestamp_millis(), Ordering::Relaxed);
-        if let Some(Err(wait)) = source
-            .deliveries
-            .as_ref()
-            .map(|pace| pace.take(Instant::now()))
+
+        let now_ms = self.clock.now().timestamp_millis();
+        source.heard_ms.store(now_ms, Ordering::Relaxed);
+
+        if let Some(limiter) = &source.deliveries
+            && let Err(wait) = limiter.take(Instant::now())
         {
             // Released from the quarantine, a tool's call would run without the approval that the tool asks for.
             if command::ForTool::called(call.parts).is_none() {
@@ -44,6 +44,7 @@ impl Ingest {
             }
             return self.refuse(call, response::too_many(wait), "rate", body.len());
         }
+
         if source.provider.takes_commands() {
             return Box::pin(command::post(self, call, body, memory, verification)).await;
         }
@@ -58,20 +59,19 @@ impl Ingest {
         spans.recorded(&recorded);
 
         let Ok(recorded) = recorded else {
-            return (response::retry_later(), "not_durable");
+            return Handled::new(response::retry_later(), "not_durable");
         };
+
         if is_modal && !source.has_custom_reply {
-            return (
-                Box::pin(self.respond_to_modal(call, &recorded)).await,
-                recorded.status.as_str(),
-            );
+            let response = Box::pin(self.respond_to_modal(call, &recorded)).await;
+            return Handled::new(response, recorded.status.as_str());
         }
 
         let response = match from_handler::await_answer(&self.answers, call, &recorded).await {
             Some(answer) => response::handler_response(&recorded, &answer),
             None => response::recorded(&recorded, &source.acknowledgement),
         };
-        (response, recorded.status.as_str())
+        Handled::new(response, recorded.status.as_str())
     }
 
     pub(crate) fn build_arrival(

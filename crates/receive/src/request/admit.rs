@@ -4,23 +4,23 @@ use axum::body::Body;
 use hookgate_providers::Coding;
 use tokio::time::Instant;
 
+use crate::request::{Handled, SourceRequest};
 use crate::response;
-use crate::{Answered, Ingest, SourceRequest, command};
+use crate::{Ingest, command};
 
 impl Ingest {
     /// Reads the request's body if the sender's rate, the method and the coding allow it, and passes it on.
-    pub(crate) async fn admit(&self, call: &SourceRequest<'_>, body: Body) -> Answered {
+    pub(crate) async fn admit(&self, call: &SourceRequest<'_>, body: Body) -> Handled {
         let SourceRequest { source, parts, .. } = call;
-        // A tool's call was counted when its caller was admitted.
-        let peers = source
-            .peers
-            .as_ref()
-            .filter(|_| command::ForTool::called(parts).is_none());
-        if let Some(Err(wait)) =
-            peers.map(|peers| peers.take(call.origin.client.into(), Instant::now()))
+
+        // A tool call was already counted when its caller was admitted.
+        if let Some(limiter) = &source.peers
+            && command::ForTool::called(parts).is_none()
+            && let Err(wait) = limiter.take(call.origin.client.into(), Instant::now())
         {
             return self.refuse(call, response::too_many(wait), "peer_rate", 0);
         }
+
         if !source.methods.contains(&parts.method.as_str()) {
             return self.refuse(
                 call,
@@ -29,12 +29,15 @@ impl Ingest {
                 0,
             );
         }
+
         if source.provider.takes_commands() && parts.method != http::Method::POST {
             return Box::pin(command::get(self, call)).await;
         }
+
         if Coding::of(&call.headers).is_none() {
             return self.refuse(call, response::unknown_coding(), "unknown_coding", 0);
         }
+
         match self.limits.read(parts, body, source.max_body).await {
             Ok((body, memory)) => self.verify(call, body, memory).await,
             Err(why) => self.refuse(call, response::body_error(why), why.as_str(), 0),

@@ -9,3 +9,188 @@ pub(crate) mod handshake;
 mod lookup;
 mod reject;
 pub(crate) mod verify;
+
+use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
+
+use axum::body::Body;
+use axum::extract::{ConnectInfo, Request, State};
+use axum::response::Response;
+use chrono::{DateTime, Utc};
+use hookgate_providers::Headers;
+use http::request::Parts;
+use tokio::time::Instant;
+use tracing::Instrument;
+
+use crate::observe::request_metrics;
+use crate::sources::directory::Absent;
+use crate::sources::path::Address;
+use crate::sources::source::{Declared, Source};
+use crate::{Ingest, command, response};
+use forwarded::Origin;
+use lookup::Found;
+
+/// Handles one webhook request and returns its response.
+///
+/// This future must stay small, because it is part of the connection's future and is copied for each request. The
+/// futures of rarely used branches, here and in the functions that this one calls, are therefore boxed.
+pub(crate) async fn receive(
+    State(ingest): State<Arc<Ingest>>,
+    ConnectInfo(peer): ConnectInfo<SocketAddr>,
+    request: Request,
+) -> Response {
+    let started = Instant::now();
+    let (parts, body) = request.into_parts();
+    let (declared, handled) = ingest.handle(peer, started, &parts, body).await;
+
+    let mut response = handled.response;
+    if parts.method == http::Method::HEAD {
+        *response.body_mut() = Body::empty();
+    }
+
+    let metrics = declared
+        .as_ref()
+        .map_or(&*request_metrics::UNKNOWN, |declared| &declared.metrics);
+    metrics.note(handled.outcome, started.elapsed());
+    response
+}
+
+/// The result of handling a request.
+pub(crate) struct Handled {
+    pub(crate) response: Response,
+    /// The label for metrics and operators, such as `accepted` or `rate`.
+    pub(crate) outcome: &'static str,
+}
+
+impl Handled {
+    pub(crate) fn new(response: Response, outcome: &'static str) -> Self {
+        Self { response, outcome }
+    }
+}
+
+/// A request that is addressed to a configured source.
+pub(crate) struct SourceRequest<'r> {
+    pub(crate) source: &'r Source,
+    pub(crate) parts: &'r Parts,
+    pub(crate) headers: Headers,
+    pub(crate) origin: Origin,
+    /// The request target as received.
+    pub(crate) target: &'r str,
+    /// The request target to store: as received, without the source's URL key.
+    pub(crate) kept_target: String,
+    /// The time at which the request's headers were received.
+    pub(crate) started: Instant,
+    /// The request's timestamp in the quarantine. Set only if the request was queued for the quarantine.
+    pub(crate) kept_at: OnceLock<DateTime<Utc>>,
+}
+
+impl Ingest {
+    pub(crate) fn headers_and_origin(&self, peer: SocketAddr, parts: &Parts) -> (Headers, Origin) {
+        // hyper has already lower-cased the names, and grouped the values of a repeated header.
+        let headers: Headers = parts
+            .headers
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_bytes()))
+            .collect();
+
+        let host = parts.uri.authority().map(|authority| authority.as_str());
+        let host = host.or_else(|| {
+            headers
+                .single("host")
+                .ok()
+                .flatten()
+                .and_then(|host| std::str::from_utf8(host).ok())
+        });
+
+        let mut origin = forwarded::origin(peer, &headers, host, &self.trusted_proxies);
+        if let Some(name) = &self.sender_header {
+            origin.take_sender(name, peer, &headers, &self.trusted_proxies);
+        }
+        (headers, origin)
+    }
+
+    /// Finds the request's source, checks the sender's address and the path, and passes the request to `admit`.
+    /// Also returns the settings of the source or template that the path names, which label the metrics.
+    async fn handle(
+        &self,
+        peer: SocketAddr,
+        started: Instant,
+        parts: &Parts,
+        body: Body,
+    ) -> (Option<Arc<Declared>>, Handled) {
+        let (headers, origin) = self.headers_and_origin(peer, parts);
+        let target = parts
+            .uri
+            .path_and_query()
+            .map_or("/", |target| target.as_str());
+
+        // Check the path first, so that no source's limits are spent on a request to an unknown path.
+        let Some(address) = Address::of(parts.uri.path()) else {
+            return self.refuse_absent("", Absent::Unknown, &origin);
+        };
+        let Found {
+            source,
+            kept_target,
+        } = match self.look_up(address, target, &origin, started).await {
+            Ok(found) => found,
+            Err(why) => {
+                let (template, rejected) = self.refuse_absent(address.name, why, &origin);
+                Box::pin(self.look_at_stray(peer, parts, body, template.is_none())).await;
+                return (template, rejected);
+            }
+        };
+
+        let is_allowed = source.is_open_to(&origin);
+        let (kept_target, rejection) = match kept_target {
+            _ if !is_allowed => (String::new(), Some("address_not_allowed")),
+            Err(error) => (String::new(), Some(error.as_str())),
+            Ok(kept_target) => (kept_target, None),
+        };
+        let call = SourceRequest {
+            source: &source,
+            parts,
+            headers,
+            origin,
+            target,
+            kept_target,
+            started,
+            kept_at: OnceLock::new(),
+        };
+
+        let mut handled = match rejection {
+            None => {
+                let span = tracing::error_span!(target: "hookgate::receive", "request", source = %source.name);
+                self.admit(&call, body).instrument(span).await
+            }
+            Some(reason) => {
+                // A request to an endpoint's old URL is not misdirected, because that URL was revoked on purpose.
+                let may_be_misdirected = is_allowed && !source.is_endpoint();
+                Box::pin(self.look_at_stray(peer, parts, body, may_be_misdirected)).await;
+
+                // The sender gets the same 404 as for an unknown source. The operator sees the reason.
+                self.refuse(&call, response::unknown_source(), reason, 0)
+            }
+        };
+
+        if source.provider.takes_commands() {
+            handled.response = command::refusals::as_problem(handled.response);
+        }
+        (Some(Arc::clone(&source.declared)), handled)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_future_of_a_request_is_small() {
+        fn size<'a, F: Future>(
+            _: impl FnOnce(&'a Ingest, SocketAddr, Instant, &'a Parts, Body) -> F,
+        ) -> usize {
+            size_of::<F>()
+        }
+        let size = size(Ingest::handle);
+        assert!(size < 4096, "{size} bytes are copied for each request");
+    }
+}

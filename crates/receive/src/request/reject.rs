@@ -1,12 +1,13 @@
-//! What any step does when it refuses a request: it tells the operator why, and may keep the request.
+//! Rejects a request: logs the reason for operators, and may store the request in the quarantine.
 
 use axum::response::Response;
 use bytes::Bytes;
 
+use crate::Ingest;
 use crate::arrival::RawRequest;
 use crate::rejected::quarantine::RefusedRequest;
 use crate::rejected::sender::Sender;
-use crate::{Answered, Ingest, SourceRequest};
+use crate::request::{Handled, SourceRequest};
 
 impl Ingest {
     /// Queues a refused request for storage, so that operators can inspect it. Never waits: if the quarantine is full,
@@ -26,9 +27,9 @@ impl Ingest {
             ..
         } = call;
         self.quarantine.keep(source, headers, body.len(), || {
-            let stamp = self.clock.stamp();
+            let (id, now) = self.clock.stamp();
             RefusedRequest {
-                stamp: (stamp.0, *call.kept_at.get_or_init(|| stamp.1)),
+                stamp: (id, *call.kept_at.get_or_init(|| now)),
                 reason: why,
                 sender: Sender::of(
                     &source.provider,
@@ -52,9 +53,10 @@ impl Ingest {
         response: Response,
         why: &'static str,
         read: usize,
-    ) -> Answered {
+    ) -> Handled {
         let names = call.headers.iter().map(|(name, _)| name);
         let client = Some(call.origin.client);
+
         // If the request was quarantined, log the refusal with the timestamp that the quarantine stores. When an
         // operator releases the request, `Refusals::released` finds the log entry by that timestamp.
         let at = call
@@ -63,6 +65,7 @@ impl Ingest {
             .copied()
             .unwrap_or_else(|| self.clock.now());
         let is_kept = call.kept_at.get().is_some();
+
         self.refusals.note_as(
             Some(&call.source.name),
             (why, is_kept),
@@ -71,10 +74,11 @@ impl Ingest {
             read as u64,
             names,
         );
+
         if !is_kept && may_lose_event(call, why) {
             self.refusals.not_kept(&call.source.name, why, at);
         }
-        (response, why)
+        Handled::new(response, why)
     }
 }
 

@@ -10,14 +10,15 @@ use hookgate_base::unpack::{self, Packed};
 use hookgate_providers::{KeyRequest, Keys, Reject, Reply, Request, Verdict, Verified};
 use tokio::time::Instant;
 
+use crate::Ingest;
 use crate::arrival::Verification;
 use crate::credentials::public_keys::{KeyStore, Unavailable};
 use crate::credentials::secrets::Live;
 use crate::limits::body::{BodyError, BodyLimits, Memory};
 use crate::request::handshake::{self, HandshakeOutcome};
+use crate::request::{Handled, SourceRequest};
 use crate::response;
 use crate::sources::source::Source;
-use crate::{Answered, Ingest, SourceRequest};
 
 /// The maximum number of key lookups for one request. Fetching an access token for a key server counts as a separate
 /// lookup.
@@ -111,7 +112,7 @@ impl Ingest {
         call: &SourceRequest<'_>,
         body: Bytes,
         memory: Memory,
-    ) -> Answered {
+    ) -> Handled {
         let source = call.source;
         let base = source
             .public_url
@@ -125,6 +126,7 @@ impl Ingest {
             headers: &call.headers,
             body: &body,
         };
+
         match self
             .verify_with_secrets(source, &request, self.clock.now(), call.started)
             .await
@@ -138,11 +140,13 @@ impl Ingest {
                 if let Some(usage_id) = usage_id {
                     self.uses.note(&source.name, usage_id, self.clock.now());
                 }
+
                 let verification = Verification {
                     provider: &source.provider,
                     verified,
                     secret,
                 };
+                // Reading a compressed body takes CPU time, which must not block other requests.
                 unpack::poll_blocking_if(
                     unpacked.is_some(),
                     pin!(self.accept(call, body, memory, verification)),
@@ -161,7 +165,7 @@ impl Ingest {
         call: &SourceRequest<'_>,
         body: &Bytes,
         reply: Reply,
-    ) -> Answered {
+    ) -> Handled {
         if reply.offers.is_some() && !self.writer.startup.is_complete() {
             return self.refuse(
                 call,
@@ -170,15 +174,17 @@ impl Ingest {
                 body.len(),
             );
         }
+
         let (response, outcome) =
             handshake::answer(call.source, &self.keys, &self.pairing, reply).await;
         if !matches!(outcome, HandshakeOutcome::Answered) {
             return self.refuse(call, response, outcome.as_str(), body.len());
         }
+
         if call.source.provider.needs_handshakes_kept() {
             self.quarantine_request(call, body, "handshake_kept");
         }
-        (response, outcome.as_str())
+        Handled::new(response, outcome.as_str())
     }
 
     fn refuse_unverified(
@@ -186,21 +192,25 @@ impl Ingest {
         call: &SourceRequest<'_>,
         body: &Bytes,
         why: NotAccepted,
-    ) -> Answered {
+    ) -> Handled {
         if !why.is_of_handshake() {
             self.quarantine_request(call, body, why.as_str());
         }
-        let refuse = |response| self.refuse(call, response, why.as_str(), body.len());
-        match why {
+
+        let reason = why.as_str();
+        let (response, outcome) = match why {
             NotAccepted::KeyUnavailable
             | NotAccepted::NotOpened
             | NotAccepted::NoMemory
-            | NotAccepted::Starting => refuse(response::retry_later()),
-            NotAccepted::Refused(Reject::TooManyEvents) => refuse(response::too_many_events()),
+            | NotAccepted::Starting => (response::retry_later(), reason),
+            NotAccepted::Refused(Reject::TooManyEvents) => (response::too_many_events(), reason),
             NotAccepted::Refused(_) | NotAccepted::NoEvent => {
-                (refuse(response::refused(&call.source.refusal)).0, "refused")
+                (response::refused(&call.source.refusal), "refused")
             }
-        }
+        };
+
+        let rejected = self.refuse(call, response, reason, body.len());
+        Handled::new(rejected.response, outcome)
     }
 
     /// Verifies a request against the source's current secrets, with `at` as the current time. Fetches public keys if
@@ -217,18 +227,19 @@ impl Ingest {
         let verdict = source
             .verify_signature(request, at, &self.keys, &self.limits)
             .await;
+
+        // During startup, the clock may be wrong and paired secrets are not loaded. If either could explain the
+        // failure, ask the sender to retry.
         if is_starting {
-            let is_open = |why: NotAccepted| {
-                why.is_of_time() || why.is_of_secret() && source.provider.offers_secrets()
-            };
-            return verdict.map_err(|why| {
-                if is_open(why) {
-                    NotAccepted::Starting
-                } else {
-                    why
+            return match verdict {
+                Err(why) if why.is_of_time() => Err(NotAccepted::Starting),
+                Err(why) if why.is_of_secret() && source.provider.offers_secrets() => {
+                    Err(NotAccepted::Starting)
                 }
-            });
+                verdict => verdict,
+            };
         }
+
         if verdict.as_ref().is_err_and(|why| why.is_of_secret())
             && Box::pin(self.secrets_changed(source, &live, started)).await
         {
@@ -266,24 +277,27 @@ impl Source {
         store: &Arc<KeyStore>,
         limits: &BodyLimits,
     ) -> Result<Authentic, NotAccepted> {
-        let (mut keys, mut asked) = (Keys::new(), Vec::new());
-        let since = Instant::now();
+        let mut public_keys = PublicKeys::new();
         let live = self.secrets.now();
         let packed = Packed::new(request.headers, request.body);
+
+        // Verification does no I/O. If it needs a public key, fetch the key and verify again.
         loop {
+            let keys = &public_keys.keys;
             let verify = || {
                 hookgate_providers::verify_with_keys(
                     &self.provider,
                     request,
                     live.secrets(),
-                    &keys,
+                    keys,
                     now.timestamp(),
                 )
             };
-            // A forgery that is never unpacked must not take the turn of an authentic body.
+
+            // Decompression is queued and needs memory. A forgery that fails before it must not enter that queue.
             let decompresses = || {
                 self.provider
-                    .decompresses(request, live.secrets(), &keys, now.timestamp())
+                    .decompresses(request, live.secrets(), keys, now.timestamp())
             };
             let (verdict, unpacked) =
                 match packed.filter(|_| unpack::run_blocking_if(true, decompresses)) {
@@ -311,16 +325,14 @@ impl Source {
                     });
                 }
                 Ok(Verdict::Delivery(_)) => return Err(NotAccepted::NoEvent),
-                Ok(Verdict::NeedKey(wanted)) if asked.len() < ROUNDS => {
-                    let answer = Box::pin(store.get(&wanted)).await?;
-                    keys.insert(&wanted, Arc::clone(&answer));
-                    asked.push((wanted, answer));
+                Ok(Verdict::NeedKey(wanted)) => Box::pin(public_keys.fetch(store, wanted)).await?,
+                Err(reject) => {
+                    let has_newer_keys =
+                        may_be_outdated(reject) && Box::pin(public_keys.renew(store)).await?;
+                    if !has_newer_keys {
+                        return Err(NotAccepted::Refused(reject));
+                    }
                 }
-                Ok(Verdict::NeedKey(_)) => return Err(NotAccepted::KeyUnavailable),
-                Err(reject)
-                    if may_be_outdated(reject)
-                        && Box::pin(renew(store, &mut asked, &mut keys, since)).await? => {}
-                Err(reject) => return Err(NotAccepted::Refused(reject)),
             }
         }
     }
@@ -334,28 +346,58 @@ fn may_be_outdated(reject: Reject) -> bool {
     )
 }
 
-/// Refetches the public keys that failed to verify a request. Returns whether newer keys were obtained, or an error if
-/// the keys can't be refetched now.
-///
-/// Between fetches, an invented key looks like one that the provider has just added. The error leads to a 503, because
-/// some providers never retry after a 401.
-async fn renew(
-    store: &Arc<KeyStore>,
-    asked: &mut [(KeyRequest, Arc<[u8]>)],
-    keys: &mut Keys,
+/// The provider's public keys that were looked up for one request.
+struct PublicKeys {
+    keys: Keys,
+    /// Each lookup with its response, so that it can be repeated.
+    lookups: Vec<(KeyRequest, Arc<[u8]>)>,
+    /// When verification began. A key that was fetched later is up to date.
     since: Instant,
-) -> Result<bool, Unavailable> {
-    let mut renewed = Ok(false);
-    for (request, answer) in asked {
-        match store.renew(request, answer, since).await {
-            Ok(Some(newer)) => {
-                keys.insert(request, Arc::clone(&newer));
-                *answer = newer;
-                renewed = Ok(true);
-            }
-            Err(unavailable) if renewed == Ok(false) => renewed = Err(unavailable),
-            Ok(None) | Err(_) => {}
+}
+
+impl PublicKeys {
+    fn new() -> Self {
+        Self {
+            keys: Keys::new(),
+            lookups: Vec::new(),
+            since: Instant::now(),
         }
     }
-    renewed
+
+    /// Adds a key from the cache or from the provider.
+    async fn fetch(
+        &mut self,
+        store: &Arc<KeyStore>,
+        request: KeyRequest,
+    ) -> Result<(), Unavailable> {
+        if self.lookups.len() >= ROUNDS {
+            return Err(Unavailable);
+        }
+
+        let response = store.get(&request).await?;
+        self.keys.insert(&request, Arc::clone(&response));
+        self.lookups.push((request, response));
+        Ok(())
+    }
+
+    /// Refetches the keys after they failed to verify the request. Returns whether newer keys were obtained, or an
+    /// error if the keys can't be refetched now.
+    ///
+    /// Between fetches, an invented key looks like one that the provider has just added. The error leads to a 503,
+    /// because some providers never retry after a 401.
+    async fn renew(&mut self, store: &Arc<KeyStore>) -> Result<bool, Unavailable> {
+        let mut renewed = Ok(false);
+        for (request, response) in &mut self.lookups {
+            match store.renew(request, response, self.since).await {
+                Ok(Some(newer)) => {
+                    self.keys.insert(request, Arc::clone(&newer));
+                    *response = newer;
+                    renewed = Ok(true);
+                }
+                Err(unavailable) if renewed == Ok(false) => renewed = Err(unavailable),
+                Ok(None) | Err(_) => {}
+            }
+        }
+        renewed
+    }
 }

@@ -18,9 +18,9 @@ use hookgate_telemetry as telemetry;
 use sqlx::PgPool;
 use tokio::time::Instant;
 
-use crate::SourceRequest;
 use crate::database::timeouts::confirmed_query;
 use crate::record::recorder::Recorded;
+use crate::request::SourceRequest;
 
 /// To allow for network latency, the gateway responds before the provider's timeout. The safety margin is `MARGIN` or
 /// `timeout / PART`, whichever is longer.

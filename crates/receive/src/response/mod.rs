@@ -87,39 +87,43 @@ impl Acknowledgement {
 /// Builds the response for a recorded delivery. The default is 202 with the delivery's id and status.
 pub(crate) fn recorded(recorded: &Recorded, acknowledgement: &Acknowledgement) -> Response {
     let id = recorded.delivery.to_string();
-    let (content_type, body) = acknowledgement.body.clone().unwrap_or_else(|| {
-        if matches!(
-            acknowledgement.status,
-            StatusCode::NO_CONTENT | StatusCode::RESET_CONTENT
-        ) {
-            return (None, Bytes::new());
+    let status = acknowledgement.status;
+    let forbids_body = matches!(status, StatusCode::NO_CONTENT | StatusCode::RESET_CONTENT);
+
+    let (content_type, body) = match &acknowledgement.body {
+        Some(custom) => custom.clone(),
+        None if forbids_body => (None, Bytes::new()),
+        None => {
+            // Formatting the JSON by hand is safe, because ids and statuses contain no characters that need escaping.
+            let json = format!(r#"{{"id":"{id}","status":"{}"}}"#, recorded.status.as_str());
+            (
+                Some(HeaderValue::from_static("application/json")),
+                json.into(),
+            )
         }
-        // Formatting the JSON by hand is safe, because ids and statuses contain no characters that need escaping.
-        let body = format!(r#"{{"id":"{id}","status":"{}"}}"#, recorded.status.as_str());
-        (
-            Some(HeaderValue::from_static("application/json")),
-            body.into(),
-        )
-    });
-    let mut response = bare(acknowledgement.status, body);
+    };
+
+    let mut response = bare(status, body);
     if let Some(content_type) = content_type {
         response
             .headers_mut()
             .insert(header::CONTENT_TYPE, content_type);
     }
-    if let Ok(id) = HeaderValue::from_str(&id) {
+    set_delivery_id(&mut response, &id);
+    response
+}
+
+fn set_delivery_id(response: &mut Response, id: &str) {
+    if let Ok(id) = HeaderValue::from_str(id) {
         response.headers_mut().insert("hookgate-delivery-id", id);
     }
-    response
 }
 
 /// Builds the response for a recorded delivery from its handler's answer.
 pub(crate) fn handler_response(recorded: &Recorded, answer: &Answer) -> Response {
     let mut response = bare(answer.status, answer.body.clone());
     response.headers_mut().extend(answer.headers.clone());
-    if let Ok(id) = HeaderValue::from_str(&recorded.delivery.to_string()) {
-        response.headers_mut().insert("hookgate-delivery-id", id);
-    }
+    set_delivery_id(&mut response, &recorded.delivery.to_string());
     response
 }
 
@@ -129,9 +133,7 @@ pub(crate) fn handler_unavailable(recorded: &Recorded) -> Response {
         StatusCode::SERVICE_UNAVAILABLE,
         "the application did not respond",
     );
-    if let Ok(id) = HeaderValue::from_str(&recorded.delivery.to_string()) {
-        response.headers_mut().insert("hookgate-delivery-id", id);
-    }
+    set_delivery_id(&mut response, &recorded.delivery.to_string());
     response
 }
 

@@ -14,12 +14,13 @@ use hookgate_store::sql::requests::answers;
 use hookgate_store::sql::{JobKey, sql};
 use sqlx::PgConnection;
 
+use crate::Ingest;
 use crate::arrival::Verification;
 use crate::database::timeouts::confirmed_query;
 use crate::record::recorder::Recorded;
+use crate::request::SourceRequest;
 use crate::response;
 use crate::response::from_handler;
-use crate::{Ingest, SourceRequest};
 
 const CANCELLED: CancelNote<'static> = CancelNote {
     text: "cancelled because the handler did not respond to this modal submission in time. Slack showed an error, so the \

@@ -1,4 +1,5 @@
-//! Handles one connection, from its first byte to its end.
+//! Serves one connection: performs the TLS handshake, enforces timeouts, rejects ambiguous HTTP, and passes each
+//! request to the router.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -63,6 +64,7 @@ impl Connections {
         // Allow half-closed connections. Some senders close their sending side after the request, and still wait for
         // the response.
         http.http1().half_close(true);
+
         http.http2()
             .timer(TokioTimer::new())
             .max_header_list_size(u32::try_from(settings.max_head).unwrap_or(u32::MAX))
@@ -71,6 +73,7 @@ impl Connections {
             // clients that never finish sending their headers. Neither kind replies to a ping.
             .keep_alive_interval(settings.header_timeout)
             .keep_alive_timeout(settings.header_timeout);
+
         let tls = certificates.map(|certificates| certificates.acceptor());
         Self {
             http,
@@ -123,12 +126,14 @@ impl Connections {
                 }
             },
         };
+
         let wire = TimedStream::new(io, Arc::clone(progress), self.settings.stall_timeout);
         let service = hyper::service::service_fn(|request| {
             self.respond(peer, &line, progress.begin(&request), request)
         });
         let connection = self.http.serve_connection(TokioIo::new(wire), service);
         tokio::pin!(connection);
+
         let ended = tokio::select! {
             ended = connection.as_mut() => ended,
             () = close.cancelled() => {
@@ -136,6 +141,7 @@ impl Connections {
                 connection.await
             }
         };
+
         // Log at debug level, because senders often drop their connections.
         if let Err(error) = ended {
             tracing::debug!(error, "connection.ended");
@@ -160,6 +166,7 @@ impl Connections {
                     continue;
                 }
             };
+
             let _in_line = slot.wait();
             tokio::select! {
                 biased;
@@ -185,15 +192,18 @@ impl Connections {
     ) -> impl Future<Output = Result<Response, Infallible>> + Send + use<> {
         let version = request.version();
         let refused = self.refuse(&begun.head, &request);
+
         let mut request = request.map(|body| Body::new(begun.follow(body)));
         request.extensions_mut().insert(ConnectInfo(peer));
         request.extensions_mut().insert(line.clone());
         let answered = self.router.clone().oneshot(request);
+
         async move {
             let mut response = match refused {
                 Some(status) => status.into_response(),
                 None => answered.await?,
             };
+
             // If part of an HTTP/1 request's body is unread, close the connection. Otherwise that part would be read as
             // the next request.
             if version < Version::HTTP_2 && begun.leaves_unread() {
@@ -201,6 +211,7 @@ impl Connections {
                     .headers_mut()
                     .insert(header::CONNECTION, HeaderValue::from_static("close"));
             }
+
             if response.body().size_hint().exact().is_some() {
                 return Ok(response);
             }
@@ -218,19 +229,29 @@ impl Connections {
     /// Returns an error status if the request's headers are too large, or if a proxy in front of hookgate could have
     /// parsed the request differently (request smuggling).
     fn refuse(&self, head: &Framing, request: &Request<Incoming>) -> Option<StatusCode> {
-        let headers = request.headers();
-        let mut codings = headers.get_all(header::TRANSFER_ENCODING).iter();
-        let chunked = codings.next();
-        let is_coded = codings.next().is_some()
-            || chunked.is_some_and(|coding| !coding.as_bytes().eq_ignore_ascii_case(b"chunked"));
-        let has_hosts = headers.get_all(header::HOST).iter().nth(1).is_some();
-        if is_coded || has_hosts || head.is_in_doubt(request.method().as_str(), chunked.is_some()) {
+        if is_ambiguous(head, request) {
             cut_off("ambiguous");
             return Some(StatusCode::BAD_REQUEST);
         }
+
         // Enforce the header size limit again. hyper checks it only between reads, so it misses oversized headers that
         // arrive in a single read.
         (head.size() > self.settings.max_head)
             .then_some(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE)
     }
+}
+
+/// Whether servers could disagree about the request's host, or about where its body ends.
+fn is_ambiguous(head: &Framing, request: &Request<Incoming>) -> bool {
+    let headers = request.headers();
+    let has_multiple_hosts = headers.get_all(header::HOST).iter().nth(1).is_some();
+
+    let mut encodings = headers.get_all(header::TRANSFER_ENCODING).iter();
+    let is_chunked = match (encodings.next(), encodings.next()) {
+        (None, _) => false,
+        (Some(only), None) if only.as_bytes().eq_ignore_ascii_case(b"chunked") => true,
+        _ => return true,
+    };
+
+    has_multiple_hosts || head.is_in_doubt(request.method().as_str(), is_chunked)
 }

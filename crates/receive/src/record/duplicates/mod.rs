@@ -67,27 +67,31 @@ pub(crate) fn look_up(writer: &Arc<Writer>, arrivals: Vec<Pending>) {
         return;
     }
     locked(&writer.duplicates.queue).fresh.extend(arrivals);
-    let writer = Arc::clone(writer);
-    tokio::spawn(async move {
-        let Ok(_place) = writer.duplicates.places.acquire().await else {
+    tokio::spawn(drain_queues(Arc::clone(writer)));
+}
+
+/// Processes queued requests until all three queues are empty.
+async fn drain_queues(writer: Arc<Writer>) {
+    let Ok(_place) = writer.duplicates.places.acquire().await else {
+        return;
+    };
+
+    // Each iteration runs one transaction per queue, so that no queue starves the others. The queues may already be
+    // empty, because other tasks drain them too.
+    loop {
+        let fresh = next_together(&mut locked(&writer.duplicates.queue).fresh);
+        let reviving = next_together(&mut locked(&writer.duplicates.queue).reviving);
+        let alone = next(&mut locked(&writer.duplicates.queue).alone);
+        if fresh.is_empty() && reviving.is_empty() && alone.is_none() {
             return;
-        };
-        // Each iteration runs one transaction per queue, so that no queue starves the others. The queues may already be
-        // empty, because other tasks drain them too.
-        loop {
-            let fresh = next_together(&mut locked(&writer.duplicates.queue).fresh);
-            let reviving = next_together(&mut locked(&writer.duplicates.queue).reviving);
-            let alone = next(&mut locked(&writer.duplicates.queue).alone);
-            if fresh.is_empty() && reviving.is_empty() && alone.is_none() {
-                return;
-            }
-            batch::process(&writer, fresh, Pass::Note).await;
-            batch::process(&writer, reviving, Pass::Revive).await;
-            if let Some(pending) = alone {
-                single::process(&writer, pending).await;
-            }
         }
-    });
+
+        batch::process(&writer, fresh, Pass::Note).await;
+        batch::process(&writer, reviving, Pass::Revive).await;
+        if let Some(pending) = alone {
+            single::process(&writer, pending).await;
+        }
+    }
 }
 
 /// Takes as many requests from the queue as fit in one transaction.

@@ -1,4 +1,5 @@
-//! Keeps the wrong paths that this process has seen. Those that are proved are also stored, so that every process reports them.
+//! Lists the wrong paths at which this process has received webhooks. Paths with verified requests are also stored in
+//! the database, so that every process reports them.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -16,7 +17,7 @@ use tokio::sync::Notify;
 use crate::database::timeouts::with_ingest_timeout;
 use crate::sql::misdirected::{self, Misdirected};
 
-/// How many paths are kept that are proved, and how many others. Anybody can add to the others, and pushes out only those.
+/// The limits are separate, so that unverified requests, which anybody can send, never evict a verified path.
 const PROVED: usize = 50;
 const UNPROVED: usize = 5;
 /// The shortest time between two writes.
@@ -58,25 +59,16 @@ impl List {
         if verified {
             self.news.notify_one();
         }
-        let is_it = |one: &&mut StrayPath| {
+        let is_same = |one: &&mut StrayPath| {
             one.verified == verified && one.path == path && one.sources == sources
         };
-        if let Some(known) = paths.iter_mut().find(is_it) {
-            (known.requests, known.at) = (known.requests + 1, Stamp(at));
+        if let Some(known) = paths.iter_mut().find(is_same) {
+            known.requests += 1;
+            known.at = Stamp(at);
             return;
         }
-        let alike = || {
-            paths
-                .iter()
-                .enumerate()
-                .filter(|(_, one)| one.verified == verified)
-        };
-        let is_full = alike().count() >= if verified { PROVED } else { UNPROVED };
-        // A scanner tries each path once, and a provider comes again.
-        let least = alike()
-            .min_by_key(|(_, one)| (!verified && one.requests > 1, one.at.0))
-            .map(|(place, _)| place);
-        if let Some(place) = least.filter(|_| is_full) {
+
+        if let Some(place) = path_to_evict(&paths, verified) {
             paths.swap_remove(place);
         } else if verified {
             let source = sources.concat();
@@ -96,7 +88,7 @@ impl List {
         });
     }
 
-    /// The proved ones first, and then the newest.
+    /// Returns the verified paths and then the others, each newest first.
     pub fn all(&self) -> Vec<StrayPath> {
         let mut paths = locked(&self.paths).clone();
         paths.sort_by_key(|one| std::cmp::Reverse((one.verified, one.at.0)));
@@ -139,7 +131,25 @@ impl List {
     }
 }
 
-/// Stores the proved paths until the future is dropped.
+/// If the verified (or unverified) paths have reached their limit, returns the index of the one to remove.
+fn path_to_evict(paths: &[StrayPath], verified: bool) -> Option<usize> {
+    let same_kind = paths
+        .iter()
+        .enumerate()
+        .filter(|(_, path)| path.verified == verified);
+    let limit = if verified { PROVED } else { UNPROVED };
+    if same_kind.clone().count() < limit {
+        return None;
+    }
+
+    // Evict the least recent path. Among unverified paths, prefer those with a single request: a scanner tries each
+    // path once, whereas a provider retries.
+    let (index, _) =
+        same_kind.min_by_key(|(_, path)| (!verified && path.requests > 1, path.at.0))?;
+    Some(index)
+}
+
+/// Stores the verified paths until the future is dropped.
 pub async fn store_forever(list: Arc<List>, pool: PgPool) {
     loop {
         list.news.notified().await;

@@ -1,8 +1,11 @@
-//! Looks at requests whose path has no source, for webhooks that were given a wrong URL.
+//! Detects *misdirected* webhooks: authentic requests that get 404 because the provider was given a wrong URL.
 //!
-//! Promise: the sender's answer stays as it is, and nothing is recorded as an event. Only a request that a source's secret
-//! verifies causes a finding or a write, so strangers cause neither. They can take only a small share of the time and the
-//! memory, and a few places in the list.
+//! A request to an unknown path is verified with the secrets of likely sources (`candidates.rs`). Its path is redacted
+//! (`path.rs`) and listed for operators (`list.rs`).
+//!
+//! Promise: the response does not change, and no event is recorded. Only a request that a source's secret verifies
+//! causes a finding or a database write. Other senders can use only a little CPU time and memory, and a few entries in
+//! the list.
 
 mod candidates;
 mod list;
@@ -17,15 +20,18 @@ use axum::extract::{ConnectInfo, Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
 use bytes::Bytes;
+use chrono::{DateTime, Utc};
 use futures_util::{StreamExt as _, stream};
-use hookgate_providers::{Coding, Keys, SignedForm, authenticate};
+use hookgate_providers::{Coding, Headers, Keys, SignedForm, authenticate};
 use http::header::EXPECT;
 use http::request::Parts;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::Ingest;
+use crate::request::forwarded::Origin;
 use crate::sources::source::Source;
 pub(crate) use candidates::Index;
+use candidates::Suggestion;
 use hookgate_base::locked;
 pub(crate) use list::List;
 pub use list::{StrayPath, store_forever};
@@ -36,15 +42,30 @@ const READ_WITHIN: Duration = Duration::from_secs(2);
 const READERS: usize = 16;
 /// The time that verifying may take in each second.
 const SHARE: Duration = Duration::from_millis(50);
-/// A request is tried with this many sources even if that uses up the share.
+/// A request is tried with this many sources even if that uses up the budget.
 const AT_LEAST: usize = 4;
 
 #[derive(Debug)]
 pub struct Strays {
     pub list: Arc<List>,
     readers: Semaphore,
-    /// When the current second began, and the time spent in it.
-    spent: Mutex<(Instant, Duration)>,
+    budget: Mutex<TimeBudget>,
+}
+
+/// The time spent on verification in the current one-second window.
+#[derive(Debug)]
+struct TimeBudget {
+    window_start: Instant,
+    spent: Duration,
+}
+
+impl TimeBudget {
+    fn new() -> Self {
+        Self {
+            window_start: Instant::now(),
+            spent: Duration::ZERO,
+        }
+    }
 }
 
 impl Default for Strays {
@@ -52,7 +73,7 @@ impl Default for Strays {
         Self {
             list: Arc::default(),
             readers: Semaphore::new(READERS),
-            spent: Mutex::new((Instant::now(), Duration::ZERO)),
+            budget: Mutex::new(TimeBudget::new()),
         }
     }
 }
@@ -60,12 +81,12 @@ impl Default for Strays {
 impl Strays {
     /// Adds to the time spent, and returns whether any is left.
     fn spend(&self, time: Duration) -> bool {
-        let mut spent = locked(&self.spent);
-        if spent.0.elapsed() >= Duration::from_secs(1) {
-            *spent = (Instant::now(), Duration::ZERO);
+        let mut budget = locked(&self.budget);
+        if budget.window_start.elapsed() >= Duration::from_secs(1) {
+            *budget = TimeBudget::new();
         }
-        spent.1 += time;
-        spent.1 < SHARE
+        budget.spent += time;
+        budget.spent < SHARE
     }
 
     /// A body of unknown length is read only if the headers are a provider's.
@@ -73,28 +94,27 @@ impl Strays {
         &self,
         parts: &Parts,
         body: Body,
-        is_marked: bool,
+        has_provider_headers: bool,
     ) -> Option<(Bytes, SemaphorePermit<'_>)> {
         let is_small = body
             .size_hint()
             .exact()
-            .map_or(is_marked, |length| length <= LARGEST as u64);
+            .map_or(has_provider_headers, |length| length <= LARGEST as u64);
         if !is_small || parts.headers.contains_key(EXPECT) || !self.spend(Duration::ZERO) {
             return None;
         }
-        let reader = self.readers.try_acquire().ok()?;
-        Some((
-            tokio::time::timeout(READ_WITHIN, axum::body::to_bytes(body, LARGEST))
-                .await
-                .ok()?
-                .ok()?,
-            reader,
-        ))
+
+        let permit = self.readers.try_acquire().ok()?;
+        let reading = axum::body::to_bytes(body, LARGEST);
+        match tokio::time::timeout(READ_WITHIN, reading).await {
+            Ok(Ok(body)) => Some((body, permit)),
+            _ => None,
+        }
     }
 }
 
-/// Wraps whatever answers the paths outside `/in/`. On a platform's one port that is the operator side, so the request is
-/// looked at only after it was refused, and only if its body is still unread.
+/// Middleware for the paths outside `/in/`. If the gateway has only one port, these include the operator API. So a
+/// request is checked only after it was rejected, and only if its body is still unread.
 pub async fn around_fallback(
     State(ingest): State<Weak<Ingest>>,
     request: Request,
@@ -102,6 +122,8 @@ pub async fn around_fallback(
 ) -> Response {
     let (parts, body) = request.into_parts();
     let is_empty = body.is_end_stream();
+
+    // The inner service takes the body out of `unread` only when it starts reading.
     let unread = Arc::new(Mutex::new(Some(body)));
     let lent = Arc::clone(&unread);
     let lent =
@@ -113,6 +135,7 @@ pub async fn around_fallback(
         Body::from_stream(lent)
     };
     let response = next.run(Request::from_parts(parts.clone(), lent)).await;
+
     let body = locked(&unread).take();
     if matches!(response.status().as_u16(), 401 | 403 | 404 | 405)
         && let (Some(ingest), Some(body)) = (ingest.upgrade(), body)
@@ -133,87 +156,138 @@ pub async fn around_fallback(
 }
 
 impl Ingest {
-    /// Lists the request if it looks like a webhook, and returns the source whose secret verifies it.
+    /// Adds the request's path to the list if the request looks like a webhook. Returns the name of the source whose
+    /// secret verifies it.
     ///
-    /// Without `is_stray`, this only reads the body alike. Otherwise a sender that holds back its body could tell which
-    /// sources exist.
+    /// The body is read even if `may_be_misdirected` is false. Otherwise a sender could delay its body, and learn from
+    /// the response time which sources exist.
     pub(crate) async fn look_at_stray(
         &self,
         peer: SocketAddr,
         parts: &Parts,
         body: Body,
-        is_stray: bool,
+        may_be_misdirected: bool,
     ) -> Option<Arc<str>> {
         let index = self.sources.index();
-        let fitting = index.fitting(&parts.headers)?;
-        let read = self.strays.read(parts, body, fitting.is_marked()).await;
-        let words = path::words(parts.uri.path());
-        if !is_stray || index.is_disabled(&words) {
+        let candidates = index.candidates(&parts.headers)?;
+        let read = self
+            .strays
+            .read(parts, body, candidates.has_provider_headers())
+            .await;
+
+        let segments = path::segments(parts.uri.path());
+        if !may_be_misdirected || index.is_disabled(&segments) {
             return None;
         }
-        let (headers, origin) = self.headers_and_origin(peer, parts);
+
         let now = self.clock.now();
-        let mut proved = None;
-        if let Some((body, _reader)) = &read {
-            let target = parts
-                .uri
-                .path_and_query()
-                .map_or("/", |target| target.as_str());
-            let is_plain = Coding::of(&headers) == Some(Coding::Identity);
-            let verifies = |source: &Source| {
-                let base = source
-                    .public_url
-                    .as_ref()
-                    .or(origin.base.as_ref())
-                    .unwrap_or(&self.listens_at);
-                let url = format!("{base}{target}");
-                let request = hookgate_providers::Request {
-                    method: parts.method.as_str(),
-                    url: &url,
-                    headers: &headers,
-                    body,
-                };
-                // Nothing is decompressed or fetched for a stray.
-                (is_plain || source.provider.signed == SignedForm::Received)
-                    && source.is_open_to(&origin)
-                    && authenticate(
-                        &source.provider,
-                        &request,
-                        source.secrets.now().secrets(),
-                        &Keys::new(),
-                        now.timestamp(),
-                    )
-                    .is_ok()
+        let mut verified_by = None;
+        if let Some((body, _permit)) = &read {
+            let (headers, origin) = self.headers_and_origin(peer, parts);
+            let request = UnroutedRequest {
+                parts,
+                headers,
+                origin,
+                body,
+                now,
             };
-            let mut began = Instant::now();
-            for (tried, name) in fitting
-                .names(&words, self.strays.list.proved_sources(), &self.directory)
-                .enumerate()
-            {
-                proved = self
-                    .directory
-                    .get(&name)
-                    .ok()
-                    .filter(|source| verifies(source));
-                let has_time = self
-                    .strays
-                    .spend(std::mem::replace(&mut began, Instant::now()).elapsed());
-                if proved.is_some() || !has_time && tried + 1 >= AT_LEAST {
-                    break;
-                }
+            let seen_before = self.strays.list.proved_sources();
+            let names = candidates.names_to_try(&segments, seen_before, &self.directory);
+            verified_by = self.find_verifying_source(&request, names);
+        }
+
+        let Suggestion { sources, provider } = match &verified_by {
+            Some(source) => Suggestion {
+                sources: vec![source.name.to_string()],
+                provider: source.provider.name,
+            },
+            None => candidates.suggest(&segments)?,
+        };
+
+        let url_keys = verified_by
+            .as_ref()
+            .map(|source| source.url_keys.as_slice())
+            .unwrap_or_default();
+        let is_url_key = |segment: &str| url_keys.iter().any(|key| key.expose() == segment);
+        let path = path::redact(parts.uri.path(), &sources, provider, is_url_key);
+
+        self.strays
+            .list
+            .note(path, sources, verified_by.is_some(), now);
+        verified_by.map(|source| Arc::clone(&source.name))
+    }
+
+    /// Tries the named sources in order, until one verifies the request or the time budget is used up.
+    fn find_verifying_source(
+        &self,
+        request: &UnroutedRequest<'_>,
+        names: impl Iterator<Item = String>,
+    ) -> Option<Arc<Source>> {
+        let mut started = Instant::now();
+        for (index, name) in names.enumerate() {
+            let source = self.directory.get(&name).ok();
+            let verified_by =
+                source.filter(|source| request.is_verified_by(source, &self.listens_at));
+
+            let has_time = self.strays.spend(started.elapsed());
+            started = Instant::now();
+
+            if verified_by.is_some() {
+                return verified_by;
+            }
+            if !has_time && index + 1 >= AT_LEAST {
+                break;
             }
         }
-        let (sources, provider) = match &proved {
-            Some(source) => (vec![source.name.to_string()], source.provider.name),
-            None => fitting.likely(&words)?,
+        None
+    }
+}
+
+/// A request whose path matches no source.
+struct UnroutedRequest<'r> {
+    parts: &'r Parts,
+    headers: Headers,
+    origin: Origin,
+    body: &'r [u8],
+    now: DateTime<Utc>,
+}
+
+impl UnroutedRequest<'_> {
+    /// Whether `source` allows the sender and verifies the signature. To limit the cost, this never decompresses the
+    /// body or fetches a public key.
+    fn is_verified_by(&self, source: &Source, listener_url: &str) -> bool {
+        let needs_decompression = source.provider.signed != SignedForm::Received
+            && Coding::of(&self.headers) != Some(Coding::Identity);
+        if needs_decompression || !source.is_open_to(&self.origin) {
+            return false;
+        }
+
+        let base = source
+            .public_url
+            .as_deref()
+            .or(self.origin.base.as_deref())
+            .unwrap_or(listener_url);
+        let target = self
+            .parts
+            .uri
+            .path_and_query()
+            .map_or("/", |target| target.as_str());
+        let url = format!("{base}{target}");
+        let request = hookgate_providers::Request {
+            method: self.parts.method.as_str(),
+            url: &url,
+            headers: &self.headers,
+            body: self.body,
         };
-        let is_key = |part: &str| {
-            proved
-                .iter()
-                .any(|source| source.url_keys.iter().any(|key| key.expose() == part))
-        };
-        let path = path::shown(parts.uri.path(), &sources, provider, is_key);
-        self.strays.list.note(path, sources, proved.is_some(), now);
-        proved.map(|source| Arc::clone(&source.name))
+
+        let live = source.secrets.now();
+        authenticate(
+            &source.provider,
+            &request,
+            live.secrets(),
+            &Keys::new(),
+            self.now.timestamp(),
+        )
+        .is_ok()
     }
 }

@@ -1,6 +1,7 @@
-//! Reads a stray's path, and writes it without anything that may be a secret. This module does no I/O.
+//! Splits and redacts the path of a misdirected request. This module does no I/O.
 //!
-//! A former route often has a token in it, and a token can look like any word. So only words that are known are shown.
+//! An application's old webhook route often contains a token, and a token can look like any word. So only known words
+//! are shown to operators.
 
 use hookgate_config::is_near;
 
@@ -8,6 +9,7 @@ use hookgate_config::is_near;
 const PARTS: usize = 8;
 const LONGEST: usize = 64;
 const WORDS: usize = 3;
+const SEPARATORS: [char; 3] = ['-', '_', '.'];
 
 const USUAL: &str = "\
     account accounts admin api app apps backend billing bot call callback callbacks chat checkout ci connect deploy dev email \
@@ -18,56 +20,58 @@ const USUAL: &str = "\
     web webhook webhooks wh";
 
 /// The first parts of a path that could be names.
-pub(super) fn words(path: &str) -> Vec<&str> {
+pub(super) fn segments(path: &str) -> Vec<&str> {
     path.split('/')
         .take(PARTS + 1)
         .filter(|part| (1..=4 * LONGEST).contains(&part.len()))
         .collect()
 }
 
-/// The path with `***` for each part that is not made of usual words, the provider's name and the names in `sources`. A
-/// slip in one of those names is shown too.
-pub(super) fn shown(
+/// Replaces each segment of the path with `***`, unless it is safe to show.
+pub(super) fn redact(
     path: &str,
     sources: &[String],
     provider: &str,
-    is_key: impl Fn(&str) -> bool,
+    is_url_key: impl Fn(&str) -> bool,
 ) -> String {
-    const BETWEEN: [char; 3] = ['-', '_', '.'];
-    let names: Vec<&str> = sources
-        .iter()
-        .map(String::as_str)
-        .chain([provider])
-        .collect();
-    let is_word = |word: &str| {
-        USUAL
-            .split(' ')
-            .chain(names.iter().flat_map(|name| name.split(BETWEEN)))
-            .any(|known| known == word)
-    };
-    let is_harmless = |part: &str| {
-        let is_plain = part.len() <= LONGEST
-            && part
-                .chars()
-                .all(|c| c.is_ascii_alphanumeric() || BETWEEN.contains(&c));
-        is_plain && !is_key(part) && {
-            let part = part.to_ascii_lowercase();
-            part.split(BETWEEN).count() <= WORDS && part.split(BETWEEN).all(is_word)
-                || is_near(&part, &names)
-        }
-    };
-    let mut parts = path.split('/');
-    let first = parts.by_ref().take(PARTS + 1).map(|part| {
-        if part.is_empty() || is_harmless(part) {
-            part
-        } else {
-            "***"
-        }
-    });
-    let first = first.collect::<Vec<_>>().join("/");
-    if parts.next().is_some() {
-        first + "/***"
-    } else {
-        first
+    let mut names: Vec<&str> = sources.iter().map(String::as_str).collect();
+    names.push(provider);
+
+    let mut segments = path.split('/');
+    let mut redacted = Vec::new();
+    for segment in segments.by_ref().take(PARTS + 1) {
+        let is_safe = segment.is_empty() || (!is_url_key(segment) && is_known(segment, &names));
+        redacted.push(if is_safe { segment } else { "***" });
     }
+
+    if segments.next().is_some() {
+        redacted.push("***");
+    }
+    redacted.join("/")
+}
+
+/// Whether the segment consists of a few known words, or is one of `names` with a typo.
+fn is_known(segment: &str, names: &[&str]) -> bool {
+    let is_plain = segment.len() <= LONGEST
+        && segment
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || SEPARATORS.contains(&c));
+    if !is_plain {
+        return false;
+    }
+
+    let segment = segment.to_ascii_lowercase();
+    let has_only_known_words = segment.split(SEPARATORS).count() <= WORDS
+        && segment
+            .split(SEPARATORS)
+            .all(|word| is_known_word(word, names));
+    has_only_known_words || is_near(&segment, names)
+}
+
+fn is_known_word(word: &str, names: &[&str]) -> bool {
+    let words_in_names = names.iter().flat_map(|name| name.split(SEPARATORS));
+    USUAL
+        .split(' ')
+        .chain(words_in_names)
+        .any(|known| known == word)
 }

@@ -1,7 +1,7 @@
-//! Keeps the enabled endpoints in memory, so that a request needs no query and is served during an outage.
+//! Caches the enabled customer endpoints, so that a request needs no query and is served during a database outage.
 //!
-//! An endpoint stays sealed until a request names it, so a start does no work for it but reading its row.
-//! `directory/follower.rs` reads the changes.
+//! An endpoint's credentials are decrypted at its first request, so startup only has to read the rows. `follower.rs`
+//! polls for changes.
 
 mod follower;
 
@@ -48,7 +48,7 @@ pub(crate) enum Absent {
 #[derive(Debug)]
 struct CachedEndpoint {
     stored: Stored,
-    /// Tells the rows that the latest reading of all endpoints has found from those that are gone.
+    /// The number of the last full reload that found this endpoint. Entries with an older number are removed.
     pass: u32,
     /// The source outlives changes of its secrets, and with it the state of its rate limits.
     source: Option<Arc<Source>>,
@@ -66,7 +66,7 @@ struct Stored {
 #[derive(Debug, Clone, Copy)]
 enum State {
     /// The source is missing, or older than what is stored.
-    UnsealError,
+    Outdated,
     /// The source is up to date until a secret or a URL key expires.
     Open {
         until: Option<DateTime<Utc>>,
@@ -164,7 +164,7 @@ impl Directory {
         self.sources.template(template_of(name)?)
     }
 
-    /// Takes over rows that have changed. `paired` has their paired secrets, newest first for each endpoint.
+    /// Applies rows that have changed. `paired` has their paired secrets, newest first for each endpoint.
     fn apply(&self, rows: Vec<EndpointRow>, paired: Vec<pairing::Row>, pass: u32) {
         let mut paired_by_name: HashMap<String, Vec<pairing::Row>> = HashMap::new();
         for secret in paired {
@@ -192,14 +192,16 @@ impl Directory {
             match entries.get_mut(row.name.as_str()) {
                 Some(entry) if entry.stored == stored => entry.pass = pass,
                 Some(entry) => {
-                    (entry.stored, entry.pass, entry.state) = (stored, pass, State::UnsealError)
+                    entry.stored = stored;
+                    entry.pass = pass;
+                    entry.state = State::Outdated;
                 }
                 None => {
                     let entry = CachedEndpoint {
                         stored,
                         pass,
                         source: None,
-                        state: State::UnsealError,
+                        state: State::Outdated,
                     };
                     entries.insert(row.name.into(), Box::new(entry));
                 }
@@ -280,23 +282,33 @@ impl CachedEndpoint {
         let own = secrets
             .iter()
             .filter_map(|secret| Some((secret.number, Secret::new(secret.value.expose()).ok()?)));
-        let paired = self.stored.paired.iter().filter_map(|row| {
-            let opened = keys.open(
-                &row.key_id,
-                &row.sealed,
-                &pairing::row_name(name, row.number),
-            );
-            let log = |why: &UnsealError| {
-                tracing::error!(
-                    source = name,
-                    number = row.number,
-                    "pairing.secret_unreadable: {why}"
-                );
-            };
-            Some((row.number, opened.inspect_err(log).ok()?))
-        });
+        let paired = self
+            .stored
+            .paired
+            .iter()
+            .filter_map(|row| decrypt_paired_secret(row, name, keys));
         source.secrets.replace(own.chain(paired));
         (self.source, self.state) = (Some(Arc::clone(&source)), State::Open { until });
         Ok(source)
+    }
+}
+
+/// Returns the number and value of a secret from a pairing handshake. Logs an error if it can't be decrypted.
+fn decrypt_paired_secret(
+    row: &pairing::Row,
+    endpoint: &str,
+    keys: &SealingKeys,
+) -> Option<(i16, Secret)> {
+    let row_name = pairing::row_name(endpoint, row.number);
+    match keys.open(&row.key_id, &row.sealed, &row_name) {
+        Ok(secret) => Some((row.number, secret)),
+        Err(why) => {
+            tracing::error!(
+                source = endpoint,
+                number = row.number,
+                "pairing.secret_unreadable: {why}"
+            );
+            None
+        }
     }
 }
