@@ -21,8 +21,8 @@ use hookgate_receive::sources::directory::Directory;
 use hookgate_repair::scheduler;
 use hookgate_store::database::{self, Loss, Pools, Route, begin, query, single};
 use hookgate_store::outage;
+use hookgate_store::sql::config::history::filters;
 use hookgate_store::sql::config::{configuration, registry};
-use hookgate_store::sql::gaps;
 use hookgate_store::sql::system::restore_counters::Incarnation;
 use sqlx::PgPool;
 
@@ -416,7 +416,7 @@ impl Completion {
             in_force::put(&mut tx, file, false).await?;
             if is_again {
                 registry::raise_beyond_all(&mut tx).await?;
-                gaps::note_put_back(&mut tx, &file.fingerprint).await?;
+                filters::record_reactivation(&mut tx, &file.fingerprint).await?;
             }
             tx.commit().await
         };

@@ -16,7 +16,7 @@ use hookgate_deliver::internal::*;
 use hookgate_destination as destination;
 use hookgate_embedded::Embedded;
 use hookgate_operations::archive::Archive;
-use hookgate_operations::features::handlers::{catch_up, misread};
+use hookgate_operations::features::handlers::rescan;
 use hookgate_operations::features::status::health::Vitals;
 use hookgate_operations::features::{bulk_replay, erasure};
 use hookgate_operations::in_force::FileSettings;
@@ -281,12 +281,7 @@ pub(super) async fn start(
         Arc::clone(data_keys),
         Arc::clone(wake),
     ));
-    running.background(catch_up::search(
-        pool.clone(),
-        Arc::clone(data_keys),
-        Arc::clone(wake),
-    ));
-    running.background(misread::search(
+    running.background(rescan::run(
         pool.clone(),
         Arc::clone(data_keys),
         Arc::clone(wake),

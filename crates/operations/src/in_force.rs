@@ -9,6 +9,8 @@ mod comparison;
 pub mod own_process;
 mod proxies;
 pub mod report;
+mod revisions;
+mod stored_locations;
 mod taking_back;
 mod written;
 
@@ -19,8 +21,8 @@ use chrono::TimeDelta;
 use hookgate_config::{OUTBOX, ProcessRole, RetentionClass};
 use hookgate_store::registry;
 use hookgate_store::sql::config::configuration::{self as store, Limits};
+use hookgate_store::sql::config::history::filters;
 use hookgate_store::sql::config::registry::{self as registry_rows, HandlerRow, SourceRow};
-use hookgate_store::sql::gaps;
 use hookgate_store::sql::retention::partitions;
 use sqlx::PgConnection;
 
@@ -112,15 +114,16 @@ async fn claim(tx: &mut PgConnection, file: &FileSettings, claim: Claim<'_>) -> 
     if handlers.iter().any(|handler| handler.from == OUTBOX) {
         sources.push(registry::internal_source(OUTBOX));
     }
-    gaps::note_changes(
+    filters::record_changes(
         tx,
         &handlers,
-        (file.release, &file.fingerprint),
+        file.release,
+        &file.fingerprint,
         matches!(claim, Claim::Back(_)),
     )
     .await?;
     registry::declare_on(tx, &sources, &handlers, file.release, &file.sources).await?;
-    gaps::note_restored(tx).await?;
+    filters::open_gaps_after_restore(tx).await?;
     if has_sources {
         removed_sources::unmark(tx, &names).await?;
         changed |= proxies::put(tx, file, claim).await?;

@@ -31,6 +31,7 @@ pub mod object;
 pub mod offer;
 pub mod outage;
 pub mod registry;
+mod rollback;
 pub mod sql;
 pub mod tenant;
 pub mod wake;

@@ -313,9 +313,9 @@ impl World {
                 "the search for events that missed a handler".to_owned(),
             ));
         }
-        let has_readings = self
-            .database
-            .look("select source from hookgate.readings where has_rival");
+        let has_readings = self.database.look(
+            "select name from hookgate.config_revisions where kind = 'extraction' and has_conflict",
+        );
         if has_readings.is_ok_and(|found| !found.is_empty())
             && !self.gateways().any(|it| it.file.is_mistyped)
         {

@@ -5,8 +5,8 @@ use std::time::Duration;
 use hookgate_base::counted;
 use hookgate_config::findings::kinds;
 use hookgate_deliver::recovery::stall;
+use hookgate_store::sql::config::history::gaps;
 use hookgate_store::sql::config::processes;
-use hookgate_store::sql::gaps;
 use hookgate_store::sql::queue::workers;
 use serde_json::json;
 use sqlx::PgConnection;
@@ -142,7 +142,7 @@ pub(super) async fn missed_events(conn: &mut PgConnection) -> sqlx::Result<Vec<F
         .into_iter()
         .map(finding)
         .collect();
-    for handler in gaps::unsearched(conn).await? {
+    for handler in gaps::overdue_handlers(conn).await? {
         let summary = format!(
             "Events may have missed handler {handler}, and the search for them is still running"
         );

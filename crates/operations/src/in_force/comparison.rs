@@ -7,11 +7,12 @@ use hookgate_proxy::sql::proxies;
 use hookgate_store::sql::config::configuration::{
     self as store, Limits, StoredHandler, StoredSource,
 };
+use hookgate_store::sql::config::history::Revision;
 use hookgate_store::sql::config::registry::{HandlerRow, SourceRow};
-use hookgate_store::sql::treatments::Treatment;
 use sqlx::PgConnection;
 
-use super::taking_back::{Contested, order_of};
+use super::revisions::active_order;
+use super::taking_back::Contested;
 use super::written::{FileSettings, class_setting, shown};
 
 /// The most differences that are named one by one.
@@ -33,7 +34,7 @@ pub(super) struct Comparison {
     /// What the process would put in force, if no other had it.
     pub(super) contested: Vec<Contested>,
     /// The orders in force of the file's handlers.
-    pub(super) orders: Vec<Treatment>,
+    pub(super) orders: Vec<Revision>,
     /// The guards in force of those proxies for which the file has others.
     pub(super) other_guards: BTreeMap<String, Guards>,
 }
@@ -112,7 +113,7 @@ pub(super) async fn compare(
             ));
             continue;
         };
-        orders.push(order_of(stored));
+        orders.push(active_order(stored));
         let has_other_digest =
             works && is_other(file.handler_digests.get(&handler.name), &stored.digest);
         let is_different = differs(

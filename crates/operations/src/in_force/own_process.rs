@@ -11,13 +11,13 @@ use hookgate_config::{Guards, ProcessRole, Retention};
 use hookgate_providers::Provider;
 use hookgate_receive::intake::Logs;
 use hookgate_store::database::{begin, polled, query, single, with_timeout};
-use hookgate_store::lookout::{Lookout, Sign};
+use hookgate_store::lookout::Lookout;
 use hookgate_store::outage;
 use hookgate_store::sql::config::configuration::Limits;
+use hookgate_store::sql::config::history::{self, skip_rules};
 use hookgate_store::sql::config::processes::{self, ProcessRow};
 use hookgate_store::sql::config::registry;
 use hookgate_store::sql::search::Stamp;
-use hookgate_store::sql::{readings, treatments};
 use sqlx::{PgPool, Row as _};
 use tokio::sync::{Mutex, MutexGuard, Notify};
 use uuid::Uuid;
@@ -25,7 +25,7 @@ use uuid::Uuid;
 use super::comparison::compare;
 use super::report::{self, About, Notice};
 use super::taking_back::{self, Contested};
-use super::{FileSettings, announcement};
+use super::{FileSettings, announcement, revisions};
 
 /// How often to look whether the configuration in force has changed.
 const POLL: Duration = Duration::from_secs(1);
@@ -166,9 +166,10 @@ impl OwnProcess {
             .map(|(setting, value)| format!("{setting}={value}"))
             .collect();
         let log_state = (file.intake_log, self.holds_requests());
-        let applied: Vec<_> = taking_back::treatments(file).chain(found.orders).collect();
+        let mut revisions = revisions::from_file(file);
+        revisions.extend(found.orders);
         let mut marks = taking_back::marks(file);
-        marks.extend(applied.iter().map(|treatment| treatment.mark));
+        marks.extend(revisions.iter().map(|revision| revision.config_hash));
         processes::put(
             &mut conn,
             &row,
@@ -178,9 +179,7 @@ impl OwnProcess {
             (&file.secret_marks, &marks),
         )
         .await?;
-        let own: Vec<_> = taking_back::readings(file).collect();
-        readings::note(&mut conn, &own, file.read_at.elapsed()).await?;
-        treatments::note(&mut conn, &applied).await?;
+        history::record(&mut conn, &revisions).await?;
         let notices: Vec<Notice> = Notice::of_process(&row)
             .into_iter()
             .chain(report::shared(&mut conn).await?)
@@ -204,7 +203,7 @@ impl OwnProcess {
 
     /// The provider of each source that this process receives, and the sources whose settings in force are not its own.
     /// `None` until its file has been compared.
-    pub(crate) async fn readings(&self) -> Option<(Arc<BTreeMap<String, Provider>>, Vec<String>)> {
+    pub async fn providers(&self) -> Option<(Arc<BTreeMap<String, Provider>>, Vec<String>)> {
         let state = self.lock().await;
         let unsettled = state
             .contested
@@ -260,22 +259,13 @@ impl OwnProcess {
                 outage::noted("configuration", &self.beat(&lookout).await);
             }
         };
-        let settling = async {
-            loop {
-                lookout.wait(&[Sign::Treatments], POLL).await;
-                outage::noted(
-                    "configuration",
-                    &with_timeout(TIME_LIMIT, self.settle_treatments()).await,
-                );
-            }
-        };
-        tokio::join!(following, beating, settling);
+        tokio::join!(following, beating);
     }
 
-    /// Ends the treatments that no process has any more.
+    /// Closes the skip rules that no process uses any more.
     ///
-    /// Transaction: they end together with the gaps that they open.
-    async fn settle_treatments(&self) -> sqlx::Result<()> {
+    /// Transaction: they close together with the gaps that they open.
+    pub async fn close_orphaned_skip_rules(&self) -> sqlx::Result<()> {
         let state = self.lock().await;
         let [handlers, sources] = [Contested::handler_name, Contested::source_name].map(|name| {
             state
@@ -287,8 +277,8 @@ impl OwnProcess {
         });
         let mut tx = begin(&self.pool).await?;
         let is_current = state.compared == Some(registry::generation(&mut tx).await?);
-        if is_current && treatments::settle(&mut tx, self.id, &handlers, &sources).await? {
-            // A process with such a treatment may only be cut off. It notes it again when it sees a new generation.
+        if is_current && skip_rules::close_orphans(&mut tx, self.id, &handlers, &sources).await? {
+            // A process with such a rule may only be disconnected. It reports it again when it sees a new generation.
             registry::lock(&mut tx).await?;
             registry::raise(&mut tx).await?;
         }

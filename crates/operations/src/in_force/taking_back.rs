@@ -4,22 +4,17 @@
 //! without the one that is gone: that with the highest release, and among equals the newest file. Afterwards a running
 //! process has it, so nobody takes it again.
 
-use std::time::Duration;
-
 use hookgate_config::{Guards, ProcessRole};
-use hookgate_providers::{Locate, Objects, Provider, find};
 use hookgate_store::database::begin;
 use hookgate_store::sql::admin::audit::audit;
 use hookgate_store::sql::config::configuration::{StoredHandler, StoredSource};
 use hookgate_store::sql::config::{processes, registry};
-use hookgate_store::sql::readings::Reading;
-use hookgate_store::sql::treatments::{Aspect, Treatment};
-use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
+use serde_json::json;
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
 use super::comparison::compare;
+use super::revisions::config_hash;
 use super::{Claim, FileSettings};
 
 /// The most parts that the log and the audit trail name.
@@ -46,7 +41,7 @@ impl Part {
 
     /// The mark of a process that may declare this part.
     fn mark(&self) -> i64 {
-        mark(&json!(self.name()))
+        config_hash(&json!(self.name()))
     }
 }
 
@@ -78,12 +73,12 @@ impl Contested {
     pub(super) fn limits(fingerprint: &str) -> Self {
         Self {
             part: Part::Limits,
-            mark: mark(&json!(["limits", fingerprint])),
+            mark: config_hash(&json!(["limits", fingerprint])),
         }
     }
 
     pub(super) fn source(it: &StoredSource) -> Self {
-        let mark = mark(&json!(["source", it.name, it.release, it.digest]));
+        let mark = config_hash(&json!(["source", it.name, it.release, it.digest]));
         Self {
             part: Part::Source(it.name.clone()),
             mark,
@@ -93,7 +88,7 @@ impl Contested {
     pub(super) fn proxy(name: &str, release: i64, guards: &Guards) -> Self {
         Self {
             part: Part::Proxy(name.to_owned()),
-            mark: mark(&json!(["proxy", name, release, guards.without_api()])),
+            mark: config_hash(&json!(["proxy", name, release, guards.without_api()])),
         }
     }
 
@@ -110,108 +105,16 @@ impl Contested {
         ]);
         Self {
             part: Part::Handler(it.name.clone()),
-            mark: mark(&json!(["handler", it.name, it.release, settings])),
+            mark: config_hash(&json!(["handler", it.name, it.release, settings])),
         }
     }
-}
-
-/// Processes of different releases compare marks, so what goes into one must stay as it is.
-fn mark(value: &Value) -> i64 {
-    let mut value = value.clone();
-    value.sort_all_objects();
-    Sha256::digest(value.to_string().as_bytes())
-        .iter()
-        .take(8)
-        .fold(0, |mark, byte| (mark << 8) | i64::from(*byte))
-}
-
-/// The reading of each source that a process with this file receives.
-pub(super) fn readings(file: &FileSettings) -> impl Iterator<Item = Reading<'_>> {
-    file.providers.iter().map(|(source, it)| {
-        // A provider's own rule may improve with a release of hookgate, and stays comparable then.
-        let written = |places: fn(&Provider) -> &[Locate]| match find(it.name) {
-            Some(built_in) if places(built_in) == places(it) => String::new(),
-            _ => format!("{:?}", places(it)),
-        };
-        let [types, keys, versions] = [
-            written(|it| it.event_type),
-            written(|it| it.ordering_key),
-            written(|it| it.version),
-        ];
-        let mark = mark(&json!(["reading", source, it.name, types, keys, versions]));
-        Reading {
-            mark,
-            source,
-            provider: it.name,
-            keys,
-            versions,
-            has_own_key: it.objects() == Objects::OrderingKey,
-        }
-    })
-}
-
-/// The order that is in force for a handler. It applies from its declaration on, a moment before any process notes it.
-pub(super) fn order_of(it: &StoredHandler) -> Treatment {
-    let mark = mark(&json!([
-        "order",
-        it.name,
-        it.ordering,
-        it.routing.ordering_key,
-        it.routing.version
-    ]));
-    let age = Duration::from_secs(1);
-    Treatment {
-        mark,
-        aspect: Aspect::Order,
-        name: it.name.clone(),
-        setting: mark,
-        script: None,
-        release: it.release,
-        age,
-    }
-}
-
-/// The treatments that a process with this file applies, whether or not the file is in force.
-pub(super) fn treatments(file: &FileSettings) -> impl Iterator<Item = Treatment> {
-    let age = file.read_at.elapsed();
-    let treatment =
-        move |aspect: Aspect, name: &str, setting: Value, script: Option<Uuid>| Treatment {
-            mark: mark(&json!([aspect.as_str(), name, setting, script])),
-            aspect,
-            name: name.to_owned(),
-            setting: mark(&setting),
-            script,
-            release: file.release,
-            age,
-        };
-    let run = file
-        .handlers
-        .iter()
-        .filter(|it| it.kind == "forward" && file.runs(ProcessRole::Worker));
-    let scripts = run.map(move |it| {
-        treatment(
-            Aspect::Script,
-            &it.name,
-            json!(file.scripts.get(&it.name)),
-            it.script,
-        )
-    });
-    let sources = readings(file).map(move |it| {
-        treatment(
-            Aspect::Source,
-            it.source,
-            json!([it.provider, it.keys, it.versions]),
-            None,
-        )
-    });
-    scripts.chain(sources)
 }
 
 /// The marks of a process with this file. It has its settings whatever its roles, because it can force them.
 pub(super) fn marks(file: &FileSettings) -> Vec<i64> {
     let mut marks = vec![Contested::limits(&file.fingerprint).mark];
     for it in &file.sources {
-        marks.push(mark(&json!([
+        marks.push(config_hash(&json!([
             "source",
             it.name,
             file.release,
@@ -227,14 +130,18 @@ pub(super) fn marks(file: &FileSettings) -> Vec<i64> {
             it.routing,
             file.handler_digests.get(&it.name)
         ]);
-        marks.push(mark(&json!(["handler", it.name, file.release, settings])));
+        marks.push(config_hash(&json!([
+            "handler",
+            it.name,
+            file.release,
+            settings
+        ])));
     }
     marks.extend(
         file.proxies
             .iter()
             .map(|(name, guards)| Contested::proxy(name, file.release, guards).mark),
     );
-    marks.extend(readings(file).map(|reading| reading.mark));
     if file.runs(ProcessRole::Ingest) {
         marks.push(Part::Limits.mark());
         marks.extend(
@@ -336,29 +243,4 @@ pub(super) async fn come_back(
     super::put(&mut tx, file, false).await?;
     processes::end_overruling(&mut tx, process).await?;
     tx.commit().await
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeMap;
-
-    use super::*;
-    use hookgate_config::{Mode, Settings};
-
-    /// Another mark would count as another reading after an upgrade, and the source's lanes would forget their versions.
-    #[test]
-    fn the_mark_of_a_reading_is_that_of_earlier_releases() {
-        let file = "[source.shop]\nprovider = 'github'\nsecrets = [{ literal = 'a secret of some length' }]\n\
-                    event_type = ['header:x-kind']\nordering_key = ['json:/id', 'form:id']\nversion = ['query:v']\n";
-        let file = FileSettings::of(
-            &Settings::from_toml(file, &BTreeMap::new(), Mode::Dev).unwrap(),
-            Vec::new(),
-        );
-        assert_eq!(
-            readings(&file)
-                .map(|reading| reading.mark)
-                .collect::<Vec<_>>(),
-            [-2_955_462_979_184_583_745]
-        );
-    }
 }

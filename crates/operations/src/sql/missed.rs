@@ -2,7 +2,7 @@
 
 use chrono::{DateTime, Utc};
 use hookgate_store::sql::admin::replays::Queued;
-use hookgate_store::sql::gaps::{Candidate, Gap};
+use hookgate_store::sql::config::history::gaps::{Candidate, Gap};
 use hookgate_store::sql::ordering::place::Place;
 use hookgate_store::sql::search::Stamp;
 use hookgate_store::sql::sql;
@@ -65,7 +65,7 @@ fn adding_dropped(condition: &str) -> AssertSqlSafe<String> {
     ))
 }
 
-/// Lists the events of these deliveries that other treatments have dropped for a gap's handler.
+/// Lists the events of these deliveries that rolled back skip rules have dropped for a gap's handler.
 pub(crate) async fn add_dropped(
     conn: &mut PgConnection,
     gap: &Gap,

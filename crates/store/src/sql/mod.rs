@@ -17,17 +17,13 @@ pub mod record;
 pub mod admin;
 pub mod config;
 pub mod effects;
-pub mod gaps;
 pub mod ordering;
 pub mod queue;
-pub mod readings;
 pub mod requests;
 pub mod retention;
-mod rivals;
 pub mod search;
 mod statement;
 pub mod system;
-pub mod treatments;
 
 use sqlx::FromRow;
 use uuid::Uuid;

@@ -25,7 +25,10 @@ const UNDO_MIGRATION: &str = "
     alter table hookgate.dead drop object;
     alter table hookgate.jobs drop object, drop replaced_version;
     alter table hookgate.lanes drop lacks_version, drop assigned_seq;
-    alter table hookgate.readings drop has_own_key;
+    update hookgate.config_revisions set has_own_key = false;
+    -- Migration 85 alters a table that migration 92 has replaced.
+    drop view hookgate.readings;
+    create table hookgate.readings (mark bigint primary key);
     update hookgate.lanes set version = (select version from hookgate.deliveries where id = mark_delivery);
     delete from hookgate.migrations where version = 85";
 

@@ -37,7 +37,7 @@ impl Releases {
     async fn start(&self, release: i64, source: &str, handler: &str) -> Served {
         let file = file(release, "*", handler, &self.destination).replace(SHOP, &shop_with(source));
         let gateway = Served::start(&self.database, &file);
-        let unsettled = "(select from hookgate.treatments where has_rival union all select from hookgate.readings where has_rival)";
+        let unsettled = "(select from hookgate.config_revisions where has_conflict)";
         let query = format!("select count(*) from {unsettled} x");
         let unsettled = async || {
             sqlx::query_scalar(sqlx::AssertSqlSafe(&*query))
@@ -210,7 +210,8 @@ async fn a_return_to_the_file_from_before_an_upgrade_is_a_rollback() {
     releases.start(0, "", "").await.stop();
     execute(
         &releases.pool,
-        "delete from hookgate.treatments; update hookgate.setting_digests set first_digest = digest",
+        "delete from hookgate.config_revisions where rule_hash is not null;
+         update hookgate.setting_digests set first_digest = digest",
     )
     .await;
     assert_eq!(releases.listed_by(&[SKIPS, ""]).await, [0, 3]);
@@ -279,7 +280,7 @@ async fn an_event_that_is_dropped_again_is_named_again_unless_it_was_handled_or_
 
     // Once more, with a search that reaches back to those attempts.
     releases.start(0, "", SKIPS).await.stop();
-    let forget = "delete from hookgate.missed_jobs; update hookgate.treatments set left_at = left_at - interval '1 hour'";
+    let forget = "delete from hookgate.missed_jobs; update hookgate.config_revisions set replaced_at = replaced_at - interval '1 hour'";
     execute(&releases.pool, forget).await;
     releases.start(0, "", "").await.stop();
     assert_eq!(releases.listed().await, 0);

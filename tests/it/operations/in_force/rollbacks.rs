@@ -43,7 +43,7 @@ async fn until_taken_back(pool: &PgPool) {
 
 async fn read_again(pool: &PgPool) {
     eventually("one reading is left", 1, async || {
-        count(pool, "readings").await
+        count(pool, "config_revisions where kind = 'extraction'").await
     })
     .await;
 }
@@ -438,7 +438,7 @@ async fn the_search_of_a_reading_that_is_older_than_a_week_comes_to_an_end() {
     wrong.stop();
     execute(
         &pool,
-        "update hookgate.readings set began_at = now() - interval '30 days'",
+        "update hookgate.config_revisions set began_at = now() - interval '30 days' where kind = 'extraction'",
     )
     .await;
     let right = Served::start(&database, &format!("{SHOP}{app}"));

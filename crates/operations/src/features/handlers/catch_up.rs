@@ -4,23 +4,19 @@
 //! place of its receipt, or stays on the list that `status` names.
 
 use std::collections::HashMap;
-use std::sync::Arc;
-use std::time::Duration;
 
 use hookgate_base::sealing::DataKeys;
 use hookgate_providers::{Provider, find};
 use hookgate_receive::routing::matching;
 use hookgate_receive::routing::stored_keys;
-use hookgate_store::database::{begin, query, single, with_timeout};
-use hookgate_store::lookout::Sign;
-use hookgate_store::outage;
+use hookgate_store::database::{begin, query, single};
 use hookgate_store::registry::{RequestParts, RoutingTable, takes};
 use hookgate_store::sql::admin::audit::audit;
 use hookgate_store::sql::admin::replays::{self, Queued};
+use hookgate_store::sql::config::history::extraction;
+use hookgate_store::sql::config::history::gaps::{self, Candidate, Gap, HandlerFilter};
 use hookgate_store::sql::config::registry::{self, Routing, Snapshot, SubscriptionRow};
-use hookgate_store::sql::gaps::{self, Candidate, Gap, Selection};
 use hookgate_store::sql::queue::lanes;
-use hookgate_store::sql::readings;
 use hookgate_store::sql::record::NewJob;
 use hookgate_store::sql::requests::deliveries::{self, Locked, Stored};
 use hookgate_store::sql::requests::request_events;
@@ -40,45 +36,27 @@ use crate::sql::missed::{self, Found};
 pub(super) const AT_ONCE: i64 = 200;
 /// The most deliveries that an answer names.
 const NAMED: i64 = 20;
-const IDLE: Duration = Duration::from_secs(1);
-const TIME_LIMIT: Duration = Duration::from_secs(60);
 
 /// The types of events, by delivery and index, where they are not the stored ones.
 pub(super) type NewTypes = HashMap<(Uuid, i32), String>;
 
-/// Searches the gaps until the future is dropped.
-pub async fn search(pool: PgPool, keys: Arc<DataKeys>, wake: Arc<Wake>) {
-    loop {
-        wake.lookout.wait(&[Sign::Gaps], IDLE).await;
-        repeat(|| search_some(&pool, &keys, &wake)).await;
-    }
-}
-
-/// Takes steps until one finds nothing to do, or fails.
-pub(super) async fn repeat<F: Future<Output = sqlx::Result<bool>>>(step: impl Fn() -> F) {
-    loop {
-        let searched = with_timeout(TIME_LIMIT, step()).await;
-        outage::noted("missed events", &searched);
-        if !searched.unwrap_or(false) {
-            return;
-        }
-    }
-}
-
 /// Searches the next deliveries of a gap. Returns whether there was one.
 ///
 /// Transaction: the gap's cursor, what was found, and its jobs commit together.
-async fn search_some(pool: &PgPool, keys: &DataKeys, wake: &Wake) -> sqlx::Result<bool> {
+pub(super) async fn scan_batch(pool: &PgPool, keys: &DataKeys, wake: &Wake) -> sqlx::Result<bool> {
     let mut tx = begin(pool).await?;
-    let Some(gap) = gaps::lock_gap(&mut tx).await? else {
+    let Some(gap) = gaps::lock_next(&mut tx).await? else {
         return tx.rollback().await.map(|()| false);
     };
-    let (ids, cursor) = gaps::next(&mut tx, &gap, AT_ONCE).await?;
-    let queued = match gap.aspect {
-        Some(_) => missed::add_dropped(&mut tx, &gap, &ids).await.map(|()| 0)?,
-        None => examine(&mut tx, keys, &gap, &ids, &NewTypes::new()).await?,
+
+    let batch = gaps::next_batch(&mut tx, &gap, AT_ONCE).await?;
+    let queued = if gap.is_for_skip_rule {
+        missed::add_dropped(&mut tx, &gap, &batch.ids).await?;
+        0
+    } else {
+        examine(&mut tx, keys, &gap, &batch.ids, &NewTypes::new()).await?
     };
-    gaps::advance(&mut tx, &gap, cursor).await?;
+    gaps::advance(&mut tx, &gap, &batch).await?;
     tx.commit().await?;
     if queued > 0 {
         tracing::info!(handler = gap.handler, events = queued, "handler.caught_up");
@@ -104,12 +82,12 @@ pub(super) async fn examine(
     missed::add(tx, gap, &found).await?;
     let sure = found
         .iter()
-        .filter(|(delivery, ..)| gap.runs && !delivery.is_doubtful);
+        .filter(|(delivery, ..)| gap.runs_automatically && !delivery.is_doubtful);
     let sure: Vec<Uuid> = sure.map(|(delivery, ..)| delivery.id).collect();
     Ok(queue(tx, keys, &gap.handler, &sure, "maintenance").await?.0)
 }
 
-/// The events of these deliveries that both selections of a gap take, and for which its handler has no job.
+/// The events of these deliveries that both filters of a gap take, and for which its handler has no job.
 async fn missed_events<'a>(
     tx: &mut PgConnection,
     keys: &DataKeys,
@@ -117,13 +95,13 @@ async fn missed_events<'a>(
     candidates: &'a [Candidate],
     new_types: &'a NewTypes,
 ) -> sqlx::Result<Vec<Found<'a>>> {
-    let selections = [&gap.before.0, &gap.after.0];
+    let filters = [&gap.before.0, &gap.after.0];
     // A handler also keeps the old name of a renamed source, which its `from` does not match.
     let is_taken = |one: &&Candidate| {
         one.is_subscribed && gap.before.from == gap.after.from
-            || selections
+            || filters
                 .iter()
-                .all(|selection| takes(&selection.from, &one.declared))
+                .all(|filter| takes(&filter.from, &one.declared))
     };
     let candidates: HashMap<Uuid, &Candidate> = candidates
         .iter()
@@ -140,7 +118,7 @@ async fn missed_events<'a>(
             .iter()
             .any(|one| one.id == job.subscription && one.handler == gap.handler)
     });
-    let table = table_of(selections);
+    let table = table_of(filters);
     let mut found = Vec::new();
     for locked in &locked {
         let Some(&candidate) = candidates.get(&locked.id) else {
@@ -157,16 +135,16 @@ async fn missed_events<'a>(
                 .or_else(|| facts(locked, event).0)
         };
         events.retain(|event| {
-            gap.doubts_types == new_type(*event).is_some()
+            gap.ignores_stored_types == new_type(*event).is_some()
                 && table
                     .on(0)
                     .iter()
-                    .all(|selection| selection.wants(type_of(*event).as_deref()))
+                    .all(|filter| filter.wants(type_of(*event).as_deref()))
                 && !jobs
                     .iter()
                     .any(|job| (job.delivery, job.event) == (locked.id, *event))
         });
-        if !events.is_empty() && selections.iter().any(|selection| selection.when.is_some()) {
+        if !events.is_empty() && filters.iter().any(|filter| filter.when.is_some()) {
             let Some(stored) = deliveries::load(tx, keys, locked.id, None).await? else {
                 continue;
             };
@@ -182,23 +160,23 @@ async fn missed_events<'a>(
     Ok(found)
 }
 
-/// A routing table in which the source 0 has a subscription for each selection.
-fn table_of(selections: [&Selection; 2]) -> RoutingTable {
-    let row = |(id, selection): (i32, &Selection)| SubscriptionRow {
+/// A routing table in which the source 0 has a subscription for each filter.
+fn table_of(filters: [&HandlerFilter; 2]) -> RoutingTable {
+    let row = |(id, filter): (i32, &HandlerFilter)| SubscriptionRow {
         id,
         source: 0,
         handler: String::new(),
-        patterns: selection.events.clone(),
+        patterns: filter.events.clone(),
         ordering: "none".to_owned(),
         routing: Json(Routing {
-            when: selection.when.clone(),
+            when: filter.when.clone(),
             ..Routing::default()
         }),
         weight: 1,
         whole: false,
         active: true,
     };
-    let subscriptions = (1..).zip(selections).map(row).collect();
+    let subscriptions = (1..).zip(filters).map(row).collect();
     RoutingTable::from_snapshot(Snapshot {
         subscriptions,
         ..Snapshot::default()
@@ -272,7 +250,7 @@ async fn queue(
             continue;
         }
         if let Some(new_type) = new_type {
-            readings::retype(tx, id, event, &new_type).await?;
+            extraction::set_event_type(tx, id, event, &new_type).await?;
         }
         events.push((id, event));
         if let Some((last, _)) = jobs.last_mut().filter(|(last, _)| last.delivery == id)

@@ -4,78 +4,60 @@
 //! another way, is treated like any event that missed a handler. Its stored type changes only when it gets its job.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
-use std::time::Duration;
 
 use hookgate_base::headers;
 use hookgate_base::sealing::DataKeys;
 use hookgate_providers::{Provider, Request};
 use hookgate_receive::arrival::described;
 use hookgate_store::database::begin;
-use hookgate_store::lookout::Sign;
+use hookgate_store::sql::config::history::extraction::{self, OrphanedRule};
+use hookgate_store::sql::config::history::gaps;
 use hookgate_store::sql::config::registry;
-use hookgate_store::sql::gaps;
-use hookgate_store::sql::readings::{self, GivenUp};
 use hookgate_store::sql::requests::deliveries::{self, Stored};
 use hookgate_store::wake::Wake;
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
-use super::catch_up::{AT_ONCE, NewTypes, examine, repeat};
+use super::catch_up::{AT_ONCE, NewTypes, examine};
 use crate::in_force::own_process::OwnProcess;
 use crate::sql::missed;
 
-const IDLE: Duration = Duration::from_secs(1);
-
-/// Searches the readings that were given up, until the future is dropped.
-pub async fn search(pool: PgPool, keys: Arc<DataKeys>, wake: Arc<Wake>, own: Arc<OwnProcess>) {
-    loop {
-        wake.lookout.wait(&[Sign::Readings], IDLE).await;
-        repeat(|| search_some(&pool, &keys, &wake, &own)).await;
-    }
-}
-
-/// Takes the next step for a reading. Returns whether there was one.
+/// Takes the next step for a rule. Returns whether there was one.
 ///
 /// Transaction: the cursor, what was missed, and its jobs commit together.
-async fn search_some(
+pub(super) async fn scan_batch(
     pool: &PgPool,
     keys: &DataKeys,
     wake: &Wake,
     own: &OwnProcess,
 ) -> sqlx::Result<bool> {
-    let Some((providers, unsettled)) = own.readings().await else {
+    let Some((providers, contested)) = own.providers().await else {
         return Ok(false);
     };
     let mut tx = begin(pool).await?;
-    let reading = readings::lock_given_up(&mut tx, own.id, &unsettled).await?;
-    let Some((provider, reading)) =
-        reading.and_then(|one| Some((*providers.get(&one.source)?, one)))
+    let rule = extraction::lock_oldest_orphan(&mut tx, own.id, &contested).await?;
+    let Some((provider, rule)) = rule.and_then(|one| Some((*providers.get(&one.source)?, one)))
     else {
         return tx.rollback().await.map(|()| false);
     };
     let mut queued = 0;
-    if !reading.is_begun {
+    if !rule.is_scan_begun {
         registry::lock(&mut tx).await?;
-        readings::begin_search(&mut tx, &reading).await?;
-    } else if reading.is_searched() || reading.has_other_provider {
-        // A process with that reading may only be cut off. It notes it again when it sees a new generation.
+        extraction::begin_scan(&mut tx, &rule).await?;
+    } else if rule.is_scan_finished() || rule.has_other_provider {
+        // A process with that rule may only be disconnected. It reports it again when it sees a new generation.
         registry::lock(&mut tx).await?;
-        readings::forget(&mut tx, &reading).await?;
+        extraction::delete(&mut tx, &rule).await?;
         registry::raise(&mut tx).await?;
     } else {
-        let ids = readings::advance(&mut tx, &reading, AT_ONCE).await?;
+        let ids = extraction::next_batch(&mut tx, &rule, AT_ONCE).await?;
         if !ids.is_empty() {
-            queued = read_again(&mut tx, keys, &reading, &provider, &ids).await?;
+            queued = read_again(&mut tx, keys, &rule, &provider, &ids).await?;
         }
     }
     tx.commit().await?;
     if queued > 0 {
-        tracing::info!(
-            source = reading.source,
-            events = queued,
-            "handler.caught_up"
-        );
+        tracing::info!(source = rule.source, events = queued, "handler.caught_up");
         wake.notify();
     }
     Ok(true)
@@ -85,16 +67,16 @@ async fn search_some(
 async fn read_again(
     tx: &mut PgConnection,
     keys: &DataKeys,
-    reading: &GivenUp,
+    rule: &OrphanedRule,
     provider: &Provider,
     ids: &[Uuid],
 ) -> sqlx::Result<i64> {
     registry::lock_shared(tx).await?;
-    if let Some(since) = reading.mixed_since() {
+    if let Some(since) = rule.mixed_since() {
         missed::add_replaced(tx, ids, since).await?;
     }
     missed::forget_retyped(tx, ids).await?;
-    let gaps = gaps::gaps_at(tx, &reading.source, reading.period, reading.has_outlived).await?;
+    let gaps = gaps::for_source(tx, &rule.source, rule.period, rule.is_outlived).await?;
     let mut candidates = BTreeSet::new();
     for gap in &gaps {
         candidates.extend(

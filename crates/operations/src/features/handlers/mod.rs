@@ -1,10 +1,11 @@
 //! Lists handlers and workers, retires a handler, and moves its jobs to another.
 
 pub(crate) mod api;
-pub mod catch_up;
+mod catch_up;
 mod cli;
-pub mod misread;
+mod misread;
 mod redrive;
+pub mod rescan;
 pub(crate) mod retire;
 mod routes;
 mod sql;

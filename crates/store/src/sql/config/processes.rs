@@ -16,7 +16,7 @@ pub const RECENT: &str = "seen_at > now() - interval '1 day'";
 
 /// SQL condition: a running process that meets a condition has this mark. With `is true`, Postgres hashes the marks once,
 /// and only if a row asks. A join may read them all for each row.
-pub(crate) fn has_mark(processes: &str, mark: &str) -> String {
+pub(crate) fn has_config_hash(processes: &str, mark: &str) -> String {
     format!(
         "(({mark} in (select unnest(marks) from hookgate.processes where {RUNNING} and {processes})) is true)"
     )

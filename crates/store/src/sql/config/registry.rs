@@ -41,7 +41,7 @@ pub struct HandlerRow {
     pub patterns: Vec<String>,
     pub ordering: &'static str,
     pub routing: Routing,
-    /// A forward's script, as attempts name it. It goes into the table `treatments`.
+    /// A forward's script, as attempts name it. It goes into the table `config_revisions`.
     pub script: Option<Uuid>,
 }
 

@@ -39,8 +39,9 @@ const OPTIONS: &str = "
            (r.has_own_key or r.keys <> '') is true as source_sets_key, (r.versions <> '') is true as source_sets_version
       from hookgate.routes u
       join hookgate.sources s on s.id = u.source
-      left join lateral (select * from hookgate.readings
-                          where source = (select name from hookgate.sources where id = coalesce(s.template, s.id))
+      left join lateral (select * from hookgate.config_revisions
+                          where kind = 'extraction'
+                            and name = (select name from hookgate.sources where id = coalesce(s.template, s.id))
                           order by ended_at is not null, began_at desc limit 1) r on true
      where u.id = l.subscription
     offset 0";

@@ -57,14 +57,14 @@ pub(crate) async fn lacking(conn: &mut PgConnection) -> sqlx::Result<Option<Lack
     sql!(query).optional(conn).await
 }
 
-/// Returns the statements that give the session role's tables and functions to the schema's owner. There are none if
+/// Returns the statements that give the session role's tables, views and functions to the schema's owner. There are none if
 /// the role is that owner, or would lose its own access. A table's indexes and sequences follow their table.
 pub(crate) async fn handovers(conn: &mut PgConnection) -> sqlx::Result<Vec<String>> {
     let query = "\
          select format('alter %s owner to %s', o.object, n.nspowner::regrole)
            from pg_namespace n, lateral (
                     select format('table hookgate.%I', relname), relowner from pg_class
-                     where relnamespace = n.oid and relkind in ('r', 'p')
+                     where relnamespace = n.oid and relkind in ('r', 'p', 'v')
                      union all
                     select format('routine %s', oid::regprocedure), proowner from pg_proc where pronamespace = n.oid
                 ) as o(object, owner)

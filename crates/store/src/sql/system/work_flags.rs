@@ -8,10 +8,11 @@ use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
 use crate::sql::admin::incidents;
 use crate::sql::config::endpoints;
+use crate::sql::config::history;
 use crate::sql::config::registry::generation_sql;
 use crate::sql::queue::unserved;
 use crate::sql::requests::outbox;
-use crate::sql::{readings, sql, treatments};
+use crate::sql::sql;
 
 /// Something that a task waits for. A sign may show although its task then finds nothing to do. It must never be absent
 /// while the task would find something, so each condition is wider than the task's own.
@@ -23,12 +24,8 @@ pub enum Sign {
     /// A handler subscribes to messages.
     Takers,
     Replays,
-    /// Events may have missed a handler.
-    Gaps,
-    /// A release that was rolled back has read events otherwise.
-    Readings,
-    /// No process has a former order, script, key or version any more.
-    Treatments,
+    /// A change of the configuration may have kept events from a handler.
+    Rescan,
     Erasures,
     Restores,
     Repairs,
@@ -46,14 +43,12 @@ pub enum Sign {
 }
 
 impl Sign {
-    const ALL: [Self; 17] = [
+    const ALL: [Self; 15] = [
         Self::Jobs,
         Self::Messages,
         Self::Takers,
         Self::Replays,
-        Self::Gaps,
-        Self::Readings,
-        Self::Treatments,
+        Self::Rescan,
         Self::Erasures,
         Self::Restores,
         Self::Repairs,
@@ -84,9 +79,7 @@ impl Sign {
             Self::Messages => outbox::HAS_MESSAGES.to_owned(),
             Self::Takers => outbox::has_takers(),
             Self::Replays => running("bulk_replays"),
-            Self::Gaps => "exists (select from hookgate.selection_gaps)".to_owned(),
-            Self::Readings => format!("exists (select {})", readings::given_up("true")),
-            Self::Treatments => format!("exists (select {})", treatments::TREATMENTS.given_up("true")),
+            Self::Rescan => history::needs_rescan_sql(),
             Self::Erasures => running("erasures"),
             Self::Restores => running("restores"),
             Self::Repairs => "exists (select from hookgate.repair_sources where due_at <= now())".to_owned(),
