@@ -32,7 +32,7 @@ const LAST_SWEEP: Duration = Duration::from_secs(2);
 
 /// The registry as the main loop knows it.
 #[derive(Default)]
-struct Known {
+struct CachedRegistry {
     table: Option<RoutingTable>,
     /// Whether the last search claimed with this table. The next then need not ask first, because a claim takes nothing
     /// if the registry has changed.
@@ -49,11 +49,11 @@ impl Worker {
     /// Running jobs get the time `grace` to finish. After that they are cancelled and requeued as interrupted.
     pub async fn run(self: Arc<Self>, grace: Duration) {
         self.wake.hand_over_to(&self);
-        let mut known = Known::default();
+        let mut cache = CachedRegistry::default();
         let mut round = 0;
         while !self.stop.is_cancelled() {
             round += 1;
-            let searched = self.search(&mut known, round).await;
+            let searched = self.search(&mut cache, round).await;
             outage::noted("claim", &searched);
             match searched {
                 Ok((claims, again_in)) if claims.is_empty() => self.wait_for_work(again_in).await,
@@ -62,23 +62,27 @@ impl Worker {
                 Ok((claims, _)) => {
                     let worker = Arc::clone(&self);
                     self.running.spawn(async move {
-                        claims
-                            .into_iter()
-                            .for_each(|claim| drop(worker.start(claim)))
+                        for claim in claims {
+                            drop(worker.start(claim));
+                        }
                     });
                 }
                 Err(_) => {
-                    self.handlers
-                        .load()
-                        .all
-                        .iter()
-                        .for_each(|active| *locked(&active.caught_up) = None);
+                    for active in &self.handlers.load().all {
+                        *locked(&active.caught_up) = None;
+                    }
                     metrics::counter!(telemetry::CLAIM_FAILURES).increment(1);
                     // Back off after the error. Notifications of new jobs do not end this pause early.
                     let _stopped = tokio::time::timeout(AFTER_FAILURE, self.stop.cancelled()).await;
                 }
             }
         }
+
+        self.shut_down(grace).await;
+    }
+
+    /// Waits up to `grace` for the running jobs, and then cancels and requeues the rest.
+    async fn shut_down(&self, grace: Duration) {
         self.running.close();
         if tokio::time::timeout(grace, self.running.wait())
             .await
@@ -104,11 +108,11 @@ impl Worker {
                 );
             }
         }
-        // Only this process knows that such a job has not run. Crash recovery would have to doubt that.
+        // Only this process knows that such a job has not run. Crash recovery would have to assume that it may have.
         if self.own_claims.has_unstarted() {
             outage::noted(
                 "sweep",
-                &with_timeout(LAST_SWEEP, sweep(&self, &self.pool)).await,
+                &with_timeout(LAST_SWEEP, sweep(self, &self.pool)).await,
             );
         }
     }
@@ -165,7 +169,7 @@ impl Worker {
     /// the time until more work is expected, if known.
     async fn search(
         &self,
-        known: &mut Known,
+        cache: &mut CachedRegistry,
         round: usize,
     ) -> sqlx::Result<(Vec<Claim>, Option<Duration>)> {
         if !self.heartbeats.cover(Instant::now()) {
@@ -174,9 +178,9 @@ impl Worker {
             // the next regular poll may be much later.
             return Ok((Vec::new(), Some(AFTER_FAILURE)));
         }
-        let is_trusted = std::mem::take(&mut known.is_confirmed);
-        let cached = &mut known.table;
-        let reading = async move {
+        let is_trusted = std::mem::take(&mut cache.is_confirmed);
+        let cached = &mut cache.table;
+        let prepare = async move {
             let table = match cached.take_if(|_| is_trusted) {
                 Some(trusted) => &*cached.insert(trusted),
                 None => with_timeout(self.timeout(), self.routing_table(cached)).await?,
@@ -190,8 +194,8 @@ impl Worker {
             let probe_in = with_timeout(self.timeout(), self.hurry_probes(table)).await?;
             Ok::<_, sqlx::Error>((table, sooner(step_in, probe_in)))
         };
-        // While the database is away, this is where a search waits. Unlike a claim, it can be given up at any point.
-        let Some((table, step_in)) = self.stop.run_until_cancelled(reading).await.transpose()?
+        // During a database outage, this is where a search waits. Unlike a claim, it can be cancelled at any point.
+        let Some((table, step_in)) = self.stop.run_until_cancelled(prepare).await.transpose()?
         else {
             return Ok((Vec::new(), None));
         };
@@ -210,7 +214,7 @@ impl Worker {
         requests.rotate_left(first);
         let (claims, again_in) =
             with_timeout(self.timeout(), claim_jobs(self, &mut requests, None)).await?;
-        known.is_confirmed = requests.iter().all(|request| request.is_confirmed);
+        cache.is_confirmed = requests.iter().all(|request| request.is_confirmed);
         if requests
             .iter()
             .any(|request| request.probes.is_some() && request.blocked_for.is_some())
@@ -231,13 +235,8 @@ impl Worker {
         let mut requests = Vec::new();
         let mut blocked_for = None;
         for active in list.all.iter().filter(|active| !active.is_pulled()) {
-            match ClaimRequest::new(
-                self,
-                active,
-                active.slots_for_search(list.all.len()),
-                table,
-                now,
-            ) {
+            let slots = active.slots_for_search(list.all.len());
+            match ClaimRequest::new(self, active, slots, table, now) {
                 Ok(request) => requests.push(request),
                 Err(wait) => {
                     // This search will not see what waits.

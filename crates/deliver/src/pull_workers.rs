@@ -17,6 +17,7 @@ use hookgate_base::unpack::run_blocking_if;
 use hookgate_base::{locked, sealing};
 use hookgate_store::database::{query, with_timeout};
 use hookgate_store::sql::queue::holds;
+use hookgate_store::sql::queue::jobs::Job;
 use hookgate_store::sql::queue::pulled::{self, Leased};
 use hookgate_store::sql::queue::workers::{self, Lease};
 use hookgate_store::sql::requests::deliveries;
@@ -95,16 +96,16 @@ impl Worker {
         found.cloned().ok_or(PullError::NoHandler)
     }
 
-    /// Claims up to `most` jobs, and waits up to `wait` if there are none. If the pull worker repeats a request with
-    /// the same `claim` id, returns the jobs that it already has. The wait ends without jobs once `has_gone` says
+    /// Claims up to `max_jobs` jobs, and waits up to `wait` if there are none. If the pull worker repeats a request with
+    /// the same `claim` id, returns the jobs that it already has. The wait ends without jobs once `is_disconnected` says
     /// that the pull worker has closed its connection.
     pub async fn lend(
         &self,
         handler: &str,
         claim: &str,
-        most: usize,
+        max_jobs: usize,
         wait: Duration,
-        has_gone: impl Fn() -> bool,
+        is_disconnected: impl Fn() -> bool,
     ) -> Result<LeasedJobs, PullError> {
         let active = self.pulled(handler)?;
         let began = Instant::now();
@@ -141,10 +142,10 @@ impl Worker {
                 }
             }
             // A request that has not waited is served in any case, because a client may close only its sending side.
-            if turn.is_some() && has_gone() {
+            if turn.is_some() && is_disconnected() {
                 return Ok(LeasedJobs::default());
             }
-            let search = with_timeout(self.timeout(), self.search_for(&active, &lease, most));
+            let search = with_timeout(self.timeout(), self.search_for(&active, &lease, max_jobs));
             let again_in = search.await?;
             if again_in == Some(Duration::ZERO) {
                 continue;
@@ -186,7 +187,7 @@ impl Worker {
         &self,
         active: &Arc<ActiveHandler>,
         lease: &Lease,
-        most: usize,
+        max_jobs: usize,
     ) -> sqlx::Result<Option<Duration>> {
         // Run one search at a time, to leave database connections free for the gateway's own jobs.
         let mut table = self.pulling.lock().await;
@@ -197,7 +198,7 @@ impl Worker {
             .survey(table.generation, Instant::now())
             .await?
             .map(|wait| wait.max(Duration::from_millis(1)));
-        let slots = most.min(active.handler.concurrency);
+        let slots = max_jobs.min(active.handler.concurrency);
         let request = match ClaimRequest::new(self, active, slots, table, Instant::now()) {
             Ok(request) => request,
             Err(again_in) => {
@@ -247,13 +248,7 @@ impl Worker {
                 n: leased.claim,
             };
             if bytes >= MOST_BYTES {
-                unclaim(
-                    self,
-                    job.target(),
-                    token,
-                    UnclaimReason::NotStarted(Duration::ZERO),
-                )
-                .await;
+                self.requeue_unsent(job, token, Duration::ZERO).await;
                 continue;
             }
             let (payload, _memory) =
@@ -268,13 +263,8 @@ impl Worker {
                         return Err(error.into());
                     }
                     Err(error) => {
-                        unclaim(
-                            self,
-                            job.target(),
-                            token,
-                            UnclaimReason::NotStarted(payload::retry_delay(&error)),
-                        )
-                        .await;
+                        self.requeue_unsent(job, token, payload::retry_delay(&error))
+                            .await;
                         continue;
                     }
                 };
@@ -284,9 +274,9 @@ impl Worker {
                     Pulled::of(active.under_hold_in_force(event), &handler.name)
                 })
             });
-            if event.as_ref().is_ok_and(|event| {
-                run_blocking_if(is_packed, || handler.needs_approval(&event.delivery))
-            }) {
+            if let Ok(event) = &event
+                && run_blocking_if(is_packed, || handler.needs_approval(&event.delivery))
+            {
                 if !self
                     .query(async |conn| holds::is_approved(conn, job.key()).await)
                     .await?
@@ -314,15 +304,7 @@ impl Worker {
                         event,
                     ));
                 }
-                Ok(_) => {
-                    unclaim(
-                        self,
-                        job.target(),
-                        token,
-                        UnclaimReason::NotStarted(Duration::ZERO),
-                    )
-                    .await
-                }
+                Ok(_) => self.requeue_unsent(job, token, Duration::ZERO).await,
                 Err(error) => {
                     self.conclude(active, &leased, token, error.into()).await?;
                 }
@@ -333,6 +315,11 @@ impl Worker {
             jobs,
             has_held,
         })
+    }
+
+    /// Requeues a claimed job that the pull worker will not get.
+    async fn requeue_unsent(&self, job: &Job, token: Token, delay: Duration) {
+        unclaim(self, job.target(), token, UnclaimReason::NotStarted(delay)).await;
     }
 
     /// Stores the result that a pull worker reports. The worker may safely repeat the report if the response was lost.
@@ -364,21 +351,16 @@ impl Worker {
                     )
                 }
             };
-            if self
-                .conclude(
-                    &active,
-                    &leased,
-                    Token {
-                        worker,
-                        n: ticket.n,
-                    },
-                    result,
-                )
-                .await?
-            {
+            let token = Token {
+                worker,
+                n: ticket.n,
+            };
+            if self.conclude(&active, &leased, token, result).await? {
                 return reply;
             }
         }
+
+        // The claim does not hold the job. That is fine if this report repeats one that is already stored.
         let Ticket { key, attempt, .. } = ticket;
         let before = self
             .query(async |conn| pulled::outcome(conn, worker, key, attempt).await)

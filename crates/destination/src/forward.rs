@@ -1,4 +1,7 @@
-//! The handler of a `[[forward]]`: one attempt from top to bottom, for every kind of destination.
+//! The handler of a `[[forward]]`: runs one attempt, for every kind of destination.
+//!
+//! An attempt checks approvals and pauses, composes the message (`compose/`), sends it through a `Destination`, and turns
+//! a failure into the error that decides whether the job is retried.
 //!
 //! Forwards share the gateway's threads. A runtime for each would take a thread and four file descriptors, so 250
 //! forwards would exhaust the usual limit of 1,024.
@@ -51,17 +54,14 @@ pub fn configured(
             forward.handler.waiting(forward.policy.order),
             forward.handler.tenant_limits(),
         );
-    let named = forward.when.iter().cloned().fold(named, Named::when);
-    let named = if forward.respond {
-        named.respond()
-    } else {
-        named
-    };
-    let named = if forward.repeats.hold {
-        named.hold_but_commands()
-    } else {
-        named
-    };
+    let mut named = forward.when.iter().cloned().fold(named, Named::when);
+    if forward.respond {
+        named = named.respond();
+    }
+    if forward.repeats.hold {
+        named = named.hold_but_commands();
+    }
+
     let breaker = names::configured(forward).map(Arc::from);
     let mut forwarder = Forwarder::new(forward, dialer)?;
     forwarder.composer.schemes = schemes.clone();
@@ -70,7 +70,7 @@ pub fn configured(
     let forwarder = Arc::new(forwarder);
     let batching = match (&forward.batch, Packer::of(&forwarder.settings)?) {
         (Some(batch), Some(packer)) => {
-            let runner = Arc::new(InBatches {
+            let runner = Arc::new(BatchForwarder {
                 forwarder: Arc::clone(&forwarder),
                 packer,
             });
@@ -87,7 +87,7 @@ pub fn configured(
     Ok(handler.holding(forward.hold_when.as_ref(), forward.repeats.hold_for))
 }
 
-/// A forward at work.
+/// A forward's settings and its state at run time.
 pub(super) struct Forwarder {
     pub(super) settings: Arc<ForwardSettings>,
     pub(super) destination: Box<dyn Destination>,
@@ -118,22 +118,22 @@ impl Forwarder {
     }
 
     async fn attempt(&self, cx: &mut Context) -> Result<(), HandlerError> {
-        let end = self.end(cx);
-        match self.make(cx, end).await? {
+        let end = self.deadline(cx);
+        match self.prepare_message(cx, end).await? {
             Some(outgoing) => self.send(cx, outgoing, end).await,
             None => Ok(()),
         }
     }
 
-    /// The deadline for [`Self::until`].
-    fn end(&self, cx: &Context) -> Option<Instant> {
+    /// The deadline for [`Self::with_deadline`].
+    fn deadline(&self, cx: &Context) -> Option<Instant> {
         self.script
             .as_ref()
             .map(|_| Instant::now() + cx.left() + self.overtime())
     }
 
     /// Makes the event's message, unless the destination has the event already.
-    async fn make(
+    async fn prepare_message(
         &self,
         cx: &mut Context,
         end: Option<Instant>,
@@ -145,18 +145,18 @@ impl Forwarder {
             .script
             .clone()
             .map(|script| Transformed { script, sent: None });
-        let asking = async {
+        let checks = async {
             self.wait_for_approval(cx).await?;
             self.wait_for_pause(cx)?;
             self.was_done(cx).await
         };
-        if self.until(end, asking).await?? {
+        if self.with_deadline(end, checks).await?? {
             return Ok(None);
         }
         let (outgoing, digest) = match self.compose(cx).await {
             Ok(Some(composed)) => composed,
             Ok(None) => return Err(unsent(None, cx).await),
-            Err(unmade) => return Err(unsent(Some(unmade), cx).await),
+            Err(error) => return Err(unsent(Some(error), cx).await),
         };
         if let Some(transformed) = &mut cx.notes_mut().transformed {
             transformed.sent = digest;
@@ -183,7 +183,7 @@ impl Forwarder {
                 .await
                 .unwrap_or_else(late)
         } else {
-            self.until(end, sending).await?
+            self.with_deadline(end, sending).await?
         };
         match sent {
             Ok(accepted) => {
@@ -208,8 +208,8 @@ impl Forwarder {
         }
     }
 
-    /// Keeps the deadline in place of the worker, which gives a forward with a script more time.
-    async fn until<T>(
+    /// Enforces the attempt's deadline for a forward with a script, because the worker gives such a forward extra time.
+    async fn with_deadline<T>(
         &self,
         end: Option<Instant>,
         work: impl Future<Output = T>,
@@ -295,15 +295,12 @@ impl Forwarder {
         }
     }
 
-    fn message<'a>(
-        &self,
-        cx: &'a Context,
-        Outgoing {
+    fn message<'a>(&self, cx: &'a Context, outgoing: Outgoing) -> Message<'a> {
+        let Outgoing {
             headers,
             body,
             route,
-        }: Outgoing,
-    ) -> Message<'a> {
+        } = outgoing;
         let (delivery, key) = (cx.delivery(), cx.idempotency_key());
         // The caller of a command fetches the answer as the command's result.
         let wants_answer = self.settings.respond || delivery.facts().provider.takes_commands();
@@ -343,36 +340,41 @@ impl Forwarder {
             }
             Failure::TimedOut(why) if cx.left().is_zero() => HandlerError::timed_out(why),
             Failure::TimedOut(why) => HandlerError::because(why),
-            Failure::Refused(Refusal {
-                status,
-                why,
-                retry,
-                proves_no_effect,
-                is_by_rule,
-                is_handler_failure,
-            }) => {
-                cx.notes_mut().is_handler_failure = is_handler_failure;
-                cx.notes_mut().status = Some(status);
-                // Unless the user says otherwise, these may mean that another call has used the key.
-                let may_be_used = proves_no_effect && matches!(status, 409 | 410) && !is_by_rule;
-                cx.notes_mut().sent = (!may_be_used).then_some(!proves_no_effect);
-                let is_test = cx.delivery().facts().envelope.test;
-                match retry {
-                    // A made-up body may be the cause, and real events must not wait for that.
-                    Retry::AfterPause(None) if is_test => HandlerError::because(why),
-                    Retry::AfterPause(Some(wait)) if is_test => {
-                        HandlerError::because(why).retry_after(wait)
-                    }
-                    Retry::Later(None) => HandlerError::because(why),
-                    Retry::Later(Some(wait)) => HandlerError::because(why).retry_after(wait),
-                    Retry::AfterPause(asked) => self.pause(&why, asked, cx),
-                    Retry::Never => HandlerError::permanently(why),
-                    Retry::AsStated(stated) => {
-                        // Its earlier steps, or the events before it in a batch, may have had their effects.
-                        cx.notes_mut().sent = Some(true);
-                        remote::ending(stated, why)
-                    }
-                }
+            Failure::Refused(rejection) => self.record_rejection(rejection, cx),
+        }
+    }
+
+    /// Like [`Self::record`], for an error response from the destination.
+    fn record_rejection(&self, rejection: Refusal, cx: &mut Context) -> HandlerError {
+        let Refusal {
+            status,
+            why,
+            retry,
+            proves_no_effect,
+            is_by_rule,
+            is_handler_failure,
+        } = rejection;
+
+        cx.notes_mut().is_handler_failure = is_handler_failure;
+        cx.notes_mut().status = Some(status);
+        // Unless the user says otherwise, these may mean that another call has used the key.
+        let may_be_used = proves_no_effect && matches!(status, 409 | 410) && !is_by_rule;
+        cx.notes_mut().sent = (!may_be_used).then_some(!proves_no_effect);
+        let is_test = cx.delivery().facts().envelope.test;
+        match retry {
+            // A made-up body may be the cause, and real events must not wait for that.
+            Retry::AfterPause(None) if is_test => HandlerError::because(why),
+            Retry::AfterPause(Some(wait)) if is_test => {
+                HandlerError::because(why).retry_after(wait)
+            }
+            Retry::Later(None) => HandlerError::because(why),
+            Retry::Later(Some(wait)) => HandlerError::because(why).retry_after(wait),
+            Retry::AfterPause(retry_after) => self.pause(&why, retry_after, cx),
+            Retry::Never => HandlerError::permanently(why),
+            Retry::AsStated(stated) => {
+                // Its earlier steps, or the events before it in a batch, may have had their effects.
+                cx.notes_mut().sent = Some(true);
+                remote::ending(stated, why)
             }
         }
     }
@@ -390,10 +392,10 @@ impl Forwarder {
 
     /// Pauses the requests of this forward after a 429 response: all of them, or those of one endpoint. The returned
     /// error postpones the job without counting a failure.
-    fn pause(&self, why: &str, asked: Option<Duration>, cx: &Context) -> HandlerError {
+    fn pause(&self, why: &str, retry_after: Option<Duration>, cx: &Context) -> HandlerError {
         let now = std::time::Instant::now();
         let pause = locked(&self.paces).of(customer(cx), now).limited(
-            asked,
+            retry_after,
             self.settings.policy.backoff_cap,
             now,
         );
@@ -441,35 +443,28 @@ fn busy(why: &str) -> Unmade {
 }
 
 /// Ends an attempt that sent nothing, because the script skipped its event (`None`) or there is no message.
-async fn unsent(unmade: Option<Unmade>, cx: &mut Context) -> HandlerError {
+async fn unsent(error: Option<Unmade>, cx: &mut Context) -> HandlerError {
     cx.notes_mut().sent = Some(false);
     // With another script, or none, an earlier attempt may have sent something.
     cx.keep_left(Duration::from_secs(10));
     let attempt = cx.attempt();
-    let is_sure = attempt == 1
+    let was_never_sent = attempt == 1
         || cx
             .earlier()
             .await
             .is_ok_and(|earlier| !earlier.may_have_acted(attempt));
-    let doubt = if is_sure {
+    let caveat = if was_never_sent {
         ""
     } else {
         "; an earlier attempt may have been delivered"
     };
-    match unmade {
-        None => HandlerError::skipped(format!("the script returned null{doubt}")),
-        Some(Unmade {
-            why,
-            cause: Cause::Busy,
-        }) => HandlerError::deferred(BEHIND_OTHERS, why + doubt),
-        Some(Unmade {
-            why,
-            cause: Cause::Transient,
-        }) => HandlerError::unprepared(why + doubt),
-        Some(Unmade {
-            why,
-            cause: Cause::Lasting,
-        }) => HandlerError::permanently(why + doubt),
+    let Some(Unmade { why, cause }) = error else {
+        return HandlerError::skipped(format!("the script returned null{caveat}"));
+    };
+    match cause {
+        Cause::Busy => HandlerError::deferred(BEHIND_OTHERS, why + caveat),
+        Cause::Transient => HandlerError::unprepared(why + caveat),
+        Cause::Lasting => HandlerError::permanently(why + caveat),
     }
 }
 
@@ -496,20 +491,20 @@ impl Run for Forwarder {
     }
 }
 
-/// A forward with `batch` at work.
-struct InBatches {
+/// Runs a forward that has `batch`.
+struct BatchForwarder {
     forwarder: Arc<Forwarder>,
     packer: Packer,
 }
 
-impl RunMany for InBatches {
+impl RunMany for BatchForwarder {
     fn prepare<'a>(
         &'a self,
         cx: &'a mut Context,
     ) -> BoxFuture<'a, Result<Option<Part>, HandlerError>> {
         Box::pin(async move {
-            let end = self.forwarder.end(cx);
-            let Some(outgoing) = self.forwarder.make(cx, end).await? else {
+            let end = self.forwarder.deadline(cx);
+            let Some(outgoing) = self.forwarder.prepare_message(cx, end).await? else {
                 return Ok(None);
             };
             let item = self
@@ -532,7 +527,7 @@ impl RunMany for InBatches {
         cx: &'a mut Context,
     ) -> BoxFuture<'a, Result<(), HandlerError>> {
         Box::pin(async move {
-            let end = self.forwarder.end(cx);
+            let end = self.forwarder.deadline(cx);
             self.forwarder.wait_for_pause(cx)?;
             let request = self.packer.request(
                 &Part::values::<Item>(parts)?,

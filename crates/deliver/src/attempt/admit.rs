@@ -75,30 +75,28 @@ pub(super) fn next_in_turn<'c>(
 /// Whether a job of this claim may start now. Since the claim was made, a reload may have replaced the handler, the
 /// breaker may have opened, or the claim may have been revoked while heartbeats failed.
 pub(crate) fn may_start(worker: &Worker, claim: &Claim) -> bool {
-    let breaker = claim
-        .active
-        .handler
-        .breaker
-        .as_ref()
-        .filter(|_| !claim.is_probe);
-    !claim.is_stale
-        && !claim.active.is_replaced.load(Ordering::Acquire)
-        && breaker.is_none_or(|name| worker.breakers.availability(name) == Availability::Closed)
-        && breaker
-            .and_then(|name| worker.breakers.pause_of(name, claim.endpoint))
-            .is_none_or(|end| end <= Instant::now())
-        && worker.heartbeats.cover(claim.made_at)
+    if claim.is_stale || claim.active.is_replaced.load(Ordering::Acquire) {
+        return false;
+    }
+
+    if !claim.is_probe
+        && let Some(name) = &claim.active.handler.breaker
+    {
+        let is_closed = worker.breakers.availability(name) == Availability::Closed;
+        let paused_until = worker.breakers.pause_of(name, claim.endpoint);
+        if !is_closed || paused_until.is_some_and(|end| end > Instant::now()) {
+            return false;
+        }
+    }
+
+    worker.heartbeats.cover(claim.made_at)
 }
 
 /// Requeues a claimed job that did not start. If the job was the circuit breaker's probe, another probe may start
 /// immediately.
 pub(super) async fn requeue(worker: &Worker, claim: &Claim, job: &Job, wait: Duration) {
-    if let Some(name) = claim
-        .active
-        .handler
-        .breaker
-        .as_ref()
-        .filter(|_| claim.is_probe)
+    if claim.is_probe
+        && let Some(name) = &claim.active.handler.breaker
     {
         worker
             .breakers

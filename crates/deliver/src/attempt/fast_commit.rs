@@ -1,5 +1,5 @@
 //! Ends a job and commits its handler's transaction in one round trip. This is a shortcut for a success outside lanes
-//! that has nothing else to store. Whatever stands in its way is left to `commit_alone` in `store_result.rs`.
+//! that has nothing else to store. Every other case falls back to `commit_alone` in `store_result.rs`.
 
 use hookgate_store::database::Ended;
 use hookgate_store::sql::effects::handler_tx;
@@ -8,8 +8,8 @@ use sqlx::{Postgres, Transaction};
 
 use super::Attempt;
 
-/// The shortcut waits for a lock for this fraction of the query timeout. Its commit is already sent, and would follow
-/// however long after the worker died or gave up. The long way has the rest of the time.
+/// The shortcut waits for a lock for this fraction of the query timeout. The wait is short because the COMMIT is already
+/// sent, and would run even after the worker has died or given up. The fallback gets the rest of the time.
 const LOCK_SHARE: u32 = 8;
 
 impl Attempt<'_> {

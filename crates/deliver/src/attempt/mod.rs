@@ -1,6 +1,6 @@
-//! One attempt at a job: admit → run → tell the breaker → decide → measure → store.
+//! One attempt at a job: admit → run → report to the breaker → decide → measure → store.
 //!
-//! An attempt is told in two vocabularies, both in `job.rs`: an `Outcome` says how it ended, and a `Transition` says
+//! Two types in `store/job.rs` describe the result: an `Outcome` says how the attempt ended, and a `Transition` says
 //! what becomes of the job.
 //!
 //! Rarely needed futures are boxed to keep each claim's future small, because spawning a task copies that future.

@@ -67,7 +67,7 @@ pub struct AttemptResult {
     pub messages: Vec<Message>,
     /// Whether the attempt reached a durable step that has a compensation.
     pub has_undoable: bool,
-    /// Whether the handler stopped because it was asked to. Then only `output` counts.
+    /// Whether the handler stopped because it was checked to. Then only `output` counts.
     pub is_interrupted: bool,
     /// Whether the handler was called in this process with a test event.
     pub is_test: bool,
@@ -98,6 +98,26 @@ impl AttemptResult {
             is_test: false,
             unhandled: UnhandledJobs::NONE,
             is_handler_failure: false,
+        }
+    }
+
+    /// Collects what the handler has recorded in its context, whatever the outcome.
+    fn from_context(
+        cx: &mut Context,
+        kind: HandlerKind,
+        outcome: Outcome,
+        error: Option<String>,
+    ) -> Self {
+        Self {
+            status: cx.notes.status,
+            called: cx.called(kind, &outcome),
+            output: cx.notes.printed.text(),
+            exit: cx.notes.printed.exit(),
+            transformed: cx.notes.transformed.take(),
+            has_undoable: cx.has_undoable(),
+            unhandled: std::mem::take(&mut cx.notes.unhandled),
+            is_handler_failure: cx.notes.is_handler_failure,
+            ..Self::new(outcome, error)
         }
     }
 }
@@ -210,12 +230,8 @@ impl<'a> Attempt<'a> {
                     None => handling.await,
                 }
             };
-            match tokio::time::timeout(
-                timeout + overtime + handler.runner.time_for_script(),
-                running,
-            )
-            .await
-            {
+            let time_limit = timeout + overtime + handler.runner.time_for_script();
+            match tokio::time::timeout(time_limit, running).await {
                 Ok(Ok(())) => (Outcome::Ok, None),
                 Ok(Err(error)) => (error.outcome(), Some(error.describe())),
                 Err(_) => (
@@ -231,18 +247,11 @@ impl<'a> Attempt<'a> {
             ended.unwrap_or_else(|panic| (Outcome::Panic, Some(panic_text(&*panic))));
         let mut result = AttemptResult {
             event_type,
-            status: cx.notes.status,
-            called: cx.called(handler.kind, &outcome),
-            output: cx.notes.printed.text(),
-            exit: cx.notes.printed.exit(),
-            transformed: cx.notes.transformed.take(),
-            has_undoable: cx.has_undoable(),
             is_interrupted: interruption.is_some_and(|it| it.is_heeded()),
             is_test,
-            unhandled: std::mem::take(&mut cx.notes.unhandled),
-            is_handler_failure: cx.notes.is_handler_failure,
-            ..AttemptResult::new(outcome, error)
+            ..AttemptResult::from_context(&mut cx, handler.kind, outcome, error)
         };
+
         if result.outcome == Outcome::Ok {
             if cx.notes.is_doubted {
                 worker.streaks.doubted(&handler.name, job.delivery);
@@ -250,8 +259,8 @@ impl<'a> Attempt<'a> {
             result.answer = cx.notes.answer.take();
             result.has_published = cx.has_published();
             result.transaction = cx.into_transaction();
-        } else if let Some(lent) = cx.into_transaction()
-            && Box::pin(has_escaped(lent, claim.token)).await
+        } else if let Some(tx) = cx.into_transaction()
+            && Box::pin(has_escaped(tx, claim.token)).await
         {
             result.outcome = Outcome::Escaped;
             result.error = Some(format!(
@@ -307,13 +316,13 @@ impl Worker {
 /// This is checked with a query in the transaction. If that query fails, an earlier SQL error aborted the transaction,
 /// so its writes can't commit. If the query times out, a statement of the cancelled handler is still running. In both
 /// cases the result is `false`.
-async fn has_escaped(mut lent: Transaction<'static, Postgres>, token: Token) -> bool {
-    let asked = tokio::time::timeout(
+async fn has_escaped(mut tx: Transaction<'static, Postgres>, token: Token) -> bool {
+    let checked = tokio::time::timeout(
         Duration::from_secs(1),
-        handler_tx::is_marked(&mut lent, token),
+        handler_tx::is_marked(&mut tx, token),
     )
     .await;
-    matches!(asked, Ok(Ok(false)))
+    matches!(checked, Ok(Ok(false)))
 }
 
 fn panic_text(panic: &(dyn Any + Send)) -> String {

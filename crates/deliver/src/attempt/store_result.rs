@@ -71,7 +71,7 @@ impl Attempt<'_> {
         let publishes = result.has_published
             || (self.may_undo(&result) && matches!(transition, Transition::Dead(_)));
         let mut pause = FIRST_PAUSE;
-        let mut refusals = 0;
+        let mut rejections = 0;
         let applied = loop {
             let had_transaction = result.transaction.is_some();
             let transaction = result.transaction.take();
@@ -92,13 +92,13 @@ impl Attempt<'_> {
             // Count errors that a retry is unlikely to fix. Never give up if the handler committed or rolled back its
             // transaction itself: its writes may be committed, and another run would repeat them.
             let may_give_up = result.outcome != Outcome::Escaped;
-            refusals += u32::from(
+            rejections += u32::from(
                 may_give_up && ErrorClass::from_error(&error).is_some_and(ErrorClass::is_final),
             );
             // The handler's transaction is gone, and it is unknown whether it committed. So try to record a failure. If
             // the transaction rolled back, a failure is the correct result. If it committed, the job is already
             // finished and recording the failure changes nothing.
-            if had_transaction || (may_give_up && refusals == REFUSALS) {
+            if had_transaction || (may_give_up && rejections == REFUSALS) {
                 result.outcome = job::after_failed_commit(
                     &result.outcome,
                     handler.approval == Approval::ButCommands,
@@ -107,7 +107,7 @@ impl Attempt<'_> {
                 transition = self.decide(&result);
                 pause = FIRST_PAUSE;
             }
-            if refusals == 2 * REFUSALS {
+            if rejections == 2 * REFUSALS {
                 metrics::counter!(telemetry::SETTLES_REFUSED, "handler" => handler.name.to_string()).increment(1);
                 tracing::error!(
                     error = without_rows(&error), handler = %handler.name, delivery = %job.delivery,
@@ -163,10 +163,8 @@ impl Attempt<'_> {
         let Self {
             worker, claim, job, ..
         } = *self;
-        if let Some(Transformed { script, .. }) = result
-            .transformed
-            .as_ref()
-            .filter(|it| it.script.is_due(self.worker.continuity.joined_at()))
+        if let Some(Transformed { script, .. }) = &result.transformed
+            && script.is_due(worker.continuity.joined_at())
         {
             Box::pin(self.keep_script(script)).await?;
         }
@@ -269,7 +267,7 @@ impl Attempt<'_> {
         let Self {
             worker, claim, job, ..
         } = *self;
-        let is_lent = transaction.is_some();
+        let is_handler_transaction = transaction.is_some();
         let transaction = match transaction {
             Some(tx) if result.answer.is_none() && result.messages.is_empty() => {
                 let Some(tx) = self.commit_at_once(update, tx).await? else {
@@ -314,11 +312,30 @@ impl Attempt<'_> {
             tx.rollback().await?;
             return Ok((applied, false));
         }
+
+        let has_answer = self.write_related_rows(&mut tx, result, transition).await?;
+        if is_handler_transaction {
+            worker.handlers_pool.commit(tx).await?;
+        } else {
+            tx.commit().await?;
+        }
+        Ok((applied, has_answer))
+    }
+
+    /// Writes what goes with the job's new state: the response for the sender, an approval request, or compensations.
+    /// Returns whether a response was stored.
+    async fn write_related_rows(
+        &self,
+        tx: &mut Transaction<'static, Postgres>,
+        result: &AttemptResult,
+        transition: Transition,
+    ) -> sqlx::Result<bool> {
+        let Self { worker, job, .. } = *self;
         let keys = &worker.data_keys;
         let mut has_answer = false;
         match (transition, &result.answer) {
             (Transition::Done, Some(answer)) => {
-                has_answer = savepoints::keep(&mut tx, keys, job.key(), answer).await?
+                has_answer = savepoints::keep(tx, keys, job.key(), answer).await?
             }
             (Transition::Hold { expires_in, tried }, _) => {
                 // The error is shown to the approver only if the attempt may have had effects.
@@ -329,40 +346,29 @@ impl Attempt<'_> {
                 } else {
                     None
                 };
-                holds::open(&mut tx, job.key(), why.as_deref(), step, expires_in).await?;
+                holds::open(tx, job.key(), why.as_deref(), step, expires_in).await?;
             }
             (Transition::Dead(_), _) if self.may_undo(result) => {
-                compensations::publish(&mut tx, &[job.key()]).await?;
+                compensations::publish(tx, &[job.key()]).await?;
             }
             _ => {}
         }
-        if is_lent {
-            worker.handlers_pool.commit(tx).await?;
-        } else {
-            tx.commit().await?;
-        }
-        Ok((applied, has_answer))
+        Ok(has_answer)
     }
 
-    /// Builds the database update, without writing anything.
-    pub(super) fn update(
-        &self,
-        result: &AttemptResult,
-        transition: Transition,
-        next: Option<&Job>,
-    ) -> JobUpdate {
+    /// Builds the row for the attempt's history. A job that was held before its handler ran gets none.
+    fn attempt_row(&self, result: &AttemptResult) -> Option<AttemptRow> {
+        if matches!(result.outcome, Outcome::Held { tried: false, .. }) {
+            return None;
+        }
+
         let Self {
             worker,
-            claim,
             job,
             started_at,
+            ..
         } = *self;
         let sealed = |text: &str| worker.data_keys.seal_text(job.delivery, text);
-        let start = |job: &Job| NextJob {
-            key: job.key(),
-            rank: Rank::First,
-            largest_payload: Some(payload::largest(worker, 0)),
-        };
         let error = result
             .error
             .as_deref()
@@ -374,10 +380,42 @@ impl Attempt<'_> {
                 }
                 _ => error,
             });
+
+        Some(AttemptRow {
+            outcome: result.outcome.as_str(),
+            started_at: Some(started_at),
+            status: result.status,
+            called: result.called,
+            error,
+            script: result.transformed.as_ref().map(|it| it.script.id),
+            sent: result.transformed.as_ref().and_then(|it| it.sent),
+            output: result
+                .output
+                .as_deref()
+                .map(|text| worker.data_keys.seal_whole_text(job.delivery, text)),
+        })
+    }
+
+    /// Builds the database update, without writing anything.
+    pub(super) fn update(
+        &self,
+        result: &AttemptResult,
+        transition: Transition,
+        next: Option<&Job>,
+    ) -> JobUpdate {
+        let Self {
+            worker, claim, job, ..
+        } = *self;
+        let sealed = |text: &str| worker.data_keys.seal_text(job.delivery, text);
+        let start = |job: &Job| NextJob {
+            key: job.key(),
+            rank: Rank::First,
+            largest_payload: Some(payload::largest(worker, 0)),
+        };
         let is_done = transition == Transition::Done;
         let is_applied = is_done && result.outcome != Outcome::Unhandled;
-        // The lane will not hear of its success outside, and must still mark older events.
-        let goes_ahead = claim.sequence == Sequence::Sorted
+        // A job that is retried outside its lane can't raise the lane's watermark later, so it does that now.
+        let leaves_lane = claim.sequence == Sequence::Sorted
             && matches!(transition, Transition::RetryOutside { .. });
         let on_failure = claim.active.handler.policy.on_failure;
         JobUpdate {
@@ -390,28 +428,14 @@ impl Attempt<'_> {
                     .map(|text| sealed(&text)),
                 _ => None,
             },
-            attempt: (!matches!(result.outcome, Outcome::Held { tried: false, .. })).then(|| {
-                AttemptRow {
-                    outcome: result.outcome.as_str(),
-                    started_at: Some(started_at),
-                    status: result.status,
-                    called: result.called,
-                    error,
-                    script: result.transformed.as_ref().map(|it| it.script.id),
-                    sent: result.transformed.as_ref().and_then(|it| it.sent),
-                    output: result
-                        .output
-                        .as_deref()
-                        .map(|text| worker.data_keys.seal_whole_text(job.delivery, text)),
-                }
-            }),
+            attempt: self.attempt_row(result),
             lane: match claim.target {
                 ClaimTarget::Lane(_) => {
                     job::decide_lane(transition, claim.sequence == Sequence::Newest, on_failure)
                 }
                 ClaimTarget::Job(_) => LaneTransition::KeepsPosition,
             },
-            mark: claim.mark(job).filter(|_| is_applied || goes_ahead),
+            mark: claim.mark(job).filter(|_| is_applied || leaves_lane),
             next: next.filter(|_| is_done).map(start),
         }
     }

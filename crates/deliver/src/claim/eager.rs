@@ -1,9 +1,11 @@
-//! Takes a job from the statement that records it, and starts it from memory. The event then costs two statements:
-//! record and finish. Searches go on at a slow pace, for the jobs that fall due meanwhile.
+//! Eager claims: the statement that records a job also claims it for this process's worker, which starts the job from
+//! memory. The event then costs two statements, record and finish, instead of three.
 //!
-//! Promise: only a job is handed over that this worker's next search would have claimed, and its claim is an ordinary
-//! one. Whatever needs a turn, a token or a wait is left to that search. `store/sql/record/offer.rs` has the conditions
-//! that the database checks.
+//! The recorder calls `reserve` before its statement, to take slots, and `start` after the commit.
+//!
+//! A job is claimed eagerly only if this worker's next search would have claimed it, and the claim is an ordinary one.
+//! Jobs that need fair scheduling, a rate limit token or a delay are left to that search. The record statement checks
+//! the remaining conditions, such as pauses and busy lanes.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -60,34 +62,33 @@ impl Taker for Worker {
         for (lane, _) in rows.jobs.iter().filter_map(|job| job.lane.as_ref()) {
             *in_lane.entry(lane).or_default() += 1;
         }
-        let reserve = |job: &NewJob| {
-            let at = *positions.get(&job.delivery)?;
+
+        let mut claims = Vec::new();
+        // For each new job, whether the statement should claim it.
+        let mut jobs = vec![false; rows.jobs.len()];
+        let mut subscriptions = BTreeMap::new();
+        for (index, job) in rows.jobs.iter().enumerate() {
+            let Some(&at) = positions.get(&job.delivery) else {
+                continue;
+            };
             let delivery = &rows.deliveries[at];
             let is_alone = job.lane.as_ref().is_none_or(|(lane, _)| in_lane[lane] == 1);
             if !(is_alone && starts_at_once(job) && is_small(delivery, largest)) {
-                return None;
+                continue;
             }
-            let subscription = table
-                .on(delivery.source)
-                .iter()
-                .find(|one| one.id == job.subscription)?;
-            let active = list
-                .named(&subscription.handler)
-                .filter(|active| takes_new_jobs(active))?;
-            Some((at, self.slot_for(active, job, token, table.generation)?))
-        };
-        let claims: Vec<_> = rows.jobs.iter().map(reserve).collect();
-        let jobs = claims.iter().map(Option::is_some).collect();
-        let claims: Vec<_> = claims.into_iter().flatten().collect();
-        let subscriptions: BTreeMap<_, _> = claims
-            .iter()
-            .map(|(_, claim)| {
-                (
-                    claim.jobs[0].subscription,
-                    claim.active.handler.breaker.clone(),
-                )
-            })
-            .collect();
+
+            let routes = table.on(delivery.source);
+            if let Some(subscription) = routes.iter().find(|one| one.id == job.subscription)
+                && let Some(active) = list.named(&subscription.handler)
+                && takes_new_jobs(active)
+                && let Some(claim) = self.slot_for(active, job, token, table.generation)
+            {
+                jobs[index] = true;
+                subscriptions.insert(job.subscription, active.handler.breaker.clone());
+                claims.push((at, claim));
+            }
+        }
+
         if claims.is_empty() {
             return None;
         }

@@ -1,4 +1,5 @@
-//! Finds the jobs with which claimed lanes go on, or when they can.
+//! Loads the jobs that newly claimed lanes run next (their *heads*), in the order that the handler asks for: as
+//! received, sorted by version, or only the newest. If a lane has no runnable job, computes when to claim it again.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -17,7 +18,8 @@ use sqlx::PgConnection;
 use super::objects;
 use crate::claim::ties;
 
-/// The seconds after which a lane looks again whether the lane that had its key before is empty.
+/// When a source's tenant settings change, an ordering key moves to a new lane, which waits until the old one is
+/// empty. It checks at this interval, in seconds.
 const BEHIND_FORMER: f64 = 1.0;
 
 /// The providers for which different objects of a lane may describe one record.
@@ -37,13 +39,22 @@ pub(super) struct Heads {
     pub(super) due_in: Option<f64>,
 }
 
-/// Loads the first jobs of each claimed lane. `most` gives the limit for a lane.
-/// Also returns the seconds until each burst ends that still waits.
+impl Heads {
+    fn postponed(seconds: f64) -> Self {
+        Self {
+            due_in: Some(seconds),
+            ..Self::default()
+        }
+    }
+}
+
+/// Loads the first jobs of each claimed lane. `max_jobs` gives the limit for a lane.
+/// Also returns the seconds until the debounce period ends, for each lane that waits for one.
 pub(super) async fn load(
     tx: &mut PgConnection,
     data_keys: &DataKeys,
     claimed: &[ClaimedLane],
-    most: impl Fn(&ClaimedLane) -> i64,
+    max_jobs: impl Fn(&ClaimedLane) -> i64,
 ) -> sqlx::Result<(HashMap<LaneKey, Heads>, HashMap<LaneKey, f64>)> {
     let unread = objects::assign(
         tx,
@@ -68,37 +79,26 @@ pub(super) async fn load(
     if !tied.is_empty() {
         ties::settle(tx, data_keys, &tied).await?;
     }
-    let mut heads = in_order(tx, claimed, most).await?;
+    let mut heads = in_order(tx, claimed, max_jobs).await?;
     // `debounce` may have been removed while jobs waited.
     let stalled = keys(claimed, |lane| {
         !lane.is_debounced && heads.get(&lane.lane).is_none_or(|it| !it.jobs[0].is_due)
     });
     quiet_in.extend(debounce::release(tx, &stalled, false).await?);
-    heads.extend(behind.into_iter().map(|lane| {
-        (
-            lane,
-            Heads {
-                due_in: Some(BEHIND_FORMER),
-                ..Heads::default()
-            },
-        )
-    }));
-    heads.extend(unread.into_iter().map(|lane| {
-        (
-            lane,
-            Heads {
-                due_in: Some(0.0),
-                ..Heads::default()
-            },
-        )
-    }));
+
+    for lane in behind {
+        heads.insert(lane, Heads::postponed(BEHIND_FORMER));
+    }
+    for lane in unread {
+        heads.insert(lane, Heads::postponed(0.0));
+    }
     Ok((heads, quiet_in))
 }
 
-fn keys(claimed: &[ClaimedLane], is_meant: impl Fn(&&ClaimedLane) -> bool) -> Vec<LaneKey> {
+fn keys(claimed: &[ClaimedLane], predicate: impl Fn(&&ClaimedLane) -> bool) -> Vec<LaneKey> {
     claimed
         .iter()
-        .filter(is_meant)
+        .filter(predicate)
         .map(|lane| lane.lane)
         .collect()
 }
@@ -106,7 +106,7 @@ fn keys(claimed: &[ClaimedLane], is_meant: impl Fn(&&ClaimedLane) -> bool) -> Ve
 async fn in_order(
     tx: &mut PgConnection,
     claimed: &[ClaimedLane],
-    most: impl Fn(&ClaimedLane) -> i64,
+    max_jobs: impl Fn(&ClaimedLane) -> i64,
 ) -> sqlx::Result<HashMap<LaneKey, Heads>> {
     let [sorted, latest] =
         [Sequence::Sorted, Sequence::Newest].map(|of| keys(claimed, |lane| lane.sequence == of));
@@ -139,7 +139,7 @@ async fn in_order(
         .iter()
         .filter(|lane| lane.sequence != Sequence::Newest);
     let (others, limits): (Vec<LaneKey>, Vec<i64>) =
-        others.map(|lane| (lane.lane, most(lane))).unzip();
+        others.map(|lane| (lane.lane, max_jobs(lane))).unzip();
     for job in jobs::heads(tx, &others, &limits).await? {
         heads
             .entry(job.lane.unwrap_or_default())

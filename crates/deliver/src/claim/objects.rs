@@ -1,4 +1,8 @@
-//! Reads objects from stored requests, for the jobs and marks of claimed lanes that have none yet.
+//! Works out which *object* (such as one invoice) an event describes, where that was not stored when it arrived.
+//!
+//! Lanes that compare versions do so for each object, and keep a watermark with the newest version handled. Jobs and
+//! watermarks from earlier releases have no object yet (they are *unread*), nor do jobs with several objects. The claim
+//! transaction parses their stored requests here, before it chooses the lane's next job.
 
 use hookgate_base::sealing::DataKeys;
 use hookgate_providers::{Provider, find};

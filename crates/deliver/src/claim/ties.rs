@@ -1,7 +1,8 @@
-//! Orders the events of an object that have one version, by what their provider says of them.
+//! Breaks ties between events that have the same object and version, such as two Stripe updates within one second.
 //!
-//! Promise: once all events of a tie have come, the last that ran is the newest, or it was marked. Ties are rare, so their
-//! payloads are read here, and recording pays nothing.
+//! `ties/rules.rs` compares two events by their content. This module derives an order from those comparisons, and stores
+//! each job's position. Once all events of a tie have arrived, the last that ran is the newest, or its handler was told
+//! that the order is uncertain. Ties are rare, so their payloads are read during the claim, and not while recording.
 
 mod rules;
 #[cfg(test)]
@@ -59,7 +60,7 @@ pub(crate) async fn settle(
     }
 }
 
-/// Empty if there are too many.
+/// The sorted ids of a tie's events, or none if there are too many.
 fn members(tie: &Tie) -> Vec<Uuid> {
     let all: BTreeSet<Uuid> = tie
         .queued
@@ -75,6 +76,7 @@ fn members(tie: &Tie) -> Vec<Uuid> {
     }
 }
 
+/// Computes the position of each queued event in a tie: the number of events that are known to be older.
 fn place(tie: &Tie, facts: impl Fn(Uuid) -> Option<Facts>) -> Vec<Placed<'_>> {
     let ids = members(tie);
     let events: Vec<Option<Facts>> = ids.iter().copied().map(facts).collect();
@@ -129,7 +131,7 @@ fn place(tie: &Tie, facts: impl Fn(Uuid) -> Option<Facts>) -> Vec<Placed<'_>> {
     tie.queued.iter().copied().map(placed).collect()
 }
 
-/// For each event, a bit for each that may follow it, directly or not.
+/// The transitive closure of "may follow": for each event, a bit set of the events that may come after it.
 struct Chains(Vec<u64>);
 
 impl Chains {
@@ -156,7 +158,7 @@ impl Chains {
         Self(all)
     }
 
-    /// A value that returns makes a circle, within which no event is older.
+    /// A value that changes back (A → B → A) makes a cycle, within which no event is older.
     fn is_older(&self, one: usize, other: usize) -> bool {
         (self.0[one] >> other) & 1 == 1 && (self.0[other] >> one) & 1 == 0
     }

@@ -61,29 +61,31 @@ pub async fn claim_jobs(
     );
     // A pull worker is a separate process. So its claim gets a permit of its own for a suspect, instead of this
     // process's only permit.
-    let suspect = if lease.is_some() {
-        suspects::slot()
-    } else {
-        worker.suspect.clone()
-    }
-    .try_acquire_owned()
-    .ok();
+    let suspect_slot = match lease {
+        Some(_) => suspects::slot(),
+        None => worker.suspect.clone(),
+    };
+    let suspect = suspect_slot.try_acquire_owned().ok();
     if suspect.is_some() {
-        requests
-            .iter_mut()
-            .for_each(|request| request.group.rescues_below = i32::MAX);
+        for request in &mut *requests {
+            request.group.rescues_below = i32::MAX;
+        }
     }
+
     let holds_locks = lease.is_some() || requests.iter().any(ClaimRequest::needs_transaction);
     let mut tx = if holds_locks {
         Single::Within(begin(&worker.pool).await?)
     } else {
         single(&worker.pool).await?
     };
+
+    // Lower each request to what rate limits, breakers and tenants' limits allow.
     let permits = Permits::lock(&mut tx, requests, token).await?;
     for request in &mut *requests {
         worker.choose_probe(&mut tx, request).await?;
     }
     let allowances = Allowances::apply(&mut tx, requests).await?;
+
     let began = Instant::now();
     // Read no payloads here for a pull worker. `load_lease` reads them afterwards, because it must also return them
     // when the worker repeats its request and nothing new is claimed.
@@ -102,6 +104,8 @@ pub async fn claim_jobs(
         unconfirmed.settle();
         return tx.done().await.map(|()| (Vec::new(), Some(TRY_AGAIN)));
     };
+
+    // The statement has claimed the single jobs, but only locked the lanes. Outside a transaction those locks are gone.
     let mut seen = HashSet::new();
     let lanes: Vec<LaneKey> = picked
         .iter()
@@ -110,7 +114,7 @@ pub async fn claim_jobs(
         .collect();
     let mut again_in = (lanes.len() + jobs.len() < picked.len()).then_some(TRY_AGAIN);
     let largest_payload = payloads.map(|room| room.largest(picked.len()));
-    let mut claiming = Claiming {
+    let mut builder = ClaimBuilder {
         worker,
         requests,
         token,
@@ -121,60 +125,35 @@ pub async fn claim_jobs(
     };
     if !lanes.is_empty() {
         let share = (MOST_HEADS / (worker.running.len() + lanes.len())).max(1) as i64;
-        let most = if lease.is_some() {
+        let max_jobs = if lease.is_some() {
             1
         } else {
             worker.settings.lane_claim.min(share)
         };
-        claiming.start_lanes(&mut tx, &lanes, most).await?;
+        builder.start_lanes(&mut tx, &lanes, max_jobs).await?;
     }
-    claiming.admit_alone(&mut tx, jobs).await?;
-    // Interleave the sources, so that a source with few claims does not wait behind a source with hundreds.
-    let mut counts: HashMap<i32, usize> = HashMap::new();
-    let mut turn = |claim: &Claim| {
-        *counts
-            .entry(claim.jobs[0].subscription)
-            .and_modify(|n| *n += 1)
-            .or_insert(1)
-    };
-    let mut claims: Vec<(usize, Claim)> = claiming
-        .claims
-        .into_iter()
-        .map(|claim| (turn(&claim), claim))
-        .collect();
-    claims.sort_by_key(|(turn, _)| *turn);
+    builder.admit_single_jobs(&mut tx, jobs).await?;
+    let mut claims = builder.claims;
+
+    // Count the started jobs against the limits.
+    let counts = interleave_sources(&mut claims);
     for request in &mut *requests {
-        request.started = request
-            .sources
-            .keys()
-            .filter_map(|subscription| counts.get(subscription))
-            .sum();
+        request.started = request.sources.keys().filter_map(|id| counts.get(id)).sum();
     }
     permits
         .consume(&mut tx, requests, token, &worker.breakers)
         .await?;
-    claims
-        .iter_mut()
-        .for_each(|(_, claim)| allowances.join_batches(claim));
-    allowances
-        .consume(
-            &mut tx,
-            claims.iter().map(|(_, claim)| &claim.jobs[0]).collect(),
-        )
-        .await?;
-    let mut front_in = None;
-    let mut retried = Vec::new();
-    for request in requests
-        .iter()
-        .filter(|request| request.needs_early_retry(&worker.breakers))
-        .collect::<Vec<_>>()
-    {
-        let subscriptions = request.waiting(worker, &mut tx).await?;
-        if claim::run_one_now(&mut tx, &subscriptions).await? {
-            retried.extend(subscriptions);
-            again_in = Some(Duration::ZERO);
-        }
+    for claim in &mut claims {
+        allowances.join_batches(claim);
     }
+    let started = claims.iter().map(|claim| &claim.jobs[0]).collect();
+    allowances.consume(&mut tx, started).await?;
+
+    let retried = retry_early(worker, &mut tx, requests).await?;
+    if !retried.is_empty() {
+        again_in = Some(Duration::ZERO);
+    }
+
     if let Some(lease) = lease.filter(|_| !claims.is_empty())
         && !workers::lend(&mut tx, lease).await?
     {
@@ -187,25 +166,71 @@ pub async fn claim_jobs(
     worker
         .wake
         .hint_local(retried.into_iter().flat_map(claim::Queue::all_of));
+    let next_search = record_results(worker, requests, &picked, took);
+    Ok((claims, sooner(again_in, next_search)))
+}
+
+/// Reorders the claims so that a source with few does not wait behind a source with hundreds. Returns the number of
+/// claims for each subscription.
+fn interleave_sources(claims: &mut Vec<Claim>) -> HashMap<i32, usize> {
+    let mut counts = HashMap::<i32, usize>::new();
+    let mut numbered = Vec::with_capacity(claims.len());
+    for claim in claims.drain(..) {
+        let count = counts.entry(claim.jobs[0].subscription).or_default();
+        *count += 1;
+        numbered.push((*count, claim));
+    }
+
+    numbered.sort_by_key(|(position, _)| *position);
+    claims.extend(numbered.into_iter().map(|(_, claim)| claim));
+    counts
+}
+
+/// Makes one waiting job due for each handler that needs to test its destination. Returns the subscriptions that may
+/// have such a job now.
+async fn retry_early(
+    worker: &Worker,
+    tx: &mut PgConnection,
+    requests: &[ClaimRequest],
+) -> sqlx::Result<Vec<i32>> {
+    let mut retried = Vec::new();
+    for request in requests {
+        if request.needs_early_retry(&worker.breakers) {
+            let subscriptions = request.waiting(worker, tx).await?;
+            if claim::run_one_now(tx, &subscriptions).await? {
+                retried.extend(subscriptions);
+            }
+        }
+    }
+    Ok(retried)
+}
+
+/// Updates each handler's schedule after the commit. Returns the delay until another search is worthwhile, if known.
+fn record_results(
+    worker: &Worker,
+    requests: &mut [ClaimRequest],
+    picked: &[claim::Picked],
+    took: Duration,
+) -> Option<Duration> {
+    let mut again_in = None;
+    let mut front_in = None;
     for request in requests {
         request.is_confirmed = true;
-        let next = request.record(&picked, took);
-        // A search may skip the front of a handler's queues (see `schedule/low_water.rs`). `front_in` is the delay until a
-        // search reads them from the front again. Keep the longest delay, so that one search can do this for all
-        // handlers.
-        (again_in, front_in) = (sooner(again_in, next.again_in), front_in.max(next.front_in));
+        let next = request.record(picked, took);
+        again_in = sooner(again_in, next.again_in);
+        // A search may skip the front of a handler's queues (see `schedule/low_water.rs`). Keep the longest delay, so
+        // that one search can read the fronts for all handlers.
+        front_in = front_in.max(next.front_in);
     }
+
     if front_in.is_some() {
         worker.front_skipped.notify_one();
     }
-    Ok((
-        claims.into_iter().map(|(_, claim)| claim).collect(),
-        sooner(again_in, front_in),
-    ))
+    sooner(again_in, front_in)
 }
 
 /// Collects the claims of one transaction.
-struct Claiming<'a> {
+struct ClaimBuilder<'a> {
     worker: &'a Worker,
     requests: &'a [ClaimRequest],
     token: Token,
@@ -217,7 +242,7 @@ struct Claiming<'a> {
     claims: Vec<Claim>,
 }
 
-impl<'a> Claiming<'a> {
+impl<'a> ClaimBuilder<'a> {
     fn request(&self, subscription: i32) -> Option<&'a ClaimRequest> {
         self.requests
             .iter()
@@ -256,7 +281,7 @@ impl<'a> Claiming<'a> {
 
     /// Builds the claims on started jobs that have no lane. If a job is suspected of crashing workers and can't get the
     /// permit to run, it is requeued without counting an attempt.
-    async fn admit_alone(
+    async fn admit_single_jobs(
         &mut self,
         tx: &mut PgConnection,
         jobs: Vec<(Job, PayloadRow)>,
@@ -282,32 +307,40 @@ impl<'a> Claiming<'a> {
             .map(drop)
     }
 
-    /// Claims up to `most` jobs of each lane and starts the first. Unclaims the lanes whose first job can't run now.
+    /// How many jobs of this lane to claim.
+    ///
+    /// Rate limit tokens and a breaker's probe are granted only for the first job of a claim, and further jobs would
+    /// bypass them. A debounced burst is one request, and takes one token.
+    fn lane_limit(&self, lane: &ClaimedLane, max_jobs: i64) -> i64 {
+        let Some(request) = self.request(lane.subscription) else {
+            return max_jobs;
+        };
+        let handler = &request.active.handler;
+
+        if request.probes.is_some() {
+            1
+        } else if lane.is_debounced
+            && let Some(batching) = &handler.batching
+        {
+            batching.limits.events as i64
+        } else if handler.limit().is_some() || handler.per_tenant.rate.is_some() {
+            1
+        } else {
+            max_jobs
+        }
+    }
+
+    /// Claims up to `max_jobs` jobs of each lane and starts the first. Unclaims the lanes whose first job can't run now.
     async fn start_lanes(
         &mut self,
         tx: &mut PgConnection,
         keys: &[LaneKey],
-        most: i64,
+        max_jobs: i64,
     ) -> sqlx::Result<()> {
         let claimed = lanes::take(&mut *tx, keys, self.token).await?;
-        // Rate limit tokens and a breaker's probe are granted only for the first job of a claim. So if either applies,
-        // claim one job per lane. Further jobs would bypass the limit or the breaker. A burst is one request, and takes one token.
-        let most = |lane: &ClaimedLane| {
-            let Some(ClaimRequest { active, probes, .. }) = self.request(lane.subscription) else {
-                return most;
-            };
-            match &active.handler.batching {
-                _ if probes.is_some() => 1,
-                Some(batching) if lane.is_debounced => batching.limits.events as i64,
-                _ if active.handler.limit().is_some()
-                    || active.handler.per_tenant.rate.is_some() =>
-                {
-                    1
-                }
-                _ => most,
-            }
-        };
-        let (mut heads, quiet_in) = heads::load(tx, &self.worker.data_keys, &claimed, most).await?;
+        let limit = |lane: &ClaimedLane| self.lane_limit(lane, max_jobs);
+        let (mut heads, quiet_in) =
+            heads::load(tx, &self.worker.data_keys, &claimed, limit).await?;
         let mut updates = Vec::new();
         let mut claims = Vec::new();
         let largest_payload = self.largest_payload;
@@ -324,28 +357,19 @@ impl<'a> Claiming<'a> {
                 rank,
                 due_in,
             } = heads.remove(&lane).unwrap_or_default();
-            // Stop at the first job that is not due, to preserve the order. If the handler has switched to
-            // `order = "latest"`, also stop after `in_order_to`, the last job queued before the switch. The jobs after
-            // that one do not run in turn: only the newest of them runs.
-            let is_later = |(n, job): (usize, &Job)| {
-                n > 0 && in_order_to.is_some_and(|last| job.seq > Some(last))
-            };
-            jobs.truncate(
-                jobs.iter()
-                    .enumerate()
-                    .take_while(|at| at.1.is_due && !is_later(*at))
-                    .count(),
-            );
-            let (claim, wait) = match jobs.is_empty() {
+            jobs.truncate(runnable_count(&jobs, in_order_to));
+
+            let (claim, wait) = if jobs.is_empty() {
                 // The lane was marked as ready, by a redrive or a snooze, but none of its jobs can run yet.
-                true => (
-                    None,
-                    ready_again(&mut *tx, &lane, due_in, quiet_in.get(&lane).copied()).await?,
-                ),
-                false => self
-                    .admit(target, sequence, jobs)
-                    .map_or((None, SUSPECTS_WAIT), |c| (Some(c), Duration::ZERO)),
+                let quiet_in = quiet_in.get(&lane).copied();
+                (None, ready_again(&mut *tx, &lane, due_in, quiet_in).await?)
+            } else {
+                match self.admit(target, sequence, jobs) {
+                    Some(claim) => (Some(claim), Duration::ZERO),
+                    None => (None, SUSPECTS_WAIT),
+                }
             };
+
             let next = claim.as_ref().map(|claim| NextJob {
                 key: claim.jobs[0].key(),
                 rank,
@@ -357,11 +381,9 @@ impl<'a> Claiming<'a> {
             });
             claims.push(claim);
         }
-        for (applied, claim) in job_updates::apply(tx, &updates.iter().collect::<Vec<_>>(), false)
-            .await?
-            .into_iter()
-            .zip(claims)
-        {
+
+        let results = job_updates::apply(tx, &updates.iter().collect::<Vec<_>>(), false).await?;
+        for (applied, claim) in results.into_iter().zip(claims) {
             if let (Some(Applied::Next(started, payload)), Some(mut claim)) = (applied, claim) {
                 claim.jobs[0].started(started);
                 claim.payload = Some(payload);
@@ -370,4 +392,18 @@ impl<'a> Claiming<'a> {
         }
         Ok(())
     }
+}
+
+/// How many of a lane's first jobs can run now. To preserve the order, they end before the first job that is not due.
+///
+/// If the handler has switched to `order = "latest"`, they also end after `in_order_to`, the last job queued before the
+/// switch. Of the jobs after that one, only the newest runs.
+fn runnable_count(jobs: &[Job], in_order_to: Option<i64>) -> usize {
+    for (index, job) in jobs.iter().enumerate() {
+        let is_after_switch = index > 0 && in_order_to.is_some_and(|last| job.seq > Some(last));
+        if !job.is_due || is_after_switch {
+            return index;
+        }
+    }
+    jobs.len()
 }

@@ -54,7 +54,7 @@ pub(crate) struct Schedule {
     /// The subscription of the last early retry, if the survey chose it.
     last_retried: i32,
     /// Whether the last query found lanes. An unordered handler has some if it was ordered before.
-    met_lanes: bool,
+    found_lanes: bool,
 }
 
 impl Schedule {
@@ -68,18 +68,16 @@ impl Schedule {
             retried_early: None,
             last_tried: Instant::now(),
             last_retried: 0,
-            met_lanes: false,
+            found_lanes: false,
         }
     }
 
     /// Whether it is time to test a destination whose last call failed, although its breaker is closed.
-    fn is_retest_due(
-        &self,
-        Handler {
+    fn is_retest_due(&self, handler: &Handler, breakers: &Breakers) -> bool {
+        let Handler {
             policy, breaker, ..
-        }: &Handler,
-        breakers: &Breakers,
-    ) -> bool {
+        } = handler;
+
         // While the breaker is closed, retry early only if the handler uses the defaults for the four retry settings
         // below. A custom retry schedule is cut short only when an open breaker needs a probe.
         let times = |of: &Policy| (of.attempts, of.backoff_base, of.backoff_cap, of.retry.len());
@@ -90,7 +88,7 @@ impl Schedule {
             && times(policy) == times(&Policy::default())
     }
 
-    /// Asks the scheduler which queues to read. Returns `Err` like [`ClaimRequest::new`].
+    /// Asks the scheduler which of the discovered queues to read. Returns `Err` like [`ClaimRequest::new`].
     fn plan(
         &self,
         worker: &Worker,
@@ -101,8 +99,8 @@ impl Schedule {
         let handler = &active.handler;
         let breakers = &worker.breakers;
         // Without due work, a claim is needed only to make a retry due.
-        let tests = probes || self.is_retest_due(handler, breakers);
-        if self.scheduler.is_empty() && !tests {
+        let tests_destination = probes || self.is_retest_due(handler, breakers);
+        if self.scheduler.is_empty() && !tests_destination {
             return Err(None);
         }
         let held = active.slots.held();
@@ -112,7 +110,7 @@ impl Schedule {
             .as_ref()
             .map(|name| breakers.paused_endpoints(name))
             .unwrap_or_default();
-        let room = |owner, free| {
+        let capacity = |owner, free| {
             if self.waits.has(owner) {
                 return 0;
             }
@@ -141,13 +139,13 @@ impl Schedule {
             if probes && has_failed(owner) {
                 0
             } else {
-                room(owner, free)
+                capacity(owner, free)
             }
         });
         if probes && plan.queues.is_empty() {
-            plan = self.scheduler.plan_discovered(slots, room);
+            plan = self.scheduler.plan_discovered(slots, capacity);
         }
-        if plan.queues.is_empty() && !tests {
+        if plan.queues.is_empty() && !tests_destination {
             let grows_in = (active.slots.claimed() > 0).then_some(DOUBLING);
             return Err(paused
                 .into_values()
@@ -171,14 +169,14 @@ impl Schedule {
         let mut fresh = Vec::new();
         let mut oldest = Vec::with_capacity(queues.len());
         for &(queue, limit) in queues {
-            let (of_fresh, at_most) = if self.favours_fresh && queue.class == 0 {
+            let (fresh_limit, at_most) = if self.favours_fresh && queue.class == 0 {
                 split(limit)
             } else {
                 (0, limit)
             };
-            fresh.extend((of_fresh > 0).then_some(Scan {
+            fresh.extend((fresh_limit > 0).then_some(Scan {
                 queue,
-                at_most: of_fresh,
+                at_most: fresh_limit,
                 from: None,
             }));
             // A queue without a low-water mark is scanned from its front.
@@ -257,35 +255,32 @@ impl ClaimRequest {
         if slots == 0 {
             return Err(None);
         }
-        let (sources, scans, plan): (HashMap<i32, f64>, _, _) =
-            if worker.survey.serves(&handler.name) {
-                let plan = schedule.plan(worker, active, slots, probes.is_some())?;
-                let sources = plan
-                    .queues
-                    .iter()
-                    .map(|(queue, _)| (queue.subscription, 0.0))
-                    .collect();
-                // The two scans of a queue share its limit, which may be all that its endpoint is allowed.
-                (
-                    sources,
-                    schedule.scans(&plan.queues, |limit| (limit - limit / 2, limit / 2), now),
-                    Some(plan),
-                )
-            } else {
-                let sources: HashMap<i32, f64> = table
-                    .of_handler(&handler.name)
-                    .map(|s| (s.id, s.weight.into()))
-                    .collect();
-                if sources.is_empty() {
-                    return Err(None);
-                }
-                let queues = schedule.scheduler.plan_polling(&sources, slots);
-                (
-                    sources,
-                    schedule.scans(&queues, |limit| ((slots + 1) / 2, limit), now),
-                    None,
-                )
-            };
+
+        let sources: HashMap<i32, f64>;
+        let scans;
+        let mut discovered = None;
+        if worker.survey.serves(&handler.name) {
+            let plan = schedule.plan(worker, active, slots, probes.is_some())?;
+            sources = plan
+                .queues
+                .iter()
+                .map(|(queue, _)| (queue.subscription, 0.0))
+                .collect();
+            // The two scans of a queue share its limit, which may be all that its endpoint is allowed.
+            scans = schedule.scans(&plan.queues, |limit| (limit - limit / 2, limit / 2), now);
+            discovered = Some(plan);
+        } else {
+            let subscriptions = table.of_handler(&handler.name);
+            sources = subscriptions
+                .map(|row| (row.id, row.weight.into()))
+                .collect();
+            if sources.is_empty() {
+                return Err(None);
+            }
+            let queues = schedule.scheduler.plan_polling(&sources, slots);
+            scans = schedule.scans(&queues, |limit| ((slots + 1) / 2, limit), now);
+        }
+
         let active = Arc::clone(active);
         let group = Group {
             slots,
@@ -306,7 +301,7 @@ impl ClaimRequest {
             is_trimmed: false,
             made_at: now,
             planned_slots: slots,
-            plan,
+            plan: discovered,
         })
     }
 
@@ -317,7 +312,7 @@ impl ClaimRequest {
             || handler.limit().is_some()
             || handler.per_tenant.are_set()
             || self.probes.is_some()
-            || locked(&self.active.schedule).met_lanes
+            || locked(&self.active.schedule).found_lanes
     }
 
     /// The subscriptions in which to look for a job to retry early.
@@ -359,62 +354,31 @@ impl ClaimRequest {
 
     /// Records the rows that the claim query returned, and how long it took.
     pub(crate) fn record(&self, picked: &[Picked], took: Duration) -> NextSearch {
-        let mine: Vec<&Picked> = picked
+        let rows: Vec<&Picked> = picked
             .iter()
             .filter(|row| self.sources.contains_key(&row.subscription))
             .collect();
         let mut schedule = locked(&self.active.schedule);
         schedule.favours_fresh =
-            !schedule.favours_fresh && mine.iter().any(|row| row.is_old && row.queue().class == 0);
-        schedule.met_lanes = mine.iter().any(|row| row.lane.is_some());
+            !schedule.favours_fresh && rows.iter().any(|row| row.is_old && row.queue().class == 0);
+        schedule.found_lanes = rows.iter().any(|row| row.lane.is_some());
         schedule.blocked_until = self
             .blocked_for
             .and_then(|wait| Instant::now().checked_add(wait));
-        // Work out which queues the query reached, and how many jobs each supplied. The query read the queues in order,
-        // until it had filled all slots.
-        let mut left = self.group.slots - mine.iter().filter(|row| row.is_fresh).count() as i64;
-        let mut read = Vec::new();
-        let mut front_in = None;
-        let mut supplied: HashMap<Queue, (i64, DateTime<Utc>)> = HashMap::new();
-        for row in mine.iter().filter(|row| !row.is_fresh) {
-            let (jobs, first) = supplied.entry(row.queue()).or_insert((0, row.due));
-            (*jobs, *first) = (*jobs + 1, row.due.min(*first));
-        }
-        schedule.low_water.make_room(supplied.len(), self.made_at);
-        for (scan, from) in self
-            .group
-            .scans
-            .iter()
-            .filter_map(|scan| Some((scan, scan.from?)))
-        {
-            if left <= 0 {
-                break;
-            }
-            let (jobs, first) = supplied
-                .get(&scan.queue)
-                .map_or((0, None), |&(jobs, first)| (jobs, Some(first)));
-            left -= jobs;
-            read.push(ScanResult {
-                queue: scan.queue,
-                jobs,
-                may_have_more: jobs >= scan.at_most || left == 0,
-            });
-            front_in = front_in.max(schedule.low_water.learn(
-                scan.queue,
-                (from, first),
-                self.made_at,
-                took,
-            ));
-        }
-        let is_cut =
-            (left <= 0 && !mine.is_empty()) || read.iter().any(|result| result.may_have_more);
+
+        let ScanSummary {
+            mut results,
+            reached_limit,
+            front_in,
+        } = self.summarize_scans(&rows, &mut schedule.low_water, took);
+
         // Endpoints and tenants take turns, which only a search gives out.
-        let is_caught_up = !is_cut && self.plan.is_none() && self.blocked_for.is_none();
+        let is_caught_up = !reached_limit && self.plan.is_none() && self.blocked_for.is_none();
         *locked(&self.active.caught_up) = is_caught_up.then_some(self.generation);
         match &self.plan {
             Some(plan) => {
-                read.extend(
-                    mine.iter()
+                results.extend(
+                    rows.iter()
                         .filter(|row| row.is_fresh)
                         .map(|row| ScanResult {
                             queue: row.queue(),
@@ -422,26 +386,83 @@ impl ClaimRequest {
                             may_have_more: true,
                         }),
                 );
-                schedule.scheduler.record_discovered(plan.planned_at, &read);
+                schedule
+                    .scheduler
+                    .record_discovered(plan.planned_at, &results);
             }
             None => {
                 let was_throttled = self.group.slots < self.planned_slots;
                 schedule
                     .scheduler
-                    .record_polling(&self.sources, &read, was_throttled);
+                    .record_polling(&self.sources, &results, was_throttled);
             }
         }
         let is_partial = self.plan.as_ref().is_some_and(|plan| plan.is_partial) || self.is_trimmed;
         let more_in = if is_partial && self.group.slots > 0 {
             Some(AT_ONCE)
         } else {
-            is_cut.then_some(SEARCH_AGAIN)
+            reached_limit.then_some(SEARCH_AGAIN)
         };
         NextSearch {
             again_in: sooner(sooner(self.blocked_for, more_in), schedule.waits.next()),
             front_in,
         }
     }
+
+    /// Works out which queues the query reached and how many jobs each supplied, and updates their low-water marks. The
+    /// query read the queues in order, until it had filled all slots.
+    fn summarize_scans(
+        &self,
+        rows: &[&Picked],
+        low_water: &mut LowWater,
+        took: Duration,
+    ) -> ScanSummary {
+        let mut due_times: HashMap<Queue, Vec<DateTime<Utc>>> = HashMap::new();
+        for row in rows.iter().filter(|row| !row.is_fresh) {
+            due_times.entry(row.queue()).or_default().push(row.due);
+        }
+        low_water.make_room(due_times.len(), self.made_at);
+
+        let fresh_jobs = rows.iter().filter(|row| row.is_fresh).count();
+        let mut free = self.group.slots - fresh_jobs as i64;
+        let mut results = Vec::new();
+        let mut front_in = None;
+        for scan in &self.group.scans {
+            let Some(from) = scan.from else { continue };
+            if free <= 0 {
+                break;
+            }
+
+            let found = due_times.get(&scan.queue);
+            let jobs = found.map_or(0, |times| times.len() as i64);
+            free -= jobs;
+            results.push(ScanResult {
+                queue: scan.queue,
+                jobs,
+                may_have_more: jobs >= scan.at_most || free == 0,
+            });
+
+            let earliest = found.and_then(|times| times.iter().min().copied());
+            let skipped_for = low_water.learn(scan.queue, (from, earliest), self.made_at, took);
+            front_in = front_in.max(skipped_for);
+        }
+
+        let is_full = free <= 0 && !rows.is_empty();
+        ScanSummary {
+            reached_limit: is_full || results.iter().any(|result| result.may_have_more),
+            results,
+            front_in,
+        }
+    }
+}
+
+/// What one handler's scans found.
+struct ScanSummary {
+    results: Vec<ScanResult>,
+    /// Whether a limit ended a scan, so that due jobs may be left.
+    reached_limit: bool,
+    /// See [`NextSearch::front_in`].
+    front_in: Option<Duration>,
 }
 
 /// When another search is worthwhile for one handler.

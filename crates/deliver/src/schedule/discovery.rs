@@ -1,11 +1,11 @@
-//! Finds the queues that have due work, for handlers that have too many queues to try them all in each claim: those of
-//! a template's endpoints or a source's tenants, and all handlers of a large file.
-//! What it finds goes into the handler's `schedule/fair.rs`.
+//! Queue discovery: finds the queues that have due work, and reports them to the handler's scheduler (`fair.rs`). It
+//! serves handlers with too many queues to try them all in each claim: those with endpoints or tenants, and all
+//! handlers of a large configuration.
 //!
-//! The survey goes round the indexes of due work in steps of limited size. Normally a whole round is one quick step,
-//! which precedes every claim. But a step also passes paused queues, future retries and dead index entries. If these
-//! make it slow, the survey rests between steps. New events do not wait for it then, because whoever records them names
-//! their queues in hints (`wake.rs`). Retries, replays and lost hints wait for the round.
+//! A *round* walks the indexes of due work in *steps* of limited size. Normally a whole round is one quick step, which
+//! precedes every claim. But a step also passes paused queues, future retries and dead index entries. If these make it
+//! slow, discovery pauses between steps. New events do not wait for it then, because whoever records them names their
+//! queues in *hints* (`store/wake.rs`). Retries, replays and lost hints wait for the round.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -39,7 +39,7 @@ pub struct Survey {
     catalog: ArcSwap<Catalog>,
     round: tokio::sync::Mutex<Round>,
     /// Whether the worker was woken since the current round began, so that another round must follow.
-    is_owed: AtomicBool,
+    needs_another_round: AtomicBool,
     /// Makes the survey serve every handler, however small the file is. Only the model test sets it.
     pub serves_all: AtomicBool,
 }
@@ -50,7 +50,7 @@ struct Catalog {
     generation: Option<i64>,
     subscriptions: HashMap<i32, Declared>,
     /// The subscriptions of each handler that the survey serves.
-    surveyed: HashMap<String, Vec<i32>>,
+    served: HashMap<String, Vec<i32>>,
     /// The handlers with `per_tenant`. A tenant's allowance must go to queues that have work.
     limited: Vec<Arc<str>>,
 }
@@ -68,7 +68,7 @@ impl Catalog {
         is_large: bool,
         limited: Vec<Arc<str>>,
     ) -> Self {
-        let mut surveyed: HashMap<String, Vec<i32>> = limited
+        let mut served: HashMap<String, Vec<i32>> = limited
             .iter()
             .map(|name| (name.to_string(), Vec::new()))
             .collect();
@@ -76,19 +76,18 @@ impl Catalog {
             .iter()
             .filter(|row| row.has_endpoints || row.has_tenants || is_large)
         {
-            surveyed.entry(row.handler.clone()).or_default();
+            served.entry(row.handler.clone()).or_default();
         }
         for row in &declared {
-            surveyed
-                .get_mut(&row.handler)
-                .into_iter()
-                .for_each(|ids| ids.push(row.id));
+            if let Some(ids) = served.get_mut(&row.handler) {
+                ids.push(row.id);
+            }
         }
         let subscriptions = declared.into_iter().map(|row| (row.id, row)).collect();
         Self {
             generation: Some(generation),
             subscriptions,
-            surveyed,
+            served,
             limited,
         }
     }
@@ -102,7 +101,7 @@ struct Round {
     at: [Option<Position>; 4],
     /// When each queue without a key was last handed out, of the sources with tenants.
     keyless: HashMap<Queue, Instant>,
-    rests_until: Option<Instant>,
+    paused_until: Option<Instant>,
 }
 
 impl Default for Round {
@@ -110,14 +109,14 @@ impl Default for Round {
         Self {
             at: FRONT,
             keyless: HashMap::new(),
-            rests_until: None,
+            paused_until: None,
         }
     }
 }
 
 impl Round {
     /// Keeps the queues without a key from being handed out more often than [`KEYLESS_EVERY`].
-    fn hold_back(&mut self, found: &mut [Found], catalog: &Catalog, now: Instant) {
+    fn throttle_keyless(&mut self, found: &mut [Found], catalog: &Catalog, now: Instant) {
         self.keyless.retain(|_, at| now < *at + KEYLESS_EVERY);
         for one in found
             .iter_mut()
@@ -159,14 +158,14 @@ impl Round {
         } else {
             low_water::rest(took)
         };
-        self.rests_until = (!rest.is_zero()).then(|| Instant::now() + rest);
+        self.paused_until = (!rest.is_zero()).then(|| Instant::now() + rest);
     }
 }
 
 impl Survey {
     /// Whether this handler's claims read only the queues that the survey has found.
     pub(crate) fn serves(&self, handler: &str) -> bool {
-        self.catalog.load().surveyed.contains_key(handler)
+        self.catalog.load().served.contains_key(handler)
     }
 
     /// The endpoint or tenant that owns these queues of the handler, if one does.
@@ -177,7 +176,7 @@ impl Survey {
     ) -> Option<EndpointKey> {
         tenant.filter(|key| *key != NOBODY).or_else(|| {
             let catalog = self.catalog.load();
-            let is_endpoint = catalog.surveyed.contains_key(handler)
+            let is_endpoint = catalog.served.contains_key(handler)
                 && !catalog.subscriptions.contains_key(&subscription);
             // Among tenants, the events without one count as a further tenant.
             let is_among_tenants = catalog
@@ -192,7 +191,7 @@ impl Survey {
 
     /// Call this when the worker is woken: the new work may be in a queue that the round has passed.
     pub(crate) fn note_wake(&self) {
-        self.is_owed.store(true, Ordering::Relaxed);
+        self.needs_another_round.store(true, Ordering::Relaxed);
     }
 
     /// Returns subscriptions of the handler that may have a retry waiting. If it has many, this is the next one above
@@ -204,7 +203,7 @@ impl Survey {
         after: i32,
     ) -> sqlx::Result<Vec<i32>> {
         let catalog = self.catalog.load_full();
-        let Some(ids) = catalog.surveyed.get(handler) else {
+        let Some(ids) = catalog.served.get(handler) else {
             return Ok(Vec::new());
         };
         if ids.len() <= FEW && !ids.iter().any(|id| catalog.subscriptions[id].has_endpoints) {
@@ -219,16 +218,60 @@ impl Survey {
 }
 
 impl Worker {
-    /// Follows the hints, and makes the next step unless the survey rests. `generation` is that of the registry.
+    /// Follows the hints, and makes the next step unless discovery is paused. `generation` is that of the registry.
     /// Returns the time until a further step is needed, if it must not wait for the next poll.
     pub async fn survey(&self, generation: i64, now: Instant) -> sqlx::Result<Option<Duration>> {
         let Survey {
             catalog: known,
             round,
-            is_owed,
+            needs_another_round,
             ..
         } = &self.survey;
         let mut round = round.lock().await;
+        self.refresh_catalog(generation, &mut round).await?;
+
+        let catalog = known.load_full();
+        let hinted = self.wake.take_hints();
+        if catalog.served.is_empty() {
+            return Ok(None);
+        }
+        let is_step_due = round.paused_until.is_none_or(|until| until <= now);
+        if is_step_due && round.at == FRONT {
+            needs_another_round.store(false, Ordering::Relaxed);
+        }
+        if is_step_due || !hinted.is_empty() {
+            let mut conn = single(&self.pool).await?;
+            let [jobs, lanes, of_tenants @ ..] = if is_step_due { round.at } else { [None; 4] };
+            let began = Instant::now();
+            let mut found = due::queues(&mut conn, [jobs, lanes], STEP as i32, &hinted).await?;
+            for (in_lanes, after) in [false, true].into_iter().zip(of_tenants) {
+                // The first two indexes have the tenants' work too.
+                let read = || {
+                    found
+                        .iter()
+                        .filter(|one| one.in_lanes == in_lanes && !one.is_hinted)
+                };
+                let has_work = read().count() >= STEP
+                    || read().any(|one| catalog.has_tenants(one.subscription));
+                if let Some(after) = after.filter(|after| *after != START || has_work) {
+                    found.extend(due::of_tenants(&mut conn, in_lanes, after, STEP as i32).await?);
+                }
+            }
+            round.throttle_keyless(&mut found, &catalog, now);
+            let took = began.elapsed();
+            let new = self.report_queues(&catalog, &found);
+            if is_step_due {
+                round.advance(&found, new, took);
+            }
+        }
+        let has_more_steps = round.at != FRONT || needs_another_round.load(Ordering::Relaxed);
+        let left = |until: Instant| until.saturating_duration_since(Instant::now());
+        Ok(has_more_steps.then(|| round.paused_until.map_or(Duration::ZERO, left)))
+    }
+
+    /// Reloads the catalog and restarts the round, if the registry or the handlers with tenant limits have changed.
+    async fn refresh_catalog(&self, generation: i64, round: &mut Round) -> sqlx::Result<()> {
+        let known = &self.survey.catalog;
         let handlers = self.handlers.load_full();
         let limited = handlers
             .all
@@ -245,52 +288,16 @@ impl Worker {
             )));
             *round = Round::default();
         }
-        let catalog = known.load_full();
-        let hinted = self.wake.take_hints();
-        if catalog.surveyed.is_empty() {
-            return Ok(None);
-        }
-        let steps = round.rests_until.is_none_or(|until| until <= now);
-        if steps && round.at == FRONT {
-            is_owed.store(false, Ordering::Relaxed);
-        }
-        if steps || !hinted.is_empty() {
-            let mut conn = single(&self.pool).await?;
-            let [jobs, lanes, of_tenants @ ..] = if steps { round.at } else { [None; 4] };
-            let began = Instant::now();
-            let mut found = due::queues(&mut conn, [jobs, lanes], STEP as i32, &hinted).await?;
-            for (in_lanes, after) in [false, true].into_iter().zip(of_tenants) {
-                // The first two indexes have the tenants' work too.
-                let read = || {
-                    found
-                        .iter()
-                        .filter(|one| one.in_lanes == in_lanes && !one.is_hinted)
-                };
-                let has_work = read().count() >= STEP
-                    || read().any(|one| catalog.has_tenants(one.subscription));
-                if let Some(after) = after.filter(|after| *after != START || has_work) {
-                    found.extend(due::of_tenants(&mut conn, in_lanes, after, STEP as i32).await?);
-                }
-            }
-            round.hold_back(&mut found, &catalog, now);
-            let took = began.elapsed();
-            let new = self.hand_out(&catalog, &found);
-            if steps {
-                round.advance(&found, new, took);
-            }
-        }
-        let goes_on = round.at != FRONT || is_owed.load(Ordering::Relaxed);
-        let left = |until: Instant| until.saturating_duration_since(Instant::now());
-        Ok(goes_on.then(|| round.rests_until.map_or(Duration::ZERO, left)))
+        Ok(())
     }
 
     /// Adds the queues to their handlers' schedulers. Returns how many were new there, apart from those of hints.
-    fn hand_out(&self, catalog: &Catalog, found: &[Found]) -> usize {
+    fn report_queues(&self, catalog: &Catalog, found: &[Found]) -> usize {
         let mut by_handler: HashMap<&str, Vec<(&Found, &Declared)>> = HashMap::new();
         for queue in found {
             let declared = queue.declared.and_then(|id| catalog.subscriptions.get(&id));
             if let Some(declared) =
-                declared.filter(|declared| catalog.surveyed.contains_key(&declared.handler))
+                declared.filter(|declared| catalog.served.contains_key(&declared.handler))
             {
                 by_handler
                     .entry(&declared.handler)

@@ -40,14 +40,18 @@ pub(super) struct Stretch<'w> {
 }
 
 impl<'w> Attempt<'w> {
-    /// How many of the claim's further jobs to take along, at most `reach`, and within which limits. None if the first
+    /// How many of the claim's further jobs to take along, at most `max_following`, and within which limits. None if the first
     /// jobs of all claimed lanes make the larger batch.
-    pub(super) fn to_take_along(&self, reach: usize, batching: &Batching) -> (usize, Batch) {
+    pub(super) fn to_take_along(
+        &self,
+        max_following: usize,
+        batching: &Batching,
+    ) -> (usize, Batch) {
         let Self { claim, job, .. } = *self;
         let policy = &claim.active.handler.policy;
         let tried = self.tried_behind();
         let is_burst = self.is_of_burst();
-        // Crash recovery would bury a job behind the first without counting it in its lane.
+        // Crash recovery would mark a following job as dead without counting it in its lane.
         if claim.sequence != Sequence::Received && !is_burst
             || policy.rescues < 2
             || (job.failures > 0 && tried == 0)
@@ -61,18 +65,12 @@ impl<'w> Attempt<'w> {
             tried.max(job.attempt - 1)
         };
         let limits = limits_after(failures, job, batching.limits, policy);
-        let next = claim.jobs.iter().take(reach.min(limits.events - 1));
+        let next = claim.jobs.iter().take(max_following.min(limits.events - 1));
         let behind = next
             .take_while(|job| job.attempt == tried && job.failures == 0 && job.elements.is_none())
             .count();
-        (
-            if is_burst || behind >= claim.active.slots.claimed() {
-                behind
-            } else {
-                0
-            },
-            limits,
-        )
+        let is_worthwhile = is_burst || behind >= claim.active.slots.claimed();
+        (if is_worthwhile { behind } else { 0 }, limits)
     }
 
     /// Whether the job's batch is its key's burst, and so has no other key's events.
@@ -237,22 +235,22 @@ impl<'w> Attempt<'w> {
         let kind = claim.active.handler.kind;
         let behind = stretch.jobs.len() - 1;
         let began = Instant::now();
-        let mut most = stretch.jobs.len();
+        let mut max_size = stretch.jobs.len();
         let jitter = rand::random::<f64>();
         loop {
-            let size = most.min(stretch.jobs.len());
+            let size = max_size.min(stretch.jobs.len());
             let first = &stretch.jobs[0];
             let call = Call::Many {
                 batching,
                 parts: &stretch.parts[..size],
-                is_half: most <= behind && size > 1,
+                is_half: max_size <= behind && size > 1,
             };
             let mut result = self
                 .call_batch(&first.job, &first.delivery, first.span(), call)
                 .await;
             let transaction = result.transaction.take();
             let has_published = result.has_published;
-            let mut ran = Ran::of(result, self.started_at);
+            let mut ran = Ran::new(result, self.started_at);
             let mut may_split = may_split(kind, &ran);
             if ran.outcome == Outcome::Ok {
                 for (position, one) in stretch.jobs[..size].iter_mut().enumerate() {
@@ -284,7 +282,9 @@ impl<'w> Attempt<'w> {
                     Err(error) => may_split = ran.did_not_commit(error, size),
                 }
             }
-            let is_own =
+
+            // The call or its commit failed. Try the first half, or store the failure and requeue the other jobs.
+            let is_own_failure =
                 size == 1 || matches!(ran.outcome, Outcome::Deferred { .. } | Outcome::Escaped);
             let ran = if size == 1 {
                 ran
@@ -294,8 +294,8 @@ impl<'w> Attempt<'w> {
             stretch.jobs[..size]
                 .iter_mut()
                 .for_each(|one| one.note(ran.clone()));
-            if !is_own && may_split && self.may_go_on(began) {
-                most = size / 2;
+            if !is_own_failure && may_split && self.may_go_on(began) {
+                max_size = size / 2;
                 continue;
             }
             // Events that were only turned away can be taken along again.
@@ -306,17 +306,12 @@ impl<'w> Attempt<'w> {
                     size
                 };
             self.put_back(&mut stretch, tried).await;
-            return self
-                .end_first(
-                    stretch,
-                    if is_own {
-                        Storing::Own
-                    } else {
-                        Storing::Shared { jitter }
-                    },
-                    None,
-                )
-                .await;
+            let storing = if is_own_failure {
+                Storing::Own
+            } else {
+                Storing::Shared { jitter }
+            };
+            return self.end_first(stretch, storing, None).await;
         }
     }
 
@@ -339,7 +334,8 @@ impl<'w> Attempt<'w> {
     }
 
     /// Ends the attempts of all jobs but the first. The first `tried` were in the call that failed. A job keeps no
-    /// attempt unless it is one of these or may have had an effect. None counts a failure: each has its turn yet.
+    /// attempt unless it is one of these or may have had an effect. None counts a failure, because each
+    /// will still be tried as the lane's first job.
     async fn put_back(&self, stretch: &mut Stretch<'w>, tried: usize) {
         let mut updates = Vec::new();
         for (n, mut one) in (1..).zip(stretch.jobs.split_off(1)) {

@@ -1,4 +1,7 @@
-//! Stores the ends of several jobs of one lane together.
+//! Stores the results of a lane batch (`lane_batch.rs`) in one transaction.
+//!
+//! While the batch runs, each job has a claim of its own besides the lane's. All jobs but the last are finished under
+//! their own claims, which leaves the lane claimed. The last job's update then advances or releases the lane.
 
 use hookgate_base::sqlstate::ErrorClass;
 use hookgate_store::database::{begin, with_timeout};
@@ -19,16 +22,26 @@ use crate::attempt::savepoints;
 use crate::attempt::store_result::{FIRST_PAUSE, LONGEST_PAUSE, NotStored, REFUSALS};
 use crate::recovery::stall::Stage;
 
-type Lent = Transaction<'static, Postgres>;
+type PgTransaction = Transaction<'static, Postgres>;
 
 impl<'w> Attempt<'w> {
+    /// The attempt of another job in the same batch.
+    fn with_job<'j>(&'j self, job: &'j Job) -> Attempt<'j> {
+        Attempt {
+            worker: self.worker,
+            claim: self.claim,
+            job,
+            started_at: self.started_at,
+        }
+    }
+
     /// Completes the first `size` jobs, and takes them out of the stretch if that is stored. The stretch's very last job
     /// also moves the lane on, to `next` if it can. Without a transaction of the handler, that job is left to the caller.
     pub(super) async fn complete(
         &self,
         stretch: &mut Stretch<'w>,
         size: usize,
-        transaction: Option<Lent>,
+        transaction: Option<PgTransaction>,
         next: Option<&Job>,
     ) -> Result<Applied, NotStored> {
         let _storing = self.claim.active.stages.enter(Stage::Storing);
@@ -40,13 +53,11 @@ impl<'w> Attempt<'w> {
         let applied = match transaction {
             Some(tx) => {
                 if let Some(last) = stretch.jobs[..size].get(ahead) {
-                    updates.push(
-                        Attempt {
-                            job: &last.job,
-                            ..*self
-                        }
-                        .update(&last.result, Transition::Done, next),
-                    );
+                    updates.push(self.with_job(&last.job).update(
+                        &last.result,
+                        Transition::Done,
+                        next,
+                    ));
                 }
                 with_timeout(
                     self.worker.timeout(),
@@ -61,11 +72,7 @@ impl<'w> Attempt<'w> {
             for mut one in stretch.jobs.drain(..updates.len()) {
                 self.observe(&mut one, Transition::Done);
                 self.tell_streak(&one.result.outcome, Transition::Done);
-                Attempt {
-                    job: &one.job,
-                    ..*self
-                }
-                .tell_waiting(None);
+                self.with_job(&one.job).tell_waiting(None);
             }
         }
         Ok(applied)
@@ -73,11 +80,9 @@ impl<'w> Attempt<'w> {
 
     /// The update that ends a job of a stretch, and leaves its lane claimed.
     pub(super) fn by_own_claim(&self, one: &Ready<'_>, transition: Transition) -> JobUpdate {
-        let update = Attempt {
-            job: &one.job,
-            ..*self
-        }
-        .update(&one.result, transition, None);
+        let update = self
+            .with_job(&one.job)
+            .update(&one.result, transition, None);
         JobUpdate {
             target: ClaimTarget::Job(one.job.key()),
             ..update
@@ -87,11 +92,7 @@ impl<'w> Attempt<'w> {
     /// Tells the trace, the metrics and the log how a job's attempt ended.
     pub(super) fn observe(&self, one: &mut Ready<'_>, transition: Transition) {
         self.end_span(one);
-        Attempt {
-            job: &one.job,
-            ..*self
-        }
-        .measure(&one.result, transition);
+        self.with_job(&one.job).measure(&one.result, transition);
     }
 
     /// Transaction: the handler's writes commit together with all updates.
@@ -99,7 +100,7 @@ impl<'w> Attempt<'w> {
         &self,
         lane: &LaneKey,
         updates: &[JobUpdate],
-        mut tx: Lent,
+        mut tx: PgTransaction,
     ) -> Result<Applied, NotStored> {
         if !handler_tx::take_back(&mut tx, self.claim.token, IDLE_AT_MOST).await? {
             return Err(NotStored::Escaped);
@@ -117,7 +118,7 @@ impl<'w> Attempt<'w> {
     /// Stores the updates in one transaction, retrying for as long as the database is unavailable.
     pub(super) async fn insist(&self, lane: &LaneKey, updates: &[JobUpdate]) -> Applied {
         let mut pause = FIRST_PAUSE;
-        let mut refusals = 0;
+        let mut rejections = 0;
         let mut is_retry = false;
         while !updates.is_empty() {
             let storing = async {
@@ -136,11 +137,11 @@ impl<'w> Attempt<'w> {
             match stored {
                 Ok(applied) => return applied,
                 Err(error) => {
-                    refusals +=
+                    rejections +=
                         u32::from(ErrorClass::from_error(&error).is_some_and(ErrorClass::is_final))
                 }
             }
-            if refusals == REFUSALS {
+            if rejections == REFUSALS {
                 return Applied::Unchanged;
             }
             tokio::time::sleep(pause).await;
@@ -153,7 +154,7 @@ impl<'w> Attempt<'w> {
     /// is stored. A job leaves the queue only under its lane's claim and with all others, but may always return to it.
     async fn apply_all(
         &self,
-        tx: &mut Lent,
+        tx: &mut PgTransaction,
         lane: &LaneKey,
         updates: &[JobUpdate],
     ) -> sqlx::Result<(Applied, usize)> {
@@ -164,8 +165,8 @@ impl<'w> Attempt<'w> {
             )
         };
         let is_held = lanes::lock_held(tx, lane, self.claim.token).await?;
-        let has_leavers = updates.iter().any(|update| leaves(&update));
-        if has_leavers && !is_held {
+        let removes_jobs = updates.iter().any(|update| leaves(&update));
+        if removes_jobs && !is_held {
             return Ok((Applied::Fenced, 0));
         }
         let own = |update: &JobUpdate| {
@@ -188,14 +189,14 @@ impl<'w> Attempt<'w> {
         }
         let leaving: Vec<JobKey> = others.into_iter().filter_map(own).collect();
         if !leaving.is_empty() {
-            let die = updates
+            let has_dead_job = updates
                 .iter()
                 .any(|update| matches!(update.job, Some((_, Transition::Dead(_)))));
-            lane_batches::leave(tx, lane, &leaving, die).await?;
+            lane_batches::leave(tx, lane, &leaving, has_dead_job).await?;
         }
         let mut applied = savepoints::apply(tx, &updates.iter().collect::<Vec<_>>()).await?;
         let count = applied.iter().flatten().count();
-        if has_leavers && count < updates.len() {
+        if removes_jobs && count < updates.len() {
             return Ok((Applied::Unchanged, count));
         }
         Ok((applied.pop().flatten().unwrap_or(Applied::Unclaimed), count))

@@ -1,4 +1,5 @@
-//! Runs a batch, and finds out which of its events a failure belongs to.
+//! The work of a batch's leader, the job that opened it: calls the handler for all members, sends each its result, and
+//! finds out which event caused a failure.
 //!
 //! - A failure without effect splits the batch, and each half is tried. Only the event that fails alone counts it.
 //! - After any other failure, the events are retried in smaller batches (`regroup.rs`). None is dead, halts its lane or
@@ -138,7 +139,7 @@ impl Attempt<'_> {
             .await;
         let transaction = result.transaction.take();
         let has_published = result.has_published;
-        let mut ran = Ran::of(result, started_at);
+        let mut ran = Ran::new(result, started_at);
         ran.called = before
             .and_then(|before| before.called)
             .filter(|called| *called)
@@ -266,7 +267,7 @@ pub(super) fn may_split(kind: HandlerKind, ran: &Ran) -> bool {
     )
 }
 
-/// Words the end of a batch for each of its events. What the handler or the destination said is left out: it may quote
+/// Builds the failure that is stored for every event of a batch. What the handler or the destination said is left out: it may quote
 /// one event, and would outlive that event's erasure in the history of the others.
 pub(super) fn for_all(kind: HandlerKind, ran: Ran, count: usize) -> Ran {
     let is_our_text = match kind {

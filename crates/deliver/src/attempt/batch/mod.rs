@@ -73,31 +73,18 @@ struct Ran {
 }
 
 impl Ran {
-    fn of(
-        AttemptResult {
-            outcome,
-            error,
-            status,
-            called,
-            answer,
-            unhandled,
-            is_handler_failure,
-            output,
-            ..
-        }: AttemptResult,
-        started_at: DateTime<Utc>,
-    ) -> Self {
-        let failure_details = output.filter(|_| outcome != Outcome::Ok);
+    fn new(result: AttemptResult, started_at: DateTime<Utc>) -> Self {
+        let has_failed = result.outcome != Outcome::Ok;
         Self {
             started_at,
-            outcome,
-            error,
-            status,
-            called,
-            answer,
-            unhandled,
-            is_handler_failure,
-            failure_details,
+            outcome: result.outcome,
+            error: result.error,
+            status: result.status,
+            called: result.called,
+            answer: result.answer,
+            unhandled: result.unhandled,
+            is_handler_failure: result.is_handler_failure,
+            failure_details: result.output.filter(|_| has_failed),
         }
     }
 
@@ -146,19 +133,44 @@ enum Storing {
 /// What a leader tells a member. `None` if the handler was not called.
 type Verdict = Option<(Ran, Storing)>;
 
+/// How an attempt has advanced its claim.
+struct Progress {
+    /// `None` if the job did not start, or its result was not stored.
+    applied: Option<Applied>,
+    /// For a lane batch, how many of the claim's following jobs it included.
+    taken: Option<usize>,
+}
+
+impl Progress {
+    fn single(applied: Option<Applied>) -> Self {
+        Self {
+            applied,
+            taken: None,
+        }
+    }
+}
+
 /// Like [`super::run_claim`].
 pub(super) async fn run_claim(worker: &Worker, claim: &mut Claim, batching: &Batching) {
     let turn_began = Instant::now();
-    let mut reach = usize::MAX;
+    let mut max_following = usize::MAX;
     while let Some(job) = claim.jobs.pop_front() {
         let row = claim.payload.take();
-        let (applied, taken) =
-            perform(worker, claim, &job, row, (turn_began, reach), batching).await;
+        let Progress { applied, taken } = perform(
+            worker,
+            claim,
+            &job,
+            row,
+            turn_began,
+            max_following,
+            batching,
+        )
+        .await;
         let Some(Applied::Next(started, row)) = applied else {
             return;
         };
         // Where stretches end early, as with large events, most payloads would be read in vain.
-        reach = taken.map_or(reach, |taken| 2 * taken + 2);
+        max_following = taken.map_or(max_following, |taken| 2 * taken + 2);
         claim.jobs.drain(..taken.unwrap_or(0));
         claim.payload = Some(row);
         if let Some(next) = claim.jobs.front_mut() {
@@ -167,22 +179,23 @@ pub(super) async fn run_claim(worker: &Worker, claim: &mut Claim, batching: &Bat
     }
 }
 
-/// Makes one attempt. If it ran as a stretch, also returns how many of the claim's further jobs that had, up to `reach`.
+/// Makes one attempt. A lane batch may include up to `max_following` of the claim's following jobs.
 async fn perform(
     worker: &Worker,
     claim: &Claim,
     job: &Job,
     row: Option<PayloadRow>,
-    (turn_began, reach): (Instant, usize),
+    turn_began: Instant,
+    max_following: usize,
     batching: &Batching,
-) -> (Option<Applied>, Option<usize>) {
+) -> Progress {
     let Some(Admitted {
         slot,
         payload,
         memory,
     }) = admit(worker, claim, job, row).await
     else {
-        return (None, None);
+        return Progress::single(None);
     };
     let attempt = Attempt {
         worker,
@@ -194,31 +207,29 @@ async fn perform(
         Ok(delivery) => delivery,
         Err(error) => {
             drop((slot, memory));
-            return (
-                Box::pin(attempt.conclude(error.into(), turn_began)).await,
-                None,
-            );
+            let applied = Box::pin(attempt.conclude(error.into(), turn_began)).await;
+            return Progress::single(applied);
         }
     };
     let (mut ready, part) = prepare(worker.tracer.as_ref(), &attempt, delivery, batching).await;
     let Some(part) = part else {
         drop((slot, memory));
         attempt.end_span(&mut ready);
-        return (
-            Box::pin(attempt.conclude(ready.result, turn_began)).await,
-            None,
-        );
+        let applied = Box::pin(attempt.conclude(ready.result, turn_began)).await;
+        return Progress::single(applied);
     };
     let memory = worker
         .memory
         .keep(memory, ready.delivery.facts.body.len() + part.bytes)
         .await;
     drop(slot);
+
+    // Either form a batch with the following jobs of this lane…
     let runs_alone = attempt.runs_alone(&ready.delivery);
     let (behind, limits) = if runs_alone {
         (0, batching.limits)
     } else {
-        attempt.to_take_along(reach, batching)
+        attempt.to_take_along(max_following, batching)
     };
     if let Some(lane) = job.lane.filter(|_| behind > 0) {
         let stretch = Stretch {
@@ -229,8 +240,13 @@ async fn perform(
         };
         let (applied, taken) =
             Box::pin(attempt.run_stretch(stretch, behind, turn_began, batching)).await;
-        return (applied, Some(taken));
+        return Progress {
+            applied,
+            taken: Some(taken),
+        };
     }
+
+    // …or join a batch with the jobs of other claims. The job that opens it is the leader, and calls the handler.
     let deadline = tokio::time::Instant::now() + attempt.left_to_wait(batching.limits.wait);
     let runs_alone = runs_alone || attempt.is_of_burst();
     let entry = Admission {
@@ -269,10 +285,8 @@ async fn perform(
             Box::pin(attempt.lead(forming, batching)).await;
         }
     };
-    (
-        tokio::join!(leading, attempt.follow(ready, verdict, memory, turn_began)).1,
-        None,
-    )
+    let ((), applied) = tokio::join!(leading, attempt.follow(ready, verdict, memory, turn_began));
+    Progress::single(applied)
 }
 
 impl Attempt<'_> {
@@ -315,7 +329,7 @@ impl Attempt<'_> {
 
     /// Whether the job gets a batch of its own. A job that has crashed a worker may do so again, and must not
     /// take others with it. A probe is one job. The destination's answer to a command is that command's result.
-    /// The mark of a test event is on its request, which so must have no real event.
+    /// A test event marks its whole request as a test, so that request must have no real event.
     fn runs_alone(&self, delivery: &Delivery) -> bool {
         let Self { claim, job, .. } = *self;
         let wants_answer =

@@ -19,7 +19,8 @@ pub(super) struct Ready<'w> {
     span: Option<AttemptSpan<'w>>,
 }
 
-/// Does all that concerns the attempt's event alone. There is no part if that ends the attempt.
+/// Turns the attempt's event into its part of a batch, for example by decoding it or running a script. Returns no part
+/// if the attempt ends here.
 pub(super) async fn prepare<'w>(
     tracer: Option<&'w Tracer>,
     attempt: &Attempt<'_>,
@@ -66,24 +67,18 @@ impl Ready<'_> {
         self.span.as_ref().map(|span| span.context)
     }
 
-    /// Takes over the end of a call that had this event. That an earlier call reached another system stays noted.
-    pub(super) fn note(
-        &mut self,
-        Ran {
-            outcome,
-            error,
-            status,
-            called,
-            answer,
-            failure_details,
-            ..
-        }: Ran,
-    ) {
+    /// Records the result of a call that included this event. Once `called` is true, it stays true.
+    pub(super) fn record_call(&mut self, call: Ran) {
         let result = &mut self.result;
-        (result.outcome, result.error, result.status, result.answer) =
-            (outcome, error, status, answer);
-        result.called = result.called.filter(|called| *called).or(called);
-        if let Some(details) = failure_details {
+        result.outcome = call.outcome;
+        result.error = call.error;
+        result.status = call.status;
+        result.answer = call.answer;
+
+        if result.called != Some(true) {
+            result.called = call.called;
+        }
+        if let Some(details) = call.failure_details {
             result.output.get_or_insert_default().push_str(&details);
         }
     }
