@@ -27,6 +27,7 @@ use sqlx::PgPool;
 use crate::Error;
 
 mod acceptance;
+mod background;
 mod completion;
 mod endpoints;
 mod ingest;

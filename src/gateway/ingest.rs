@@ -4,6 +4,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use axum::Router;
+use hookgate_base::supervisor::Supervisor;
 use hookgate_base::{Startup, hops};
 use hookgate_config::IntakeLog;
 use hookgate_config::internal::*;
@@ -25,7 +26,6 @@ use hookgate_receive::sources::directory::{self, Directory};
 use hookgate_receive::{self as receive, Ingest};
 use hookgate_store::registry::RoutingTable;
 use sqlx::PgPool;
-use tokio::task::JoinSet;
 
 use super::operator_role::IngestState;
 use super::parts::ProcessState;
@@ -56,7 +56,7 @@ impl Receiver {
 }
 
 pub(super) struct Writers {
-    tasks: JoinSet<()>,
+    tasks: Supervisor,
     uses: Arc<Uses>,
     pool: PgPool,
     grace: Duration,
@@ -67,8 +67,10 @@ impl Writers {
     /// Call this once the router has been dropped, and with it the `Ingest`. The tasks then store their queued requests
     /// and exit. But an unfinished request may still keep the `Ingest` alive, so this waits with a timeout.
     pub(super) async fn finish(mut self) {
-        let written = async { while self.tasks.join_next().await.is_some() {} };
-        if tokio::time::timeout(self.grace, written).await.is_err() {
+        if tokio::time::timeout(self.grace, self.tasks.wait())
+            .await
+            .is_err()
+        {
             tracing::warn!("recorder.grace_over");
         }
         if self.startup.is_complete()
@@ -81,7 +83,7 @@ impl Writers {
 
 /// Starts the background tasks of the ingest role. The caller serves its routes.
 pub(super) async fn start(
-    process: &ProcessState,
+    process: &Arc<ProcessState>,
     running: &mut Running,
     table: RoutingTable,
     test_server: Option<TestServer>,
@@ -96,42 +98,15 @@ pub(super) async fn start(
         .clone_from(&ingest_state.intake);
     ingest_state.receiving.logs.leftover =
         super::intake_logs::empty_leftover(process, running, &ingest.writer).await;
-    let pool = &process.pools.ingest;
-    let lookout = &process.wake.lookout;
-    running.background(from_handler::poll_answers(
-        Arc::clone(&process.answers),
-        Arc::clone(&process.data_keys),
-        pool.clone(),
-        process.pools.replication.clone(),
-    ));
-    running.background(clock::sync_forever(
-        Arc::clone(&ingest.clock),
-        pool.clone(),
-        lookout.clone(),
-    ));
-    running.background(pairing_handshake::refresh_forever(Arc::clone(
-        &ingest.pairing,
-    )));
-    running.background(directory::follow_forever(
-        Arc::clone(&ingest.directory),
-        lookout.clone(),
-    ));
+    start_background_tasks(process, &ingest, &mut running.tasks);
+
     let uses = Arc::clone(&ingest.uses);
-    let operators = process.pools.operator.clone();
-    running.background(secret_usage::store_forever(
-        Arc::clone(&uses),
-        operators.clone(),
-    ));
-    running.background(misdirected::store_forever(
-        Arc::clone(&ingest.strays.list),
-        operators.clone(),
-    ));
     let grace = process.config.server.shutdown_grace;
     let startup = process.startup.clone();
     let writers = Writers {
         tasks,
         uses,
-        pool: operators,
+        pool: process.pools.operator.clone(),
         grace,
         startup,
     };
@@ -159,13 +134,58 @@ pub(super) async fn start(
     ))
 }
 
+/// These tasks must not hold the `Ingest` itself, because the writers finish only once it is dropped.
+fn start_background_tasks(process: &Arc<ProcessState>, ingest: &Ingest, tasks: &mut Supervisor) {
+    let pools = &process.pools;
+    let lookout = &process.wake.lookout;
+
+    tasks.spawn_after_startup("handler_responses", process, |process| {
+        from_handler::poll_answers(
+            Arc::clone(&process.answers),
+            Arc::clone(&process.data_keys),
+            process.pools.ingest.clone(),
+            process.pools.replication.clone(),
+        )
+    });
+
+    let state = (
+        Arc::clone(&ingest.clock),
+        pools.ingest.clone(),
+        lookout.clone(),
+    );
+    tasks.spawn_after_startup("clock_sync", &state, |(clock, pool, lookout)| {
+        clock::sync_forever(clock, pool, lookout)
+    });
+
+    tasks.spawn_after_startup(
+        "paired_secrets",
+        &ingest.pairing,
+        pairing_handshake::refresh_forever,
+    );
+
+    let state = (Arc::clone(&ingest.directory), lookout.clone());
+    tasks.spawn_after_startup("endpoint_directory", &state, |(directory, lookout)| {
+        directory::follow_forever(directory, lookout)
+    });
+
+    let state = (Arc::clone(&ingest.uses), pools.operator.clone());
+    tasks.spawn_after_startup("secret_usage", &state, |(uses, pool)| {
+        secret_usage::store_forever(uses, pool)
+    });
+
+    let state = (Arc::clone(&ingest.strays.list), pools.operator.clone());
+    tasks.spawn_after_startup("misdirected_requests", &state, |(list, pool)| {
+        misdirected::store_forever(list, pool)
+    });
+}
+
 /// Builds the ingest listener's shared state, `Ingest`, without the database. The returned tasks exit when the `Ingest`
 /// is dropped.
 async fn ingest(
     process: &ProcessState,
     table: RoutingTable,
     test_server: Option<TestServer>,
-) -> Result<(Ingest, IngestState, JoinSet<()>), Error> {
+) -> Result<(Ingest, IngestState, Supervisor), Error> {
     let ProcessState {
         config,
         pools,
@@ -204,8 +224,8 @@ async fn ingest(
     // The quarantine uses the operator pool, so that refused requests can't take connections from valid ones.
     let pool = pools.operator.clone();
     let keys = Arc::clone(data_keys);
-    let (quarantine, keeping) = Quarantine::new(pool, keys, *config.quarantine);
-    writers.spawn(startup.then(keeping.run()));
+    let (quarantine, quarantine_writer) = Quarantine::new(pool, keys, *config.quarantine);
+    quarantine_writer.start(&mut writers);
 
     let pairing = Pairing::new(
         pools.ingest.clone(),
@@ -269,7 +289,7 @@ async fn intake(
     }: &ProcessState,
     recorder: Recorder,
     writer: Arc<Writer>,
-    tasks: &mut JoinSet<()>,
+    tasks: &mut Supervisor,
 ) -> Result<Intake, Error> {
     let settings = intake::Settings {
         size: config.intake.size as u64,

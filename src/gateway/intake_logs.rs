@@ -34,7 +34,11 @@ pub(super) fn inspect(
         Arc::clone(sources),
         limit,
     ));
-    running.at_once(Arc::clone(&inspector).watch(own));
+    running
+        .tasks
+        .spawn("intake_status", &inspector, move |inspector| {
+            inspector.watch(own.clone())
+        });
     Ok(Some(inspector))
 }
 
@@ -63,14 +67,13 @@ pub(super) async fn empty_leftover(
     let batch = (config.recorder.batch, config.recorder.batch_bytes);
     // A gateway without any log may merely share its working directory with one that has a local log.
     let successor = config.intake.bucket().is_some();
-    let finding = Leftover::find(
+    Leftover::find(
         folder(process)?,
         open_logs.clone(),
         (writer, sources),
         batch,
         successor,
-    );
-    let (leftover, emptying) = finding.await?;
-    running.background(emptying);
-    Some(leftover)
+        &mut running.tasks,
+    )
+    .await
 }

@@ -46,12 +46,20 @@ pub(super) fn start(
     let settings = process.config.server.clone();
     let stop = running.stop_operator.clone();
     if samples_gauges {
-        running.background(admin::sample_forever(Arc::clone(&operator), stop.clone()));
+        let state = (Arc::clone(&operator), stop.clone());
+        running
+            .tasks
+            .spawn_after_startup("gauges", &state, |(operator, stop)| {
+                admin::sample_forever(operator, stop)
+            });
     }
-    running.at_once(admin::miss_samples(
-        Arc::clone(&operator),
-        process.startup.clone(),
-    ));
+    let state = (Arc::clone(&operator), process.startup.clone());
+    running
+        .tasks
+        .spawn("startup_gauges", &state, |(operator, startup)| {
+            admin::miss_samples(operator, startup)
+        });
+
     let router = admin::router(Arc::clone(&operator)).layer(axum::Extension(reloader));
     let router = router.layer(axum::Extension(process.startup.clone()));
     if shares_port {

@@ -54,7 +54,9 @@ pub(super) fn start(
         let tls = server.tls.as_ref().filter(|_| settings.listen_tls);
         let certificates = tls.map(Certificates::open).transpose()?.map(Arc::new);
         if let Some(certificates) = &certificates {
-            running.at_once(Arc::clone(certificates).keep());
+            running
+                .tasks
+                .spawn("tls_reload", certificates, Certificates::keep);
         }
         let address = listener.local_addr().unwrap_or(settings.listen);
         tracing::info!(proxy = name.as_str(), %address, "proxy.listening");

@@ -33,7 +33,9 @@ pub(super) fn start(
         .transpose()?
         .map(Arc::new);
     if let Some(certificates) = &certificates {
-        running.at_once(Arc::clone(certificates).keep());
+        running
+            .tasks
+            .spawn("tls_reload", certificates, Certificates::keep);
     }
     // The socket's own address may be `::`, although `::1` can't be reached, as in many containers.
     let address = listener
@@ -84,9 +86,15 @@ pub(super) fn start_health(
         probes::router(vitals, running.stop_ingest.clone()).fallback(receive::unknown_path);
     let settings = process.config.server.clone();
     let stop = running.stop_operator.clone();
-    running.at_once(
-        process
-            .startup
-            .serving(async move { serve::serve(listener, router, &settings, None, stop).await }),
+    let startup = process.startup.clone();
+
+    let state = (Arc::new(listener), router, settings, stop);
+    running.tasks.spawn(
+        "health_listener",
+        &state,
+        move |(listener, router, settings, stop)| {
+            startup
+                .serving(async move { serve::serve(listener, router, &settings, None, stop).await })
+        },
     );
 }

@@ -8,13 +8,14 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use axum::Router;
 use hookgate_base::internal::*;
+use hookgate_base::supervisor::Supervisor;
 use hookgate_base::{Stage, Startup};
 use hookgate_config::Name;
 use hookgate_deliver::Worker;
 use hookgate_operations::admin::{self, ReloadRequest};
 use hookgate_store::database::{query, with_timeout};
 use hookgate_store::sql::queue::workers;
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
@@ -50,7 +51,8 @@ pub struct Running {
     pub(super) api_settings: Arc<ArcSwap<admin::Settings>>,
     pub(super) open_logs: TaskTracker,
     worker: Option<(Arc<Worker>, JoinHandle<()>)>,
-    background: JoinSet<()>,
+    /// The background tasks that run until all roles have stopped.
+    pub(super) tasks: Supervisor,
     /// Cancelled as soon as any role's task exits or panics.
     stopped: CancellationToken,
     startup: Startup,
@@ -81,22 +83,12 @@ impl Running {
             api_settings: Arc::default(),
             open_logs: TaskTracker::new(),
             worker: None,
-            background: JoinSet::new(),
+            tasks: Supervisor::new(startup.clone()),
             stopped: CancellationToken::new(),
             startup,
             database,
             grace,
         }
-    }
-
-    /// Runs a task from when the start is complete until the gateway stops.
-    pub(super) fn background(&mut self, task: impl Future<Output = ()> + Send + 'static) {
-        self.at_once(self.startup.then(Box::pin(task)));
-    }
-
-    /// Like [`Running::background`], for a task that needs no database.
-    pub(super) fn at_once(&mut self, task: impl Future<Output = ()> + Send + 'static) {
-        self.background.spawn(task);
     }
 
     /// Completes the start in a task, and again whenever the database is replaced. If the start fails, the gateway takes
@@ -122,7 +114,7 @@ impl Running {
         });
     }
 
-    /// Runs a role's task. When the task ends, [`Running::stopped`] returns.
+    /// Runs a role's main task. Unlike a background task it is not restarted: when it ends, [`Running::stopped`] returns.
     pub(super) fn watched(
         &self,
         task: impl Future<Output = ()> + Send + 'static,
@@ -343,7 +335,7 @@ impl Running {
         } else {
             LEAVING
         };
-        self.background.shutdown().await;
+        self.tasks.shutdown().await;
         if let Some(reload) = &self.reload {
             reload.process.stores.leave().await;
         }

@@ -31,11 +31,16 @@ pub(super) fn start(
         let ownership = of_bucket_log(url, pools);
         let bucket = open(url, config)?;
         stores.bucket = Some(ownership.clone());
-        running.at_once(async move {
-            ownership
-                .keep(Shelf::Bucket(bucket, OWNER_RECORD.to_owned()), || false)
-                .await
-        });
+        let state = (ownership, bucket);
+        running.tasks.spawn(
+            "intake_ownership",
+            &state,
+            |(ownership, bucket)| async move {
+                ownership
+                    .keep(Shelf::Bucket(bucket, OWNER_RECORD.to_owned()), || false)
+                    .await
+            },
+        );
     }
     if let Some(bucket) = archive.map(|archive| archive.bucket().clone()) {
         let ownership = Ownership::new(
@@ -44,22 +49,27 @@ pub(super) fn start(
             pools,
         );
         stores.archive = Some(ownership.clone());
-        let pool = pools.operator.clone();
-        running.background(async move {
-            // Unrelated databases may share a prefix. Each has its own objects there, and so its own deed.
-            let deployment = loop {
-                match polled(query(&pool, async |conn| catalog::deployment(conn).await)).await {
-                    Ok(deployment) => break deployment,
-                    Err(_) => tokio::time::sleep(PAUSE).await,
-                }
-            };
-            ownership
-                .keep(
-                    Shelf::Bucket(bucket, format!("{OWNER_RECORD}-{deployment}")),
-                    || false,
-                )
-                .await;
-        });
+        let state = (ownership, bucket, pools.operator.clone());
+        let tasks = &mut running.tasks;
+        tasks.spawn_after_startup(
+            "archive_ownership",
+            &state,
+            |(ownership, bucket, pool)| async move {
+                // Unrelated databases may share a prefix. Each has its own objects there, and so its own deed.
+                let deployment = loop {
+                    match polled(query(&pool, async |conn| catalog::deployment(conn).await)).await {
+                        Ok(deployment) => break deployment,
+                        Err(_) => tokio::time::sleep(PAUSE).await,
+                    }
+                };
+                ownership
+                    .keep(
+                        Shelf::Bucket(bucket, format!("{OWNER_RECORD}-{deployment}")),
+                        || false,
+                    )
+                    .await;
+            },
+        );
     }
     Ok(stores)
 }

@@ -44,24 +44,25 @@ pub(super) fn start(
         tracer: tracer.clone(),
     };
     let worker = Arc::new(Worker::new(pools, settings(config), handlers, shared));
-    running.background({
-        let worker = Arc::clone(&worker);
-        let pool = pools.operator.clone();
-        async move { deliver::beat(&worker, &pool).await }
+
+    let tasks = &mut running.tasks;
+    let state = (Arc::clone(&worker), pools.operator.clone());
+    deliver::start_heartbeats(tasks, &worker, &pools.operator);
+    tasks.spawn_after_startup("stall_detection", &state, |(worker, pool)| {
+        deliver::watch(worker, pool)
     });
-    running.background(deliver::watch(Arc::clone(&worker), pools.operator.clone()));
-    running.background(deliver::store_streaks(
-        Arc::clone(&worker),
-        pools.operator.clone(),
-    ));
-    running.background(deliver::scout(Arc::clone(&worker)));
-    running.background(deliver::recovery::dead_calls::follow(
-        Arc::clone(&worker),
-        pools.operator.clone(),
-    ));
+    tasks.spawn_after_startup("failure_streaks", &state, |(worker, pool)| {
+        deliver::store_streaks(worker, pool)
+    });
+    tasks.spawn_after_startup("head_scan", &worker, deliver::scout);
+    tasks.spawn_after_startup("open_calls", &state, |(worker, pool)| {
+        deliver::recovery::dead_calls::follow(worker, pool)
+    });
     if config.database.listen {
-        running.background(wake::listen(pools.clone(), Arc::clone(wake)));
+        let state = (pools.clone(), Arc::clone(wake));
+        tasks.spawn_after_startup("listen", &state, |(pools, wake)| wake::listen(pools, wake));
     }
+
     running.work(Arc::clone(&worker), config.server.shutdown_grace);
     worker
 }

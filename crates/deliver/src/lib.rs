@@ -69,7 +69,7 @@ pub use attempt::streaks::store_streaks;
 pub use handler::approval::meets as meets_hold;
 pub use pull_workers::Pulls;
 pub use pull_workers::{PullError, Ticket};
-pub use recovery::heartbeat::{beat, introduce};
+pub use recovery::heartbeat::{introduce, start_heartbeats};
 pub use recovery::stall::watch;
 pub use schedule::head_scan::scout;
 

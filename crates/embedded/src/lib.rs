@@ -41,6 +41,7 @@ mod tests;
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
+use std::pin::Pin;
 use std::time::Duration;
 
 use sqlx::postgres::{PgConnectOptions, PgSslMode};
@@ -193,22 +194,34 @@ impl Embedded {
     /// Returns a future that restarts Postgres whenever it exits, since no other process supervises it. Drop the future
     /// to stop supervising.
     pub fn keep(&self) -> impl Future<Output = ()> + Send + 'static {
+        self.keep_factory()()
+    }
+
+    /// Returns a function that creates the future of [`Embedded::keep`], so that the gateway can restart it after a panic.
+    #[doc(hidden)]
+    pub fn keep_factory(
+        &self,
+    ) -> impl Fn() -> Pin<Box<dyn Future<Output = ()> + Send>> + Send + use<> {
         let durable = self.durable;
         let folder = self.folder.clone();
         let binaries = self.binaries.clone();
         let account = self.account;
-        async move {
-            let mut wait = POLL_INTERVAL;
-            loop {
-                tokio::time::sleep(wait).await;
-                wait = match server::restart_if_gone(durable, &folder, &binaries, account).await {
-                    Ok(()) => POLL_INTERVAL,
-                    Err(error) => {
-                        tracing::error!(%error, "embedded.not_restarted: the restart failed; retrying with backoff");
-                        (wait * 2).min(MAX_RESTART_DELAY)
-                    }
-                };
-            }
+        move || {
+            let (folder, binaries) = (folder.clone(), binaries.clone());
+            Box::pin(async move {
+                let mut wait = POLL_INTERVAL;
+                loop {
+                    tokio::time::sleep(wait).await;
+                    wait = match server::restart_if_gone(durable, &folder, &binaries, account).await
+                    {
+                        Ok(()) => POLL_INTERVAL,
+                        Err(error) => {
+                            tracing::error!(%error, "embedded.not_restarted: the restart failed; retrying with backoff");
+                            (wait * 2).min(MAX_RESTART_DELAY)
+                        }
+                    };
+                }
+            })
         }
     }
 

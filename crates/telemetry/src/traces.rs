@@ -17,10 +17,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
-use futures_util::future::BoxFuture;
+use hookgate_base::supervisor::Supervisor;
 use opentelemetry_proto::tonic::common::v1::KeyValue;
 pub use opentelemetry_proto::tonic::trace::v1::span::SpanKind;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
@@ -131,9 +131,9 @@ pub struct Tracer {
 }
 
 impl Tracer {
-    /// Creates a tracer and the background task that exports its spans. Returns `None` if tracing is not configured.
-    pub fn new(traces: &Traces, dialer: &Dialer) -> Option<(Self, BoxFuture<'static, ()>)> {
-        let collector = Collector::new(traces.url()?, traces, dialer);
+    /// Creates a tracer, and starts the task that exports its spans. Returns `None` if tracing is not configured.
+    pub fn new(traces: &Traces, dialer: &Dialer, tasks: &mut Supervisor) -> Option<Self> {
+        let url = traces.url()?;
         let (sender, queue) = mpsc::channel(traces.standard().queue);
         let lost = Arc::<AtomicU64>::default();
         let closing = CancellationToken::new();
@@ -151,7 +151,18 @@ impl Tracer {
             closing,
             log: export_error::ExportErrorLog::default(),
         };
-        Some((tracer, Box::pin(exporter.run(collector))))
+
+        let state = (Arc::new(Mutex::new(exporter)), url, dialer.clone());
+        tasks.spawn(
+            "trace_export",
+            &state,
+            |(exporter, url, dialer)| async move {
+                let mut exporter = exporter.lock().await;
+                let collector = Collector::new(url, &exporter.traces, &dialer);
+                exporter.run(collector).await;
+            },
+        );
+        Some(tracer)
     }
 
     /// Returns the context of the span in which a delivery is stored. `sender` is the context from the request's

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use hookgate_base::batcher::{self, Awaited, Batcher, Batches};
+use hookgate_base::supervisor;
 use hookgate_store::database::{KeptConnection, with_timeout};
 use hookgate_store::sql::ClaimTarget;
 use hookgate_store::sql::job_updates::{self, Applied, JobUpdate};
@@ -28,7 +29,11 @@ impl UpdateQueues {
     pub(crate) fn start(pool: &PgPool, timeout: Duration) -> Self {
         Self(std::array::from_fn(|_| {
             let (batcher, batches) = batcher::queue(batcher::UNLIMITED, MOST_UPDATES);
-            tokio::spawn(write_batches(KeptConnection::new(pool), timeout, batches));
+            let state = (pool.clone(), batches.into_shared());
+            supervisor::spawn("result_writer", &state, move |(pool, batches)| async move {
+                let mut batches = batches.lock().await;
+                write_batches(KeptConnection::new(&pool), timeout, &mut batches).await;
+            });
             batcher
         }))
     }
@@ -43,7 +48,7 @@ impl UpdateQueues {
         } else {
             0
         };
-        // Sending and receiving fail only if the task has exited, in which case no result can be stored.
+        // Sending and receiving fail only if the task has exited, or has panicked during this batch.
         let applied = self.0[writer]
             .submit(update)
             .map_err(|_| sqlx::Error::WorkerCrashed)?;
@@ -54,7 +59,7 @@ impl UpdateQueues {
 async fn write_batches(
     mut kept: KeptConnection,
     timeout: Duration,
-    mut batches: Batches<QueuedUpdate>,
+    batches: &mut Batches<QueuedUpdate>,
 ) {
     let mut batch = Vec::new();
     loop {

@@ -4,12 +4,13 @@
 //! which handlers never use: along with a look, unless the lookout is blind. If API requests and maintenance occupy that
 //! whole pool, heartbeats use the engine's pool.
 
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
 use futures_util::future::select_ok;
 use hookgate_base::locked;
+use hookgate_base::supervisor::Supervisor;
 use hookgate_store::database::{Single, single, with_timeout};
 use hookgate_store::lookout::NEXT_LOOK;
 use hookgate_store::outage;
@@ -89,47 +90,72 @@ pub async fn introduce(worker: &Worker, pool: &PgPool) -> sqlx::Result<()> {
     Ok(())
 }
 
-/// Runs two loops until the future is dropped. One sends heartbeats, and the other ends claims that no task is
-/// running. They are separate, so that a slow sweep can't delay a heartbeat.
-pub async fn beat(worker: &Worker, pool: &PgPool) {
-    let sent = Notify::new();
-    let heartbeats = async {
-        let mut interval = tokio::time::interval(worker.settings.heartbeat);
-        interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        loop {
-            interval.tick().await;
-            if let Some(has_claims) = send_along(worker).await {
-                outage::went_well("heartbeat");
-                if has_claims {
-                    sent.notify_one();
-                }
-                continue;
+/// Starts the tasks that send heartbeats, and that end (sweep) the claims which no task is running. They are separate, so
+/// that a slow sweep can't delay a heartbeat.
+pub fn start_heartbeats(tasks: &mut Supervisor, worker: &Arc<Worker>, pool: &PgPool) {
+    let state = (Arc::clone(worker), pool.clone(), Arc::new(Notify::new()));
+
+    tasks.spawn_after_startup(
+        "worker_heartbeat",
+        &state,
+        |(worker, pool, sweep_due)| async move {
+            send_forever(&worker, &pool, &sweep_due).await;
+        },
+    );
+    tasks.spawn_after_startup(
+        "orphaned_claims",
+        &state,
+        |(worker, pool, sweep_due)| async move {
+            sweep_forever(&worker, &pool, &sweep_due).await;
+        },
+    );
+    tasks.spawn_after_startup(
+        "unconfirmed_claims",
+        &state,
+        |(worker, _, sweep_due)| async move {
+            watch_unconfirmed_claims(&worker, &sweep_due).await;
+        },
+    );
+}
+
+async fn send_forever(worker: &Worker, pool: &PgPool, sweep_due: &Notify) {
+    let mut interval = tokio::time::interval(worker.settings.heartbeat);
+    interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    loop {
+        interval.tick().await;
+        if let Some(has_claims) = send_along(worker).await {
+            outage::went_well("heartbeat");
+            if has_claims {
+                sweep_due.notify_one();
             }
-            let result = send(worker, pool).await;
-            outage::noted("heartbeat", &result);
-            if result.is_ok() {
-                sent.notify_one();
-            }
+            continue;
         }
-    };
-    let sweeps = async {
-        loop {
-            sent.notified().await;
-            outage::noted(
-                "sweep",
-                &with_timeout(worker.timeout(), sweep(worker, pool)).await,
-            );
+        let result = send(worker, pool).await;
+        outage::noted("heartbeat", &result);
+        if result.is_ok() {
+            sweep_due.notify_one();
         }
-    };
-    let unconfirmed = async {
-        loop {
-            worker.own_claims.unconfirmed.notified().await;
-            sent.notify_one();
-            tokio::time::sleep(COMMITS_LATER).await;
-            sent.notify_one();
-        }
-    };
-    tokio::join!(heartbeats, sweeps, unconfirmed);
+    }
+}
+
+async fn sweep_forever(worker: &Worker, pool: &PgPool, sweep_due: &Notify) {
+    loop {
+        sweep_due.notified().await;
+        outage::noted(
+            "sweep",
+            &with_timeout(worker.timeout(), sweep(worker, pool)).await,
+        );
+    }
+}
+
+/// Requests a sweep when the commit of a claim was not confirmed, and another in case that commit takes effect late.
+async fn watch_unconfirmed_claims(worker: &Worker, sweep_due: &Notify) {
+    loop {
+        worker.own_claims.unconfirmed.notified().await;
+        sweep_due.notify_one();
+        tokio::time::sleep(COMMITS_LATER).await;
+        sweep_due.notify_one();
+    }
 }
 
 async fn connection(worker: &Worker, operator: &PgPool) -> sqlx::Result<Single<'static>> {

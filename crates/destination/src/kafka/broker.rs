@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hookgate_base::batcher::{self, Awaited, Batcher, Batches};
+use hookgate_base::supervisor;
 use hookgate_base::with_causes;
 use hookgate_config::kinds::kafka::TLS_SCHEME;
 use hookgate_config::{ForwardSettings, show_duration};
@@ -106,7 +107,11 @@ impl Broker {
             kept: Mutex::default(),
         });
         let (queue, batches) = batcher::queue(batcher::UNLIMITED, MOST_BATCHES);
-        let sender = tokio::spawn(send_all(Arc::clone(&link), batches));
+        let state = (Arc::clone(&link), batches.into_shared());
+        let sender = supervisor::spawn("kafka_broker", &state, |(link, batches)| async move {
+            let mut batches = batches.lock().await;
+            send_all(link, &mut batches).await;
+        });
         Self {
             link,
             queue,
@@ -310,7 +315,7 @@ impl Link {
     }
 }
 
-async fn send_all(link: Arc<Link>, mut batches: Batches<Waiting>) {
+async fn send_all(link: Arc<Link>, batches: &mut Batches<Waiting>) {
     while let Some(mut waiting) = batches.next().await {
         while !waiting.is_empty() {
             batches.top_up(&mut waiting).await;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hookgate_base::batcher::{self, Awaited, Batcher, Batches};
+use hookgate_base::supervisor;
 use hookgate_config::Compression;
 use hookgate_net::left;
 use tokio::time::{Instant, timeout_at};
@@ -88,15 +89,25 @@ pub(super) struct Partition {
 impl Partition {
     pub(super) fn new(topic: &str, index: usize, cluster: &Arc<Cluster>) -> Self {
         let (queue, batches) = batcher::queue(batcher::UNLIMITED, MOST_RECORDS);
-        let writer = Writer {
-            topic: topic.to_owned(),
-            index,
-            cluster: Arc::clone(cluster),
-            producer: None,
-        };
+        let state = (topic.to_owned(), Arc::clone(cluster), batches.into_shared());
+        let writer = supervisor::spawn(
+            "kafka_partition",
+            &state,
+            move |(topic, cluster, batches)| async move {
+                // After a panic the sequence numbers are unknown, so each run gets a new producer id.
+                let writer = Writer {
+                    topic,
+                    index,
+                    cluster,
+                    producer: None,
+                };
+                let mut batches = batches.lock().await;
+                writer.run(&mut batches).await;
+            },
+        );
         Self {
             queue,
-            _writer: AbortOnDropHandle::new(tokio::spawn(writer.run(batches))),
+            _writer: AbortOnDropHandle::new(writer),
         }
     }
 
@@ -131,7 +142,7 @@ struct Producer {
 }
 
 impl Writer {
-    async fn run(mut self, mut batches: Batches<Waiting>) {
+    async fn run(mut self, batches: &mut Batches<Waiting>) {
         while let Some(mut waiting) = batches.next().await {
             while !waiting.is_empty() {
                 batches.top_up(&mut waiting).await;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use hookgate_base::batcher::{self, Batcher, Batches, UNLIMITED};
+use hookgate_base::supervisor;
 use hookgate_base::with_causes;
 use hookgate_config::ForwardSettings;
 use hookgate_net::{BoxError, Dialer, Failure};
@@ -118,9 +119,8 @@ impl Table {
         let (queue, batches) = batcher::queue(UNLIMITED, ROWS);
         let shared = Arc::new((Mutex::new(batches), route));
         for _ in 0..WRITERS.min(self.place.forward.policy.concurrency) {
-            let place = Arc::clone(&self.place);
-            let shared = Arc::clone(&shared);
-            tokio::spawn(async move {
+            let state = (Arc::clone(&self.place), Arc::clone(&shared));
+            supervisor::spawn("table_writer", &state, |(place, shared)| async move {
                 let (batches, route) = &*shared;
                 work(Writer::new(place, route.options()), batches).await;
             });

@@ -11,9 +11,11 @@ mod outage;
 pub(crate) mod sql;
 
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::{BoxFuture, join_all};
+use hookgate_base::supervisor::Supervisor;
 use hookgate_config::builtin_source::SOURCE;
 use hookgate_deliver::handler::Handler;
 use hookgate_store::database::{Pools, begin, single, with_timeout};
@@ -74,12 +76,15 @@ impl Monitor {
         }
     }
 
-    /// Runs until the future is dropped. Start it before the database is reached, so that it can report that failure too.
-    pub async fn run(self) {
-        tokio::join!(
-            self.watch_database(),
-            self.vitals.startup.then(Box::pin(self.watch_findings()))
-        );
+    /// Starts the monitor's tasks. One runs before the database is reached, so that it can report that failure too.
+    pub fn start(self, tasks: &mut Supervisor) {
+        let monitor = Arc::new(self);
+        tasks.spawn("outage_alerts", &monitor, |monitor| async move {
+            monitor.watch_database().await;
+        });
+        tasks.spawn_after_startup("incident_alerts", &monitor, |monitor| async move {
+            monitor.watch_findings().await;
+        });
     }
 
     async fn watch_findings(&self) {

@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use hookgate_base::supervisor::Supervisor;
 use hookgate_config::{Guards, ProcessRole, Retention};
 use hookgate_providers::Provider;
 use hookgate_receive::intake::Logs;
@@ -234,32 +235,40 @@ impl OwnProcess {
         )
     }
 
-    /// Follows the configuration in force until the future is dropped.
-    pub async fn follow(self: Arc<Self>, lookout: Lookout) {
-        let following = async {
-            loop {
-                let generation = lookout
-                    .look(&[], POLL)
-                    .await
-                    .map(|seen| seen.sight.generation);
-                let mut state = self.lock().await;
-                if generation.is_none() || generation != state.compared {
-                    outage::noted(
-                        "configuration",
-                        &with_timeout(TIME_LIMIT, self.poll(&mut state)).await,
-                    );
-                }
+    /// Starts the tasks that follow the active configuration and keep this process registered.
+    pub fn start_tasks(self: &Arc<Self>, tasks: &mut Supervisor, lookout: &Lookout) {
+        let state = (Arc::clone(self), lookout.clone());
+        tasks.spawn_after_startup("config_poll", &state, |(own, lookout)| {
+            own.poll_forever(lookout)
+        });
+        tasks.spawn_after_startup("process_heartbeat", &state, |(own, lookout)| {
+            own.send_heartbeats(lookout)
+        });
+    }
+
+    async fn poll_forever(self: Arc<Self>, lookout: Lookout) {
+        loop {
+            let generation = lookout
+                .look(&[], POLL)
+                .await
+                .map(|seen| seen.sight.generation);
+            let mut state = self.lock().await;
+            if generation.is_none() || generation != state.compared {
+                outage::noted(
+                    "configuration",
+                    &with_timeout(TIME_LIMIT, self.poll(&mut state)).await,
+                );
             }
-        };
-        let beating = async {
-            let mut tick = tokio::time::interval_at(tokio::time::Instant::now() + BEAT, BEAT);
-            tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-            loop {
-                tick.tick().await;
-                outage::noted("configuration", &self.beat(&lookout).await);
-            }
-        };
-        tokio::join!(following, beating);
+        }
+    }
+
+    async fn send_heartbeats(self: Arc<Self>, lookout: Lookout) {
+        let mut tick = tokio::time::interval_at(tokio::time::Instant::now() + BEAT, BEAT);
+        tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        loop {
+            tick.tick().await;
+            outage::noted("configuration", &self.beat(&lookout).await);
+        }
     }
 
     /// Closes the skip rules that no process uses any more.

@@ -21,13 +21,14 @@ use std::time::{Duration, Instant};
 
 use hookgate_base::Startup;
 use hookgate_base::sealing::DataKeys;
+use hookgate_base::supervisor::Supervisor;
 use hookgate_deliver::recovery::rescue::{self, Contact};
 use hookgate_store::database::{Pools, single, sparing, with_timeout};
 use hookgate_store::lookout::{Lookout, Sign};
 use hookgate_store::outage;
 use hookgate_store::sql::queue::unserved;
 use sqlx::PgPool;
-use tokio::sync::Notify;
+use tokio::sync::{Mutex, Notify};
 
 use crate::archive::Archive;
 
@@ -38,79 +39,141 @@ const WATCH: Duration = Duration::from_secs(1);
 /// The timeout for one maintenance task. It can be generous, because Postgres also has a timeout for each statement.
 const TIME_LIMIT: Duration = Duration::from_secs(60);
 
-/// Keeps jobs moving until the future is dropped. Every task is one transaction or can be interrupted safely. Crash
-/// recovery runs four times per lease, so that lost jobs are requeued promptly.
-pub async fn watch_jobs(
-    pool: PgPool,
-    lookout: Lookout,
+/// Starts the tasks that keep jobs moving. Each of their steps is one transaction, or can be interrupted safely.
+pub fn start_job_recovery(
+    tasks: &mut Supervisor,
+    pool: &PgPool,
+    lookout: &Lookout,
     lease: Duration,
     rescues: u32,
     startup: Startup,
 ) {
-    let pool = &pool;
-    let rescuing = async {
-        let mut contact = Contact::new(startup.has_waited());
-        loop {
-            let began = Instant::now();
-            noted("rescue", rescue::rescue(pool, lease, rescues, &mut contact)).await;
-            let mut pause = (lease / 4).saturating_sub(began.elapsed());
-            while let Some(seen) = lookout.look(&[Sign::Rescue], pause).await
-                && !seen.sight.shows(Sign::Rescue)
-            {
-                contact.note(seen.sight.now, lease);
-                pause = lease / 4;
-            }
+    let state = (pool.clone(), lookout.clone());
+
+    // A restarted task must remember a recent outage, or it would take the jobs of workers that are still reconnecting.
+    let contact = Arc::new(Mutex::new(None::<Contact>));
+    tasks.spawn_after_startup("crash_recovery", &state, move |(pool, lookout)| {
+        let contact = Arc::clone(&contact);
+        let has_waited = startup.has_waited();
+        async move {
+            let mut contact = contact.lock().await;
+            let contact = contact.get_or_insert_with(|| Contact::new(has_waited));
+            rescue_forever(&pool, &lookout, lease, rescues, contact).await;
         }
-    };
-    // As often as crash recovery, because a jump of the clock can stall jobs until their due times are corrected.
-    let following_clock = async {
-        let mut followed = clock::Followed::default();
-        loop {
-            noted("clock_set", clock::follow(pool, &mut followed)).await;
-            while lookout
-                .look(&[], lease / 4)
-                .await
-                .is_some_and(|seen| followed.goes_on(&seen))
-            {}
-        }
-    };
-    tokio::join!(
-        rescuing,
-        // As often as crash recovery, because a worker whose lease expires may have been the last to run a handler.
-        every(lease / 4, (&lookout, &[Sign::Unserved]), "handlers", || {
-            report_unserved(pool, lease)
-        }),
-        following_clock,
-        every(EXPIRE, (&lookout, &[Sign::ExpiredHolds]), "held", || {
-            crate::features::approval::expire(pool)
-        }),
+    });
+    tasks.spawn_after_startup("clock_jumps", &state, move |(pool, lookout)| async move {
+        follow_clock(&pool, &lookout, lease).await;
+    });
+
+    // As often as crash recovery, because a worker whose lease expires may have been the last to run a handler.
+    tasks.spawn_after_startup(
+        "unserved_handlers",
+        &state,
+        move |(pool, lookout)| async move {
+            every(lease / 4, (&lookout, &[Sign::Unserved]), "handlers", || {
+                report_unserved(&pool, lease)
+            })
+            .await;
+        },
     );
+    tasks.spawn_after_startup("approval_expiry", &state, |(pool, lookout)| async move {
+        every(EXPIRE, (&lookout, &[Sign::ExpiredHolds]), "held", || {
+            crate::features::approval::expire(&pool)
+        })
+        .await;
+    });
 }
 
-/// Runs the slow tasks until the future is dropped: partitions, retention, archiving and search indexes. Each of them can
-/// be interrupted safely.
-pub async fn run_housekeeping(
+/// Requeues the jobs of crashed workers four times per lease, so that they run again promptly.
+async fn rescue_forever(
+    pool: &PgPool,
+    lookout: &Lookout,
+    lease: Duration,
+    rescues: u32,
+    contact: &mut Contact,
+) {
+    loop {
+        let began = Instant::now();
+        noted("rescue", rescue::rescue(pool, lease, rescues, contact)).await;
+        let mut pause = (lease / 4).saturating_sub(began.elapsed());
+        while let Some(seen) = lookout.look(&[Sign::Rescue], pause).await
+            && !seen.sight.shows(Sign::Rescue)
+        {
+            contact.note(seen.sight.now, lease);
+            pause = lease / 4;
+        }
+    }
+}
+
+/// Runs as often as crash recovery, because a jump of the clock can stall jobs until their due times are corrected.
+async fn follow_clock(pool: &PgPool, lookout: &Lookout, lease: Duration) {
+    let mut followed = clock::Followed::default();
+    loop {
+        noted("clock_set", clock::follow(pool, &mut followed)).await;
+        while lookout
+            .look(&[], lease / 4)
+            .await
+            .is_some_and(|seen| followed.goes_on(&seen))
+        {}
+    }
+}
+
+/// Starts the slow tasks: partitions, retention, archiving and search indexes. Each of them can be interrupted safely.
+pub fn start_housekeeping(
+    tasks: &mut Supervisor,
     pools: Pools,
     lease: Duration,
     data_keys: Arc<DataKeys>,
     retention_changed: Arc<Notify>,
     archive: Option<Archive>,
 ) {
-    let pool = &pools.operator;
-    let archiving_due = Notify::new();
+    search::start(tasks, &pools.operator);
 
-    tokio::join!(
-        sparing(search::run_forever(pool)),
+    let state = Arc::new(Housekeeping {
+        pools,
+        data_keys,
+        retention_changed,
+        archive,
+        archiving_due: Notify::new(),
+    });
+    tasks.spawn_after_startup("maintenance", &state, |state| async move {
         sparing(round::run_forever(
-            &pools,
-            &data_keys,
-            &retention_changed,
-            (archive.is_some(), &archiving_due)
-        )),
-        archiving::run_forever(pool, archive.as_ref(), &data_keys, lease, &archiving_due),
-        archiving::unadopted::watch(pool, archive.as_ref()),
-        archiving::probing::watch(pool, archive.as_ref()),
-    );
+            &state.pools,
+            &state.data_keys,
+            &state.retention_changed,
+            (state.archive.is_some(), &state.archiving_due),
+        ))
+        .await;
+    });
+    tasks.spawn_after_startup("archiving", &state, move |state| async move {
+        archiving::run_forever(
+            &state.pools.operator,
+            state.archive.as_ref(),
+            &state.data_keys,
+            lease,
+            &state.archiving_due,
+        )
+        .await;
+    });
+
+    if state.archive.is_some() {
+        tasks.spawn_after_startup("archive_discovery", &state, |state| async move {
+            archiving::unadopted::watch(&state.pools.operator, state.archive.as_ref()).await;
+        });
+        tasks.spawn_after_startup("archive_health_check", &state, |state| async move {
+            archiving::probing::watch(&state.pools.operator, state.archive.as_ref()).await;
+        });
+    }
+}
+
+/// What the housekeeping tasks share.
+struct Housekeeping {
+    pools: Pools,
+    data_keys: Arc<DataKeys>,
+    retention_changed: Arc<Notify>,
+    archive: Option<Archive>,
+    /// A maintenance round notifies this to start an archiving pass.
+    archiving_due: Notify,
 }
 
 /// Keeps the knowledge of the standbys fresh for readiness, workers and the log, until the future is dropped.

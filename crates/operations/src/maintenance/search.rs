@@ -6,7 +6,8 @@
 use std::time::{Duration, Instant};
 
 use chrono::TimeDelta;
-use hookgate_store::database::{acquire, begin, is_pooled, query, single, with_timeout};
+use hookgate_base::supervisor::Supervisor;
+use hookgate_store::database::{acquire, begin, is_pooled, query, single, sparing, with_timeout};
 use hookgate_store::sql::ordering::ordering_keys;
 use hookgate_store::sql::retention::partitions;
 use hookgate_store::sql::search::days::{self, Index, Partition};
@@ -32,12 +33,13 @@ const RECOUNTING: Duration = Duration::from_secs(2);
 /// How often an hour is checked if nothing suggests a change.
 const RECHECK: Duration = Duration::from_secs(24 * 3600);
 
-/// Runs until the future is dropped.
-pub(super) async fn run_forever(pool: &PgPool) {
-    tokio::join!(
-        repeat(pool, "indexes", || index_days(pool)),
-        repeat(pool, "sums", || sum_hours(pool))
-    );
+pub(super) fn start(tasks: &mut Supervisor, pool: &PgPool) {
+    tasks.spawn_after_startup("search_indexes", pool, |pool| async move {
+        sparing(repeat(&pool, "indexes", || index_days(&pool))).await;
+    });
+    tasks.spawn_after_startup("traffic_sums", pool, |pool| async move {
+        sparing(repeat(&pool, "sums", || sum_hours(&pool))).await;
+    });
 }
 
 async fn repeat<Work>(pool: &PgPool, step: &'static str, work: impl Fn() -> Work)

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use hookgate_base::batcher::{self, Awaited, Batcher, Batches, UNLIMITED};
+use hookgate_base::supervisor;
 use hookgate_base::{Backoff, locked};
 use hookgate_config::Retention;
 use hookgate_store::database::{Pools, Replication, acquire, polled, query, single_on};
@@ -57,15 +58,24 @@ impl Writers {
             Arc::new(AsyncMutex::new(claim_queue)),
             Arc::new(AsyncMutex::new(end_queue)),
         );
-        let session = || Session {
+        let session = |pools: &Pools| Session {
             pool: pools.proxy.clone(),
             replication: pools.replication.clone(),
             conn: None,
         };
         let retention = KnownRetention::default();
         for _ in 0..TASKS {
-            tokio::spawn(write_claims(session(), claim_queue.clone()));
-            tokio::spawn(write_ends(session(), end_queue.clone(), retention.clone()));
+            let state = (pools.clone(), claim_queue.clone());
+            supervisor::spawn("proxy_claim_writer", &state, move |(pools, queue)| {
+                write_claims(session(&pools), queue)
+            });
+
+            let state = (pools.clone(), end_queue.clone(), retention.clone());
+            supervisor::spawn(
+                "proxy_result_writer",
+                &state,
+                move |(pools, queue, retention)| write_ends(session(&pools), queue, retention),
+            );
         }
         Self {
             pool: pools.proxy.clone(),

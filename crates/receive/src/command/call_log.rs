@@ -7,9 +7,9 @@
 use std::time::Duration;
 
 use hookgate_base::batcher::{self, Awaited, Batcher};
+use hookgate_base::supervisor::Supervisor;
 use hookgate_store::outage;
 use sqlx::PgPool;
-use tokio::task::JoinSet;
 
 use crate::database::timeouts::ingest_query;
 use crate::sql::calls::{self, Called};
@@ -28,9 +28,11 @@ pub(super) struct Calls(Batcher<Awaited<Called, ()>>);
 impl Calls {
     /// Starts the background task that stores calls. Once this value is dropped, the task stores the queued calls and
     /// exits.
-    pub(super) fn start(pool: PgPool, tasks: &mut JoinSet<()>) -> Self {
-        let (batcher, mut batches) = batcher::queue(QUEUE, TOGETHER);
-        tasks.spawn(async move {
+    pub(super) fn start(pool: PgPool, tasks: &mut Supervisor) -> Self {
+        let (batcher, batches) = batcher::queue::<Awaited<Called, ()>>(QUEUE, TOGETHER);
+        let state = (pool, batches.into_shared());
+        tasks.spawn("call_log", &state, |(pool, batches)| async move {
+            let mut batches = batches.lock().await;
             while let Some(batch) = batches.next().await {
                 let (calls, told): (Vec<Called>, Vec<_>) = batch.into_iter().unzip();
                 outage::noted(

@@ -21,13 +21,13 @@ use std::time::Duration;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use chrono::{DateTime, Utc};
+use hookgate_base::supervisor::Supervisor;
 use hookgate_idempotency::Problem;
 use hookgate_idempotency::contract::{self, Covers};
 use hookgate_providers::{Headers, Keys, authenticate, decoded};
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use sqlx::PgConnection;
 use tokio::sync::Semaphore;
-use tokio::task::JoinSet;
 use uuid::Uuid;
 
 use crate::Ingest;
@@ -94,7 +94,7 @@ pub struct Commands {
 
 impl Commands {
     /// Spawns a background task in `tasks`. The task exits after the returned value is dropped.
-    pub fn new(writer: Arc<Writer>, tasks: &mut JoinSet<()>) -> Self {
+    pub fn new(writer: Arc<Writer>, tasks: &mut Supervisor) -> Self {
         let calls = Calls::start(writer.pool.clone(), tasks);
         Self {
             writer,

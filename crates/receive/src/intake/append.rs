@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hookgate_base::batcher::{self, Awaited, Batcher};
+use hookgate_base::batcher::{self, Awaited, Batcher, Batches};
+use hookgate_base::supervisor::Supervisor;
 use tokio::sync::Notify;
-use tokio::task::JoinSet;
 
 use super::counts::Counts;
 use super::local::Local;
@@ -37,27 +37,19 @@ impl Appender {
         log: Local,
         counts: Arc<Counts>,
         appended: Arc<Notify>,
-        tasks: &mut JoinSet<()>,
+        tasks: &mut Supervisor,
     ) -> Self {
-        let (queue, mut batches) =
+        let (queue, batches) =
             batcher::queue::<Awaited<QueuedEntry, bool>>(batcher::UNLIMITED, BATCH);
-        tasks.spawn(async move {
-            while let Some(batch) = batches.next().await {
-                let entries = batch.iter().map(|(waiting, _)| &waiting.entry);
-                let outcome = log.append(entries.clone().cloned().collect()).await;
-                match &outcome {
-                    Ok(()) => appended.notify_one(),
-                    Err(error) => {
-                        tracing::error!(%error, deliveries = batch.len(), "intake.append_failed: the requests get 503");
-                        counts.failed(entries);
-                    }
-                }
-                for (_waiting, durable) in batch {
-                    // Sending the result fails if the client has disconnected. Its entry stays in the log anyway.
-                    let _ = durable.send(outcome.is_ok());
-                }
-            }
-        });
+        let state = (log, counts, appended, batches.into_shared());
+        tasks.spawn(
+            "intake_append",
+            &state,
+            |(log, counts, appended, batches)| async move {
+                let mut batches = batches.lock().await;
+                write_batches(&log, &counts, &appended, &mut batches).await;
+            },
+        );
         Self { queue }
     }
 
@@ -71,6 +63,29 @@ impl Appender {
             return false;
         };
         matches!(tokio::time::timeout(within, durable).await, Ok(Ok(true)))
+    }
+}
+
+async fn write_batches(
+    log: &Local,
+    counts: &Counts,
+    appended: &Notify,
+    batches: &mut Batches<Awaited<QueuedEntry, bool>>,
+) {
+    while let Some(batch) = batches.next().await {
+        let entries = batch.iter().map(|(waiting, _)| &waiting.entry);
+        let outcome = log.append(entries.clone().cloned().collect()).await;
+        match &outcome {
+            Ok(()) => appended.notify_one(),
+            Err(error) => {
+                tracing::error!(%error, deliveries = batch.len(), "intake.append_failed: the requests get 503");
+                counts.failed(entries);
+            }
+        }
+        for (_waiting, durable) in batch {
+            // Sending the result fails if the client has disconnected. Its entry stays in the log anyway.
+            let _ = durable.send(outcome.is_ok());
+        }
     }
 }
 
@@ -90,7 +105,7 @@ mod tests {
         reason = "the lock stands for a disk that does not respond"
     )]
     async fn what_waits_for_a_disk_takes_memory_when_its_sender_has_given_up_too() {
-        let (all, mut tasks) = (Arc::new(Semaphore::new(1)), JoinSet::new());
+        let (all, mut tasks) = (Arc::new(Semaphore::new(1)), Supervisor::default());
         let counts = Arc::new(Counts::new(100, Contents::default()));
         let folder = tempfile::tempdir().unwrap();
         let log = Local::open(folder.path(), TaskTracker::new().token()).unwrap();

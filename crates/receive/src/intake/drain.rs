@@ -46,21 +46,18 @@ pub(super) struct Drain {
 }
 
 impl Drain {
-    /// Moves log entries into the database until the future is dropped. Interrupted work is repeated when the gateway
-    /// next starts.
-    pub(super) async fn run(self) {
+    /// Checks and renews the record of which database owns the folder, until the future is dropped.
+    pub(super) async fn keep_ownership(&self) {
         let Folder { path, ownership } = &self.folder;
         let is_empty = || {
             let status = self.counts.status();
             status.deliveries + status.set_aside == 0
         };
-        tokio::select! {
-            () = ownership.keep(Shelf::Folder(path.clone()), is_empty) => {}
-            () = self.empty() => {}
-        }
+        ownership.keep(Shelf::Folder(path.clone()), is_empty).await;
     }
 
-    async fn empty(&self) {
+    /// Moves log entries into the database until the future is dropped. The next run repeats interrupted work.
+    pub(super) async fn empty(&self) {
         if !self.transfer.writer.startup.completed().await {
             return;
         }

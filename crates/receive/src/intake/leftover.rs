@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use hookgate_base::supervisor::Supervisor;
+use tokio::sync::Mutex;
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
@@ -32,7 +34,7 @@ pub struct Leftover {
 }
 
 impl Leftover {
-    /// Looks into `folder`. Returns `None` unless it has a log. The future records the log's requests, and then closes
+    /// Looks into `folder`. Returns `None` unless it has a log. A task records the log's requests, and then closes
     /// it. A log that another process uses is left alone, unless this one is its `successor` and so waits for it.
     pub async fn find(
         folder: Folder,
@@ -40,14 +42,15 @@ impl Leftover {
         (writer, sources): (&Arc<Writer>, &Arc<Sources>),
         batch: (usize, usize),
         successor: bool,
-    ) -> Option<(Arc<Self>, impl Future<Output = ()> + use<>)> {
+        tasks: &mut Supervisor,
+    ) -> Option<Arc<Self>> {
         let path = Some(folder.path.clone()).filter(|path| Local::is_in(path))?;
         let leftover = Arc::new(Self {
             folder: path,
             counts: OnceLock::new(),
             open_logs,
         });
-        let mut opened = leftover.take().await;
+        let opened = leftover.take().await;
         if opened.is_none() && !successor {
             return None;
         }
@@ -55,34 +58,58 @@ impl Leftover {
             writer: Arc::clone(writer),
             sources: Arc::clone(sources),
         };
-        let watched = Arc::clone(&leftover);
-        let emptying = async move {
-            while opened.is_none() && Local::is_in(&watched.folder) {
-                // During an outage the folder stays free, in case its gateway is only restarting.
-                transfer.wait_for_database(|| ()).await;
-                opened = watched.take().await;
-            }
-            let Some(Ok((log, counts))) = opened else {
-                return;
-            };
-            let appended = Arc::default();
-            let drain = Drain {
-                log: log.clone(),
-                counts: Arc::clone(&counts),
-                transfer,
-                appended,
-                batch,
-                folder,
-            };
-            tokio::select! {
-                () = drain.run() => {}
-                () = emptied(&counts) => {}
-            }
-            if let Err(error) = log.scrub().await {
-                tracing::warn!(%error, "intake.scrub_failed: recorded requests stay readable in the intake log's file for now");
-            }
+
+        // The log stays open across a restart of the task, because status reads the counts of its first opening.
+        let state = (
+            Arc::clone(&leftover),
+            Arc::new(Mutex::new(opened)),
+            transfer,
+            folder,
+        );
+        tasks.spawn_after_startup(
+            "intake_leftover",
+            &state,
+            move |(leftover, opened, transfer, folder)| async move {
+                let mut opened = opened.lock().await;
+                leftover.drain(&mut opened, transfer, folder, batch).await;
+            },
+        );
+        Some(leftover)
+    }
+
+    /// Waits until the log is free, records its requests and scrubs its file.
+    async fn drain(
+        &self,
+        opened: &mut Option<Opened>,
+        transfer: Transfer,
+        folder: Folder,
+        batch: (usize, usize),
+    ) {
+        while opened.is_none() && Local::is_in(&self.folder) {
+            // During an outage the folder stays free, in case its gateway is only restarting.
+            transfer.wait_for_database(|| ()).await;
+            *opened = self.take().await;
+        }
+        let Some(Ok((log, counts))) = opened.clone() else {
+            return;
         };
-        Some((leftover, emptying))
+        let appended = Arc::default();
+        let drain = Drain {
+            log: log.clone(),
+            counts: Arc::clone(&counts),
+            transfer,
+            appended,
+            batch,
+            folder,
+        };
+        tokio::select! {
+        () = drain.keep_ownership() => {}
+        () = drain.empty() => {}
+        () = emptied(&counts) => {}
+        }
+        if let Err(error) = log.scrub().await {
+            tracing::warn!(%error, "intake.scrub_failed: recorded requests stay readable in the intake log's file for now");
+        }
     }
 
     /// Opens the log, and notes the result. Returns `None` if the log is another running gateway's.

@@ -25,10 +25,10 @@ mod transfer;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hookgate_base::supervisor::Supervisor;
 use hookgate_net::bucket::Bucket;
 use sqlx::PgPool;
 use tokio::sync::Notify;
-use tokio::task::JoinSet;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::arrival::Arrival;
@@ -150,7 +150,7 @@ impl Intake {
         (log, folder): (Local, Folder),
         sources: Arc<Sources>,
         settings: Settings,
-        tasks: &mut JoinSet<()>,
+        tasks: &mut Supervisor,
     ) -> Result<Self, LogError> {
         let counts = Arc::new(Counts::new(settings.size, log.contents().await?));
         let appended = Arc::new(Notify::new());
@@ -165,7 +165,7 @@ impl Intake {
             sources,
         };
         let drain = Drain {
-            log: log.clone(),
+            log,
             counts: Arc::clone(&counts),
             transfer,
             appended,
@@ -174,13 +174,17 @@ impl Intake {
         };
         let end = CancellationToken::new();
         let _end = end.clone().drop_guard();
-        let examined = Arc::clone(&counts);
-        tasks.spawn(async move {
-            end.run_until_cancelled(async {
-                tokio::join!(drain.run(), health_check::run(&log, &examined))
-            })
-            .await;
+        let drain = Arc::new(drain);
+        tasks.spawn_until(&end, "intake_drain", &drain, |drain| async move {
+            drain.empty().await;
         });
+        tasks.spawn_until(&end, "intake_ownership", &drain, |drain| async move {
+            drain.keep_ownership().await;
+        });
+        tasks.spawn_until(&end, "intake_health_check", &drain, |drain| async move {
+            health_check::run(&drain.log, &drain.counts).await;
+        });
+
         Ok(Self {
             recorder,
             spool: Some(Spool::Local(LocalSpool {
@@ -201,7 +205,7 @@ impl Intake {
         (bucket, locks): (Bucket, PgPool),
         sources: Arc<Sources>,
         settings: Settings,
-        tasks: &mut JoinSet<()>,
+        tasks: &mut Supervisor,
     ) -> Result<Self, LogError> {
         let spool =
             BucketSpool::start(bucket, Transfer { writer, sources }, locks, settings, tasks)

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use hookgate_base::supervisor::Supervisor;
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
-use tokio::task::JoinSet;
 
 use crate::arrival::Arrival;
 use crate::limits::body::Memory;
@@ -45,8 +45,8 @@ const PAGE: usize = 1024;
 
 impl Recorder {
     /// Starts the writers. Once every clone of the recorder is dropped, they write the queued arrivals and exit.
-    pub fn start(settings: &Settings, writer: Arc<Writer>) -> (Self, JoinSet<()>) {
-        let mut tasks = JoinSet::new();
+    pub fn start(settings: &Settings, writer: Arc<Writer>) -> (Self, Supervisor) {
+        let mut tasks = Supervisor::new(writer.startup.clone());
         let recorder = Self {
             small: ArrivalQueue::start(settings, &writer, settings.writers, &mut tasks),
             large: ArrivalQueue::start(settings, &writer, 1, &mut tasks),
@@ -106,17 +106,16 @@ impl ArrivalQueue {
         settings: &Settings,
         writer: &Arc<Writer>,
         writers: usize,
-        tasks: &mut JoinSet<()>,
+        tasks: &mut Supervisor,
     ) -> Self {
         let (pending, batches) = batcher::queue(settings.queue, settings.batch);
-        let batches = Arc::new(Mutex::new(batches));
+        let state = (batches.into_shared(), Arc::clone(writer));
+        let batch_bytes = settings.batch_bytes;
 
         for _ in 0..writers {
-            tasks.spawn(run(
-                Arc::clone(&batches),
-                Arc::clone(writer),
-                settings.batch_bytes,
-            ));
+            tasks.spawn("recorder", &state, move |(batches, writer)| {
+                run(batches, writer, batch_bytes)
+            });
         }
 
         Self {

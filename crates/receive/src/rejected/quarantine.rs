@@ -15,6 +15,7 @@ use std::time::Duration;
 use chrono::{DateTime, TimeDelta, Utc};
 use hookgate_base::batcher::{self, Batcher, Batches};
 use hookgate_base::sealing::{DataKeys, TooLarge};
+use hookgate_base::supervisor::Supervisor;
 use hookgate_config as config;
 use hookgate_providers::{Headers, Provider};
 use hookgate_store::database::{begin, with_timeout};
@@ -26,7 +27,7 @@ use hookgate_store::sql::retention::partitions;
 use hookgate_store::sql::storable;
 use hookgate_telemetry as telemetry;
 use sqlx::PgPool;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -136,8 +137,16 @@ impl Quarantine {
 }
 
 impl Writer {
+    /// Starts the task. Requests stay queued until the database may be used.
+    pub fn start(self, tasks: &mut Supervisor) {
+        let writer = Arc::new(Mutex::new(self));
+        tasks.spawn_after_startup("quarantine", &writer, |writer| async move {
+            writer.lock().await.run().await;
+        });
+    }
+
     /// Writes queued requests until the `Quarantine` value is dropped.
-    pub async fn run(mut self) {
+    async fn run(&mut self) {
         while let Some(batch) = self.queue.next().await {
             let mut sources: BTreeMap<Arc<str>, Vec<QueuedRefusal>> = BTreeMap::new();
             for waiting in batch {

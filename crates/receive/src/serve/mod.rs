@@ -36,12 +36,13 @@ const SUMMARY: Duration = Duration::from_secs(60);
 
 /// Serves until `stop` is cancelled, then waits at most `server.shutdown_grace` for the requests in flight.
 pub async fn serve(
-    listener: TcpListener,
+    listener: impl Into<Arc<TcpListener>>,
     router: Router,
     settings: &config::Server,
     certificates: Option<Arc<Certificates>>,
     stop: CancellationToken,
 ) {
+    let listener: Arc<TcpListener> = listener.into();
     let most = connection_limits::enough_for(settings.connections);
     let slots = Arc::new(ConnectionSlots::new(
         most,

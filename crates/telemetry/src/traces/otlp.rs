@@ -35,7 +35,7 @@ pub(super) struct Exporter {
 
 impl Exporter {
     /// Sends spans until every tracer is dropped, or the collector fails while the gateway stops.
-    pub(super) async fn run(mut self, collector: Result<Collector, ExportError>) {
+    pub(super) async fn run(&mut self, collector: Result<Collector, ExportError>) {
         let mut collector = match collector {
             Ok(collector) => collector,
             Err(trouble) => return self.log.ended(Err(trouble)),

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use hookgate_base::supervisor::Supervisor;
 use hookgate_providers::{
     Headers, Provider, Request, Secret, Unsigned, Verdict, find, sign, verify,
 };
 use sqlx::postgres::{PgConnectOptions, PgPoolOptions};
 use sqlx::{ConnectOptions, Executor, PgConnection, PgPool};
 use tokio::sync::Semaphore;
-use tokio::task::JoinSet;
 use uuid::Uuid;
 
 use super::operation::Subscribers;
@@ -89,7 +89,7 @@ pub(super) struct Stage {
     /// Two connections for transactions that are meant to block on the locks of `holder`.
     pub(super) crossing: Vec<PgConnection>,
     pub(super) names: Names,
-    _writers: [JoinSet<()>; 2],
+    _writers: [Supervisor; 2],
 }
 
 /// Maps database ids to the reference model's ids.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hookgate_base::batcher::{self, Awaited, Batcher, Batches};
+use hookgate_base::supervisor::Supervisor;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -46,10 +47,18 @@ impl Appender {
         log: Arc<BucketLog>,
         clock: Arc<DatabaseClock>,
         timeout: Duration,
-        tasks: &mut JoinSet<()>,
+        tasks: &mut Supervisor,
     ) -> Self {
         let (queue, batches) = batcher::queue(batcher::UNLIMITED, batcher::UNLIMITED);
-        tasks.spawn(run(Arc::clone(&log), clock, timeout, batches));
+        let state = (Arc::clone(&log), clock, batches.into_shared());
+        tasks.spawn(
+            "intake_append",
+            &state,
+            move |(log, clock, batches)| async move {
+                let mut batches = batches.lock().await;
+                run(log, clock, timeout, &mut batches).await;
+            },
+        );
         Self { log, queue }
     }
 
@@ -76,7 +85,7 @@ async fn run(
     log: Arc<BucketLog>,
     clock: Arc<DatabaseClock>,
     timeout: Duration,
-    mut batches: Batches<Queued>,
+    batches: &mut Batches<Queued>,
 ) {
     let gateway = rand::random();
     let mut counter = 0_u32;

@@ -29,9 +29,9 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, Either, select};
+use futures_util::future::{Either, select};
+use hookgate_base::supervisor::Supervisor;
 use sqlx::PgPool;
-use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -104,7 +104,7 @@ impl BucketSpool {
         transfer: Transfer,
         locks: PgPool,
         settings: Settings,
-        tasks: &mut JoinSet<()>,
+        tasks: &mut Supervisor,
     ) -> Result<Self, LogError> {
         let writer = Arc::clone(&transfer.writer);
         let store = Store {
@@ -123,27 +123,35 @@ impl BucketSpool {
             settings.timeout,
             tasks,
         );
-        let settler = || Settler::new(Arc::clone(&log), transfer.clone(), settings.batch);
+
         let end = CancellationToken::new();
-        let mut spawn = |task: BoxFuture<'static, ()>| {
-            let task = end.clone().run_until_cancelled_owned(task);
-            tasks.spawn(async move { task.await.unwrap_or_default() });
-        };
-        spawn(Box::pin(lister::run(
-            Arc::clone(&log),
-            Arc::clone(&writer.clock),
-        )));
-        spawn(Box::pin(sweeper::run(Arc::clone(&log))));
-        spawn(Box::pin(health_check::run(
-            Arc::clone(&log),
-            fault.is_none(),
-        )));
-        spawn(Box::pin(
-            writer
-                .startup
-                .then(Drain::new(Arc::clone(&log), settler(), locks).run()),
-        ));
-        spawn(Box::pin(Keeper::new(Arc::clone(&log), settler()).run()));
+        let state = (Arc::clone(&log), Arc::clone(&writer.clock));
+        tasks.spawn_until(&end, "intake_listing", &state, |(log, clock)| {
+            lister::run(log, clock)
+        });
+        tasks.spawn_until(&end, "intake_deletion", &log, sweeper::run);
+        let is_examined = fault.is_none();
+        tasks.spawn_until(&end, "intake_health_check", &log, move |log| {
+            health_check::run(log, is_examined)
+        });
+
+        let state = (Arc::clone(&log), transfer);
+        let batch = settings.batch;
+        tasks.spawn_until(&end, "intake_drain", &state, move |(log, transfer)| {
+            let startup = transfer.writer.startup.clone();
+            let settler = Settler::new(Arc::clone(&log), transfer, batch);
+            startup.then(Drain::new(log, settler, locks.clone()).run())
+        });
+        tasks.spawn_until(
+            &end,
+            "intake_maintenance",
+            &state,
+            move |(log, transfer)| {
+                let settler = Settler::new(Arc::clone(&log), transfer, batch);
+                Keeper::new(log, settler).run()
+            },
+        );
+
         Ok(Self {
             log,
             appender,

@@ -6,6 +6,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hookgate_base::supervisor;
 use sqlx::postgres::PgConnectOptions;
 use subtle::ConstantTimeEq;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -49,7 +50,21 @@ impl Relay {
         let key: Arc<str> = random().into();
         let search = Arc::new(search);
         let sessions = TaskTracker::new();
-        let accepting = tokio::spawn(accept(listener, Arc::clone(&key), search, sessions.clone()));
+        let state = (Arc::new(listener), Arc::clone(&key), sessions.clone());
+        let primary = Arc::<Primary>::default();
+        let accepting = supervisor::spawn(
+            "database_relay",
+            &state,
+            move |(listener, key, sessions)| {
+                accept(
+                    listener,
+                    key,
+                    Arc::clone(&search),
+                    Arc::clone(&primary),
+                    sessions,
+                )
+            },
+        );
         Ok(Self {
             folder,
             key,
@@ -78,8 +93,13 @@ impl std::fmt::Debug for Relay {
     }
 }
 
-async fn accept(listener: UnixListener, key: Arc<str>, search: Arc<Search>, sessions: TaskTracker) {
-    let primary = Arc::new(Primary::default());
+async fn accept(
+    listener: Arc<UnixListener>,
+    key: Arc<str>,
+    search: Arc<Search>,
+    primary: Arc<Primary>,
+    sessions: TaskTracker,
+) {
     loop {
         match listener.accept().await {
             // sqlx learns of an error when its connection closes.

@@ -1,0 +1,170 @@
+//! Starts the background tasks that every process runs, whatever its roles. Each role starts its own tasks besides.
+//!
+//! The supervisor restarts a task that panics, and `Running::shutdown` stops them all after the roles.
+
+use std::sync::Arc;
+
+use futures_util::FutureExt;
+use hookgate_base::supervisor::Supervisor;
+use hookgate_operations::features::handlers::rescan;
+use hookgate_operations::features::status::health::Vitals;
+use hookgate_operations::features::{archive, bulk_replay, erasure};
+use hookgate_operations::maintenance::key_rotation;
+use hookgate_operations::{alerts, maintenance};
+use hookgate_receive::producers::outbox;
+use hookgate_store::{outage, wake};
+
+use super::parts::ProcessState;
+use super::reload::Reload;
+use super::running::Running;
+
+pub(super) fn start(running: &mut Running, reload: &Arc<Reload>, vitals: &Vitals) {
+    let process = &reload.process;
+
+    start_coordination(&mut running.tasks, process);
+    start_alerts(&mut running.tasks, reload, vitals);
+    start_event_producers(running, process, vitals);
+    start_bulk_work(&mut running.tasks, process, vitals);
+    start_maintenance(&mut running.tasks, reload);
+}
+
+/// The tasks that watch the database, and exchange state with other gateways through it.
+fn start_coordination(tasks: &mut Supervisor, process: &Arc<ProcessState>) {
+    tasks.spawn_after_startup("database_poll", process, |process| {
+        let lookout = process.wake.lookout.clone();
+        lookout.run(process.pools.operator.clone(), process.config.worker.lease)
+    });
+    process.own.start_tasks(tasks, &process.wake.lookout);
+    tasks.spawn_after_startup(
+        "timeout_diagnosis",
+        &process.pools.operator,
+        outage::examine,
+    );
+
+    if process.config.database.listen {
+        tasks.spawn_after_startup("notify", process, |process| {
+            wake::announce(process.pools.operator.clone(), Arc::clone(&process.wake))
+        });
+    }
+    if process.config.database.replicated {
+        tasks.spawn_after_startup("standbys", &process.pools, maintenance::watch_standbys);
+    }
+}
+
+/// Alerts read their settings through `reload`, so that they follow the active configuration.
+fn start_alerts(tasks: &mut Supervisor, reload: &Arc<Reload>, vitals: &Vitals) {
+    let process = &reload.process;
+
+    let active = Arc::clone(reload);
+    let forwards: alerts::Forwards = Box::new(move || Arc::clone(&active).alert_forwards().boxed());
+    let monitor = alerts::Monitor::new(
+        process.pools.clone(),
+        vitals.clone(),
+        process.wake.lookout.clone(),
+        process.config.worker.lease,
+        forwards,
+    );
+    monitor.start(tasks);
+
+    let state = (Arc::clone(reload), vitals.receiving.clone());
+    tasks.spawn_after_startup("approval_alerts", &state, |(reload, receiving)| {
+        let pool = reload.process.pools.operator.clone();
+        let lookout = reload.process.wake.lookout.clone();
+        let dashboard_url = async move || reload.dashboard_url().await;
+        maintenance::approval_alerts::watch(pool, receiving, lookout, dashboard_url)
+    });
+}
+
+/// The tasks that record events which did not arrive as webhooks.
+fn start_event_producers(running: &mut Running, process: &Arc<ProcessState>, vitals: &Vitals) {
+    let tasks = &mut running.tasks;
+
+    // Repair records through the ingest role, and so stops with it.
+    let receiving = vitals.receiving.clone();
+    tasks.spawn_until(&running.stop_ingest, "repair", process, move |process| {
+        let scheduler = Arc::clone(&process.repair);
+        let repair = scheduler.run(receiving.clone(), process.wake.lookout.clone());
+        process.startup.then(Box::pin(repair))
+    });
+
+    tasks.spawn_after_startup("outbox", process, |process| {
+        outbox::run(
+            process.pools.operator.clone(),
+            Arc::clone(&process.data_keys),
+            Arc::clone(&process.wake),
+            process.tracer.clone(),
+        )
+    });
+}
+
+/// The tasks that work through many stored deliveries, after an operator's request or a change of the configuration.
+fn start_bulk_work(tasks: &mut Supervisor, process: &Arc<ProcessState>, vitals: &Vitals) {
+    tasks.spawn_after_startup("bulk_replay", process, |process| {
+        bulk_replay::run(
+            process.pools.operator.clone(),
+            Arc::clone(&process.data_keys),
+            Arc::clone(&process.wake),
+        )
+    });
+    tasks.spawn_after_startup("config_rescan", process, |process| {
+        rescan::run(
+            process.pools.operator.clone(),
+            Arc::clone(&process.data_keys),
+            Arc::clone(&process.wake),
+            Arc::clone(&process.own),
+        )
+    });
+
+    let bucket_log = vitals.receiving.logs.bucket.clone();
+    tasks.spawn_after_startup("erasure", process, move |process| {
+        erasure::run(
+            process.pools.operator.clone(),
+            Arc::clone(&process.data_keys),
+            erasure::Buckets::new(process.archive.clone(), bucket_log.clone()),
+            process.wake.lookout.clone(),
+        )
+    });
+
+    if let Some(archive) = process.archive.clone() {
+        tasks.spawn_after_startup("archive_restore", process, move |process| {
+            archive::run(
+                process.pools.operator.clone(),
+                Arc::clone(&process.data_keys),
+                archive.clone(),
+                process.wake.lookout.clone(),
+            )
+        });
+    }
+}
+
+fn start_maintenance(tasks: &mut Supervisor, reload: &Reload) {
+    let process = &reload.process;
+    let worker = &process.config.worker;
+
+    tasks.spawn_after_startup("key_rotation", process, |process| {
+        key_rotation::keep(
+            Arc::clone(&process.data_keys),
+            process.pools.operator.clone(),
+            Arc::clone(&process.pools.continuity),
+        )
+    });
+    maintenance::start_job_recovery(
+        tasks,
+        &process.pools.operator,
+        &process.wake.lookout,
+        worker.lease,
+        worker.rescues,
+        process.startup.clone(),
+    );
+
+    if !reload.program.skips_housekeeping {
+        maintenance::start_housekeeping(
+            tasks,
+            process.pools.clone(),
+            worker.lease,
+            Arc::clone(&process.data_keys),
+            Arc::clone(&process.own.retention_changed),
+            process.archive.clone(),
+        );
+    }
+}
