@@ -24,12 +24,12 @@ pub(super) struct Caller {
     /// The same for all requests with the same credentials.
     pub(super) hash: String,
     /// The credentials, in each form in which a response may quote them.
-    pub(super) forms: Arc<[Vec<u8>]>,
-    /// The `forms`, with those emptied that only name an account. They stay in a stored response, so that an erasure
+    pub(super) credential_values: Arc<[Vec<u8>]>,
+    /// The `credential_values`, with those emptied that only name an account. They stay in a stored response, so that an erasure
     /// finds it.
-    pub(super) cut: Arc<[Vec<u8>]>,
+    pub(super) removed_from_response: Arc<[Vec<u8>]>,
     /// A hash of the credentials without cookies and sessions, which a client picks up between two tries, if any are left.
-    pub(super) anchor: Option<String>,
+    pub(super) stable_hash: Option<String>,
     /// Those forms that are hidden from a person too, who must see amounts and accounts.
     pub(super) secrets: Vec<Vec<u8>>,
     /// The query's parameters that are credentials, as they were sent.
@@ -37,13 +37,13 @@ pub(super) struct Caller {
     /// The credentials' names, as `credentials` would list them.
     pub(super) names: String,
     /// The request has none of the listed `credentials`, so the default ones count. They may change between tries.
-    pub(super) is_guessed: bool,
+    pub(super) uses_default_credentials: bool,
     /// The credentials that are no secrets, such as `x-tenant: north`, and the subject of its token.
     pub(super) account: Vec<String>,
     /// What [`description::host`] returns.
     pub(super) host: String,
     /// With a JWT, all of the credentials that its renewal leaves the same.
-    pub(super) holder: Option<String>,
+    pub(super) token_holder: Option<String>,
     /// Whether any credential is something other than a fixed API key.
     pub(super) has_token: bool,
 }
@@ -56,11 +56,16 @@ impl Caller {
     }
 
     /// The caller as earlier releases saw it, if that differs.
-    pub(super) fn formerly(proxy: &ApiProxySettings, parts: &Parts) -> Option<Self> {
+    pub(super) fn with_all_cookies(proxy: &ApiProxySettings, parts: &Parts) -> Option<Self> {
         parts
             .headers
             .contains_key(COOKIE)
             .then(|| Self::or_guessed(proxy, proxy.credentials().formerly(), parts))
+    }
+
+    /// Identifies the caller like `hash`, but stays the same when a JWT is renewed.
+    pub(super) fn renewal_safe_hash(&self) -> &str {
+        self.token_holder.as_deref().unwrap_or(&self.hash)
     }
 
     /// For a person. Four digits of a hash tell two callers apart, and are too few to confirm a guessed password.
@@ -82,14 +87,14 @@ impl Caller {
 
     fn or_guessed(proxy: &ApiProxySettings, credentials: Credentials<'_>, parts: &Parts) -> Self {
         let caller = Self::by(credentials, parts);
-        if caller.forms.is_empty()
+        if caller.credential_values.is_empty()
             && proxy
                 .credentials
                 .as_ref()
                 .is_some_and(|listed| !listed.is_empty())
         {
             return Self {
-                is_guessed: true,
+                uses_default_credentials: true,
                 ..Self::by(credentials.by_default(), parts)
             };
         }
@@ -98,7 +103,7 @@ impl Caller {
 
     fn by(credentials: Credentials<'_>, parts: &Parts) -> Self {
         let mut found: Vec<Part<'_>> = Vec::new();
-        let mut forms = Vec::new();
+        let mut credential_values = Vec::new();
         let mut accounts = Vec::new();
         let claims = description::lasting_claims(parts);
         let subject = claims.as_ref().map(|claims| &claims["sub"]);
@@ -125,7 +130,7 @@ impl Caller {
                 let kind = if is_account {
                     &mut accounts
                 } else {
-                    &mut forms
+                    &mut credential_values
                 };
                 kind.extend(credential_forms(value));
                 kind.extend(key_as_user(value.as_bytes()));
@@ -141,7 +146,7 @@ impl Caller {
                 let value = halves.next().unwrap_or_default();
                 if credentials.has_cookie(name) {
                     found.push((b'c', name, value));
-                    forms.push(value.to_vec());
+                    credential_values.push(value.to_vec());
                 }
             }
         }
@@ -152,7 +157,11 @@ impl Caller {
             found.push((b'q', name.as_bytes(), value.as_bytes()));
             let is_secret = credentials.is_secret(&percent_decode_str(name).decode_utf8_lossy());
             account.extend((!is_secret).then(|| format!("{name}={value}")));
-            let kind = if is_secret { &mut forms } else { &mut accounts };
+            let kind = if is_secret {
+                &mut credential_values
+            } else {
+                &mut accounts
+            };
             kind.extend([
                 value.as_bytes().to_vec(),
                 percent_decode_str(value).collect(),
@@ -160,19 +169,19 @@ impl Caller {
         }
         // Repeated names keep their order, because servers take the first or the last.
         found.sort_by_key(|(place, name, _)| (*place, *name));
-        let secrets = forms
+        let secrets = credential_values
             .iter()
             .filter(|form| !may_be_an_amount(form))
             .cloned()
             .collect();
-        accounts.retain(|account| !forms.contains(account));
-        forms.extend_from_slice(&accounts);
+        accounts.retain(|account| !credential_values.contains(account));
+        credential_values.extend_from_slice(&accounts);
         account.sort();
-        forms.sort();
-        forms.dedup();
+        credential_values.sort();
+        credential_values.dedup();
         let names = found.iter().map(listed_as).collect::<Vec<_>>().join(", ");
-        let anchor = anchor(&found, claims.as_ref());
-        let holder = claims.map(|claims| {
+        let stable_hash = stable_hash(&found, claims.as_ref());
+        let token_holder = claims.map(|claims| {
             let others = found
                 .iter()
                 .copied()
@@ -181,8 +190,8 @@ impl Caller {
         });
         let parameters = parameters.into_iter().map(str::to_owned).collect();
         Self {
-            anchor,
-            cut: forms
+            stable_hash,
+            removed_from_response: credential_values
                 .iter()
                 .map(|form| {
                     if accounts.contains(form) {
@@ -193,13 +202,13 @@ impl Caller {
                 })
                 .collect(),
             hash: hash(found.iter().copied()),
-            holder,
+            token_holder,
             has_token: !found.iter().all(is_api_key),
-            forms: forms.into(),
+            credential_values: credential_values.into(),
             secrets,
             parameters,
             names,
-            is_guessed: false,
+            uses_default_credentials: false,
             account,
             host: description::host(parts),
         }
@@ -212,7 +221,7 @@ fn is_api_key((place, name, value): &Part<'_>) -> bool {
 }
 
 /// A hash of the credentials that last, or else of the cookies that look like a login.
-fn anchor(found: &[Part<'_>], claims: Option<&serde_json::Value>) -> Option<String> {
+fn stable_hash(found: &[Part<'_>], claims: Option<&serde_json::Value>) -> Option<String> {
     let has = |text: &[u8], words: &[&str]| {
         let text = String::from_utf8_lossy(text).to_ascii_lowercase();
         words.iter().any(|word| text.contains(word))

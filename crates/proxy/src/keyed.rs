@@ -153,7 +153,7 @@ async fn claim(request: &Request, attempt: Attempt<'_>, reply: &mut Reply) -> An
             if proxy.other_caller.take_turn() {
                 tracing::warn!(
                     proxy = request.proxy,
-                    counted = hookgate_store::sql::storable(&request.credential_names, 500),
+                    counted = hookgate_store::sql::storable(&request.caller.names, 500),
                     "proxy.other_caller: a request came again under its key with other credentials, and got 409. If one \
                      of those that counted changes between tries, list the others in `credentials`. If callers choose \
                      equal keys, and their credentials never change, set `credentials_rotate = false`"
@@ -223,24 +223,10 @@ fn prepare<'a>(
     };
     let asked = parts.extensions.get::<AskApproval>();
     let caller = Caller::of(settings, parts);
-    let description = caller.description(parts, proxy.name.as_str());
-    let has_token = caller.has_token;
-    let Caller {
-        hash,
-        forms,
-        cut,
-        anchor,
-        secrets,
-        parameters,
-        names,
-        is_guessed,
-        account,
-        host,
-        holder,
-        ..
-    } = caller;
-    let former = Caller::formerly(settings, parts)
-        .map_or((hash.clone(), forms.clone()), |it| (it.hash, it.forms));
+    let parameters = caller.parameters.clone();
+    let has_listed_credentials = settings.credentials.is_some();
+    let compares_headers = !has_listed_credentials || caller.uses_default_credentials;
+
     let method = message::meant_method(parts);
     // A derived key has its operation in it.
     let operation = if is_derived {
@@ -261,18 +247,15 @@ fn prepare<'a>(
     let request = Request {
         proxy: proxy.name.to_string(),
         route: route.map(|route| route.name.to_string()),
-        caller: hash,
-        former,
-        account: account.join("\n"),
-        description,
-        host,
+        caller_with_all_cookies: Caller::with_all_cookies(settings, parts),
+        caller_description: caller.description(parts, proxy.name.as_str()),
+        credentials_rotate: settings.credentials_rotate || caller.uses_default_credentials,
+        has_listed_credentials,
+        caller,
         operation,
         context: caller::context(parts),
-        unknown: (settings.credentials.is_none() || is_guessed)
+        unknown_headers: compares_headers
             .then(|| UnknownHeaders::of(settings, &parts.headers, &key)),
-        holder,
-        has_token,
-        rotates: settings.credentials_rotate || is_guessed,
         content: content.clone(),
         keep_for: applied.keep_keys,
         key: key.clone(),
@@ -284,14 +267,6 @@ fn prepare<'a>(
             .path_and_query()
             .map_or("/", |target| target.as_str())
             .to_owned(),
-        credentials: forms,
-        cut,
-        anchor: settings
-            .credentials
-            .is_none()
-            .then(|| anchor.unwrap_or_default()),
-        secrets,
-        credential_names: names,
         passes_key: is_of_tool
             || applied.pass_key.is_some()
             || route
@@ -313,7 +288,7 @@ fn prepare<'a>(
             applied.timeout
         },
         wait_for_approval: preferred,
-        is_held: is_held || asked.is_some(),
+        needs_approval: is_held || asked.is_some(),
         hold_for: asked
             .and_then(|asked| asked.hold_for)
             .or(route.and_then(|route| route.hold_for)),

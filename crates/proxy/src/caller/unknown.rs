@@ -27,15 +27,13 @@ const SURELY_OF_A_TRY: &[&str] = &[
     "trace",
 ];
 
-#[derive(Clone)]
 struct Header {
     name: String,
     /// The name, a space, and a hash of the values.
     stored: String,
 }
 
-#[derive(Clone)]
-pub struct UnknownHeaders(Vec<Header>);
+pub(crate) struct UnknownHeaders(Vec<Header>);
 
 /// How a request differs from the first under its key.
 pub(crate) struct Difference {

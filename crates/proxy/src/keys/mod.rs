@@ -2,8 +2,14 @@
 //!
 //! These are the keys of `hookgate-idempotency`'s `Effect`, in the gateway's schema. A claim also begins its attempt, so
 //! a write takes two commits, which it shares with the requests that arrive at the same time (`writers.rs`).
+//!
+//! `request.rs` computes the hashes by which a key is found. `claiming.rs` inserts a new key, and asks `decision.rs`
+//! about a known one. `claimed.rs` ends the attempt, and `stored.rs` prepares its response for storage.
 
 mod claimed;
+pub(crate) mod claiming;
+pub(crate) mod decision;
+pub(crate) mod known_key;
 mod request;
 pub mod stored;
 mod writers;
@@ -21,15 +27,19 @@ use uuid::Uuid;
 use crate::Warning;
 use crate::caller::unknown::Difference;
 use crate::health::Health;
-use crate::sql::proxy_keys::{Attempt, Claim, ClaimRow};
+use crate::sql::claims::Claim;
+use crate::sql::proxy_keys::Attempt;
 use claimed::Before;
 pub(crate) use claimed::{Claimed, Fence, RENEWAL, TO_STORE};
+use claiming::Outcome;
+use decision::{Reason, Takeover};
 use hookgate_base::sealing::DataKeys;
 use hookgate_base::{Startup, locked};
 use hookgate_store::database::{Continuity, Pools, polled, query};
 use hookgate_store::sql::admin::notices;
 use hookgate_store::sql::requests::data_keys;
 use hookgate_store::sql::storable;
+use known_key::KnownKey;
 pub(crate) use request::{Request, Resend};
 pub use request::{derived_twin, name};
 use writers::Writers;
@@ -107,9 +117,13 @@ impl ProxyKeys {
         if !self.0.startup.is_complete() {
             return Found::Unavailable;
         }
-        let Ok(claim) = request.claim(&self.0.data_keys, guards_seen).map(Arc::new) else {
+        let Ok(claim) = request
+            .to_claim(&self.0.data_keys, guards_seen)
+            .map(Arc::new)
+        else {
             return Found::Unavailable;
         };
+
         let mut for_rival = Patience::new(request.wait, &self.0.waiters);
         let mut for_approval = Patience::new(request.wait_for_approval, &self.0.waiters);
         loop {
@@ -117,14 +131,15 @@ impl ProxyKeys {
             let Some(outcome) = self.0.writers.claim(claim.clone()).await else {
                 return Found::Unavailable;
             };
-            let headers = request.unknown.as_ref().zip(outcome.first_headers.as_ref());
-            let difference = headers.and_then(|(own, first)| own.difference(first));
-            let mut found = self.found(request, &claim, fence, outcome).await;
+
+            let difference = header_difference(request, &outcome);
+            let mut found = self.resolve(request, &claim, fence, outcome).await;
             if let Some(difference) = difference {
                 found = self
                     .unless_other_caller(&request.proxy, found, difference)
                     .await;
             }
+
             let waits = match found {
                 Found::Taken(Taken::Running) => for_rival.pause().await,
                 Found::Held(_) => for_approval.pause().await && !stop.is_cancelled(),
@@ -200,39 +215,47 @@ impl ProxyKeys {
         noted.is_ok()
     }
 
-    async fn found(
+    /// Turns a committed outcome into what the caller acts on.
+    async fn resolve(
         &self,
         request: &Request,
         claim: &Claim,
         fence: Fence,
-        outcome: ClaimRow,
+        outcome: Outcome,
     ) -> Found {
-        let ClaimRow {
-            id,
-            state,
-            status,
-            answer,
-            location,
-            downstream,
-            hold,
-            was_owner,
-            was_until,
-            ..
-        } = outcome;
-        let ClaimRow {
-            ago,
-            is_done,
-            is_former,
-            generation,
-            ..
-        } = outcome;
-        let id = id.unwrap_or(claim.id);
-        let credentials = if is_former {
-            &request.former.1
-        } else {
-            &request.credentials
-        };
-        let claimed = |before| Claimed {
+        match outcome {
+            Outcome::Claimed(key) => {
+                self.0.continuity.note_proxy_key(key.id);
+                Found::Send(Claimed {
+                    downstream: key.downstream,
+                    follows_other_work: key.generation > 0,
+                    ..self.claimed(key.id, request, claim, fence)
+                })
+            }
+            Outcome::TakenOver(key, takeover) => {
+                let mut claimed = Claimed {
+                    downstream: key.downstream.unwrap_or(claim.downstream),
+                    follows_other_work: key.generation > 0,
+                    is_former: key.is_legacy,
+                    ..self.claimed(key.id, request, claim, fence)
+                };
+                if key.is_legacy {
+                    claimed.credentials = request.legacy_caller().credential_values.clone();
+                }
+                self.begin_next_attempt(claimed, &key, takeover).await
+            }
+            Outcome::Finished(key) => self.stored_response(request, &key).await,
+            Outcome::Declined(reason) => declined(reason),
+            Outcome::Stale(active) => match serde_json::from_str(&active.json) {
+                Ok(guards) => Found::Stale(Arc::new((active.version, guards))),
+                Err(_) => Found::Unavailable,
+            },
+        }
+    }
+
+    /// The first attempt under the row `id`.
+    fn claimed(&self, id: Uuid, request: &Request, claim: &Claim, fence: Fence) -> Claimed {
+        Claimed {
             keys: self.clone(),
             attempt: Attempt {
                 key: id,
@@ -240,56 +263,63 @@ impl ProxyKeys {
             },
             lease: request.lease,
             fence,
-            is_former,
-            downstream: downstream.unwrap_or(claim.downstream),
-            before,
+            is_former: false,
+            downstream: claim.downstream,
+            before: Before::Free,
             retry_window: request.retry_window(),
             caller: claim.caller,
             is_derived: request.is_derived,
-            follows_other_work: generation.is_some_and(|it| it > 0),
-            credentials: if is_former { credentials } else { &request.cut }.clone(),
+            follows_other_work: false,
+            credentials: request.caller.removed_from_response.clone(),
+        }
+    }
+
+    /// Remembers the key's earlier state in `claimed`, so that an attempt that sends nothing can restore it.
+    async fn begin_next_attempt(
+        &self,
+        mut claimed: Claimed,
+        key: &KnownKey,
+        takeover: Takeover,
+    ) -> Found {
+        let until = match takeover {
+            Takeover::Approved => key.expires_at,
+            Takeover::Resend | Takeover::LookUp => key.lease_until,
         };
-        match (state.as_str(), was_owner.zip(was_until)) {
-            ("claimed", _) => {
-                self.0.continuity.note_proxy_key(id);
-                Found::Send(claimed(Before::Free))
-            }
-            ("approved", Some((held, until))) => {
-                self.use_approval(claimed(Before::Approved { held, until }))
-                    .await
-            }
-            ("again", Some((earlier, ended))) => {
-                Found::Send(claimed(Before::Uncertain { earlier, ended }))
-            }
-            ("doubt", Some((earlier, ended))) => {
-                let ago = ago.map(|ago| Duration::try_from_secs_f64(ago).unwrap_or_default());
-                Found::Doubt(claimed(Before::Uncertain { earlier, ended }), ago)
-            }
-            ("finished", _) => {
-                match self
-                    .replay(
-                        id,
-                        credentials,
-                        status.unwrap_or(0),
-                        &answer.unwrap_or_default(),
-                    )
-                    .await
-                {
-                    Found::Taken(Taken::Replay(response)) => Found::Replay(response, is_done),
-                    other => other,
-                }
-            }
-            ("gone", _) => self.gone(id, credentials, location).await,
-            ("stale", _) => serde_json::from_slice(&answer.unwrap_or_default())
-                .map_or(Found::Unavailable, |it| Found::Stale(Arc::new((id, it)))),
-            ("open", _) => Found::Open,
-            ("approved_otherwise", _) => {
-                hold.map_or(Found::Taken(Taken::Reused), Found::ApprovedOtherwise)
-            }
-            ("held", _) => hold.map_or(Found::Taken(Taken::Uncertain), Found::Held),
-            ("rejected", _) => Found::Rejected,
-            ("other_caller", _) => Found::OtherCaller,
-            (state, _) => Found::Taken(Taken::named(state)),
+        let (Some(owner), Some(until)) = (key.owner, until) else {
+            return Found::Taken(Taken::Uncertain);
+        };
+
+        if takeover == Takeover::Approved {
+            claimed.before = Before::Approved { held: owner, until };
+            return self.use_approval(claimed).await;
+        }
+
+        claimed.before = Before::Uncertain {
+            earlier: owner,
+            ended: until,
+        };
+        if takeover == Takeover::Resend {
+            return Found::Send(claimed);
+        }
+
+        let ended_ago = (key.checked_at - until).to_std().unwrap_or_default();
+        Found::Doubt(claimed, (!key.has_open_connection()).then_some(ended_ago))
+    }
+
+    async fn stored_response(&self, request: &Request, key: &KnownKey) -> Found {
+        let caller = if key.is_legacy {
+            request.legacy_caller()
+        } else {
+            &request.caller
+        };
+        let credentials = &caller.credential_values;
+
+        let (Some(status), Some(response)) = (key.status, &key.response) else {
+            return self.gone(key.id, credentials, key.location.clone()).await;
+        };
+        match self.replay(key.id, credentials, status, response).await {
+            Found::Taken(Taken::Replay(response)) => Found::Replay(response, key.is_done),
+            other => other,
         }
     }
 
@@ -348,4 +378,26 @@ impl ProxyKeys {
             location: location.and_then(|text| String::from_utf8(restored(text)).ok()),
         })
     }
+}
+
+fn declined(reason: Reason) -> Found {
+    match reason {
+        Reason::Running => Found::Taken(Taken::Running),
+        Reason::Reused => Found::Taken(Taken::Reused),
+        Reason::Uncertain => Found::Taken(Taken::Uncertain),
+        Reason::OtherCaller => Found::OtherCaller,
+        Reason::StillOpen => Found::Open,
+        Reason::Held(hold) => Found::Held(hold),
+        Reason::Rejected => Found::Rejected,
+        Reason::OtherRequestApproved(hold) => Found::ApprovedOtherwise(hold),
+    }
+}
+
+/// How the request's unknown headers differ from those of the first request under its key.
+fn header_difference(request: &Request, outcome: &Outcome) -> Option<Difference> {
+    let (Outcome::TakenOver(key, _) | Outcome::Finished(key)) = outcome else {
+        return None;
+    };
+    let first_headers = key.unknown_headers.as_ref()?;
+    request.unknown_headers.as_ref()?.difference(first_headers)
 }

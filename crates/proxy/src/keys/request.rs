@@ -1,6 +1,12 @@
-//! A proxied request as its key sees it, and the ids that follow from it.
+//! Computes the hashes by which a proxied request is recognized when it comes again.
+//!
+//! An idempotency key alone does not identify a request. Two customers may both choose the key `order-1`, and one
+//! customer may retry with a refreshed token. So a [`Claim`] has separate hashes for the key, the operation, the content
+//! and several views of the caller. The SQL function `find_proxy_key` and `decision.rs` compare them with stored rows.
+//!
+//! The hashes are stored, and the downstream key is sent to the API. Changing the input of any `key_id` call here could
+//! make a retry after an upgrade take effect twice.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,79 +16,66 @@ use http::Method;
 use uuid::Uuid;
 
 use super::stored::{self, Shown};
+use crate::caller::Caller;
 use crate::caller::unknown::UnknownHeaders;
-use crate::sql::proxy_keys::{Claim, seconds};
+use crate::sql::claims::Claim;
+use crate::sql::proxy_keys::seconds;
 
-/// A changing request, and the settings of its route. `Debug` is not implemented, because it holds credentials.
-#[derive(Clone)]
+/// A request with a key, and the settings of its route. `Debug` is not implemented, because it holds credentials.
 pub struct Request {
-    /// The proxy's name. Each proxy has one namespace of keys, whatever its routes are called.
-    pub proxy: String,
-    pub route: Option<String>,
-    /// A hash of the caller's credentials. Only a hash of it is stored.
-    pub caller: String,
-    /// That hash and the `credentials` as earlier releases had them, which counted every cookie.
-    pub former: (String, Arc<[Vec<u8>]>),
-    /// What says whom the request is for, and outlasts a token. It may be empty.
-    pub account: String,
-    /// The caller, for a person.
-    pub description: String,
-    /// With `operation`, the scope of the key. Each may be empty.
-    pub host: String,
-    pub operation: String,
-    /// All else that may choose a shop or an account. Where it differs, it is unclear whether two callers are one.
-    pub context: String,
-    /// `None` if `credentials` says what tells callers apart.
-    pub unknown: Option<UnknownHeaders>,
-    /// The credentials as a renewal leaves them, if they show that. An approval passes only to the same holder.
-    pub holder: Option<String>,
-    /// A hash of the credentials that a session leaves alone. It is empty without any, and `None` if the user lists them.
-    pub anchor: Option<String>,
-    /// Whether other credentials may be the same caller's.
-    pub rotates: bool,
-    /// Whether one of the credentials is of a kind that expires, such as a bearer token or a cookie.
-    pub has_token: bool,
-    pub key: String,
-    /// Whether the caller can't choose the key. A corrected request may then take it from one that the API refused.
-    pub is_derived: bool,
-    /// An approval covers every request with this fingerprint, so it must cover the method, the target and the body.
-    pub fingerprint: [u8; 16],
-    pub method: Method,
+    /// The proxy's name. All routes of a proxy share one namespace of keys.
+    pub(crate) proxy: String,
+    pub(crate) route: Option<String>,
+    pub(crate) key: String,
+    /// Whether the key was derived from the request's fields, so that the caller can't choose another.
+    pub(crate) is_derived: bool,
+    /// The method and the path. The same key for another operation is unrelated. Empty if the key is derived.
+    pub(crate) operation: String,
+
+    pub(crate) method: Method,
     /// The path and the query, as they were sent.
-    pub target: String,
-    /// The caller's credentials, in each form in which a response may quote them. A replay gets those of its own
-    /// caller.
-    pub credentials: Arc<[Vec<u8>]>,
-    /// Those that are cut out of the stored response, in the same places.
-    pub cut: Arc<[Vec<u8>]>,
-    /// Those that are cut out of the request that a person is shown.
-    pub secrets: Vec<Vec<u8>>,
-    /// For the log.
-    pub credential_names: String,
+    pub(crate) target: String,
+    /// The body, to show to an operator.
+    pub(crate) content: Bytes,
+    /// Hash of the method, the target and the body. An approval covers every request with this fingerprint.
+    pub(crate) fingerprint: [u8; 16],
+
+    pub(crate) caller: Caller,
+    /// The caller with every cookie counted as a credential. `None` if the request has no cookies.
+    pub(crate) caller_with_all_cookies: Option<Caller>,
+    /// The caller, as shown to an operator.
+    pub(crate) caller_description: String,
+    /// The parts of the request besides its credentials that may select an account.
+    pub(crate) context: String,
+    /// Headers that may also select an account. `None` if the option `credentials` says which ones do.
+    pub(crate) unknown_headers: Option<UnknownHeaders>,
+    /// Whether the option `credentials` is set.
+    pub(crate) has_listed_credentials: bool,
+    /// Whether a retry may come with other credentials, such as a refreshed token.
+    pub(crate) credentials_rotate: bool,
+
     /// Whether the API gets the downstream key.
-    pub passes_key: bool,
-    /// The options that say where.
-    pub passed_as: String,
+    pub(crate) passes_key: bool,
+    /// The values of the options `pass_key` and `put`, which say where the API gets it.
+    pub(crate) passed_as: String,
+    pub(crate) resend: Resend,
+    /// Whether the route can ask the API if an uncertain request took effect.
+    pub(crate) has_lookup: bool,
     /// How long the attempt owns the key: longer than a lookup and the request together may take.
-    pub lease: Duration,
+    pub(crate) lease: Duration,
     /// How long to wait while another request with the key is running.
-    pub wait: Duration,
-    /// How long to wait while the request is held.
-    pub wait_for_approval: Duration,
-    /// The body, to show to a person.
-    pub content: Bytes,
-    /// Whether the request needs approval before its first attempt.
-    pub is_held: bool,
-    /// How long the key is kept once it is finished, if not for `retention.receipts`.
-    pub keep_for: Option<Duration>,
-    /// How long a held or uncertain request waits for a person, before it is rejected. `None` is for ever.
-    pub hold_for: Option<Duration>,
-    pub resend: Resend,
-    /// Whether an uncertain key that `resend` does not cover is found as a doubt.
-    pub has_lookup: bool,
+    pub(crate) wait: Duration,
+    /// How long the finished key is kept. `None` means `retention.receipts`.
+    pub(crate) keep_for: Option<Duration>,
+
+    pub(crate) needs_approval: bool,
+    /// How long the caller waits for the approval before it gets a response.
+    pub(crate) wait_for_approval: Duration,
+    /// How long a held or uncertain request waits for an operator before it is rejected. `None` means no limit.
+    pub(crate) hold_for: Option<Duration>,
 }
 
-/// What the rows of a key have in common, whoever sent it.
+/// The hash that the rows of a key share across all callers.
 pub fn name(proxy: &str, key: &str) -> Uuid {
     key_id("name", proxy, key)
 }
@@ -91,14 +84,14 @@ pub(super) fn scope(operation: &str) -> Uuid {
     key_id("scope", "", operation)
 }
 
-/// What earlier releases knew a derived key by, whoever sent it.
+/// The content hash of a derived key, by which rows from before migration 0074 are found.
 pub fn derived_twin(proxy: &str, key: &str) -> Uuid {
     key_id("derived", proxy, key)
 }
 
 /// When a request that may have taken effect is safe to send again, under the same downstream key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Resend {
+pub(crate) enum Resend {
     Never,
     /// For this long after the first attempt began.
     Within(Duration),
@@ -119,112 +112,158 @@ impl Request {
         }
     }
 
-    /// The id of the request's row in `proxy_keys`, unless another host or operation has taken that.
-    pub fn id(&self) -> Uuid {
-        key_id(&self.former.0, &self.proxy, &self.key)
+    /// The caller as releases before migration 0074 saw it. Row ids still derive from its hash.
+    pub(super) fn legacy_caller(&self) -> &Caller {
+        self.caller_with_all_cookies
+            .as_ref()
+            .unwrap_or(&self.caller)
     }
 
-    /// What identifies the caller when the key has been used with other credentials. `None` if nothing does.
-    fn anchor(&self, is_random: bool) -> Option<&String> {
-        if !self.rotates {
-            return self
-                .anchor
-                .as_ref()
-                .filter(|anchor| is_random || !anchor.is_empty());
-        }
-        // A refreshed token is far more likely than two callers who chose the same random key.
-        if is_random && self.has_token {
-            return None;
-        }
-        let lasting = self.anchor.as_ref().filter(|anchor| !anchor.is_empty());
-        Some(lasting.or(self.holder.as_ref()).unwrap_or(&self.caller))
-    }
-
-    pub(super) fn claim(
+    /// Builds the claim for a new attempt. `guards_seen` is the version of the configuration that checked the request.
+    pub(super) fn to_claim(
         &self,
         keys: &DataKeys,
         guards_seen: Option<Uuid>,
     ) -> Result<Claim, TooLarge> {
-        let id = self.id();
-        let content = hex::encode(self.fingerprint);
-        let own = key_id(&self.caller, &self.proxy, &self.key);
+        let id = self.hash_with_key(&self.legacy_caller().hash);
+        let caller = self.hash_with_key(&self.caller.hash);
         let scope = scope(&self.operation);
         let context = key_id("context", &self.proxy, &self.context);
-        let hashed =
-            |kind: &str, text: &str| (!text.is_empty()).then(|| key_id(kind, &self.proxy, text));
-        let lasting = self
-            .holder
-            .as_ref()
-            .map_or(own, |holder| key_id(holder, &self.proxy, &self.key));
-        let at_host = if self.host.is_empty() {
-            lasting
-        } else {
-            key_id(&lasting.to_string(), "host", &self.host)
-        };
-        let twin = if self.is_derived {
-            derived_twin(&self.proxy, &self.key)
-        } else {
-            key_id(&content, &self.proxy, &self.key)
-        };
-        let body = self
-            .is_held
-            .then(|| stored::seal(keys, id, &stored::masked(&self.content, &self.secrets)));
+        let token_holder = self.caller.token_holder.as_deref().unwrap_or_default();
+
+        // A random key identifies its caller well enough, so its headers are not compared.
         let is_random = !self.is_derived && looks_random(&self.key);
+        let unknown_headers = self.unknown_headers.as_ref().filter(|_| !is_random);
+        let stable_identity = self.stable_identity(is_random);
+
+        let body_to_approve = if self.needs_approval {
+            let masked = stored::masked(&self.content, &self.caller.secrets);
+            Some(stored::seal(keys, id, &masked)?)
+        } else {
+            None
+        };
+
+        let resend_within = match self.resend {
+            Resend::Never => Duration::ZERO,
+            Resend::Within(key_ttl) => key_ttl,
+            Resend::Always => Duration::MAX,
+        };
+
         Ok(Claim {
             id,
-            spare: key_id(&own.to_string(), &context.to_string(), &scope.to_string()),
+            fallback_id: key_id(
+                &caller.to_string(),
+                &context.to_string(),
+                &scope.to_string(),
+            ),
             name: name(&self.proxy, &self.key),
             scope,
-            caller: own,
-            host: hashed("host", &self.host),
-            context,
-            account: hashed("account", &self.account),
-            holder: self
-                .holder
-                .as_ref()
-                .and_then(|holder| hashed("holder", holder)),
-            rotates: self.rotates,
-            guards_seen,
-            passed_as: hashed("passed", &self.passed_as),
-            is_random,
-            headers: self
-                .unknown
-                .as_ref()
-                .filter(|_| !is_random)
-                .map(UnknownHeaders::stored),
-            anchor: self
-                .anchor(is_random)
-                .map(|anchor| key_id(anchor, &self.proxy, &self.key)),
-            owner: Uuid::new_v4(),
-            keep_for: self.keep_for.map(seconds),
+            host: self.hash_unless_empty("host", &self.caller.host),
             fingerprint: self.fingerprint,
+            content_hash: self.credentials_rotate.then(|| self.content_hash()),
+            is_derived: self.is_derived,
+            is_random,
+
+            caller,
+            context,
+            account: self.hash_unless_empty("account", &self.caller.account.join("\n")),
+            token_holder: self.hash_unless_empty("holder", token_holder),
+            stable_identity: stable_identity.map(|identity| self.hash_with_key(identity)),
+            credentials_rotate: self.credentials_rotate,
+            unknown_headers: unknown_headers.map(UnknownHeaders::stored),
+
+            owner: Uuid::new_v4(),
             lease: seconds(self.lease),
-            memory: seconds(match self.resend {
-                Resend::Never => Duration::ZERO,
-                Resend::Within(time) => time,
-                Resend::Always => Duration::MAX,
-            }),
+            downstream: self.downstream_key(),
+            passed_as: self.hash_unless_empty("passed", &self.passed_as),
+            resend_within: seconds(resend_within),
+            has_lookup: self.has_lookup,
+
             proxy: self.proxy.clone(),
             route: self.route.clone(),
-            request: Shown::of(self).sealed(keys, id),
-            // It is derived, so that it is the same after a restored backup has lost the row.
-            downstream: key_id(&at_host.to_string(), "downstream", &content),
-            twin: self.rotates.then_some(twin),
-            looks_up: self.has_lookup,
+            guards_seen,
+            summary: Shown::of(self).sealed(keys, id),
+            body_to_approve,
             hold_for: self.hold_for.map(seconds),
-            body: body.transpose()?,
-            is_derived: self.is_derived,
+            keep_for: self.keep_for.map(seconds),
         })
+    }
+
+    /// What recognizes the caller after some of its credentials have changed, such as an API key beside a new session
+    /// cookie. Two requests with the same key and the same identity are never treated as unrelated.
+    fn stable_identity(&self, is_random: bool) -> Option<&str> {
+        let caller = &self.caller;
+        let stable_hash = caller.stable_hash.as_deref();
+
+        if !self.credentials_rotate {
+            // The user has said exactly which credentials count, and that they never change.
+            if self.has_listed_credentials {
+                return None;
+            }
+            // Callers without stable credentials count as one if they send the same random key.
+            return stable_hash.or(is_random.then_some(""));
+        }
+
+        // A refreshed token is far more likely than two callers who chose the same random key. Without an identity,
+        // the request matches the key's row whatever its credentials are.
+        if is_random && caller.has_token {
+            return None;
+        }
+
+        match stable_hash {
+            Some(hash) if !self.has_listed_credentials => Some(hash),
+            _ => Some(caller.renewal_safe_hash()),
+        }
+    }
+
+    /// The key that the API gets. It is not random, so that it stays the same if a restored backup has lost the row.
+    fn downstream_key(&self) -> Uuid {
+        let mut caller = self.hash_with_key(self.caller.renewal_safe_hash());
+        if !self.caller.host.is_empty() {
+            caller = key_id(&caller.to_string(), "host", &self.caller.host);
+        }
+
+        key_id(
+            &caller.to_string(),
+            "downstream",
+            &hex::encode(self.fingerprint),
+        )
+    }
+
+    /// Identifies the request and its key, whoever sent them.
+    fn content_hash(&self) -> Uuid {
+        if self.is_derived {
+            derived_twin(&self.proxy, &self.key)
+        } else {
+            self.hash_with_key(&hex::encode(self.fingerprint))
+        }
+    }
+
+    fn hash_with_key(&self, text: &str) -> Uuid {
+        key_id(text, &self.proxy, &self.key)
+    }
+
+    fn hash_unless_empty(&self, label: &str, text: &str) -> Option<Uuid> {
+        (!text.is_empty()).then(|| key_id(label, &self.proxy, text))
     }
 }
 
-/// Whether two callers would not choose this key by chance: it is a UUID, or changes between digits, small and capital
-/// letters more often than `Invoice-2026-1001` does.
+/// Whether two callers would not choose this key by chance. It must be a UUID, or be long and switch between digits,
+/// lowercase and uppercase letters more often than `Invoice-2026-1001` does.
 fn looks_random(key: &str) -> bool {
-    let letters = key.bytes().filter(u8::is_ascii_alphanumeric);
-    let kinds: Vec<_> = letters
+    const MIN_LENGTH: usize = 20;
+    const MIN_SWITCHES: usize = 8;
+
+    if Uuid::try_parse(key).is_ok() {
+        return true;
+    }
+
+    let classes: Vec<_> = key
+        .bytes()
+        .filter(u8::is_ascii_alphanumeric)
         .map(|byte| (byte.is_ascii_digit(), byte.is_ascii_uppercase()))
         .collect();
-    Uuid::try_parse(key).is_ok()
-        || kinds.len() >= 20 && kinds.windows(2).filter(|two| two[0] != two[1]).count() >= 8
+    let switches = classes.windows(2).filter(|pair| pair[0] != pair[1]).count();
+
+    classes.len() >= MIN_LENGTH && switches >= MIN_SWITCHES
 }

@@ -36,7 +36,7 @@ pub struct Shown {
 impl Shown {
     pub(super) fn of(request: &Request) -> Self {
         let clean = |text: &str| {
-            String::from_utf8_lossy(&masked(text.as_bytes(), &request.secrets)).into_owned()
+            String::from_utf8_lossy(&masked(text.as_bytes(), &request.caller.secrets)).into_owned()
         };
         let parameter = |pair: &str| match pair.split_once('=') {
             Some((name, _)) if is_surely_secret(name) => format!("{name}={MASK}"),
@@ -56,14 +56,17 @@ impl Shown {
         // More is masked than is kept, so that the cut leaves no half of a credential.
         let start = masked(
             &request.content[..request.content.len().min(4 * START)],
-            &request.secrets,
+            &request.caller.secrets,
         );
         Self {
             method: request.method.to_string(),
             target: clean(&target),
             key: clean(&request.key),
             passes_key: request.passes_key,
-            caller: clean(&request.description).chars().take(1000).collect(),
+            caller: clean(&request.caller_description)
+                .chars()
+                .take(1000)
+                .collect(),
             start: String::from_utf8_lossy(&start[..start.len().min(START)]).into_owned(),
             is_cut: request.content.len() > START,
         }

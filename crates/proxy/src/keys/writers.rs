@@ -8,15 +8,18 @@ use hookgate_base::batcher::{self, Awaited, Batcher, Batches, UNLIMITED};
 use hookgate_base::supervisor;
 use hookgate_base::{Backoff, locked};
 use hookgate_config::Retention;
-use hookgate_store::database::{Pools, Replication, acquire, polled, query, single_on};
+use hookgate_store::database::{
+    Pools, Replication, Single, acquire, begin_on, polled, query, single_on,
+};
 use hookgate_store::outage;
 use hookgate_store::sql::config::configuration;
 use sqlx::pool::PoolConnection;
 use sqlx::{PgConnection, PgPool, Postgres};
 use tokio::sync::{Mutex as AsyncMutex, oneshot};
-use uuid::Uuid;
 
-use crate::sql::proxy_keys::{self as store, Claim, ClaimRow};
+use super::claiming::{self, Outcome};
+use crate::sql::claims::Claim;
+use crate::sql::proxy_keys as store;
 
 /// The name under which failures are logged.
 pub(super) const STEP: &str = "proxy_keys";
@@ -24,15 +27,15 @@ pub(super) const STEP: &str = "proxy_keys";
 const TASKS: u32 = (hookgate_store::database::PROXY - 1) / 2;
 /// The most items of a batch. A claim may take two subtransactions, and Postgres gets slow above 64:
 /// <https://www.postgresql.org/docs/current/subxacts.html>
-const MOST: usize = 32;
+const MAX_BATCH_SIZE: usize = 32;
 /// The most bytes that one statement sends, unless one item has more.
-const HEAVIEST: usize = 4 << 20;
+const MAX_BATCH_BYTES: usize = 4 << 20;
 /// How long an idle task keeps its connection. Returning it to the pool costs two round trips.
 const LINGER: Duration = Duration::from_millis(200);
 /// How long a claim may wait in the queue. During an outage, its caller gets an answer instead.
-const QUEUED: Duration = Duration::from_secs(4);
+const MAX_QUEUE_TIME: Duration = Duration::from_secs(4);
 /// How long the retention in force is used before it is read again.
-const FRESH: Duration = Duration::from_secs(5);
+const RETENTION_CACHE_TTL: Duration = Duration::from_secs(5);
 /// How often, and after which first and longest pause, a write that ends an attempt is tried.
 const RETRIES: (u32, Backoff) = (
     200,
@@ -41,19 +44,27 @@ const RETRIES: (u32, Backoff) = (
 
 type End = Arc<store::End>;
 type Queue<T, R> = Arc<AsyncMutex<Batches<Awaited<T, R>>>>;
-type KnownRetention = Arc<Mutex<Option<(Instant, Retention)>>>;
+type CachedRetention = Arc<Mutex<Option<(Instant, Retention)>>>;
+
+struct QueuedClaim {
+    claim: Arc<Claim>,
+    queued_at: Instant,
+}
+
+/// A claim, and the channel for its outcome.
+type PendingClaim = Awaited<QueuedClaim, Outcome>;
 
 #[derive(Debug)]
 pub(super) struct Writers {
     pool: PgPool,
-    claims: Batcher<Awaited<(Arc<Claim>, Instant), ClaimRow>>,
+    claims: Batcher<Awaited<QueuedClaim, Outcome>>,
     ends: Batcher<Awaited<End, ()>>,
 }
 
 impl Writers {
     pub(super) fn start(pools: &Pools) -> Self {
-        let (claims, claim_queue) = batcher::queue(UNLIMITED, MOST);
-        let (ends, end_queue) = batcher::queue(UNLIMITED, MOST);
+        let (claims, claim_queue) = batcher::queue(UNLIMITED, MAX_BATCH_SIZE);
+        let (ends, end_queue) = batcher::queue(UNLIMITED, MAX_BATCH_SIZE);
         let (claim_queue, end_queue) = (
             Arc::new(AsyncMutex::new(claim_queue)),
             Arc::new(AsyncMutex::new(end_queue)),
@@ -63,7 +74,7 @@ impl Writers {
             replication: pools.replication.clone(),
             conn: None,
         };
-        let retention = KnownRetention::default();
+        let retention = CachedRetention::default();
         for _ in 0..TASKS {
             let state = (pools.clone(), claim_queue.clone());
             supervisor::spawn("proxy_claim_writer", &state, move |(pools, queue)| {
@@ -89,8 +100,12 @@ impl Writers {
     }
 
     /// Returns `None` if the database failed.
-    pub(super) async fn claim(&self, claim: Arc<Claim>) -> Option<ClaimRow> {
-        self.claims.submit((claim, Instant::now())).ok()?.await.ok()
+    pub(super) async fn claim(&self, claim: Arc<Claim>) -> Option<Outcome> {
+        let queued = QueuedClaim {
+            claim,
+            queued_at: Instant::now(),
+        };
+        self.claims.submit(queued).ok()?.await.ok()
     }
 
     pub(super) async fn finish(&self, end: End) -> sqlx::Result<()> {
@@ -104,56 +119,78 @@ impl Writers {
     }
 }
 
-async fn write_claims(mut session: Session, queue: Queue<(Arc<Claim>, Instant), ClaimRow>) {
+async fn write_claims(mut session: Session, queue: Queue<QueuedClaim, Outcome>) {
     while let Some(mut batch) = session.next(&queue).await {
-        batch.retain(|((_, since), reply)| !reply.is_closed() && since.elapsed() < QUEUED);
-        batch.sort_by_key(|((claim, _), _)| claim.name);
-        for part in by_weight(batch, |((claim, _), _)| {
-            claim.request.len() + claim.body.as_ref().map_or(0, Vec::len)
-        }) {
-            let claims: Vec<&Claim> = part.iter().map(|((claim, _), _)| &**claim).collect();
-            if !session.connect().await {
-                continue;
-            }
-            let mut outcomes = session
-                .write(Write::Claims(&claims))
-                .await
-                .unwrap_or_default()
-                .into_iter();
-            let mut unsent = Vec::new();
-            for ((claim, _), reply) in part {
-                let is_told = match outcomes.next() {
-                    Some(outcome) => reply
-                        .send(outcome)
-                        .map_or_else(|outcome| outcome.state != "claimed", |()| true),
-                    None => false,
-                };
-                unsent.extend((!is_told).then_some((claim.name, claim.owner, claim.lease)));
-            }
-            take_back(&session.pool, unsent);
+        batch.retain(|(queued, reply)| {
+            !reply.is_closed() && queued.queued_at.elapsed() < MAX_QUEUE_TIME
+        });
+        batch.sort_by_key(|(queued, _)| queued.claim.name);
+
+        for part in split_by_size(batch, |(queued, _)| claim_size(&queued.claim)) {
+            let remaining = run_pass(&mut session, part, Pass::First).await;
+            run_pass(&mut session, remaining, Pass::Second).await;
         }
     }
 }
 
-/// Frees the keys of claims that may have committed, although nobody will send their requests.
-fn take_back(pool: &PgPool, unsent: Vec<(Uuid, Uuid, f64)>) {
-    for (name, owner, lease) in unsent {
-        let pool = pool.clone();
-        drop(persist(move || {
-            polled(async move {
-                query(&pool, async move |conn| {
-                    store::delete_if_new(conn, name, owner, lease).await
-                })
-                .await
-            })
-        }));
-    }
+fn claim_size(claim: &Claim) -> usize {
+    claim.summary.len() + claim.body_to_approve.as_ref().map_or(0, Vec::len)
 }
 
-async fn write_ends(mut session: Session, queue: Queue<End, ()>, retention: KnownRetention) {
+/// Commits one pass of `claiming.rs` and sends the outcomes. Returns the claims that need another pass.
+///
+/// After a failure, the channels are dropped, so that the callers report the database as unavailable.
+async fn run_pass(
+    session: &mut Session,
+    batch: Vec<PendingClaim>,
+    pass: Pass,
+) -> Vec<PendingClaim> {
+    if batch.is_empty() || !session.connect().await {
+        return Vec::new();
+    }
+
+    let claims: Vec<&Claim> = batch.iter().map(|(queued, _)| &*queued.claim).collect();
+    let Some(outcomes) = session.write(Write::Claims(&claims, pass)).await else {
+        for claim in claims {
+            free_unsent_key(&session.pool, claim);
+        }
+        return Vec::new();
+    };
+
+    let mut remaining = Vec::new();
+    for ((queued, reply), outcome) in batch.into_iter().zip(outcomes) {
+        let Some(outcome) = outcome else {
+            remaining.push((queued, reply));
+            continue;
+        };
+        if let Err(Outcome::Claimed(_)) = reply.send(outcome) {
+            free_unsent_key(&session.pool, &queued.claim);
+        }
+    }
+    remaining
+}
+
+/// Frees the key of a claim that may have committed, although nobody will send its request.
+fn free_unsent_key(pool: &PgPool, claim: &Claim) {
+    let pool = pool.clone();
+    let Claim {
+        name, owner, lease, ..
+    } = *claim;
+
+    drop(persist(move || {
+        polled(async move {
+            query(&pool, async move |conn| {
+                store::delete_if_new(conn, name, owner, lease).await
+            })
+            .await
+        })
+    }));
+}
+
+async fn write_ends(mut session: Session, queue: Queue<End, ()>, retention: CachedRetention) {
     while let Some(mut batch) = session.next(&queue).await {
         batch.sort_by_key(|(end, _)| end.attempt.key);
-        for part in by_weight(batch, |(end, _)| {
+        for part in split_by_size(batch, |(end, _)| {
             end.kept.answer.as_ref().map_or(0, Vec::len)
         }) {
             let ends: Vec<&store::End> = part.iter().map(|(end, _)| &**end).collect();
@@ -171,16 +208,16 @@ async fn write_ends(mut session: Session, queue: Queue<End, ()>, retention: Know
     }
 }
 
-/// Splits a batch into parts of at most [`HEAVIEST`] bytes.
-fn by_weight<T>(batch: Vec<T>, weight: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
+/// Splits a batch into parts of at most [`MAX_BATCH_BYTES`] bytes.
+fn split_by_size<T>(batch: Vec<T>, size: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
     let mut parts = Vec::<Vec<T>>::new();
     let mut sum = 0;
     for item in batch {
-        sum += weight(&item);
-        match parts.last_mut().filter(|_| sum <= HEAVIEST) {
+        sum += size(&item);
+        match parts.last_mut().filter(|_| sum <= MAX_BATCH_BYTES) {
             Some(part) => part.push(item),
             None => {
-                sum = weight(&item);
+                sum = size(&item);
                 parts.push(vec![item]);
             }
         }
@@ -188,37 +225,64 @@ fn by_weight<T>(batch: Vec<T>, weight: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
     parts
 }
 
-/// The statement of a batch.
+/// See `claiming.rs`.
+#[derive(Clone, Copy)]
+enum Pass {
+    First,
+    Second,
+}
+
+/// What one commit writes.
 #[derive(Clone, Copy)]
 enum Write<'a> {
-    Claims(&'a [&'a Claim]),
-    Ends(&'a [&'a store::End], &'a KnownRetention),
+    Claims(&'a [&'a Claim], Pass),
+    Ends(&'a [&'a store::End], &'a CachedRetention),
 }
 
 impl Write<'_> {
-    async fn run(self, conn: &mut PgConnection) -> sqlx::Result<Vec<ClaimRow>> {
-        let (ends, known) = match self {
-            Self::Claims(claims) => return store::claim(conn, claims).await,
-            Self::Ends(ends, known) => (ends, known),
-        };
-        let fresh = locked(known).clone().filter(|(at, _)| at.elapsed() < FRESH);
-        let retention = match fresh {
-            Some((_, retention)) => retention,
-            None => {
-                let retention = configuration::limits(conn).await?.retention();
-                *locked(known) = Some((Instant::now(), retention.clone()));
-                retention
+    async fn run(self, conn: &mut PgConnection) -> sqlx::Result<Vec<Option<Outcome>>> {
+        match self {
+            Self::Claims(claims, Pass::First) => claiming::try_claim(conn, claims).await,
+            Self::Claims(claims, Pass::Second) => {
+                let mut outcomes = Vec::new();
+                for claim in claims {
+                    outcomes.push(Some(claiming::claim_in_transaction(conn, claim).await?));
+                }
+                Ok(outcomes)
             }
-        };
-        let owners = store::finish(conn, ends, &retention).await?;
-        for store::End { attempt, .. } in ends
-            .iter()
-            .filter(|end| !owners.contains(&end.attempt.owner))
-        {
-            tracing::warn!(id = %attempt.key, "proxy.fenced: a response is not stored, because its key was settled or taken over");
+            Self::Ends(ends, retention) => {
+                store_responses(conn, ends, retention).await?;
+                Ok(Vec::new())
+            }
         }
-        Ok(Vec::new())
     }
+}
+
+async fn store_responses(
+    conn: &mut PgConnection,
+    ends: &[&store::End],
+    cache: &CachedRetention,
+) -> sqlx::Result<()> {
+    let fresh = locked(cache)
+        .clone()
+        .filter(|(at, _)| at.elapsed() < RETENTION_CACHE_TTL);
+    let retention = match fresh {
+        Some((_, retention)) => retention,
+        None => {
+            let retention = configuration::limits(conn).await?.retention();
+            *locked(cache) = Some((Instant::now(), retention.clone()));
+            retention
+        }
+    };
+
+    let owners = store::finish(conn, ends, &retention).await?;
+    for store::End { attempt, .. } in ends
+        .iter()
+        .filter(|end| !owners.contains(&end.attempt.owner))
+    {
+        tracing::warn!(id = %attempt.key, "proxy.fenced: a response is not stored, because its key was settled or taken over");
+    }
+    Ok(())
 }
 
 /// The connection of one task.
@@ -249,12 +313,18 @@ impl Session {
         self.conn.is_some()
     }
 
-    /// Commits one statement, and waits for a standby if the database must be replicated. Returns `None` after a
-    /// failure, when the statement may have committed or not.
-    async fn write(&mut self, write: Write<'_>) -> Option<Vec<ClaimRow>> {
+    /// Commits one write, and waits for a standby if the database must be replicated. Returns `None` after a
+    /// failure, when the write may have committed or not.
+    async fn write(&mut self, write: Write<'_>) -> Option<Vec<Option<Outcome>>> {
         let mut conn = self.conn.take()?;
         let written = polled(async {
-            let mut session = single_on(&self.pool, &mut conn).await?;
+            let mut session = match write {
+                Write::Claims(_, Pass::Second) => {
+                    Single::Within(begin_on(&self.pool, &mut conn).await?)
+                }
+                _ => single_on(&self.pool, &mut conn).await?,
+            };
+
             let examined = self.replication.examine(&mut session).await?;
             let outcomes = write.run(&mut session).await?;
             session.done().await?;

@@ -1,7 +1,7 @@
 //! Queries for the table `proxy_keys`, which is the table of `hookgate-idempotency` in the gateway's schema, with
-//! more columns.
+//! more columns. They end an attempt or maintain the table. `claims.rs` has those that begin an attempt.
 //!
-//! Statements on several keys lock them in the order given, so callers sort claims by name and ends by id.
+//! Statements on several keys lock them in the order given, so callers sort them by id.
 //!
 //! An attempt may end after its lease, when a person has decided on it and `began_at` is null. Only proof then changes
 //! the key: a response, or that a first attempt had no effect.
@@ -35,116 +35,6 @@ pub struct End {
     pub is_spent: bool,
     /// The credentials that the API has answered. They may be a renewal of the first ones.
     pub caller: Option<Uuid>,
-}
-
-/// The argument of the SQL function `claim_request`. Times are in seconds.
-pub(crate) struct Claim {
-    /// The id of a new row, by which earlier releases find it. `request` and `body` are sealed for it.
-    pub(crate) id: Uuid,
-    /// The id to use if that is taken.
-    pub(crate) spare: Uuid,
-    pub(crate) name: Uuid,
-    pub(crate) scope: Uuid,
-    pub(crate) host: Option<Uuid>,
-    pub(crate) caller: Uuid,
-    pub(crate) context: Uuid,
-    pub(crate) account: Option<Uuid>,
-    pub(crate) holder: Option<Uuid>,
-    pub(crate) anchor: Option<Uuid>,
-    pub(crate) passed_as: Option<Uuid>,
-    pub(crate) rotates: bool,
-    pub(crate) is_random: bool,
-    /// For `first_headers`, one on each line.
-    pub(crate) headers: Option<String>,
-    /// The version of the guards in force that the request was checked against.
-    pub(crate) guards_seen: Option<Uuid>,
-    pub(crate) owner: Uuid,
-    pub(crate) keep_for: Option<f64>,
-    pub(crate) fingerprint: [u8; 16],
-    pub(crate) lease: f64,
-    pub(crate) memory: f64,
-    pub(crate) proxy: String,
-    pub(crate) route: Option<String>,
-    pub(crate) request: String,
-    pub(crate) downstream: Uuid,
-    pub(crate) twin: Option<Uuid>,
-    pub(crate) looks_up: bool,
-    pub(crate) hold_for: Option<f64>,
-    pub(crate) body: Option<Vec<u8>>,
-    pub(crate) is_derived: bool,
-}
-
-/// The result of `claim_request`. `Debug` is not implemented, because it may hold a response.
-#[derive(FromRow)]
-pub(crate) struct ClaimRow {
-    pub(crate) id: Option<Uuid>,
-    pub(crate) state: String,
-    pub(crate) status: Option<i16>,
-    pub(crate) answer: Option<Vec<u8>>,
-    pub(crate) location: Option<String>,
-    pub(crate) downstream: Option<Uuid>,
-    pub(crate) hold: Option<i64>,
-    pub(crate) was_owner: Option<Uuid>,
-    pub(crate) was_until: Option<DateTime<Utc>>,
-    pub(crate) ago: Option<f64>,
-    pub(crate) is_done: Option<bool>,
-    pub(crate) is_former: bool,
-    pub(crate) generation: Option<i32>,
-    pub(crate) first_headers: Option<Vec<String>>,
-}
-
-/// Claims keys and begins their attempts. Returns one outcome for each, in their order.
-pub(crate) async fn claim(
-    conn: &mut PgConnection,
-    claims: &[&Claim],
-) -> sqlx::Result<Vec<ClaimRow>> {
-    let query = "\
-         select c.*, hookgate.first_headers(c.id, a.owner, string_to_array(a.headers, chr(10)))
-                    from unnest($1::uuid[], $2::uuid[], $3::uuid[], $4::uuid[], $5::uuid[], $6::uuid[], $7::bool[],
-                                $8::uuid[], $9::bool[], $10::bytea[], $11::uuid[], $12::float8[], $13::float8[],
-                                $14::bool[], $15::text[], $16::text[], $17::text[], $18::uuid[], $19::float8[],
-                                $20::float8[], $21::bytea[], $22::uuid[], $23::uuid[], $24::uuid[], $25::bool[],
-                                $26::uuid[], $27::uuid[], $28::uuid[], $29::text[])
-                with ordinality as a(id, spare, name, scope, caller, account, rotates, twin, is_derived, fingerprint,
-                                     owner, lease, memory, looks_up, proxy, route, request, downstream, hold_for,
-                                     keep_for, body, host, context, holder, is_random, guards_seen, anchor, passed_as,
-                                     headers, n),
-                lateral hookgate.claim_request((id, spare, name, scope, host, caller, context, account, holder, rotates,
-                                                is_random, twin, is_derived, fingerprint, owner, lease, memory, looks_up,
-                                                proxy, route, request, downstream, hold_for, keep_for, body, guards_seen,
-                                                anchor, passed_as)) c
-          order by a.n";
-    let statement = Statement::new(query)
-        .bind_column(claims, |claim| claim.id)
-        .bind_column(claims, |claim| claim.spare)
-        .bind_column(claims, |claim| claim.name)
-        .bind_column(claims, |claim| claim.scope)
-        .bind_column(claims, |claim| claim.caller)
-        .bind_column(claims, |claim| claim.account)
-        .bind_column(claims, |claim| claim.rotates)
-        .bind_column(claims, |claim| claim.twin)
-        .bind_column(claims, |claim| claim.is_derived)
-        .bind_column(claims, |claim| claim.fingerprint.as_slice())
-        .bind_column(claims, |claim| claim.owner)
-        .bind_column(claims, |claim| claim.lease)
-        .bind_column(claims, |claim| claim.memory)
-        .bind_column(claims, |claim| claim.looks_up)
-        .bind_column(claims, |claim| claim.proxy.as_str())
-        .bind_column(claims, |claim| claim.route.as_deref())
-        .bind_column(claims, |claim| claim.request.as_str())
-        .bind_column(claims, |claim| claim.downstream)
-        .bind_column(claims, |claim| claim.hold_for)
-        .bind_column(claims, |claim| claim.keep_for)
-        .bind_column(claims, |claim| claim.body.as_deref())
-        .bind_column(claims, |claim| claim.host)
-        .bind_column(claims, |claim| claim.context)
-        .bind_column(claims, |claim| claim.holder)
-        .bind_column(claims, |claim| claim.is_random)
-        .bind_column(claims, |claim| claim.guards_seen)
-        .bind_column(claims, |claim| claim.anchor)
-        .bind_column(claims, |claim| claim.passed_as)
-        .bind_column(claims, |claim| claim.headers.as_deref());
-    statement.all(conn).await
 }
 
 /// Stores responses for `retention.short`, and keeps their keys for `retention.receipts` or their own time. Returns the
