@@ -8,7 +8,7 @@ use hookgate_store::database::{Single, begin, single};
 use hookgate_store::job::LaneTransition;
 use hookgate_store::sql::job_updates::{self, Applied, JobUpdate, NextJob};
 use hookgate_store::sql::queue::jobs::Job;
-use hookgate_store::sql::queue::lanes::{self, ClaimedLane, Sequence};
+use hookgate_store::sql::queue::lanes::{ClaimedLane, Sequence};
 use hookgate_store::sql::queue::workers::{self, Lease};
 use hookgate_store::sql::requests::deliveries::PayloadRow;
 use hookgate_store::sql::{ClaimTarget, LaneKey, Token, claim};
@@ -337,7 +337,7 @@ impl<'a> ClaimBuilder<'a> {
         keys: &[LaneKey],
         max_jobs: i64,
     ) -> sqlx::Result<()> {
-        let claimed = lanes::take(&mut *tx, keys, self.token).await?;
+        let claimed = claim::claim_lanes(&mut *tx, keys, self.token).await?;
         let limit = |lane: &ClaimedLane| self.lane_limit(lane, max_jobs);
         let (mut heads, quiet_in) =
             heads::load(tx, &self.worker.data_keys, &claimed, limit).await?;

@@ -1,16 +1,21 @@
-//! Selects the lanes and jobs that a worker should claim next. A single statement searches `lanes` and `jobs` for all
-//! handlers, and claims the jobs that have no lane.
+//! Claims due work for a worker, so that no other worker runs it.
+//!
+//! The worker's scheduler says how many free slots each handler has, and which of its queues to read. [`pick`] runs
+//! `claim.sql` once for all handlers: it starts due jobs that have no lane, and locks ready lanes. A lane is a sequence of
+//! jobs that must run in order, so it is claimed as a whole: [`claim_lanes`] does that in the same transaction.
 
-use std::sync::LazyLock;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use hookgate_config::GIVE_UP_AFTER;
+use sqlx::postgres::{PgBindIterExt, PgRow};
 use sqlx::{FromRow, PgConnection, Row};
 
+use super::file::sql_file;
 use super::queue::jobs::Job;
+use super::queue::lanes::ClaimedLane;
 use super::requests::deliveries::PayloadRow;
-use super::{LaneKey, Token, sql};
+use super::{LaneKey, Statement, Token, sql};
 use crate::tenant::TenantKey;
 
 /// A queue of claimable work.
@@ -18,27 +23,35 @@ use crate::tenant::TenantKey;
 pub struct Queue {
     pub subscription: i32,
     pub tenant_key: Option<TenantKey>,
-    /// The priority class: 0 for first attempts, 1 for retries and 2 for replays.
+    /// The priority class: [`Self::LIVE`], [`Self::RETRY`] or [`Self::REPLAY`].
     pub class: i16,
     /// `true` if this is a queue of lanes, `false` if it is a queue of jobs that have no lane.
     pub in_lanes: bool,
 }
 
-/// Whose a queue is: a subscription's, or one tenant's there.
+/// The subscription that a queue belongs to, and the tenant if the queue is a tenant's.
 pub type Owner = (i32, Option<TenantKey>);
 
 impl Queue {
+    /// The class of first attempts.
+    pub const LIVE: i16 = 0;
+    pub const RETRY: i16 = 1;
+    pub const REPLAY: i16 = 2;
+
     pub fn owner(self) -> Owner {
         (self.subscription, self.tenant_key)
     }
 
     /// The six queues that a subscription has apart from its tenants'.
     pub fn all_of(subscription: i32) -> impl Iterator<Item = Self> {
-        (0..6).map(move |n| Self {
-            subscription,
-            tenant_key: None,
-            class: n / 2,
-            in_lanes: n % 2 == 0,
+        let classes = [Self::LIVE, Self::RETRY, Self::REPLAY];
+        classes.into_iter().flat_map(move |class| {
+            [true, false].map(|in_lanes| Self {
+                subscription,
+                tenant_key: None,
+                class,
+                in_lanes,
+            })
         })
     }
 }
@@ -129,179 +142,94 @@ impl Picked {
 
 /// Locks ready lanes, and claims and starts due jobs, until each group's free slots are filled. Queues are read in the
 /// given order, each up to its limit, with the earliest due time first. Returns `None` if the `terms` did not hold.
-///
-/// - The innermost subqueries run once per queue, so one queue's backlog can't hide another queue's jobs. They read the
-///   indexes `lanes_ready` and `jobs_due` (subscription, class, due), and stop before the jobs that are not due yet.
-/// - Every scan includes the due times of the last 200 ms, even if `Scan::from` is later. A job's due time is the start
-///   of the transaction that created it, and concurrent transactions commit out of order. Without this overlap, a job
-///   that commits late would be missed until the next scan from the start of the queue.
-/// - Postgres stops reading a subquery once the enclosing `limit` is reached, so only the returned rows are locked.
-/// - The query uses `now()`, because `clock_timestamp()` is volatile and so can't bound an index scan.
-/// - `skip locked` skips rows that are being changed to add a job or to store a result. A later search finds them.
-/// - The subquery on `routes` has a limit. Otherwise the planner would turn it into an index join and could
-///   read the queues in another order: see [`super::system::session::BY_INDEX`].
 pub async fn pick(
     conn: &mut PgConnection,
     groups: &[&Group],
     terms: Terms,
 ) -> sqlx::Result<Option<Found>> {
-    // Postgres has no arrays of arrays with different lengths. So pass the scans of all groups as one list. For each
-    // group, `first` and `last` say where its scans start and end in that list.
+    let rows = claim_statement(groups, terms).rows(conn).await?;
+    decode_claim(rows)
+}
+
+fn claim_statement(groups: &[&Group], terms: Terms) -> Statement {
+    // Postgres has no arrays of arrays with different lengths. So pass the scans of all groups as one list, and say
+    // where each group's scans start and end in it.
     let mut scans = Vec::<&Scan>::new();
-    let mut first = Vec::new();
-    let mut last = Vec::new();
+    let mut first_scans = Vec::new();
+    let mut last_scans = Vec::new();
     for group in groups {
-        first.push(scans.len() as i32 + 1);
+        first_scans.push(scans.len() as i32 + 1);
         scans.extend(&group.scans);
-        last.push(scans.len() as i32);
+        last_scans.push(scans.len() as i32);
     }
-    static STATEMENTS: LazyLock<[String; 2]> = LazyLock::new(|| [false, true].map(statement));
-    let query =
-        STATEMENTS[usize::from(scans.iter().any(|scan| scan.queue.tenant_key.is_some()))].as_str();
-    let Terms {
-        token,
-        generation,
-        within,
-        payloads,
-    } = terms;
-    let mut rows = sql!(query)
-        .bind_column(groups, |group| group.slots)
-        .bind(first)
-        .bind(last)
-        .bind_column(&scans, |scan| scan.queue.subscription)
-        .bind_column(&scans, |scan| scan.queue.class)
-        .bind_column(&scans, |scan| scan.queue.in_lanes)
-        .bind_column(&scans, |scan| scan.at_most)
-        .bind_column(groups, |group| group.rescues_below)
-        .bind_column(&scans, |scan| scan.from)
-        .bind(generation)
-        .bind(within)
-        .bind(token.worker)
-        .bind(token.n)
-        .bind(payloads.map(|room| room.together))
-        .bind(payloads.map(|room| room.most_each))
-        .bind(payloads.map(|room| room.claims))
-        .bind_column(&scans, |scan| scan.queue.tenant_key)
-        .rows(conn)
-        .await?;
-    // The joins may reorder the rows. The first is then the one that says that the terms held.
+
+    sql_file!(
+        "claim.sql",
+        sections = [has_tenants = scans.iter().any(|s| s.queue.tenant_key.is_some())],
+        parameters = [
+            generation = terms.generation,
+            max_transaction_age = terms.within,
+            worker = terms.token.worker,
+            claim = terms.token.n,
+            handler_slots = groups.iter().map(|g| g.slots).bind_iter(),
+            handler_rescues_below = groups.iter().map(|g| g.rescues_below).bind_iter(),
+            handler_first_scan = first_scans,
+            handler_last_scan = last_scans,
+            scan_subscription = scans.iter().map(|s| s.queue.subscription).bind_iter(),
+            scan_tenant_key = scans.iter().map(|s| s.queue.tenant_key).bind_iter(),
+            scan_class = scans.iter().map(|s| s.queue.class).bind_iter(),
+            scan_in_lanes = scans.iter().map(|s| s.queue.in_lanes).bind_iter(),
+            scan_limit = scans.iter().map(|s| s.at_most).bind_iter(),
+            scan_since = scans.iter().map(|s| s.from).bind_iter(),
+            total_payload_bytes = terms.payloads.map(|budget| budget.together),
+            max_payload_bytes = terms.payloads.map(|budget| budget.most_each),
+            existing_claims = terms.payloads.map(|budget| budget.claims),
+        ],
+    )
+}
+
+fn decode_claim(mut rows: Vec<PgRow>) -> sqlx::Result<Option<Found>> {
+    // The joins may have reordered the rows.
     rows.sort_by_cached_key(|row| row.try_get::<i64, _>("n").ok());
     let mut rows = rows.into_iter();
-    let Some(first) = rows.next() else {
+
+    // Row 0 has no job. It is missing if the generation was outdated or the transaction too old.
+    let Some(summary) = rows.next() else {
         return Ok(None);
     };
-    let took = Duration::try_from_secs_f64(first.try_get("took")?).unwrap_or_default();
     let mut found = Found {
-        took,
+        took: Duration::try_from_secs_f64(summary.try_get("took")?).unwrap_or_default(),
         ..Found::default()
     };
+
     for row in rows {
         found.picked.push(Picked::from_row(&row)?);
-        if row.try_get::<Option<i32>, _>("attempt")?.is_some() {
-            found
-                .jobs
-                .push((Job::from_row(&row)?, PayloadRow::read(row)));
+
+        let is_started_job = row.try_get::<Option<i32>, _>("attempt")?.is_some();
+        if is_started_job {
+            let job = Job::from_row(&row)?;
+            found.jobs.push((job, PayloadRow::read(row)));
         }
     }
     Ok(Some(found))
 }
 
-/// SQL conditions that choose the indexes `lanes_of_tenant` and `jobs_of_tenant`.
-pub(super) const OF_TENANTS: [&str; 2] = [
-    "tenant_key is not null and state || '' = 'ready'",
-    "tenant_key is not null and num_nulls(lane) = 1",
-];
-
-/// Postgres sets up every part of a statement, so only a claim for tenants has their scans.
-fn statement(has_tenants: bool) -> String {
-    let generation = super::config::registry::generation_sql!();
-    let mut scans = scans_of(
-        ["state = 'ready'", "lane is null"],
-        "g.tenant_key is null and num_nulls(tenant_key) <> 0",
+/// Claims the lanes that [`pick`] locked in this transaction.
+pub async fn claim_lanes(
+    conn: &mut PgConnection,
+    lanes: &[LaneKey],
+    token: Token,
+) -> sqlx::Result<Vec<ClaimedLane>> {
+    let statement = sql_file!(
+        "claim_lanes.sql",
+        sections = [],
+        parameters = [lanes = lanes, worker = token.worker, claim = token.n],
     );
-    if has_tenants {
-        scans = format!(
-            "{scans} union all {}",
-            scans_of(OF_TENANTS, "tenant_key = g.tenant_key")
-        );
-    }
-    format!(
-        "with terms as materialized (
-         select from hookgate.registry where {generation} = $10 and clock_timestamp() < now() + $11 limit 1
-         ), picked as materialized (
-         select p.*, row_number() over () as n
-           from unnest($1::bigint[], $2::int[], $3::int[], $8::int[]) as w(slots, first, last, rescues_below)
-          cross join lateral (
-                select g.subscription, g.class, g.tenant_key, q.*, g.since is null as is_fresh,
-                       q.due < now() - interval '1 minute' as is_old
-                  from unnest(($4::int[])[w.first:w.last], ($5::smallint[])[w.first:w.last],
-                              ($6::bool[])[w.first:w.last], ($7::bigint[])[w.first:w.last],
-                              ($9::timestamptz[])[w.first:w.last], ($17::bigint[])[w.first:w.last])
-                       as g(subscription, class, in_lanes, n, since, tenant_key)
-                 cross join lateral (
-                       select least(coalesce(g.since, now() - interval '10 seconds'), now() - interval '200 ms') as due) b
-                 cross join lateral (
-                       select from hookgate.routes s
-                        where s.id = g.subscription and not s.paused and hookgate.is_paused(g.tenant_key) is not true limit 1) s
-                 cross join lateral ({scans}) q
-                 limit w.slots) p
-          where exists (select from terms)
-         ), scanned as materialized (
-         select count(*) as count, extract(epoch from clock_timestamp() - statement_timestamp())::float8 as took
-           from picked
-         ), taken as (
-         update hookgate.jobs j
-            set state = 'running', worker = $12, claim = $13, attempt = j.attempt + 1, started_at = now(),
-                snoozed_until = null, waits_since = null
-           from (select job_at, min(n) as n from picked where job_at is not null and (select count from scanned) > 0
-                  group by job_at) p
-          where j.ctid = p.job_at
-         returning p.n, j.delivery, j.event, j.run, j.retention, j.seq, j.elements, j.attempt,
-                   j.failures, j.rescues, j.snoozed_ms, j.out_of_order, j.ambiguous, j.version, j.began_by_origin, true as is_due,
-                   (extract(epoch from clock_timestamp() - j.failing_since) * 1000)::bigint as failing_ms
-         ), payloads as (
-         select p.*
-           from (select array_agg(delivery) as ids, array_agg(distinct retention) as retentions from taken) t,
-                hookgate.small_deliveries(t.ids, t.retentions,
-                    least($14::int / greatest($16::int + (select count from scanned), 1), $15::int)::int) p
-         )
-         -- These full joins give the same rows as left joins, because every payload has a job that was picked. A left join
-         -- might run as a nested loop, which compares each row with each other. A full join never does.
-         select (select took from scanned), *
-           from (select n, subscription, class, tenant_key, lane, due, is_fresh, is_old from picked
-                  union all
-                 select 0, null, null, null, null, null, null, null from terms) p
-           full join taken t using (n)
-           full join payloads d on d.id = t.delivery"
-    )
+    statement.all(conn).await
 }
 
-/// Reads the queue `g`, by the indexes with these conditions.
-fn scans_of([lanes, jobs]: [&str; 2], whose: &str) -> String {
-    format!(
-        "select l.lane, null::tid as job_at, l.due
-           from (select l.lane, l.due from hookgate.lanes l
-                  where g.in_lanes and l.subscription = g.subscription and {lanes} and {whose}
-                    and l.class = g.class and l.due >= b.due and l.due <= now()
-                  order by l.due
-                  limit g.n
-                    for no key update skip locked) l
-          union all
-         select null, j.ctid, j.due
-           from (select j.ctid, j.due from hookgate.jobs j
-                  where not g.in_lanes and j.subscription = g.subscription and {jobs} and {whose}
-                    and j.class = g.class and j.due >= b.due and j.due <= now()
-                    and j.state in ('ready', 'waiting')
-                    and (j.snoozed_until is null or j.snoozed_until <= now())
-                    and j.rescues < w.rescues_below
-                  order by j.due
-                  limit g.n
-                    for no key update skip locked) j"
-    )
-}
-
-/// For each queue, the earliest due time before its mark at which [`pick`] may find something, and how long the
-/// scans took on the server. Locks nothing.
+/// Looks for work that claims would miss because they start at a queue's low-water mark ([`Scan::from`]). Returns each
+/// queue's earliest due time before its mark, and how long the scans took on the server. Locks nothing.
 pub async fn first_before(
     conn: &mut PgConnection,
     marks: &[(Queue, DateTime<Utc>)],

@@ -3,26 +3,22 @@
 //! for claiming, finishing and returning jobs, and for crash recovery. `finish.sql` is a shortcut for the most common
 //! case: successful jobs that have no lane.
 
-use std::sync::LazyLock;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use serde::ser::{Serialize, SerializeMap, Serializer};
+use sqlx::postgres::PgRow;
 use sqlx::{FromRow, PgConnection, Row as _};
 use uuid::Uuid;
 
+use super::file::sql_file;
 use super::queue::jobs::Started;
 use super::requests::deliveries::PayloadRow;
-use super::{ClaimTarget, JobKey, Token, sql, storable};
+use super::{ClaimTarget, JobKey, Statement, Token, storable};
 use crate::job::{HELD, LaneTransition, Transition};
 
 /// The longest error text that is stored, in bytes.
 pub const ERROR_LIMIT: usize = 4096;
-
-const LOGGED: &str = include_str!("job_updates.sql");
-/// `job_updates.sql` without the insert into `attempts`. With this fallback, jobs can finish even if Postgres refuses
-/// that insert, for example because a permission is missing.
-static UNLOGGED: LazyLock<String> = LazyLock::new(|| LOGGED.split("--log\n").step_by(2).collect());
 
 /// An update to a claimed job or lane, such as starting a job, storing its result or returning it to the queue.
 #[derive(Debug, Clone, PartialEq)]
@@ -155,61 +151,94 @@ impl Applied {
 
 /// Applies these updates, at most one per claim. The result for an update is `None` if the update changed nothing. In
 /// that case, either the claim was lost, or another session has locked or just changed the lane. To find out which,
-/// call [`super::queue::lanes::lock_held`], which waits for the lane's lock. If `logged` is false, no attempts are recorded.
+/// call [`super::queue::lanes::lock_held`], which waits for the lane's lock.
+///
+/// Without `logs_attempts`, nothing is inserted into `attempts`. This lets jobs finish even if Postgres rejects that
+/// insert, for example because a permission is missing.
 pub async fn apply(
     conn: &mut PgConnection,
     updates: &[&JobUpdate],
-    logged: bool,
+    logs_attempts: bool,
 ) -> sqlx::Result<Vec<Option<Applied>>> {
     if updates.is_empty() {
         return Ok(Vec::new());
     }
-    let rows: Vec<Row<'_>> = updates
-        .iter()
-        .enumerate()
-        .map(|(n, update)| Row(n, update))
-        .collect();
-    let rows = serde_json::to_string(&rows).map_err(|error| sqlx::Error::Encode(error.into()))?;
-    let statement: &'static str = match logged {
-        true if updates.iter().all(|update| update.is_plain()) => include_str!("finish.sql"),
-        true => LOGGED,
-        false => &UNLOGGED,
-    };
-    let mut applied: Vec<_> = updates.iter().map(|_| None).collect();
-    for row in sql!(statement, rows).rows(conn).await? {
-        let has_started = row.len() > 1 && row.try_get::<Option<i32>, _>("attempt")?.is_some();
-        if let Some(applied) = applied.get_mut(row.try_get::<i32, _>("n")? as usize) {
-            *applied = Some(if has_started {
-                Applied::Next(Started::from_row(&row)?, PayloadRow::read(row))
-            } else if row.len() == 1 || row.try_get("is_emptied")? {
-                Applied::Emptied
-            } else {
-                Applied::Unclaimed
-            });
+
+    let statement = update_statement(updates, logs_attempts)?;
+    let rows = statement.rows(conn).await?;
+
+    // An update that changed nothing returns no row.
+    let mut results: Vec<_> = updates.iter().map(|_| None).collect();
+    for row in rows {
+        let index = row.try_get::<i32, _>("n")? as usize;
+        if let Some(result) = results.get_mut(index) {
+            *result = Some(decode_result(row)?);
         }
     }
-    Ok(applied)
+    Ok(results)
 }
 
-/// Serialises an update as JSON for `job_updates.sql`, which reads omitted fields as null.
-struct Row<'a>(usize, &'a JobUpdate);
+fn update_statement(updates: &[&JobUpdate], logs_attempts: bool) -> sqlx::Result<Statement> {
+    let rows: Vec<UpdateJson<'_>> = updates
+        .iter()
+        .enumerate()
+        .map(|(index, update)| UpdateJson { index, update })
+        .collect();
+    let json = serde_json::to_string(&rows).map_err(|error| sqlx::Error::Encode(error.into()))?;
 
-impl Serialize for Row<'_> {
+    let statement = if logs_attempts && updates.iter().all(|update| update.is_plain()) {
+        sql_file!("finish.sql", sections = [], parameters = [updates = json])
+    } else {
+        sql_file!(
+            "job_updates.sql",
+            sections = [logs_attempts = logs_attempts],
+            parameters = [updates = json]
+        )
+    };
+    Ok(statement)
+}
+
+fn decode_result(row: PgRow) -> sqlx::Result<Applied> {
+    // `finish.sql` returns only the update's index.
+    if row.len() == 1 {
+        return Ok(Applied::Emptied);
+    }
+
+    let has_started_next = row.try_get::<Option<i32>, _>("attempt")?.is_some();
+    if has_started_next {
+        Ok(Applied::Next(
+            Started::from_row(&row)?,
+            PayloadRow::read(row),
+        ))
+    } else if row.try_get("is_emptied")? {
+        Ok(Applied::Emptied)
+    } else {
+        Ok(Applied::Unclaimed)
+    }
+}
+
+/// Serialises an update as JSON for `job_updates.sql`, which describes the fields and reads omitted ones as null.
+struct UpdateJson<'a> {
+    index: usize,
+    update: &'a JobUpdate,
+}
+
+impl Serialize for UpdateJson<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Self(n, update) = self;
+        let update = self.update;
         let mut row = serializer.serialize_map(None)?;
-        row.serialize_entry("n", n)?;
+
+        row.serialize_entry("n", &self.index)?;
         row.serialize_entry("worker", &update.token.worker)?;
         row.serialize_entry("claim", &update.token.n)?;
         if let ClaimTarget::Lane(lane) = update.target {
             row.serialize_entry("lane", &format!("\\x{}", hex::encode(lane)))?;
         }
-        row.serialize_entry(
-            "leaves",
-            &update
-                .job
-                .is_some_and(|(_, transition)| leaves_queue(transition)),
-        )?;
+
+        let leaves = update
+            .job
+            .is_some_and(|(_, transition)| leaves_queue(transition));
+        row.serialize_entry("leaves", &leaves)?;
         if let Some((key, transition)) = update.job {
             row.serialize_entry("delivery", &key.delivery)?;
             row.serialize_entry("event", &key.event)?;
@@ -217,78 +246,79 @@ impl Serialize for Row<'_> {
             write_transition(&mut row, update, transition)?;
         }
         if let Some(attempt) = &update.attempt {
-            row.serialize_entry("outcome", attempt.outcome)?;
-            row.serialize_entry("started_at", &attempt.started_at)?;
-            write_given(&mut row, "status", attempt.status)?;
-            write_given(&mut row, "called", attempt.called)?;
-            write_given(
-                &mut row,
-                "error",
-                attempt
-                    .error
-                    .as_deref()
-                    .map(|text| storable(text, ERROR_LIMIT)),
-            )?;
-            if let Some(script) = &attempt.script {
-                row.serialize_entry("script", script)?;
-                row.serialize_entry("sent", &attempt.sent)?;
-            }
-            if let Some(output) = &attempt.output {
-                row.serialize_entry("output", output)?;
-            }
+            write_attempt(&mut row, attempt)?;
         }
-        write_given(
-            &mut row,
-            "halts",
-            (update.lane == LaneTransition::Halts).then_some(true),
-        )?;
-        write_given(
-            &mut row,
-            "unless_more",
-            matches!(update.lane, LaneTransition::WaitsUnlessNewer(_)).then_some(true),
-        )?;
-        match update.lane {
-            LaneTransition::KeepsPosition | LaneTransition::Halts => {}
-            LaneTransition::GoesOn => row.serialize_entry("lane_wait", &0.0)?,
-            LaneTransition::Waits(wait) | LaneTransition::WaitsUnlessNewer(wait) => {
-                row.serialize_entry("lane_wait", &milliseconds(wait))?;
-            }
-        }
+
+        write_lane_transition(&mut row, update.lane)?;
         if let Some(mark) = update.mark {
             row.serialize_entry("version", &mark.version)?;
             row.serialize_entry("mark", &mark.seq)?;
             row.serialize_entry("must_raise", &mark.must_raise)?;
         }
-        if let Some(NextJob {
-            key,
-            rank,
-            largest_payload,
-        }) = update.next
-        {
-            row.serialize_entry("next_delivery", &key.delivery)?;
-            row.serialize_entry("next_event", &key.event)?;
-            row.serialize_entry("next_run", &key.run)?;
-            row.serialize_entry("next_first", &(rank == Rank::First))?;
-            write_given(
-                &mut row,
-                "next_tied",
-                (rank == Rank::Newest { ambiguous: true }).then_some(true),
-            )?;
-            row.serialize_entry("next_largest", &largest_payload)?;
+        if let Some(next) = update.next {
+            write_next_job(&mut row, next)?;
         }
+
         // All jobs of a lane have the same subscription, so read it from either the finished job or the next job.
-        let of = update
-            .job
-            .as_ref()
-            .map(|(key, _)| key)
-            .or(update.next.as_ref().map(|next| &next.key));
-        row.serialize_entry("subscription", &of.map(|key| key.subscription))?;
+        let finished = update.job.map(|(key, _)| key.subscription);
+        let next = update.next.map(|next| next.key.subscription);
+        row.serialize_entry("subscription", &finished.or(next))?;
         row.end()
     }
 }
 
+fn write_attempt<M: SerializeMap>(row: &mut M, attempt: &AttemptRow) -> Result<(), M::Error> {
+    row.serialize_entry("outcome", attempt.outcome)?;
+    row.serialize_entry("started_at", &attempt.started_at)?;
+    write_if_some(row, "status", attempt.status)?;
+    write_if_some(row, "called", attempt.called)?;
+    write_if_some(
+        row,
+        "error",
+        attempt
+            .error
+            .as_deref()
+            .map(|text| storable(text, ERROR_LIMIT)),
+    )?;
+    if let Some(script) = &attempt.script {
+        row.serialize_entry("script", script)?;
+        row.serialize_entry("sent", &attempt.sent)?;
+    }
+    if let Some(output) = &attempt.output {
+        row.serialize_entry("output", output)?;
+    }
+    Ok(())
+}
+
+fn write_lane_transition<M: SerializeMap>(
+    row: &mut M,
+    transition: LaneTransition,
+) -> Result<(), M::Error> {
+    match transition {
+        LaneTransition::KeepsPosition => Ok(()),
+        LaneTransition::Halts => row.serialize_entry("halts", &true),
+        LaneTransition::GoesOn => row.serialize_entry("lane_wait", &0.0),
+        LaneTransition::Waits(wait) => row.serialize_entry("lane_wait", &milliseconds(wait)),
+        LaneTransition::WaitsUnlessNewer(wait) => {
+            row.serialize_entry("unless_more", &true)?;
+            row.serialize_entry("lane_wait", &milliseconds(wait))
+        }
+    }
+}
+
+fn write_next_job<M: SerializeMap>(row: &mut M, next: NextJob) -> Result<(), M::Error> {
+    row.serialize_entry("next_delivery", &next.key.delivery)?;
+    row.serialize_entry("next_event", &next.key.event)?;
+    row.serialize_entry("next_run", &next.key.run)?;
+    row.serialize_entry("next_first", &(next.rank == Rank::First))?;
+    if matches!(next.rank, Rank::Newest { ambiguous: true }) {
+        row.serialize_entry("next_tied", &true)?;
+    }
+    row.serialize_entry("next_largest", &next.largest_payload)
+}
+
 /// Leaves out `None`, because Postgres takes time for each field that it parses.
-fn write_given<M: SerializeMap>(
+fn write_if_some<M: SerializeMap>(
     row: &mut M,
     name: &str,
     value: Option<impl Serialize>,

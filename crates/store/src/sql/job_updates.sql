@@ -1,6 +1,6 @@
 -- Summary for pg_stat_activity: delete from hookgate.jobs, insert into hookgate.attempts, update hookgate.lanes.
--- The summary comes first because pg_stat_activity shows only the start of a long statement.
--- job_updates.rs removes the section between the `--log` markers if the table `attempts` can't be written.
+--
+-- job_updates.rs binds `updates`, a JSON array with one object for each claim. file.rs explains the syntax.
 --
 -- step      one row for each update: locks its lane, job and next job, and leaves it out if its claim was lost
 -- buried    copies dead jobs to the table `dead`
@@ -20,7 +20,7 @@ with step as materialized (
            l.ctid as lane_at, l.pending, l.pausing, l.snoozed, l.done_seq, l.version as lane_version, l.raises,
            j.ctid as job_at, j.retention, j.home, j.seq, j.version as job_version, j.attempt, j.elements, j.ambiguous,
            j.out_of_order, j.started_at as job_started_at, j.object, j.replaced_version, b.ctid as next_at
-      from json_to_recordset($1::json) as s(
+      from json_to_recordset(:updates::json) as s(
                -- The step's index in the batch, the claim's token, and the claimed lane. All delays are in milliseconds.
                n int, worker uuid, claim bigint, lane bytea,
                -- The job that was running, if any.
@@ -95,7 +95,9 @@ with step as materialized (
        and case when s.must_raise is not true then true
                 when j.object < 0 then hookgate.passes_mark(s.lane, j.object, s.subscription, s.version, s.mark)
                 else l.raises end
-), buried as (
+),
+
+buried as (
     insert into hookgate.dead
            (delivery, event, subscription, run, retention, lane, lane_label, seq, version, attempt, reason, error, elements, object)
     select delivery, event, subscription, run, retention, coalesce(lane, home),
@@ -103,7 +105,9 @@ with step as materialized (
            seq, job_version, attempt, dead_reason, dead_error, elements, object
       from step s
      where dead_reason is not null
-), kept as (
+),
+
+kept as (
     update hookgate.jobs j
        set state = s.state,
            worker = null,
@@ -124,7 +128,9 @@ with step as materialized (
            snoozed_until = clock_timestamp() + s.snooze * interval '1 millisecond'
       from step s
      where j.ctid = s.job_at and not s.leaves
-), begun as (
+),
+
+begun as (
     update hookgate.jobs j
        set state = 'running',
            attempt = j.attempt + 1,
@@ -148,7 +154,9 @@ with step as materialized (
     returning s.n, j.attempt, j.out_of_order, j.ambiguous, j.failures, j.snoozed_ms,
               (extract(epoch from clock_timestamp() - j.failing_since) * 1000)::bigint as failing_ms,
               j.delivery, j.retention, s.next_largest
-), moved as (
+),
+
+moved as (
     update hookgate.lanes l
        set pending = l.pending - (s.leaves or s.outside is true)::int,
            done_seq = greatest(l.done_seq, case when s.leaves and s.outcome is distinct from 'unhandled' then s.seq end),
@@ -177,11 +185,15 @@ with step as materialized (
      -- Skip steps that only start a lane's first job. The lane's row was just updated when the lane was claimed, and
      -- such a step would change nothing in it.
      where l.ctid = s.lane_at and (s.delivery is not null or not s.continues)
-), marked as materialized (
+),
+
+marked as materialized (
     select hookgate.raise_mark(lane, object, subscription, version, mark, delivery, replaced_version)
       from step
      where mark is not null and object < 0 and lane is not null
-), returned as (
+),
+
+returned as (
     -- Wake the lane's snoozed jobs, and subtract the unused time from `snoozed_ms`. That column counts towards the
     -- job's limit on total snooze time. In a busy lane, a job is woken and snoozed again many times per second. If each
     -- snooze counted in full, the job would reach the limit almost at once.
@@ -197,7 +209,9 @@ with step as materialized (
                   and a.ctid is distinct from s.next_at
                   for no key update) a
      where s.leaves and s.snoozed > 0 and j.ctid = a.ctid
-), --log
+),
+
+\if :logs_attempts
 logged as (
     insert into hookgate.attempts
            (retention, delivery, event, subscription, run, attempt, seq, outcome, started_at, ended_at, status, error,
@@ -211,15 +225,20 @@ logged as (
            outcome = 'lost' and (select w.former_keys from hookgate.workers w where w.id = step.worker) is true
       from step
      where outcome is not null
-), --log
+),
+\endif
+
 gone as (
     delete from hookgate.jobs j using step s where j.ctid = s.job_at and s.leaves
-), payloads as (
+),
+
+payloads as (
     select p.*
       from (select array_agg(delivery) as ids, array_agg(distinct retention) as retentions, min(next_largest) as largest
               from begun) b,
            hookgate.small_deliveries(b.ids, b.retentions, b.largest) p
 )
+
 select *
   from (select *, false as is_emptied from begun
          union all

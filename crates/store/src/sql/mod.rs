@@ -1,6 +1,12 @@
 //! The statements that lock jobs or lanes, and those that several crates share. Each file covers one table, or one
 //! statement that spans several tables. A feature's own SQL lies in the feature's crate.
 //!
+//! A job's main path has three steps, whose statements are in `.sql` files:
+//!
+//! 1. [`record`] stores a request and creates its jobs (`record.sql`).
+//! 2. [`claim`] gives due jobs and lanes to a worker (`claim.sql`, `claim_lanes.sql`).
+//! 3. [`job_updates`] stores a job's result and starts its lane's next job (`job_updates.sql`, `finish.sql`).
+//!
 //! Functions take `&mut PgConnection`, not a pool (except [`system::session::notify`]). The caller begins and commits the
 //! transaction. Statements are written with `sql!`, and are not checked at compile time ([`statement`] says why). So
 //! every new function needs a test that runs it on Postgres.
@@ -17,6 +23,7 @@ pub mod record;
 pub mod admin;
 pub mod config;
 pub mod effects;
+mod file;
 pub mod ordering;
 pub mod queue;
 pub mod requests;

@@ -1,30 +1,31 @@
-//! Records incoming deliveries. One statement writes the receipts, deliveries, jobs and lanes of a
-//! batch.
+//! Records incoming requests. One statement, `record.sql`, writes the receipts, deliveries, jobs and lanes of a batch.
+//! This file defines its input and result, and binds its parameters.
 //!
 //! For providers whose dedup keys have changed, a second statement runs first: `receipts::carry_over`. It commits on
 //! its own, unless the caller has opened a transaction. Behind a connection pooler, the caller always opens one.
 
-mod offer;
-mod statement;
+#[cfg(test)]
+mod tests;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 
 use chrono::{DateTime, Utc};
-use sqlx::postgres::PgBindIterExt;
+use sqlx::postgres::{PgBindIterExt, PgRow};
 use sqlx::types::Json;
 use sqlx::{PgConnection, Row};
 use uuid::Uuid;
 
-pub use self::offer::{Offer, Taken};
-use self::statement::Needs;
+use super::claim::Queue;
 use super::config::sources::OwnIds;
+use super::file::sql_file;
 use super::ordering::place::Place;
 use super::queue::jobs::Job;
 use super::requests::deliveries::Sender;
 use super::requests::receipts;
 use super::requests::repeats::{Guard, Repeat};
 use super::requests::request_events::RequestEvents;
-use super::{LaneKey, Statement};
+use super::{LaneKey, Statement, Token};
 
 /// The rows of the requests that are recorded together. `Debug` is not implemented, because they contain payloads.
 #[derive(Default)]
@@ -130,15 +131,28 @@ impl NewJob {
     }
 
     /// The queue of first attempts that the job joins.
-    pub fn queue(&self) -> super::claim::Queue {
-        super::claim::Queue {
+    pub fn queue(&self) -> Queue {
+        Queue {
             subscription: self.subscription,
             tenant_key: self.tenant_key,
-            class: 0,
+            class: Queue::LIVE,
             in_lanes: self.lane.is_some(),
         }
     }
 }
+
+/// The jobs of a batch that a worker would start at once.
+#[derive(Debug)]
+pub struct Offer {
+    pub token: Token,
+    /// For each job of the batch, whether it is one of them. Such a job's request has one event.
+    pub jobs: Vec<bool>,
+    /// Their subscriptions, each with its handler's breaker.
+    pub subscriptions: BTreeMap<i32, Option<Arc<str>>>,
+}
+
+/// The jobs that are claimed and started, by delivery and subscription. Each has its `seq`, if it is in a lane.
+pub type Taken = HashMap<(Uuid, i32), Option<i64>>;
 
 /// The result of writing a batch of deliveries to the database.
 #[derive(Debug)]
@@ -162,10 +176,8 @@ pub struct RecordedRows {
 /// Stands for the generation if an endpoint of the batch does not have the ids that it was given.
 pub const OTHER_IDS: i64 = -2;
 
-/// The most parameters that the statement has.
-const ARGUMENTS: usize = 57;
 /// Approximate size in bytes of the SQL parameters for one delivery and its job, excluding headers and body.
-const REST_OF_A_ROW: usize = 640;
+const ROW_OVERHEAD_BYTES: usize = 640;
 
 /// Writes a batch of deliveries. Writes nothing if the registry has changed since `generation`, because the batch's
 /// jobs were planned for that version. Claims those jobs of the `offer` that may start.
@@ -182,197 +194,232 @@ pub async fn record(
         .copied()
         .collect();
     receipts::carry_over(&mut *conn, &rekeyed).await?;
-    let needs = Needs {
-        repeats: batch
-            .receipts
-            .iter()
-            .any(|receipt| receipt.guard != Guard::Off || receipt.mistyped),
-        endpoints: !batch.endpoints.is_empty(),
-        whole: batch.jobs.iter().any(|job| job.elements.is_some()),
-        tenants: batch.jobs.iter().any(|job| job.tenant_key.is_some()),
-        delays: batch.jobs.iter().any(|job| job.is_delayed),
-        lanes: batch.jobs.iter().any(|job| job.lane.is_some()),
-        offer: offer.is_some(),
-    };
+
+    let sections = Sections::needed_for(batch, offer);
     if batch.deliveries.is_empty() {
         // An empty batch prepares a connection for the first requests, whose jobs may be in lanes.
-        query(
-            generation,
-            batch,
-            offer,
-            Needs {
-                lanes: true,
-                ..needs
-            },
-        )
-        .run(&mut *conn)
-        .await?;
+        let with_lanes = Sections {
+            has_lanes: true,
+            ..sections
+        };
+        record_statement(generation, batch, offer, with_lanes)
+            .run(&mut *conn)
+            .await?;
     }
-    let row = query(generation, batch, offer, needs).row(conn).await?;
-    let deliveries: Vec<Uuid> = row.try_get("deliveries")?;
-    let events: Vec<i32> = row.try_get("events")?;
-    let taken = if needs.offer {
-        offer::taken(&row)?
-    } else {
-        Taken::new()
-    };
-    Ok(RecordedRows {
-        has_queued: row.try_get::<i64, _>("jobs")? > taken.len() as i64,
-        taken,
-        generation: row.try_get("generation")?,
-        new: deliveries.into_iter().zip(events).collect(),
-        stored: row.try_get("stored")?,
-        repeats: if needs.repeats {
-            Repeat::all(&row)?
-        } else {
-            Vec::new()
-        },
-        at: row.try_get("at")?,
-    })
+
+    let row = record_statement(generation, batch, offer, sections)
+        .row(conn)
+        .await?;
+    decode_result(&row, sections)
 }
 
-/// Chooses the statement, and binds each column of the batch as an array.
-fn query(generation: i64, batch: &NewRows<'_>, offer: Option<&Offer>, needs: Needs) -> Statement {
+/// The optional sections of `record.sql`.
+#[derive(Debug, Clone, Copy)]
+struct Sections {
+    checks_repeats: bool,
+    has_endpoints: bool,
+    has_whole_batches: bool,
+    has_lanes: bool,
+    has_delays: bool,
+    has_tenants: bool,
+    has_offer: bool,
+}
+
+impl Sections {
+    fn needed_for(batch: &NewRows<'_>, offer: Option<&Offer>) -> Self {
+        Self {
+            checks_repeats: batch
+                .receipts
+                .iter()
+                .any(|receipt| receipt.guard != Guard::Off || receipt.mistyped),
+            has_endpoints: !batch.endpoints.is_empty(),
+            has_whole_batches: batch.jobs.iter().any(|job| job.elements.is_some()),
+            has_lanes: batch.jobs.iter().any(|job| job.lane.is_some()),
+            has_delays: batch.jobs.iter().any(|job| job.is_delayed),
+            has_tenants: batch.jobs.iter().any(|job| job.tenant_key.is_some()),
+            has_offer: offer.is_some(),
+        }
+    }
+}
+
+/// Binds each column of the batch as an array.
+fn record_statement(
+    generation: i64,
+    batch: &NewRows<'_>,
+    offer: Option<&Offer>,
+    sections: Sections,
+) -> Statement {
     let NewRows {
         deliveries,
         receipts,
         jobs,
         endpoints,
     } = batch;
-    let size = deliveries
+    let places = job_places(batch);
+    let subscriptions = endpoint_subscriptions(batch);
+    let size: usize = deliveries
         .iter()
-        .map(|d| d.headers.len() + d.body.len() + REST_OF_A_ROW)
+        .map(|d| d.headers.len() + d.body.len() + ROW_OVERHEAD_BYTES)
         .sum();
-    let places = places(batch);
-    let mut query = Statement::with_capacity(statement::text(needs), ARGUMENTS, size)
-        .bind(generation)
-        // $2 to $6
-        .bind(receipts.iter().map(|r| r.source).bind_iter())
-        .bind(receipts.iter().map(|r| r.key).bind_iter())
-        .bind(receipts.iter().map(|r| r.delivery).bind_iter())
-        .bind(receipts.iter().map(|r| r.event).bind_iter())
-        .bind(receipts.iter().map(|r| r.fingerprint).bind_iter())
-        // $7 to $23
-        .bind(deliveries.iter().map(|d| d.retention).bind_iter())
-        .bind(deliveries.iter().map(|d| d.id).bind_iter())
-        .bind(deliveries.iter().map(|d| d.source).bind_iter())
-        .bind(deliveries.iter().map(|d| d.received_at).bind_iter())
-        .bind(deliveries.iter().map(|d| d.method).bind_iter())
-        .bind(deliveries.iter().map(|d| d.target).bind_iter())
-        .bind(deliveries.iter().map(|d| d.headers).bind_iter())
-        .bind(deliveries.iter().map(|d| d.body).bind_iter())
-        .bind(deliveries.iter().map(|d| d.content_type).bind_iter())
-        .bind(deliveries.iter().map(|d| d.secret).bind_iter())
-        .bind(deliveries.iter().map(|d| d.provider_id).bind_iter())
-        .bind(deliveries.iter().map(|d| d.event_type).bind_iter())
-        .bind(deliveries.iter().map(|d| d.ordering_key).bind_iter())
-        .bind(deliveries.iter().map(|d| d.version).bind_iter())
-        .bind(deliveries.iter().map(|d| d.events).bind_iter())
-        .bind(deliveries.iter().map(|d| d.batch).bind_iter())
-        .bind(deliveries.iter().map(|d| d.no_dedup).bind_iter())
-        // $24 to $33
-        .bind(jobs.iter().map(|j| j.delivery).bind_iter())
-        .bind(jobs.iter().map(|j| j.event).bind_iter())
-        .bind(jobs.iter().map(|j| j.subscription).bind_iter())
-        .bind(jobs.iter().map(|j| j.retention.as_str()).bind_iter())
-        .bind(
-            jobs.iter()
-                .map(|j| j.lane.as_ref().map(|(key, _)| *key))
-                .bind_iter(),
-        )
-        .bind(
-            jobs.iter()
-                .map(|j| j.lane.as_ref().map(|(_, label)| label.as_str()))
-                .bind_iter(),
-        )
-        .bind(jobs.iter().map(|j| j.version).bind_iter())
-        .bind(jobs.iter().map(|j| j.elements.is_some()).bind_iter())
-        .bind(jobs.iter().map(|j| j.wait_ms).bind_iter())
-        .bind(jobs.iter().map(|j| j.eager).bind_iter())
-        // $34 to $38. Each list in `filtered` is passed as text, because `unnest` would flatten a nested array.
-        .bind(
-            deliveries
+
+    sql_file!(
+        "record.sql",
+        sections = [
+            checks_repeats = sections.checks_repeats,
+            has_endpoints = sections.has_endpoints,
+            has_whole_batches = sections.has_whole_batches,
+            has_lanes = sections.has_lanes,
+            has_delays = sections.has_delays,
+            has_tenants = sections.has_tenants,
+            has_offer = sections.has_offer,
+        ],
+        parameters = [
+            generation = generation,
+            receipt_source = receipts.iter().map(|r| r.source).bind_iter(),
+            receipt_key = receipts.iter().map(|r| r.key).bind_iter(),
+            receipt_delivery = receipts.iter().map(|r| r.delivery).bind_iter(),
+            receipt_event = receipts.iter().map(|r| r.event).bind_iter(),
+            receipt_fingerprint = receipts.iter().map(|r| r.fingerprint).bind_iter(),
+            receipt_by_id = receipts.iter().map(|r| r.by_id.then_some(true)).bind_iter(),
+            receipt_checks_repeat = receipts.iter().map(|r| r.guard != Guard::Off).bind_iter(),
+            receipt_parks_repeat = receipts.iter().map(|r| r.guard == Guard::Park).bind_iter(),
+            receipt_mistyped = receipts.iter().map(|r| r.mistyped).bind_iter(),
+            delivery_retention = deliveries.iter().map(|d| d.retention).bind_iter(),
+            delivery_id = deliveries.iter().map(|d| d.id).bind_iter(),
+            delivery_source = deliveries.iter().map(|d| d.source).bind_iter(),
+            delivery_received_at = deliveries.iter().map(|d| d.received_at).bind_iter(),
+            delivery_method = deliveries.iter().map(|d| d.method).bind_iter(),
+            delivery_target = deliveries.iter().map(|d| d.target).bind_iter(),
+            delivery_headers = deliveries.iter().map(|d| d.headers).bind_iter(),
+            delivery_body = deliveries.iter().map(|d| d.body).bind_iter(),
+            delivery_content_type = deliveries.iter().map(|d| d.content_type).bind_iter(),
+            delivery_secret = deliveries.iter().map(|d| d.secret).bind_iter(),
+            delivery_provider_id = deliveries.iter().map(|d| d.provider_id).bind_iter(),
+            delivery_event_type = deliveries.iter().map(|d| d.event_type).bind_iter(),
+            delivery_ordering_key = deliveries.iter().map(|d| d.ordering_key).bind_iter(),
+            delivery_version = deliveries.iter().map(|d| d.version).bind_iter(),
+            delivery_events = deliveries.iter().map(|d| d.events).bind_iter(),
+            delivery_batch = deliveries.iter().map(|d| d.batch).bind_iter(),
+            delivery_no_dedup = deliveries.iter().map(|d| d.no_dedup).bind_iter(),
+            delivery_filtered = deliveries
                 .iter()
-                .map(|d| d.filtered.as_deref().map(array))
+                .map(|d| d.filtered.as_deref().map(array_literal))
                 .bind_iter(),
-        )
-        .bind(deliveries.iter().map(|d| d.data_key).bind_iter())
-        .bind(deliveries.iter().map(|d| d.sender.map(Json)).bind_iter())
-        .bind(deliveries.iter().map(|d| d.origins.as_slice()).bind_iter())
-        .bind(
-            deliveries
+            delivery_data_key = deliveries.iter().map(|d| d.data_key).bind_iter(),
+            delivery_sender = deliveries.iter().map(|d| d.sender.map(Json)).bind_iter(),
+            delivery_origins = deliveries.iter().map(|d| d.origins.as_slice()).bind_iter(),
+            delivery_handler_keys = deliveries
                 .iter()
                 .map(|d| d.handler_keys.as_ref())
                 .bind_iter(),
-        )
-        // $39 to $41
-        .bind(places.iter().map(|p| p.map(|p| p.received_at)).bind_iter())
-        .bind(places.iter().map(|p| p.map(|p| p.answered_at)).bind_iter())
-        .bind(places.iter().map(|p| p.map(|p| p.is_unsure)).bind_iter())
-        // $42 and $43
-        .bind(receipts.iter().map(|r| r.by_id.then_some(true)).bind_iter())
-        .bind(jobs.iter().map(|j| j.object).bind_iter());
-    if needs.repeats {
-        // $44 to $46
-        query = query
-            .bind(receipts.iter().map(|r| r.guard != Guard::Off).bind_iter())
-            .bind(receipts.iter().map(|r| r.guard == Guard::Park).bind_iter())
-            .bind(receipts.iter().map(|r| r.mistyped).bind_iter());
-    }
-    if needs.tenants {
-        query = query.bind_column(jobs, |j| j.tenant_key);
-    }
-    if let Some(offer) = offer {
-        query = offer.bind_to(query);
-    }
-    if endpoints.is_empty() {
-        return query;
-    }
-    let mut subscriptions = Vec::new();
-    for (_, ids) in endpoints {
-        subscriptions.extend(
-            ids.subscriptions
+            job_delivery = jobs.iter().map(|j| j.delivery).bind_iter(),
+            job_event = jobs.iter().map(|j| j.event).bind_iter(),
+            job_subscription = jobs.iter().map(|j| j.subscription).bind_iter(),
+            job_retention = jobs.iter().map(|j| j.retention.as_str()).bind_iter(),
+            job_lane = jobs
                 .iter()
-                .map(|&(parent, own)| (own, ids.source, parent)),
-        );
+                .map(|j| j.lane.as_ref().map(|(key, _)| *key))
+                .bind_iter(),
+            job_lane_label = jobs
+                .iter()
+                .map(|j| j.lane.as_ref().map(|(_, label)| label.as_str()))
+                .bind_iter(),
+            job_version = jobs.iter().map(|j| j.version).bind_iter(),
+            job_takes_whole_batch = jobs.iter().map(|j| j.elements.is_some()).bind_iter(),
+            job_wait_ms = jobs.iter().map(|j| j.wait_ms).bind_iter(),
+            job_eager = jobs.iter().map(|j| j.eager).bind_iter(),
+            job_object = jobs.iter().map(|j| j.object).bind_iter(),
+            job_received_at = places.iter().map(|p| p.map(|p| p.received_at)).bind_iter(),
+            job_answered_at = places.iter().map(|p| p.map(|p| p.answered_at)).bind_iter(),
+            job_is_unsure = places.iter().map(|p| p.map(|p| p.is_unsure)).bind_iter(),
+            worker = offer.map(|o| o.token.worker),
+            claim = offer.map(|o| o.token.n),
+            job_is_offered = offer.map(|o| o.jobs.as_slice()),
+            offer_subscriptions = offer.map(|o| o.subscriptions.keys().copied().bind_iter()),
+            offer_breakers =
+                offer.map(|o| o.subscriptions.values().map(Option::as_deref).bind_iter()),
+            job_tenant_key = jobs.iter().map(|j| j.tenant_key).bind_iter(),
+            endpoint_ids = endpoints.iter().map(|(_, ids)| ids.source).bind_iter(),
+            endpoint_names = endpoints.iter().map(|(name, _)| *name).bind_iter(),
+            subscription_ids = subscriptions.iter().map(|s| s.id).bind_iter(),
+            subscription_sources = subscriptions.iter().map(|s| s.source).bind_iter(),
+            subscription_parents = subscriptions.iter().map(|s| s.parent).bind_iter(),
+        ],
+        capacity = size,
+    )
+}
+
+fn decode_result(row: &PgRow, sections: Sections) -> sqlx::Result<RecordedRows> {
+    let mut taken = Taken::new();
+    if sections.has_offer {
+        let started: Vec<(Uuid, i32, Option<i64>)> = row.try_get("taken")?;
+        for (delivery, subscription, seq) in started {
+            taken.insert((delivery, subscription), seq);
+        }
     }
-    // The last five
-    query
-        .bind_column(endpoints, |(_, ids)| ids.source)
-        .bind_column(endpoints, |(name, _)| *name)
-        .bind_column(&subscriptions, |(own, ..)| *own)
-        .bind_column(&subscriptions, |(_, source, _)| *source)
-        .bind_column(&subscriptions, |(.., parent)| *parent)
+
+    let repeats = if sections.checks_repeats {
+        Repeat::all(row)?
+    } else {
+        Vec::new()
+    };
+
+    let deliveries: Vec<Uuid> = row.try_get("deliveries")?;
+    let events: Vec<i32> = row.try_get("events")?;
+    let job_count: i64 = row.try_get("jobs")?;
+    Ok(RecordedRows {
+        generation: row.try_get("generation")?,
+        new: deliveries.into_iter().zip(events).collect(),
+        stored: row.try_get("stored")?,
+        repeats,
+        has_queued: job_count > taken.len() as i64,
+        taken,
+        at: row.try_get("at")?,
+    })
+}
+
+/// An endpoint's subscription, as the batch expects to find it in the database.
+struct EndpointSubscription {
+    id: i32,
+    source: i32,
+    parent: i32,
+}
+
+fn endpoint_subscriptions(batch: &NewRows<'_>) -> Vec<EndpointSubscription> {
+    let mut subscriptions = Vec::new();
+    for (_, ids) in &batch.endpoints {
+        for &(parent, id) in &ids.subscriptions {
+            subscriptions.push(EndpointSubscription {
+                id,
+                source: ids.source,
+                parent,
+            });
+        }
+    }
+    subscriptions
 }
 
 /// The place of each job. Empty if no job in a lane has one, because `unnest` pads a short array with nulls.
-fn places(
-    NewRows {
-        deliveries, jobs, ..
-    }: &NewRows<'_>,
-) -> Vec<Option<Place>> {
-    if jobs.iter().all(|job| job.lane.is_none())
-        || deliveries.iter().all(|delivery| delivery.place.is_none())
-    {
+fn job_places(batch: &NewRows<'_>) -> Vec<Option<Place>> {
+    let has_lanes = batch.jobs.iter().any(|job| job.lane.is_some());
+    if !has_lanes || batch.deliveries.iter().all(|d| d.place.is_none()) {
         return Vec::new();
     }
-    let places: HashMap<Uuid, Place> = deliveries
+
+    let places: HashMap<Uuid, Place> = batch
+        .deliveries
         .iter()
         .filter_map(|d| Some((d.id, d.place?)))
         .collect();
-    jobs.iter()
+    batch
+        .jobs
+        .iter()
         .map(|job| places.get(&job.delivery).copied())
         .collect()
 }
 
-/// Formats numbers as the text of a Postgres array.
-fn array(numbers: &[i32]) -> String {
-    format!(
-        "{{{}}}",
-        numbers
-            .iter()
-            .map(i32::to_string)
-            .collect::<Vec<_>>()
-            .join(",")
-    )
+/// Formats numbers as the text of a Postgres array. `unnest` would flatten an array of real arrays.
+fn array_literal(numbers: &[i32]) -> String {
+    let numbers: Vec<String> = numbers.iter().map(i32::to_string).collect();
+    format!("{{{}}}", numbers.join(","))
 }

@@ -122,6 +122,16 @@ impl Statement {
         argument.bind_to(self)
     }
 
+    /// Like [`Self::bind`], for a value that must fill exactly one parameter.
+    pub(super) fn bind_value<'a>(self, value: impl Encode<'a, Postgres> + Type<Postgres>) -> Self {
+        Self(self.0.bind(value))
+    }
+
+    #[cfg(test)]
+    pub(super) fn into_text(self) -> String {
+        sqlx::Execute::sql(self.0).as_str().to_owned()
+    }
+
     /// Binds one column of `rows` as an array, for `unnest`.
     pub fn bind_column<'a, R, V>(self, rows: &'a [R], column: impl Fn(&'a R) -> V) -> Self
     where

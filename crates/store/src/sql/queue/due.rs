@@ -5,9 +5,15 @@
 
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
-use crate::sql::claim::{OF_TENANTS, Queue};
+use crate::sql::claim::Queue;
 use crate::sql::sql;
 use crate::tenant::TenantKey;
+
+/// SQL conditions that choose the indexes `lanes_of_tenant` and `jobs_of_tenant`.
+pub(crate) const TENANT_INDEX_CONDITIONS: [&str; 2] = [
+    "tenant_key is not null and state || '' = 'ready'",
+    "tenant_key is not null and num_nulls(lane) = 1",
+];
 
 /// A subscription of the file.
 #[derive(Debug, Clone, FromRow)]
@@ -134,7 +140,7 @@ pub async fn of_tenants(
     after: Position,
     most: i32,
 ) -> sqlx::Result<Vec<Found>> {
-    let [lanes, jobs] = OF_TENANTS;
+    let [lanes, jobs] = TENANT_INDEX_CONDITIONS;
     let rows = match in_lanes {
         true => format!("lanes w where {lanes}"),
         false => {

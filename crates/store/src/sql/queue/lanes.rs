@@ -59,53 +59,6 @@ pub(crate) const SEQUENCE: &str = "
                           when s.routing ?| array['reorder_ms', 'quiet_ms'] then 'sorted' end
                 from hookgate.routes s where s.id = l.subscription), 'received') as sequence";
 
-/// Claims lanes that [`crate::sql::claim::pick`] locked in this transaction.
-///
-/// Keys and versions that were read in different ways can't be compared. So with `order = "latest"`, the jobs from before
-/// such a change all run in order, unless they came late. After them, the lane forgets a version of the former kind.
-pub async fn take(
-    conn: &mut PgConnection,
-    lanes: &[LaneKey],
-    token: Token,
-) -> sqlx::Result<Vec<ClaimedLane>> {
-    let query = format!(
-        "update hookgate.lanes l
-            set state = 'claimed', worker = $2, claim = $3, touched_at = now(),
-                (in_order_to, version) = (
-                    select case when l.in_order_to is null then f.former
-                                when exists (select from hookgate.jobs j where j.lane = l.lane and j.seq <= l.in_order_to)
-                                then l.in_order_to else f.former end,
-                           case when l.mark_seq < f.versioned_since and f.former is null then null else l.version end
-                      from (select p.versioned_since,
-                                   case when p.placed_since > coalesce(l.mark_seq, 0) and p.ordering = 'latest'
-                                        then (select max(j.seq) from hookgate.jobs j
-                                               where j.lane = l.lane and j.seq < p.placed_since
-                                              having min(j.seq) > coalesce(l.mark_seq, 0)) end as former
-                              from hookgate.subscriptions p
-                             where p.id = (select coalesce(parent, id) from hookgate.subscriptions where id = l.subscription)
-                            offset 0) f)
-           from unnest($1::bytea[]) as picked(lane)
-          where l.lane = picked.lane
-         returning l.lane, l.subscription, l.in_order_to, l.tenant_key, {SEQUENCE},
-                   (select coalesce(extract(epoch from tenants_changed_at) * 1000000, 0)::bigint from hookgate.sources
-                     where (select true from hookgate.sources where tenant_place is not null limit 1) and tenant_place is not null
-                       and id = (select source from hookgate.subscriptions where id = l.subscription)) as tenants_since,
-                   (l.pending > 1 or (select true from hookgate.dead d where d.lane = l.lane limit 1) or l.version is not null
-                    and l.version >= (select j.version from hookgate.jobs j where j.lane = l.lane order by j.seq limit 1))
-                       is true as may_tie,
-                   case when (select s.ordering = 'latest' or s.routing ?| array['reorder_ms', 'quiet_ms']
-                                from hookgate.routes s where s.id = l.subscription)
-                        then l.mark_seq is distinct from l.assigned_seq
-                             or exists (select from (select object from hookgate.jobs where lane = l.lane order by seq limit 1000) j
-                                         where j.object is null)
-                        else false end as has_unread_objects,
-                   (select s.routing ? 'quiet_ms' from hookgate.routes s where s.id = l.subscription) is true as is_debounced"
-    );
-    sql!(AssertSqlSafe(query), lanes, token.worker, token.n)
-        .all(conn)
-        .await
-}
-
 /// Locks a lane that is claimed under this token, and waits for the lock if necessary. Returns `false` if the claim was
 /// lost.
 pub async fn lock_held(

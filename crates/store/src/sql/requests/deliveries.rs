@@ -106,7 +106,7 @@ impl PayloadRow {
         Self(Carried::Read(row))
     }
 
-    /// What that function would return for a delivery whose job was handed over (`record/offer.rs`).
+    /// What that function would return for a delivery whose job was handed over (`record.sql`).
     pub fn of_new(new: &NewDelivery<'_>, source: &SourceLabels) -> Self {
         let stored = Stored {
             id: new.id,

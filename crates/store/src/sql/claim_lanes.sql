@@ -1,0 +1,50 @@
+-- Claims the lanes that claim.sql has locked.
+--
+-- claim.rs binds the parameters. The result has the fields of `ClaimedLane` in queue/lanes.rs. job_updates.sql then
+-- starts a job in each lane.
+update hookgate.lanes l
+   set state = 'claimed', worker = :worker, claim = :claim, touched_at = now(),
+       -- Keys and versions can't be compared across a change in how they are read from requests. So with
+       -- `order = "latest"`, the jobs from before such a change (up to `former`) all run in order, unless they came
+       -- late. After them, the lane forgets a version that was read in the old way.
+       (in_order_to, version) = (
+           select case when l.in_order_to is null then f.former
+                       when exists (select from hookgate.jobs j where j.lane = l.lane and j.seq <= l.in_order_to)
+                       then l.in_order_to else f.former end,
+                  case when l.mark_seq < f.versioned_since and f.former is null then null else l.version end
+             from (select p.versioned_since,
+                          case when p.placed_since > coalesce(l.mark_seq, 0) and p.ordering = 'latest'
+                               then (select max(j.seq) from hookgate.jobs j
+                                      where j.lane = l.lane and j.seq < p.placed_since
+                                     having min(j.seq) > coalesce(l.mark_seq, 0)) end as former
+                     from hookgate.subscriptions p
+                    where p.id = (select coalesce(parent, id) from hookgate.subscriptions where id = l.subscription)
+                   offset 0) f)
+  from unnest(:lanes::bytea[]) as picked(lane)
+ where l.lane = picked.lane
+returning l.lane, l.subscription, l.in_order_to, l.tenant_key,
+
+          coalesce((select case when l.in_order_to is not null then 'before_newest'
+                                when s.ordering = 'latest' then 'newest'
+                                when s.routing ?| array['reorder_ms', 'quiet_ms'] then 'sorted' end
+                      from hookgate.routes s where s.id = l.subscription), 'received') as sequence,
+
+          (select coalesce(extract(epoch from tenants_changed_at) * 1000000, 0)::bigint from hookgate.sources
+            where (select true from hookgate.sources where tenant_place is not null limit 1)
+              and tenant_place is not null
+              and id = (select source from hookgate.subscriptions where id = l.subscription)) as tenants_since,
+
+          (l.pending > 1
+           or (select true from hookgate.dead d where d.lane = l.lane limit 1)
+           or l.version is not null
+              and l.version >= (select j.version from hookgate.jobs j where j.lane = l.lane order by j.seq limit 1)
+          ) is true as may_tie,
+
+          case when (select s.ordering = 'latest' or s.routing ?| array['reorder_ms', 'quiet_ms']
+                       from hookgate.routes s where s.id = l.subscription)
+               then l.mark_seq is distinct from l.assigned_seq
+                    or exists (select from (select object from hookgate.jobs where lane = l.lane order by seq limit 1000) j
+                                where j.object is null)
+               else false end as has_unread_objects,
+
+          (select s.routing ? 'quiet_ms' from hookgate.routes s where s.id = l.subscription) is true as is_debounced

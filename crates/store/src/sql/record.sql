@@ -1,0 +1,357 @@
+-- Records requests: insert into hookgate.receipts, deliveries, lanes and jobs.
+--
+-- record.rs binds the parameters, and file.rs explains the syntax. The parameters `receipt_*`, `delivery_*` and `job_*`
+-- are parallel arrays, with one element for each event, request and job of the batch.
+--
+-- plan       reads the registry's generation; nothing is written unless the batch was planned for it
+-- receipt    inserts a receipt for each new event; duplicates drop out here
+-- reused     finds new events whose id also has an expired receipt
+-- checked, first, again, repeated
+--            find signed content that came before under another id (requests/repeats.rs)
+-- delivery   stores each request that has a new event
+-- late       lists the requests that are recorded late
+-- wanted, job
+--            select the jobs of the new events
+-- unordered  inserts the jobs that have no lane
+-- lane       creates or updates the lanes
+-- ordered    inserts the jobs of those lanes
+--
+-- It is one statement, so that it takes one round trip, and a gateway can't stall between two writes while it holds
+-- locks. A busy lane is locked only from near the end of the statement until the commit.
+--
+-- A step that needs no data from the previous one still refers to it, in a condition that is always true, such as
+-- `(select count(*) from delivery) >= 0`. This forces the order of the writes. Each step also sorts its rows, so
+-- overlapping batches wait for each other instead of deadlocking.
+--
+-- The first array of each `unnest` is in a subquery, which hides its length. Otherwise a plan for a small batch looks
+-- cheaper than the generic one, and Postgres plans every batch anew.
+-- https://www.postgresql.org/docs/current/sql-prepare.html#SQL-PREPARE-NOTES
+with registry_lock as materialized (
+    -- Lock the registry until the commit. Otherwise the registry could change while this statement waits for a lane,
+    -- and jobs would be created from outdated subscriptions. This is `registry::lock_shared` within a statement: the
+    -- locking clause locks the table before the statement gets its snapshot, and finds no row to lock.
+    select from hookgate.registry where false for key share
+),
+
+plan as materialized (
+    select
+           \if :has_endpoints
+           -- Creating an endpoint does not raise the generation, and a restored backup may have given its ids to
+           -- another tenant. So check the ids, and return `OTHER_IDS` (-2) if any has changed.
+           case when exists (select from unnest((select :endpoint_ids::int[]), :endpoint_names::text[]) as e(id, name)
+                              where (select s.name from hookgate.sources s where s.id = e.id) is distinct from e.name)
+                  or exists (select from unnest((select :subscription_ids::int[]), :subscription_sources::int[],
+                                                :subscription_parents::int[]) as e(id, source, parent)
+                              where (select u.source = e.source and u.parent = e.parent
+                                       from hookgate.subscriptions u where u.id = e.id) is not true)
+                then -2 else
+           \endif
+           -- The stored generation, with a hash that changes after a restart, failover or restore.
+           (generation + ((hashtext(extract(epoch from pg_postmaster_start_time()) || pg_relation_filepath(tableoid))
+                           & 1073741823)::bigint << 32))
+           \if :has_endpoints
+           end
+           \endif
+           as generation
+      from hookgate.registry
+     where not exists (select from registry_lock)
+),
+
+receipt as (
+    insert into hookgate.receipts (source, key, delivery, event, fingerprint, by_id)
+    select i.source, i.key, i.delivery, i.event, i.fingerprint, i.by_id
+      from unnest((select :receipt_source::int[]), :receipt_key::bytea[], :receipt_delivery::uuid[],
+                  :receipt_event::int[], :receipt_fingerprint::bytea[], :receipt_by_id::bool[])
+           with ordinality as i(source, key, delivery, event, fingerprint, by_id, ord)
+     where (select generation from plan) = :generation
+     -- If several events in the batch have the same key, the first is recorded. The others count as duplicates.
+     order by i.source, i.key, i.ord
+        on conflict do nothing
+    returning delivery, event, source, key
+),
+
+reused as materialized (
+    select r.delivery, jsonb_object_agg(r.event, e.delivery) as reused
+      from receipt r
+     cross join lateral (select e.delivery from hookgate.expired_receipts e
+                          where e.source = r.source and e.key = r.key offset 0) e
+     group by r.delivery
+),
+
+\if :checks_repeats
+checked as materialized (
+    select c.*
+      from unnest((select :receipt_source::int[]), :receipt_delivery::uuid[], :receipt_event::int[],
+                  :receipt_fingerprint::bytea[], :receipt_checks_repeat::bool[], :receipt_parks_repeat::bool[],
+                  :receipt_mistyped::bool[])
+           with ordinality as c(source, delivery, event, content, repeatable, held, mistyped, ord)
+      join receipt using (delivery, event)
+),
+
+first as (
+    -- If several events in the batch have the same content, the first is the original.
+    insert into hookgate.contents (source, content, delivery)
+    select source, content, delivery from checked
+     where repeatable
+     order by source, content, ord
+        on conflict do nothing
+    returning source, content, delivery
+),
+
+again as (
+    -- If a concurrent transaction recorded the same content, the event is a repeat whose original is not visible yet.
+    select delivery, event, held or mistyped as held, mistyped, coalesce(first, delivery) as first
+      from (select c.*, coalesce(f.delivery, (select k.delivery from hookgate.contents k
+                                               where k.source = c.source and k.content = c.content)) as first
+              -- A full join is never a nested loop, which would compare every event with every other. `offset 0` keeps
+              -- the outer condition from making it a left join.
+              from checked c full join first f using (source, content) offset 0) c
+     where (repeatable and first is distinct from delivery) or mistyped
+     order by delivery, event
+),
+
+repeated as materialized (
+    -- Arrays, because a subquery on `again` would scan and sort it anew for each delivery.
+    select array_agg(delivery) as deliveries, array_agg(event) as events, array_agg(first) as firsts,
+           array_agg(held) as held, array_agg(mistyped) as mistyped,
+           array_agg(delivery) filter (where not mistyped) as linked,
+           array_agg(first) filter (where not mistyped) as linked_to,
+           array_agg(delivery) filter (where held) as parked,
+           array_agg(first) filter (where held) as parked_for
+      from again
+),
+\endif
+
+delivery as (
+    insert into hookgate.deliveries as kept
+           (retention, id, source, received_at, method, target, headers, body, content_type, secret,
+            provider_id, event_type, ordering_key, version, events, batch, no_dedup, filtered,
+            data_key, sender, origins, handler_keys, reused, own
+            \if :checks_repeats
+            , repeats, conflict_with
+            \endif
+           )
+    select d.retention, d.id, d.source, d.received_at, d.method, d.target, d.headers, d.body, d.content_type, d.secret,
+           d.provider_id, d.event_type, d.ordering_key, d.version, d.events, d.batch, d.no_dedup, d.filtered::int[],
+           d.data_key, d.sender, d.origins, d.handler_keys,
+           (select u.reused from reused u where u.delivery = d.id),
+           case when d.events > 1
+                then (select array_agg(r.event order by r.event) from receipt r where r.delivery = d.id) end
+           \if :checks_repeats
+           , (select linked_to from repeated)[array_position((select linked from repeated), d.id)]
+           , (select parked_for from repeated)[array_position((select parked from repeated), d.id)]
+           \endif
+      -- These arrays are unnested in a select list. In `from`, Postgres would first copy them into tuple stores.
+      -- https://www.postgresql.org/docs/current/xfunc-sql.html#XFUNC-SQL-FUNCTIONS-RETURNING-SET
+      from (select unnest((select :delivery_retention::text[])), unnest(:delivery_id::uuid[]),
+                   unnest(:delivery_source::int[]), unnest(:delivery_received_at::timestamptz[]),
+                   unnest(:delivery_method::text[]), unnest(:delivery_target::text[]),
+                   unnest(:delivery_headers::bytea[]), unnest(:delivery_body::bytea[]),
+                   unnest(:delivery_content_type::text[]), unnest(:delivery_secret::smallint[]),
+                   unnest(:delivery_provider_id::text[]), unnest(:delivery_event_type::text[]),
+                   unnest(:delivery_ordering_key::text[]), unnest(:delivery_version::bigint[]),
+                   unnest(:delivery_events::int[]), unnest(:delivery_batch::jsonb[]),
+                   unnest(:delivery_no_dedup::bool[]), unnest(:delivery_filtered::text[]),
+                   unnest(:delivery_data_key::int[]), unnest(:delivery_sender::jsonb[]),
+                   unnest(:delivery_origins::bytea[]), unnest(:delivery_handler_keys::jsonb[]))
+           as d(retention, id, source, received_at, method, target, headers, body, content_type, secret,
+                provider_id, event_type, ordering_key, version, events, batch, no_dedup, filtered,
+                data_key, sender, origins, handler_keys)
+     where d.id in (select delivery from receipt)
+        -- A request with zero events has no receipt, but is still stored. If this statement is retried, the conflict
+        -- clause below prevents a second row.
+        or (d.events = 0 and (select generation from plan) = :generation)
+        -- The row may exist from an earlier run of this statement. If one of the delivery's events matched an expired
+        -- receipt, the caller deletes that receipt and runs the statement again.
+        on conflict (id, retention) do update
+       set own = kept.own || excluded.own,
+           reused = coalesce(excluded.reused || kept.reused, kept.reused, excluded.reused)
+     where excluded.own is not null
+    returning id, received_at
+),
+
+late as (
+    -- Readers that follow `deliveries` search only a few seconds back, and would miss these.
+    insert into hookgate.late_deliveries (delivery)
+    select id from delivery where received_at < now() - interval '3 seconds' on conflict do nothing
+),
+
+wanted as (
+    select j.*,
+           \if :has_tenants
+           (:job_tenant_key::bigint[])[j.ord] as tenant_key,
+           \else
+           null::bigint as tenant_key,
+           \endif
+           \if :has_offer
+           -- The worker of this process has offered to start some jobs at once. Check what only the database knows.
+           (:job_is_offered::bool[])[j.ord]
+           -- A request that is recorded after its sender got the response may belong before others.
+           and (j.answered_at <= now()) is not true
+           and j.subscription = any(array(
+               select o.id
+                 from unnest((select :offer_subscriptions::int[]), :offer_breakers::text[]) as o(id, breaker)
+                where not (select paused from hookgate.subscriptions where id = o.id)
+                  -- An idle worker does not read its breakers.
+                  and (select state <> 'closed' or failures > 0 from hookgate.breakers where name = o.breaker) is not true
+                  -- If an event id is reused, the downstream key does not follow from the request alone.
+                  and not exists (select from reused))) as may_start
+           \else
+           false as may_start
+           \endif
+      from unnest((select :job_delivery::uuid[]), :job_event::int[], :job_subscription::int[], :job_retention::text[],
+                  :job_lane::bytea[], :job_lane_label::text[], :job_version::bigint[], :job_takes_whole_batch::bool[],
+                  :job_wait_ms::int[], :job_eager::bool[], :job_received_at::timestamptz[],
+                  :job_answered_at::timestamptz[], :job_is_unsure::bool[], :job_object::bigint[])
+           with ordinality as j(delivery, event, subscription, retention, lane, label, version, whole, wait_ms, eager,
+                                received_at, answered_at, is_unsure, object, ord)
+      join receipt using (delivery, event)
+     where (select count(*) from delivery) >= 0
+       \if :checks_repeats
+       and (j.delivery, j.event) not in (select delivery, event from again where held)
+       \endif
+),
+
+job as (
+    select delivery, event, subscription, retention, lane, label, version, null::int[] as elements, wait_ms, eager,
+           received_at, answered_at, is_unsure, object, ord, tenant_key, may_start
+      from wanted where not whole
+    \if :has_whole_batches
+     union all
+    -- A handler that processes whole batches gets one job, at the position of the first new event.
+    select delivery, event, subscription, retention, lane, label, version, elements, wait_ms, eager,
+           received_at, answered_at, is_unsure, object, ord, tenant_key, may_start
+      from (select w.*, array_agg(event) over (partition by delivery, subscription) as elements,
+                   row_number() over (partition by delivery, subscription order by event) as place
+              from wanted w where whole) w
+     where place = 1
+    \endif
+),
+
+unordered as (
+    insert into hookgate.jobs
+           (delivery, event, subscription, run, retention, class, version, elements, tenant_key,
+            due, waits_since, quiet_ms,
+            state, attempt, started_at, worker, claim)
+    select delivery, event, subscription, 0, retention, 0, version, elements, tenant_key,
+           \if :has_delays
+           now() + coalesce((select (routing ->> 'delay_ms')::int from hookgate.routes where id = j.subscription), 0)
+                   * interval '1 ms',
+           (select now() from hookgate.routes where id = j.subscription and routing ? 'delay_ms'),
+           (select (routing ->> 'quiet_ms')::int from hookgate.routes where id = j.subscription),
+           \else
+           now(), null, null,
+           \endif
+           case when may_start then 'running' else 'ready' end,
+           (may_start)::int,
+           case when may_start then now() end,
+           case when may_start then :worker::uuid end,
+           case when may_start then :claim::bigint end
+      from job j where lane is null
+     order by delivery, event, subscription
+    returning delivery, subscription, seq, attempt
+)
+
+\if :has_lanes
+, lane as (
+    insert into hookgate.lanes as l
+           (lane, subscription, label, state, class, pending, next_seq, due, eager, tenant_key, worker, claim)
+    select lane, min(subscription), min(label),
+           case when bool_and(may_start) then 'claimed' else 'ready' end, 0, count(*),
+           -- Sequence numbers start at the current time in microseconds, so a purged and recreated lane never reuses one.
+           (extract(epoch from least(clock_timestamp(), max(coalesce(j.received_at, 'infinity')))) * 1000000)::bigint
+               + count(*),
+           now() + max(wait_ms) * interval '1 millisecond', bool_or(eager), min(tenant_key),
+           case when bool_and(may_start) then :worker::uuid end,
+           case when bool_and(may_start) then :claim::bigint end
+      from job j
+     where lane is not null and (select count(*) from unordered) >= 0
+     group by lane
+     order by lane
+        on conflict (lane) do update
+       set pending = l.pending + excluded.pending,
+           -- An erasure may have removed the label.
+           label = excluded.label, tenant_key = excluded.tenant_key,
+           -- The lane stays locked until the commit, so sequence numbers are assigned in commit order.
+           -- They also keep up with the clock, so that a late request can be placed by its time (ordering/place.rs).
+           next_seq = greatest(l.next_seq + excluded.pending, excluded.next_seq),
+           \if :has_offer
+           -- All three columns have the same condition: an existing lane is claimed only if it is idle, and the new job
+           -- can't be out of order in it. Only job_updates.sql can mark a job that starts out of order.
+           state = case when excluded.worker is not null and l.state = 'idle' and l.done_seq < excluded.next_seq
+                             and l.version is null and l.in_order_to is null
+                        then 'claimed' when l.state = 'idle' then 'ready' else l.state end,
+           worker = case when excluded.worker is not null and l.state = 'idle' and l.done_seq < excluded.next_seq
+                              and l.version is null and l.in_order_to is null
+                         then excluded.worker else l.worker end,
+           claim = case when excluded.worker is not null and l.state = 'idle' and l.done_seq < excluded.next_seq
+                             and l.version is null and l.in_order_to is null
+                        then excluded.claim else l.claim end,
+           \else
+           state = case when l.state = 'idle' then 'ready' else l.state end,
+           \endif
+           -- A lane with snoozed jobs also becomes due, because such a job may be waiting for the new event.
+           due = case when l.state = 'idle' then excluded.due
+                      when l.snoozed > 0 then least(greatest(l.due, now()), excluded.due)
+                      when excluded.eager then least(l.due, excluded.due)
+                      else l.due end,
+           class = least(l.class, excluded.class)
+    returning lane, next_seq, (worker = :worker::uuid and claim = :claim::bigint) is true as is_taken
+),
+
+ordered as (
+    insert into hookgate.jobs
+           (delivery, event, subscription, run, retention, class, lane,
+            seq, object, version, elements, tenant_key, out_of_order,
+            due, waits_since, quiet_ms,
+            state, attempt, started_at)
+    select j.delivery, j.event, j.subscription, 0, j.retention, 0, j.lane,
+           -- A job goes to the end of its lane. If it is recorded late, it goes where its time belongs.
+           least(l.next_seq - count(*) over (partition by j.lane) + row_number() over (partition by j.lane order by j.ord) - 1,
+                 case when j.answered_at < clock_timestamp()
+                      then (extract(epoch from j.answered_at) * 1000000)::bigint + j.event end),
+           j.object, j.version, j.elements, j.tenant_key,
+           -- Idle lanes are purged after an hour, so a newer job may have run without leaving a trace.
+           coalesce(j.is_unsure and j.answered_at < now() - 3600 * interval '1 second' and not j.eager, false),
+           \if :has_delays
+           now() + coalesce((select (routing ->> 'delay_ms')::int from hookgate.routes where id = j.subscription), 0)
+                   * interval '1 ms',
+           (select now() from hookgate.routes where id = j.subscription and routing ? 'delay_ms'),
+           (select (routing ->> 'quiet_ms')::int from hookgate.routes where id = j.subscription),
+           \else
+           now(), null, null,
+           \endif
+           case when l.is_taken then 'running' else 'ready' end,
+           (l.is_taken)::int,
+           case when l.is_taken then now() end
+      -- Every row has a match. A full join is never a nested loop, which would compare every job with every lane.
+      from (select * from job where lane is not null) j full join lane l using (lane)
+    returning delivery, subscription, seq, attempt
+)
+\endif
+
+select (select generation from plan) as generation,
+       coalesce((select array_agg(delivery) from receipt), '{}') as deliveries,
+       coalesce((select array_agg(event) from receipt), '{}') as events,
+       coalesce((select array_agg(id) from delivery), '{}') as stored,
+       \if :has_lanes
+         (select count(*) from (table unordered union all table ordered) j) as jobs,
+         \if :has_offer
+         array(select (delivery, subscription, seq) from (table unordered union all table ordered) j
+                where attempt = 1) as taken,
+         \endif
+       \else
+         (select count(*) from unordered) as jobs,
+         \if :has_offer
+         array(select (delivery, subscription, seq) from unordered where attempt = 1) as taken,
+         \endif
+       \endif
+       \if :checks_repeats
+       coalesce((select deliveries from repeated), '{}') as again,
+       coalesce((select events from repeated), '{}') as again_events,
+       coalesce((select firsts from repeated), '{}') as again_firsts,
+       coalesce((select mistyped from repeated), '{}') as again_mistyped,
+       coalesce((select held from repeated), '{}') as again_held,
+       \endif
+       -- Read the clock last, after any waits for lane locks.
+       clock_timestamp() as at
