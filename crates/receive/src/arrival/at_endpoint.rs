@@ -1,5 +1,5 @@
-//! What is different about a request to an endpoint: its template's settings and subscriptions decide what happens, and
-//! its rows get the endpoint's own ids. So receipts and lanes never cross endpoints.
+//! Handles requests to a customer endpoint. The template's settings and subscriptions decide which jobs are created,
+//! but the rows get the endpoint's own ids. So endpoints never share receipts or lanes.
 //!
 //! In memory, an arrival names subscriptions as the routing table does. Ids are exchanged where rows are built.
 

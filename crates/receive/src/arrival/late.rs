@@ -1,4 +1,6 @@
-//! Gives a [`Place`] to the requests that may be recorded after newer ones.
+//! Preserves the order of requests that may be recorded after newer ones, because they waited in the intake log or the
+//! quarantine. Such a request gets a [`Place`]: when it was received, and when its sender got a response. Its jobs are
+//! queued before those of requests that were received after that response.
 
 use std::time::Duration;
 

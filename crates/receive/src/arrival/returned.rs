@@ -1,4 +1,6 @@
-//! Rebuilds a request that was taken for a duplicate, and so was not stored, from the delivery that it repeated.
+//! Rebuilds a request that was wrongly treated as a duplicate, and so was not stored. For example, a ticket goes open,
+//! pending, open. If `pending` is recorded late, the second `open` has looked like a resend of the first. It has the
+//! same body, so it is rebuilt from that delivery. `record/duplicates/late.rs` detects this case.
 
 use chrono::TimeDelta;
 use hookgate_store::hashes::short_hash;

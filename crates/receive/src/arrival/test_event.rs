@@ -1,5 +1,6 @@
-//! What is different about a test event. Its body may be a copy of a real event's, with that one's id and ordering key.
-//! So it gets receipts and a lane of its own: no real event is its duplicate, is superseded by it, or waits behind it.
+//! Keeps test events separate from real ones. A test event's body may be a copy of a real event's, with the same id and
+//! ordering key. So it gets its own receipts and lane: no real event is its duplicate, is superseded by it, or waits
+//! behind it.
 
 use std::sync::Arc;
 

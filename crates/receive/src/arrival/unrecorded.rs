@@ -1,4 +1,5 @@
-//! Describes a request that the intake log has set aside, and that therefore has no row.
+//! Lets erasures and legal holds match requests that are stuck in the intake log. Such a request has no database row,
+//! so its id, type and keys are read from the log entry.
 
 use hookgate_base::sealing::DataKeys;
 use hookgate_providers::Provider;

@@ -1,5 +1,6 @@
-//! What the server of tools (`mcp/`) asks of a source, by a request that never leaves the process. Such a request passes
-//! the same lookup, limits and authentication as any other.
+//! Supports MCP tools that send commands. The MCP server (`proxy/mcp/`) calls a source with an in-process HTTP request,
+//! which passes the same lookup, limits and authentication as any other. The types here are extensions of those
+//! requests and their responses.
 
 use axum::Extension;
 use axum::response::{IntoResponse, Response};

@@ -1,4 +1,5 @@
-//! Gives the refusals that an `api` source shares with other sources the form that client libraries understand.
+//! Converts the error responses of an `api` source from plain text to problem details in JSON, which tell a client
+//! library whether to retry.
 
 use axum::response::{IntoResponse, Response};
 use hookgate_idempotency::contract::{Refusal, Retry};

@@ -1,5 +1,5 @@
-//! Tries a local log regularly. While the database is well nothing else writes there, so a disk that became full or
-//! read-only would show only in the next outage.
+//! Checks periodically that the local intake log is writable. Nothing else writes to it while the database is healthy,
+//! so a full or read-only disk would otherwise be noticed only during the next outage.
 
 use std::time::Duration;
 

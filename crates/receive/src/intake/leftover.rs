@@ -1,5 +1,5 @@
-//! Empties the folder of a local log that `intake.log` no longer names. Its requests were acknowledged, and may exist
-//! nowhere else.
+//! Drains a local intake log that is left over after `intake.log` was changed. Its requests were acknowledged, and may
+//! exist nowhere else.
 
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};

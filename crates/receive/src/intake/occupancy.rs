@@ -1,4 +1,4 @@
-//! Tells operators what an intake log of either kind holds.
+//! Reports the size and health of this gateway's intake log, whether it is local or in a bucket.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

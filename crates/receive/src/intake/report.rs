@@ -1,4 +1,4 @@
-//! Puts together what a process can tell operators about intake logs.
+//! Builds the report on the intake log for the operator API.
 
 use std::sync::Arc;
 

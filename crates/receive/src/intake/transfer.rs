@@ -1,4 +1,5 @@
-//! Records the entries of either kind of log in the database.
+//! Writes entries of the intake log to the database, and reports for each whether it was recorded, must be retried, or
+//! can never be recorded. The local log and the bucket log both use this.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;

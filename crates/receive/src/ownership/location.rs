@@ -1,4 +1,5 @@
-//! Reads and writes a deed where its store is.
+//! Reads and writes the record that names the database to which an intake log or archive belongs. The record is stored
+//! with the data, in a bucket or a local folder.
 
 use std::io;
 use std::path::{Path, PathBuf};

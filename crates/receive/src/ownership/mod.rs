@@ -1,8 +1,12 @@
-//! Ties each *store*, an intake log or an archive, to one database.
+//! Keeps a gateway that runs on a copy of the database away from the original's *stores*: its intake logs and archive.
 //!
-//! A copy of the database has all its ids, and in a restore drill its gateway has the same file. So the store itself
-//! holds a deed (`owner_record.rs`), which the owner's gateways renew for as long as they run. Promise: a process records, changes
-//! or deletes nothing of a store until the deed names its database, or a person has said that it should.
+//! In a restore drill, the copy has the same ids as the original, and its gateway has the same configuration. That
+//! gateway could drain or delete production data. So each store contains an *owner record* that names its database, and
+//! that database's gateways rewrite it as a heartbeat. This file reads and renews the record. `owner_record.rs` decides
+//! whether another database may take over, as it must after a failover.
+//!
+//! Promise: a process records, changes or deletes nothing in a store until the record names its database, or an operator
+//! has approved a takeover.
 
 mod location;
 mod owner_record;
@@ -25,15 +29,16 @@ use owner_record::{Database, Deed, Evidence, Verdict};
 
 /// How often a deed is read. One of the owner's gateways renews it about as often.
 const ROUND: Duration = Duration::from_secs(5);
-/// The same while it is not known whose the store is.
+/// The interval while the owner is unknown.
 const IN_DOUBT: Duration = Duration::from_secs(1);
 /// A deed in a bucket that stays as it is for this long has no running gateway.
 const SILENCE: Duration = Duration::from_secs(15);
-/// How long a process waits for the owner's gateways to follow it or to end, before it tells a person.
+/// How long a process waits for the owner's gateways to follow it or to end, before it reports the store as foreign.
 const PATIENCE: Duration = Duration::from_secs(45);
 /// How long a stop waits for the stores.
 const LEAVING: Duration = Duration::from_secs(1);
-/// A deed's mark is a few seconds old. So one advance may be from before a failover, but the second is not.
+/// How often the owner's restore counter must advance to prove that it is alive. The value in a record is a few seconds
+/// old, so one advance may be from before a failover.
 const ADVANCES: usize = 2;
 
 /// The stores of a process.
@@ -45,7 +50,7 @@ pub struct Stores {
 }
 
 impl Stores {
-    /// Tells the next gateway that this one has stopped, which spares it a wait if Postgres is restarted meanwhile.
+    /// Tells the next gateway that this one has stopped, which saves it a wait if Postgres is restarted meanwhile.
     pub async fn leave(&self) {
         let leaving = [&self.bucket, &self.archive]
             .into_iter()
@@ -87,16 +92,61 @@ struct Memory {
     held: Option<Deed>,
     /// What was last read or written, and since when every read has found that.
     seen: Option<(Found, Instant)>,
-    /// For each process of another database, its marks that this one lacked.
+    /// For each process of another database, the values of its restore counter that this database lacked.
     lacked: BTreeMap<Uuid, BTreeSet<i64>>,
     waits_since: Option<Instant>,
     /// Whether the process has ever reached its database.
     has_met: bool,
-    /// The beat that the process wrote before it knew its database, when, and the deed that it found before.
-    stood_in: Option<(Uuid, Instant, Deed)>,
+    stood_in: Option<OfflineHeartbeat>,
+}
+
+/// A heartbeat that this process wrote before it could reach its database.
+#[derive(Debug)]
+struct OfflineHeartbeat {
+    beat: Uuid,
+    written_at: Instant,
+    /// The record that was there before.
+    replaced: Deed,
+}
+
+/// How a read of the record compares with the previous one. Both flags are false if there was none.
+struct Observation {
+    has_changed: bool,
+    is_unchanged: bool,
+    /// When this content was first seen.
+    since: Instant,
 }
 
 impl Memory {
+    /// Undoes this process's own heartbeat, which is no evidence that other gateways are running.
+    fn without_own_heartbeat(&self, found: Found) -> Found {
+        match (found, &self.stood_in) {
+            (Found::Deed(deed), Some(own)) if deed.beat == own.beat => {
+                Found::Deed(own.replaced.clone())
+            }
+            (found, _) => found,
+        }
+    }
+
+    fn observe(&mut self, found: &Found) -> Observation {
+        let observation = match &self.seen {
+            Some((seen, since)) if seen == found => Observation {
+                has_changed: false,
+                is_unchanged: true,
+                since: *since,
+            },
+            previous => Observation {
+                has_changed: previous.is_some(),
+                is_unchanged: false,
+                since: Instant::now(),
+            },
+        };
+
+        self.seen = Some((found.clone(), observation.since));
+        observation
+    }
+
+    /// Whether the owner keeps receiving writes that this database lacks. If so, this database is a copy.
     fn lives_beside(&self) -> bool {
         self.lacked.values().any(|marks| marks.len() > ADVANCES)
     }
@@ -167,6 +217,7 @@ impl Ownership {
         }
     }
 
+    /// Acts on the record that was just read: claims a store without one, renews our own, or considers a takeover.
     async fn round(
         &self,
         shelf: &Shelf,
@@ -174,21 +225,10 @@ impl Ownership {
         found: Found,
         is_empty: bool,
     ) -> sqlx::Result<()> {
-        // Its own beat does not tell a process that others run.
-        let found = match (found, &memory.stood_in) {
-            (Found::Deed(deed), Some((beat, _, before))) if deed.beat == *beat => {
-                Found::Deed(before.clone())
-            }
-            (found, _) => found,
-        };
-        let is_renewed = memory.seen.as_ref().is_some_and(|(seen, _)| *seen != found);
-        let unchanged_since = memory
-            .seen
-            .take()
-            .filter(|(seen, _)| *seen == found)
-            .map(|(_, since)| since);
-        let since = unchanged_since.unwrap_or_else(Instant::now);
-        memory.seen = Some((found.clone(), since));
+        let found = memory.without_own_heartbeat(found);
+        let observation = memory.observe(&found);
+        let since = observation.since;
+
         let deed = match found {
             Found::Deed(deed) => deed,
             Found::Unreadable if memory.held.is_none() => {
@@ -214,7 +254,7 @@ impl Ownership {
         let is_here = place.as_ref() == Some(&deed.database.place);
         if is_here || is_held && place.is_none() {
             // Of several gateways, one is enough to renew the deed.
-            let renews = (unchanged_since.is_some() || !is_held || deed.has_left) && !is_empty;
+            let renews = (observation.is_unchanged || !is_held || deed.has_left) && !is_empty;
             self.own(memory, deed.clone());
             let mut owner = deed.database;
             if owner.add_addresses(&self.addresses) || renews {
@@ -222,15 +262,20 @@ impl Ownership {
             }
             return Ok(());
         }
-        // A gateway that has started during an outage spools for the database at its address, and so is a sign of life.
+        // This gateway started during an outage, and is configured with the owner's address. It spools requests for the
+        // owner, so it keeps the heartbeat going.
         let renewed_at = memory
             .stood_in
             .as_ref()
-            .map_or(since, |(_, at, _)| since.max(*at));
+            .map_or(since, |own| since.max(own.written_at));
         if place.is_none() && deed.database.is_at(&self.addresses) && renewed_at.elapsed() >= ROUND
         {
             let beat = Uuid::new_v4();
-            memory.stood_in = Some((beat, Instant::now(), deed.clone()));
+            memory.stood_in = Some(OfflineHeartbeat {
+                beat,
+                written_at: Instant::now(),
+                replaced: deed.clone(),
+            });
             let _ = shelf
                 .write(&Deed {
                     beat,
@@ -240,15 +285,28 @@ impl Ownership {
                 .await;
             return Ok(());
         }
-        // One that looks for its database elsewhere must not spool for the gateways that run. Once they are gone,
-        // it may be their successor with a new `database.url`, and nobody else is left to spool.
+        // A gateway with another address must not spool while the owner's gateways are running. Once they have stopped
+        // it may, because it could be their successor with a new `database.url`.
         if !memory.has_met && !deed.database.is_at(&self.addresses) {
             if deed.has_left || since.elapsed() >= SILENCE {
                 self.standing.send_replace(OwnershipStatus::Unknown(None));
-            } else if is_renewed {
+            } else if observation.has_changed {
                 self.lose(memory, &described(&deed.database));
             }
         }
+
+        self.consider_takeover(shelf, memory, deed, since).await
+    }
+
+    /// Handles a record that names another database and has not changed `since`: takes over, waits, or reports the
+    /// store as foreign.
+    async fn consider_takeover(
+        &self,
+        shelf: &Shelf,
+        memory: &mut Memory,
+        deed: Deed,
+        since: Instant,
+    ) -> sqlx::Result<()> {
         let Some((here, is_behind)) = self.here(Some(&deed)).await? else {
             return Ok(());
         };
@@ -296,7 +354,7 @@ impl Ownership {
         Ok(())
     }
 
-    /// Asks the database what it is, and whether it lacks the mark of `deed`. Returns `None` while it may not be used.
+    /// Asks the database what it is, and whether it is behind the restore counter in `deed`. Returns `None` while it may not be used.
     async fn here(&self, deed: Option<&Deed>) -> sqlx::Result<Option<(Database, bool)>> {
         if self.continuity.place().is_none() {
             return Ok(None);
@@ -341,7 +399,7 @@ impl Ownership {
         self.write(shelf, memory, term, here).await
     }
 
-    /// What the former owner has taken from the store is missing here.
+    /// Records that this database lacks data that the previous owner has already drained from the store.
     async fn note_behind(&self) -> sqlx::Result<()> {
         let (process, _) = self.continuity.mark();
         polled(query(&self.pool, async |conn| {
@@ -418,7 +476,7 @@ impl Ownership {
         }
     }
 
-    /// Gives the store to this database, on a person's word.
+    /// Gives the store to this database, at an operator's request.
     pub async fn take_over(&self) -> Result<(), NotTaken> {
         let mut memory = self.memory.lock().await;
         let shelf = memory.shelf.clone().ok_or(sqlx::Error::PoolTimedOut)?;
@@ -459,7 +517,7 @@ fn described(owner: &Database) -> String {
     )
 }
 
-/// Why it could not be settled whose a store is.
+/// Why the owner of a store could not be checked or changed.
 #[derive(Debug, thiserror::Error)]
 pub enum NotTaken {
     #[error(transparent)]

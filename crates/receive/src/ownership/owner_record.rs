@@ -1,7 +1,8 @@
-//! The *deed* of a store names the database that it belongs to. This file decides what follows from one. It does no I/O.
+//! Defines the record that names the database to which an intake log or archive belongs, and decides whether another
+//! database may take over. This module does no I/O.
 //!
-//! Only the running gateways tell an original from its copy. The rule needs no conditional writes, which some stores
-//! lack.
+//! A database after a failover looks just like a copy made for a drill. The only difference is whether the original's
+//! gateways are still running and renewing the record. The rule needs no conditional writes, which some stores lack.
 
 use std::time::Duration;
 
@@ -17,8 +18,9 @@ pub(super) struct Deed {
     /// Grows whenever the store passes to another place, so that a late write of the former owner is known as one.
     pub(super) term: u64,
     pub(super) database: Database,
-    /// A process of that database, and its mark there.
+    /// A process of that database, and its restore counter there.
     pub(super) process: Uuid,
+    #[serde(rename = "mark")]
     pub(super) mark: i64,
     /// Differs in every write, so that a reader sees that the owner's gateways run, also while their database is away.
     pub(super) beat: Uuid,
@@ -26,7 +28,7 @@ pub(super) struct Deed {
     pub(super) has_left: bool,
 }
 
-/// What a database is known by.
+/// The identity of a database.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Database {
     pub(super) place: Whereabouts,
@@ -66,7 +68,7 @@ impl Database {
                 .is_some_and(|(now, then)| now > then)
     }
 
-    /// Whether this is `other`, or stands in its stead after a restart or a failover.
+    /// Whether this is `other`, or has replaced it after a restart or a failover.
     pub(super) fn continues(&self, other: &Self) -> bool {
         self.place == other.place || self.is_of_cluster(other) && self.is_at(&other.addresses)
     }
@@ -77,7 +79,7 @@ impl Database {
 pub(super) struct Evidence<'a> {
     /// The deed under which this process last owned the store.
     pub(super) held: Option<&'a Deed>,
-    /// Whether this database lacks the deed's mark.
+    /// Whether this database is behind the record's restore counter.
     pub(super) is_behind: bool,
     /// How much longer the deed must stay as it is, before its gateways count as gone.
     pub(super) silence_left: Duration,
@@ -93,7 +95,7 @@ pub(super) enum Verdict {
     Succeed,
     /// It may have. That depends on whether gateways go on renewing the deed.
     Wait,
-    /// It may be a copy, and only a person can tell.
+    /// It may be a copy, and only an operator can decide.
     Ask,
 }
 
@@ -119,12 +121,15 @@ pub(super) fn judge(deed: &Deed, here: &Database, evidence: Evidence<'_>) -> Ver
     let is_at_address = here.is_at(&owner.addresses);
     // A copy in another network has the same address, and a standby may be promoted for a drill.
     let may_be_successor = is_at_address || lacks_nothing && here.was_promoted_from(owner);
-    match may_be_successor {
-        true if is_at_address && lacks_nothing && deed.has_left || silence_left.is_zero() => {
-            Verdict::Succeed
-        }
-        true => Verdict::Wait,
-        false => Verdict::Ask,
+    if !may_be_successor {
+        return Verdict::Ask;
+    }
+
+    let is_clean_restart = is_at_address && lacks_nothing && deed.has_left;
+    if is_clean_restart || silence_left.is_zero() {
+        Verdict::Succeed
+    } else {
+        Verdict::Wait
     }
 }
 

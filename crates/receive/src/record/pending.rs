@@ -1,4 +1,4 @@
-//! A request on its way to the database, and what its sender is told.
+//! Defines a request that is waiting to be recorded, and the results that it can get.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -87,46 +87,46 @@ impl Sources {
 }
 
 impl SourceTable {
+    /// Builds the table for a new configuration. Unchanged sources and templates are reused.
     fn followed_by(&self, config: &Settings, is_changed: impl Fn(&str) -> bool) -> Self {
-        let mut providers = self.providers.clone();
-        providers.extend(
-            config
-                .sources
-                .values()
-                .map(|source| (source.name.to_string(), source.provider)),
-        );
-        let enabled = || config.sources.values().filter(|source| source.enabled);
-        let templates = enabled().filter(|source| source.template).map(|template| {
-            let name = template.name.to_string();
-            let kept = self
-                .templates
-                .get(&name)
-                .filter(|_| !is_changed(&name))
-                .cloned();
-            (
-                name,
-                kept.unwrap_or_else(|| Arc::new(Declared::new(template, config))),
-            )
-        });
-        let sources = enabled().filter(|source| !source.template).map(|source| {
-            let name = source.name.to_string();
-            let before = self.sources.get(&name);
-            let next = match before {
-                Some(before) if !is_changed(&name) => Arc::clone(before),
-                _ => Arc::new(Source::new(source, config)),
-            };
-            if let Some(before) = before
-                .filter(|before| !Arc::ptr_eq(before, &next) && next.provider.offers_secrets())
-            {
-                next.secrets.pair(before.secrets.now().paired());
-            }
-            (name, next)
-        });
-        Self {
-            sources: sources.collect(),
-            templates: templates.collect(),
-            providers,
+        let mut next = Self {
+            providers: self.providers.clone(),
             index: Index::new(config).into(),
+            ..Self::default()
+        };
+
+        for settings in config.sources.values() {
+            let name = settings.name.to_string();
+            next.providers.insert(name.clone(), settings.provider);
+            if !settings.enabled {
+                continue;
+            }
+
+            if settings.template {
+                let template = match self.templates.get(&name) {
+                    Some(previous) if !is_changed(&name) => Arc::clone(previous),
+                    _ => Arc::new(Declared::new(settings, config)),
+                };
+                next.templates.insert(name, template);
+                continue;
+            }
+
+            let source = match self.sources.get(&name) {
+                Some(previous) if !is_changed(&name) => Arc::clone(previous),
+                previous => {
+                    let source = Source::new(settings, config);
+                    // Paired secrets are not in the configuration, so carry them over.
+                    if let Some(previous) = previous
+                        && source.provider.offers_secrets()
+                    {
+                        source.secrets.pair(previous.secrets.now().paired());
+                    }
+                    Arc::new(source)
+                }
+            };
+            next.sources.insert(name, source);
         }
+
+        next
     }
 }

@@ -1,4 +1,5 @@
-//! A source as requests meet it: its provider, secrets, limits and responses, made ready from the configuration.
+//! Defines `Source`, the runtime form of a configured source or customer endpoint: its provider, secrets, rate limiters
+//! and responses.
 
 use std::ops::Deref;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! The lock by which gateways take turns to empty the intake log in a bucket, and the table `intake_recorded`, by which
-//! they tell each other how far they have come.
+//! Coordinates the gateways that drain the intake log in a bucket. An advisory lock lets one of them work at a time,
+//! and the table `intake_recorded` lists the objects that are already recorded.
 
 use std::time::Duration;
 

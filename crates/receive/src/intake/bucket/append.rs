@@ -21,10 +21,12 @@ use crate::record::pending::NotDurable;
 /// The shortest time between two rounds of writes. A fast bucket would otherwise get an object for each request, and a
 /// long outage would leave too many to list.
 const PACE: Duration = Duration::from_millis(100);
-/// The same once this many objects wait. Each has to be read before direct writes resume.
-const BACKLOG_PACE: (Duration, usize) = (Duration::from_millis(250), 64);
+/// The interval once [`BACKLOG_OBJECTS`] objects are waiting. Each has to be read before direct writes resume.
+const BACKLOG_WRITE_INTERVAL: Duration = Duration::from_millis(250);
+const BACKLOG_OBJECTS: usize = 64;
 /// The maximum number of entries, and of bytes, in an object. A larger entry has an object to itself.
-const OBJECT: (usize, usize) = (256, 1 << 20);
+const MAX_OBJECT_ENTRIES: usize = 256;
+const MAX_OBJECT_BYTES: usize = 1 << 20;
 /// How long a write may go unanswered before it is sent again.
 const SECOND_TRY: Duration = Duration::from_secs(1);
 
@@ -95,7 +97,10 @@ async fn run(
         // The time is read after the requests began and before their object exists. The order rules need both.
         let time = clock.now();
         while !batch.is_empty() {
-            let count = fitting(batch.iter().map(|((entry, ..), _)| entry), OBJECT);
+            let count = fitting(
+                batch.iter().map(|((entry, ..), _)| entry),
+                (MAX_OBJECT_ENTRIES, MAX_OBJECT_BYTES),
+            );
             counter = counter.wrapping_add(1);
             let name = Name::new(time, gateway, counter, count as u16);
             writes.spawn(write(
@@ -105,8 +110,13 @@ async fn run(
                 timeout,
             ));
         }
-        let is_backlog = log.look(|known| known.sight.count()) >= BACKLOG_PACE.1;
-        tokio::time::sleep(if is_backlog { BACKLOG_PACE.0 } else { PACE }).await;
+        let is_backlog = log.look(|known| known.sight.count()) >= BACKLOG_OBJECTS;
+        tokio::time::sleep(if is_backlog {
+            BACKLOG_WRITE_INTERVAL
+        } else {
+            PACE
+        })
+        .await;
         while writes.try_join_next().is_some() {}
     }
     while writes.join_next().await.is_some() {}
@@ -145,6 +155,6 @@ async fn put(store: &Store, place: &str, object: Bytes, timeout: Duration) -> Re
     };
     tokio::select! {
         first = store.put(place, object.clone(), timeout) => first,
-        Ok(()) = second, if object.len() <= OBJECT.1 => Ok(()),
+        Ok(()) = second, if object.len() <= MAX_OBJECT_BYTES => Ok(()),
     }
 }

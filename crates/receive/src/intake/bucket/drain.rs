@@ -27,7 +27,8 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// A turn takes no further objects after this time.
 const TURN: Duration = Duration::from_secs(1);
 /// How often a gateway asks how far another has come, and about how many objects.
-const FOLLOWING: (Duration, usize) = (Duration::from_millis(50), 1000);
+const PROGRESS_POLL_INTERVAL: Duration = Duration::from_millis(50);
+const MAX_POLLED_OBJECTS: usize = 1000;
 /// How long a gateway can keep the others from draining, if it freezes or loses its network during its turn.
 const LONGEST_TURN: Duration = Duration::from_secs(3);
 /// The time limit for taking or returning the lock.
@@ -97,7 +98,7 @@ impl Drain {
                 std::mem::replace(&mut is_failing, matches!(turn, Err(Halt::Bucket(_))));
             match turn {
                 Ok(Turn::Taken) => self.log.wake_lister.notify_one(),
-                Ok(Turn::OfAnother) => tokio::time::sleep(FOLLOWING.0).await,
+                Ok(Turn::OfAnother) => tokio::time::sleep(PROGRESS_POLL_INTERVAL).await,
                 Ok(Turn::NothingDue) => self.log.wake_drain.notified().await,
                 Err(Halt::Database) => self.log.set_database_away(true),
                 Err(Halt::Bucket(error)) if !was_failing => {
@@ -114,7 +115,7 @@ impl Drain {
             known
                 .sight
                 .due()
-                .take(FOLLOWING.1)
+                .take(MAX_POLLED_OBJECTS)
                 .map(|(name, _)| name)
                 .collect()
         });

@@ -1,5 +1,5 @@
-//! Tries the bucket regularly. While the database is well nothing else writes there, so a changed policy or a full store
-//! would show only in the next outage.
+//! Checks periodically that the intake log's bucket is usable. Nothing else writes to it while the database is healthy,
+//! so a changed policy or a full bucket would otherwise be noticed only during the next outage.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! Looks at the bucket log for operators. It needs neither the database nor the role `ingest`, so every process has one.
+//! Lists the bucket log periodically, for the operator API and the metrics. This needs neither the database nor the
+//! role `ingest`, so every process does it.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Lists the waiting objects again and again, so that frequent requests find a fresh listing and need not wait for one.
+//! Polls the bucket for objects that are waiting to be recorded. A request with ordered handlers needs a recent listing
+//! before it may go directly to the database (see `order.rs`), so polling is faster while such requests arrive.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

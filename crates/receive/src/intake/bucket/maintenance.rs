@@ -1,5 +1,5 @@
-//! Looks after the bucket in the background: moves foreign objects out of the way, and gives what was set aside another
-//! try.
+//! Cleans up the bucket log in the background. It moves objects that hookgate did not write out of `waiting/`, and
+//! retries the objects that were set aside because they could not be recorded.
 //!
 //! What one gateway can't record, another may. So each process tries every such object once. It records the object
 //! from where it lies: one that was moved back could be deleted by the gateway that is still setting it aside.

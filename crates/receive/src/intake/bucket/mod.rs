@@ -1,10 +1,11 @@
-//! Keeps the intake log in a bucket that all gateways share. This file chooses between the database and the bucket.
+//! Implements the intake log in an S3 bucket that all gateways share. This file decides whether a request is written
+//! directly to the database, to the bucket, or to both.
 //!
-//! The log has no owner, so a gateway counts nothing itself: listings tell what waits (`lister.rs`), and `order.rs`
-//! draws the conclusions. `append.rs` writes objects, `drain.rs` records them, `sweeper.rs` deletes them, `health_check.rs`
-//! tries the bucket, and `maintenance.rs` does the rest.
+//! Any gateway may add or remove objects, so a gateway learns the log's contents by listing the bucket (`lister.rs`).
+//! From the listings, `order.rs` decides whether a direct write could overtake a request in the log. `append.rs` writes
+//! objects, `drain.rs` records them in the database, and `sweeper.rs` deletes them.
 //!
-//! A write that is given up may still take effect, in the database or in the bucket. So a request can end up in both,
+//! A write that timed out may still take effect, in the database or in the bucket. So a request can end up in both,
 //! which is harmless because recording is idempotent.
 
 mod append;
@@ -59,7 +60,7 @@ const CONFIRMATION: Duration = Duration::from_secs(1);
 /// The same, from the request's beginning, for one that first waited for its turn. The append and the wait after it
 /// must still fit into three seconds.
 const LATEST_CONFIRMATION: Duration = Duration::from_millis(1500);
-/// What the database gets in any case. With less, a request that waited long would add an object to the log after all.
+/// The minimum time for a direct write. With less, a request that waited long would add an object to the log after all.
 const SHORTEST_CONFIRMATION: Duration = Duration::from_millis(500);
 /// If the bucket is still silent this long after a request began, the database is tried too.
 const LATEST_APPEND: Duration = Duration::from_secs(2);
@@ -68,7 +69,7 @@ const EXAMINATION: Duration = Duration::from_secs(5);
 
 type AppendResult = Result<Recorded, NotDurable>;
 
-/// The requests' end of the bucket log.
+/// The part of the bucket log that requests use.
 #[derive(Debug)]
 pub(super) struct BucketSpool {
     pub(super) log: Arc<BucketLog>,
@@ -79,7 +80,7 @@ pub(super) struct BucketSpool {
     _end: DropGuard,
 }
 
-/// A request on its way.
+/// A request that may have to be appended to the log.
 struct Request {
     /// A copy for the log.
     arrival: Box<Arrival>,
@@ -197,6 +198,7 @@ impl BucketSpool {
             );
         }
         let kept = (!answer).then(|| (arrival.clone(), Arc::clone(&memory)));
+        // The direct write starts only when this future is first polled.
         let mut direct = pin!(async {
             // Counted beforehand, because the write may commit even if nobody waits for its outcome.
             if order && way != Way::Direct {
@@ -226,7 +228,7 @@ impl BucketSpool {
                 Some(why) => (why, Direct::Failed),
                 None => return outcome,
             },
-            // The database had less than its time. Taking it for away would refill the log just as it runs empty.
+            // The timeout was shortened, so it does not indicate an outage. Assuming one would refill the log.
             Err(_) if latest < due => (SpoolReason::Order, Direct::Unconfirmed),
             Err(_) => (SpoolReason::Away, Direct::Unconfirmed),
         };
@@ -253,7 +255,8 @@ impl BucketSpool {
         } = request;
         arrival.answered_at(self.writer.clock.reserve(arrival.events()) + order::MARGIN);
         let mut append = pin!(self.appender.append(arrival.to_plain_entry(), memory));
-        let alone = match state {
+        // First wait for the append alone. `None` means that it must now race with the direct write.
+        let append_result = match state {
             Direct::NotBegun if !is_large => {
                 match timeout_at(began + LATEST_APPEND, &mut append).await {
                     // A bucket that is merely slow is no reason to pass the requests in it.
@@ -266,7 +269,7 @@ impl BucketSpool {
             Direct::NotBegun | Direct::Failed => Some((&mut append).await),
             Direct::Unconfirmed => None,
         };
-        let stored = match (alone, state) {
+        let stored = match (append_result, state) {
             (Some(Ok(stored)), _) => stored,
             (Some(Err(why)), Direct::Failed) => return Err(why),
             // The log is full, so a direct write would certainly pass earlier requests.

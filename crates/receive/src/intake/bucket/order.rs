@@ -71,7 +71,7 @@ impl View {
         self.mute_from.is_some_and(|from| from <= began + CHECK)
     }
 
-    /// Rule 2: the way of a request that began at `began`. The error says that it must wait, and when to ask again if
+    /// Rule 2: the route of a request that began at `began`. The error says that it must wait, and when to ask again if
     /// the view does not change before.
     pub(super) fn way(&self, began: Instant, now: Instant) -> Result<Way, Instant> {
         if self.cleared.is_some_and(|listing| listing + MARGIN > began) {

@@ -1,4 +1,5 @@
-//! Reads the objects that are due ahead of the drain, so that the bucket's time for one does not add to that for the next.
+//! Downloads the next objects of the bucket log concurrently and passes them to the drain in order, so that draining
+//! does not wait for one round trip per object.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -14,7 +15,8 @@ use super::state::BucketLog;
 use super::store::{Fault, Fetched};
 
 /// The maximum number of objects, and of bytes, that are read ahead. A larger object is read alone.
-const AHEAD: (usize, u64) = (64, 8 << 20);
+const MAX_OBJECTS: usize = 64;
+const MAX_BYTES: u64 = 8 << 20;
 
 type FetchResult = Result<Fetched, Fault>;
 
@@ -77,14 +79,14 @@ impl Fetches {
                 .sight
                 .due()
                 .skip_while(|(name, _)| Some(*name) <= after)
-                .take(AHEAD.0)
+                .take(MAX_OBJECTS)
                 .collect()
         });
         let mut earlier = std::mem::take(&mut self.started);
         let mut bytes = 0;
         for (name, size) in due {
             bytes += size;
-            if bytes > AHEAD.1 && !self.started.is_empty() {
+            if bytes > MAX_BYTES && !self.started.is_empty() {
                 break;
             }
             let read = earlier.remove(&name).unwrap_or_else(|| {

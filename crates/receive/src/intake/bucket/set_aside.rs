@@ -1,4 +1,5 @@
-//! Reads, retries and deletes what the bucket log has set aside, and seals the log's objects under a new key.
+//! Lets operators inspect, retry and delete the objects of the bucket log that were set aside because they could not be
+//! recorded. Also re-encrypts the log after a key rotation.
 
 use chrono::{DateTime, Utc};
 use hookgate_base::sealing::DataKeys;

@@ -1,4 +1,5 @@
-//! Settles the entries of opened objects: each is recorded, or set aside in an object of its own.
+//! Records the entries of downloaded log objects in the database, in order. An entry that can never be recorded is
+//! copied to `aside/`, so that it does not block the log. An entry is *settled* once either has happened.
 
 use std::sync::Arc;
 

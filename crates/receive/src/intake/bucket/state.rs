@@ -1,4 +1,5 @@
-//! Holds what a gateway's requests and tasks share of the bucket log. While all is well, a request takes no lock here.
+//! Holds one gateway's view of the bucket log, which its requests and background tasks share: the waiting objects, the
+//! space in use, and recent errors. In normal operation, a request takes no lock here.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -25,7 +26,7 @@ pub(in crate::intake) struct BucketLog {
     /// `intake.size`.
     pub(super) limit: u64,
     known: Mutex<Known>,
-    /// A copy of the sight's view.
+    /// A copy of `Sight::view`, which requests read without a lock.
     view: ArcSwap<View>,
     view_changed: Notify,
     database_away: AtomicBool,
@@ -127,7 +128,7 @@ impl BucketLog {
         result
     }
 
-    /// The way of a request that began at `began`, of a source with ordered handlers.
+    /// Decides where a request with ordered handlers is written. May wait for a listing or for earlier requests.
     pub(super) async fn way(&self, began: Instant) -> Way {
         // Writing only once keeps the flag in every core's cache.
         if !self.listing_wanted.load(Ordering::Relaxed) {

@@ -1,4 +1,5 @@
-//! Deletes the objects that are recorded. Nothing waits for that: gateways tell each other through the database.
+//! Deletes objects from the bucket log after they are recorded. No request waits for this, because gateways learn from
+//! the database which objects are recorded.
 //!
 //! On a slow bucket, a delete and a further listing would take longer than a request waits. Each request would then add
 //! an object, and the traffic would never return to the database.

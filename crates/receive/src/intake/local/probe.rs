@@ -1,4 +1,4 @@
-//! Tries the disk of a local log.
+//! Checks that the local intake log's file still exists, and that its disk is writable and has free space.
 
 use std::fs::{self, File};
 use std::io::{self, Write};

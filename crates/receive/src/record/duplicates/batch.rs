@@ -1,4 +1,4 @@
-//! Handles many duplicates in one transaction.
+//! Records many duplicates in one transaction, and requeues the dead jobs of the events that they repeat.
 //!
 //! A provider can ask for another attempt only by a resend. But an agent may repeat a command by accident, several
 //! times a second, so a repeated command requeues nothing.

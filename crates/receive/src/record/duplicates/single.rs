@@ -150,21 +150,9 @@ async fn transact(conn: &mut PgConnection, parts: &Parts<'_>) -> sqlx::Result<Re
         return Ok(RequestOutcome::Expired);
     }
     let mut found = known.own(parts.arrival);
-    let mut copied: Vec<_> = known.copies.iter().map(|receipt| receipt.id()).collect();
-    let mut conflicts = Vec::new();
-    for (event, receipt) in known.conflicts {
-        let stored = if parts.runs_conflicts() {
-            receipts::find_conflict(&mut tx, event).await?
-        } else {
-            None
-        };
-        match stored {
-            Some(id) if id.0 != event.delivery => copied.push(id),
-            _ => conflicts.push((event, receipt)),
-        }
-    }
-    copied.sort_unstable();
-    copied.dedup();
+    let Classified { copied, conflicts } = classify(&mut tx, known, parts).await?;
+
+    // A late conflict may reveal that a later request was wrongly treated as a duplicate (see `late.rs`).
     let mut by_id = Vec::new();
     for of_id in conflicts.chunk_by(|(one, _), (next, _)| one.key == next.key) {
         let Parts {
@@ -222,7 +210,41 @@ async fn transact(conn: &mut PgConnection, parts: &Parts<'_>) -> sqlx::Result<Re
     Ok(RequestOutcome::Recorded { recorded, is_due })
 }
 
-/// Gives a turn to each event whose body has returned. `events` must be sorted by key, and then by index.
+/// The known events of a request.
+struct Classified<'a> {
+    /// The stored events that the request duplicates, in lock order.
+    copied: Vec<EventId>,
+    /// Each event that has a different body, with the receipt that it conflicts with.
+    conflicts: Vec<(&'a NewReceipt, &'a Receipt)>,
+}
+
+/// Separates duplicates from conflicts. If the source runs conflicts, then a conflicting body that was received before
+/// is a duplicate of that earlier conflict.
+async fn classify<'a>(
+    tx: &mut PgConnection,
+    known: Known<'a>,
+    parts: &Parts<'_>,
+) -> sqlx::Result<Classified<'a>> {
+    let mut copied: Vec<_> = known.copies.iter().map(|receipt| receipt.id()).collect();
+    let mut conflicts = Vec::new();
+    for (event, receipt) in known.conflicts {
+        let stored = if parts.runs_conflicts() {
+            receipts::find_conflict(&mut *tx, event).await?
+        } else {
+            None
+        };
+        match stored {
+            Some(id) if id.0 != event.delivery => copied.push(id),
+            _ => conflicts.push((event, receipt)),
+        }
+    }
+    copied.sort_unstable();
+    copied.dedup();
+    Ok(Classified { copied, conflicts })
+}
+
+/// Marks each event in which an object returns to an earlier state, so that it counts as a new event (see
+/// `recurring.rs`). `events` must be sorted by key, and then by index.
 async fn mark_returns(
     tx: &mut PgConnection,
     arrival: &Arrival,

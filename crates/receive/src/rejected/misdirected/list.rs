@@ -25,6 +25,7 @@ const EVERY: Duration = Duration::from_secs(2);
 
 /// A path that matches no source, but received requests that look like webhooks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "StrayPath")]
 pub struct StrayPath {
     /// The path without its query, and with `***` for each part that may be a secret.
     pub path: String,

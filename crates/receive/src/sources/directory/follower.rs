@@ -1,4 +1,5 @@
-//! Reads the changes of endpoints into the directory: regularly, and sooner when a request waits for them.
+//! Polls the database for changes to customer endpoints, and applies them to the directory. It polls sooner when a
+//! request is waiting for an unknown endpoint.
 //!
 //! One task reads, however many requests wait, so unknown names can't load the database.
 
