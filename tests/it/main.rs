@@ -36,6 +36,7 @@ mod service;
 mod several_gateways;
 mod smoke;
 mod starting;
+mod task_restart;
 mod traces;
 
 use hookgate_test_support as support;
