@@ -326,7 +326,7 @@ impl Builder {
 }
 
 /// Whether a process with these settings puts requests into an intake log.
-fn buffers(config: &Settings) -> bool {
+fn has_intake_log(config: &Settings) -> bool {
     config.intake.has_log() && config.server.roles.contains(&ProcessRole::Ingest)
 }
 

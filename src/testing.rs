@@ -248,7 +248,7 @@ pub struct Answer {
 }
 
 impl Message {
-    fn of(message: outbox::Message) -> Self {
+    fn from_outbox(message: outbox::Message) -> Self {
         let payload = serde_json::from_str(&message.payload).unwrap_or_default();
         Self {
             topic: message.topic,
@@ -300,7 +300,7 @@ pub async fn run_and_inspect<T>(
     let idempotency_key = cx.idempotency_key().to_owned();
     let (outcome, error) = match ended {
         Ok(Ok(())) => (Outcome::Ok, None),
-        Ok(Err(error)) => (Outcome::of(&error.outcome()), Some(error.describe())),
+        Ok(Err(error)) => (Outcome::from_job(&error.outcome()), Some(error.describe())),
         Err(_) => (
             Outcome::Timeout,
             Some(format!("timed out after {:?}", handler.timeout())),
@@ -340,7 +340,11 @@ pub async fn run_and_inspect<T>(
         report.error = Some("the handler ended the transaction that was lent to it".to_owned());
     }
     rehearsal.end(report.outcome == Outcome::Ok);
-    report.messages = rehearsal.messages().into_iter().map(Message::of).collect();
+    report.messages = rehearsal
+        .messages()
+        .into_iter()
+        .map(Message::from_outbox)
+        .collect();
     let seen = inspect(&mut transaction).await;
     transaction.rollback().await?;
     Ok((report, seen))

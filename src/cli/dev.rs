@@ -70,7 +70,7 @@ pub(super) async fn run(
         return demo::run(invocation, args.exit, args.database.as_deref()).await;
     }
     // Before the first load, so that a file which is saved during the start is noticed.
-    let watched = Watched::of(invocation);
+    let watched = Watched::new(invocation);
     let reader = invocation
         .rereader(Mode::Dev)
         .with_overrides(overrides(invocation, args.port)?);

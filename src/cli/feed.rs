@@ -108,7 +108,7 @@ impl Feed {
     }
 
     /// Follows only the deliveries that are recorded late, from `start` on.
-    pub(super) fn of_late(filters: Vec<(&'static str, String)>, start: DateTime<Utc>) -> Self {
+    pub(super) fn late_only(filters: Vec<(&'static str, String)>, start: DateTime<Utc>) -> Self {
         Self {
             only_late: true,
             ..Self::new(filters, Start::At(start))

@@ -13,7 +13,7 @@ use reqwest::Url;
 use serde_json::{Value, json};
 
 /// A gateway answers within a second, even if its database does not.
-const TIME_LIMIT: Duration = Duration::from_millis(2500);
+const TIMEOUT: Duration = Duration::from_millis(2500);
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -33,7 +33,7 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
     } else {
         ("/readyz", "ready")
     };
-    let asked = async { ask(&listeners(&Settings::server_of(&invocation.options)?), path).await };
+    let asked = async { fetch(&listeners(&Settings::server_of(&invocation.options)?), path).await };
     let verdict = asked.await;
     invocation.screen.value(&json!({ "ok": verdict.is_ok() }));
     verdict?;
@@ -63,15 +63,15 @@ fn listeners(server: &ServerSettings) -> Vec<Url> {
         .collect()
 }
 
-async fn ask(listeners: &[Url], path: &str) -> Result<(), Failure> {
+async fn fetch(listeners: &[Url], path: &str) -> Result<(), Failure> {
     // The certificate is for the public name, not for loopback. The request holds no secret.
     let dialer = Dialer::without_certificate_check();
     for listener in listeners {
         let mut url = listener.clone();
         url.set_path(path);
-        let http = caller(&url, Limits::within(TIME_LIMIT), &dialer)?;
+        let http = caller(&url, Limits::within(TIMEOUT), &dialer)?;
         match async { http.call(request(Method::GET, &url).body(())?).await }.await {
-            Ok(response) => return judge(&url, &response),
+            Ok(response) => return evaluate(&url, &response),
             Err(error) if error.is_connect() => {}
             Err(error) => {
                 let cause = with_causes(&error);
@@ -98,7 +98,7 @@ async fn ask(listeners: &[Url], path: &str) -> Result<(), Failure> {
     ))
 }
 
-fn judge(url: &Url, response: &Response<Bytes>) -> Result<(), Failure> {
+fn evaluate(url: &Url, response: &Response<Bytes>) -> Result<(), Failure> {
     let status = response.status();
     let answer: Value = serde_json::from_slice(response.body()).unwrap_or_default();
     if status.is_success() && (answer["ready"] == true || answer["status"] == "ok") {

@@ -23,8 +23,8 @@ use tokio::time::Instant;
 const TOKEN: &str = "HOOKGATE_MCP_TOKEN";
 const VERSION: &str = "io.modelcontextprotocol/protocolVersion";
 /// For how long a message is sent again while the gateway can't be reached.
-const PATIENCE: Duration = Duration::from_secs(20);
-const PAUSES: Backoff = Backoff::doubling(Duration::from_millis(100), Duration::from_secs(2));
+const RETRY_PERIOD: Duration = Duration::from_secs(20);
+const RETRY_DELAYS: Backoff = Backoff::doubling(Duration::from_millis(100), Duration::from_secs(2));
 const TIME_LIMIT: Duration = Duration::from_secs(120);
 
 #[derive(Debug, clap::Args)]
@@ -187,7 +187,7 @@ impl Gateway {
                 headers.insert(header, value);
             }
         }
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + RETRY_PERIOD;
         let mut pauses = 0;
         let why = loop {
             let why = match self.post(headers.clone(), line.clone()).await {
@@ -203,7 +203,7 @@ impl Gateway {
                 Ok((status, None)) => break refusal(status),
                 Err(error) => with_causes(&error),
             };
-            let pause = PAUSES.delay(pauses);
+            let pause = RETRY_DELAYS.delay(pauses);
             if Instant::now() + pause > end {
                 break format!(
                     "the gateway can't be reached ({why}). A call may have been accepted all the same: call again later \

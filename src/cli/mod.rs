@@ -252,17 +252,19 @@ fn parse(
 ) -> Result<(Cli, ArgMatches), clap::Error> {
     let mut args: Vec<OsString> = args.into_iter().collect();
     let mut program = help::as_asked(definition(), &mut args).version(version);
-    let (matches, as_subcommand) = match spellings::readings(&program, &args) {
+    let (matches, as_subcommand) = match spellings::interpretations(&program, &args) {
         None => (program.try_get_matches_from(args)?, None),
-        Some(readings) => match program.try_get_matches_from_mut(readings.as_subcommand) {
-            Err(error) if error.use_stderr() => {
-                match program.try_get_matches_from_mut(readings.as_name) {
-                    Ok(matches) => (matches, Some(error.to_string())),
-                    Err(_) => return Err(error),
+        Some(interpretations) => {
+            match program.try_get_matches_from_mut(interpretations.as_subcommand) {
+                Err(error) if error.use_stderr() => {
+                    match program.try_get_matches_from_mut(interpretations.as_name) {
+                        Ok(matches) => (matches, Some(error.to_string())),
+                        Err(_) => return Err(error),
+                    }
                 }
+                parsed => (parsed?, None),
             }
-            parsed => (parsed?, None),
-        },
+        }
     };
     Ok((
         Cli {

@@ -1,4 +1,4 @@
-//! Applies the files of `dev` when they are saved.
+//! Reloads `hookgate dev` when the user saves the configuration or a file that it names.
 //!
 //! It compares their content at intervals. Unlike the system's notifications, that works however an editor saves, and
 //! in a folder that is shared with a container.
@@ -30,7 +30,7 @@ pub(super) struct Watched {
 }
 
 impl Watched {
-    pub(super) fn of(invocation: &Invocation) -> Self {
+    pub(super) fn new(invocation: &Invocation) -> Self {
         Self::read(invocation.options.config_path(), invocation.env_file())
     }
 

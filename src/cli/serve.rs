@@ -67,7 +67,7 @@ pub(super) async fn run_until_signal(
         .refuse_contradictions()?;
     log(&config)?;
     // Install the signal handlers before the gateway starts, so that a signal during startup is not lost.
-    let manager = ServiceManager::of(invocation);
+    let manager = ServiceManager::new(invocation);
     let hangup = if manager.is_present() && !is_interactive() {
         OnHangup::Reload
     } else {
@@ -145,7 +145,7 @@ async fn follow_start(running: &Running, manager: &ServiceManager<'_>) -> crate:
         let Stage::Waiting(why) = running.startup().until(is_news).await else {
             break;
         };
-        manager.waiting(&why, running.buffers());
+        manager.waiting(&why, running.has_intake_log());
         told = Some(why);
     }
     if let Err(fault) = running.started().await {
@@ -162,7 +162,7 @@ async fn reload(running: &Running, hangups: Option<Signal>, manager: &ServiceMan
     };
     while hangups.recv().await.is_some() {
         // The refusal is logged. A gateway that is of no use yet must not say that it is ready again.
-        if !running.startup().is_complete() && !running.buffers() {
+        if !running.startup().is_complete() && !running.has_intake_log() {
             let _ = running.reload_if_harmless().await;
             continue;
         }

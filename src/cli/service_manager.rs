@@ -15,7 +15,7 @@ use hookgate_operations::terminal::Invocation;
 /// How long a notification may wait if the manager's socket is full.
 const TIME_LIMIT: Duration = Duration::from_secs(5);
 /// The most characters of an error in a status. systemd ignores a notification of more than 4,096 bytes.
-const LONGEST_ERROR: usize = 500;
+const MAX_ERROR_CHARS: usize = 500;
 
 /// The service manager that started this process and waits for its notifications, if there is one.
 pub(super) struct ServiceManager<'a> {
@@ -23,7 +23,7 @@ pub(super) struct ServiceManager<'a> {
 }
 
 impl<'a> ServiceManager<'a> {
-    pub(super) fn of(invocation: &'a Invocation) -> Self {
+    pub(super) fn new(invocation: &'a Invocation) -> Self {
         Self {
             socket: invocation
                 .variable("NOTIFY_SOCKET")
@@ -97,7 +97,7 @@ fn one_line(error: &str) -> String {
     error
         .replace(char::is_control, " ")
         .chars()
-        .take(LONGEST_ERROR)
+        .take(MAX_ERROR_CHARS)
         .collect()
 }
 

@@ -1,17 +1,21 @@
-//! `replay` and `repair` take an id or a source, and also have subcommands. This finds both readings of a word that may be either.
+//! Handles an ambiguous command line. `replay` and `repair` take an id or a source name, and also have subcommands, so
+//! the next word may be either. This module builds the arguments for both interpretations.
 
 use std::ffi::OsString;
 
 const AMBIGUOUS: [&str; 2] = ["replay", "repair"];
 
 /// Two ways to write a command line so that clap reads it in one way only.
-pub(super) struct Readings {
+pub(super) struct Interpretations {
     pub(super) as_subcommand: Vec<OsString>,
     pub(super) as_name: Vec<OsString>,
 }
 
 /// Returns `None` unless the command's first word, apart from options, is the name of one of its subcommands.
-pub(super) fn readings(program: &clap::Command, args: &[OsString]) -> Option<Readings> {
+pub(super) fn interpretations(
+    program: &clap::Command,
+    args: &[OsString],
+) -> Option<Interpretations> {
     let command_at = next_word(&[program], args, 1)?;
     let command = program
         .find_subcommand(&args[command_at])
@@ -24,7 +28,7 @@ pub(super) fn readings(program: &clap::Command, args: &[OsString]) -> Option<Rea
     let mut as_name = args.to_vec();
     let word = as_name.remove(word_at);
     as_name.extend(["--".into(), word]);
-    Some(Readings {
+    Some(Interpretations {
         as_subcommand,
         as_name,
     })

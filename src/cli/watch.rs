@@ -54,7 +54,7 @@ pub(super) async fn print_until_refused(
     begun: DateTime<Utc>,
     filters: Vec<(&'static str, String)>,
 ) -> Failure {
-    let mut late = Feed::of_late(filters.clone(), begun);
+    let mut late = Feed::late_only(filters.clone(), begun);
     let mut watch = Watch {
         begun,
         filters,

@@ -54,7 +54,7 @@ impl Program {
             Route::check_files(url)?;
         }
         remarks.extend(self.provided.variables.unused(&config.database));
-        refuse_file_as_folder(&config)?;
+        reject_file_as_folder(&config)?;
         for source in config
             .sources
             .values()
@@ -132,7 +132,7 @@ impl Program {
         }
         handlers.extend(config.pulls.iter().map(pull::configured));
         for handler in &mut handlers {
-            of_provider(handler, config, remarks);
+            adapt_to_providers(handler, config, remarks);
         }
         let mut names = BTreeSet::new();
         for handler in &handlers {
@@ -152,7 +152,7 @@ impl Program {
 /// Compares the handler's event patterns with the event types that its providers send. Warns about a pattern that
 /// matches no known type. If a provider splits a type into subtypes, such as `pull_request.opened`, the pattern
 /// `pull_request` is extended to match them too.
-fn of_provider(handler: &mut Handler, config: &Settings, remarks: &mut Vec<Problem>) {
+fn adapt_to_providers(handler: &mut Handler, config: &Settings, remarks: &mut Vec<Problem>) {
     // Skip an invalid pattern here, because the handler's validation reports it.
     let Ok(from) = sources_of(handler.sources()) else {
         return;
@@ -220,7 +220,7 @@ fn unhandled_tools<'a>(
 }
 
 /// Refuses a folder that the gateway would have to create, if a file is in its way.
-fn refuse_file_as_folder(config: &Settings) -> Result<(), Error> {
+fn reject_file_as_folder(config: &Settings) -> Result<(), Error> {
     let has_log =
         config.intake.log == IntakeLog::Local && config.server.roles.contains(&ProcessRole::Ingest);
     let folders = [

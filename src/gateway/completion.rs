@@ -1,7 +1,9 @@
-//! Completes a start: does the part that needs the database, and repeats it for as long as the database is away.
+//! Runs the part of a gateway's startup that needs the database: connects, checks or migrates the schema, creates
+//! partitions, loads the data keys and registers the configuration. The ports and the intake log are already open, so a
+//! gateway can accept webhooks while this retries during an outage.
 //!
-//! Every step may run twice, because an outage can end a try anywhere. A process whose database is replaced, or goes
-//! back in time, takes the same steps again. So it puts back whatever a start provides, with no list of its own.
+//! Afterwards it watches for a database that was replaced or restored from a backup, and then repeats the same steps (a
+//! rejoin). Every step must be safe to repeat, because an outage can interrupt it anywhere.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -26,26 +28,26 @@ use hookgate_store::sql::config::{configuration, registry};
 use hookgate_store::sql::system::restore_counters::Incarnation;
 use sqlx::PgPool;
 
-use super::parts::{ProcessState, forget_former_breakers};
+use super::parts::{ProcessState, delete_outdated_breakers};
 use super::reload::Reload;
 use crate::Error;
 
 /// The pause between two tries.
-const PAUSE: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// How long connections wait for the database's first answer. Then the listeners serve without it. With the
 /// bucket log's own wait, a request must still be acknowledged within three seconds.
-const SILENT: Duration = Duration::from_millis(1500);
+const FIRST_RESPONSE_WAIT: Duration = Duration::from_millis(1500);
 /// The most connections that wait for that answer at once.
-const MOST_TRIES: usize = 6;
+const MAX_PARALLEL_CONNECTS: usize = 6;
 /// How long connections wait for the later steps, and how often it is checked during them that the database is still there.
-const SLOW: Duration = Duration::from_secs(5);
+const SLOW_STEP: Duration = Duration::from_secs(5);
 /// The time between two log lines about the same wait.
-const REMINDER: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// How long buffered requests wait for other processes to register their handlers.
-const FOR_WORKERS: Duration = Duration::from_secs(10);
+const MAX_WAIT_FOR_WORKERS: Duration = Duration::from_secs(10);
 
-/// How often the process raises its mark. See [`database::Continuity`].
-const MARKING: Duration = Duration::from_secs(5);
+/// How often the process increments its restore counter. See [`database::Continuity`].
+const RESTORE_COUNTER_INTERVAL: Duration = Duration::from_secs(5);
 
 /// What a start has left to do when the roles are built.
 pub(super) struct Completion {
@@ -54,9 +56,17 @@ pub(super) struct Completion {
     pub(super) is_embedded: bool,
     /// Whether an outage is waited out. Otherwise it is an error like any other.
     pub(super) waits: bool,
-    pub(super) ingest: Option<(Arc<Writer>, Arc<Pairing>, Arc<Directory>)>,
+    pub(super) ingest: Option<IngestCaches>,
     /// Has the active configuration and the worker.
     pub(super) reload: Arc<Reload>,
+}
+
+/// The parts of the ingest role that must load their state from the database.
+#[derive(Clone)]
+pub(super) struct IngestCaches {
+    pub(super) writer: Arc<Writer>,
+    pub(super) pairing: Arc<Pairing>,
+    pub(super) directory: Arc<Directory>,
 }
 
 impl Completion {
@@ -64,28 +74,29 @@ impl Completion {
     /// start that waiting does not mend.
     pub(super) async fn run(self) -> Error {
         let ProcessState { pools, startup, .. } = &*self.process;
-        let mut is_again = false;
+        let mut is_rejoin = false;
         loop {
-            if let Err(error) = self.complete(is_again).await {
+            if let Err(error) = self.complete(is_rejoin).await {
                 return error;
             }
             startup.enter(Stage::Complete);
             tokio::select! {
                 () = pools.continuity.broken() => {}
-                () = self.keep_marking() => {}
+                () = self.advance_restore_counter() => {}
             }
+
             let why = "the database was replaced, or has gone back in time";
             startup.enter(Stage::Waiting(why.into()));
             pools.close_idle();
             tracing::error!(
                 "database.replaced: {why}; until keys and the file are put back, {}",
-                self.meanwhile()
+                self.effect_of_waiting()
             );
-            is_again = true;
+            is_rejoin = true;
         }
     }
 
-    async fn keep_marking(&self) {
+    async fn advance_restore_counter(&self) {
         let ProcessState {
             pools:
                 Pools {
@@ -97,7 +108,7 @@ impl Completion {
             ..
         } = &*self.process;
         loop {
-            tokio::time::sleep(MARKING).await;
+            tokio::time::sleep(RESTORE_COUNTER_INTERVAL).await;
             let rows = wake
                 .lookout
                 .along_or_on(operator, || continuity.raising())
@@ -106,15 +117,15 @@ impl Completion {
         }
     }
 
-    /// Returns when the database may be used. If this `is_again`, every fault is waited out: a restore passes through many,
+    /// Returns when the database may be used. If this `is_rejoin`, every fault is waited out: a restore passes through many,
     /// and the intake log must go on taking requests.
-    async fn complete(&self, is_again: bool) -> Result<(), Error> {
+    async fn complete(&self, is_rejoin: bool) -> Result<(), Error> {
         let began = Instant::now();
-        let mut told = None::<Instant>;
-        let mut last = String::new();
+        let mut logged_at = None::<Instant>;
+        let mut last_error = String::new();
         loop {
-            let tried = if is_again {
-                self.watched(self.rejoin()).await
+            let tried = if is_rejoin {
+                self.abort_on_outage(self.rejoin()).await
             } else {
                 self.try_once().await
             };
@@ -127,7 +138,7 @@ impl Completion {
                     return Ok(());
                 }
                 Ok(()) => return Ok(()),
-                Err(error) if is_again || self.waits && error.is_outage() => with_causes(&error),
+                Err(error) if is_rejoin || self.waits && error.is_outage() => with_causes(&error),
                 Err(error) => {
                     if self.has_waited() {
                         tracing::error!(
@@ -138,24 +149,26 @@ impl Completion {
                     return Err(error);
                 }
             };
+
             // What is left when a restore has ended may need a person.
-            if std::mem::replace(&mut last, outage.clone()) != outage && is_again {
-                told = None;
+            if std::mem::replace(&mut last_error, outage.clone()) != outage && is_rejoin {
+                logged_at = None;
             }
-            if told.is_none_or(|told| told.elapsed() >= REMINDER) {
+            if logged_at.is_none_or(|logged_at| logged_at.elapsed() >= LOG_INTERVAL) {
                 let error = outage.as_str();
                 let seconds = began.elapsed().as_secs();
-                match told.replace(Instant::now()) {
+                match logged_at.replace(Instant::now()) {
                     None => tracing::error!(
                         error,
                         "start.waiting: no database yet, so {}; retrying",
-                        self.meanwhile()
+                        self.effect_of_waiting()
                     ),
                     Some(_) => tracing::error!(error, seconds, "start.still_waiting"),
                 }
             }
+
             self.process.startup.enter(Stage::Waiting(outage.into()));
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 
@@ -163,9 +176,11 @@ impl Completion {
         self.process.startup.has_waited()
     }
 
-    fn meanwhile(&self) -> &'static str {
+    fn effect_of_waiting(&self) -> &'static str {
         match &self.ingest {
-            Some(_) if super::buffers(&self.process.config) => "requests go to the intake log",
+            Some(_) if super::has_intake_log(&self.process.config) => {
+                "requests go to the intake log"
+            }
             Some(_) => "requests get 503",
             None => "this process is not ready",
         }
@@ -173,40 +188,51 @@ impl Completion {
 
     async fn try_once(&self) -> Result<(), Error> {
         let ProcessState { config, pools, .. } = &*self.process;
-        self.holding_for(SILENT, "the database does not answer", self.reach())
-            .await?;
-        if self.is_embedded || self.watched(self.must_migrate()).await? {
+        self.open_listeners_if_slow(
+            FIRST_RESPONSE_WAIT,
+            "the database does not answer",
+            self.connect(),
+        )
+        .await?;
+
+        if self.is_embedded || self.abort_on_outage(self.must_migrate()).await? {
             let migrating = database::migrate(&pools.operator);
             // Without a log, a request that waits for the migration has a better chance than one that gets 503.
-            match super::buffers(config) {
+            match super::has_intake_log(config) {
                 true => {
-                    self.holding_for(SLOW, "the schema is being migrated", migrating)
-                        .await?
+                    self.open_listeners_if_slow(
+                        SLOW_STEP,
+                        "the schema is being migrated",
+                        migrating,
+                    )
+                    .await?
                 }
                 false => migrating.await?,
             }
         }
+
         // If this fails, so does the next step, with a better message.
         let _ = database::polled(hookgate_operations::alerts::resolve_interrupted(pools)).await;
-        self.watched(self.join()).await
+        self.abort_on_outage(self.join()).await
     }
 
     /// Connects, and returns the first answer. A silent host holds a connection until `connect_timeout`, while another may
     /// have become the primary. So further connections are opened beside it.
-    async fn reach(&self) -> Result<(), Error> {
+    async fn connect(&self) -> Result<(), Error> {
         let mut tries = FuturesUnordered::new();
         loop {
-            if tries.len() < MOST_TRIES {
+            if tries.len() < MAX_PARALLEL_CONNECTS {
                 tries.push(self.route.reach(&self.process.config.database));
             }
-            if let Ok(Some(reached)) = tokio::time::timeout(SILENT, tries.next()).await {
+            if let Ok(Some(reached)) = tokio::time::timeout(FIRST_RESPONSE_WAIT, tries.next()).await
+            {
                 return reached;
             }
         }
     }
 
     /// Runs a step. If it takes longer than `limit`, the listeners begin to serve.
-    async fn holding_for<T>(
+    async fn open_listeners_if_slow<T>(
         &self,
         limit: Duration,
         why: &'static str,
@@ -216,11 +242,12 @@ impl Completion {
         if let Ok(done) = tokio::time::timeout(limit, &mut step).await {
             return done;
         }
+
         if self.waits && !self.has_waited() {
             tracing::warn!(
                 why,
                 "start.slow: until the start is complete, {}",
-                self.meanwhile()
+                self.effect_of_waiting()
             );
             self.process.startup.enter(Stage::Waiting(why.into()));
         }
@@ -229,10 +256,13 @@ impl Completion {
 
     /// Runs steps whose time grows with the configuration, so that no time limit suits them. They are given up if a new
     /// connection finds the database gone, because a frozen server would hold them for ever.
-    async fn watched<T>(&self, steps: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+    async fn abort_on_outage<T>(
+        &self,
+        steps: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
         let gone = async {
             loop {
-                tokio::time::sleep(SLOW).await;
+                tokio::time::sleep(SLOW_STEP).await;
                 if let Err(error) = self.route.reach(&self.process.config.database).await
                     && error.is_outage()
                     && !error.is_at_connection_limit()
@@ -243,7 +273,7 @@ impl Completion {
         };
         let why = "the database is slow, or a commit waits for a standby";
         tokio::select! {
-            done = self.holding_for(SLOW, why, steps) => done,
+            done = self.open_listeners_if_slow(SLOW_STEP, why, steps) => done,
             error = gone => Err(error),
         }
     }
@@ -275,9 +305,9 @@ impl Completion {
 
     async fn join(&self) -> Result<(), Error> {
         let pool = &self.process.pools.operator;
-        let approached = self.provide(pool, false).await?;
+        let incarnation = self.prepare_database(pool, false).await?;
         self.catch_up().await?;
-        self.open(pool, approached).await
+        self.open(pool, incarnation).await
     }
 
     /// Like [`Self::join`], while the roles are running. Their pools wait until the database has what they rely on.
@@ -286,21 +316,21 @@ impl Completion {
         if pools.continuity.is_broken() {
             let pool = Pools::unguarded(&self.route, &config.database);
             database::refuse_unwritable(&pool).await?;
-            let approached = self.provide(&pool, true).await?;
-            self.open(&pool, approached).await?;
-            let _ = tokio::time::timeout(PAUSE, pool.close()).await;
+            let incarnation = self.prepare_database(&pool, true).await?;
+            self.open(&pool, incarnation).await?;
+            let _ = tokio::time::timeout(RETRY_DELAY, pool.close()).await;
         }
         self.catch_up().await
     }
 
     /// Checks the schema, and writes what the process relies on: partitions, its data key, its file and repair's schedule.
-    async fn provide(&self, pool: &PgPool, is_again: bool) -> Result<Incarnation, Error> {
+    async fn prepare_database(&self, pool: &PgPool, is_rejoin: bool) -> Result<Incarnation, Error> {
         let ProcessState { pools, own, .. } = &*self.process;
-        let approached = pools.continuity.approach(pool).await;
-        if !self.is_embedded || is_again {
+        let incarnation = pools.continuity.approach(pool).await;
+        if !self.is_embedded || is_rejoin {
             database::refuse_other_schema(pool).await?;
         }
-        let approached = approached.map_err(Error::database("the database can't be reached"))?.ok_or_else(|| {
+        let incarnation = incarnation.map_err(Error::database("the database can't be reached"))?.ok_or_else(|| {
             Error::outage(
                 "a restore of the database has not finished: `pg_restore` is connected, or the trigger `stamp_commit` on \
                  hookgate.outbox is missing. If the restore has failed, repeat it",
@@ -309,22 +339,24 @@ impl Completion {
         database::partition_creation::ensure(pool)
             .await
             .map_err(Error::database("the day partitions can't be made"))?;
+
         let config = self.reload.config.lock().await;
-        self.open_payloads(pool).await?;
-        self.declare(pool, &config, own.lock().await.file(), is_again)
+        self.load_data_keys(pool).await?;
+        self.declare(pool, &config, own.lock().await.file(), is_rejoin)
             .await?;
+
         let enrolled = query(pool, async |conn| {
             scheduler::enrol(conn, &config, None).await
         });
         enrolled
             .await
             .map_err(Error::database("the sources' repair can't be scheduled"))?;
-        Ok(approached)
+        Ok(incarnation)
     }
 
     /// Lets the roles use the database.
-    async fn open(&self, pool: &PgPool, approached: Incarnation) -> Result<(), Error> {
-        let joined = self.process.pools.continuity.join(pool, approached).await;
+    async fn open(&self, pool: &PgPool, incarnation: Incarnation) -> Result<(), Error> {
+        let joined = self.process.pools.continuity.join(pool, incarnation).await;
         if let Some(loss) = joined.map_err(Error::database("the database can't be reached"))? {
             let lacks = if loss == Loss::Deliveries {
                 "lacks"
@@ -340,8 +372,14 @@ impl Completion {
 
     /// Gives each role what it needs from the database.
     async fn catch_up(&self) -> Result<(), Error> {
-        self.judge().await?;
-        if let Some((writer, pairing, directory)) = &self.ingest {
+        self.compare_config().await?;
+
+        if let Some(IngestCaches {
+            writer,
+            pairing,
+            directory,
+        }) = &self.ingest
+        {
             writer
                 .catch_up()
                 .await
@@ -358,6 +396,7 @@ impl Completion {
                 .await
                 .map_err(Error::database("the endpoints can't be read"))?;
         }
+
         if let Some(worker) = &self.reload.worker {
             let introduced = deliver::introduce(worker, &self.process.pools.operator).await;
             introduced.map_err(Error::database("the worker can't be registered"))?;
@@ -366,7 +405,7 @@ impl Completion {
     }
 
     /// Loads the keys that encrypt payloads. Fails if the configured keys can't decrypt the stored payloads.
-    async fn open_payloads(&self, pool: &PgPool) -> Result<(), Error> {
+    async fn load_data_keys(&self, pool: &PgPool) -> Result<(), Error> {
         let ProcessState {
             config, data_keys, ..
         } = &*self.process;
@@ -394,7 +433,7 @@ impl Completion {
         pool: &PgPool,
         config: &Settings,
         file: &FileSettings,
-        is_again: bool,
+        is_rejoin: bool,
     ) -> Result<(), Error> {
         if let Some(worker) = self
             .reload
@@ -404,17 +443,18 @@ impl Completion {
         {
             let handlers = worker.definitions();
             let forgotten = query(pool, async |conn| {
-                forget_former_breakers(conn, config, &handlers).await
+                delete_outdated_breakers(conn, config, &handlers).await
             });
             forgotten.await.map_err(Error::database(
                 "the breakers of former destinations can't be deleted",
             ))?;
         }
+
         // Transaction: the sources, handlers and limits commit together.
         let declared = async {
             let mut tx = begin(pool).await?;
             in_force::put(&mut tx, file, false).await?;
-            if is_again {
+            if is_rejoin {
                 registry::raise_beyond_all(&mut tx).await?;
                 filters::record_reactivation(&mut tx, &file.fingerprint).await?;
             }
@@ -429,19 +469,21 @@ impl Completion {
     ///
     /// A handler gets only the events that are recorded after a worker has registered it. Workers that started in the same
     /// outage do that about now. So a process without a worker gives them time, before it records all that it buffered.
-    async fn judge(&self) -> Result<(), Error> {
+    async fn compare_config(&self) -> Result<(), Error> {
         let ProcessState { config, own, .. } = &*self.process;
-        let is_patient =
-            self.has_waited() && super::buffers(config) && self.reload.worker.is_none();
+        let waits_for_workers =
+            self.has_waited() && super::has_intake_log(config) && self.reload.worker.is_none();
         let began = Instant::now();
         loop {
             let verdict = own.judge(&mut *own.lock().await).await;
             let verdict =
                 verdict.map_err(Error::database("the configuration in force can't be read"))?;
-            if !(is_patient && verdict.lacks_handlers) || began.elapsed() >= FOR_WORKERS {
+            if !(waits_for_workers && verdict.lacks_handlers)
+                || began.elapsed() >= MAX_WAIT_FOR_WORKERS
+            {
                 return Ok(());
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 }

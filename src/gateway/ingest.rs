@@ -27,6 +27,7 @@ use hookgate_receive::{self as receive, Ingest};
 use hookgate_store::registry::RoutingTable;
 use sqlx::PgPool;
 
+use super::completion::IngestCaches;
 use super::operator_role::IngestState;
 use super::parts::ProcessState;
 use super::running::Running;
@@ -39,15 +40,15 @@ pub(super) struct Receiver {
     /// For the proxies, which log the calls of their tools here.
     pub(super) ingest: Weak<Ingest>,
     /// The parts that the completion of the start brings up to date.
-    pub(super) unfinished: (Arc<Writer>, Arc<Pairing>, Arc<Directory>),
+    pub(super) caches: IngestCaches,
 }
 
 impl Receiver {
     /// Leaves the routes to the embedding program, which serves them itself.
-    pub(super) fn hand_over(self, running: &mut Running) {
+    pub(super) fn expose_router(self, running: &mut Running) {
         running.ingest_router = Some(self.router.clone());
         let stop = running.stop_ingest.clone();
-        running.ingest = Some(running.watched(async move {
+        running.ingest = Some(running.spawn_role(async move {
             stop.cancelled().await;
             drop(self.router);
             self.writers.finish().await;
@@ -110,11 +111,12 @@ pub(super) async fn start(
         grace,
         startup,
     };
-    let unfinished = (
-        Arc::clone(&ingest.writer),
-        Arc::clone(&ingest.pairing),
-        Arc::clone(&ingest.directory),
-    );
+    let caches = IngestCaches {
+        writer: Arc::clone(&ingest.writer),
+        pairing: Arc::clone(&ingest.pairing),
+        directory: Arc::clone(&ingest.directory),
+    };
+
     let router = receive::router(Arc::clone(&ingest));
     #[cfg(feature = "mcp")]
     let router = hookgate_proxy::mcp::beside_sources(
@@ -128,7 +130,7 @@ pub(super) async fn start(
             router,
             ingest: Arc::downgrade(&ingest),
             writers,
-            unfinished,
+            caches,
         },
         ingest_state,
     ))

@@ -1,4 +1,5 @@
-//! Starts what looks after intake logs, apart from the log that the ingest role appends to.
+//! Starts two tasks for intake logs: one reads the state of the shared log in a bucket for status and metrics, and one
+//! drains a local log that an earlier configuration left behind. `ingest.rs` starts the log that receives requests.
 
 use std::sync::Arc;
 

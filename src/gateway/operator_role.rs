@@ -75,7 +75,7 @@ pub(super) fn start(
     let serving = process
         .startup
         .serving(async move { serve::serve(listener, router, &settings, None, stop).await });
-    running.operator = Some(running.watched(serving));
+    running.operator = Some(running.spawn_role(serving));
     Ok(None)
 }
 

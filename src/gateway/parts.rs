@@ -150,7 +150,7 @@ pub(super) async fn start(
     let route = Arc::clone(&database.route);
     let keep_embedded = database.embedded.as_ref().map(Embedded::keep_factory);
     let is_embedded = keep_embedded.is_some();
-    let waits = !is_embedded && program.waits.unwrap_or(super::buffers(&config));
+    let waits = !is_embedded && program.waits.unwrap_or(super::has_intake_log(&config));
     let mut running = Running::new(database, Startup::begin(), config.server.shutdown_grace);
     if let Some(keep) = keep_embedded {
         running
@@ -201,9 +201,7 @@ pub(super) async fn start(
         route,
         is_embedded,
         waits,
-        ingest: receiver
-            .as_ref()
-            .map(|receiver| receiver.unfinished.clone()),
+        ingest: receiver.as_ref().map(|receiver| receiver.caches.clone()),
         reload: Arc::clone(&reload),
     });
     background::start(&mut running, &reload, &vitals);
@@ -231,7 +229,7 @@ pub(super) async fn start(
         (Some(listener), receiver) => {
             public_port::start(&process, &mut running, listener, receiver, operator, vitals)?;
         }
-        (None, Some(receiver)) => receiver.hand_over(&mut running),
+        (None, Some(receiver)) => receiver.expose_router(&mut running),
         (None, None) => {}
     }
 
@@ -271,7 +269,7 @@ fn complete_ingest_state(
 /// Deletes the outdated circuit breakers of the forwards in `config`. A breaker is outdated if none of `handlers` uses
 /// it, for example because the forward's host changed. If such a breaker is open, it would stay open, because only a
 /// job that uses it can close it.
-pub(super) async fn forget_former_breakers(
+pub(super) async fn delete_outdated_breakers(
     conn: &mut sqlx::PgConnection,
     config: &Settings,
     handlers: &[Handler],

@@ -88,7 +88,7 @@ pub(super) fn start(
                 () = grace_over => tracing::warn!("proxy.grace_over: requests that are still running will be uncertain"),
             }
         });
-        let task = running.watched(serving);
+        let task = running.spawn_role(serving);
         running.proxies.push((name, address, task));
     }
     Ok(())

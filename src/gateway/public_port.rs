@@ -1,4 +1,4 @@
-//! Serves the ports that strangers may reach: `server.ingest` and `server.health`.
+//! Starts the listeners that may be reachable from the internet: `server.ingest` and `server.health`.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
@@ -66,7 +66,7 @@ pub(super) fn start(
     let serving = process.startup.serving(async move {
         serve::serve(listener, router, &settings, certificates, stop).await
     });
-    running.ingest = Some(running.watched(async move {
+    running.ingest = Some(running.spawn_role(async move {
         serving.await;
         if let Some(writers) = writers {
             writers.finish().await;

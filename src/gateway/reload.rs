@@ -27,7 +27,7 @@ use serde_json::json;
 use tokio::sync::Mutex;
 
 use super::acceptance::AcceptedConfig;
-use super::parts::{ProcessState, forget_former_breakers};
+use super::parts::{ProcessState, delete_outdated_breakers};
 use super::{Loader, Program, worker};
 use crate::Error;
 
@@ -54,7 +54,7 @@ struct Prepared {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Occasion {
+enum ReloadTrigger {
     Asked,
     /// `dev` saw a file change. It prints the result among the log's lines, so the log repeats nothing.
     Saved,
@@ -69,7 +69,7 @@ impl Reload {
     ) -> Result<Reloaded, Error> {
         // Spawn a task, so that the reload is not cancelled halfway if the requesting client disconnects.
         let applied = tokio::spawn(async move {
-            let applied = self.apply(&actor, asked, Occasion::Asked).await;
+            let applied = self.apply(&actor, asked, ReloadTrigger::Asked).await;
             match &applied {
                 Ok(done) if done.changes.is_empty() && !asked.force => {
                     tracing::info!(by = actor, "config.reloaded: nothing had changed")
@@ -91,12 +91,12 @@ impl Reload {
     }
 
     /// Like [`Self::run`], for a file that was only saved, and may be incomplete. The caller reports the result.
-    pub(super) async fn run_unasked(
+    pub(super) async fn run_after_save(
         self: Arc<Self>,
         actor: &'static str,
     ) -> Result<Reloaded, Error> {
         let applied = tokio::spawn(async move {
-            self.apply(actor, ReloadRequest::default(), Occasion::Saved)
+            self.apply(actor, ReloadRequest::default(), ReloadTrigger::Saved)
                 .await
         });
         applied
@@ -108,7 +108,7 @@ impl Reload {
         self: &Arc<Self>,
         actor: &str,
         asked: ReloadRequest,
-        occasion: Occasion,
+        occasion: ReloadTrigger,
     ) -> Result<Reloaded, Error> {
         let mut config = self.config.lock().await;
         self.loader()?;
@@ -125,8 +125,8 @@ impl Reload {
                 Ok(prepared) => prepared?,
                 Err(ended) => resume_unwind(ended.into_panic()),
             };
-        if occasion == Occasion::Saved {
-            refuse_removals(&prepared.changes)?;
+        if occasion == ReloadTrigger::Saved {
+            reject_removals(&prepared.changes)?;
         }
         prepared.accepted.log_remarks();
         let mut warnings = self
@@ -170,7 +170,7 @@ impl Reload {
             )
             .await;
         }
-        if occasion == Occasion::Asked {
+        if occasion == ReloadTrigger::Asked {
             for warning in &warnings {
                 tracing::warn!(by = actor, "config.consequence: {warning}");
             }
@@ -189,7 +189,7 @@ impl Reload {
             .ok();
         match &verdict {
             // The judgement has logged the notices that are new.
-            Some(verdict) if occasion == Occasion::Saved && verdict.is_in_force => {}
+            Some(verdict) if occasion == ReloadTrigger::Saved && verdict.is_in_force => {}
             Some(verdict) => warnings.extend(verdict.notices.iter().map(Notice::line)),
             None => warnings.push(
                 "the database did not say whether this file is in force: reload again".to_owned(),
@@ -235,11 +235,11 @@ impl Reload {
     }
 
     /// Does all that needs no database. None of it may be left until the registry is locked, which stops recording.
-    fn prepare(&self, before: &Settings, occasion: Occasion) -> Result<Prepared, Error> {
+    fn prepare(&self, before: &Settings, occasion: ReloadTrigger) -> Result<Prepared, Error> {
         let mut accepted = self
             .program
             .accept((self.loader()?.0)().map_err(Error::configuration)?)?;
-        if occasion == Occasion::Saved {
+        if occasion == ReloadTrigger::Saved {
             let told = self.program.problems(before.clone());
             accepted
                 .remarks
@@ -334,7 +334,7 @@ impl Reload {
         configuration::give_up(&mut tx, &removed).await?;
         scheduler::enrol(&mut tx, config, Some((before, &changes.sources))).await?;
         if let Some(worker) = &self.worker {
-            forget_former_breakers(&mut tx, before, handlers).await?;
+            delete_outdated_breakers(&mut tx, before, handlers).await?;
             let names = handlers
                 .iter()
                 .map(|handler| handler.name().to_string())
@@ -368,7 +368,7 @@ impl Reload {
                 .follow(hookgate_config::Breaker::clone(&config.breaker));
             let handlers = handlers
                 .into_iter()
-                .map(|handler| worker::limited(handler, config))
+                .map(|handler| worker::with_crash_limit(handler, config))
                 .collect();
             worker.set_handlers(
                 handlers,
@@ -393,7 +393,7 @@ impl Reload {
 }
 
 /// The first half of a file is often a valid file, without its last sources and handlers.
-fn refuse_removals(changes: &Changes) -> Result<(), Error> {
+fn reject_removals(changes: &Changes) -> Result<(), Error> {
     let removed: Vec<&str> = changes
         .lines
         .iter()

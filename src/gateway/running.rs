@@ -26,12 +26,12 @@ use super::reload::Reload;
 use crate::Error;
 
 /// The timeout for deleting the worker's row at shutdown. It applies even if `server.shutdown_grace` is shorter.
-const LEAVING: Duration = Duration::from_secs(5);
+const DEREGISTER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The same while the database does not take the worker's heartbeats.
-const LEAVING_UNHEARD: Duration = Duration::from_secs(1);
+const DEREGISTER_TIMEOUT_IN_OUTAGE: Duration = Duration::from_secs(1);
 
 /// The actor name that the audit trail shows when the process itself starts a reload, for example on SIGHUP.
-const SELF: &str = "hookgate";
+const PROCESS_ACTOR: &str = "hookgate";
 
 /// A running gateway. Dropping this value stops the gateway abruptly, like a crash. Call [`Running::shutdown`] to stop
 /// gracefully.
@@ -115,7 +115,7 @@ impl Running {
     }
 
     /// Runs a role's main task. Unlike a background task it is not restarted: when it ends, [`Running::stopped`] returns.
-    pub(super) fn watched(
+    pub(super) fn spawn_role(
         &self,
         task: impl Future<Output = ()> + Send + 'static,
     ) -> JoinHandle<()> {
@@ -128,9 +128,9 @@ impl Running {
     }
 
     /// Spawns the worker's main loop. If the loop exits before shutdown, the process fails its readiness check.
-    pub(super) fn work(&mut self, worker: Arc<Worker>, grace: Duration) {
+    pub(super) fn spawn_worker(&mut self, worker: Arc<Worker>, grace: Duration) {
         let polling = Arc::clone(&worker);
-        let running = self.watched(self.startup.then(async move {
+        let running = self.spawn_role(self.startup.then(async move {
             let ended = Arc::clone(&polling).spawn(grace).await;
             if !polling.stop.is_cancelled() {
                 let why = ended
@@ -223,10 +223,10 @@ impl Running {
     }
 
     /// Whether the gateway has an intake log.
-    pub(crate) fn buffers(&self) -> bool {
+    pub(crate) fn has_intake_log(&self) -> bool {
         self.reload
             .as_ref()
-            .is_some_and(|reload| super::buffers(&reload.process.config))
+            .is_some_and(|reload| super::has_intake_log(&reload.process.config))
     }
 
     /// Waits until one of the gateway's main tasks exits unexpectedly, or [its start](Running::started) fails. The log
@@ -286,13 +286,13 @@ impl Running {
             .reload
             .clone()
             .ok_or_else(|| Error::invalid_config("this gateway can't reload: restart it"))?;
-        reload.run_unasked(SELF).await
+        reload.run_after_save(PROCESS_ACTOR).await
     }
 
-    async fn reload_as(&self, asked: ReloadRequest) -> Result<Vec<String>, Error> {
+    async fn reload_as(&self, request: ReloadRequest) -> Result<Vec<String>, Error> {
         match &self.reload {
             Some(reload) => Ok(Arc::clone(reload)
-                .run(SELF.to_owned(), asked)
+                .run(PROCESS_ACTOR.to_owned(), request)
                 .await?
                 .changes),
             None => Ok(Vec::new()),
@@ -314,15 +314,17 @@ impl Running {
             self.stop_worker.cancel();
         }
         drop(self.ingest_router.take());
-        ended("ingest", self.ingest.take()).await;
+        join_role("ingest", self.ingest.take()).await;
         for (.., task) in std::mem::take(&mut self.proxies) {
-            ended("proxy", Some(task)).await;
+            join_role("proxy", Some(task)).await;
         }
+
         self.stop_worker.cancel();
         let (worker, working) = self.worker.take().unzip();
-        ended("worker", working).await;
+        join_role("worker", working).await;
+
         self.stop_operator.cancel();
-        ended("operator", self.operator.take()).await;
+        join_role("operator", self.operator.take()).await;
         if let Some(tracer) = self
             .reload
             .as_ref()
@@ -330,15 +332,17 @@ impl Running {
         {
             tracer.flush().await;
         }
+
         let within = if worker.as_deref().is_some_and(Worker::is_cut_off) {
-            LEAVING_UNHEARD
+            DEREGISTER_TIMEOUT_IN_OUTAGE
         } else {
-            LEAVING
+            DEREGISTER_TIMEOUT
         };
         self.tasks.shutdown().await;
         if let Some(reload) = &self.reload {
             reload.process.stores.leave().await;
         }
+
         self.open_logs.close();
         if tokio::time::timeout(self.grace, self.open_logs.wait())
             .await
@@ -348,13 +352,18 @@ impl Running {
                 "intake.grace_over: the intake log was still in use after `server.shutdown_grace`"
             );
         }
-        // A start that never had its database has nobody to take leave of.
-        if !self.startup.completed().await {
-            return self.database.close(self.grace).await;
+
+        // A gateway that never reached its database has registered nothing there.
+        if self.startup.completed().await {
+            self.deregister(worker, within).await;
         }
-        // Delete the worker's row only now that heartbeats have stopped. A later heartbeat would register the worker
-        // again.
-        let as_worker = async {
+        self.database.close(self.grace).await;
+    }
+
+    /// Removes this process's rows and leases, so that other gateways need not wait for them to expire. Call this only
+    /// after the heartbeats have stopped, because a later heartbeat would register the worker again.
+    async fn deregister(&self, worker: Option<Arc<Worker>>, within: Duration) {
+        let worker_row = async {
             if let Some(worker) = worker
                 && let Err(error) = with_timeout(
                     within,
@@ -367,34 +376,37 @@ impl Running {
                 tracing::warn!(%error, "worker.leave_failed: its row goes when its lease is over");
             }
         };
+
         let reload = self.reload.as_ref();
-        let as_process = async {
+        let process_row = async {
             if let Some(reload) = reload
                 && let Err(error) = with_timeout(within, reload.process.own.leave()).await
             {
                 tracing::debug!(%error, "process.leave_failed: its row stops counting in a few seconds");
             }
         };
-        let as_repairer = async {
+
+        let repair_leases = async {
             if let Some(reload) = reload
                 && let Err(error) = with_timeout(within, reload.process.repair.leave()).await
             {
                 tracing::debug!(%error, "repair.leave_failed: its leases end in a few seconds");
             }
         };
-        let as_witness = async {
+
+        let restore_counter_row = async {
             let pools = &self.database.pools;
             if let Err(error) = with_timeout(within, pools.continuity.leave(&pools.operator)).await
             {
                 tracing::debug!(%error, "mark.leave_failed: its row stops counting in 30 seconds");
             }
         };
-        tokio::join!(as_worker, as_process, as_repairer, as_witness);
-        self.database.close(self.grace).await;
+
+        tokio::join!(worker_row, process_row, repair_leases, restore_counter_row);
     }
 }
 
-async fn ended(role: &'static str, task: Option<JoinHandle<()>>) {
+async fn join_role(role: &'static str, task: Option<JoinHandle<()>>) {
     if let Some(task) = task
         && let Err(error) = task.await
     {
@@ -422,7 +434,7 @@ mod tests {
         let running = Running::new(database, Startup::default(), Duration::ZERO);
         let (go_on, told) = tokio::sync::oneshot::channel::<()>();
         let role = running
-            .watched(async move { told.await.expect("a role ends like this if it has a bug") });
+            .spawn_role(async move { told.await.expect("a role ends like this if it has a bug") });
         tokio::select! {
             biased;
             () = running.stopped() => panic!("nothing has ended"),

@@ -1,4 +1,7 @@
-//! Starts to find out whether the intake log and the archive belong to this process's database.
+//! Starts the tasks that check whether the intake log and the archive belong to this process's database.
+//!
+//! Each of these stores has an owner record that names its database. Without the check, a gateway on a copy of the
+//! database, such as staging, could drain or delete production's data.
 
 use std::time::Duration;
 
@@ -28,7 +31,7 @@ pub(super) fn start(
         stores.folder = Some(Ownership::new("intake.folder", name, pools));
     }
     if let Some(url) = config.intake.bucket() {
-        let ownership = of_bucket_log(url, pools);
+        let ownership = bucket_log_ownership(url, pools);
         let bucket = open(url, config)?;
         stores.bucket = Some(ownership.clone());
         let state = (ownership, bucket);
@@ -74,7 +77,7 @@ pub(super) fn start(
     Ok(stores)
 }
 
-fn of_bucket_log(url: &BucketUrl, pools: &Pools) -> std::sync::Arc<Ownership> {
+fn bucket_log_ownership(url: &BucketUrl, pools: &Pools) -> std::sync::Arc<Ownership> {
     Ownership::new("intake.url", format!("the intake log {url}"), pools)
 }
 
@@ -99,7 +102,7 @@ pub(super) async fn bucket_log_once(
     let Some(url) = config.intake.bucket() else {
         return Ok(None);
     };
-    let ownership = of_bucket_log(url, pools);
+    let ownership = bucket_log_ownership(url, pools);
     let bucket = open(url, config)?;
     let judged = ownership
         .glance(&Shelf::Bucket(bucket.clone(), OWNER_RECORD.to_owned()))

@@ -11,9 +11,9 @@ use hookgate_store::wake;
 use super::parts::ProcessState;
 use super::running::Running;
 
-/// The large payloads of all running jobs may together use `server.bytes_in_flight / RUNNING_PART` bytes of memory.
+/// The large payloads of all running jobs may together use `server.bytes_in_flight / JOB_MEMORY_DIVISOR` bytes of memory.
 /// This budget is separate from the budget for incoming request bodies.
-const RUNNING_PART: usize = 4;
+const JOB_MEMORY_DIVISOR: usize = 4;
 
 /// Builds the worker, which runs once the start is complete.
 pub(super) fn start(
@@ -33,7 +33,7 @@ pub(super) fn start(
     } = process;
     let handlers = handlers
         .into_iter()
-        .map(|handler| limited(handler, config))
+        .map(|handler| with_crash_limit(handler, config))
         .collect();
     let shared = deliver::Shared {
         state,
@@ -63,13 +63,13 @@ pub(super) fn start(
         tasks.spawn_after_startup("listen", &state, |(pools, wake)| wake::listen(pools, wake));
     }
 
-    running.work(Arc::clone(&worker), config.server.shutdown_grace);
+    running.spawn_worker(Arc::clone(&worker), config.server.shutdown_grace);
     worker
 }
 
 /// Copies the global setting `worker.rescues` into the handler's policy. The setting is the number of worker crashes
 /// after which a job is marked dead.
-pub(super) fn limited(mut handler: Handler, config: &Settings) -> Handler {
+pub(super) fn with_crash_limit(mut handler: Handler, config: &Settings) -> Handler {
     handler.policy_mut().rescues = config.worker.rescues;
     handler
 }
@@ -81,7 +81,7 @@ fn settings(config: &Settings) -> deliver::Settings {
         lease: config.worker.lease,
         lane_claim: i64::from(config.worker.lane_claim),
         lane_turn: config.worker.lane_turn,
-        memory: config.server.bytes_in_flight / RUNNING_PART,
+        memory: config.server.bytes_in_flight / JOB_MEMORY_DIVISOR,
         release: config.registry.release,
         config_hash: config.fingerprint(),
         shares: [

@@ -41,7 +41,7 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    pub(super) fn of(outcome: &job::Outcome) -> Self {
+    pub(super) fn from_job(outcome: &job::Outcome) -> Self {
         match *outcome {
             job::Outcome::Ok | job::Outcome::Skipped | job::Outcome::Unhandled => Self::Ok,
             job::Outcome::Unprepared => Self::Failed { retry_after: None },

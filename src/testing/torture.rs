@@ -92,7 +92,7 @@ impl fmt::Debug for Torn {
 /// # }
 /// ```
 pub async fn torture(handler: &Handler, event: Event, pool: &PgPool) -> Result<usize, Torn> {
-    let other = OtherSystem::of(&event.state);
+    let other = OtherSystem::new(&event.state);
     let trial = Trial {
         handler,
         delivery: event.delivery,
@@ -144,7 +144,7 @@ pub async fn torture(handler: &Handler, event: Event, pool: &PgPool) -> Result<u
     }
     for (number, boundary) in clean.records.reached.iter().enumerate() {
         let when = format!("it stalled {boundary}, and a rival took over");
-        if let Some(effects) = trial.rivalled(number, &volatile, &when).await? {
+        if let Some(effects) = trial.run_with_competitor(number, &volatile, &when).await? {
             compare(when, &effects)?;
         }
         // Don't test stalls after the transaction has opened. The stalled attempt would hold the transaction's locks,
@@ -236,7 +236,7 @@ impl Trial<'_> {
     /// Runs the handler on the event to completion, `times` times. Returns the side effects, and rolls back the
     /// database changes.
     async fn effects(&self, rehearsal: Rehearsal, times: i32, when: &str) -> Result<Effects, Torn> {
-        let other = OtherSystem::of(&self.state);
+        let other = OtherSystem::new(&self.state);
         let before = other.count();
         let effects = self
             .effects_from(1, &Arc::new(rehearsal), times, when)
@@ -249,7 +249,7 @@ impl Trial<'_> {
 
     /// Stalls the first attempt at the crash point with index `boundary`, while a second attempt completes the job.
     /// Returns `None` if the handler finishes without reaching that point.
-    async fn rivalled(
+    async fn run_with_competitor(
         &self,
         boundary: usize,
         volatile: &Volatile,

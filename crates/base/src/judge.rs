@@ -1,4 +1,5 @@
-//! Decides what an HTTP answer proves about its request. Judging does no I/O.
+//! Classifies an HTTP response: the request took effect, was rejected, may succeed later, or has an unknown result.
+//! That decides whether the request may be sent again. This module does no I/O.
 //!
 //! Forwards, commands, lookups, proxies and tools all ask [`judge`]. Its table is in
 //! `docs/handle/http.md#how-responses-are-classified`, and a test compares the two.
@@ -61,7 +62,7 @@ pub struct ObservedResponse<'a> {
     pub body: &'a [u8],
     pub extent: Extent,
     /// Whether an egress proxy may have given it in the server's place.
-    pub may_be_a_proxys: bool,
+    pub may_be_from_proxy: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -178,8 +179,8 @@ pub fn judge(
         // Load balancers answer 460 and 499 when a caller has given up, whatever the API did. A 424 passes on
         // the failure of another system, which may be a timeout.
         (_, ..200 | 408 | 424 | 460 | 499) => (Meaning::Unknown, None),
-        (_, 302 | 303) if response.may_be_a_proxys => (Meaning::Unknown, Some(FROM_PROXY)),
-        (_, 300..=499) if response.may_be_a_proxys => (Meaning::NotNow, Some(FROM_PROXY)),
+        (_, 302 | 303) if response.may_be_from_proxy => (Meaning::Unknown, Some(FROM_PROXY)),
+        (_, 300..=499) if response.may_be_from_proxy => (Meaning::NotNow, Some(FROM_PROXY)),
         (_, 302 | 303) => redirect::meaning(request, response.headers),
         (RequestKind::Call { path, .. }, 307)
             if redirect::may_follow_work(path, response.headers) =>
@@ -226,7 +227,7 @@ const FROM_ROUTER: &str = "in the words of a router or a web server";
 
 /// Only the API's own refusal is its last word.
 fn classify_rejection(response: &ObservedResponse<'_>) -> (Meaning, Option<&'static str>) {
-    if response.may_be_a_proxys {
+    if response.may_be_from_proxy {
         (Meaning::NotNow, Some(FROM_PROXY))
     } else if heuristics::is_from_router(response) {
         (Meaning::NotNow, Some(FROM_ROUTER))

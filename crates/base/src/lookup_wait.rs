@@ -1,7 +1,7 @@
-//! When the answer "not found" proves that an earlier call had no effect.
+//! Computes how long to wait before trusting a lookup that says "not found".
 //!
-//! A system may go on with a request after its caller has given up. So the answer of a forward's `lookup` or a step's
-//! `verify` counts only if it was asked for long enough after the last call whose outcome is unknown.
+//! When a call times out, a forward's `lookup` or a step's `verify` asks the other system whether it took effect. That
+//! system may still be processing the call. So "not found" permits a retry only once enough time has passed.
 
 use std::time::Duration;
 

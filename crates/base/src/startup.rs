@@ -1,4 +1,4 @@
-//! Tells all parts of a process how far its start has come.
+//! Tracks the progress of a gateway's startup, so that listeners and background tasks can wait for the stage they need.
 //!
 //! A process opens its ports and its intake log without the database. Until `gateway/completion.rs` has finished, it has
 //! no checked schema, routing table, data key or paired secret, and only guesses the database's time. So nothing else may

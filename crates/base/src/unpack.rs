@@ -1,7 +1,7 @@
 //! Keeps compressed bodies from stalling the gateway. A few kilobytes may unpack to 64 MB, which takes a second.
 //!
-//! So whoever unpacks a body first weighs it, and counts that size against its limits. Weighing keeps nothing, and is done
-//! in turns. The work on such a body is done in [`run_blocking_if`].
+//! So callers first measure the unpacked size without keeping the output, and count it against their memory limits.
+//! [`UnpackLimiter`] limits how many bodies are processed at once, and [`run_blocking_if`] lets other tasks run meanwhile.
 //!
 //! A body is stored as it came, because a destination may verify its signature. Unpacking at each read costs less than
 //! storing both forms. Duplicates are compared unpacked, because a provider may compress a retry differently.

@@ -1,4 +1,5 @@
-//! Why a message was not accepted, and what that says about its effect.
+//! The error of sending a message to a destination. It says whether the message may have arrived, which decides whether
+//! a retry is safe.
 
 use std::time::Duration;
 

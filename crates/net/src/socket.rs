@@ -1,4 +1,4 @@
-//! A TCP connection that sends nothing more once it is given up.
+//! A TCP connection that can be reset, so that a message which has timed out is not delivered later.
 //!
 //! After an ordinary close, the kernel goes on sending what was written, for minutes if packets are lost. A message that
 //! timed out would then arrive behind its retry and its key's next event. With a linger of zero, closing discards it and

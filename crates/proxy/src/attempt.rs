@@ -270,13 +270,13 @@ impl Attempt<'_> {
         body: &[u8],
         extent: Extent,
     ) -> Verdict {
-        let may_be_a_proxys = self.proxy.upstream.may_be_from_proxy(head.status);
+        let may_be_from_proxy = self.proxy.upstream.may_be_from_proxy(head.status);
         let heard = ObservedResponse {
             status: head.status.as_u16(),
             headers: &head.headers,
             body,
             extent,
-            may_be_a_proxys,
+            may_be_from_proxy,
         };
         let verdict = judge(asked, &heard, self.applied.answers);
         if !verdict.is_by_rule && head.extensions.get::<message::Elsewhere>().is_some() {

@@ -3,11 +3,11 @@
 //! The printed timeline and the final check use only real responses from the gateway and its operator API. Each run
 //! generates new ids and secrets, so the demo can run again on the same database.
 
-mod cast;
-mod stage;
-mod stand_in;
-mod story;
-mod verdict;
+mod environment;
+mod expectations;
+mod fake_github;
+mod fixtures;
+mod scenario;
 
 use std::path::Path;
 
@@ -16,11 +16,11 @@ use serde_json::json;
 
 use super::serve::{self, Stop};
 use crate::gateway::{Builder, Gateway, Running};
-use cast::Sender;
-use stage::Stage;
-use stand_in::StandIn;
-use story::Story;
-use verdict::{RequestKind, Sent, differences};
+use environment::DemoEnvironment;
+use expectations::{RequestKind, Sent, differences};
+use fake_github::FakeGitHub;
+use fixtures::Sender;
+use scenario::Scenario;
 
 /// The file to which the demo writes its configuration, so that `send` and other commands can reach the demo.
 const LEFT: &str = "./hookgate-data/demo.toml";
@@ -32,20 +32,20 @@ pub(super) async fn run(
 ) -> Result<Exit, Failure> {
     let screen = invocation.screen;
     let mut stopped = std::pin::pin!(Stop::listen()?.signalled());
-    let mut stage = Stage::new(&invocation.options, database)?;
-    let provider = StandIn::start()
+    let mut stage = DemoEnvironment::new(&invocation.options, database)?;
+    let provider = FakeGitHub::start()
         .await
         .map_err(|error| Failure::no(format!("no port is free on loopback: {error}")))?;
-    let sources = cast::sources() + &provider.repair();
+    let sources = fixtures::sources() + &provider.repair();
     tokio::select! {
         chosen = choose_database(screen, &mut stage, &sources) => chosen?,
         () = &mut stopped => return Ok(Exit::Done),
     }
     let config = stage.resolve(&(stage.configuration(stage.free_addresses()) + &sources))?;
-    let senders = cast::senders(&config);
+    let senders = fixtures::senders(&config);
     serve::log(&config)?;
 
-    let handlers = cast::handlers().into_iter();
+    let handlers = fixtures::handlers().into_iter();
     let builder = handlers
         .fold(Gateway::builder(), |builder, handler| {
             builder.handler(handler)
@@ -78,7 +78,11 @@ pub(super) async fn run(
 }
 
 /// Keeps the demo out of a gateway's database: it would put its sources in force, and its handlers would take real events.
-async fn choose_database(screen: Screen, stage: &mut Stage, sources: &str) -> Result<(), Failure> {
+async fn choose_database(
+    screen: Screen,
+    stage: &mut DemoEnvironment,
+    sources: &str,
+) -> Result<(), Failure> {
     if !stage.is_guest() {
         return Ok(());
     }
@@ -93,7 +97,7 @@ async fn choose_database(screen: Screen, stage: &mut Stage, sources: &str) -> Re
     let registered = asking.await;
     let why = match &registered {
         Ok(None) => return Ok(()),
-        Ok(Some(names)) if cast::is_its_own(names) => return Ok(()),
+        Ok(Some(names)) if fixtures::is_its_own(names) => return Ok(()),
         Ok(Some(_)) => "belongs to a gateway",
         Err(_) => "can't be examined",
     };
@@ -101,7 +105,7 @@ async fn choose_database(screen: Screen, stage: &mut Stage, sources: &str) -> Re
         screen.line(format!(
             "The database in your environment {why}, so the demo leaves it alone."
         ));
-    } else if !registered?.iter().all(|names| cast::is_unused(names)) {
+    } else if !registered?.iter().all(|names| fixtures::is_unused(names)) {
         return Err(Failure::no(
             "this database belongs to a gateway, whose sources the demo would replace",
         )
@@ -110,7 +114,11 @@ async fn choose_database(screen: Screen, stage: &mut Stage, sources: &str) -> Re
     Ok(())
 }
 
-async fn start(screen: Screen, builder: Builder, stage: &Stage) -> Result<Running, Failure> {
+async fn start(
+    screen: Screen,
+    builder: Builder,
+    stage: &DemoEnvironment,
+) -> Result<Running, Failure> {
     if stage.is_guest() {
         screen.line("Starting a gateway in your database. Before real use, drop the schema `hookgate` that it leaves.");
         builder.migrate().await.map_err(serve::refused)?;
@@ -124,10 +132,10 @@ async fn start(screen: Screen, builder: Builder, stage: &Stage) -> Result<Runnin
 async fn run_scenario(
     screen: Screen,
     running: &Running,
-    stage: &Stage,
+    stage: &DemoEnvironment,
     senders: &[Sender],
     sources: &str,
-    provider: &StandIn,
+    provider: &FakeGitHub,
 ) -> Result<Exit, Failure> {
     let (Some(ingest), Some(operator)) = (running.ingest_addr(), running.operator_addr()) else {
         return Err(Failure::no(
@@ -148,7 +156,7 @@ async fn run_scenario(
     let left = write_config(&(stage.configuration([ingest, operator]) + sources));
     let api = Client::new(local_url(operator), stage.token.clone())?;
     screen.line("");
-    let (sent, refusals, repair) = Story::new(screen, local_url(ingest), api)?
+    let (sent, refusals, repair) = Scenario::new(screen, local_url(ingest), api)?
         .run_scenario(senders, provider)
         .await?;
     let differences = differences(&sent, refusals, &repair);

@@ -6,7 +6,7 @@ mod properties;
 use hookgate_operations::terminal::{Exit, Failure, Invocation, Table};
 use hookgate_providers::{ALL, Provider, Warning, find};
 
-use properties::LONGEST_LABEL;
+use properties::LABEL_WIDTH;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {
@@ -37,7 +37,7 @@ pub(super) fn known(name: &str) -> Result<&'static Provider, Failure> {
 }
 
 pub(super) fn unknown(name: &str) -> Failure {
-    let similar_names = ALL.iter().filter(|provider| alike(name, provider.name));
+    let similar_names = ALL.iter().filter(|provider| similar(name, provider.name));
     let mut near: Vec<&str> = similar_names.map(|provider| provider.name).collect();
     // A title also names the provider's products, such as Meta's WhatsApp.
     for provider in ALL {
@@ -59,7 +59,7 @@ pub(super) fn unknown(name: &str) -> Failure {
 
 /// Whether `written` is probably a misspelling of `known`. It is if one name contains the other, or if they share at
 /// least a third of their pairs of adjacent letters.
-fn alike(written: &str, known: &str) -> bool {
+fn similar(written: &str, known: &str) -> bool {
     let written = written.to_ascii_lowercase();
     if written.len() >= 3 && (known.contains(&written) || written.contains(known)) {
         return true;

@@ -5,7 +5,7 @@ use hookgate_providers::handshake::{Answer, Handshake, Member, Proof, When};
 use hookgate_providers::{Acknowledgement, Events, IdNames, Locate, Objects, Provider};
 use serde_json::{Value, json};
 
-/// The provider's facts as pairs of label and text, in display order. No label is longer than [`LONGEST_LABEL`].
+/// The provider's facts as pairs of label and text, in display order. No label is longer than [`LABEL_WIDTH`].
 pub(super) fn facts(provider: &Provider) -> Vec<(&'static str, String)> {
     let events = match provider.events {
         Events::Whole => "one per request".to_owned(),
@@ -281,7 +281,7 @@ pub(super) fn value(provider: &Provider) -> Value {
 }
 
 /// The width of the column of labels.
-pub(super) const LONGEST_LABEL: usize = 14;
+pub(super) const LABEL_WIDTH: usize = 14;
 
 #[cfg(test)]
 mod tests {
@@ -294,7 +294,7 @@ mod tests {
         for provider in ALL {
             for (label, text) in facts(provider) {
                 assert!(
-                    label.len() <= LONGEST_LABEL,
+                    label.len() <= LABEL_WIDTH,
                     "{}: {label} is cut",
                     provider.name
                 );

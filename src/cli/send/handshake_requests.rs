@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 const CHALLENGE: &str = "0123456789abcdef0123456789abcdef";
 
 /// The parameters for building a provider's handshake requests.
-pub(super) struct Wish<'a> {
+pub(super) struct HandshakeOptions<'a> {
     pub(super) provider: &'a Provider,
     pub(super) url: &'a str,
     pub(super) secrets: &'a [Secret],
@@ -21,7 +21,7 @@ pub(super) struct Wish<'a> {
 }
 
 /// Builds a request for each of the provider's handshakes.
-pub(super) fn requests(wish: &Wish<'_>) -> Result<Vec<Signed>, Failure> {
+pub(super) fn requests(wish: &HandshakeOptions<'_>) -> Result<Vec<Signed>, Failure> {
     let handshakes = wish.provider.handshake;
     if handshakes.is_empty() {
         return Err(Failure::no(format!(
@@ -35,7 +35,7 @@ pub(super) fn requests(wish: &Wish<'_>) -> Result<Vec<Signed>, Failure> {
         .collect()
 }
 
-fn request(handshake: &Handshake, wish: &Wish<'_>) -> Result<Signed, Failure> {
+fn request(handshake: &Handshake, wish: &HandshakeOptions<'_>) -> Result<Signed, Failure> {
     let mut asked = DraftRequest::default();
     for place in asked_for(&handshake.answer) {
         asked.set_value(place, CHALLENGE);
@@ -226,7 +226,7 @@ mod tests {
                 continue;
             };
             let secrets = [key.clone(), Secret::new("verify:told").expect("not blank")];
-            let wish = Wish {
+            let wish = HandshakeOptions {
                 provider,
                 url: URL,
                 secrets: &secrets,

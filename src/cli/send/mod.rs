@@ -10,7 +10,9 @@ use hookgate_base::with_causes;
 use hookgate_config::{Mode, Settings, SourceSettings, declared_name, is_endpoint};
 use hookgate_net::http::caller::{self, CallError, Caller};
 use hookgate_operations::features::endpoints::api::EndpointShown;
-use hookgate_operations::sample::{Signed, Wish, signed, signed_as_written, unsignable};
+use hookgate_operations::sample::{
+    HandshakeOptions, Signed, signed, signed_as_written, unsignable,
+};
 use hookgate_operations::terminal::{
     Api, Client, Exit, Failure, Invocation, Table, http_client, local_url, sanitize,
 };
@@ -131,9 +133,9 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
         public,
     };
     if args.handshake {
-        plan.shake_hands(invocation).await
+        plan.send_handshake(invocation).await
     } else {
-        plan.carry_out(invocation).await
+        plan.execute(invocation).await
     }
 }
 
@@ -147,7 +149,7 @@ struct Plan<'a> {
 }
 
 impl Plan<'_> {
-    async fn carry_out(&self, invocation: &Invocation) -> Result<Exit, Failure> {
+    async fn execute(&self, invocation: &Invocation) -> Result<Exit, Failure> {
         let http = http_client(&self.to)?;
         let mut shown = Vec::new();
         let mut as_told = true;
@@ -292,9 +294,9 @@ impl Plan<'_> {
             .iter()
             .zip(&self.source.secrets)
             .map(|(key, secret)| {
-                let sample = Wish::new(provider, event, &id, self.public.as_str());
+                let sample = HandshakeOptions::new(provider, event, &id, self.public.as_str());
                 sign(
-                    &Wish {
+                    &HandshakeOptions {
                         data: self.data.as_deref(),
                         token: Some(secret.expose()),
                         ..sample
@@ -314,14 +316,14 @@ impl Plan<'_> {
         made.ok_or_else(|| Failure::no(format!("source {} has no secret", self.source.name)))?
     }
 
-    async fn shake_hands(&self, invocation: &Invocation) -> Result<Exit, Failure> {
+    async fn send_handshake(&self, invocation: &Invocation) -> Result<Exit, Failure> {
         let http = http_client(&self.to)?;
         let verify_token = self
             .source
             .secrets
             .iter()
             .find_map(|secret| secret.expose().strip_prefix("verify:"));
-        let wish = handshake_requests::Wish {
+        let wish = handshake_requests::HandshakeOptions {
             provider: &self.source.provider,
             url: self.public.as_str(),
             secrets: &self.source.keys,

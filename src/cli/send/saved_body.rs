@@ -1,6 +1,6 @@
 //! Notices what an editor or a shell did to the file of `--data`.
 
-use hookgate_operations::sample::{Wish, unsigned};
+use hookgate_operations::sample::{HandshakeOptions, unsigned};
 use hookgate_providers::Provider;
 
 /// Takes the final line break off a form, where it would be part of the last value. Returns what the user must know.
@@ -14,9 +14,9 @@ pub(super) fn prepare(
             "the file is UTF-16, as PowerShell's `>` writes it, and is sent unchanged: save it as UTF-8",
         );
     }
-    let (headers, _) = unsigned(&Wish {
+    let (headers, _) = unsigned(&HandshakeOptions {
         data: Some(body.as_slice()),
-        ..Wish::new(provider, event, "1", "")
+        ..HandshakeOptions::new(provider, event, "1", "")
     })
     .ok()?;
     let is_form = headers

@@ -195,7 +195,7 @@ struct Sender {
 }
 
 impl Sender {
-    fn of(source: &str, provider: &Provider) -> Self {
+    fn new(source: &str, provider: &Provider) -> Self {
         Self {
             source: source.to_owned(),
             provider: *provider,
@@ -220,7 +220,7 @@ fn sender(
                 .map(ToString::to_string)
                 .or_else(|| source.template.then(|| "example".to_owned())),
             metadata: source.template.then(|| serde_json::json!({})),
-            ..Sender::of(source.name.as_str(), &source.provider)
+            ..Sender::new(source.name.as_str(), &source.provider)
         });
     let mut sources: Vec<Sender> = sources.collect();
     let mut take = |is_meant: &dyn Fn(&Sender) -> bool| {
@@ -238,7 +238,7 @@ fn sender(
         }
         let source =
             take(&|one| one.source == *name).or_else(|| take(&|one| one.provider.name == name));
-        return source.map_or_else(|| Ok(Sender::of(name, providers::known(name)?)), Ok);
+        return source.map_or_else(|| Ok(Sender::new(name, providers::known(name)?)), Ok);
     }
     let event = args.event.as_deref().unwrap_or_default();
     let has_sample = |provider: &Provider| provider.sample(event).is_some();
@@ -246,7 +246,7 @@ fn sender(
         let is_taken = |one: &Sender| from.matches(&one.source);
         let source =
             take(&|one| is_taken(one) && has_sample(&one.provider)).or_else(|| take(&is_taken));
-        return Ok(source.unwrap_or_else(|| Sender::of(from.as_str(), &Provider::DEFAULT)));
+        return Ok(source.unwrap_or_else(|| Sender::new(from.as_str(), &Provider::DEFAULT)));
     }
     if let Some(source) = take(&|one| has_sample(&one.provider)) {
         return Ok(source);
@@ -257,8 +257,8 @@ fn sender(
         .filter(|provider| has_sample(provider))
         .collect();
     match known.as_slice() {
-        [provider] => Ok(Sender::of(provider.name, provider)),
-        _ if args.data.is_some() || args.event.is_none() => Ok(Sender::of("sample", &Provider::DEFAULT)),
+        [provider] => Ok(Sender::new(provider.name, provider)),
+        _ if args.data.is_some() || args.event.is_none() => Ok(Sender::new("sample", &Provider::DEFAULT)),
         [] => Err(Failure::usage(format!("no provider has a sample of \"{event}\""))
             .advise("`hookgate send PROVIDER` lists a provider's samples; or give the body with --data FILE")),
         several => {

@@ -13,7 +13,7 @@ use crate::testing::Event;
 
 const FAULT: &str = "a new idempotency key for every call";
 /// Parts of the names of members that describe a request, not the object that the request made.
-const OF_THE_REQUEST: [&str; 6] = [
+const PER_REQUEST_FIELDS: [&str; 6] = [
     "request", "trace", "nonce", "duration", "elapsed", "latency",
 ];
 
@@ -30,7 +30,7 @@ impl Event {
     pub fn counting(self, effects: impl Fn() -> usize + Send + Sync + 'static) -> Self {
         let other = OtherSystem {
             count: Some(Arc::new(effects)),
-            ..OtherSystem::of(&self.state)
+            ..OtherSystem::new(&self.state)
         };
         self.state(other)
     }
@@ -38,14 +38,14 @@ impl Event {
     /// Tells [`torture`](crate::testing::torture()) that this step may return another result for each call, because it
     /// only reads or draws a value. Otherwise `torture` concludes that the step has ignored its idempotency key.
     pub fn varying(self, step: impl Into<String>) -> Self {
-        let mut other = OtherSystem::of(&self.state);
+        let mut other = OtherSystem::new(&self.state);
         other.varying.insert(step.into());
         self.state(other)
     }
 }
 
 impl OtherSystem {
-    pub(super) fn of(state: &SharedState) -> Self {
+    pub(super) fn new(state: &SharedState) -> Self {
         state.get::<Self>().cloned().unwrap_or_default()
     }
 
@@ -91,7 +91,7 @@ fn differ(one: &Value, other: &Value) -> bool {
         (Value::Object(one), Value::Object(other)) => match one.get("id").zip(other.get("id")) {
             Some((one, other)) => one != other,
             None => one.iter().any(|(name, value)| {
-                let is_of_the_request = OF_THE_REQUEST
+                let is_of_the_request = PER_REQUEST_FIELDS
                     .iter()
                     .any(|part| name.to_lowercase().contains(part));
                 !is_of_the_request && other.get(name).is_some_and(|other| differ(value, other))

@@ -1,6 +1,6 @@
-//! Recognises what ordinary servers write when their status does not tell the whole story.
+//! Recognises responses whose status is misleading, such as a login page with 200, or a router's 404 during a deploy.
 //!
-//! A sign in a body only ever takes proof away. None makes an answer count as done, or a lookup as having found nothing.
+//! A match in the body never makes a request count as done, or a lookup as having found nothing.
 
 use http::HeaderMap;
 use serde::de::IgnoredAny;

@@ -1,5 +1,5 @@
-//! Tells what a 302, 303 or 307 proves. Applications answer so after a form has worked, after it has failed, and to ask for a
-//! login.
+//! Decides from the target of a 302, 303 or 307 whether the request took effect. Applications redirect after a success,
+//! after a failure and to ask for a login, so the status alone does not say.
 
 use http::HeaderMap;
 use http::header::LOCATION;

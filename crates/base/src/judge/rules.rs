@@ -1,4 +1,5 @@
-//! `answers`: a user's rules for what the answers of their API mean.
+//! Validates and applies the option `answers`: a user's rules that classify their API's responses, and take precedence
+//! over the defaults in `judge.rs`.
 
 use std::ops::RangeInclusive;
 

@@ -25,7 +25,7 @@ fn judged(request: RequestKind<'_>, answer: &str, extent: Extent, rules: &Answer
             headers,
             body,
             extent,
-            may_be_a_proxys: false,
+            may_be_from_proxy: false,
         },
         rules,
     )
@@ -196,7 +196,7 @@ fn errors_and_routers_are_known_in_other_words_and_encodings() {
             headers,
             body,
             extent: Extent::Whole,
-            may_be_a_proxys: false,
+            may_be_from_proxy: false,
         };
         assert_eq!(
             judge(CALL, &response, AnswerRules::NONE).meaning,
@@ -240,7 +240,7 @@ fn a_complete_2xx_is_final_and_only_an_explicit_error_is_reported() {
             headers,
             body: body.as_bytes(),
             extent: Extent::Whole,
-            may_be_a_proxys: false,
+            may_be_from_proxy: false,
         };
         let verdict = judge(CALL, &response, AnswerRules::NONE);
         assert_eq!(

@@ -1,7 +1,7 @@
-//! Notices that a name no longer leads to the addresses that are in use.
+//! Detects that a host name no longer resolves to the addresses in use, for example after a failover.
 //!
-//! A name is resolved only for a new connection, and steady traffic keeps the old ones open. So each client that lives
-//! long asks again from time to time, apart from its requests.
+//! A name is resolved only for a new connection, and steady traffic keeps old connections open. So long-lived clients
+//! repeat the lookup in the background, and replace their connections if the addresses have changed.
 
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};

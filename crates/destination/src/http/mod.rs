@@ -193,7 +193,7 @@ impl Http {
     }
 
     fn judge(&self, asked: RequestKind<'_>, Read { head, body, extent }: &Read) -> Verdict {
-        let may_be_a_proxys = self.endpoint.may_be_from_proxy(head.status);
+        let may_be_from_proxy = self.endpoint.may_be_from_proxy(head.status);
         let status = head.status.as_u16();
         judge(
             asked,
@@ -202,7 +202,7 @@ impl Http {
                 headers: &head.headers,
                 body,
                 extent: *extent,
-                may_be_a_proxys,
+                may_be_from_proxy,
             },
             self.rules(),
         )

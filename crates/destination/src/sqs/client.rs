@@ -96,11 +96,11 @@ impl Destination for Sqs {
             "SQS answered {status}: {}",
             quoted(said.as_bytes(), &secrets())
         );
-        let may_be_a_proxys = error.code.is_empty()
+        let may_be_from_proxy = error.code.is_empty()
             && status.is_client_error()
             && self.endpoint.may_be_from_proxy(status);
         Err(match self.credentials.refused(status, &said, &headers) {
-            None if may_be_a_proxys => Failure::refused(
+            None if may_be_from_proxy => Failure::refused(
                 status.as_u16(),
                 format!("{why}; {RELAYED}"),
                 &Permanent::default(),

@@ -1,5 +1,5 @@
-//! Gives `reqsign` what it needs of the world: our HTTP client, files and `ring`. It sees no variable of the
-//! process.
+//! Adapts our HTTP client, file access and `ring` to the traits of `reqsign`, the library that fetches AWS credentials.
+//! The library gets no access to environment variables.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

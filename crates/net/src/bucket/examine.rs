@@ -1,4 +1,5 @@
-//! Tries at start what the intake log and the archive will need, so that a fault does not wait for an outage to show.
+//! Checks a bucket's permissions and listing order at startup. Otherwise a misconfigured bucket would be noticed only
+//! during a database outage, when the intake log needs it.
 //!
 //! Each examination writes a few *probes* with names of its own, so that gateways can start at once. They are under
 //! the prefix, because the permissions may end there. [`Bucket::list`] never shows them.

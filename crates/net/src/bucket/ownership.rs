@@ -1,4 +1,5 @@
-//! Keeps a process from changing the objects of another database. `ownership/` finds out whose they are.
+//! Rejects writes and deletes in a bucket that belongs to another database, as when staging is given production's
+//! bucket. `receive/ownership/` determines the owner, and publishes the result as an [`OwnershipStatus`].
 
 use std::sync::Arc;
 use std::time::Duration;

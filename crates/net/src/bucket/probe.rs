@@ -1,4 +1,5 @@
-//! Repeats the short part of the examination while a gateway runs, because a bucket's policy, quota and keys change.
+//! Checks periodically that a bucket can be listed, written, read and deleted from. Its policy, quota or keys may
+//! change after the startup check in `examine.rs`.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! The client for callers that word their own advice: commands, key fetches and AWS. Its errors keep their causes, and
-//! never quote a URL or an answer.
+//! An HTTP client with time and size limits, for callers that write their own error messages: the command line, key
+//! fetches and AWS. Its errors keep their causes, and never quote a URL or a response.
 
 use std::io;
 use std::time::Duration;

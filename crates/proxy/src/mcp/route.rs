@@ -136,7 +136,7 @@ impl Proxy {
                     headers: &parts.headers,
                     body: &body,
                     extent,
-                    may_be_a_proxys: false,
+                    may_be_from_proxy: false,
                 };
                 // A read has no effect that could be uncertain.
                 let only_shows =

@@ -103,9 +103,9 @@ impl Leftover {
             folder,
         };
         tokio::select! {
-        () = drain.keep_ownership() => {}
-        () = drain.empty() => {}
-        () = emptied(&counts) => {}
+            () = drain.keep_ownership() => {}
+            () = drain.empty() => {}
+            () = emptied(&counts) => {}
         }
         if let Err(error) = log.scrub().await {
             tracing::warn!(%error, "intake.scrub_failed: recorded requests stay readable in the intake log's file for now");

@@ -1,4 +1,5 @@
-//! Changes files in a way that can be taken back.
+//! Overwrites files and remembers their previous content, so that `init --register` can undo its changes if a later
+//! step fails.
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{self, Seek as _, SeekFrom, Write as _};

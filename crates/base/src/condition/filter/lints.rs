@@ -1,4 +1,5 @@
-//! Finds the tests that are probably mistakes, before any event has come.
+//! Finds conditions that are probably mistakes, partly by comparing them with the provider's sample events. `hookgate
+//! check` reports them.
 
 use hookgate_providers::element;
 use hookgate_providers::fields::{Field, Value as Sent};

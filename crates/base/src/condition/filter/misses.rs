@@ -1,4 +1,5 @@
-//! Says which tests keep an event from its handler, and on which values.
+//! Explains to an operator why an event was filtered out: which conditions it failed, and with which values.
+//! Credentials are masked.
 
 use std::fmt;
 

@@ -19,9 +19,9 @@ use serde_json::json;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::cast::{COPIED, LOST_EVENT, REPAIRED, Sender};
-use super::stand_in::StandIn;
-use super::verdict::{Repair, RequestKind, Sent};
+use super::expectations::{Repair, RequestKind, Sent};
+use super::fake_github::FakeGitHub;
+use super::fixtures::{COPIED, LOST_EVENT, REPAIRED, Sender};
 use crate::cli::send;
 
 /// How long to wait for the last jobs after everything was sent.
@@ -35,7 +35,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 const ASK_AGAIN: Duration = Duration::from_secs(2);
 
 /// Sends the demo's webhooks and prints a live timeline, built from the gateway's responses and the operator API.
-pub(super) struct Story {
+pub(super) struct Scenario {
     screen: Screen,
     http: Caller,
     ingest: Url,
@@ -45,7 +45,7 @@ pub(super) struct Story {
     told: HashSet<(String, String, i32)>,
 }
 
-impl Story {
+impl Scenario {
     pub(super) fn new(screen: Screen, ingest: Url, api: Client) -> Result<Self, Failure> {
         let http = http_client(&ingest)?;
         Ok(Self {
@@ -64,7 +64,7 @@ impl Story {
     pub(super) async fn run_scenario(
         mut self,
         senders: &[Sender],
-        provider: &StandIn,
+        provider: &FakeGitHub,
     ) -> Result<(Vec<Sent>, usize, Repair), Failure> {
         for sender in senders {
             let (id, request) = self.request(sender)?;
@@ -112,7 +112,7 @@ impl Story {
     async fn lose_and_repair(
         &mut self,
         sender: &Sender,
-        provider: &StandIn,
+        provider: &FakeGitHub,
     ) -> Result<Repair, Failure> {
         let deadline = Instant::now() + DEADLINE;
         wait_until(deadline, async || Ok(self.recovered().await?.is_some())).await?;

@@ -130,12 +130,12 @@ async fn bill(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::demo::stage::Stage;
+    use crate::cli::demo::environment::DemoEnvironment;
     use hookgate_config::{LoadOptions, Severity};
 
     #[test]
     fn the_demo_has_a_sender_for_each_of_its_providers_and_one_described() {
-        let stage = Stage::new(&LoadOptions::default(), None).expect("the defaults");
+        let stage = DemoEnvironment::new(&LoadOptions::default(), None).expect("the defaults");
         let config = stage
             .resolve(&(stage.configuration(stage.wanted) + &sources()))
             .expect("accepted");

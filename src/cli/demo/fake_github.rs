@@ -13,10 +13,10 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
-use super::cast::REPAIRED;
+use super::fixtures::REPAIRED;
 
 /// It stops when it is dropped.
-pub(super) struct StandIn {
+pub(super) struct FakeGitHub {
     address: SocketAddr,
     hook: Shared,
     server: JoinHandle<()>,
@@ -32,7 +32,7 @@ struct Hook {
     asked_again: Vec<String>,
 }
 
-impl StandIn {
+impl FakeGitHub {
     pub(super) async fn start() -> std::io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let hook = Arc::new(Mutex::new(Hook {
@@ -83,7 +83,7 @@ impl StandIn {
     }
 }
 
-impl Drop for StandIn {
+impl Drop for FakeGitHub {
     fn drop(&mut self) {
         self.server.abort();
     }

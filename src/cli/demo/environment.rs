@@ -12,13 +12,13 @@ use hookgate_operations::terminal::Failure;
 const DATA: &str = "./hookgate-data/demo";
 const INTAKE: &str = "./hookgate-data/demo-intake";
 /// The variables of `[database]` that apply to the demo's own Postgres.
-const OF_OWN_POSTGRES: [&str; 2] = [
+const EMBEDDED_POSTGRES_OPTIONS: [&str; 2] = [
     "HOOKGATE__DATABASE__OWN_POSTGRES",
     "HOOKGATE__DATABASE__PG_BIN",
 ];
 
 #[derive(Debug)]
-pub(super) struct Stage {
+pub(super) struct DemoEnvironment {
     /// The addresses for webhooks and for the operator API.
     pub(super) wanted: [SocketAddr; 2],
     /// The operator token, if other machines can reach the API.
@@ -29,7 +29,7 @@ pub(super) struct Stage {
     instead: Option<DatabaseSettings>,
 }
 
-impl Stage {
+impl DemoEnvironment {
     /// `database` is the value of `--database`. The file's database is never used: it is meant for real events.
     pub(super) fn new(options: &LoadOptions, database: Option<&str>) -> Result<Self, Failure> {
         let server = Settings::server_of(options)?;
@@ -49,7 +49,7 @@ impl Stage {
         let named = Settings::database_of_variables(&env);
         // The other variables describe a gateway's database, such as that it is behind a pooler.
         env.retain(|name, _| {
-            !name.starts_with("HOOKGATE__") || OF_OWN_POSTGRES.contains(&name.as_str())
+            !name.starts_with("HOOKGATE__") || EMBEDDED_POSTGRES_OPTIONS.contains(&name.as_str())
         });
         let own = if database.is_none() && !server.platform {
             Some(Settings::database_of_variables(&env)?)

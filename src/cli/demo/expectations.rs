@@ -3,7 +3,7 @@
 use hookgate_operations::features::deliveries::api::{Attempt, Delivery, DeliveryState};
 use serde::Serialize;
 
-use super::cast::FAILS_ONCE;
+use super::fixtures::FAILS_ONCE;
 
 /// The kind of request that the demo sends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
