@@ -190,6 +190,11 @@ async fn a_program_that_a_signal_ended_is_uncertain_and_one_that_failed_is_not()
         ("kill -TERM $$", "", "duplicate"),
         ("kill -KILL $$", "", "duplicate"),
         ("exit 1", "", "requeued"),
+        (
+            "echo a child was ended by signal 15 >&2; exit 1",
+            "",
+            "requeued",
+        ),
         ("echo private >&2; kill -KILL $$", &sealed, "duplicate"),
         ("echo private >&2; exit 1", &sealed, "requeued"),
         ("echo earlier release; kill -KILL $$", &sealed, "duplicate"),
@@ -209,7 +214,7 @@ async fn a_program_that_a_signal_ended_is_uncertain_and_one_that_failed_is_not()
         eventually("its death", 1, async || deaths(&pool).await.len()).await;
         if script.contains("earlier release") {
             // It sealed the error too.
-            sqlx::query("update hookgate.attempts set error = output")
+            sqlx::query("update hookgate.attempts set error = output, ended_by_signal = null")
                 .execute(&pool)
                 .await
                 .unwrap();

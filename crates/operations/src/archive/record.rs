@@ -125,6 +125,8 @@ pub struct Attempt {
     pub sent: Option<Uuid>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub output: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ended_by_signal: Option<bool>,
 }
 
 /// A row of `dead`.

@@ -77,13 +77,10 @@ pub(crate) async fn once_received(
     sql!(query, key.as_slice()).all(conn).await
 }
 
-/// How an erasure's `waits_for` begins if the archive has failed. The cause follows.
-pub(crate) const FAILED: &str = "the archive: ";
-
 /// Returns the number of the oldest erasure that waits because the archive has failed, and the cause.
 pub(crate) async fn failing_erasure(conn: &mut PgConnection) -> sqlx::Result<Vec<(i64, String)>> {
     let query = "\
-         select id, substr(waits_for, length($1::text) + 1) from hookgate.erasures
-          where state = 'running' and starts_with(waits_for, $1::text) order by id limit 1";
-    sql!(query, FAILED).all(conn).await
+         select id, archive_error from hookgate.erasures
+          where state = 'running' and waits_for is not null and archive_error is not null order by id limit 1";
+    sql!(query).all(conn).await
 }

@@ -89,6 +89,8 @@ pub struct AttemptRow {
     pub sent: Option<Uuid>,
     /// What a command printed, in its stored form.
     pub output: Option<String>,
+    /// Whether a signal ended that command. Stored only together with `output`.
+    pub ended_by_signal: bool,
 }
 
 impl AttemptRow {
@@ -286,6 +288,7 @@ fn write_attempt<M: SerializeMap>(row: &mut M, attempt: &AttemptRow) -> Result<(
     }
     if let Some(output) = &attempt.output {
         row.serialize_entry("output", output)?;
+        row.serialize_entry("ended_by_signal", &attempt.ended_by_signal)?;
     }
     Ok(())
 }

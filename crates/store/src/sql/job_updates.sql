@@ -33,7 +33,7 @@ with step as materialized (
                snooze float8,
                -- The attempt's row.
                outcome text, started_at timestamptz, status smallint, error text, called bool, script uuid, sent uuid,
-               output text,
+               output text, ended_by_signal bool,
                -- When the lane is due again, if its claim ends. Without `lane_wait`, the lane keeps its position. With
                -- `unless_more`, the lane does not wait if it has another job.
                lane_wait float8, halts bool, unless_more bool,
@@ -215,12 +215,12 @@ returned as (
 logged as (
     insert into hookgate.attempts
            (retention, delivery, event, subscription, run, attempt, seq, outcome, started_at, ended_at, status, error,
-            worker, out_of_order, elements, ambiguous, called, script, sent, output, former_keys)
+            worker, out_of_order, elements, ambiguous, called, script, sent, output, ended_by_signal, former_keys)
     select retention, delivery, event, subscription, run, attempt, seq, outcome,
            coalesce(started_at, job_started_at, clock_timestamp()), clock_timestamp(), status, error, worker,
            -- `out_of_order`, `elements` and `ambiguous` are not recorded for a lost attempt.
            outcome <> 'lost' and out_of_order, case when outcome <> 'lost' then elements end,
-           outcome <> 'lost' and ambiguous, called, script, sent, output,
+           outcome <> 'lost' and ambiguous, called, script, sent, output, ended_by_signal,
            -- A lost attempt was another worker's.
            outcome = 'lost' and (select w.former_keys from hookgate.workers w where w.id = step.worker) is true
       from step

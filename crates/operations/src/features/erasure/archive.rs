@@ -27,7 +27,6 @@ use crate::archive::{Archive, ArchiveError, Object, catalog};
 use crate::features::archive::is_of_one_object;
 use crate::features::bulk;
 use crate::features::legal_hold::{self, HoldCounts};
-use crate::sql::archived::FAILED;
 use hookgate_base::sealing::DataKeys;
 use hookgate_config::OUTBOX;
 use hookgate_receive::routing::stored_keys;
@@ -86,13 +85,13 @@ pub(super) async fn clean(
     let why = match timeout(STEP, eraser.step()).await {
         Ok(Ok(cleaning)) => return Ok(cleaning),
         Ok(Err(error @ (ArchiveError::Missing { .. } | ArchiveError::Damaged { .. }))) => {
-            format!("{FAILED}{error}, or give it up with `hookgate archive discard`")
+            format!("{error}, or give it up with `hookgate archive discard`")
         }
-        Ok(Err(error)) => format!("{FAILED}{error}"),
-        Err(_) => format!("{FAILED}it has not answered within {} s", STEP.as_secs()),
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => format!("it has not answered within {} s", STEP.as_secs()),
     };
     query(pool, async |conn| lease.release(conn).await).await?;
-    Ok(Cleaning::Waiting(why))
+    Ok(Cleaning::ArchiveFailed(why))
 }
 
 struct Eraser<'a> {

@@ -31,6 +31,8 @@ pub(super) enum Cleaning {
     Going(String),
     /// Something else must happen first.
     Waiting(String),
+    /// The archive has failed with this error, which `status` reports.
+    ArchiveFailed(String),
     /// Another process has to go on, because this one lacks a bucket.
     Elsewhere,
 }

@@ -143,14 +143,20 @@ async fn advance(
         return Ok(true);
     };
     if found.is_last() {
+        let mut archive_error = None;
         let (why, goes_on) = match buckets.clean(pool, keys, &running).await? {
             Cleaning::Done => (None, true),
             Cleaning::Going(why) => (Some(why), true),
             Cleaning::Waiting(why) => (Some(why), false),
+            Cleaning::ArchiveFailed(error) => {
+                let why = format!("the archive: {error}");
+                archive_error = Some(error);
+                (Some(why), false)
+            }
             Cleaning::Elsewhere => return Ok(false),
         };
         query(pool, async |conn| {
-            sql::wait_for(conn, running.id, why.as_deref()).await
+            sql::wait_for(conn, running.id, why.as_deref(), archive_error.as_deref()).await
         })
         .await?;
         if why.is_some() {

@@ -207,9 +207,12 @@ pub(super) async fn wait_for(
     conn: &mut PgConnection,
     id: i64,
     what: Option<&str>,
+    archive_error: Option<&str>,
 ) -> sqlx::Result<()> {
-    let query = "update hookgate.erasures set waits_for = $2 where id = $1 and waits_for is distinct from $2";
-    sql!(query, id, what).run(conn).await
+    let query = "\
+         update hookgate.erasures set waits_for = $2, archive_error = $3
+          where id = $1 and (waits_for, archive_error) is distinct from ($2, $3)";
+    sql!(query, id, what, archive_error).run(conn).await
 }
 
 /// Adds to the number of requests that were deleted from what the bucket log has set aside. Returns `false` if the

@@ -11,10 +11,13 @@ use uuid::Uuid;
 use crate::object::{UNKNOWN, WHOLE_LANE};
 use crate::sql::sql;
 
-/// SQL condition: the dead job in the row `x` is uncertain. It did not fail: its writes or effects may be committed, and
-/// it is dead so that they are not repeated. It ended its transaction itself, or its last run was cut off for good: by a
-/// stop, a crash or a cancel, or a local program's by its timeout or a signal. Any other destination has the downstream
-/// key for that.
+/// SQL condition: the dead job in the row `x` is uncertain. Its writes or effects may have happened, so it runs again
+/// only if an operator approves. That is the case if:
+///
+/// - its handler ended the job's transaction itself;
+/// - its last run was interrupted by a shutdown, a crash or a cancellation; or
+/// - it ran a local program, which a timeout or a signal ended. Such an attempt always has `output`. Other destinations
+///   can recognise a repeat by the downstream key.
 pub fn is_uncertain(x: &str) -> String {
     format!(
         "({x}.reason in ('poison', 'transaction_escaped')
@@ -24,12 +27,10 @@ pub fn is_uncertain(x: &str) -> String {
                    where ca.retention = {x}.retention and ca.outcome = 'cancelled'
                      and (ca.delivery, ca.event, ca.subscription, ca.run, ca.attempt)
                          = ({x}.delivery, {x}.event, {x}.subscription, {x}.run, {x}.attempt) limit 1) is not null
-          -- Only a local program has output.
           or (select la.outcome = 'lost' and {x}.reason = 'cancelled'
                      or la.output is not null
-                        and (la.outcome = 'timeout' or la.error ~ ' was (killed .|ended by )signal [0-9]'
-                             -- Earlier releases sealed these words, so it may have been a signal. A refusal has a status.
-                             or la.error like 'sealed:%' and la.status is null)
+                        -- Earlier releases don't set `ended_by_signal`. Assume a signal, unless there was a response.
+                        and (la.outcome = 'timeout' or coalesce(la.ended_by_signal, la.status is null))
                 from hookgate.attempts la
                where la.retention = {x}.retention and la.outcome <> 'cancelled'
                  and (la.delivery, la.event, la.subscription, la.run) = ({x}.delivery, {x}.event, {x}.subscription, {x}.run)
@@ -37,8 +38,9 @@ pub fn is_uncertain(x: &str) -> String {
     )
 }
 
-/// The words by which [`is_uncertain`] knows whether a signal ended a local program, because no column says so. They
-/// follow the program's name in the attempt's error, and must not be sealed.
+/// Describes how a local program ended, for the attempt's error.
+///
+/// Release d1b99aa8 recognises a signal by these words. Keep them, unencrypted, while a rollback to it is supported.
 pub fn how_it_ended(exit: ExitStatus) -> String {
     match (exit.code(), exit.signal().unwrap_or_default()) {
         (Some(code), _) => format!("exited with status {code}"),
@@ -100,9 +102,9 @@ pub async fn redrive(
     deliveries: &[Uuid],
     events: Option<&[i32]>,
     subscriptions: Option<&[i32]>,
-    asking: Requester,
+    requester: Requester,
 ) -> sqlx::Result<Vec<Redriven>> {
-    let (may_run, bulk) = match asking {
+    let (may_run, bulk) = match requester {
         Requester::Sender => (sender_requeues("x"), None),
         Requester::Operator {
             bulk,
@@ -185,4 +187,58 @@ pub async fn redrive(
     )
     .all(conn)
     .await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hookgate_testkit::postgres::database;
+
+    /// Five dead jobs as earlier releases wrote them, without `ended_by_signal`.
+    const EARLIER_ROWS: &str = "
+        create table hookgate.attempts_of_test partition of hookgate.attempts_standard default;
+        with source as (
+            insert into hookgate.sources (name, provider, release) values ('s', 'stripe', 1) returning id
+        ), handler as (
+            insert into hookgate.handlers (name, kind, sources, patterns, ordering, release)
+            values ('h', 'forward', '*', '{*}', 'none', 1) returning id
+        ), subscription as (
+            insert into hookgate.subscriptions (source, handler, patterns, ordering)
+            select source.id, handler.id, '{*}', 'none' from source, handler returning id
+        ), attempt as (
+            insert into hookgate.attempts (retention, delivery, event, subscription, run, attempt, outcome,
+                                           started_at, ended_at, status, error, output)
+            select 'standard', gen_random_uuid(), event, id, 0, 1, 'failed', now(), now(), status, error, 'printed'
+              from subscription,
+                   (values (1, null, '`deploy` was ended by signal 15'),
+                           (2, null, 'the program was killed (signal 9), perhaps for lack of memory'),
+                           (3, null, 'sealed:1:AAAA'),
+                           (4, null, '`deploy` exited with status 1'),
+                           (5, 500, 'sealed:1:AAAA')) as given(event, status, error)
+            returning *
+        )
+        insert into hookgate.dead (retention, delivery, event, subscription, run, attempt, reason)
+        select retention, delivery, event, subscription, run, attempt, 'exhausted' from attempt";
+
+    async fn uncertain_events(conn: &mut PgConnection) -> Vec<i32> {
+        let query = format!(
+            "select event from hookgate.dead x where {} order by event",
+            is_uncertain("x")
+        );
+        sql!(AssertSqlSafe(query)).values(conn).await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn an_attempt_of_an_earlier_release_is_uncertain_unless_a_signal_is_ruled_out() {
+        let database = database().await;
+        let pool = database.pool().await;
+        let mut tx = pool.begin().await.unwrap();
+
+        sqlx::raw_sql(EARLIER_ROWS).execute(&mut *tx).await.unwrap();
+        assert_eq!(uncertain_events(&mut tx).await, [1, 2, 3, 4]);
+
+        let backfill = include_str!("../../../migrations/0095_fill_error_causes.sql");
+        sqlx::raw_sql(backfill).execute(&mut *tx).await.unwrap();
+        assert_eq!(uncertain_events(&mut tx).await, [1, 2, 3]);
+    }
 }
