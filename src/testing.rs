@@ -376,7 +376,7 @@ impl Trial<'_> {
                 subscription: 0,
                 run: i32::from(replay),
             },
-            delivery: Arc::new(Delivery::of(DeliveryFacts {
+            delivery: Arc::new(Delivery::from_facts(DeliveryFacts {
                 replay,
                 ..self.delivery.clone().into_facts()
             })),

@@ -122,7 +122,7 @@ impl Program {
             &config.outbound,
             Resolver::for_operator_urls(&config.outbound.allow, self.names.clone()),
         );
-        let schemes = forward::OwnSchemes::of(config);
+        let schemes = forward::OwnSchemes::from_config(config);
         for forward in &config.forwards {
             handlers.push(
                 forward::configured(forward, &dialer, &schemes).map_err(|error| {

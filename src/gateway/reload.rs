@@ -215,7 +215,7 @@ impl Reload {
         let resolver =
             Resolver::for_operator_urls(&config.outbound.allow, self.program.names.clone());
         let dialer = hookgate_net::Dialer::new(&config.outbound, resolver);
-        let schemes = forward::OwnSchemes::of(&config);
+        let schemes = forward::OwnSchemes::from_config(&config);
         config
             .forwards
             .iter()
@@ -340,7 +340,7 @@ impl Reload {
                 .map(|handler| handler.name().to_string())
                 .collect();
             let row =
-                worker.introduction_of(names, config.registry.release, file.fingerprint.clone());
+                worker.registration_with(names, config.registry.release, file.fingerprint.clone());
             workers::introduce(&mut tx, &row).await?;
         }
         let host = rustix::system::uname()

@@ -16,7 +16,7 @@ use hookgate_store::sql::queue::workers::Introduction;
 
 use crate::Worker;
 use crate::attempt::OpenBatches;
-use crate::attempt::payload::AT_FULL_SIZE;
+use crate::attempt::payload::MAX_CLAIMS_WITH_PAYLOAD;
 use crate::handler::{Delivery, Handler, HandlerKind};
 use crate::internal::*;
 use crate::limits::failing_types::FailingTypes;
@@ -25,7 +25,7 @@ use crate::recovery::stall::Stages;
 use crate::schedule::claim_request::Schedule;
 
 /// How many jobs of a handler are prepared for batches at once. It bounds the scripts and queries that this may take.
-const PREPARING: usize = 16;
+const MAX_PREPARING_JOBS: usize = 16;
 
 /// A handler that this worker runs.
 #[derive(Debug)]
@@ -39,7 +39,7 @@ pub struct ActiveHandler {
     pub(crate) schedule: Mutex<Schedule>,
     pub(crate) failing_types: Mutex<FailingTypes>,
     /// The registry's generation, if the last search left no due job of this handler behind, and it has not been full since. Only
-    /// then are new jobs handed over. Slots are counted under this lock, so that none is freed unnoticed.
+    /// then are new jobs claimed eagerly. Slots are counted under this lock, so that none is freed unnoticed.
     pub(crate) caught_up: Mutex<Option<i64>>,
     /// Several requests from pull workers may be waiting for jobs. Only the request that holds this lock keeps
     /// searching the database.
@@ -49,7 +49,7 @@ pub struct ActiveHandler {
     /// Set when a reload removes or replaces this handler. Its claimed jobs are then requeued instead of started.
     pub(crate) is_replaced: AtomicBool,
     /// The `hold_when` that was in force at the last search, if this process's file says something else.
-    hold_in_force: Mutex<Option<Arc<HoldWhen>>>,
+    active_hold_condition: Mutex<Option<Arc<HoldWhen>>>,
 }
 
 impl ActiveHandler {
@@ -66,7 +66,7 @@ impl ActiveHandler {
                     events.and(handler.per_tenant.concurrency),
                 )
                 .with_slow_start(!handler.responds),
-            preparing: events.map(|_| Slots::new(PREPARING, None)),
+            preparing: events.map(|_| Slots::new(MAX_PREPARING_JOBS, None)),
             batches: OpenBatches::default(),
             handler,
             stages: Stages::default(),
@@ -76,20 +76,20 @@ impl ActiveHandler {
             pull_turn: tokio::sync::Mutex::default(),
             pulled_at: Mutex::default(),
             is_replaced: AtomicBool::new(false),
-            hold_in_force: Mutex::default(),
+            active_hold_condition: Mutex::default(),
         }
     }
 
-    /// Notes the `hold_when` that is in force. Every search does this before it claims.
-    pub(crate) fn note_in_force(&self, table: &RoutingTable) {
+    /// Records the `hold_when` that is in force. Every search does this before it claims.
+    pub(crate) fn refresh_hold_condition(&self, table: &RoutingTable) {
         let in_force = table.hold_when(&self.handler.name);
-        *locked(&self.hold_in_force) =
+        *locked(&self.active_hold_condition) =
             in_force.filter(|when| self.handler.hold_when.as_ref() != Some(&**when));
     }
 
     /// Applies the `hold_when` that is in force, so that a process with an outdated file runs nothing unapproved.
-    pub(crate) fn under_hold_in_force(&self, delivery: Delivery) -> Delivery {
-        let when = locked(&self.hold_in_force).clone();
+    pub(crate) fn apply_hold_condition(&self, delivery: Delivery) -> Delivery {
+        let when = locked(&self.active_hold_condition).clone();
         delivery.held_under(when.as_deref())
     }
 
@@ -107,23 +107,23 @@ impl ActiveHandler {
     /// slot. The allowance for prefetching is divided by `handlers`, the worker's number of handlers.
     pub fn free_slots(&self, handlers: usize) -> usize {
         let most = if self.handler.batching.is_some() {
-            AT_FULL_SIZE
+            MAX_CLAIMS_WITH_PAYLOAD
         } else {
             usize::MAX
         };
         if self.is_pulled() {
             0
         } else {
-            self.slots.free(self.ahead(handlers)).min(most)
+            self.slots.free(self.prefetch_limit(handlers)).min(most)
         }
     }
 
     /// Like [`Self::free_slots`], and keeps the slots for a search. Only jobs that are short enough to be prefetched are still
-    /// handed over meanwhile: a busy worker is always searching until that has begun.
+    /// claimed eagerly meanwhile: a busy worker is always searching until that has begun.
     pub(crate) fn slots_for_search(&self, handlers: usize) -> usize {
         let mut caught_up = locked(&self.caught_up);
         let free = self.free_slots(handlers);
-        if free == 0 || self.ahead(handlers) == 0 {
+        if free == 0 || self.prefetch_limit(handlers) == 0 {
             *caught_up = None;
         }
         free
@@ -131,11 +131,11 @@ impl ActiveHandler {
 
     /// How many claims to prefetch. A handler with a rate limit prefetches nothing: its jobs use up the rate when they
     /// are claimed, so they must start at once.
-    pub(crate) fn ahead(&self, handlers: usize) -> usize {
+    pub(crate) fn prefetch_limit(&self, handlers: usize) -> usize {
         if self.handler.limit().is_some() || self.handler.per_tenant.rate.is_some() {
             0
         } else {
-            self.slots.ahead(handlers)
+            self.slots.prefetch_limit(handlers)
         }
     }
 }
@@ -159,7 +159,7 @@ impl Worker {
     /// Builds the row that registers this worker in the database.
     pub(crate) fn introduction(&self) -> Introduction {
         let list = self.handlers.load();
-        self.introduction_of(self.handler_names(), list.release, list.config_hash.clone())
+        self.registration_with(self.handler_names(), list.release, list.config_hash.clone())
     }
 
     /// The names of the handlers that this process serves. A pull handler counts only if a worker polled it recently.
@@ -173,7 +173,7 @@ impl Worker {
     }
 
     /// Builds the row that registers this worker in the database, with the given handlers and configuration.
-    pub fn introduction_of(
+    pub fn registration_with(
         &self,
         handlers: Vec<String>,
         release: i64,

@@ -1,6 +1,6 @@
 //! **Deliver**: wake → claim → run → decide → store.
 //!
-//! Promise: within a lane, jobs run one at a time in received order. A handler's effects and its job's completion
+//! Guarantee: within a lane, jobs run one at a time in received order. A handler's effects and its job's completion
 //! commit together or not at all. A worker that lost its claim changes nothing.
 //!
 //! A worker sends heartbeats at the interval `heartbeat`. If none arrives for the duration `lease`, any process may
@@ -71,7 +71,7 @@ pub use pull_workers::Pulls;
 pub use pull_workers::{PullError, Ticket};
 pub use recovery::heartbeat::{introduce, start_heartbeats};
 pub use recovery::stall::watch;
-pub use schedule::head_scan::scout;
+pub use schedule::head_scan::scan_queue_heads;
 
 /// A worker's settings.
 #[derive(Debug, Clone)]
@@ -92,7 +92,7 @@ pub struct Settings {
 
 /// How long a transaction may sit idle while storing a result. It holds a lane's lock, which can block ingest and crash
 /// recovery.
-const IDLE_AT_MOST: Duration = Duration::from_secs(5);
+const MAX_IDLE_IN_TRANSACTION: Duration = Duration::from_secs(5);
 
 /// The timeout for a worker's queries. It is long enough to wait for a lane that another transaction has locked, but
 /// well below the usual lease. The timeout is at least two seconds, so that queries to a busy database do not time out
@@ -146,9 +146,9 @@ pub struct Worker {
     answers: Arc<Answers>,
     data_keys: Arc<DataKeys>,
     pub handlers: ArcSwap<active_handler::HandlerList>,
-    pub survey: discovery::Survey,
+    pub discovery: discovery::QueueDiscovery,
     streaks: streaks::Streaks,
-    /// Wakes the scout when a search has skipped the front of a queue.
+    /// Wakes the head scan when a search has skipped the front of a queue.
     front_skipped: Notify,
     update_queues: UpdateQueues,
     memory: payload::Memory,
@@ -212,7 +212,7 @@ impl Worker {
             answers,
             data_keys,
             handlers: ArcSwap::default(),
-            survey: discovery::Survey::default(),
+            discovery: discovery::QueueDiscovery::default(),
             streaks: streaks::Streaks::default(),
             front_skipped: Notify::new(),
             own_claims: Arc::default(),
@@ -244,7 +244,7 @@ impl Worker {
             .collect()
     }
 
-    fn note_progress(&self) {
+    fn record_progress(&self) {
         self.progress.fetch_add(1, Ordering::Relaxed);
     }
 

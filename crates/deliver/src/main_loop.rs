@@ -14,21 +14,21 @@ use tokio::task::JoinHandle;
 
 use crate::claim::Claim;
 use crate::claim::claim_jobs;
-use crate::claim::unclaim::{sweep, unclaim_stopped, unclaim_stretch};
+use crate::claim::unclaim::{sweep, unclaim_lane_batch, unclaim_stopped};
 use crate::schedule::claim_request::ClaimRequest;
 use crate::{Worker, attempt, sooner};
 
 /// The minimum sleep between two searches for work, even if a job is due sooner.
-const SHORTEST_SLEEP: Duration = Duration::from_millis(5);
+const MIN_SLEEP: Duration = Duration::from_millis(5);
 
 /// The minimum time between searches for work while no handler has room for another claim.
-const WHILE_FULL: Duration = Duration::from_millis(50);
+const SEARCH_INTERVAL_WHEN_FULL: Duration = Duration::from_millis(50);
 
 /// How long the worker pauses after it failed to claim jobs.
-const AFTER_FAILURE: Duration = Duration::from_secs(1);
+const FAILURE_BACKOFF: Duration = Duration::from_secs(1);
 
 /// How long a worker that stops tries to hand back unconfirmed claims.
-const LAST_SWEEP: Duration = Duration::from_secs(2);
+const FINAL_SWEEP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The registry as the main loop knows it.
 #[derive(Default)]
@@ -73,7 +73,8 @@ impl Worker {
                     }
                     metrics::counter!(telemetry::CLAIM_FAILURES).increment(1);
                     // Back off after the error. Notifications of new jobs do not end this pause early.
-                    let _stopped = tokio::time::timeout(AFTER_FAILURE, self.stop.cancelled()).await;
+                    let _stopped =
+                        tokio::time::timeout(FAILURE_BACKOFF, self.stop.cancelled()).await;
                 }
             }
         }
@@ -112,7 +113,7 @@ impl Worker {
         if self.own_claims.has_unstarted() {
             outage::noted(
                 "sweep",
-                &with_timeout(LAST_SWEEP, sweep(self, &self.pool)).await,
+                &with_timeout(FINAL_SWEEP_TIMEOUT, sweep(self, &self.pool)).await,
             );
         }
     }
@@ -123,9 +124,7 @@ impl Worker {
         let began = Instant::now();
         let sleep = async {
             match again_in {
-                Some(soon) => {
-                    tokio::time::sleep(soon.clamp(SHORTEST_SLEEP, poll.max(SHORTEST_SLEEP))).await
-                }
+                Some(soon) => tokio::time::sleep(soon.clamp(MIN_SLEEP, poll.max(MIN_SLEEP))).await,
                 None => self.until_poll().await,
             }
         };
@@ -133,17 +132,17 @@ impl Worker {
         loop {
             tokio::select! {
                 () = self.wake.notified() => {
-                    self.survey.note_wake();
+                    self.discovery.request_round();
                     self.changed.notify_waiters();
                 }
                 () = self.stop.cancelled() => return,
                 () = &mut sleep => return,
             }
             // Every finished job wakes this loop, but nothing can be claimed while all handlers are full. So such
-            // wake-ups are ignored until `WHILE_FULL` has passed. After that, the worker searches even if it is still
+            // wake-ups are ignored until `SEARCH_INTERVAL_WHEN_FULL` has passed. After that, the worker searches even if it is still
             // full, because a search also notices changes that operators have made.
             let list = self.handlers.load();
-            if began.elapsed() >= WHILE_FULL
+            if began.elapsed() >= SEARCH_INTERVAL_WHEN_FULL
                 || list
                     .all
                     .iter()
@@ -172,11 +171,11 @@ impl Worker {
         cache: &mut CachedRegistry,
         round: usize,
     ) -> sqlx::Result<(Vec<Claim>, Option<Duration>)> {
-        if !self.heartbeats.cover(Instant::now()) {
+        if !self.heartbeats.is_claim_valid(Instant::now()) {
             // Claim nothing: the last heartbeat is so old that crash recovery might revoke new claims. But search again
             // soon. If a notification of new jobs triggered this search, that notification will not be repeated, and
             // the next regular poll may be much later.
-            return Ok((Vec::new(), Some(AFTER_FAILURE)));
+            return Ok((Vec::new(), Some(FAILURE_BACKOFF)));
         }
         let is_trusted = std::mem::take(&mut cache.is_confirmed);
         let cached = &mut cache.table;
@@ -188,10 +187,10 @@ impl Worker {
             self.breakers.refresh().await;
             let step_in = with_timeout(
                 self.timeout(),
-                self.survey(table.generation, Instant::now()),
+                self.discover_queues(table.generation, Instant::now()),
             )
             .await?;
-            let probe_in = with_timeout(self.timeout(), self.hurry_probes(table)).await?;
+            let probe_in = with_timeout(self.timeout(), self.expedite_probes(table)).await?;
             Ok::<_, sqlx::Error>((table, sooner(step_in, probe_in)))
         };
         // During a database outage, this is where a search waits. Unlike a claim, it can be cancelled at any point.
@@ -266,21 +265,21 @@ impl Worker {
                 is_emptied = attempt::run_claim(&worker, &mut claim) => is_emptied,
                 () = aborted => {
                     if claim.active.handler.batching.is_some() {
-                        Box::pin(unclaim_stretch(&worker, &claim)).await;
+                        Box::pin(unclaim_lane_batch(&worker, &claim)).await;
                     }
                     Box::pin(unclaim_stopped(&worker, &claim, None)).await;
                     false
                 }
             };
-            let is_handed_over = claim.is_handed_over;
-            if is_handed_over && is_emptied {
+            let is_eager = claim.is_eager;
+            if is_eager && is_emptied {
                 return worker.free_slot(claim);
             }
             // Drop the claim before waking the worker, so that the next search sees the free slot.
             drop(claim);
             // The lane may have further jobs.
             worker.wake.hint_local(lane);
-            if is_handed_over {
+            if is_eager {
                 worker.wake.notify()
             } else {
                 worker.wake.notify_local()

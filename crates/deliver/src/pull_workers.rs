@@ -1,6 +1,6 @@
 //! Serves pull workers: external processes that claim a pull handler's jobs, run them, and report the results.
 //!
-//! Promise: repeating a claim request returns the same jobs. A report for a job that the worker has lost changes
+//! Guarantee: repeating a claim request returns the same jobs. A report for a job that the worker has lost changes
 //! nothing.
 //!
 //! The database stores each pull worker's claim as a separate worker, with a lease instead of heartbeats. So a claim
@@ -33,17 +33,17 @@ use crate::claim::Claim;
 use crate::claim::claim_jobs;
 use crate::claim::unclaim::{UnclaimReason, unclaim};
 use crate::handler::{Draft, HandlerError, Pulled, pull};
-use crate::limits::permit::ELSEWHERE;
+use crate::limits::permit::LOCKED_RETRY_DELAY;
 use crate::schedule::claim_request::ClaimRequest;
 use crate::{Worker, remote, sooner};
 
 /// The limit on a claim's total payload size. Jobs beyond it are requeued, but the first job is always included.
-const MOST_BYTES: usize = 8 << 20;
+const MAX_LEASE_BYTES: usize = 8 << 20;
 
 /// How long a claim that does not wait goes on past jobs that need approval.
-const PAST_HELD: Duration = Duration::from_secs(2);
+const SKIP_HELD_JOBS_FOR: Duration = Duration::from_secs(2);
 /// For so long, a request that does not wait searches past queues that have turned out empty.
-const PAST_EMPTY: Duration = Duration::from_secs(1);
+const SKIP_EMPTY_QUEUES_FOR: Duration = Duration::from_secs(1);
 
 /// Gives API requests from pull workers access to this process's `Worker`, if it has one.
 #[derive(Debug, Clone, Default)]
@@ -87,7 +87,7 @@ pub struct Ticket {
 }
 
 impl Worker {
-    fn pulled(&self, handler: &str) -> Result<Arc<ActiveHandler>, PullError> {
+    fn pull_handler(&self, handler: &str) -> Result<Arc<ActiveHandler>, PullError> {
         let list = self.handlers.load();
         let found = list
             .all
@@ -99,7 +99,7 @@ impl Worker {
     /// Claims up to `max_jobs` jobs, and waits up to `wait` if there are none. If the pull worker repeats a request with
     /// the same `claim` id, returns the jobs that it already has. The wait ends without jobs once `is_disconnected` says
     /// that the pull worker has closed its connection.
-    pub async fn lend(
+    pub async fn lease_jobs(
         &self,
         handler: &str,
         claim: &str,
@@ -107,7 +107,7 @@ impl Worker {
         wait: Duration,
         is_disconnected: impl Fn() -> bool,
     ) -> Result<LeasedJobs, PullError> {
-        let active = self.pulled(handler)?;
+        let active = self.pull_handler(handler)?;
         let began = Instant::now();
         let lease = Lease {
             // A pull worker may reuse the id of a claim that has ended. The claim number `n` is random, so that the new
@@ -137,7 +137,7 @@ impl Worker {
                 // The pull worker must not learn of held jobs, so its claim is as if it had not been made.
                 self.query(async |conn| workers::leave(conn, lease.token.worker).await)
                     .await?;
-                if began.elapsed() >= wait.max(PAST_HELD) {
+                if began.elapsed() >= wait.max(SKIP_HELD_JOBS_FOR) {
                     return Ok(loaded);
                 }
             }
@@ -151,9 +151,9 @@ impl Worker {
                 continue;
             }
             // A search may have read only some queues, or met another gateway's. An empty answer must mean that nothing is due.
-            if let Some(moment) =
-                again_in.filter(|soon| *soon <= ELSEWHERE && began.elapsed() < PAST_EMPTY)
-            {
+            if let Some(moment) = again_in.filter(|soon| {
+                *soon <= LOCKED_RETRY_DELAY && began.elapsed() < SKIP_EMPTY_QUEUES_FOR
+            }) {
                 tokio::time::sleep(moment).await;
                 continue;
             }
@@ -195,7 +195,7 @@ impl Worker {
         self.breakers.refresh().await;
         // A delay of zero would mean that jobs were claimed.
         let step_in = self
-            .survey(table.generation, Instant::now())
+            .discover_queues(table.generation, Instant::now())
             .await?
             .map(|wait| wait.max(Duration::from_millis(1)));
         let slots = max_jobs.min(active.handler.concurrency);
@@ -247,7 +247,7 @@ impl Worker {
                 worker,
                 n: leased.claim,
             };
-            if bytes >= MOST_BYTES {
+            if bytes >= MAX_LEASE_BYTES {
                 self.requeue_unsent(job, token, Duration::ZERO).await;
                 continue;
             }
@@ -271,7 +271,7 @@ impl Worker {
             let is_packed = payload::packed(&payload).is_some();
             let event = event::for_handler(payload, job, handler).and_then(|event| {
                 run_blocking_if(is_packed, || {
-                    Pulled::of(active.under_hold_in_force(event), &handler.name)
+                    Pulled::new(active.apply_hold_condition(event), &handler.name)
                 })
             });
             if let Ok(event) = &event
@@ -290,7 +290,7 @@ impl Worker {
                 with_timeout(self.timeout(), self.continuity.raise(&self.pool)).await?;
             }
             match event {
-                Ok(mut event) if jobs.is_empty() || bytes + event.body.len() <= MOST_BYTES => {
+                Ok(mut event) if jobs.is_empty() || bytes + event.body.len() <= MAX_LEASE_BYTES => {
                     if remote::has_history(job, handler) {
                         remote::add_history(self, job, &mut event.delivery).await?;
                     }
@@ -332,7 +332,7 @@ impl Worker {
         result: AttemptResult,
         drafts: Vec<Draft>,
     ) -> Result<(), PullError> {
-        let active = self.pulled(handler)?;
+        let active = self.pull_handler(handler)?;
         let worker = pull::claimant(handler, claim);
         let outcome = result.outcome.as_str();
         let leased = self
@@ -395,7 +395,7 @@ impl Worker {
         claim: &str,
         length: Option<Duration>,
     ) -> Result<DateTime<Utc>, PullError> {
-        let length = length.unwrap_or(self.pulled(handler)?.handler.timeout);
+        let length = length.unwrap_or(self.pull_handler(handler)?.handler.timeout);
         let claimant = pull::claimant(handler, claim);
         let until = self
             .query(async |conn| workers::extend(conn, claimant, length).await)

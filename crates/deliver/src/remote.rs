@@ -27,7 +27,7 @@ const CHOICES_FOR_QUESTION: &str = "Decide with `hookgate held confirm ID --reas
 
 /// What an application needs to keep a job's writes from happening twice, or behind newer ones.
 #[derive(Clone, Default)]
-pub struct Guarding {
+pub struct GuardInfo {
     /// A forced replay goes by its time, because a restored database hands out the numbers of runs again.
     run: i64,
     /// An id under which versions and sequences are comparable, and the handler's order.
@@ -36,8 +36,8 @@ pub struct Guarding {
     discarded_steps: Option<String>,
 }
 
-impl Guarding {
-    pub(crate) fn of(delivery: &Delivery, job: &Job, handler: &Handler) -> Self {
+impl GuardInfo {
+    pub(crate) fn new(delivery: &Delivery, job: &Job, handler: &Handler) -> Self {
         let is_latest = handler.order == Order::Latest;
         // An application skips what is older than the last event with the same id, so a job that must run gets none.
         let is_compared = !is_latest || job.is_replaceable();
@@ -179,7 +179,7 @@ fn object_headers(delivery: &Delivery) -> impl Iterator<Item = (&'static str, St
 
 /// The further headers for an application, which a queue has no room for.
 pub fn guard_headers(delivery: &Delivery) -> impl Iterator<Item = (&'static str, String)> {
-    let Guarding {
+    let GuardInfo {
         lane,
         decisions,
         discarded_steps,

@@ -27,7 +27,7 @@ use super::sign::Signer;
 use super::{Route, headers};
 
 /// The headers of a message that say nothing about an event in a batch.
-const OF_A_REQUEST: [&str; 6] = [
+const REQUEST_HEADERS: [&str; 6] = [
     "content-length",
     "idempotency-key",
     "webhook-id",
@@ -38,7 +38,7 @@ const OF_A_REQUEST: [&str; 6] = [
 
 /// The headers that differ between attempts. In an item they would change the body under one key, which a destination
 /// may refuse: <https://datatracker.ietf.org/doc/draft-ietf-httpapi-idempotency-key-header/>.
-const OF_AN_ATTEMPT: [&str; 4] = [
+const ATTEMPT_HEADERS: [&str; 4] = [
     "hookgate-attempt",
     "hookgate-replay",
     "hookgate-run",
@@ -46,7 +46,7 @@ const OF_AN_ATTEMPT: [&str; 4] = [
 ];
 
 /// The most bytes of `hookgate-runs`. That is enough for 200 events of different forced replays.
-const LONGEST_RUNS: usize = 4096;
+const MAX_RUNS_HEADER_BYTES: usize = 4096;
 
 /// An event as it stands in a request.
 pub(super) struct Item {
@@ -71,13 +71,13 @@ pub(super) struct Packer {
 }
 
 impl Packer {
-    pub(super) fn of(forward: &Arc<ForwardSettings>) -> Result<Option<Self>, BoxError> {
+    pub(super) fn new(forward: &Arc<ForwardSettings>) -> Result<Option<Self>, BoxError> {
         let Some(settings) = forward.batch.clone() else {
             return Ok(None);
         };
         Ok(Some(Self {
             settings,
-            signer: Signer::of(forward)?,
+            signer: Signer::new(forward)?,
             headers: headers::configured(forward, true),
             has_script: forward.transform.is_some(),
         }))
@@ -120,7 +120,7 @@ impl Packer {
             (json, true) => {
                 let mut headers = BTreeMap::<&str, String>::new();
                 for (name, value) in lines().filter(|(name, _)| {
-                    !OF_A_REQUEST.contains(name) && !OF_AN_ATTEMPT.contains(name)
+                    !REQUEST_HEADERS.contains(name) && !ATTEMPT_HEADERS.contains(name)
                 }) {
                     let value = String::from_utf8_lossy(value);
                     headers
@@ -250,7 +250,7 @@ impl Packer {
     }
 }
 
-/// The items' runs in their order, as `COUNT*RUN` for each stretch of equal ones. Those of a bulk replay are mostly equal.
+/// The items' runs in their order, as `COUNT*RUN` for each lane batch of equal ones. Those of a bulk replay are mostly equal.
 fn runs(items: &[Arc<Item>]) -> Option<HeaderValue> {
     let stretch =
         |same: &[Arc<Item>]| format!("{}*{}", same.len(), same[0].run.as_deref().unwrap_or("0"));
@@ -261,7 +261,7 @@ fn runs(items: &[Arc<Item>]) -> Option<HeaderValue> {
         .join(",");
     HeaderValue::try_from(text)
         .ok()
-        .filter(|value| value.len() <= LONGEST_RUNS)
+        .filter(|value| value.len() <= MAX_RUNS_HEADER_BYTES)
 }
 
 /// The body as JSON on one line, if it is JSON. Numbers and strings keep their bytes, because a line break can only be

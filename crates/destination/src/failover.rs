@@ -9,9 +9,9 @@ use reqwest::Url;
 
 /// The position in the list of the server to try first.
 #[derive(Default)]
-pub(super) struct Rotation(AtomicUsize);
+pub(super) struct Failover(AtomicUsize);
 
-impl Rotation {
+impl Failover {
     /// Returns the first connection that `open` makes. Each server gets `connect_timeout`, login included.
     pub(super) async fn connect<'a, T, F>(
         &self,

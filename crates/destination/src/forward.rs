@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use super::batch::{Item, Packer};
 pub use super::compose::OwnSchemes;
-use super::compose::{Cause, Composer, Occasion, Outgoing, Unmade};
+use super::compose::{AttemptInfo, Cause, ComposeError, Composer, Outgoing};
 use super::pace::Paces;
 use super::{Destination, Kind, Message, retry_safety};
 use hookgate_base::condition::Pattern;
@@ -35,10 +35,10 @@ use hookgate_transform::Start;
 use hookgate_transform::recorded::{self, Definition};
 
 /// How long a job is postponed when its script is busy with other events.
-const BEHIND_OTHERS: Duration = Duration::from_secs(1);
+const BUSY_DELAY: Duration = Duration::from_secs(1);
 /// How long after its deadline an attempt waits for a script that has begun. A script's limit counts processor time,
 /// which on a busy machine passes slowly.
-const FOR_A_VERDICT: Duration = Duration::from_secs(300);
+const SCRIPT_GRACE: Duration = Duration::from_secs(300);
 
 /// Makes the handler for a `[[forward]]` of the configuration. Opens no connection yet.
 pub fn configured(
@@ -68,7 +68,7 @@ pub fn configured(
     let per_event = forwarder.composer.is_per_event();
     let script = forwarder.script.as_ref().map(|script| script.id);
     let forwarder = Arc::new(forwarder);
-    let batching = match (&forward.batch, Packer::of(&forwarder.settings)?) {
+    let batching = match (&forward.batch, Packer::new(&forwarder.settings)?) {
         (Some(batch), Some(packer)) => {
             let runner = Arc::new(BatchForwarder {
                 forwarder: Arc::clone(&forwarder),
@@ -101,7 +101,7 @@ pub(super) struct Forwarder {
 
 impl Forwarder {
     pub(super) fn new(forward: &ForwardSettings, dialer: &Arc<Dialer>) -> Result<Self, BoxError> {
-        let kind = Kind::of(forward)?;
+        let kind = Kind::for_forward(forward)?;
         if config::has_credentials(&forward.to) {
             return Err("`to` must not hold a user name or password: send them as a header".into());
         }
@@ -174,7 +174,7 @@ impl Forwarder {
             cx.notes_mut().sent = Some(false);
             let why =
                 "not sent: this process was frozen or cut off, so another may have the job by now";
-            return Err(HandlerError::deferred(BEHIND_OTHERS, why.to_owned()));
+            return Err(HandlerError::deferred(BUSY_DELAY, why.to_owned()));
         }
         let sending = self.destination.send(self.message(cx, outgoing));
         let sent = if self.holds_repeats(cx) {
@@ -247,7 +247,10 @@ impl Forwarder {
     /// The event waits for a thread for a quarter of the attempt's time, and the destination gets at least another, so
     /// that a slow script never looks like a slow destination. A run that has begun is awaited even beyond the deadline,
     /// so that a loop fails with its own error.
-    async fn compose(&self, cx: &Context) -> Result<Option<(Outgoing, Option<Uuid>)>, Unmade> {
+    async fn compose(
+        &self,
+        cx: &Context,
+    ) -> Result<Option<(Outgoing, Option<Uuid>)>, ComposeError> {
         let delivery = cx.delivery();
         let key = cx.idempotency_key();
         let quarter = cx.left() / 4;
@@ -255,7 +258,7 @@ impl Forwarder {
         let mut choosing = pin!(self.composer.choose(delivery, key, &start));
         let (chosen, lines) = match timeout(quarter, &mut choosing).await {
             Ok(ended) => ended,
-            Err(_) if start.has_come() => timeout(cx.left() + FOR_A_VERDICT, choosing)
+            Err(_) if start.has_started() => timeout(cx.left() + SCRIPT_GRACE, choosing)
                 .await
                 .map_err(|_| self.script_is_late())?,
             Err(_) => return Err(busy("the script is busy with other events")),
@@ -264,7 +267,7 @@ impl Forwarder {
             cx.notes().printed.push((line + "\n").as_bytes());
         }
         let traceparent = cx.traceparent();
-        let at = Occasion {
+        let at = AttemptInfo {
             key,
             attempt: cx.attempt(),
             traceparent: traceparent.as_deref(),
@@ -283,13 +286,13 @@ impl Forwarder {
     }
 
     /// A script that may not use half of the attempt's time can be late only because it lacked a processor.
-    fn script_is_late(&self) -> Unmade {
+    fn script_is_late(&self) -> ComposeError {
         if self.settings.transform_limits.time <= self.settings.policy.timeout / 2 {
             return busy("the machine was too busy to run the script in time");
         }
         let why =
             "not sent: the script did not end within half of the forward's `timeout`: raise that";
-        Unmade {
+        ComposeError {
             why: why.to_owned(),
             cause: Cause::Transient,
         }
@@ -323,7 +326,7 @@ impl Forwarder {
         }
     }
 
-    /// Notes for the attempt's record what is known of a failure. Returns the error that decides the job's next state.
+    /// Records for the attempt's record what is known of a failure. Returns the error that decides the job's next state.
     pub(super) fn record(&self, failure: Failure, cx: &mut Context) -> HandlerError {
         match self.without_secrets(failure) {
             Failure::Unsendable(why) => {
@@ -394,13 +397,11 @@ impl Forwarder {
     /// error postpones the job without counting a failure.
     fn pause(&self, why: &str, retry_after: Option<Duration>, cx: &Context) -> HandlerError {
         let now = std::time::Instant::now();
-        let pause = locked(&self.paces).of(customer(cx), now).limited(
-            retry_after,
-            self.settings.policy.backoff_cap,
-            now,
-        );
+        let pause = locked(&self.paces)
+            .get_or_insert(customer(cx), now)
+            .limited(retry_after, self.settings.policy.backoff_cap, now);
         let wait = config::show_duration(pause.wait);
-        if pause.is_news {
+        if pause.should_log {
             tracing::warn!(
                 handler = self.settings.name.as_str(),
                 source = cx.delivery().source(),
@@ -435,18 +436,18 @@ fn was_sent_directly(cx: &Context, forward: &str) -> bool {
         .is_some_and(|names| names.iter().any(|name| name == forward))
 }
 
-fn busy(why: &str) -> Unmade {
-    Unmade {
+fn busy(why: &str) -> ComposeError {
+    ComposeError {
         why: format!("not sent yet: {why} (no failure: the job waits for its turn)"),
         cause: Cause::Busy,
     }
 }
 
 /// Ends an attempt that sent nothing, because the script skipped its event (`None`) or there is no message.
-async fn unsent(error: Option<Unmade>, cx: &mut Context) -> HandlerError {
+async fn unsent(error: Option<ComposeError>, cx: &mut Context) -> HandlerError {
     cx.notes_mut().sent = Some(false);
     // With another script, or none, an earlier attempt may have sent something.
-    cx.keep_left(Duration::from_secs(10));
+    cx.ensure_time_left(Duration::from_secs(10));
     let attempt = cx.attempt();
     let was_never_sent = attempt == 1
         || cx
@@ -458,13 +459,13 @@ async fn unsent(error: Option<Unmade>, cx: &mut Context) -> HandlerError {
     } else {
         "; an earlier attempt may have been delivered"
     };
-    let Some(Unmade { why, cause }) = error else {
+    let Some(ComposeError { why, cause }) = error else {
         return HandlerError::skipped(format!("the script returned null{caveat}"));
     };
     match cause {
-        Cause::Busy => HandlerError::deferred(BEHIND_OTHERS, why + caveat),
+        Cause::Busy => HandlerError::deferred(BUSY_DELAY, why + caveat),
         Cause::Transient => HandlerError::unprepared(why + caveat),
-        Cause::Lasting => HandlerError::permanently(why + caveat),
+        Cause::Permanent => HandlerError::permanently(why + caveat),
     }
 }
 
@@ -484,7 +485,7 @@ impl Run for Forwarder {
     fn time_for_script(&self) -> Duration {
         // The attempt then still has the time to say why it sent nothing.
         if self.script.is_some() {
-            2 * FOR_A_VERDICT
+            2 * SCRIPT_GRACE
         } else {
             Duration::ZERO
         }

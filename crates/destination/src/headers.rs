@@ -17,10 +17,10 @@ use super::{Route, indexes};
 
 /// The maximum length of a header value that hookgate generates. A header with a longer value is omitted, because some
 /// servers reject the whole request if one header is too large.
-const LONGEST_VALUE: usize = 1024;
+const MAX_HEADER_VALUE_BYTES: usize = 1024;
 
 /// The inputs for building the headers, other than the delivery.
-pub(super) struct Facts<'a> {
+pub(super) struct HeaderInputs<'a> {
     /// The job's idempotency key, which is also sent as `webhook-id`.
     pub(super) id: &'a str,
     pub(super) attempt: u32,
@@ -53,14 +53,17 @@ pub(super) fn configured(forward: &ForwardSettings, with_auth: bool) -> HeaderMa
 ///
 /// Fails if the request lacks something that the provider's signature scheme needs. The error is permanent, because
 /// every retry uses the same stored request.
-pub(super) fn outgoing(delivery: &Delivery, facts: Facts<'_>) -> Result<HeaderMap, SignError> {
+pub(super) fn outgoing(
+    delivery: &Delivery,
+    facts: HeaderInputs<'_>,
+) -> Result<HeaderMap, SignError> {
     let is_command = delivery.facts().provider.takes_commands();
     // In a batch, the headers become part of the body.
     let is_stored = !facts.forward.is_http() || facts.forward.batch.is_some();
     let mut out = end_to_end(delivery.headers(), |name| {
-        is_ours(name.as_str()) && !facts.signer.is_of_provider(name)
+        is_ours(name.as_str()) && !facts.signer.uses_provider_scheme(name)
             || is_command && is_for_the_gateway(name)
-            || facts.traceparent.is_some() && is_of_trace(name)
+            || facts.traceparent.is_some() && is_trace_header(name)
             || is_stored && is_unfit_to_store(name.as_str(), &facts)
             || !is_stored && facts.forward.signs_for_aws() && is_for_aws(name)
             || is_unwanted(name.as_str(), delivery.headers(), &facts)
@@ -107,7 +110,8 @@ pub(super) fn outgoing(delivery: &Delivery, facts: Facts<'_>) -> Result<HeaderMa
             &delivery.facts().indexes.len().to_string(),
         );
     }
-    let of_job = remote::job_headers(delivery).filter(|(_, text)| text.len() <= LONGEST_VALUE);
+    let of_job =
+        remote::job_headers(delivery).filter(|(_, text)| text.len() <= MAX_HEADER_VALUE_BYTES);
     let for_guards = remote::guard_headers(delivery).filter(|_| is_http);
     for (name, text) in of_job
         .chain(for_guards)
@@ -153,9 +157,9 @@ fn end_to_end(received: &HeaderMap, is_left_out: impl Fn(&HeaderName) -> bool) -
 fn is_unwanted(
     name: &str,
     received: &HeaderMap,
-    Facts {
+    HeaderInputs {
         forward, provider, ..
-    }: &Facts<'_>,
+    }: &HeaderInputs<'_>,
 ) -> bool {
     let lines = received
         .iter()
@@ -175,9 +179,9 @@ fn is_unwanted(
 /// a credential, but never a secret.
 fn is_unfit_to_store(
     name: &str,
-    Facts {
+    HeaderInputs {
         forward, provider, ..
-    }: &Facts<'_>,
+    }: &HeaderInputs<'_>,
 ) -> bool {
     is_secret(name, provider)
         || is_login(name, provider)
@@ -200,7 +204,7 @@ fn is_for_aws(name: &HeaderName) -> bool {
 /// destination passes `tracestate` and `baggage` on to every service that it calls. An external sender could use these
 /// headers to inject text into your systems. If the sender is your own service, the headers' content could leak to a
 /// third party.
-fn is_of_trace(name: &HeaderName) -> bool {
+fn is_trace_header(name: &HeaderName) -> bool {
     matches!(name.as_str(), TRACEPARENT | "tracestate" | "baggage")
 }
 
@@ -208,7 +212,7 @@ fn is_of_trace(name: &HeaderName) -> bool {
 /// header injection. Returns `None` if the value would be too long.
 pub(super) fn header_value(text: &str) -> Option<HeaderValue> {
     let encoded = percent_encoded(text, IN_HEADER);
-    if encoded.len() > LONGEST_VALUE {
+    if encoded.len() > MAX_HEADER_VALUE_BYTES {
         None
     } else {
         HeaderValue::from_str(&encoded).ok()
@@ -223,11 +227,11 @@ mod tests {
     use proptest::prelude::*;
 
     fn signer(more: &str) -> Signer {
-        Signer::of(&settings("http://127.0.0.1/", more).into()).expect("a good secret")
+        Signer::new(&settings("http://127.0.0.1/", more).into()).expect("a good secret")
     }
 
     fn outgoing_of(delivery: &Delivery) -> HeaderMap {
-        let facts = Facts {
+        let facts = HeaderInputs {
             id: "key-1",
             attempt: 3,
             timestamp: 1_700_000_000,
@@ -266,7 +270,7 @@ mod tests {
             ("x-twice", "a"),
             ("x-twice", "b"),
         ]);
-        let out = outgoing_of(&Delivery::of(DeliveryFacts {
+        let out = outgoing_of(&Delivery::from_facts(DeliveryFacts {
             headers: headers.clone(),
             ..sample().into_facts()
         }));
@@ -283,11 +287,11 @@ mod tests {
             ("baggage", "tenant=1"),
             ("x-other", "1"),
         ];
-        let delivery = Delivery::of(DeliveryFacts {
+        let delivery = Delivery::from_facts(DeliveryFacts {
             headers: received(&sent),
             ..sample().into_facts()
         });
-        let facts = Facts {
+        let facts = HeaderInputs {
             id: "key-1",
             attempt: 1,
             timestamp: 1_700_000_000,
@@ -335,7 +339,7 @@ mod tests {
             "connection",
             HeaderValue::from_bytes(b"\xff, x-hidden-hop").expect("a value"),
         );
-        let out = outgoing_of(&Delivery::of(DeliveryFacts {
+        let out = outgoing_of(&Delivery::from_facts(DeliveryFacts {
             headers: headers.clone(),
             ..sample().into_facts()
         }));
@@ -354,7 +358,7 @@ mod tests {
     #[test]
     fn ours_tell_what_the_work_is() {
         let id = sample().id().to_string();
-        let lane = Delivery::of(DeliveryFacts {
+        let lane = Delivery::from_facts(DeliveryFacts {
             sequence: Some(41),
             replay: true,
             ..sample().into_facts()
@@ -392,12 +396,12 @@ mod tests {
     #[test]
     fn configured_headers_replace_received_ones_and_the_signature_covers_the_bytes() {
         let configured = received(&[("authorization", "Bearer ours")]);
-        let delivery = Delivery::of(DeliveryFacts {
+        let delivery = Delivery::from_facts(DeliveryFacts {
             headers: received(&[("authorization", "Basic theirs")]),
             body: bytes::Bytes::from_static(br#"{"test": 2432232314}"#),
             ..sample().into_facts()
         });
-        let facts = Facts {
+        let facts = HeaderInputs {
             id: "msg_p5jXN8AQM9LWM0D4loKWxJek",
             attempt: 1,
             timestamp: 1_614_265_330,
@@ -419,7 +423,7 @@ mod tests {
 
     #[test]
     fn a_payload_cannot_inject_a_header() {
-        let hostile = Delivery::of(DeliveryFacts {
+        let hostile = Delivery::from_facts(DeliveryFacts {
             event_type: Some("a\r\nx-admin: 1 é%".to_owned()),
             ordering_key: Some("k".repeat(2000)),
             sequence: Some(1),

@@ -77,7 +77,7 @@ pub(crate) use hookgate_net::Dialer;
 use hookgate_net::{BoxError, Failure};
 use kinds::KINDS;
 use message::{Message, Route};
-use shared_connection::Kept;
+use shared_connection::ConnectionCache;
 use tokio::time::Instant;
 
 /// A kind of destination, such as HTTP.
@@ -96,7 +96,7 @@ struct Kind {
 
 impl Kind {
     /// A forward's kind. A program can change `to` after the configuration was loaded, so there may be none.
-    fn of(forward: &ForwardSettings) -> Result<&'static Self, BoxError> {
+    fn for_forward(forward: &ForwardSettings) -> Result<&'static Self, BoxError> {
         let kind = KINDS
             .iter()
             .find(|kind| kind.rules.schemes.contains(&forward.to.scheme()));
@@ -160,7 +160,7 @@ trait Destination: Send + Sync {
         _key: &str,
         _url: String,
         _deadline: Instant,
-    ) -> Result<Looked, Failure> {
+    ) -> Result<LookupResult, Failure> {
         Err(Failure::Unsendable(
             "this kind of destination has no `lookup`".to_owned(),
         ))
@@ -173,7 +173,7 @@ trait Destination: Send + Sync {
 }
 
 /// What a lookup has shown.
-enum Looked {
+enum LookupResult {
     Found(Accepted),
     /// The destination knows no such message, and said so with this status.
     Missing(u16),

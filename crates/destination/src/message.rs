@@ -11,7 +11,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use tokio::time::Instant;
 
 /// The attributes that a destination with room for only a few must get, in this order.
-const FIRST: [&str; 10] = [
+const REQUIRED_ATTRIBUTES: [&str; 10] = [
     "webhook-id",
     "webhook-timestamp",
     "webhook-signature",
@@ -25,7 +25,7 @@ const FIRST: [&str; 10] = [
 ];
 
 /// Those that follow the operator's own.
-const NEXT: [&str; 9] = [
+const PREFERRED_ATTRIBUTES: [&str; 9] = [
     "hookgate-test",
     "hookgate-ambiguous",
     "hookgate-out-of-order",
@@ -159,7 +159,7 @@ impl Message<'_> {
 
     fn rank(&self, name: &HeaderName, value: &HeaderValue) -> (u8, usize) {
         let place = |names: &[&str]| names.iter().position(|known| *known == name.as_str());
-        match (place(&FIRST), place(&NEXT)) {
+        match (place(&REQUIRED_ATTRIBUTES), place(&PREFERRED_ATTRIBUTES)) {
             (Some(place), _) => (0, place),
             (_, Some(place)) => (2, place),
             _ if is_ours(name.as_str()) => (3, 0),
@@ -221,7 +221,7 @@ mod tests {
         let of = |template: &str, event: Option<&str>| {
             filled(
                 template,
-                &Delivery::of(DeliveryFacts {
+                &Delivery::from_facts(DeliveryFacts {
                     event_type: event.map(str::to_owned),
                     ..sample().into_facts()
                 }),
@@ -231,7 +231,7 @@ mod tests {
             of("hooks.{source}.{event}", Some("invoice.paid")).as_deref(),
             Ok("hooks.stripe.invoice.paid")
         );
-        let at_endpoint = Delivery::of(DeliveryFacts {
+        let at_endpoint = Delivery::from_facts(DeliveryFacts {
             source: "shop.acme.eu".to_owned(),
             ..sample().into_facts()
         });

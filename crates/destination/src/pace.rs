@@ -8,16 +8,16 @@ use hookgate_store::breaker::EndpointKey;
 
 /// The minimum pause after a 429. A 429 doesn't count towards the job's retry limit, so without a pause the job could
 /// be retried in an endless busy loop.
-const SHORTEST: Duration = Duration::from_secs(1);
+const MIN_PAUSE: Duration = Duration::from_secs(1);
 
 /// The maximum pause after a 429, unless `Retry-After` requests a longer delay.
-const LONGEST_UNASKED: Duration = Duration::from_secs(60);
+const MAX_DEFAULT_PAUSE: Duration = Duration::from_secs(60);
 
 /// The minimum interval between log messages about a destination's 429 responses.
-const TELL_EVERY: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// How long an endpoint's backoff is remembered after its last pause.
-const REMEMBERED: Duration = Duration::from_secs(3600);
+const BACKOFF_TTL: Duration = Duration::from_secs(3600);
 
 /// A forward's backoff states. Each endpoint or tenant has its own, because a destination may limit each customer separately.
 /// `store/breaker/endpoints.rs` decides when all of them pause. The sources of the file share one.
@@ -31,10 +31,14 @@ impl Paces {
     }
 
     /// The state for events of this customer, which has just met a 429.
-    pub(super) fn of(&mut self, customer: Option<EndpointKey>, now: Instant) -> &mut Pace {
+    pub(super) fn get_or_insert(
+        &mut self,
+        customer: Option<EndpointKey>,
+        now: Instant,
+    ) -> &mut Pace {
         let is_recent = |pace: &Pace| {
             pace.until
-                .is_some_and(|until| now.saturating_duration_since(until) < REMEMBERED)
+                .is_some_and(|until| now.saturating_duration_since(until) < BACKOFF_TTL)
         };
         self.0
             .retain(|endpoint, pace| endpoint.is_none() || is_recent(pace));
@@ -58,7 +62,7 @@ pub(super) struct Pace {
 pub(super) struct Pause {
     pub(super) wait: Duration,
     /// Whether to log this pause.
-    pub(super) is_news: bool,
+    pub(super) should_log: bool,
 }
 
 impl Pace {
@@ -88,21 +92,22 @@ impl Pace {
             self.pauses = self.pauses.saturating_add(1);
         }
         let doubled =
-            Backoff::doubling(SHORTEST, LONGEST_UNASKED).delay(self.pauses.saturating_sub(1));
-        let wanted = asked
-            .unwrap_or_default()
-            .max(if left.is_none() { doubled } else { SHORTEST });
+            Backoff::doubling(MIN_PAUSE, MAX_DEFAULT_PAUSE).delay(self.pauses.saturating_sub(1));
+        let wanted =
+            asked
+                .unwrap_or_default()
+                .max(if left.is_none() { doubled } else { MIN_PAUSE });
         let wait = wanted
-            .min(longest.max(SHORTEST))
+            .min(longest.max(MIN_PAUSE))
             .max(left.unwrap_or_default());
         self.until = now.checked_add(wait).or(self.until);
-        let is_news = self
+        let should_log = self
             .told
-            .is_none_or(|told| now.saturating_duration_since(told) >= TELL_EVERY);
-        if is_news {
+            .is_none_or(|told| now.saturating_duration_since(told) >= LOG_INTERVAL);
+        if should_log {
             self.told = Some(now);
         }
-        Pause { wait, is_news }
+        Pause { wait, should_log }
     }
 }
 
@@ -176,7 +181,7 @@ mod tests {
         for n in 0..100 {
             let pause = pace.limited(Some(secs(1)), HOUR, now + secs(n));
             assert_eq!(pause.wait, secs(1));
-            told.extend(pause.is_news.then_some(n));
+            told.extend(pause.should_log.then_some(n));
             pace.accepted();
         }
         assert_eq!(told, [0, 60]);

@@ -19,11 +19,11 @@ use hookgate_store::sql::queue::attempts::EarlierAttempts;
 use tokio::time::Instant;
 
 use super::forward::Forwarder;
-use super::{Accepted, Looked, interaction};
+use super::{Accepted, LookupResult, interaction};
 
 /// The request timeout when `hold` is enabled, as a fraction of the attempt's remaining time. The request must time out
 /// before the attempt does, so that there is still time to mark the job as needing approval.
-const PART: f64 = 0.95;
+const TIMEOUT_FRACTION: f64 = 0.95;
 
 impl Forwarder {
     /// Asks the `lookup` URL whether an earlier attempt took effect. If so, the response becomes the job's result.
@@ -93,15 +93,15 @@ impl Forwarder {
             failure => self.record(failure, cx),
         })?;
         match found {
-            Looked::Found(Accepted { status, answer, .. }) => {
+            LookupResult::Found(Accepted { status, answer, .. }) => {
                 cx.notes_mut().status = Some(status);
                 cx.notes_mut().answer = answer;
                 Ok(true)
             }
-            Looked::Missing(status) => {
-                let Some(wait) = self.unsettled(earlier) else {
+            LookupResult::Missing(status) => {
+                let Some(wait) = self.remaining_lookup_wait(earlier) else {
                     if earlier.may_have_acted(cx.attempt()) {
-                        cx.note_resent(self.settings.name.as_str()).await?;
+                        cx.record_resent(self.settings.name.as_str()).await?;
                     }
                     return Ok(false);
                 };
@@ -113,17 +113,19 @@ impl Forwarder {
                 Err(HandlerError::deferred(wait, why))
             }
             // Every attempt since the last approval has clearly failed. If the job is a replay, it was approved too.
-            Looked::Unclear(_) if had_no_effect && !earlier.has_gaps(cx.attempt()) => Ok(false),
-            Looked::Unclear(refusal) if (200..300).contains(&refusal.status) => {
+            LookupResult::Unclear(_) if had_no_effect && !earlier.has_gaps(cx.attempt()) => {
+                Ok(false)
+            }
+            LookupResult::Unclear(refusal) if (200..300).contains(&refusal.status) => {
                 cx.notes_mut().status = Some(refusal.status);
                 Err(held(&refusal.why, cx))
             }
-            Looked::Unclear(refusal) => Err(self.record(Failure::Refused(refusal), cx)),
+            LookupResult::Unclear(refusal) => Err(self.record(Failure::Refused(refusal), cx)),
         }
     }
 
     /// The time left of `lookup_wait`, during which the destination may still be processing an earlier attempt.
-    fn unsettled(&self, earlier: EarlierAttempts) -> Option<Duration> {
+    fn remaining_lookup_wait(&self, earlier: EarlierAttempts) -> Option<Duration> {
         lookup_wait::left(self.settings.repeats.lookup_wait?, earlier.doubtful_ago?)
     }
 
@@ -190,7 +192,7 @@ impl Forwarder {
     /// attempt does.
     pub(super) fn time_limit(&self, cx: &Context) -> Duration {
         if self.holds_repeats(cx) {
-            cx.left().mul_f64(PART)
+            cx.left().mul_f64(TIMEOUT_FRACTION)
         } else {
             cx.left()
         }

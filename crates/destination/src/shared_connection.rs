@@ -12,16 +12,16 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
 /// The time for a message, as a fraction of what is left of its attempt. The rest is for reporting a failure.
-const PART: f64 = 0.9;
+const TIMEOUT_FRACTION: f64 = 0.9;
 
 /// When to give up on a message whose attempt ends at `deadline`.
 pub(super) fn shortly_before(deadline: Instant) -> Instant {
-    Instant::now() + left(deadline).mul_f64(PART)
+    Instant::now() + left(deadline).mul_f64(TIMEOUT_FRACTION)
 }
 
 /// How long the other messages on a connection may still take, once it is given up. If the server is well, they need no
 /// retry.
-const FOR_THE_OTHERS: Duration = Duration::from_millis(250);
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// A connection that many messages use at once.
 pub(super) trait Shared: Send + Sync {
@@ -33,14 +33,14 @@ pub(super) trait Shared: Send + Sync {
 
 /// Resets a connection unless the server has answered, also if the attempt is dropped.
 struct InFlight<'a, T: Shared> {
-    kept: &'a Kept<T>,
+    cache: &'a ConnectionCache<T>,
     connection: Option<&'a Arc<T>>,
 }
 
 impl<T: Shared> Drop for InFlight<'_, T> {
     fn drop(&mut self) {
         if let Some(connection) = self.connection {
-            self.kept.forget(connection);
+            self.cache.forget(connection);
             connection.reset().now();
         }
     }
@@ -48,7 +48,7 @@ impl<T: Shared> Drop for InFlight<'_, T> {
 
 /// Holds a connection of type `T`, which must close when it is dropped. A connection that is replaced stays open until
 /// the messages in flight on it have ended.
-pub(super) struct Kept<T> {
+pub(super) struct ConnectionCache<T> {
     /// The servers, for messages.
     shown: String,
     hosts: Vec<String>,
@@ -64,12 +64,12 @@ struct Current<T> {
     watch: AbortOnDropHandle<()>,
 }
 
-impl<T: Shared> Kept<T> {
+impl<T: Shared> ConnectionCache<T> {
     pub(super) fn new(forward: &ForwardSettings, dialer: &Dialer) -> Self {
-        Self::to(forward.servers(), forward.shown_servers(), dialer)
+        Self::for_servers(forward.servers(), forward.shown_servers(), dialer)
     }
 
-    pub(super) fn to(servers: &[Url], shown: String, dialer: &Dialer) -> Self {
+    pub(super) fn for_servers(servers: &[Url], shown: String, dialer: &Dialer) -> Self {
         Self {
             shown,
             hosts: servers
@@ -110,7 +110,7 @@ impl<T: Shared> Kept<T> {
             )))
         };
         let mut in_flight = InFlight {
-            kept: self,
+            cache: self,
             connection: Some(&connection),
         };
         let result = timeout_at(limit, work(Arc::clone(&connection)))
@@ -122,7 +122,7 @@ impl<T: Shared> Kept<T> {
         ) {
             self.forget(&connection);
             if Arc::strong_count(&connection) > 1 && connection.is_open() {
-                tokio::time::sleep(FOR_THE_OTHERS.min(left(deadline) / 2)).await;
+                tokio::time::sleep(DRAIN_TIMEOUT.min(left(deadline) / 2)).await;
             }
         } else {
             in_flight.connection.take();

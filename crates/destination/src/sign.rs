@@ -19,7 +19,7 @@ pub(super) struct Signer {
 }
 
 impl Signer {
-    pub(super) fn of(forward: &Arc<ForwardSettings>) -> Result<Self, &'static str> {
+    pub(super) fn new(forward: &Arc<ForwardSettings>) -> Result<Self, &'static str> {
         let key = match &forward.signing {
             Signing::StandardWebhooks { secret } => {
                 let key = SharedKey::parse(secret.expose().trim().as_bytes())
@@ -42,7 +42,7 @@ impl Signer {
 
     /// Whether a received `webhook-*` header must be kept because the provider's signature scheme uses it. That prefix
     /// is normally reserved for hookgate.
-    pub(super) fn is_of_provider(&self, name: &HeaderName) -> bool {
+    pub(super) fn uses_provider_scheme(&self, name: &HeaderName) -> bool {
         const RESERVED: &str = "webhook-";
         let Signing::Provider { provider, .. } = &self.forward.signing else {
             return false;
@@ -129,7 +129,7 @@ mod tests {
             };
             **provider = *hookgate_providers::find("hubspot").unwrap();
             forward.repeats.method = method;
-            Signer::of(&Arc::new(forward))
+            Signer::new(&Arc::new(forward))
                 .unwrap()
                 .sign(
                     HeaderMap::new(),

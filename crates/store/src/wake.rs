@@ -6,7 +6,7 @@
 //! arrive.
 //!
 //! A signal may come with hints, which name the queues that got work. They spare a worker with many sources the wait
-//! for its survey (`deliver/schedule/discovery.rs`). Hints may be lost or wrong.
+//! for queue discovery (`deliver/schedule/discovery.rs`). Hints may be lost or wrong.
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex, OnceLock, Weak};

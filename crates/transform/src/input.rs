@@ -20,7 +20,7 @@ use crate::{Input, Start};
 pub const JSON: &str = "application/json";
 
 /// The input for the event with the downstream key `key`. `provider` has the source's own scheme, if there is one.
-pub fn of(
+pub fn from_delivery(
     delivery: &Delivery,
     key: &str,
     env: ScriptEnv,
@@ -97,7 +97,7 @@ fn refuse_unreadable_batch(
         }
         Some(_) => {
             let form = || {
-                crate::body::form::Form::of(
+                crate::body::form::Form::parse(
                     delivery.facts().content_type.as_deref()?,
                     delivery.body(),
                 )
@@ -171,7 +171,7 @@ pub fn tokens(scheme: &Scheme) -> Vec<Token> {
 pub fn without_token(body: Bytes, content_type: &str, provider: &Provider) -> Bytes {
     let masked = |body: &[u8], token: &Token| match token.at {
         Locate::Json(pointer) | Locate::Root(pointer) => {
-            let json = Text::of_document(body, crate::body::charset(content_type));
+            let json = Text::from_document(body, crate::body::charset(content_type));
             let quoted = element(json.text.as_bytes(), pointer)
                 .filter(|found| found.len() > 2 && found.starts_with('"'))?;
             let pieces: Vec<_> = json

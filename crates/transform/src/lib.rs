@@ -136,11 +136,11 @@ pub struct Input {
 pub struct Start(Arc<AtomicBool>);
 
 impl Start {
-    fn note(&self) {
+    fn mark_started(&self) {
         self.0.store(true, Ordering::Relaxed);
     }
 
-    pub fn has_come(&self) -> bool {
+    pub fn has_started(&self) -> bool {
         self.0.load(Ordering::Relaxed)
     }
 }

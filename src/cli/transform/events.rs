@@ -53,7 +53,7 @@ impl Received {
             .into_iter()
             .flatten();
         events.into_iter().zip(placed).map(move |(event, placed)| {
-            let delivery = Delivery::of(DeliveryFacts {
+            let delivery = Delivery::from_facts(DeliveryFacts {
                 event: event.event,
                 event_id: event.provider_id,
                 event_type: event.event_type,
@@ -87,7 +87,7 @@ pub(super) async fn stored(
         .get::<Page<DeliveryEvent>>(&format!("deliveries/{id}/events"), &handler)
         .await?;
     let summary = &found.summary;
-    let request = Delivery::of(DeliveryFacts {
+    let request = Delivery::from_facts(DeliveryFacts {
         id,
         provider: find(&summary.provider).unwrap_or(&Provider::DEFAULT),
         received_at: summary.received_at.0,
@@ -168,7 +168,7 @@ pub(super) fn made(
             key: None,
         });
     let content_type = lines.single("content-type").ok().flatten();
-    let request = Delivery::of(DeliveryFacts {
+    let request = Delivery::from_facts(DeliveryFacts {
         provider: find(provider.name).unwrap_or(&Provider::DEFAULT),
         headers: headers::decode_map(&headers::encode(&lines)),
         content_type: content_type.map(|value| value.escape_ascii().to_string()),

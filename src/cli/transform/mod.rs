@@ -76,7 +76,10 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
         return Err(unknown(&args.what, config.as_ref()));
     }
     let forward = with_script(named, args)?;
-    let schemes = config.as_ref().map(OwnSchemes::of).unwrap_or_default();
+    let schemes = config
+        .as_ref()
+        .map(OwnSchemes::from_config)
+        .unwrap_or_default();
     let composer =
         Composer::for_preview(forward.clone(), schemes, named.is_none()).map_err(|error| {
             invocation

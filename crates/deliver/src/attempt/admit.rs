@@ -36,7 +36,7 @@ pub(super) async fn admit(
     let _starting = claim.active.stages.enter(Stage::Starting);
     let (slots, own) = match &claim.active.preparing {
         Some(preparing) => (preparing, None),
-        None => (&claim.active.slots, claim.own_slots.as_deref()),
+        None => (&claim.active.slots, claim.endpoint_slots.as_deref()),
     };
     let wait = match slots.acquire_for(own, SLOT_WAIT, &worker.stop).await {
         Some(slot) if may_start(worker, claim) => {
@@ -89,7 +89,7 @@ pub(crate) fn may_start(worker: &Worker, claim: &Claim) -> bool {
         }
     }
 
-    worker.heartbeats.cover(claim.made_at)
+    worker.heartbeats.is_claim_valid(claim.made_at)
 }
 
 /// Requeues a claimed job that did not start. If the job was the circuit breaker's probe, another probe may start

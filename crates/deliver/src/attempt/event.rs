@@ -15,7 +15,7 @@ use hookgate_store::sql::requests::request_events;
 use crate::attempt::payload::Payload;
 use crate::handler::{Delivery, Handler, HandlerError, HandlerKind};
 use crate::internal::*;
-use crate::remote::Guarding;
+use crate::remote::GuardInfo;
 
 /// The handler's input, or the error with which the attempt ends before the handler is called.
 pub(crate) fn for_handler(
@@ -36,7 +36,7 @@ pub(crate) fn for_handler(
 
 pub fn delivery(stored: Stored, job: &Job, handler: &Handler) -> Delivery {
     let mut delivery = placed_delivery(stored, job, handler.placement.as_ref());
-    delivery.facts.guarding = Guarding::of(&delivery, job, handler);
+    delivery.facts.guarding = GuardInfo::new(&delivery, job, handler);
     if job.object.is_some() && handler.order == Order::Latest {
         // The handler gets the version by which the job was compared.
         delivery.facts.version = job.version;
@@ -87,7 +87,7 @@ pub fn placed_delivery(stored: Stored, job: &Job, placement: Option<&Placement>)
             .event_type
             .clone()
     };
-    Delivery::of(DeliveryFacts {
+    Delivery::from_facts(DeliveryFacts {
         types: indexes.iter().map(type_of).collect(),
         asks_approval: stored
             .sender
@@ -112,7 +112,7 @@ pub fn placed_delivery(stored: Stored, job: &Job, placement: Option<&Placement>)
         replay: job.run > 0,
         origin,
         envelope,
-        guarding: Guarding::default(),
+        guarding: GuardInfo::default(),
     })
     .with_query_as_body()
 }

@@ -10,16 +10,18 @@ use super::Attempt;
 
 /// The shortcut waits for a lock for this fraction of the query timeout. The wait is short because the COMMIT is already
 /// sent, and would run even after the worker has died or given up. The fallback gets the rest of the time.
-const LOCK_SHARE: u32 = 8;
+const LOCK_TIMEOUT_DIVISOR: u32 = 8;
 
 impl Attempt<'_> {
     /// Returns `None` if the update is committed, and otherwise the transaction as the handler left it.
-    pub(super) async fn commit_at_once(
+    pub(super) async fn try_fast_commit(
         &self,
         update: &JobUpdate,
         transaction: Transaction<'static, Postgres>,
     ) -> sqlx::Result<Option<Transaction<'static, Postgres>>> {
-        let Some(steps) = handler_tx::finishing(update, self.worker.timeout() / LOCK_SHARE) else {
+        let Some(steps) =
+            handler_tx::finishing(update, self.worker.timeout() / LOCK_TIMEOUT_DIVISOR)
+        else {
             return Ok(Some(transaction));
         };
         match self

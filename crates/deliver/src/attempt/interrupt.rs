@@ -16,7 +16,7 @@ use crate::claim::unclaim::unclaim_stopped;
 use crate::handler::Interruption;
 
 /// How often a running program's claim is looked up.
-const LOOK: Duration = Duration::from_secs(1);
+const CLAIM_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Attempt<'_> {
     /// Waits for `running`, and asks it to end early if there is a reason.
@@ -30,7 +30,7 @@ impl Attempt<'_> {
                 .abort
                 .run_until_cancelled(self.claim_is_lost())
                 .await;
-            interruption.ask();
+            interruption.request();
             std::future::pending::<T>().await
         };
         tokio::select! {
@@ -44,11 +44,11 @@ impl Attempt<'_> {
     async fn claim_is_lost(&self) {
         let Self { worker, claim, .. } = *self;
         loop {
-            tokio::time::sleep(LOOK).await;
-            let asking = query(&worker.pool, async |conn| {
+            tokio::time::sleep(CLAIM_POLL_INTERVAL).await;
+            let check = query(&worker.pool, async |conn| {
                 workers::holds(conn, claim.target, claim.token).await
             });
-            if matches!(with_timeout(worker.timeout(), asking).await, Ok(false)) {
+            if matches!(with_timeout(worker.timeout(), check).await, Ok(false)) {
                 return;
             }
         }

@@ -57,7 +57,7 @@ pub(super) async fn run_claim(worker: &Worker, claim: &mut Claim) -> bool {
     let turn_began = Instant::now();
     while let Some(job) = claim.jobs.pop_front() {
         let row = claim.payload.take();
-        let (started, row) = match perform(worker, claim, &job, row, turn_began).await {
+        let (started, row) = match run_attempt(worker, claim, &job, row, turn_began).await {
             Some(Applied::Next(started, row)) => (started, row),
             ended => return matches!(ended, Some(Applied::Emptied)),
         };
@@ -70,7 +70,7 @@ pub(super) async fn run_claim(worker: &Worker, claim: &mut Claim) -> bool {
 }
 
 /// Makes one attempt in this process. Returns `None` if the job did not start, or if its result could not be stored.
-async fn perform(
+async fn run_attempt(
     worker: &Worker,
     claim: &Claim,
     job: &Job,
@@ -89,31 +89,31 @@ async fn perform(
         Box::pin(attempt.conclude_interrupted(result)).await;
         return None;
     }
-    attempt.tell_breaker(&result).await;
-    attempt.tell_slots(&result);
+    attempt.report_to_breaker(&result).await;
+    attempt.record_endpoint_health(&result);
     let transition = attempt.decide(&result);
-    attempt.measure(&result, transition);
+    attempt.record_metrics(&result, transition);
     attempt
         .store_with_retries(result, transition, next_in_turn(worker, claim, turn_began))
         .await
 }
 
 impl Attempt<'_> {
-    fn tell_slots(&self, result: &AttemptResult) {
-        if let Some(endpoint) = &self.claim.own_slots {
+    fn record_endpoint_health(&self, result: &AttemptResult) {
+        if let Some(endpoint) = &self.claim.endpoint_slots {
             let took = (Utc::now() - self.started_at).to_std().unwrap_or_default();
             self.claim
                 .active
                 .slots
-                .note_health(endpoint, took, &result.outcome);
+                .record_health(endpoint, took, &result.outcome);
         }
     }
 
     /// Ends an attempt that did not get as far as a batch.
     async fn conclude(&self, result: AttemptResult, turn_began: Instant) -> Option<Applied> {
-        self.tell_breaker(&result).await;
+        self.report_to_breaker(&result).await;
         let transition = self.decide(&result);
-        self.measure(&result, transition);
+        self.record_metrics(&result, transition);
         self.store_with_retries(
             result,
             transition,
@@ -135,8 +135,8 @@ impl Attempt<'_> {
         if !result.messages.is_empty() {
             self.worker.wake.notify_outbox();
         }
-        self.tell_breaker_of_pulled(&result).await;
-        self.measure(&result, transition);
+        self.report_pulled_to_breaker(&result).await;
+        self.record_metrics(&result, transition);
         // The next job in the lane may be ready now.
         self.worker.wake.hint(self.job.queue_of_lane());
         self.worker.wake.notify();

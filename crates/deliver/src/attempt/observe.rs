@@ -12,7 +12,7 @@ use hookgate_telemetry as telemetry;
 use super::{Attempt, AttemptResult};
 
 impl Attempt<'_> {
-    pub(super) async fn tell_breaker(&self, result: &AttemptResult) {
+    pub(super) async fn report_to_breaker(&self, result: &AttemptResult) {
         let Self { worker, claim, .. } = self;
         let Some(name) = &claim.active.handler.breaker else {
             return;
@@ -53,7 +53,7 @@ impl Attempt<'_> {
 
     /// A pull worker reports no HTTP status, and may report to another gateway than the one that granted its claim. So
     /// any report may be that of the probe while the breaker is not closed.
-    pub(super) async fn tell_breaker_of_pulled(&self, result: &AttemptResult) {
+    pub(super) async fn report_pulled_to_breaker(&self, result: &AttemptResult) {
         let Some(name) = &self.claim.active.handler.breaker else {
             return;
         };
@@ -81,7 +81,7 @@ impl Attempt<'_> {
     }
 
     /// Call this once the result is stored, because a handler whose transaction does not commit has not succeeded.
-    pub(super) fn tell_streak(&self, outcome: &Outcome, transition: Transition) {
+    pub(super) fn record_streak(&self, outcome: &Outcome, transition: Transition) {
         let streaks = &self.worker.streaks;
         let handler = &self.claim.active.handler.name;
         match transition {
@@ -96,7 +96,7 @@ impl Attempt<'_> {
     }
 
     /// Writes the attempt's metrics and its debug log line.
-    pub(super) fn measure(&self, result: &AttemptResult, transition: Transition) {
+    pub(super) fn record_metrics(&self, result: &AttemptResult, transition: Transition) {
         let Self {
             claim,
             job,

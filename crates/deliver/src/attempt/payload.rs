@@ -25,17 +25,17 @@ use crate::handler::{Handler, HandlerError};
 use crate::internal::*;
 
 /// The largest payload that counts as small, in bytes.
-pub(crate) const SMALL: usize = 32 * 1024;
+pub(crate) const MAX_SMALL_PAYLOAD_BYTES: usize = 32 * 1024;
 /// The memory for the small payloads of all claims together, in bytes.
-const TOGETHER: usize = 16 * 1024 * 1024;
+const SMALL_PAYLOAD_BUDGET: usize = 16 * 1024 * 1024;
 /// How many claims can be made at once before some small payloads have to be read one by one.
-pub(crate) const AT_FULL_SIZE: usize = TOGETHER / SMALL;
+pub(crate) const MAX_CLAIMS_WITH_PAYLOAD: usize = SMALL_PAYLOAD_BUDGET / MAX_SMALL_PAYLOAD_BYTES;
 
 /// The retry delay when a database problem prevented reading a job's payload.
-const UNREADABLE: Duration = Duration::from_secs(1);
+const READ_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The retry delay if this gateway lacks the key to decrypt a job's payload. It is long, because only an operator can
 /// fix this.
-const KEY_MISSING: Duration = Duration::from_secs(30);
+const MISSING_KEY_DELAY: Duration = Duration::from_secs(30);
 
 /// The stored request to pass to a job's handler, or the error with which the attempt ends if the request is gone or
 /// damaged.
@@ -122,7 +122,7 @@ impl Memory {
     /// Reserves memory for up to `most` small payloads and a copy of each, and says for how many. It takes at most half
     /// of what is free. It does not wait, because the caller holds memory.
     pub(crate) fn for_small_payloads(&self, most: usize) -> Option<(usize, Reserved)> {
-        let each = 2 * SMALL / 1024;
+        let each = 2 * MAX_SMALL_PAYLOAD_BYTES / 1024;
         let count = most.min(self.free.available_permits() / 2 / each);
         let _permit = Arc::clone(&self.free)
             .try_acquire_many_owned(u32::try_from(count * each).ok()?)
@@ -148,7 +148,7 @@ impl Memory {
 }
 
 /// The room for the payloads that come with the statement which starts their jobs. All of the worker's claims share the
-/// memory budget `TOGETHER`, so more claims mean a lower limit for each. Claims in a batch don't count, because they
+/// memory budget `SMALL_PAYLOAD_BUDGET`, so more claims mean a lower limit for each. Claims in a batch don't count, because they
 /// have reserved memory.
 pub(crate) fn room(worker: &Worker) -> PayloadRoom {
     let claims = worker
@@ -156,8 +156,8 @@ pub(crate) fn room(worker: &Worker) -> PayloadRoom {
         .len()
         .saturating_sub(Arc::strong_count(&worker.memory.in_batches) - 1);
     PayloadRoom {
-        together: TOGETHER as i32,
-        most_each: SMALL as i32,
+        together: SMALL_PAYLOAD_BUDGET as i32,
+        most_each: MAX_SMALL_PAYLOAD_BYTES as i32,
         claims: claims as i32,
     }
 }
@@ -174,7 +174,7 @@ pub(crate) async fn open_or_load(
     handler: &Handler,
     row: Option<impl Borrow<PayloadRow>>,
 ) -> sqlx::Result<Loaded> {
-    let loaded = as_stored(worker, job, row, 0).await?;
+    let loaded = decrypt_or_load(worker, job, row, 0).await?;
     let is_read = handler.runner.reads_body() || handler.placement.is_some();
     if is_read && packed(&loaded.0).is_some() {
         Box::pin(with_room_to_unpack(worker, job, loaded)).await
@@ -200,19 +200,22 @@ async fn with_room_to_unpack(
         Some(packed) => packed.weigh(&[&worker.memory.weighing]).await.0,
         None => 0,
     };
-    if size <= SMALL {
+    if size <= MAX_SMALL_PAYLOAD_BYTES {
         return Ok((payload, reserved));
     }
     if reserved.is_none() {
-        return Ok((payload, worker.memory.reserve(SMALL + size).await));
+        return Ok((
+            payload,
+            worker.memory.reserve(MAX_SMALL_PAYLOAD_BYTES + size).await,
+        ));
     }
     // Nothing waits for memory while it holds some.
     drop((payload, reserved));
-    as_stored(worker, job, None::<PayloadRow>, size).await
+    decrypt_or_load(worker, job, None::<PayloadRow>, size).await
 }
 
 /// Decrypts the payload in `row`. If there is no row or it can't be decrypted, reads the payload with [`load`].
-async fn as_stored(
+async fn decrypt_or_load(
     worker: &Worker,
     job: &Job,
     row: Option<impl Borrow<PayloadRow>>,
@@ -231,7 +234,7 @@ async fn as_stored(
             None => load(worker, job, unpacked).await?,
         };
         if !knows_key && let Ok(stored) = &mut loaded.0 {
-            keep_first_key(worker, job, stored).await?;
+            preserve_downstream_key(worker, job, stored).await?;
         }
         Ok(loaded)
     })
@@ -243,20 +246,20 @@ async fn as_stored(
 /// The job's delay after [`open_or_load`] failed with this error.
 pub(crate) fn retry_delay(error: &sqlx::Error) -> Duration {
     if sealing::missing_key(error).is_some() {
-        KEY_MISSING
+        MISSING_KEY_DELAY
     } else {
-        UNREADABLE
+        READ_RETRY_DELAY
     }
 }
 
 /// Removes the payload's origins if the job's first attempt did not use them, so that the job keeps its downstream key.
-pub(crate) async fn keep_first_key(
+pub(crate) async fn preserve_downstream_key(
     worker: &Worker,
     job: &Job,
     stored: &mut Stored,
 ) -> sqlx::Result<()> {
     let asked = async { origins::began_formerly(&mut *single(&worker.pool).await?, job).await };
-    if stored.origins.is_some() && read_in_turn(worker, asked).await? {
+    if stored.origins.is_some() && read_serially(worker, asked).await? {
         stored.origins = None;
     }
     Ok(())
@@ -273,12 +276,12 @@ async fn load(worker: &Worker, job: &Job, unpacked: usize) -> sqlx::Result<Loade
         )
         .await
     };
-    let size = read_in_turn(worker, measured)
+    let size = read_serially(worker, measured)
         .await?
         .unwrap_or_default()
         .unsigned_abs() as usize
         + unpacked;
-    let reserved = if size > SMALL {
+    let reserved = if size > MAX_SMALL_PAYLOAD_BYTES {
         worker.memory.reserve(size).await
     } else {
         None
@@ -293,13 +296,13 @@ async fn load(worker: &Worker, job: &Job, unpacked: usize) -> sqlx::Result<Loade
         )
         .await
     };
-    match read_in_turn(worker, loading).await {
+    match read_serially(worker, loading).await {
         Ok(stored) => Ok((
             stored.ok_or_else(|| HandlerError::permanently("the payload is past its retention")),
             reserved,
         )),
         // The payload will never become readable. Count a failed attempt, so that the job's retry limit applies.
-        Err(error) if is_of_the_payload(&error) => Ok((
+        Err(error) if is_payload_error(&error) => Ok((
             Err(HandlerError::because(format!(
                 "the payload can't be read: {error}"
             ))),
@@ -311,7 +314,7 @@ async fn load(worker: &Worker, job: &Job, unpacked: usize) -> sqlx::Result<Loade
 
 /// Runs one query for a payload at a time. If a payload table is locked, these queries would otherwise block all of the
 /// engine's connections, and no job's result could be stored.
-async fn read_in_turn<T>(
+async fn read_serially<T>(
     worker: &Worker,
     query: impl Future<Output = sqlx::Result<T>>,
 ) -> sqlx::Result<T> {
@@ -322,7 +325,7 @@ async fn read_in_turn<T>(
 /// Whether the payload itself caused the error, for example through damaged data or a wrong column type. Server
 /// problems don't count against the job: a lost connection, a restart, a failover, a full disk, a lock, or a briefly
 /// missing table or privilege.
-fn is_of_the_payload(error: &sqlx::Error) -> bool {
+fn is_payload_error(error: &sqlx::Error) -> bool {
     use ErrorClass::{Conflict, Locked, NoRight, NoTable, OtherState, Transaction};
     match ErrorClass::from_error(error) {
         Some(Conflict | Locked | NoRight | NoTable | OtherState | Transaction) => false,

@@ -40,7 +40,7 @@ use crate::recovery::stall::{InStage, Stage};
 use crate::remote;
 
 /// The cap on a handler's timeout, so that adding it to the current time can't overflow.
-const LONGEST: Duration = Duration::from_secs(365 * 24 * 3600);
+const MAX_HANDLER_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// How an attempt ended, and what it left to be stored.
 #[derive(Debug)]
@@ -138,7 +138,7 @@ impl<'a> Attempt<'a> {
             worker, claim, job, ..
         } = *self;
         let active = &claim.active;
-        worker.note_progress();
+        worker.record_progress();
         let running = active.stages.enter(Stage::Running);
         let began = Instant::now();
         let delivery = self.delivery(admitted.payload).await;
@@ -163,9 +163,9 @@ impl<'a> Attempt<'a> {
             }
             Err(error) => error.into(),
         };
-        active.slots.note_run(began.elapsed());
+        active.slots.record_run(began.elapsed());
         drop((running, admitted.memory));
-        worker.note_progress();
+        worker.record_progress();
         let slot = result.transaction.is_some().then_some(admitted.slot);
         (result, (slot, active.stages.enter(Stage::Storing)))
     }
@@ -178,7 +178,7 @@ impl<'a> Attempt<'a> {
         } else {
             event::for_handler(payload, self.job, &active.handler)
         };
-        let mut delivery = active.under_hold_in_force(delivery?);
+        let mut delivery = active.apply_hold_condition(delivery?);
         if remote::has_history(self.job, &active.handler) {
             let unread = |error| {
                 HandlerError::unprepared(format!("not sent: its history can't be read: {error}"))
@@ -205,9 +205,9 @@ impl<'a> Attempt<'a> {
             "attempt", source = %delivery.facts.source, delivery = %delivery.facts.id, handler = %handler.name,
             attempt = job.attempt, operation = delivery.given_operation()
         );
-        let timeout = handler.timeout.min(LONGEST);
+        let timeout = handler.timeout.min(MAX_HANDLER_TIMEOUT);
         let is_test = delivery.facts.envelope.test;
-        let event_type = Some(TypeKey::of(delivery.event_type()));
+        let event_type = Some(TypeKey::new(delivery.event_type()));
         let is_packed =
             Packed::from_header_map(&delivery.facts.headers, &delivery.facts.body).is_some();
         let mut cx =
@@ -247,14 +247,16 @@ impl<'a> Attempt<'a> {
             ended.unwrap_or_else(|panic| (Outcome::Panic, Some(panic_text(&*panic))));
         let mut result = AttemptResult {
             event_type,
-            is_interrupted: interruption.is_some_and(|it| it.is_heeded()),
+            is_interrupted: interruption.is_some_and(|it| it.was_observed()),
             is_test,
             ..AttemptResult::from_context(&mut cx, handler.kind, outcome, error)
         };
 
         if result.outcome == Outcome::Ok {
             if cx.notes.is_doubted {
-                worker.streaks.doubted(&handler.name, job.delivery);
+                worker
+                    .streaks
+                    .record_suspicious_success(&handler.name, job.delivery);
             }
             result.answer = cx.notes.answer.take();
             result.has_published = cx.has_published();

@@ -25,7 +25,7 @@ use crate::handler::{CHOICES, Delivery, Handler, HandlerError};
 use crate::internal::*;
 
 /// The retry delay if the jobs could not be written.
-const UNWRITTEN: Duration = Duration::from_secs(1);
+const WRITE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 enum Split {
     Done,
@@ -46,7 +46,7 @@ impl Attempt<'_> {
         let others = others(&stored, job, handler);
         let postponed = |why: &str| {
             HandlerError::deferred(
-                UNWRITTEN,
+                WRITE_RETRY_DELAY,
                 format!("not sent: the batch could not be split into its events: {why}"),
             )
         };

@@ -28,17 +28,17 @@ use hookgate_telemetry as telemetry;
 use sqlx::{Postgres, Transaction};
 
 use super::{Attempt, AttemptResult};
-use crate::IDLE_AT_MOST;
+use crate::MAX_IDLE_IN_TRANSACTION;
 use crate::attempt::{payload, savepoints};
 use crate::claim::unclaim::{UnclaimReason, unclaim};
 use crate::handler::Approval;
 
 /// How many times to try storing a result that the database refuses. The cause may be temporary, such as a locked table
 /// or a missing privilege.
-pub(super) const REFUSALS: u32 = 6;
+pub(super) const MAX_STORE_REJECTIONS: u32 = 6;
 /// The pause between two tries to store a result. It doubles each time.
 pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(50);
-pub(super) const LONGEST_PAUSE: Duration = Duration::from_millis(1600);
+pub(super) const MAX_RETRY_PAUSE: Duration = Duration::from_millis(1600);
 
 /// An error while storing a job's result.
 #[derive(Debug, thiserror::Error)]
@@ -98,7 +98,7 @@ impl Attempt<'_> {
             // The handler's transaction is gone, and it is unknown whether it committed. So try to record a failure. If
             // the transaction rolled back, a failure is the correct result. If it committed, the job is already
             // finished and recording the failure changes nothing.
-            if had_transaction || (may_give_up && rejections == REFUSALS) {
+            if had_transaction || (may_give_up && rejections == MAX_STORE_REJECTIONS) {
                 result.outcome = job::after_failed_commit(
                     &result.outcome,
                     handler.approval == Approval::ButCommands,
@@ -107,7 +107,7 @@ impl Attempt<'_> {
                 transition = self.decide(&result);
                 pause = FIRST_PAUSE;
             }
-            if rejections == 2 * REFUSALS {
+            if rejections == 2 * MAX_STORE_REJECTIONS {
                 metrics::counter!(telemetry::SETTLES_REFUSED, "handler" => handler.name.to_string()).increment(1);
                 tracing::error!(
                     error = without_rows(&error), handler = %handler.name, delivery = %job.delivery,
@@ -116,7 +116,7 @@ impl Attempt<'_> {
                 break None;
             }
             tokio::time::sleep(pause).await;
-            pause = (2 * pause).min(LONGEST_PAUSE);
+            pause = (2 * pause).min(MAX_RETRY_PAUSE);
         };
         if publishes {
             worker.wake.notify_outbox();
@@ -129,7 +129,7 @@ impl Attempt<'_> {
         let Self {
             worker, claim, job, ..
         } = *self;
-        worker.note_progress();
+        worker.record_progress();
         match applied {
             Some(Applied::Fenced) => {
                 metrics::counter!(telemetry::FENCED).increment(1);
@@ -166,7 +166,7 @@ impl Attempt<'_> {
         if let Some(Transformed { script, .. }) = &result.transformed
             && script.is_due(worker.continuity.joined_at())
         {
-            Box::pin(self.keep_script(script)).await?;
+            Box::pin(self.store_script(script)).await?;
         }
         let update = self.update(result, transition, next);
         let has_more_writes = match transition {
@@ -195,10 +195,10 @@ impl Attempt<'_> {
             }
         };
         if applied.is_stored() {
-            self.tell_streak(&result.outcome, transition);
+            self.record_streak(&result.outcome, transition);
         }
         if transition == Transition::Done && applied.is_stored() {
-            self.tell_waiting(result.answer.as_ref().filter(|_| has_answer));
+            self.notify_waiting_requests(result.answer.as_ref().filter(|_| has_answer));
         }
         if update.lane == LaneTransition::Halts && applied.is_stored() {
             tracing::warn!(
@@ -215,7 +215,7 @@ impl Attempt<'_> {
     }
 
     /// Tells the requests that wait for this job that it is done.
-    pub(super) fn tell_waiting(&self, answer: Option<&Answer>) {
+    pub(super) fn notify_waiting_requests(&self, answer: Option<&Answer>) {
         let JobKey {
             delivery,
             event,
@@ -237,7 +237,7 @@ impl Attempt<'_> {
     }
 
     /// Stores the script that this attempt's record names. If Postgres refuses it, the job's result is still stored.
-    async fn keep_script(&self, script: &ScriptRow) -> sqlx::Result<()> {
+    async fn store_script(&self, script: &ScriptRow) -> sqlx::Result<()> {
         let writing = query(&self.worker.pool, async |conn| {
             scripts::write(conn, script).await
         });
@@ -270,7 +270,7 @@ impl Attempt<'_> {
         let is_handler_transaction = transaction.is_some();
         let transaction = match transaction {
             Some(tx) if result.answer.is_none() && result.messages.is_empty() => {
-                let Some(tx) = self.commit_at_once(update, tx).await? else {
+                let Some(tx) = self.try_fast_commit(update, tx).await? else {
                     return Ok((Applied::Emptied, false));
                 };
                 Some(tx)
@@ -278,7 +278,7 @@ impl Attempt<'_> {
             other => other,
         };
         let mut tx = match transaction {
-            Some(mut tx) => handler_tx::take_back(&mut tx, claim.token, IDLE_AT_MOST)
+            Some(mut tx) => handler_tx::take_back(&mut tx, claim.token, MAX_IDLE_IN_TRANSACTION)
                 .await?
                 .then_some(tx)
                 .ok_or(NotStored::Escaped)?,
@@ -435,7 +435,7 @@ impl Attempt<'_> {
                 }
                 ClaimTarget::Job(_) => LaneTransition::KeepsPosition,
             },
-            mark: claim.mark(job).filter(|_| is_applied || leaves_lane),
+            mark: claim.watermark(job).filter(|_| is_applied || leaves_lane),
             next: next.filter(|_| is_done).map(start),
         }
     }

@@ -18,7 +18,7 @@ use uuid::Uuid;
 use crate::Worker;
 
 /// The shortest time between two writes.
-const EVERY: Duration = Duration::from_secs(5);
+const WRITE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// What is not written yet.
 #[derive(Debug, Default)]
@@ -38,7 +38,7 @@ impl Streaks {
         });
     }
 
-    pub(crate) fn doubted(&self, handler: &Arc<str>, delivery: Uuid) {
+    pub(crate) fn record_suspicious_success(&self, handler: &Arc<str>, delivery: Uuid) {
         self.change(handler, |streak| {
             streak.doubted += 1;
             streak.doubted_delivery = Some(delivery);
@@ -85,6 +85,6 @@ pub async fn store_streaks(worker: Arc<Worker>, pool: PgPool) {
                 newer.doubted_delivery = newer.doubted_delivery.or(older.doubted_delivery);
             });
         }
-        tokio::time::sleep(EVERY).await;
+        tokio::time::sleep(WRITE_INTERVAL).await;
     }
 }

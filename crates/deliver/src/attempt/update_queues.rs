@@ -14,7 +14,7 @@ use hookgate_store::sql::job_updates::{self, Applied, JobUpdate};
 use sqlx::PgPool;
 
 /// The maximum number of updates in one commit. Larger batches do not improve throughput.
-const MOST_UPDATES: usize = 250;
+const MAX_UPDATES_PER_COMMIT: usize = 250;
 
 /// An update, and the channel for its result.
 type QueuedUpdate = Awaited<JobUpdate, sqlx::Result<Option<Applied>>>;
@@ -28,7 +28,7 @@ impl UpdateQueues {
     /// Starts the tasks. They end when the `UpdateBatches` is dropped.
     pub(crate) fn start(pool: &PgPool, timeout: Duration) -> Self {
         Self(std::array::from_fn(|_| {
-            let (batcher, batches) = batcher::queue(batcher::UNLIMITED, MOST_UPDATES);
+            let (batcher, batches) = batcher::queue(batcher::UNLIMITED, MAX_UPDATES_PER_COMMIT);
             let state = (pool.clone(), batches.into_shared());
             supervisor::spawn("result_writer", &state, move |(pool, batches)| async move {
                 let mut batches = batches.lock().await;

@@ -131,10 +131,10 @@ impl Worker {
         generation: i64,
     ) -> Option<Claim> {
         let mut caught_up = locked(&active.caught_up);
-        if !active
-            .slots
-            .has_room(active.ahead(self.handlers.load().all.len()), Instant::now())
-        {
+        if !active.slots.has_room(
+            active.prefetch_limit(self.handlers.load().all.len()),
+            Instant::now(),
+        ) {
             *caught_up = None;
         }
         if *caught_up != Some(generation) {
@@ -148,7 +148,7 @@ impl Worker {
             token,
             Sequence::Received,
         );
-        (claim.jobs, claim.is_handed_over) = ([job].into(), true);
+        (claim.jobs, claim.is_eager) = ([job].into(), true);
         attempt::may_start(self, &claim).then_some(claim)
     }
 
@@ -193,7 +193,9 @@ impl Reservation for Reserved {
 impl Drop for Reserved {
     fn drop(&mut self) {
         if !self.claims.is_empty() {
-            self.worker.own_claims.note_unconfirmed(self.offer.token.n);
+            self.worker
+                .own_claims
+                .record_unconfirmed(self.offer.token.n);
             self.claims
                 .drain(..)
                 .for_each(|(_, claim)| self.worker.free_slot(claim));

@@ -20,7 +20,7 @@ use crate::claim::ties;
 
 /// When a source's tenant settings change, an ordering key moves to a new lane, which waits until the old one is
 /// empty. It checks at this interval, in seconds.
-const BEHIND_FORMER: f64 = 1.0;
+const OLD_LANE_POLL_SECONDS: f64 = 1.0;
 
 /// The providers for which different objects of a lane may describe one record.
 static OVERLAPPING: LazyLock<Vec<&'static str>> = LazyLock::new(|| {
@@ -87,7 +87,7 @@ pub(super) async fn load(
     quiet_in.extend(debounce::release(tx, &stalled, false).await?);
 
     for lane in behind {
-        heads.insert(lane, Heads::postponed(BEHIND_FORMER));
+        heads.insert(lane, Heads::postponed(OLD_LANE_POLL_SECONDS));
     }
     for lane in unread {
         heads.insert(lane, Heads::postponed(0.0));
@@ -166,7 +166,7 @@ async fn in_order(
 /// For a lane whose jobs can't run yet, returns the delay before it may be claimed again: normally until its next job
 /// is due. An empty lane gets no delay, because unclaiming it makes it idle. (It stays active if its `pending` counter
 /// shows that a job has just arrived.)
-pub(super) async fn ready_again(
+pub(super) async fn delay_until_ready(
     tx: &mut PgConnection,
     key: &LaneKey,
     due_in: Option<f64>,

@@ -26,7 +26,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use crate::Worker;
 use crate::active_handler::ActiveHandler;
 use crate::claim::own_claims::InUse;
-use crate::limits::per_tenant::Counted;
+use crate::limits::per_tenant::TenantClaimGuard;
 use crate::limits::slots::EndpointSlots;
 
 /// A claim. While this value exists, it counts towards its handler's limit on claims (`limits/slots.rs`), and the cleanup of
@@ -45,7 +45,7 @@ pub struct Claim {
     /// Whether this claim is the circuit breaker's probe, which tests if the destination has recovered.
     pub(crate) is_probe: bool,
     /// Whether the statement that recorded the job has claimed it, so that no other worker has heard of the job.
-    pub(crate) is_handed_over: bool,
+    pub(crate) is_eager: bool,
     /// Whether that statement took so long that its job must return to the queue.
     pub(crate) is_stale: bool,
     /// The permit to run a job that is suspected of crashing workers, if this claim has such a job. The process has
@@ -54,8 +54,8 @@ pub struct Claim {
     /// Set if the jobs belong to an endpoint, or to a tenant that was read from their request.
     pub(crate) endpoint: Option<EndpointKey>,
     /// The endpoint's share of the slots, if this process runs the jobs.
-    pub(crate) own_slots: Option<Arc<EndpointSlots>>,
-    _guards: (InUse, Arc<()>, Option<Counted>),
+    pub(crate) endpoint_slots: Option<Arc<EndpointSlots>>,
+    _guards: (InUse, Arc<()>, Option<TenantClaimGuard>),
 }
 
 impl Claim {
@@ -68,15 +68,15 @@ impl Claim {
         sequence: Sequence,
     ) -> Self {
         let owner = (job.subscription, job.tenant_key);
-        let endpoint = worker.survey.customer(&active.handler.name, owner);
-        let own_slots = endpoint
+        let endpoint = worker.discovery.customer(&active.handler.name, owner);
+        let endpoint_slots = endpoint
             .filter(|_| !active.is_pulled())
-            .map(|key| active.slots.of_endpoint(key));
+            .map(|key| active.slots.for_endpoint(key));
         let counted = active
             .handler
             .per_tenant
             .concurrency
-            .map(|_| Counted(Arc::clone(active), owner));
+            .map(|_| TenantClaimGuard(Arc::clone(active), owner));
         let _guards = (
             worker.own_claims.register(token.n, Some(target)),
             Arc::clone(&active.slots.claims),
@@ -94,11 +94,11 @@ impl Claim {
             jobs,
             payload: None,
             is_probe: false,
-            is_handed_over: false,
+            is_eager: false,
             is_stale: false,
             suspect: None,
             endpoint,
-            own_slots,
+            endpoint_slots,
             _guards,
         }
     }
@@ -118,7 +118,7 @@ impl Claim {
     /// With `order = "latest"`, the mark has `must_raise` set: the result is stored only if the job is still newer than
     /// its object's mark, which may have changed since the claim. Forced replays and jobs that can't be replaced are exempt
     /// from this check. If they are older, they succeed and leave the mark unchanged.
-    pub(crate) fn mark(&self, job: &Job) -> Option<Mark> {
+    pub(crate) fn watermark(&self, job: &Job) -> Option<Mark> {
         let mark = |must_raise| {
             Some(Mark {
                 version: job.version,

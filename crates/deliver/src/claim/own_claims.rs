@@ -24,7 +24,7 @@ pub(crate) struct OwnClaims {
 }
 
 /// A claim that is forgotten counts as one whose job may have run.
-const MOST_UNSTARTED: usize = 10_000;
+const MAX_UNSTARTED_CLAIMS: usize = 10_000;
 
 impl OwnClaims {
     /// Allocates the number that all claims of one transaction share. Keep the returned guard until each of those
@@ -39,18 +39,18 @@ impl OwnClaims {
         InUse((n, target), Arc::clone(self))
     }
 
-    /// Notes that the job which the database may have as running under this claim has not started, and never will.
-    pub(crate) fn note_unstarted(&self, n: i64, target: Option<ClaimTarget>) {
+    /// Records that the job which the database may have as running under this claim has not started, and never will.
+    pub(crate) fn record_unstarted(&self, n: i64, target: Option<ClaimTarget>) {
         let mut unstarted = locked(&self.unstarted);
         unstarted.push_back((n, target));
-        if unstarted.len() > MOST_UNSTARTED {
+        if unstarted.len() > MAX_UNSTARTED_CLAIMS {
             unstarted.pop_front();
         }
     }
 
     /// The claims with the number `n` may have committed, or may still do so. `unclaim::sweep` then finds them.
-    pub(crate) fn note_unconfirmed(&self, n: i64) {
-        self.note_unstarted(n, None);
+    pub(crate) fn record_unconfirmed(&self, n: i64) {
+        self.record_unstarted(n, None);
         self.unconfirmed.notify_one();
     }
 
@@ -99,7 +99,7 @@ impl Unconfirmed {
 impl Drop for Unconfirmed {
     fn drop(&mut self) {
         if let Some(n) = self.0 {
-            self.1.note_unconfirmed(n);
+            self.1.record_unconfirmed(n);
         }
     }
 }

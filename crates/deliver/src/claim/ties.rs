@@ -19,14 +19,14 @@ use hookgate_store::sql::requests::deliveries;
 use sqlx::PgConnection;
 use uuid::Uuid;
 
-use rules::Facts;
+use rules::OrderingFacts;
 
 /// A tie of more events stays unsettled.
-const MOST_EVENTS: usize = 32;
+const MAX_TIED_EVENTS: usize = 32;
 /// Nothing is known of a larger event.
-const LARGEST: i32 = 256 * 1024;
+const MAX_PAYLOAD_BYTES: i32 = 256 * 1024;
 /// The payloads of so many ties are in memory at once.
-const AT_ONCE: usize = 8;
+const TIES_PER_READ: usize = 8;
 
 pub(crate) async fn settle(
     tx: &mut PgConnection,
@@ -35,10 +35,11 @@ pub(crate) async fn settle(
 ) -> sqlx::Result<()> {
     let found = ties::find(tx, lanes, &rules::PROVIDERS).await?;
     let mut placed = Vec::new();
-    for some in found.chunks(AT_ONCE) {
+    for some in found.chunks(TIES_PER_READ) {
         let ids: Vec<Uuid> = some.iter().flat_map(members).collect();
         let rows =
-            deliveries::small_by_id(tx, &ids, &["short", "standard", "long"], LARGEST).await?;
+            deliveries::small_by_id(tx, &ids, &["short", "standard", "long"], MAX_PAYLOAD_BYTES)
+                .await?;
         for tie in some {
             placed.extend(place(tie, |id| {
                 let stored = rows.get(&id)?.open(keys)?;
@@ -49,14 +50,14 @@ pub(crate) async fn settle(
                     headers: &headers,
                     body: &stored.body,
                 };
-                Facts::of(find(&stored.provider)?, &request)
+                OrderingFacts::new(find(&stored.provider)?, &request)
             }));
         }
     }
     if placed.is_empty() {
         Ok(())
     } else {
-        ties::store(tx, &placed, MOST_EVENTS as i32 + 1).await
+        ties::store(tx, &placed, MAX_TIED_EVENTS as i32 + 1).await
     }
 }
 
@@ -69,7 +70,7 @@ fn members(tie: &Tie) -> Vec<Uuid> {
         .chain(&tie.mark)
         .copied()
         .collect();
-    if all.len() > MOST_EVENTS {
+    if all.len() > MAX_TIED_EVENTS {
         Vec::new()
     } else {
         all.into_iter().collect()
@@ -77,10 +78,10 @@ fn members(tie: &Tie) -> Vec<Uuid> {
 }
 
 /// Computes the position of each queued event in a tie: the number of events that are known to be older.
-fn place(tie: &Tie, facts: impl Fn(Uuid) -> Option<Facts>) -> Vec<Placed<'_>> {
+fn place(tie: &Tie, facts: impl Fn(Uuid) -> Option<OrderingFacts>) -> Vec<Placed<'_>> {
     let ids = members(tie);
-    let events: Vec<Option<Facts>> = ids.iter().copied().map(facts).collect();
-    let chains = Chains::of(&events);
+    let events: Vec<Option<OrderingFacts>> = ids.iter().copied().map(facts).collect();
+    let chains = Successors::new(&events);
     let index = |id: Uuid| ids.binary_search(&id).ok();
     let mark = tie.mark.and_then(index);
     let placed = |delivery: Uuid| {
@@ -132,12 +133,12 @@ fn place(tie: &Tie, facts: impl Fn(Uuid) -> Option<Facts>) -> Vec<Placed<'_>> {
 }
 
 /// The transitive closure of "may follow": for each event, a bit set of the events that may come after it.
-struct Chains(Vec<u64>);
+struct Successors(Vec<u64>);
 
-impl Chains {
-    fn of(events: &[Option<Facts>]) -> Self {
-        let followers = |one: &Option<Facts>| {
-            let follows = |other: &Option<Facts>| {
+impl Successors {
+    fn new(events: &[Option<OrderingFacts>]) -> Self {
+        let followers = |one: &Option<OrderingFacts>| {
+            let follows = |other: &Option<OrderingFacts>| {
                 one.as_ref()
                     .zip(other.as_ref())
                     .is_some_and(|(a, b)| b.may_follow(a))

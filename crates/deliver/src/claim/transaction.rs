@@ -15,7 +15,7 @@ use hookgate_store::sql::{ClaimTarget, LaneKey, Token, claim};
 use sqlx::PgConnection;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::heads::{self, Heads, ready_again};
+use super::heads::{self, Heads, delay_until_ready};
 use crate::attempt::payload;
 use crate::claim::Claim;
 use crate::claim::unclaim::UnclaimReason;
@@ -28,13 +28,13 @@ use crate::{Worker, sooner};
 
 /// How long a lane is postponed if its first job is suspected of crashing workers, and this process is already running
 /// another such job.
-const SUSPECTS_WAIT: Duration = Duration::from_millis(500);
+const SUSPECT_DELAY: Duration = Duration::from_millis(500);
 
 /// The delay before the next search, if this one left work that it had found, or was made from an outdated registry.
-const TRY_AGAIN: Duration = Duration::from_millis(1);
+const RETRY_DELAY: Duration = Duration::from_millis(1);
 
 /// How many jobs of lanes a worker reads ahead in all. With more, a lane's turn would end before most of them ran.
-const MOST_HEADS: usize = 10_000;
+const MAX_PREFETCHED_LANE_JOBS: usize = 10_000;
 
 /// Claims jobs for the handlers in `requests`, as far as rate limits and breakers allow. Returns the claims, and the
 /// delay after which another search may find more work, if known. With a delay of zero, the caller should try again at
@@ -102,7 +102,7 @@ pub async fn claim_jobs(
     let Some(claim::Found { picked, jobs, took }) = claim::pick(&mut tx, &groups, terms).await?
     else {
         unconfirmed.settle();
-        return tx.done().await.map(|()| (Vec::new(), Some(TRY_AGAIN)));
+        return tx.done().await.map(|()| (Vec::new(), Some(RETRY_DELAY)));
     };
 
     // The statement has claimed the single jobs, but only locked the lanes. Outside a transaction those locks are gone.
@@ -112,7 +112,7 @@ pub async fn claim_jobs(
         .filter_map(|row| row.lane)
         .filter(|lane| holds_locks && seen.insert(*lane))
         .collect();
-    let mut again_in = (lanes.len() + jobs.len() < picked.len()).then_some(TRY_AGAIN);
+    let mut again_in = (lanes.len() + jobs.len() < picked.len()).then_some(RETRY_DELAY);
     let largest_payload = payloads.map(|room| room.largest(picked.len()));
     let mut builder = ClaimBuilder {
         worker,
@@ -124,7 +124,7 @@ pub async fn claim_jobs(
         claims: Vec::new(),
     };
     if !lanes.is_empty() {
-        let share = (MOST_HEADS / (worker.running.len() + lanes.len())).max(1) as i64;
+        let share = (MAX_PREFETCHED_LANE_JOBS / (worker.running.len() + lanes.len())).max(1) as i64;
         let max_jobs = if lease.is_some() {
             1
         } else {
@@ -196,7 +196,7 @@ async fn retry_early(
     let mut retried = Vec::new();
     for request in requests {
         if request.needs_early_retry(&worker.breakers) {
-            let subscriptions = request.waiting(worker, tx).await?;
+            let subscriptions = request.subscriptions_to_retry(worker, tx).await?;
             if claim::run_one_now(tx, &subscriptions).await? {
                 retried.extend(subscriptions);
             }
@@ -362,11 +362,14 @@ impl<'a> ClaimBuilder<'a> {
             let (claim, wait) = if jobs.is_empty() {
                 // The lane was marked as ready, by a redrive or a snooze, but none of its jobs can run yet.
                 let quiet_in = quiet_in.get(&lane).copied();
-                (None, ready_again(&mut *tx, &lane, due_in, quiet_in).await?)
+                (
+                    None,
+                    delay_until_ready(&mut *tx, &lane, due_in, quiet_in).await?,
+                )
             } else {
                 match self.admit(target, sequence, jobs) {
                     Some(claim) => (Some(claim), Duration::ZERO),
-                    None => (None, SUSPECTS_WAIT),
+                    None => (None, SUSPECT_DELAY),
                 }
             };
 

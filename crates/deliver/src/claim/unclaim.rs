@@ -72,7 +72,7 @@ pub async fn unclaim(worker: &Worker, target: ClaimTarget, token: Token, reason:
     .await
     {
         if matches!(reason, UnclaimReason::NotStarted(_)) && token.worker == worker.id {
-            worker.own_claims.note_unstarted(token.n, Some(target));
+            worker.own_claims.record_unstarted(token.n, Some(target));
         }
         outage::failed("hand_back", &error);
     }
@@ -112,7 +112,7 @@ pub(crate) async fn unclaim_stopped(
 
 /// Tries once to requeue the jobs of a lane's batch that was stopped. The lane stays claimed. If its first job is to be
 /// given up, that is left to [`unclaim_stopped`], which also decides about the lane.
-pub(crate) async fn unclaim_stretch(worker: &Worker, claim: &Claim) {
+pub(crate) async fn unclaim_lane_batch(worker: &Worker, claim: &Claim) {
     let (ClaimTarget::Lane(lane), token) = (claim.target, claim.token) else {
         return;
     };
@@ -121,22 +121,25 @@ pub(crate) async fn unclaim_stretch(worker: &Worker, claim: &Claim) {
         // The jobs have their own claims, so they return even if the lane's is lost.
         let is_held = lanes::lock_held(&mut tx, &lane, token).await?;
         let mut running = lane_batches::running(&mut tx, &lane, token).await?;
-        let mut endless = if is_held {
-            endless(&mut tx, &running, token, &claim.active.handler.policy).await?
+        let mut jobs_to_give_up = if is_held {
+            jobs_to_give_up(&mut tx, &running, token, &claim.active.handler.policy).await?
         } else {
             Vec::new()
         };
-        if running.first().is_some_and(|first| endless.contains(first)) {
+        if running
+            .first()
+            .is_some_and(|first| jobs_to_give_up.contains(first))
+        {
             let first = running.remove(0);
-            endless.retain(|key| *key != first);
+            jobs_to_give_up.retain(|key| *key != first);
         }
-        if !endless.is_empty() {
-            lane_batches::leave(&mut tx, &lane, &endless, true).await?;
+        if !jobs_to_give_up.is_empty() {
+            lane_batches::leave(&mut tx, &lane, &jobs_to_give_up, true).await?;
         }
         let stop = |key: JobKey| {
             let mut update =
                 UnclaimReason::Interrupted(STOPPED).update(ClaimTarget::Job(key), token, Some(key));
-            if endless.contains(&key) {
+            if jobs_to_give_up.contains(&key) {
                 cut_off::give_up(&mut update, false);
             }
             update
@@ -154,7 +157,7 @@ pub(crate) async fn unclaim_stretch(worker: &Worker, claim: &Claim) {
 }
 
 /// Those of these stopped jobs that are given up (see `recovery/cut_off.rs`).
-async fn endless(
+async fn jobs_to_give_up(
     tx: &mut PgConnection,
     jobs: &[JobKey],
     token: Token,
@@ -194,7 +197,7 @@ async fn try_unclaim(
         if let Some(attempt) = &mut update.attempt {
             attempt.output = output;
         }
-        if !endless(&mut tx, running.as_slice(), token, policy)
+        if !jobs_to_give_up(&mut tx, running.as_slice(), token, policy)
             .await?
             .is_empty()
         {
@@ -234,7 +237,7 @@ pub async fn sweep(worker: &Worker, pool: &PgPool) -> sqlx::Result<()> {
             worker: worker.id,
             n,
         };
-        // During a shutdown, this may come between the end of a batch and `unclaim_stretch`.
+        // During a shutdown, this may come between the end of a batch and `unclaim_lane_batch`.
         let is_stopped = worker.abort.is_cancelled();
         let reason = match worker.own_claims.is_unstarted(n, target) {
             true => UnclaimReason::NotStarted(Duration::ZERO),

@@ -16,7 +16,7 @@ use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue};
 use uuid::Uuid;
 
-use crate::remote::Guarding;
+use crate::remote::GuardInfo;
 
 /// An event's stored request and metadata.
 #[derive(Clone)]
@@ -54,7 +54,7 @@ pub struct DeliveryFacts {
     /// Identifies the work by what the sender sent. `None` if the job's downstream key follows from the delivery's id.
     pub origin: Option<Uuid>,
     pub envelope: Envelope,
-    pub guarding: Guarding,
+    pub guarding: GuardInfo,
 }
 
 impl Delivery {
@@ -222,7 +222,7 @@ pub impl Delivery
 where
     Self: Sized,
 {
-    fn of(facts: DeliveryFacts) -> Self {
+    fn from_facts(facts: DeliveryFacts) -> Self {
         Self { facts }
     }
 
@@ -240,7 +240,7 @@ where
 
     /// A new event with a JSON body, for tests.
     fn made_up(source: &str, event_type: &str, body: Bytes) -> Self {
-        Self::of(DeliveryFacts {
+        Self::from_facts(DeliveryFacts {
             id: Uuid::now_v7(),
             event: 0,
             source: source.to_owned(),
@@ -262,7 +262,7 @@ where
             replay: false,
             origin: Some(Uuid::new_v4()),
             envelope: Envelope::default(),
-            guarding: Guarding::default(),
+            guarding: GuardInfo::default(),
         })
     }
 
@@ -329,7 +329,7 @@ impl fmt::Debug for Delivery {
 
 /// A typical delivery, for tests that set only some of its fields.
 pub fn sample() -> Delivery {
-    Delivery::of(DeliveryFacts {
+    Delivery::from_facts(DeliveryFacts {
         id: Uuid::from_u128(0x0190_0000_0000_7000_8000_0000_0000_0001),
         received_at: DateTime::UNIX_EPOCH,
         ordering_key: Some("in_1".to_owned()),

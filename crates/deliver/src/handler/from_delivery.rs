@@ -15,7 +15,7 @@ use crate::internal::*;
 
 /// The maximum length of a JSON pointer in an error message, in bytes. Longer pointers are truncated, because they can
 /// contain map keys that the sender chose.
-const LONGEST_POINTER: usize = 200;
+const MAX_POINTER_BYTES: usize = 200;
 
 /// The types that a handler's function may take as its first argument: any type that serde decodes from JSON, or
 /// [`Raw`].
@@ -170,7 +170,7 @@ pub(super) fn from_json<E: DeserializeOwned>(json: &[u8], root: &str) -> Result<
             None
         };
         let json = once.as_deref().unwrap_or(json);
-        serde_json::from_slice(json).map_err(|_| misfit::<E>(&error, json, root))
+        serde_json::from_slice(json).map_err(|_| describe_mismatch::<E>(&error, json, root))
     })
 }
 
@@ -192,8 +192,8 @@ fn pointer<E: DeserializeOwned>(json: &[u8]) -> String {
     let mut pointer: String = steps
         .collect::<String>()
         .replace(char::is_control, "\u{fffd}");
-    if pointer.len() > LONGEST_POINTER {
-        pointer.truncate(pointer.floor_char_boundary(LONGEST_POINTER));
+    if pointer.len() > MAX_POINTER_BYTES {
+        pointer.truncate(pointer.floor_char_boundary(MAX_POINTER_BYTES));
         pointer.push('…');
     }
     pointer
@@ -202,7 +202,11 @@ fn pointer<E: DeserializeOwned>(json: &[u8]) -> String {
 /// Describes where and how the payload does not fit the type. serde_json's message is not used, because it quotes the
 /// offending value, and payloads must stay out of attempt records and logs. A missing field's name is safe to show,
 /// because the name comes from the handler's type.
-fn misfit<E: DeserializeOwned>(error: &serde_json::Error, json: &[u8], root: &str) -> String {
+fn describe_mismatch<E: DeserializeOwned>(
+    error: &serde_json::Error,
+    json: &[u8],
+    root: &str,
+) -> String {
     let position = format!("line {}, column {}", error.line(), error.column());
     match error.classify() {
         Category::Data => {
@@ -239,14 +243,14 @@ mod tests {
     }
 
     fn delivery(content_type: &str, body: &'static str) -> Delivery {
-        Delivery::of(DeliveryFacts {
+        Delivery::from_facts(DeliveryFacts {
             content_type: Some(content_type.to_owned()),
             body: Bytes::from_static(body.as_bytes()),
             ..sample().into_facts()
         })
     }
 
-    fn misfit(delivery: &Delivery) -> String {
+    fn describe_mismatch(delivery: &Delivery) -> String {
         let error = Invoice::from_delivery(delivery).expect_err("must not decode");
         assert_eq!(error.outcome(), Outcome::Undecodable);
         error.describe()
@@ -287,12 +291,12 @@ mod tests {
             Some(2)
         );
         batch.facts.element = Some("/2".to_owned());
-        assert!(misfit(&batch).contains("nothing at /2"));
+        assert!(describe_mismatch(&batch).contains("nothing at /2"));
     }
 
     #[test]
     fn the_providers_own_field_of_a_form_is_read() {
-        let mandrill = Delivery::of(DeliveryFacts {
+        let mandrill = Delivery::from_facts(DeliveryFacts {
             provider: hookgate_providers::find("mandrill").expect("known"),
             element: Some("/0".to_owned()),
             ..delivery(
@@ -326,7 +330,7 @@ mod tests {
                 amount: 7
             })
         );
-        let wrong = misfit(&delivery("", r#"{"id":"a","amount":7,"amount":"s3cret"}"#));
+        let wrong = describe_mismatch(&delivery("", r#"{"id":"a","amount":7,"amount":"s3cret"}"#));
         assert!(
             wrong.contains("wrong type or value at /amount") && !wrong.contains("s3cret"),
             "{wrong}"
@@ -341,7 +345,7 @@ mod tests {
 
     #[test]
     fn raw_takes_the_bytes_whatever_they_are() {
-        let odd = Delivery::of(DeliveryFacts {
+        let odd = Delivery::from_facts(DeliveryFacts {
             body: Bytes::from_static(b"\0\xff{"),
             ..sample().into_facts()
         });
@@ -353,7 +357,7 @@ mod tests {
 
     #[test]
     fn a_misfit_names_its_place_and_never_the_content() {
-        let wrong = misfit(&delivery(
+        let wrong = describe_mismatch(&delivery(
             "application/json",
             r#"{"id": "x", "amount": "s3cret"}"#,
         ));
@@ -362,16 +366,16 @@ mod tests {
             "{wrong}"
         );
         assert!(!wrong.contains("s3cret"), "{wrong}");
-        let missing = misfit(&delivery("application/json", r#"{"id": "s3cret"}"#));
+        let missing = describe_mismatch(&delivery("application/json", r#"{"id": "s3cret"}"#));
         assert!(
             missing.contains("missing field `amount` at the top"),
             "{missing}"
         );
-        let broken = misfit(&delivery("application/json", r#"{"id": s3cret}"#));
+        let broken = describe_mismatch(&delivery("application/json", r#"{"id": s3cret}"#));
         assert!(broken.contains("not JSON (line 1, column"), "{broken}");
-        let cut = misfit(&delivery("application/json", r#"{"id": "x""#));
+        let cut = describe_mismatch(&delivery("application/json", r#"{"id": "x""#));
         assert!(cut.contains("ends too early"), "{cut}");
-        let form = misfit(&delivery("application/x-www-form-urlencoded", "a=1"));
+        let form = describe_mismatch(&delivery("application/x-www-form-urlencoded", "a=1"));
         assert!(form.contains("has no JSON body"), "{form}");
     }
 
@@ -396,7 +400,7 @@ mod tests {
         #[test]
         fn no_bytes_make_decoding_panic(body in proptest::collection::vec(any::<u8>(), 0..60), form in any::<bool>()) {
             let content_type = form.then(|| "application/x-www-form-urlencoded".to_owned());
-            let delivery = Delivery::of(DeliveryFacts { body: body.into(), content_type, ..sample().into_facts() });
+            let delivery = Delivery::from_facts(DeliveryFacts { body: body.into(), content_type, ..sample().into_facts() });
             let _ = Invoice::from_delivery(&delivery);
         }
     }

@@ -105,7 +105,7 @@ impl Journal {
     }
 
     /// Registers this job's compensation for a step that has already finished.
-    pub(super) async fn rely(
+    pub(super) async fn compensate_finished_step(
         &self,
         wanted: StepRequest<'_>,
         result: Vec<u8>,

@@ -18,7 +18,7 @@ use super::journal::Journal;
 use super::{Context, HandlerError};
 
 /// How many positions are looked up at once.
-const PAGE: u32 = 64;
+const PAGE_SIZE: u32 = 64;
 
 /// What identifies a message within its job.
 #[derive(Clone, Copy)]
@@ -148,7 +148,7 @@ async fn positions(cx: &mut Context, topic: &str) -> Result<Positions, HandlerEr
     }
     loop {
         let first = positions.free;
-        let ids: Vec<Uuid> = (first..first + PAGE)
+        let ids: Vec<Uuid> = (first..first + PAGE_SIZE)
             .map(|position| at(job, topic, position))
             .collect();
         let mut found = earlier_messages::find(cx.tx().await?, &data_keys, &ids).await?;

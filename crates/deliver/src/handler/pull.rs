@@ -33,15 +33,15 @@ pub fn configured(pull: &config::PullSettings) -> Handler {
         .then(|| names::of_pull(pull.name.as_str()).into());
     Handler {
         breaker,
-        ..named.complete(HandlerKind::Pull, Arc::new(Elsewhere))
+        ..named.complete(HandlerKind::Pull, Arc::new(ExternalRunner))
     }
     .holding(pull.hold_when.as_ref(), pull.hold_for)
 }
 
 /// A placeholder: a pull handler's code runs in external workers.
-struct Elsewhere;
+struct ExternalRunner;
 
-impl Run for Elsewhere {
+impl Run for ExternalRunner {
     fn run<'a>(&'a self, _: &'a mut Context) -> BoxFuture<'a, Result<(), HandlerError>> {
         // The gateway's own worker never claims jobs of a pull handler.
         Box::pin(async {
@@ -62,7 +62,7 @@ pub struct Pulled {
 
 impl Pulled {
     /// Prepares an event for an external worker. Fails if the event can't be extracted from the stored request.
-    pub fn of(delivery: Delivery, handler: &str) -> Result<Self, HandlerError> {
+    pub fn new(delivery: Delivery, handler: &str) -> Result<Self, HandlerError> {
         let Raw(body) = Raw::from_delivery(&delivery)?;
         let idempotency_key = context::downstream_key(&delivery, handler, 0);
         Ok(Self {

@@ -24,7 +24,7 @@ pub(crate) const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 pub struct TypeKey(u64);
 
 impl TypeKey {
-    pub(crate) fn of(event_type: Option<&str>) -> Self {
+    pub(crate) fn new(event_type: Option<&str>) -> Self {
         Self(BuildHasherDefault::<DefaultHasher>::default().hash_one(event_type))
     }
 }
@@ -146,7 +146,7 @@ mod tests {
     fn a_type_stops_counting_once_another_succeeds_and_counts_again_after_it_recovers() {
         let mut types = FailingTypes::default();
         let mut record =
-            |name, report| types.record(TypeKey::of(Some(name)), report, None, Instant::now());
+            |name, report| types.record(TypeKey::new(Some(name)), report, None, Instant::now());
 
         assert_eq!(record("invoice", FAILED), FAILED);
         assert_eq!(record("invoice", FAILED), FAILED);

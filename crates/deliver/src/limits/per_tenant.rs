@@ -17,17 +17,17 @@ use crate::active_handler::ActiveHandler;
 use crate::claim::Claim;
 use crate::handler::Handler;
 use crate::limits::bucket::{Bucket, Limit};
-use crate::limits::permit::ELSEWHERE;
+use crate::limits::permit::LOCKED_RETRY_DELAY;
 use crate::schedule::claim_request::ClaimRequest;
 
 /// After so long, a tenant's claims are counted again, because one may have ended in another process.
-const RECOUNT: Duration = Duration::from_millis(200);
+const RECOUNT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The queues that claims leave out for now, because their tenant is at a limit.
 #[derive(Debug, Default)]
-pub(crate) struct Waits(HashMap<Owner, Instant>);
+pub(crate) struct TenantWaits(HashMap<Owner, Instant>);
 
-impl Waits {
+impl TenantWaits {
     pub(crate) fn expire(&mut self, now: Instant) {
         self.0.retain(|_, until| *until > now);
     }
@@ -46,9 +46,9 @@ impl Waits {
 
 /// Ends a tenant's wait together with one of its claims.
 #[derive(Debug)]
-pub(crate) struct Counted(pub(crate) Arc<ActiveHandler>, pub(crate) Owner);
+pub(crate) struct TenantClaimGuard(pub(crate) Arc<ActiveHandler>, pub(crate) Owner);
 
-impl Drop for Counted {
+impl Drop for TenantClaimGuard {
     fn drop(&mut self) {
         locked(&self.0.schedule).waits.0.remove(&self.1);
     }
@@ -63,7 +63,7 @@ struct Allowance {
 }
 
 impl Allowance {
-    fn of(usage: &sql::Usage, handler: &Handler) -> Self {
+    fn new(usage: &sql::Usage, handler: &Handler) -> Self {
         let bucket = handler.per_tenant.rate.map(|rate| {
             let passed =
                 Duration::try_from_secs_f64(usage.seconds.unwrap_or(0.0)).unwrap_or_default();
@@ -96,7 +96,7 @@ impl Allowance {
             self.bucket
                 .map(|it| it.wait())
                 .filter(|wait| !wait.is_zero())
-                .unwrap_or(RECOUNT)
+                .unwrap_or(RECOUNT_INTERVAL)
         })
     }
 }
@@ -130,12 +130,17 @@ impl Allowances {
             let owners: Vec<Owner> = group.scans.iter().map(|scan| scan.queue.owner()).collect();
             let claimed = active.slots.claimed();
             let Some(usages) = sql::lock(tx, &handler.name, &owners).await? else {
-                (group.slots, *blocked_for) = (0, Some(ELSEWHERE));
+                (group.slots, *blocked_for) = (0, Some(LOCKED_RETRY_DELAY));
                 continue;
             };
             let allowed: HashMap<Owner, Allowance> = usages
                 .iter()
-                .map(|it| ((it.subscription, it.tenant_key), Allowance::of(it, handler)))
+                .map(|it| {
+                    (
+                        (it.subscription, it.tenant_key),
+                        Allowance::new(it, handler),
+                    )
+                })
                 .collect();
             let mut left = HashMap::new();
             group.scans.retain_mut(|scan| {
@@ -153,8 +158,8 @@ impl Allowances {
             let is_current = active.slots.claimed() == claimed;
             for (owner, allowance) in &allowed {
                 let wait = allowance.wait().map(|wait| {
-                    if wait == RECOUNT && !is_current {
-                        ELSEWHERE
+                    if wait == RECOUNT_INTERVAL && !is_current {
+                        LOCKED_RETRY_DELAY
                     } else {
                         wait
                     }
@@ -176,7 +181,7 @@ impl Allowances {
             && handler.per_tenant.concurrency.is_some()
             && let Some(allowance) = self.0.iter().find_map(|(_, allowed)| allowed.get(&owner))
         {
-            claim.own_slots = Some(slots.of_endpoint(allowance.tenant));
+            claim.endpoint_slots = Some(slots.for_endpoint(allowance.tenant));
         }
     }
 
@@ -196,7 +201,7 @@ impl Allowances {
                 left.extend(bucket.map(|bucket| (allowance.tenant, bucket.without(1))));
             }
             if !left.is_empty() {
-                sql::leave(tx, &handler, &left.into_iter().collect::<Vec<_>>()).await?;
+                sql::store_tokens(tx, &handler, &left.into_iter().collect::<Vec<_>>()).await?;
             }
         }
         Ok(())

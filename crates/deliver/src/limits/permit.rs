@@ -21,7 +21,7 @@ use crate::limits::bucket::{self, Bucket, Limit};
 use crate::schedule::claim_request::ClaimRequest;
 
 /// The retry delay if another gateway has locked the row of a rate limit or circuit breaker.
-pub(crate) const ELSEWHERE: Duration = Duration::from_millis(20);
+pub(crate) const LOCKED_RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// The rate limits and circuit breakers whose rows the claim transaction has locked, by name.
 #[derive(Default)]
@@ -80,7 +80,7 @@ impl Permits {
                 .as_deref()
                 .is_some_and(|name| !locked.probes.contains_key(name));
             if lacks_probe || (active.handler.limit().is_some() && bucket.is_none()) {
-                (group.slots, *blocked_for) = (0, Some(ELSEWHERE));
+                (group.slots, *blocked_for) = (0, Some(LOCKED_RETRY_DELAY));
             } else if let Some((bucket, _)) = bucket {
                 group.slots = group.slots.min(bucket.whole());
             }
@@ -134,7 +134,7 @@ impl Permits {
         if left.is_empty() {
             Ok(())
         } else {
-            bucket::sql::leave(tx, &left).await
+            bucket::sql::store_tokens(tx, &left).await
         }
     }
 }

@@ -43,7 +43,7 @@ impl Worker {
             .await?;
         let best = candidates.iter().min_by_key(|candidate| {
             let tenant = self
-                .survey
+                .discovery
                 .customer(&active.handler.name, candidate.queue().owner());
             let tenant_failed = tenant.and_then(|key| active.slots.failed_at(key));
             let type_failed = locked(&active.failing_types).last_tried(type_of(candidate));
@@ -73,7 +73,7 @@ impl Worker {
 
     /// Ends the wait of each open breaker that holds back a tenant or an event type which has not failed. Returns when to
     /// call again.
-    pub(crate) async fn hurry_probes(
+    pub(crate) async fn expedite_probes(
         &self,
         table: &RoutingTable,
     ) -> sqlx::Result<Option<Duration>> {
@@ -148,7 +148,7 @@ impl Worker {
             .unwrap_or_default();
         candidates.retain(|candidate| {
             let tenant = self
-                .survey
+                .discovery
                 .customer(&handler.name, candidate.queue().owner());
             tenant.is_none_or(|key| !paused.contains_key(&key))
         });
@@ -164,7 +164,7 @@ fn has_untried_tenant(active: &ActiveHandler) -> bool {
 }
 
 fn type_of(candidate: &Candidate) -> TypeKey {
-    TypeKey::of(candidate.event_type.as_deref())
+    TypeKey::new(candidate.event_type.as_deref())
 }
 
 /// Orders candidates, best first, by the more recent of the two failures and then by the other.

@@ -19,20 +19,20 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
 /// The most claims that a worker prefetches. The limit is divided equally among the handlers.
-const MOST_AHEAD: usize = 1000;
+const MAX_PREFETCH: usize = 1000;
 /// The worker prefetches only as many jobs as it expects to run within this time. The time is short, because prefetched
 /// jobs are unavailable to other processes.
-const AHEAD_FOR: Duration = Duration::from_millis(50);
+const PREFETCH_WINDOW: Duration = Duration::from_millis(50);
 /// Prefetching begins only after this many of a handler's jobs have run, so that their duration can be estimated.
-const SHORT_RUNS: u64 = 50;
+const MIN_RUNS_FOR_PREFETCH: u64 = 50;
 /// A run that takes this long makes its endpoint troubled, as a timeout does. A quick failure keeps no slot from others.
-const SLOW: Duration = Duration::from_secs(5);
+const SLOW_RUN: Duration = Duration::from_secs(5);
 /// For so long, or until a quick run.
 const TROUBLED_FOR: Duration = Duration::from_secs(3600);
 
 /// Until one of an endpoint's runs has ended, they may all hang. So its slots only double this often, and others that hang from
 /// the same moment on still leave one free.
-pub(crate) const DOUBLING: Duration = Duration::from_millis(500);
+pub(crate) const SLOW_START_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How often a batch that is held back by the slow start checks whether it may run.
 const SLOW_START_POLL: Duration = Duration::from_millis(20);
@@ -51,7 +51,7 @@ impl Health {
             < if self.is_slow || self.has_failed {
                 TROUBLED_FOR
             } else {
-                SLOW
+                SLOW_RUN
             }
     }
 }
@@ -62,7 +62,7 @@ pub(crate) struct EndpointSlots {
     key: EndpointKey,
     busy_since: Instant,
     first: Arc<Semaphore>,
-    /// Has [`Slots::most_each`] permits.
+    /// Has [`Slots::max_batches_per_endpoint`] permits.
     all: Option<Arc<Semaphore>>,
     /// Each of the endpoint's running batches holds a clone.
     batches: Arc<()>,
@@ -71,7 +71,7 @@ pub(crate) struct EndpointSlots {
 impl EndpointSlots {
     /// How many slots the endpoint may use while none of its runs has ended.
     fn slow_start_limit(&self) -> usize {
-        let doublings = self.busy_since.elapsed().as_millis() / DOUBLING.as_millis();
+        let doublings = self.busy_since.elapsed().as_millis() / SLOW_START_INTERVAL.as_millis();
         1 << doublings.min(30)
     }
 }
@@ -84,7 +84,7 @@ pub(crate) struct Held {
     /// By key. `None` stands for all that are troubled.
     claims: HashMap<Option<EndpointKey>, usize>,
     /// Those beyond the first slot of each.
-    further: usize,
+    extra: usize,
     total: usize,
 }
 
@@ -105,13 +105,13 @@ pub struct Slots {
     pub claims: Arc<()>,
     /// The endpoints that have claims, by key.
     endpoints: Mutex<HashMap<EndpointKey, Weak<EndpointSlots>>>,
-    further: Arc<Semaphore>,
+    extra: Arc<Semaphore>,
     /// The most batches of one endpoint that run at once. A claim can limit only their jobs.
-    most_each: Option<u32>,
+    max_batches_per_endpoint: Option<u32>,
     /// The first slot that troubled endpoints share.
     troubled: Arc<Semaphore>,
     health: Mutex<HashMap<EndpointKey, Health>>,
-    /// Whether an endpoint that was idle gets its slots gradually: see [`DOUBLING`].
+    /// Whether an endpoint that was idle gets its slots gradually: see [`SLOW_START_INTERVAL`].
     has_slow_start: bool,
     /// Each running batch of any endpoint holds a clone.
     batches: Mutex<Arc<()>>,
@@ -120,7 +120,7 @@ pub struct Slots {
     /// A moving average of the handler's run time, in nanoseconds.
     run_time: AtomicU64,
     /// The most jobs that share a slot, which is more than one for a handler that takes batches.
-    most_per_slot: usize,
+    max_jobs_per_slot: usize,
     /// A moving average of how many do.
     per_slot: AtomicUsize,
 }
@@ -147,7 +147,7 @@ impl Slots {
             permits,
             claims,
             endpoints,
-            further: Arc::new(Semaphore::new(most_for_one(concurrency) - 1)),
+            extra: Arc::new(Semaphore::new(max_slots_per_endpoint(concurrency) - 1)),
             troubled: Arc::new(Semaphore::new(1)),
             health: Mutex::default(),
             has_slow_start: true,
@@ -155,17 +155,17 @@ impl Slots {
             runs,
             last_run_ended: Mutex::default(),
             run_time,
-            most_each: None,
-            most_per_slot: 1,
+            max_batches_per_endpoint: None,
+            max_jobs_per_slot: 1,
             per_slot: AtomicUsize::new(1),
         }
     }
 
     /// Lets each slot take a batch of up to `jobs` jobs.
-    pub(crate) fn shared_by(self, jobs: usize, most_each: Option<u32>) -> Self {
+    pub(crate) fn shared_by(self, jobs: usize, max_batches_per_endpoint: Option<u32>) -> Self {
         Self {
-            most_each,
-            most_per_slot: jobs,
+            max_batches_per_endpoint,
+            max_jobs_per_slot: jobs,
             per_slot: AtomicUsize::new(jobs),
             ..self
         }
@@ -183,11 +183,11 @@ impl Slots {
         self.has_slow_start && self.health(key).is_none()
     }
 
-    /// Notes how many jobs a batch had, or `None` if it could have taken more. If batches stay small, because jobs are
+    /// Records how many jobs a batch had, or `None` if it could have taken more. If batches stay small, because jobs are
     /// large or run alone, fewer jobs are claimed. They would only wait for a slot and be requeued.
-    pub(crate) fn note_batch(&self, jobs: Option<usize>) {
+    pub(crate) fn record_batch(&self, jobs: Option<usize>) {
         let before = self.per_slot.load(Ordering::Relaxed);
-        let jobs = jobs.unwrap_or(self.most_per_slot).max(1);
+        let jobs = jobs.unwrap_or(self.max_jobs_per_slot).max(1);
         let step = before.abs_diff(jobs).div_ceil(4);
         self.per_slot.store(
             if jobs > before {
@@ -199,11 +199,11 @@ impl Slots {
         );
     }
 
-    /// Notes a batch that got no slot, unless its endpoint is in the slow start. Slots may then be free, and claiming fewer
+    /// Records a batch that got no slot, unless its endpoint is in the slow start. Slots may then be free, and claiming fewer
     /// jobs would keep other endpoints from using them.
-    pub(crate) fn note_requeued_batch(&self, endpoint: Option<&EndpointSlots>, jobs: usize) {
+    pub(crate) fn record_requeued_batch(&self, endpoint: Option<&EndpointSlots>, jobs: usize) {
         if endpoint.is_none_or(|endpoint| !self.is_in_slow_start(endpoint.key)) {
-            self.note_batch(Some(jobs));
+            self.record_batch(Some(jobs));
         }
     }
 
@@ -211,7 +211,7 @@ impl Slots {
     fn claims_for(&self, slots: usize) -> usize {
         slots
             .saturating_mul(self.per_slot.load(Ordering::Relaxed))
-            .max(self.most_per_slot)
+            .max(self.max_jobs_per_slot)
     }
 
     /// How many claims exist.
@@ -240,7 +240,7 @@ impl Slots {
             Some(all) => Some(acquire(all, within, stop).await?),
             None => None,
         };
-        let _batch = match endpoint.filter(|_| self.most_per_slot > 1) {
+        let _batch = match endpoint.filter(|_| self.max_jobs_per_slot > 1) {
             Some(endpoint) => Some(Box::pin(self.start_batch(endpoint, within, stop)).await?),
             None => None,
         };
@@ -254,7 +254,7 @@ impl Slots {
                 Some(tokio::select! {
                     biased;
                     own = acquire(first, within, stop) => own?,
-                    further = Arc::clone(&self.further).acquire_owned() => further.ok()?,
+                    extra = Arc::clone(&self.extra).acquire_owned() => extra.ok()?,
                 })
             }
             None => None,
@@ -289,20 +289,26 @@ impl Slots {
         let total = Arc::strong_count(&batches) - 1;
         let own = Arc::strong_count(&endpoint.batches) - 1;
 
-        let has_room = own < endpoint.slow_start_limit() && total < most_for_one(self.concurrency);
+        let has_room =
+            own < endpoint.slow_start_limit() && total < max_slots_per_endpoint(self.concurrency);
         let may_start = own == 0 || has_room || !is_in_slow_start;
         may_start.then(|| [Arc::clone(&endpoint.batches), Arc::clone(&batches)])
     }
 
-    /// Notes how an endpoint's run has ended.
-    pub(crate) fn note_health(&self, endpoint: &EndpointSlots, took: Duration, outcome: &Outcome) {
+    /// Records how an endpoint's run has ended.
+    pub(crate) fn record_health(
+        &self,
+        endpoint: &EndpointSlots,
+        took: Duration,
+        outcome: &Outcome,
+    ) {
         let mut health = locked(&self.health);
         if health.len() == health.capacity() {
             health.retain(|_, last| last.is_recent());
             let kept = health.len();
             health.reserve(kept);
         }
-        let is_slow = *outcome == Outcome::Timeout || took >= SLOW;
+        let is_slow = *outcome == Outcome::Timeout || took >= SLOW_RUN;
         let has_failed = matches!(outcome, Outcome::Failed { .. } | Outcome::Timeout);
         health.insert(
             endpoint.key,
@@ -340,14 +346,14 @@ impl Slots {
     }
 
     /// Counts one more claim of the endpoint with this key, until the result is dropped.
-    pub(crate) fn of_endpoint(&self, key: EndpointKey) -> Arc<EndpointSlots> {
+    pub(crate) fn for_endpoint(&self, key: EndpointKey) -> Arc<EndpointSlots> {
         let mut endpoints = locked(&self.endpoints);
         endpoints
             .get(&key)
             .and_then(Weak::upgrade)
             .unwrap_or_else(|| {
                 let all = self
-                    .most_each
+                    .max_batches_per_endpoint
                     .map(|most| Arc::new(Semaphore::new(most as usize)));
                 let slots = Arc::new(EndpointSlots {
                     key,
@@ -370,7 +376,7 @@ impl Slots {
         }
         Held {
             total: claims.values().sum(),
-            further: claims
+            extra: claims
                 .values()
                 .map(|held| held.saturating_sub(self.claims_for(1)))
                 .sum(),
@@ -378,14 +384,20 @@ impl Slots {
         }
     }
 
-    /// How many more claims an endpoint may get, if others are about to get `planned` and the handler prefetches `ahead`.
+    /// How many more claims an endpoint may get, if others are about to get `planned` and the handler prefetches `prefetch`.
     /// It gets at most half of the prefetching, so that [`Slots::free`] has room for others.
-    pub(crate) fn room(&self, all: &Held, key: EndpointKey, planned: usize, ahead: usize) -> usize {
+    pub(crate) fn room(
+        &self,
+        all: &Held,
+        key: EndpointKey,
+        planned: usize,
+        prefetch: usize,
+    ) -> usize {
         let account = self.account(key);
         let held = all.claims.get(&account).copied().unwrap_or(0);
         let (first, most) = (
             self.claims_for(1),
-            self.claims_for(most_for_one(self.concurrency)),
+            self.claims_for(max_slots_per_endpoint(self.concurrency)),
         );
         if self.health(key).is_none() {
             let (own_limit, total_limit) = if self.has_slow_start {
@@ -403,38 +415,37 @@ impl Slots {
                 .min(total_limit.saturating_sub(all.total + planned));
             return room.max(first.saturating_sub(held));
         }
-        if ahead == 0 {
+        if prefetch == 0 {
             let own = first.saturating_sub(if account.is_some() {
                 held
             } else {
                 held + planned
             });
             return own
-                + most.saturating_sub(
-                    first + all.further.max(self.further_in_use(key, held)) + planned,
-                );
+                + most
+                    .saturating_sub(first + all.extra.max(self.extra_in_use(key, held)) + planned);
         }
-        let room = (most + ahead / 2).saturating_sub(held);
-        if room <= ahead / 4 { 0 } else { room }
+        let room = (most + prefetch / 2).saturating_sub(held);
+        if room <= prefetch / 4 { 0 } else { room }
     }
 
     /// A job keeps its further slot when the job in its endpoint's first slot ends. Only that endpoint can make up for it.
-    fn further_in_use(&self, key: EndpointKey, held: usize) -> usize {
+    fn extra_in_use(&self, key: EndpointKey, held: usize) -> usize {
         let own = locked(&self.endpoints).get(&key).and_then(Weak::upgrade);
         let first = if self.account(key).is_some() {
             own.as_ref().map(|own| &own.first)
         } else {
             Some(&self.troubled)
         };
-        let free = self.further.available_permits()
+        let free = self.extra.available_permits()
             + first
                 .filter(|_| held > 0)
                 .map_or(0, |first| first.available_permits());
-        (most_for_one(self.concurrency) - 1).saturating_sub(free)
+        (max_slots_per_endpoint(self.concurrency) - 1).saturating_sub(free)
     }
 
     /// Adds a job's duration to the estimate that controls prefetching.
-    pub(crate) fn note_run(&self, took: Duration) {
+    pub(crate) fn record_run(&self, took: Duration) {
         let took = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
         let before = self.run_time.load(Ordering::Relaxed);
         // A concurrent update may be lost, which is acceptable for an estimate. A slower run raises the estimate by
@@ -450,36 +461,37 @@ impl Slots {
     }
 
     /// Whether a slot is free, or can be expected to be in a moment. The estimate alone learns of slow runs only when they end.
-    pub(crate) fn has_room(&self, ahead: usize, now: Instant) -> bool {
-        let is_moving = locked(&self.last_run_ended).is_some_and(|at| now < at + AHEAD_FOR);
-        self.free(if is_moving { ahead } else { 0 }) > 0
+    pub(crate) fn has_room(&self, prefetch: usize, now: Instant) -> bool {
+        let is_moving = locked(&self.last_run_ended).is_some_and(|at| now < at + PREFETCH_WINDOW);
+        self.free(if is_moving { prefetch } else { 0 }) > 0
     }
 
-    /// How many claims to prefetch. `handlers` is the worker's total number of handlers, which share `MOST_AHEAD`.
-    pub(crate) fn ahead(&self, handlers: usize) -> usize {
-        if self.runs.load(Ordering::Relaxed) < SHORT_RUNS {
+    /// How many claims to prefetch. `handlers` is the worker's total number of handlers, which share `MAX_PREFETCH`.
+    pub(crate) fn prefetch_limit(&self, handlers: usize) -> usize {
+        if self.runs.load(Ordering::Relaxed) < MIN_RUNS_FOR_PREFETCH {
             return 0;
         }
-        let per_slot = AHEAD_FOR.as_nanos() as u64 / self.run_time.load(Ordering::Relaxed).max(1);
+        let per_slot =
+            PREFETCH_WINDOW.as_nanos() as u64 / self.run_time.load(Ordering::Relaxed).max(1);
         (per_slot as usize)
             .saturating_mul(self.claims_for(self.concurrency))
-            .min(MOST_AHEAD / handlers.max(1))
+            .min(MAX_PREFETCH / handlers.max(1))
     }
 
-    /// How many more claims the handler can accept, if it prefetches `ahead` claims. Returns zero until more than a
+    /// How many more claims the handler can accept, if it prefetches `prefetch` claims. Returns zero until more than a
     /// quarter of the prefetch capacity is free. The worker thus claims in large batches, which costs less for each job.
     /// Several batches fit, so one can be claimed while another runs and the results of a third are stored.
-    pub(crate) fn free(&self, ahead: usize) -> usize {
+    pub(crate) fn free(&self, prefetch: usize) -> usize {
         let free = self
             .claims_for(self.concurrency)
-            .saturating_add(ahead)
+            .saturating_add(prefetch)
             .saturating_sub(self.claimed());
-        if free <= ahead / 4 { 0 } else { free }
+        if free <= prefetch / 4 { 0 } else { free }
     }
 }
 
 /// The most jobs of one endpoint that run at once.
-fn most_for_one(concurrency: usize) -> usize {
+fn max_slots_per_endpoint(concurrency: usize) -> usize {
     (concurrency.saturating_mul(3) / 4).max(1)
 }
 
@@ -503,8 +515,8 @@ mod tests {
     #[test]
     fn full_slots_have_room_only_while_runs_keep_ending() {
         let (slots, before) = (Slots::new(1, None), Instant::now());
-        slots.note_run(Duration::ZERO);
-        let later = Instant::now() + AHEAD_FOR;
+        slots.record_run(Duration::ZERO);
+        let later = Instant::now() + PREFETCH_WINDOW;
         assert!(slots.has_room(8, later));
         let _claim = Arc::clone(&slots.claims);
         assert!(slots.has_room(8, before) && !slots.has_room(8, later));
@@ -513,31 +525,34 @@ mod tests {
     #[test]
     fn only_short_runs_are_claimed_ahead_and_one_long_run_ends_it() {
         let slots = Slots::new(4, None);
-        (0..SHORT_RUNS).for_each(|_| slots.note_run(Duration::from_millis(1)));
-        assert_eq!((slots.ahead(1), slots.ahead(10)), (200, 100));
-        slots.note_run(Duration::from_secs(1));
-        assert_eq!(slots.ahead(1), 0);
+        (0..MIN_RUNS_FOR_PREFETCH).for_each(|_| slots.record_run(Duration::from_millis(1)));
+        assert_eq!(
+            (slots.prefetch_limit(1), slots.prefetch_limit(10)),
+            (200, 100)
+        );
+        slots.record_run(Duration::from_secs(1));
+        assert_eq!(slots.prefetch_limit(1), 0);
     }
 
     #[test]
     fn the_next_batch_is_claimed_once_a_quarter_of_the_prefetched_claims_have_ended() {
-        let (slots, ahead) = (Slots::new(4, None), 100);
+        let (slots, prefetch) = (Slots::new(4, None), 100);
         let mut claims = vec![Arc::clone(&slots.claims); 4 + 75];
-        assert_eq!(slots.free(ahead), 0);
+        assert_eq!(slots.free(prefetch), 0);
         claims.pop();
-        assert_eq!(slots.free(ahead), 26);
+        assert_eq!(slots.free(prefetch), 26);
     }
 
     #[tokio::test]
     async fn an_endpoints_prefetched_claims_leave_slots_and_claims_for_others() {
-        let (slots, stop, ahead) = (Slots::new(4, None), CancellationToken::new(), 100);
-        slots.note_health(&slots.of_endpoint(1), Duration::ZERO, &Outcome::Ok);
-        let most = slots.room(&slots.held(), 1, 0, ahead);
+        let (slots, stop, prefetch) = (Slots::new(4, None), CancellationToken::new(), 100);
+        slots.record_health(&slots.for_endpoint(1), Duration::ZERO, &Outcome::Ok);
+        let most = slots.room(&slots.held(), 1, 0, prefetch);
         let claims: Vec<_> = (0..most)
-            .map(|_| (slots.of_endpoint(1), Arc::clone(&slots.claims)))
+            .map(|_| (slots.for_endpoint(1), Arc::clone(&slots.claims)))
             .collect();
-        assert_eq!(slots.room(&slots.held(), 1, 0, ahead), 0);
-        assert!(slots.free(ahead) > 0);
+        assert_eq!(slots.room(&slots.held(), 1, 0, prefetch), 0);
+        assert!(slots.free(prefetch) > 0);
         let mut running = Vec::new();
         for (own, _) in &claims[..5] {
             running.extend(slots.acquire_for(Some(own), Duration::ZERO, &stop).await);
@@ -545,7 +560,7 @@ mod tests {
         assert_eq!(running.len(), 3);
         assert!(
             slots
-                .acquire_for(Some(&slots.of_endpoint(2)), Duration::ZERO, &stop)
+                .acquire_for(Some(&slots.for_endpoint(2)), Duration::ZERO, &stop)
                 .await
                 .is_some()
         );
@@ -559,9 +574,9 @@ mod tests {
             let (slots, stop) = (Slots::new(10, None), CancellationToken::new());
             let mut running = Vec::new();
             for id in 1..=endpoints {
-                slots.note_health(&slots.of_endpoint(id), Duration::ZERO, &outcome);
+                slots.record_health(&slots.for_endpoint(id), Duration::ZERO, &outcome);
                 for _ in 0..slots.room(&slots.held(), id, 0, 0) {
-                    let own = slots.of_endpoint(id);
+                    let own = slots.for_endpoint(id);
                     running.push((
                         slots
                             .acquire_for(Some(&own), Duration::ZERO, &stop)
@@ -572,7 +587,7 @@ mod tests {
                 }
                 assert!(
                     slots
-                        .acquire_for(Some(&slots.of_endpoint(id)), Duration::ZERO, &stop)
+                        .acquire_for(Some(&slots.for_endpoint(id)), Duration::ZERO, &stop)
                         .await
                         .is_none()
                 );
@@ -583,7 +598,7 @@ mod tests {
             );
             assert!(
                 slots
-                    .acquire_for(Some(&slots.of_endpoint(99)), Duration::ZERO, &stop)
+                    .acquire_for(Some(&slots.for_endpoint(99)), Duration::ZERO, &stop)
                     .await
                     .is_some()
             );
@@ -593,23 +608,23 @@ mod tests {
     #[tokio::test]
     async fn no_job_is_claimed_for_a_further_slot_that_an_endpoints_last_job_still_has() {
         let (slots, stop) = (Slots::new(3, None), CancellationToken::new());
-        let own = slots.of_endpoint(1);
+        let own = slots.for_endpoint(1);
         let first = slots
             .acquire_for(Some(&own), Duration::ZERO, &stop)
             .await
             .unwrap();
-        let further = slots
+        let extra = slots
             .acquire_for(Some(&own), Duration::ZERO, &stop)
             .await
             .unwrap();
         drop(first);
-        slots.note_health(&slots.of_endpoint(2), Duration::ZERO, &Outcome::Ok);
-        slots.note_health(&own, Duration::ZERO, &Outcome::Ok);
+        slots.record_health(&slots.for_endpoint(2), Duration::ZERO, &Outcome::Ok);
+        slots.record_health(&own, Duration::ZERO, &Outcome::Ok);
         assert_eq!(
             [1, 2].map(|key| slots.room(&slots.held(), key, 0, 0)),
             [1, 1]
         );
-        drop(further);
+        drop(extra);
         assert_eq!(slots.room(&slots.held(), 2, 0, 0), 2);
     }
 
@@ -619,7 +634,7 @@ mod tests {
         let claim = |id| {
             vec![id; slots.room(&slots.held(), id, 0, 0)]
                 .into_iter()
-                .map(|id| slots.of_endpoint(id))
+                .map(|id| slots.for_endpoint(id))
         };
         let claims: Vec<_> = (1..=9).chain(1..=9).flat_map(claim).collect();
         assert_eq!((claims.len(), slots.room(&slots.held(), 99, 0, 0)), (9, 1));
@@ -639,7 +654,7 @@ mod tests {
         let mut claims = Vec::new();
         for key in (1..=4).cycle().take(24) {
             if slots.room(&slots.held(), key, 0, 0) > 0 {
-                claims.push(slots.of_endpoint(key));
+                claims.push(slots.for_endpoint(key));
             }
         }
 
@@ -649,12 +664,12 @@ mod tests {
     #[test]
     fn a_batch_that_the_slow_start_held_back_does_not_reduce_the_claims() {
         let slots = Slots::new(10, None).shared_by(2, None);
-        let idle = slots.of_endpoint(1);
+        let idle = slots.for_endpoint(1);
 
-        slots.note_requeued_batch(Some(idle.as_ref()), 1);
+        slots.record_requeued_batch(Some(idle.as_ref()), 1);
         assert_eq!(slots.free(0), 20);
 
-        slots.note_requeued_batch(None, 1);
+        slots.record_requeued_batch(None, 1);
         assert_eq!(slots.free(0), 10);
     }
 
@@ -664,7 +679,7 @@ mod tests {
         let mut claims = Vec::new();
         for key in 1..=4 {
             let room = slots.room(&slots.held(), key, 0, 0);
-            claims.extend((0..room).map(|_| slots.of_endpoint(key)));
+            claims.extend((0..room).map(|_| slots.for_endpoint(key)));
         }
 
         assert_eq!(claims.len(), 20, "one batch each");
@@ -687,7 +702,7 @@ mod tests {
         let mut hanging = [1, 2, 3, 4].map(endpoint);
         let mut running = Vec::new();
 
-        for (busy_for, expected) in [(Duration::ZERO, 4), (10 * DOUBLING, 7)] {
+        for (busy_for, expected) in [(Duration::ZERO, 4), (10 * SLOW_START_INTERVAL, 7)] {
             for own in &mut hanging {
                 own.busy_since = Instant::now() - busy_for;
                 while let Some(slot) = slots.acquire_for(Some(own), Duration::ZERO, &stop).await {

@@ -1,6 +1,6 @@
 //! Finds out what became of the calls that dead jobs left without a result.
 //!
-//! Promise: if a job is marked dead, rejected or cancelled while a step's call may have taken effect, then the call is
+//! Guarantee: if a job is marked dead, rejected or cancelled while a step's call may have taken effect, then the call is
 //! proven to have had none, or its compensation is published, or a person is told. This happens after the job has
 //! ended, so it covers every way in which a job ends, and does not hold up the job's lane.
 
@@ -32,14 +32,14 @@ use crate::internal::*;
 const POLL: Duration = Duration::from_secs(2);
 const SLOW_POLL: Duration = Duration::from_secs(60);
 /// How many calls are checked at a time.
-const AT_ONCE: usize = 8;
+const MAX_CONCURRENT_CHECKS: usize = 8;
 /// The cap on a handler's timeout during a check, and the time for which a check reserves its call.
-const LONGEST: Duration = Duration::from_secs(60);
+const MAX_CHECK_TIMEOUT: Duration = Duration::from_secs(60);
 const LEASE: Duration = Duration::from_secs(120);
 /// A call is left to a person if its handler is paused, or no process runs it, for this long.
 const OVERDUE: Duration = Duration::from_secs(600);
 /// A call is left to a person after this many checks without an answer. The pause between them doubles.
-const TRIES: i32 = 5;
+const MAX_CHECKS: i32 = 5;
 const PAUSES: Backoff = Backoff::doubling(Duration::from_secs(10), Duration::MAX);
 
 /// Checks calls until the future is dropped or the worker stops.
@@ -68,7 +68,7 @@ pub async fn follow(worker: Arc<Worker>, pool: PgPool) {
             .map(|handler| handler.name.to_string())
             .collect();
         let taking = query(&pool, async |conn| {
-            store::take(conn, &names, (LEASE, OVERDUE), AT_ONCE as i64).await
+            store::take(conn, &names, (LEASE, OVERDUE), MAX_CONCURRENT_CHECKS as i64).await
         });
         let taken = polled(taking).await;
         outage::noted("open_calls", &taken);
@@ -87,7 +87,7 @@ pub async fn follow(worker: Arc<Worker>, pool: PgPool) {
                 &with_timeout(worker.timeout(), conclude(&worker, &pool, call, found)).await,
             );
         }
-        has_more = calls.len() == AT_ONCE;
+        has_more = calls.len() == MAX_CONCURRENT_CHECKS;
     }
 }
 
@@ -109,7 +109,7 @@ async fn check(
         return impossible("the event was erased");
     }
     // A check that ends its process reports nothing. A job that has ended processes before gets one chance.
-    if call.tries > if call.is_poison { 1 } else { TRIES } {
+    if call.tries > if call.is_poison { 1 } else { MAX_CHECKS } {
         return impossible("the process ended while it checked the call");
     }
     let Some(handler) = handler else {
@@ -132,7 +132,7 @@ async fn check(
         &call.job,
         token,
         delivery,
-        handler.timeout.min(LONGEST),
+        handler.timeout.min(MAX_CHECK_TIMEOUT),
     );
     // The job has ended, so its handler must not write.
     let cx = Context::new(ContextParts {
@@ -189,7 +189,7 @@ async fn conclude(
                 ))
             }
         }
-        Err(error) if call.tries < TRIES && error.outcome() != Outcome::Permanent => {
+        Err(error) if call.tries < MAX_CHECKS && error.outcome() != Outcome::Permanent => {
             let wait = PAUSES.delay(call.tries.unsigned_abs().saturating_sub(1));
             store::postpone(&mut tx, call.step, wait, call.tries)
                 .await

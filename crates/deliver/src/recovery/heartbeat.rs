@@ -25,10 +25,10 @@ use crate::claim::unclaim::sweep;
 const FALL_BACK_AFTER: Duration = Duration::from_millis(250);
 
 /// How long a heartbeat may take before the database is taken to be away.
-const LATE: Duration = Duration::from_secs(2);
+const OUTAGE_THRESHOLD: Duration = Duration::from_secs(2);
 
 /// A statement whose connection broke may still be running, so its claims are looked for again after this time.
-const COMMITS_LATER: Duration = Duration::from_millis(250);
+const LATE_COMMIT_WAIT: Duration = Duration::from_millis(250);
 
 /// Tracks this worker's successful heartbeats, by its own monotonic clock.
 #[derive(Debug)]
@@ -57,7 +57,7 @@ impl Heartbeats {
         }
     }
 
-    fn mark(&self, sent: Instant) {
+    fn record_success(&self, sent: Instant) {
         let mut beats = locked(&self.beats);
         if beats.last_sent.elapsed() >= self.valid_for {
             beats.unbroken_since = Instant::now();
@@ -67,7 +67,7 @@ impl Heartbeats {
 
     /// Whether a claim made at `claimed_at` is guaranteed to be valid still. After a long gap between heartbeats,
     /// another process may have revoked it.
-    pub(crate) fn cover(&self, claimed_at: Instant) -> bool {
+    pub(crate) fn is_claim_valid(&self, claimed_at: Instant) -> bool {
         let beats = locked(&self.beats);
         beats.unbroken_since <= claimed_at && beats.last_sent.elapsed() < self.valid_for
     }
@@ -76,7 +76,8 @@ impl Heartbeats {
 impl Worker {
     /// Whether the last heartbeat that was due has not reached the database.
     pub fn is_cut_off(&self) -> bool {
-        locked(&self.heartbeats.beats).last_sent.elapsed() > self.settings.heartbeat + LATE
+        locked(&self.heartbeats.beats).last_sent.elapsed()
+            > self.settings.heartbeat + OUTAGE_THRESHOLD
     }
 }
 
@@ -86,7 +87,7 @@ pub async fn introduce(worker: &Worker, pool: &PgPool) -> sqlx::Result<()> {
     let mut conn = connection(worker, pool).await?;
     workers::introduce(&mut conn, &worker.introduction()).await?;
     conn.done().await?;
-    worker.heartbeats.mark(sent);
+    worker.heartbeats.record_success(sent);
     Ok(())
 }
 
@@ -123,7 +124,7 @@ async fn send_forever(worker: &Worker, pool: &PgPool, sweep_due: &Notify) {
     interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         interval.tick().await;
-        if let Some(has_claims) = send_along(worker).await {
+        if let Some(has_claims) = send_with_poll(worker).await {
             outage::went_well("heartbeat");
             if has_claims {
                 sweep_due.notify_one();
@@ -153,7 +154,7 @@ async fn watch_unconfirmed_claims(worker: &Worker, sweep_due: &Notify) {
     loop {
         worker.own_claims.unconfirmed.notified().await;
         sweep_due.notify_one();
-        tokio::time::sleep(COMMITS_LATER).await;
+        tokio::time::sleep(LATE_COMMIT_WAIT).await;
         sweep_due.notify_one();
     }
 }
@@ -167,7 +168,7 @@ async fn connection(worker: &Worker, operator: &PgPool) -> sqlx::Result<Single<'
 
 /// Sends a heartbeat with the lookout's next look, and returns whether the worker has any claim. Returns `None` if
 /// [`send`] has to do it.
-async fn send_along(worker: &Worker) -> Option<bool> {
+async fn send_with_poll(worker: &Worker) -> Option<bool> {
     let sent = Instant::now();
     let within = NEXT_LOOK.min(worker.settings.heartbeat / 4);
     let beating = workers::beating(worker.id, &worker.handler_names());
@@ -179,7 +180,7 @@ async fn send_along(worker: &Worker) -> Option<bool> {
         .first()?
         .try_get(0)
         .ok()?;
-    worker.heartbeats.mark(sent);
+    worker.heartbeats.record_success(sent);
     Some(has_claims)
 }
 
@@ -196,7 +197,7 @@ async fn send(worker: &Worker, pool: &PgPool) -> sqlx::Result<()> {
     };
     let known = with_timeout(within, beat).await?;
     if known {
-        worker.heartbeats.mark(sent);
+        worker.heartbeats.record_success(sent);
         return Ok(());
     }
     with_timeout(within, introduce(worker, pool)).await

@@ -25,10 +25,10 @@ use uuid::Uuid;
 
 use crate::attempt::savepoints;
 use crate::recovery::cut_off;
-use crate::{IDLE_AT_MOST, query_timeout};
+use crate::{MAX_IDLE_IN_TRANSACTION, query_timeout};
 
 /// The maximum number of lanes, and separately of single jobs, that one transaction recovers.
-const BATCH: i64 = 100;
+const BATCH_SIZE: i64 = 100;
 
 /// Tracks when this process was able to reach the database. The times come from the database's clock, which keeps
 /// running while this process is suspended.
@@ -50,8 +50,8 @@ impl Contact {
     }
 
     /// Records that the database responded at the time `now`, and had nothing to recover.
-    pub fn note(&mut self, now: DateTime<Utc>, lease: Duration) {
-        self.may_blame(now, lease);
+    pub fn record(&mut self, now: DateTime<Utc>, lease: Duration) {
+        self.may_presume_crash(now, lease);
     }
 
     /// Whether pull workers' expired leases may be revoked. After this process starts, there is a grace period of
@@ -67,7 +67,7 @@ impl Contact {
     /// Records that the database responded, and returns whether workers without heartbeats may be treated as dead.
     /// After this process regains contact, there is a grace period of `lease`. Other workers may have been disconnected
     /// or suspended too, and may still have results to store.
-    fn may_blame(&mut self, now: DateTime<Utc>, lease: Duration) -> bool {
+    fn may_presume_crash(&mut self, now: DateTime<Utc>, lease: Duration) -> bool {
         // `since` returns the time elapsed since `then`, or `None` if the clock was set back to before `then`. `None`
         // counts as "no outage" below, so that recovery need not wait for the clock to catch up.
         let since = |then: Option<DateTime<Utc>>| then.and_then(|then| (now - then).to_std().ok());
@@ -101,7 +101,7 @@ pub async fn rescue(
     if let Err(error) = with_timeout(query_timeout(lease), free_locks(pool)).await {
         outage::failed("rescue", &error);
     }
-    if !contact.may_blame(now, lease) {
+    if !contact.may_presume_crash(now, lease) {
         return Ok(0);
     }
     let mut taken = 0;
@@ -129,7 +129,7 @@ async fn free_locks(pool: &PgPool) -> sqlx::Result<()> {
     let sessions = session::end_blocked(
         &mut *single(pool).await?,
         &engine_session_names(),
-        IDLE_AT_MOST,
+        MAX_IDLE_IN_TRANSACTION,
     )
     .await?;
     if sessions > 0 {
@@ -241,14 +241,14 @@ async fn revocations(
     worker: Uuid,
     rescues: u32,
 ) -> sqlx::Result<Vec<JobUpdate>> {
-    let orphans = lanes::lock_orphans(&mut *tx, worker, BATCH).await?;
+    let orphans = lanes::lock_orphans(&mut *tx, worker, BATCH_SIZE).await?;
     let keys: Vec<LaneKey> = orphans.iter().map(|orphan| orphan.lane).collect();
     let running = if keys.is_empty() {
         Vec::new()
     } else {
         jobs::running_in(&mut *tx, &keys).await?
     };
-    let singles = jobs::lock_orphans(&mut *tx, worker, BATCH).await?;
+    let singles = jobs::lock_orphans(&mut *tx, worker, BATCH_SIZE).await?;
     // `rescues` limits the crashes of all other jobs. This process may not know the forwards' `attempts`.
     let forwarded: Vec<JobKey> = running
         .iter()
@@ -283,7 +283,7 @@ async fn revocations(
     });
     let mut updates: Vec<JobUpdate> = lanes.collect();
     for lost in singles {
-        // A job in a stretch (`store/sql/queue/lane_batches.rs`) has a claim besides its lane's, and is requeued only once.
+        // A job in a lane batch (`store/sql/queue/lane_batches.rs`) has a claim besides its lane's, and is requeued only once.
         if let Some(n) = lost
             .claim
             .filter(|_| running.iter().all(|first| first.key != lost.key))
@@ -350,7 +350,7 @@ mod tests {
         let mut contact = Contact::new(true);
         let blames_at = |seconds: i64| {
             let now = DateTime::from_timestamp(1_000_000 + seconds, 0).expect("a time");
-            contact.may_blame(now, Duration::from_secs(20))
+            contact.may_presume_crash(now, Duration::from_secs(20))
         };
         assert_eq!([0, 10, 20, 25].map(blames_at), [false, false, false, true]);
     }
@@ -373,7 +373,7 @@ mod tests {
         let mut contact = Contact::default();
         let mut blames_at = |seconds: i64| {
             let now = DateTime::from_timestamp(1_000_000 + seconds, 0).expect("a time");
-            contact.may_blame(now, Duration::from_secs(20))
+            contact.may_presume_crash(now, Duration::from_secs(20))
         };
         assert!(
             blames_at(0),

@@ -21,11 +21,11 @@ use crate::Worker;
 use crate::internal::*;
 use limits::Limited;
 
-/// A worker is stalled if jobs are due, but none has started or finished for `LEASES` times `worker.lease`. By default,
+/// A worker is stalled if jobs are due, but none has started or finished for `STALL_AFTER_LEASES` times `worker.lease`. By default,
 /// that is one minute.
-const LEASES: u32 = 3;
+const STALL_AFTER_LEASES: u32 = 3;
 /// The interval between log messages while a worker remains stalled.
-const REPEAT: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The stage that a claimed job has reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -106,7 +106,7 @@ pub async fn watch(worker: Arc<Worker>, pool: PgPool) {
     let mut logged_at: Option<Instant> = None;
     let mut limited = Limited::default();
     loop {
-        let has_no_jobs = if last_progress.1.elapsed() < lease * LEASES {
+        let has_no_jobs = if last_progress.1.elapsed() < lease * STALL_AFTER_LEASES {
             tokio::time::sleep(lease / 4).await;
             false
         } else {
@@ -126,16 +126,22 @@ pub async fn watch(worker: Arc<Worker>, pool: PgPool) {
         let still = last_progress.1.elapsed();
         let why = match worker.crashed.get() {
             Some(why) => Some(format!("the worker crashed ({why}): restart this process")),
-            None if still < lease * LEASES => None,
-            None => waits(&worker, &pool, &limited, lease * LEASES, has_no_jobs)
-                .await
-                .filter(|_| worker.progress.load(Ordering::Relaxed) == moves),
+            None if still < lease * STALL_AFTER_LEASES => None,
+            None => waits(
+                &worker,
+                &pool,
+                &limited,
+                lease * STALL_AFTER_LEASES,
+                has_no_jobs,
+            )
+            .await
+            .filter(|_| worker.progress.load(Ordering::Relaxed) == moves),
         };
         metrics::gauge!(telemetry::STANDSTILL_SECONDS)
             .set(why.as_ref().map_or(0.0, |_| still.as_secs_f64()));
         match why {
             Some(why) => {
-                if logged_at.is_none_or(|logged_at| logged_at.elapsed() >= REPEAT) {
+                if logged_at.is_none_or(|logged_at| logged_at.elapsed() >= LOG_INTERVAL) {
                     logged_at = Some(Instant::now());
                     tracing::error!(
                         seconds = still.as_secs(),
@@ -196,7 +202,7 @@ async fn waits(
     // its claimed jobs is still waiting to store its result.
     let late = stuck.iter().zip(names).filter(|((active, _), name)| {
         // A tenant whose jobs are running may have used up its share of the handler's slots.
-        let is_at_share = worker.survey.serves(name) && active.stages.count(Stage::Running) > 0;
+        let is_at_share = worker.discovery.serves(name) && active.stages.count(Stage::Running) > 0;
         let is_expected = is_at_share || limited.was_limited_within(name, long);
         active.stages.count(Stage::Storing) > 0
             || (!is_expected && due.iter().any(|due| due == name))

@@ -17,8 +17,8 @@ use sqlx::PgConnection;
 use crate::active_handler::ActiveHandler;
 use crate::handler::Handler;
 use crate::internal::*;
-use crate::limits::per_tenant::Waits;
-use crate::limits::slots::DOUBLING;
+use crate::limits::per_tenant::TenantWaits;
+use crate::limits::slots::SLOW_START_INTERVAL;
 use crate::recovery::suspects;
 use crate::schedule::fair::{FairScheduler, Plan, ScanResult};
 use crate::schedule::low_water::{FRONT, LowWater};
@@ -26,20 +26,20 @@ use crate::{Worker, sooner};
 
 /// The minimum interval between two early retries. An early retry cuts a job's retry delay short, to test a failing
 /// destination (see [`ClaimRequest::needs_early_retry`]). It may have to be repeated, if that job can't be claimed.
-const EARLY_RETRY_EVERY: Duration = Duration::from_secs(5);
+const EARLY_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The delay before the next search, if a search reached a row limit and may therefore have missed runnable jobs.
-const SEARCH_AGAIN: Duration = Duration::from_millis(25);
+const LIMITED_SEARCH_DELAY: Duration = Duration::from_millis(25);
 
 /// The delay before the next search, if a search left out queues that are known to have work.
-const AT_ONCE: Duration = Duration::from_millis(1);
+const PARTIAL_SEARCH_DELAY: Duration = Duration::from_millis(1);
 
 /// The facts that a worker remembers from its earlier claim queries for one handler.
 #[derive(Debug)]
 pub(crate) struct Schedule {
     pub(crate) scheduler: FairScheduler,
     pub(crate) low_water: LowWater,
-    pub(crate) waits: Waits,
+    pub(crate) waits: TenantWaits,
     /// Until this time, the handler's rate limit or breaker prevents jobs from starting.
     blocked_until: Option<Instant>,
     /// Whether the next query first fills up to half of the slots with fresh jobs: those that became due in the last
@@ -51,7 +51,7 @@ pub(crate) struct Schedule {
     /// The last time that a job was claimed or an early retry became due. An early retry cuts a job's retry delay
     /// short, to test a failing destination. The wait for the next early retry is measured from this time.
     last_tried: Instant,
-    /// The subscription of the last early retry, if the survey chose it.
+    /// The subscription of the last early retry, if queue discovery chose it.
     last_retried: i32,
     /// Whether the last query found lanes. An unordered handler has some if it was ordered before.
     found_lanes: bool,
@@ -62,7 +62,7 @@ impl Schedule {
         Self {
             scheduler: FairScheduler::new(shares),
             low_water: LowWater::default(),
-            waits: Waits::default(),
+            waits: TenantWaits::default(),
             blocked_until: None,
             favours_fresh: false,
             retried_early: None,
@@ -104,7 +104,7 @@ impl Schedule {
             return Err(None);
         }
         let held = active.slots.held();
-        let ahead = active.ahead(worker.handlers.load().all.len());
+        let prefetch = active.prefetch_limit(worker.handlers.load().all.len());
         let paused = handler
             .breaker
             .as_ref()
@@ -114,7 +114,7 @@ impl Schedule {
             if self.waits.has(owner) {
                 return 0;
             }
-            let Some(customer) = worker.survey.customer(&handler.name, owner) else {
+            let Some(customer) = worker.discovery.customer(&handler.name, owner) else {
                 return i64::MAX;
             };
             if paused.contains_key(&customer) {
@@ -125,13 +125,13 @@ impl Schedule {
             } else {
                 active
                     .slots
-                    .room(&held, customer, (slots - free) as usize, ahead) as i64
+                    .room(&held, customer, (slots - free) as usize, prefetch) as i64
             }
         };
         // A customer whose own events fail would keep the breaker open for all.
         let has_failed = |owner| {
             worker
-                .survey
+                .discovery
                 .customer(&handler.name, owner)
                 .is_some_and(|it| active.slots.has_failed(it))
         };
@@ -146,7 +146,7 @@ impl Schedule {
             plan = self.scheduler.plan_discovered(slots, capacity);
         }
         if plan.queues.is_empty() && !tests_destination {
-            let grows_in = (active.slots.claimed() > 0).then_some(DOUBLING);
+            let grows_in = (active.slots.claimed() > 0).then_some(SLOW_START_INTERVAL);
             return Err(paused
                 .into_values()
                 .chain(self.waits.next())
@@ -180,7 +180,7 @@ impl Schedule {
                 from: None,
             }));
             // A queue without a low-water mark is scanned from its front.
-            let from = self.low_water.of(queue, now).or(Some(FRONT));
+            let from = self.low_water.scan_start(queue, now).or(Some(FRONT));
             oldest.extend((at_most > 0).then_some(Scan {
                 queue,
                 at_most,
@@ -228,7 +228,7 @@ impl ClaimRequest {
         table: &RoutingTable,
         now: Instant,
     ) -> Result<Self, Option<Duration>> {
-        active.note_in_force(table);
+        active.refresh_hold_condition(table);
         let handler = &active.handler;
         let breakers = &worker.breakers;
         let mut schedule = locked(&active.schedule);
@@ -259,7 +259,7 @@ impl ClaimRequest {
         let sources: HashMap<i32, f64>;
         let scans;
         let mut discovered = None;
-        if worker.survey.serves(&handler.name) {
+        if worker.discovery.serves(&handler.name) {
             let plan = schedule.plan(worker, active, slots, probes.is_some())?;
             sources = plan
                 .queues
@@ -316,7 +316,7 @@ impl ClaimRequest {
     }
 
     /// The subscriptions in which to look for a job to retry early.
-    pub(crate) async fn waiting(
+    pub(crate) async fn subscriptions_to_retry(
         &self,
         worker: &Worker,
         tx: &mut PgConnection,
@@ -326,8 +326,8 @@ impl ClaimRequest {
         }
         let after = locked(&self.active.schedule).last_retried;
         let waiting = worker
-            .survey
-            .waiting(tx, &self.active.handler.name, after)
+            .discovery
+            .subscriptions_to_retry(tx, &self.active.handler.name, after)
             .await?;
         locked(&self.active.schedule).last_retried = waiting.last().copied().unwrap_or(0);
         Ok(waiting)
@@ -344,7 +344,7 @@ impl ClaimRequest {
         let is_allowed = self.group.slots > 0
             && schedule
                 .retried_early
-                .is_none_or(|last| last.elapsed() >= EARLY_RETRY_EVERY);
+                .is_none_or(|last| last.elapsed() >= EARLY_RETRY_INTERVAL);
         let is_needed = self.started == 0 && is_allowed && (is_due || self.probes.is_some());
         if is_needed {
             schedule.retried_early = Some(Instant::now());
@@ -399,9 +399,9 @@ impl ClaimRequest {
         }
         let is_partial = self.plan.as_ref().is_some_and(|plan| plan.is_partial) || self.is_trimmed;
         let more_in = if is_partial && self.group.slots > 0 {
-            Some(AT_ONCE)
+            Some(PARTIAL_SEARCH_DELAY)
         } else {
-            reached_limit.then_some(SEARCH_AGAIN)
+            reached_limit.then_some(LIMITED_SEARCH_DELAY)
         };
         NextSearch {
             again_in: sooner(sooner(self.blocked_for, more_in), schedule.waits.next()),
@@ -443,7 +443,8 @@ impl ClaimRequest {
             });
 
             let earliest = found.and_then(|times| times.iter().min().copied());
-            let skipped_for = low_water.learn(scan.queue, (from, earliest), self.made_at, took);
+            let skipped_for =
+                low_water.record_scan(scan.queue, (from, earliest), self.made_at, took);
             front_in = front_in.max(skipped_for);
         }
 

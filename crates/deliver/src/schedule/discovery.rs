@@ -24,32 +24,32 @@ use sqlx::PgConnection;
 use crate::Worker;
 use crate::schedule::low_water;
 
-/// With at most this many subscriptions in the file, trying all their queues is cheaper than a survey.
-const FEW: usize = 32;
+/// With at most this many subscriptions in the file, trying all their queues is cheaper than queue discovery.
+const MAX_POLLED_SUBSCRIPTIONS: usize = 32;
 /// The most queues that one step reads from each index.
-const STEP: usize = 512;
+const STEP_SIZE: usize = 512;
 const FRONT: [Option<Position>; 4] = [Some(START); 4];
 /// A source with tenants may have jobs without a key, from before the option or from an earlier release. A claim has to pass all
 /// tenants' due jobs to find these, so it tries only this often.
-const KEYLESS_EVERY: Duration = Duration::from_secs(2);
+const KEYLESS_INTERVAL: Duration = Duration::from_secs(2);
 
-/// A worker's survey.
+/// The state of a worker's queue discovery.
 #[derive(Debug, Default)]
-pub struct Survey {
+pub struct QueueDiscovery {
     catalog: ArcSwap<Catalog>,
     round: tokio::sync::Mutex<Round>,
     /// Whether the worker was woken since the current round began, so that another round must follow.
     needs_another_round: AtomicBool,
-    /// Makes the survey serve every handler, however small the file is. Only the model test sets it.
+    /// Makes queue discovery serve every handler, however small the file is. Only the model test sets it.
     pub serves_all: AtomicBool,
 }
 
-/// The subscriptions of the handlers that the survey serves.
+/// The subscriptions of the handlers that queue discovery serves.
 #[derive(Debug, Default)]
 struct Catalog {
     generation: Option<i64>,
     subscriptions: HashMap<i32, Declared>,
-    /// The subscriptions of each handler that the survey serves.
+    /// The subscriptions of each handler that queue discovery serves.
     served: HashMap<String, Vec<i32>>,
     /// The handlers with `per_tenant`. A tenant's allowance must go to queues that have work.
     limited: Vec<Arc<str>>,
@@ -93,7 +93,7 @@ impl Catalog {
     }
 }
 
-/// How far the survey has come.
+/// How far queue discovery has come.
 #[derive(Debug)]
 struct Round {
     /// The last queue read in the index of jobs and in that of lanes, and then in the same for tenants. `None` once the index
@@ -115,9 +115,9 @@ impl Default for Round {
 }
 
 impl Round {
-    /// Keeps the queues without a key from being handed out more often than [`KEYLESS_EVERY`].
+    /// Keeps the queues without a key from being handed out more often than [`KEYLESS_INTERVAL`].
     fn throttle_keyless(&mut self, found: &mut [Found], catalog: &Catalog, now: Instant) {
-        self.keyless.retain(|_, at| now < *at + KEYLESS_EVERY);
+        self.keyless.retain(|_, at| now < *at + KEYLESS_INTERVAL);
         for one in found
             .iter_mut()
             .filter(|one| one.tenant_key.is_none() && !one.is_hinted)
@@ -143,7 +143,7 @@ impl Round {
                     queue.tenant_key.unwrap_or(NOBODY),
                 )
             });
-            if read.clone().count() < STEP {
+            if read.clone().count() < STEP_SIZE {
                 None
             } else {
                 read.max()
@@ -153,17 +153,17 @@ impl Round {
             self.at = FRONT;
         }
         // A step that found much new work was worth its time.
-        let rest = if new >= STEP / 2 {
+        let rest = if new >= STEP_SIZE / 2 {
             Duration::ZERO
         } else {
-            low_water::rest(took)
+            low_water::pause_after(took)
         };
         self.paused_until = (!rest.is_zero()).then(|| Instant::now() + rest);
     }
 }
 
-impl Survey {
-    /// Whether this handler's claims read only the queues that the survey has found.
+impl QueueDiscovery {
+    /// Whether this handler's claims read only the queues that queue discovery has found.
     pub(crate) fn serves(&self, handler: &str) -> bool {
         self.catalog.load().served.contains_key(handler)
     }
@@ -190,13 +190,13 @@ impl Survey {
     }
 
     /// Call this when the worker is woken: the new work may be in a queue that the round has passed.
-    pub(crate) fn note_wake(&self) {
+    pub(crate) fn request_round(&self) {
         self.needs_another_round.store(true, Ordering::Relaxed);
     }
 
     /// Returns subscriptions of the handler that may have a retry waiting. If it has many, this is the next one above
     /// `after`, so that the same customer's event does not decide every test of the destination.
-    pub(crate) async fn waiting(
+    pub(crate) async fn subscriptions_to_retry(
         &self,
         conn: &mut PgConnection,
         handler: &str,
@@ -206,7 +206,9 @@ impl Survey {
         let Some(ids) = catalog.served.get(handler) else {
             return Ok(Vec::new());
         };
-        if ids.len() <= FEW && !ids.iter().any(|id| catalog.subscriptions[id].has_endpoints) {
+        if ids.len() <= MAX_POLLED_SUBSCRIPTIONS
+            && !ids.iter().any(|id| catalog.subscriptions[id].has_endpoints)
+        {
             return Ok(ids.clone());
         }
         let mut next = due::next_waiting(&mut *conn, ids, after).await?;
@@ -220,13 +222,17 @@ impl Survey {
 impl Worker {
     /// Follows the hints, and makes the next step unless discovery is paused. `generation` is that of the registry.
     /// Returns the time until a further step is needed, if it must not wait for the next poll.
-    pub async fn survey(&self, generation: i64, now: Instant) -> sqlx::Result<Option<Duration>> {
-        let Survey {
+    pub async fn discover_queues(
+        &self,
+        generation: i64,
+        now: Instant,
+    ) -> sqlx::Result<Option<Duration>> {
+        let QueueDiscovery {
             catalog: known,
             round,
             needs_another_round,
             ..
-        } = &self.survey;
+        } = &self.discovery;
         let mut round = round.lock().await;
         self.refresh_catalog(generation, &mut round).await?;
 
@@ -243,7 +249,8 @@ impl Worker {
             let mut conn = single(&self.pool).await?;
             let [jobs, lanes, of_tenants @ ..] = if is_step_due { round.at } else { [None; 4] };
             let began = Instant::now();
-            let mut found = due::queues(&mut conn, [jobs, lanes], STEP as i32, &hinted).await?;
+            let mut found =
+                due::queues(&mut conn, [jobs, lanes], STEP_SIZE as i32, &hinted).await?;
             for (in_lanes, after) in [false, true].into_iter().zip(of_tenants) {
                 // The first two indexes have the tenants' work too.
                 let read = || {
@@ -251,10 +258,12 @@ impl Worker {
                         .iter()
                         .filter(|one| one.in_lanes == in_lanes && !one.is_hinted)
                 };
-                let has_work = read().count() >= STEP
+                let has_work = read().count() >= STEP_SIZE
                     || read().any(|one| catalog.has_tenants(one.subscription));
                 if let Some(after) = after.filter(|after| *after != START || has_work) {
-                    found.extend(due::of_tenants(&mut conn, in_lanes, after, STEP as i32).await?);
+                    found.extend(
+                        due::of_tenants(&mut conn, in_lanes, after, STEP_SIZE as i32).await?,
+                    );
                 }
             }
             round.throttle_keyless(&mut found, &catalog, now);
@@ -271,7 +280,7 @@ impl Worker {
 
     /// Reloads the catalog and restarts the round, if the registry or the handlers with tenant limits have changed.
     async fn refresh_catalog(&self, generation: i64, round: &mut Round) -> sqlx::Result<()> {
-        let known = &self.survey.catalog;
+        let known = &self.discovery.catalog;
         let handlers = self.handlers.load_full();
         let limited = handlers
             .all
@@ -281,8 +290,8 @@ impl Worker {
         let limited: Vec<_> = limited.map(|handler| Arc::clone(&handler.name)).collect();
         if known.load().generation != Some(generation) || known.load().limited != limited {
             let declared = due::declared(&mut *single(&self.pool).await?).await?;
-            let is_large = declared.len() > FEW;
-            let is_large = is_large || self.survey.serves_all.load(Ordering::Relaxed);
+            let is_large = declared.len() > MAX_POLLED_SUBSCRIPTIONS;
+            let is_large = is_large || self.discovery.serves_all.load(Ordering::Relaxed);
             known.store(Arc::new(Catalog::new(
                 generation, declared, is_large, limited,
             )));

@@ -1,7 +1,7 @@
 //! Reads the fronts of the queues that the claims skip (`schedule/low_water.rs`), so that no new event waits for that slow scan.
 //!
-//! The scout locks nothing. If it finds work before a mark, it lowers the mark and wakes the worker. It keeps a mark
-//! alive only by reporting on it. So if the scout fails or falls behind, the claims begin at the front again.
+//! The head scan locks nothing. If it finds work before a mark, it lowers the mark and wakes the worker. It keeps a mark
+//! alive only by reporting on it. So if the head scan fails or falls behind, the claims begin at the front again.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,15 +15,15 @@ use crate::Worker;
 use crate::schedule::low_water;
 
 /// The pause after a scan that was quick or has failed. Claims also set marks when only the load makes them slow.
-const UNNEEDED: Duration = Duration::from_secs(1);
+const IDLE_PAUSE: Duration = Duration::from_secs(1);
 
 /// Runs until the future is dropped.
-pub async fn scout(worker: Arc<Worker>) {
+pub async fn scan_queue_heads(worker: Arc<Worker>) {
     loop {
         worker.front_skipped.notified().await;
-        let scouted = with_timeout(worker.timeout(), read_fronts(&worker)).await;
-        outage::noted("scout", &scouted);
-        tokio::time::sleep(scouted.unwrap_or(UNNEEDED)).await;
+        let scanned = with_timeout(worker.timeout(), read_fronts(&worker)).await;
+        outage::noted("scout", &scanned);
+        tokio::time::sleep(scanned.unwrap_or(IDLE_PAUSE)).await;
     }
 }
 
@@ -31,11 +31,11 @@ pub async fn scout(worker: Arc<Worker>) {
 async fn read_fronts(worker: &Worker) -> sqlx::Result<Duration> {
     let list = worker.handlers.load_full();
     let (mut owners, mut marks) = (Vec::new(), Vec::new());
-    // A survey reads the fronts of its handlers' queues in the worker's loop anyway.
+    // Queue discovery reads the fronts of its handlers' queues in the worker's loop anyway.
     for active in list
         .all
         .iter()
-        .filter(|active| !worker.survey.serves(&active.handler.name))
+        .filter(|active| !worker.discovery.serves(&active.handler.name))
     {
         marks.extend(
             locked(&active.schedule)
@@ -48,15 +48,15 @@ async fn read_fronts(worker: &Worker) -> sqlx::Result<Duration> {
         return Ok(Duration::ZERO);
     }
     let (found, took) = claim::first_before(&mut *single(&worker.pool).await?, &marks).await?;
-    let pause = low_water::rest_of_scout(took);
+    let pause = low_water::head_scan_pause(took);
     let now = Instant::now();
     for ((active, (queue, _)), first) in owners.iter().zip(&marks).zip(&found) {
         locked(&active.schedule)
             .low_water
-            .scouted(*queue, *first, now, pause);
+            .record_head_scan(*queue, *first, now, pause);
     }
     if pause.is_zero() || found.iter().any(Option::is_some) {
         worker.wake.notify_local();
     }
-    Ok(if pause.is_zero() { UNNEEDED } else { pause })
+    Ok(if pause.is_zero() { IDLE_PAUSE } else { pause })
 }

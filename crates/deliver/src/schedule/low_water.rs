@@ -20,50 +20,50 @@ use hookgate_store::sql::claim::Queue;
 pub(crate) const FRONT: DateTime<Utc> = DateTime::UNIX_EPOCH;
 
 /// If a scan from the front of a queue takes no longer than this, the next scan also starts at the front.
-const QUICK: Duration = Duration::from_millis(2);
+const QUICK_SCAN: Duration = Duration::from_millis(2);
 /// After a slow scan from the front of a queue, the next such scan is delayed by this multiple of the scan's duration.
-const REST: u32 = 20;
+const PAUSE_FACTOR: u32 = 20;
 /// The maximum time between two scans from the front of a queue. Jobs before the low-water mark are found only by these
-/// scans. Without this cap, the pause would always be `REST` times the last scan's duration. One very slow scan, for
+/// scans. Without this cap, the pause would always be `PAUSE_FACTOR` times the last scan's duration. One very slow scan, for
 /// example on a busy server, would then delay those jobs for minutes.
-const LONGEST_REST: Duration = Duration::from_secs(10);
+const MAX_SCAN_PAUSE: Duration = Duration::from_secs(10);
 
 /// How long to wait before repeating a scan from the front that took this long.
-pub(crate) fn rest(took: Duration) -> Duration {
-    if took <= QUICK {
+pub(crate) fn pause_after(took: Duration) -> Duration {
+    if took <= QUICK_SCAN {
         Duration::ZERO
     } else {
-        (took * REST).min(LONGEST_REST)
+        (took * PAUSE_FACTOR).min(MAX_SCAN_PAUSE)
     }
 }
 
-/// How late the scout may be before the searches begin at the front again.
-const SCOUT_LATE: Duration = Duration::from_secs(2);
+/// How late the head scan may be before the searches begin at the front again.
+const HEAD_SCAN_GRACE: Duration = Duration::from_secs(2);
 
-/// Like [`rest`], but leaves the searches time to take over within [`LONGEST_REST`].
-pub(crate) fn rest_of_scout(took: Duration) -> Duration {
-    rest(took).min(LONGEST_REST - SCOUT_LATE)
+/// Like [`pause_after`], but leaves the searches time to take over within [`MAX_SCAN_PAUSE`].
+pub(crate) fn head_scan_pause(took: Duration) -> Duration {
+    pause_after(took).min(MAX_SCAN_PAUSE - HEAD_SCAN_GRACE)
 }
 
 /// The low-water mark of each queue: the position at which this worker's next scan can start.
 #[derive(Debug, Default)]
-pub(crate) struct LowWater(HashMap<Queue, Mark>);
+pub(crate) struct LowWater(HashMap<Queue, Watermark>);
 
 #[derive(Debug, Clone, Copy)]
-struct Mark {
+struct Watermark {
     first: DateTime<Utc>,
     front_at: Instant,
     /// When a search last found something.
     found_at: Instant,
-    /// The due time of work that the scout found before `first`, until a search has begun there.
+    /// The due time of work that the head scan found before `first`, until a search has begun there.
     behind: Option<DateTime<Utc>>,
-    /// Whether a search has skipped the front since the scout last began to read it.
+    /// Whether a search has skipped the front since the head scan last began to read it.
     is_skipped: bool,
 }
 
 impl LowWater {
     /// The due time at which a scan of this queue may start. `None`: the scan must start at the front.
-    pub(crate) fn of(&self, queue: Queue, now: Instant) -> Option<DateTime<Utc>> {
+    pub(crate) fn scan_start(&self, queue: Queue, now: Instant) -> Option<DateTime<Utc>> {
         self.0
             .get(&queue)
             .filter(|mark| now < mark.front_at)
@@ -73,7 +73,7 @@ impl LowWater {
     /// Updates a queue's mark after a scan that was planned at `now`, and began at the due time `from`. `first` is the
     /// due time of the earliest entry found. If the scan skipped the front of the queue, returns the time until the
     /// next scan from the front.
-    pub(crate) fn learn(
+    pub(crate) fn record_scan(
         &mut self,
         queue: Queue,
         (from, first): (DateTime<Utc>, Option<DateTime<Utc>>),
@@ -81,16 +81,16 @@ impl LowWater {
         took: Duration,
     ) -> Option<Duration> {
         let known = self.0.get(&queue).copied();
-        // The scout may have changed the mark during the scan.
+        // The head scan may have changed the mark during the scan.
         let is_skipped = from > FRONT;
         let planned = known
             .map(|mark| mark.front_at.max(now))
             .filter(|_| is_skipped);
         let behind = known.and_then(|mark| mark.behind).filter(|due| *due < from);
-        let pause = if took <= QUICK {
+        let pause = if took <= QUICK_SCAN {
             Duration::ZERO
         } else {
-            took + rest(took)
+            took + pause_after(took)
         };
         let found = first
             .map(|first| (first, now))
@@ -98,7 +98,7 @@ impl LowWater {
         if let Some((first, found_at)) = found {
             self.0.insert(
                 queue,
-                Mark {
+                Watermark {
                     first,
                     front_at: planned.unwrap_or(now + pause),
                     found_at,
@@ -110,19 +110,19 @@ impl LowWater {
         planned.map(|front_at| front_at - now)
     }
 
-    /// The queues whose front the scout has to read, each with its mark. The mark of a queue that has run dry is left to
+    /// The queues whose front the head scan has to read, each with its mark. The mark of a queue that has run dry is left to
     /// expire, because a worker keeps searching for as long as it skips a front.
     pub(crate) fn take_skipped(&mut self, now: Instant) -> Vec<(Queue, DateTime<Utc>)> {
-        let skipped = |(queue, mark): (&Queue, &mut Mark)| {
-            (std::mem::take(&mut mark.is_skipped) && now < mark.found_at + LONGEST_REST)
+        let skipped = |(queue, mark): (&Queue, &mut Watermark)| {
+            (std::mem::take(&mut mark.is_skipped) && now < mark.found_at + MAX_SCAN_PAUSE)
                 .then_some((*queue, mark.first))
         };
         self.0.iter_mut().filter_map(skipped).collect()
     }
 
-    /// Notes the earliest due time that the scout has `found` before a queue's mark. It looks again after `pause`. With
+    /// Records the earliest due time that the head scan has `found` before a queue's mark. It looks again after `pause`. With
     /// no pause, the front is quick to read, and the mark expires.
-    pub(crate) fn scouted(
+    pub(crate) fn record_head_scan(
         &mut self,
         queue: Queue,
         found: Option<DateTime<Utc>>,
@@ -134,7 +134,7 @@ impl LowWater {
             mark.front_at = if pause.is_zero() {
                 now
             } else {
-                now + pause + SCOUT_LATE
+                now + pause + HEAD_SCAN_GRACE
             };
         }
     }
@@ -142,7 +142,8 @@ impl LowWater {
     /// Forgets the marks that have not been used for a while, if the map would otherwise have to grow.
     pub(crate) fn make_room(&mut self, more: usize, now: Instant) {
         if self.0.len() + more > self.0.capacity() {
-            self.0.retain(|_, mark| now < mark.front_at + LONGEST_REST);
+            self.0
+                .retain(|_, mark| now < mark.front_at + MAX_SCAN_PAUSE);
             self.0.reserve(self.0.len() + more);
         }
     }
@@ -170,9 +171,9 @@ mod tests {
         now: Instant,
         took: Duration,
     ) -> Option<Duration> {
-        marks.learn(
+        marks.record_scan(
             QUEUE,
-            (marks.of(QUEUE, now).unwrap_or(FRONT), first),
+            (marks.scan_start(QUEUE, now).unwrap_or(FRONT), first),
             now,
             took,
         )
@@ -186,19 +187,22 @@ mod tests {
         search(&mut marks, at(105), start + TOOK, TOOK);
         assert_eq!(marks.take_skipped(start), [(QUEUE, at(105).unwrap())]);
         assert_eq!(marks.take_skipped(start), []);
-        marks.scouted(QUEUE, None, start, rest_of_scout(Duration::from_secs(9)));
-        assert_eq!(marks.of(QUEUE, start + LONGEST_REST - TOOK), at(105));
-        assert_eq!(marks.of(QUEUE, start + LONGEST_REST), None);
-        marks.scouted(QUEUE, None, start + TOOK, rest_of_scout(QUICK));
-        assert_eq!(marks.of(QUEUE, start + TOOK), None);
+        marks.record_head_scan(QUEUE, None, start, head_scan_pause(Duration::from_secs(9)));
+        assert_eq!(
+            marks.scan_start(QUEUE, start + MAX_SCAN_PAUSE - TOOK),
+            at(105)
+        );
+        assert_eq!(marks.scan_start(QUEUE, start + MAX_SCAN_PAUSE), None);
+        marks.record_head_scan(QUEUE, None, start + TOOK, head_scan_pause(QUICK_SCAN));
+        assert_eq!(marks.scan_start(QUEUE, start + TOOK), None);
     }
 
     #[test]
     fn the_scout_leaves_a_queue_that_has_run_dry() {
         let (mut marks, start) = (LowWater::default(), Instant::now());
         search(&mut marks, at(100), start, TOOK);
-        for (now, skipped) in [(start + LONGEST_REST / 2, 1), (start + LONGEST_REST, 0)] {
-            marks.scouted(QUEUE, None, now, TOOK);
+        for (now, skipped) in [(start + MAX_SCAN_PAUSE / 2, 1), (start + MAX_SCAN_PAUSE, 0)] {
+            marks.record_head_scan(QUEUE, None, now, TOOK);
             search(&mut marks, None, now, TOOK);
             assert_eq!(marks.take_skipped(now).len(), skipped);
         }
@@ -208,24 +212,24 @@ mod tests {
     fn a_search_that_was_under_way_does_not_undo_what_the_scout_found() {
         let (mut marks, start) = (LowWater::default(), Instant::now());
         search(&mut marks, at(100), start, TOOK);
-        let from = marks.of(QUEUE, start).unwrap();
-        marks.scouted(QUEUE, at(40), start, TOOK);
-        marks.learn(QUEUE, (from, at(105)), start, TOOK);
-        assert_eq!(marks.of(QUEUE, start), at(40));
+        let from = marks.scan_start(QUEUE, start).unwrap();
+        marks.record_head_scan(QUEUE, at(40), start, TOOK);
+        marks.record_scan(QUEUE, (from, at(105)), start, TOOK);
+        assert_eq!(marks.scan_start(QUEUE, start), at(40));
         search(&mut marks, None, start, TOOK);
-        assert_eq!(marks.of(QUEUE, start), at(105));
+        assert_eq!(marks.scan_start(QUEUE, start), at(105));
     }
 
     #[test]
     fn searches_begin_where_the_last_one_found_something_and_at_the_front_in_a_small_part_of_the_time()
      {
         let (mut marks, start) = (LowWater::default(), Instant::now());
-        assert_eq!(marks.of(QUEUE, start), None);
+        assert_eq!(marks.scan_start(QUEUE, start), None);
         assert_eq!(search(&mut marks, at(100), start, TOOK), None);
-        assert_eq!(marks.of(QUEUE, start + TOOK * 2), at(100));
+        assert_eq!(marks.scan_start(QUEUE, start + TOOK * 2), at(100));
         search(&mut marks, at(105), start + TOOK * 2, TOOK);
-        assert_eq!(marks.of(QUEUE, start + TOOK * 20), at(105));
-        assert_eq!(marks.of(QUEUE, start + TOOK * 21), None);
+        assert_eq!(marks.scan_start(QUEUE, start + TOOK * 20), at(105));
+        assert_eq!(marks.scan_start(QUEUE, start + TOOK * 21), None);
     }
 
     #[test]
@@ -234,7 +238,7 @@ mod tests {
         let took = Duration::from_secs(9);
         search(&mut marks, at(100), start, took);
         assert_eq!(
-            marks.of(QUEUE, start + took + Duration::from_secs(10)),
+            marks.scan_start(QUEUE, start + took + Duration::from_secs(10)),
             None
         );
     }
@@ -242,8 +246,8 @@ mod tests {
     #[test]
     fn while_nothing_is_in_the_way_every_search_begins_at_the_front() {
         let (mut marks, start) = (LowWater::default(), Instant::now());
-        search(&mut marks, at(100), start, QUICK);
-        assert_eq!(marks.of(QUEUE, start), None);
+        search(&mut marks, at(100), start, QUICK_SCAN);
+        assert_eq!(marks.scan_start(QUEUE, start), None);
     }
 
     #[test]
@@ -254,7 +258,7 @@ mod tests {
             search(&mut marks, None, start + TOOK, TOOK),
             Some(TOOK * 20)
         );
-        assert_eq!(marks.of(QUEUE, start + TOOK * 2), at(100));
+        assert_eq!(marks.scan_start(QUEUE, start + TOOK * 2), at(100));
     }
 
     #[test]
@@ -263,6 +267,6 @@ mod tests {
         search(&mut marks, at(100), start, TOOK);
         let later = start + TOOK * 30;
         assert_eq!(search(&mut marks, None, later, TOOK), None);
-        assert_eq!(marks.of(QUEUE, later + TOOK), at(100));
+        assert_eq!(marks.scan_start(QUEUE, later + TOOK), at(100));
     }
 }

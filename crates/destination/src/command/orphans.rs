@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 use super::process::{POLL, WATCHDOG_NAME};
 
 /// Tells a forward's watchdogs from others, in any gateway that has its configuration.
-pub(super) fn mark(forward: &str, folder: &Path) -> String {
+pub(super) fn watchdog_tag(forward: &str, folder: &Path) -> String {
     let folder = folder.as_os_str().as_encoded_bytes();
     hex::encode(
         &Sha256::new()
@@ -22,10 +22,10 @@ pub(super) fn mark(forward: &str, folder: &Path) -> String {
 }
 
 /// Returns when no watchdog with this mark has lost its gateway.
-pub(super) async fn gone(mark: &str) {
+pub(super) async fn wait_until_gone(watchdog_tag: &str) {
     loop {
-        let mark = mark.to_owned();
-        if !tokio::task::spawn_blocking(move || any(&mark))
+        let watchdog_tag = watchdog_tag.to_owned();
+        if !tokio::task::spawn_blocking(move || any(&watchdog_tag))
             .await
             .unwrap_or(false)
         {
@@ -35,20 +35,20 @@ pub(super) async fn gone(mark: &str) {
     }
 }
 
-fn any(mark: &str) -> bool {
+fn any(watchdog_tag: &str) -> bool {
     let mut processes = fs::read_dir("/proc").into_iter().flatten().flatten();
-    processes.any(|process| is_orphan(&process.path(), mark) == Some(true))
+    processes.any(|process| is_orphan(&process.path(), watchdog_tag) == Some(true))
 }
 
 /// A watchdog's last arguments are its name, the grace, the mark and its gateway's id.
 /// <https://man7.org/linux/man-pages/man5/proc_pid_status.5.html>
-fn is_orphan(process: &Path, mark: &str) -> Option<bool> {
+fn is_orphan(process: &Path, watchdog_tag: &str) -> Option<bool> {
     let arguments = fs::read_to_string(process.join("cmdline")).ok()?;
     let arguments: Vec<&str> = arguments.split_terminator('\0').collect();
     let [.., name, _, its_mark, gateway] = arguments[..] else {
         return None;
     };
-    if name != WATCHDOG_NAME || its_mark != mark {
+    if name != WATCHDOG_NAME || its_mark != watchdog_tag {
         return None;
     }
     let status = fs::read_to_string(process.join("status")).ok()?;

@@ -10,13 +10,13 @@ use serde::de::IgnoredAny;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 /// The capacity of a pipe on Linux.
-const PIECE: usize = 64 * 1024;
+const READ_BUFFER_BYTES: usize = 64 * 1024;
 /// How much of standard error is searched for its last line.
-pub(super) const FOR_LAST_LINE: usize = 4096;
+pub(super) const STDERR_TAIL_BYTES: usize = 4096;
 /// One byte more than an answer may have, which shows that it is too large.
-pub(super) const FOR_ANSWER: usize = MAX_ANSWER_BYTES + 1;
+pub(super) const RESPONSE_BUFFER_BYTES: usize = MAX_ANSWER_BYTES + 1;
 /// How many characters of the last line an error quotes.
-const QUOTED: usize = 300;
+const MAX_QUOTED_CHARS: usize = 300;
 
 /// Standard output or standard error.
 pub(super) struct Stream<'a> {
@@ -43,7 +43,7 @@ impl<'a> Stream<'a> {
     /// Reads until every process has closed the pipe.
     pub(super) async fn read(&mut self, mut pipe: impl AsyncRead + Unpin) {
         loop {
-            self.unmasked.reserve(PIECE);
+            self.unmasked.reserve(READ_BUFFER_BYTES);
             if !pipe
                 .read_buf(&mut self.unmasked)
                 .await
@@ -95,7 +95,7 @@ fn plain(line: &str) -> String {
     text.replace(char::is_control, " ")
         .trim()
         .chars()
-        .take(QUOTED)
+        .take(MAX_QUOTED_CHARS)
         .collect()
 }
 

@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 /// The time between TERM and KILL.
 pub(super) const GRACE: Duration = Duration::from_secs(5);
 /// How long killed processes may take to go. One that waits for a disk may take for ever.
-pub(super) const DYING: Duration = Duration::from_secs(1);
+pub(super) const KILL_WAIT: Duration = Duration::from_secs(1);
 /// Nothing tells a process that a group has become empty.
 pub(super) const POLL: Duration = Duration::from_millis(20);
 
@@ -70,10 +70,10 @@ impl Process {
     pub(super) async fn start(
         mut command: Command,
         turn: OwnedSemaphorePermit,
-        mark: &str,
+        watchdog_tag: &str,
     ) -> io::Result<(Self, Pipes)> {
         let ((output, stdout), (errors, stderr)) = (io::pipe()?, io::pipe()?);
-        let watchdog = watchdog(output.try_clone()?, errors.try_clone()?, mark).ok();
+        let watchdog = watchdog(output.try_clone()?, errors.try_clone()?, watchdog_tag).ok();
         let (output, errors) = (
             Receiver::from_owned_fd(output.into())?,
             Receiver::from_owned_fd(errors.into())?,
@@ -101,7 +101,7 @@ impl Process {
             _turn: turn,
         };
         group
-            .tell_watchdog(&format!("{}\n", id.as_raw_nonzero()))
+            .notify_watchdog(&format!("{}\n", id.as_raw_nonzero()))
             .await;
         Ok((
             Self(Some(group)),
@@ -179,7 +179,7 @@ impl Group {
     async fn finish(&mut self) {
         if timeout(GRACE, self.emptied()).await.is_err() {
             self.signal(Signal::KILL);
-            let _ = timeout(DYING, self.emptied()).await;
+            let _ = timeout(KILL_WAIT, self.emptied()).await;
         }
         self.settle().await;
     }
@@ -198,13 +198,13 @@ impl Group {
 
     async fn settle(&mut self) {
         self.is_settled = true;
-        self.tell_watchdog("\n").await;
+        self.notify_watchdog("\n").await;
         if let Some(watchdog) = &mut self.watchdog {
-            let _ = timeout(DYING, watchdog.wait()).await;
+            let _ = timeout(KILL_WAIT, watchdog.wait()).await;
         }
     }
 
-    async fn tell_watchdog(&mut self, line: &str) {
+    async fn notify_watchdog(&mut self, line: &str) {
         let Some(input) = self
             .watchdog
             .as_mut()
@@ -229,12 +229,12 @@ impl Drop for Group {
 
 /// It has a group of its own, so that a signal to the gateway's group does not end it too. It holds the program's pipes
 /// open, or else the first line that a script prints while it cleans up would kill it with SIGPIPE.
-fn watchdog(output: PipeReader, errors: PipeReader, mark: &str) -> io::Result<Child> {
+fn watchdog(output: PipeReader, errors: PipeReader, watchdog_tag: &str) -> io::Result<Child> {
     let mut shell = Command::new("/bin/sh");
     shell
         .args(["-c", WATCHDOG, WATCHDOG_NAME])
         .arg(GRACE.as_secs().to_string());
-    shell.arg(mark).arg(std::process::id().to_string());
+    shell.arg(watchdog_tag).arg(std::process::id().to_string());
     shell.env_clear().current_dir("/").process_group(0);
     shell
         .stdin(Stdio::piped())

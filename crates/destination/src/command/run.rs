@@ -19,7 +19,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{timeout, timeout_at};
 
 use super::output::{self, Stream};
-use super::process::{DYING, GRACE, Pipes, Process};
+use super::process::{GRACE, KILL_WAIT, Pipes, Process};
 use super::{orphans, variables};
 use crate::{Accepted, Destination, Message};
 
@@ -72,26 +72,26 @@ impl Destination for Runner {
             },
         ) = self.start(&message).await?;
         let for_answer = if message.wants_answer {
-            output::FOR_ANSWER
+            output::RESPONSE_BUFFER_BYTES
         } else {
             0
         };
         let mut stdout = Stream::new(&self.secrets, message.printed, for_answer);
-        let mut stderr = Stream::new(&self.secrets, message.printed, output::FOR_LAST_LINE);
+        let mut stderr = Stream::new(&self.secrets, message.printed, output::STDERR_TAIL_BYTES);
         let mut left_processes = false;
         let ended = {
             let reading = async { tokio::join!(stdout.read(output), stderr.read(errors)) };
             let mut reading = pin!(futures_util::future::maybe_done(reading));
             // The input stays open until the group has ended, so that no program takes a part of the body for the whole.
             let mut feeding = pin!(feed(input, &message.body));
-            let waiting = beside(unless_cut_short(&message, process.wait()), &mut feeding);
-            let ended = beside(waiting, &mut reading).await;
+            let waiting = with_background(unless_cut_short(&message, process.wait()), &mut feeding);
+            let ended = with_background(waiting, &mut reading).await;
             let succeeded = matches!(&ended, Ok(Ok(status)) if status.success());
             if succeeded && timeout(LINGER, &mut reading).await.is_ok() {
                 process.release().await;
             } else {
                 left_processes = succeeded;
-                beside(process.end(), &mut reading).await;
+                with_background(process.end(), &mut reading).await;
                 // A process that has left the group may keep the pipes open for ever.
                 let _ = timeout(LINGER, &mut reading).await;
             }
@@ -146,14 +146,14 @@ impl Destination for Runner {
 
     fn overtime(&self) -> Duration {
         // The last second is for a busy machine.
-        GRACE + 2 * DYING + 2 * LINGER + Duration::from_secs(1)
+        GRACE + 2 * KILL_WAIT + 2 * LINGER + Duration::from_secs(1)
     }
 }
 
 impl Runner {
     async fn start(&self, message: &Message<'_>) -> Result<(Process, Pipes), Failure> {
         let not_started = |why: String| Failure::Unreachable(format!("not started: {why}"));
-        let variables = variables::of(message).map_err(Failure::Unsendable)?;
+        let variables = variables::from_message(message).map_err(Failure::Unsendable)?;
         let more = message.route.args.as_deref().unwrap_or_default();
         if more.iter().any(|argument| argument.contains('\0')) {
             let why = "the script's `args` hold a NUL character, which no program can be given: remove it in the script";
@@ -161,8 +161,8 @@ impl Runner {
         }
         let program = &self.program;
         let place = program.place(&self.forward);
-        let mark = orphans::mark(self.forward.name.as_str(), &place.folder);
-        let turn = unless_cut_short(message, self.turn(message, &mark)).await;
+        let watchdog_tag = orphans::watchdog_tag(self.forward.name.as_str(), &place.folder);
+        let turn = unless_cut_short(message, self.turn(message, &watchdog_tag)).await;
         let Ok(Some(turn)) = turn else {
             return Err(not_started(
                 "an earlier run is still being stopped".to_owned(),
@@ -183,7 +183,7 @@ impl Runner {
                 .entries()
                 .map(|(name, value, _)| (name, value)),
         );
-        Process::start(command, turn, &mark).await.map_err(|error| match error.kind() {
+        Process::start(command, turn, &watchdog_tag).await.map_err(|error| match error.kind() {
             io::ErrorKind::ArgumentListTooLong if !more.is_empty() => Failure::Unsendable(format!(
                 "the script's `args` are too large: they have {} bytes, and Linux takes 128 kB in one argument. Pass \
                  large values in `body`",
@@ -196,13 +196,17 @@ impl Runner {
 
     /// Waits until earlier runs have ended. Those of a killed gateway may be left after a restart, and when this gateway
     /// takes over its job.
-    async fn turn(&self, message: &Message<'_>, mark: &str) -> Option<OwnedSemaphorePermit> {
+    async fn turn(
+        &self,
+        message: &Message<'_>,
+        watchdog_tag: &str,
+    ) -> Option<OwnedSemaphorePermit> {
         let is_first_attempt = message
             .headers
             .get("hookgate-attempt")
             .is_some_and(|attempt| attempt == "1");
         if !is_first_attempt || !self.has_waited.load(Ordering::Relaxed) {
-            let _ = timeout(self.overtime(), orphans::gone(mark)).await;
+            let _ = timeout(self.overtime(), orphans::wait_until_gone(watchdog_tag)).await;
             self.has_waited.store(true, Ordering::Relaxed);
         }
         Arc::clone(&self.turns).acquire_owned().await.ok()
@@ -246,7 +250,7 @@ async fn unless_cut_short<T>(
     tokio::select! {
         biased;
         done = timeout_at(message.deadline, work) => done.map_err(|_| CutShort::Deadline),
-        () = Interruption::heed(message.interruption) => Err(CutShort::Interrupted),
+        () = Interruption::wait(message.interruption) => Err(CutShort::Interrupted),
     }
 }
 
@@ -256,7 +260,7 @@ async fn feed(mut input: ChildStdin, body: &[u8]) {
 }
 
 /// Waits for `main`, while `side` makes progress.
-async fn beside<T>(main: impl Future<Output = T>, side: impl Future) -> T {
+async fn with_background<T>(main: impl Future<Output = T>, side: impl Future) -> T {
     let side = async {
         side.await;
         std::future::pending::<T>().await

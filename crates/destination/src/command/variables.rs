@@ -11,11 +11,11 @@ use crate::Message;
 use crate::message::joined;
 
 /// The system limits the size of a variable, and of all together. A longer value is left out.
-const LONGEST: usize = 16 * 1024;
-const ALL_HEADERS: usize = 64 * 1024;
+const MAX_VARIABLE_BYTES: usize = 16 * 1024;
+const MAX_TOTAL_HEADER_BYTES: usize = 64 * 1024;
 
 /// hookgate's own headers that become variables as they are.
-const OURS: [&str; 15] = [
+const GATEWAY_HEADERS: [&str; 15] = [
     "hookgate-ambiguous",
     "hookgate-attempt",
     "hookgate-delivery-id",
@@ -33,7 +33,7 @@ const OURS: [&str; 15] = [
     "hookgate-test",
 ];
 
-pub(super) fn of(message: &Message<'_>) -> Result<BTreeMap<String, String>, String> {
+pub(super) fn from_message(message: &Message<'_>) -> Result<BTreeMap<String, String>, String> {
     let delivery = message.delivery;
     let header = |name: &str| {
         message
@@ -63,7 +63,7 @@ pub(super) fn of(message: &Message<'_>) -> Result<BTreeMap<String, String>, Stri
     // A fact that the event lacks is empty, so that a script with `set -u` can read it.
     let facts = facts
         .into_iter()
-        .chain(OURS.map(|name| (name, header(name))));
+        .chain(GATEWAY_HEADERS.map(|name| (name, header(name))));
     let facts = facts.map(|(name, value)| {
         (
             variable(name),
@@ -95,7 +95,7 @@ fn added(message: &Message<'_>) -> Result<Vec<(String, String)>, String> {
     let mut size = 0;
     let each = joined(of_script.chain(message.attributes().filter(is_added))).into_iter().map(|(name, value)| {
         size += name.len() + value.len();
-        match fits(&value) && size <= ALL_HEADERS {
+        match fits(&value) && size <= MAX_TOTAL_HEADER_BYTES {
             true => Ok((format!("HOOKGATE_HEADER_{}", variable(name)), value)),
             false => Err(format!(
                 "the header `{name}` can't be a variable: one holds no NUL and up to 16 kB, and all 64 kB. Shorten it, or \
@@ -113,7 +113,7 @@ fn headers<'a>(headers: impl Iterator<Item = (&'a str, &'a str)>) -> BTreeMap<St
             .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
     };
     let mut variables = BTreeMap::<String, String>::new();
-    let mut room = ALL_HEADERS;
+    let mut room = MAX_TOTAL_HEADER_BYTES;
     for (name, value) in headers
         .filter(|(name, value)| is_plain(name) && !name.starts_with("hookgate-") && fits(value))
     {
@@ -137,7 +137,7 @@ fn variable(header: &str) -> String {
 }
 
 fn fits(value: &str) -> bool {
-    value.len() <= LONGEST && !value.contains('\0')
+    value.len() <= MAX_VARIABLE_BYTES && !value.contains('\0')
 }
 
 #[cfg(test)]
@@ -146,7 +146,10 @@ mod tests {
 
     #[test]
     fn headers_are_joined_and_bounded_and_cannot_pass_for_others() {
-        let (long, too_long) = ("a".repeat(LONGEST), "a".repeat(LONGEST + 1));
+        let (long, too_long) = (
+            "a".repeat(MAX_VARIABLE_BYTES),
+            "a".repeat(MAX_VARIABLE_BYTES + 1),
+        );
         let given = [
             ("x-team", "a"),
             ("x_team", "forged"),
@@ -159,6 +162,6 @@ mod tests {
             ["HOOKGATE_HEADER_X_LONG", "HOOKGATE_HEADER_X_TEAM"]
         );
         assert_eq!(all["HOOKGATE_HEADER_X_TEAM"], "a, b");
-        assert!(all["HOOKGATE_HEADER_X_LONG"].len() < ALL_HEADERS);
+        assert!(all["HOOKGATE_HEADER_X_LONG"].len() < MAX_TOTAL_HEADER_BYTES);
     }
 }

@@ -34,7 +34,7 @@ use reshape::Reshaped;
 pub struct OwnSchemes(Arc<HashMap<String, Provider>>);
 
 impl OwnSchemes {
-    pub fn of(config: &config::Settings) -> Self {
+    pub fn from_config(config: &config::Settings) -> Self {
         let own = config
             .sources
             .iter()
@@ -70,7 +70,7 @@ pub struct Composer {
 
 /// What a message says about the attempt that sends it.
 #[derive(Clone, Copy)]
-pub(super) struct Occasion<'a> {
+pub(super) struct AttemptInfo<'a> {
     /// The downstream key.
     pub(super) key: &'a str,
     pub(super) attempt: u32,
@@ -86,7 +86,7 @@ pub(super) struct Outgoing {
 
 /// Why there is no message. Nothing was sent.
 #[derive(Debug)]
-pub(super) struct Unmade {
+pub(super) struct ComposeError {
     pub(super) why: String,
     pub(super) cause: Cause,
 }
@@ -94,29 +94,29 @@ pub(super) struct Unmade {
 #[derive(Debug)]
 pub(super) enum Cause {
     /// Another try fails too, unless the settings change.
-    Lasting,
+    Permanent,
     Transient,
     /// The script or the machine was busy with other work. That says nothing about this event.
     Busy,
 }
 
-impl From<String> for Unmade {
+impl From<String> for ComposeError {
     fn from(why: String) -> Self {
         Self {
             why,
-            cause: Cause::Lasting,
+            cause: Cause::Permanent,
         }
     }
 }
 
-impl From<ScriptError> for Unmade {
+impl From<ScriptError> for ComposeError {
     fn from(error: ScriptError) -> Self {
         Self {
             why: error.to_string(),
             cause: if error.is_transient() {
                 Cause::Transient
             } else {
-                Cause::Lasting
+                Cause::Permanent
             },
         }
     }
@@ -130,13 +130,13 @@ fn names_fields(forward: &ForwardSettings) -> bool {
 impl Composer {
     /// Compiles the forward's script, if it has one.
     pub(super) fn new(settings: &Arc<ForwardSettings>) -> Result<Self, BoxError> {
-        let kind = Kind::of(settings)?;
+        let kind = Kind::for_forward(settings)?;
         let limits = Limits::from(&settings.transform_limits);
         let (signer, headers) = match settings.batch {
             // The request has the signature and the configured headers, not each of its events.
-            Some(_) => (Signer::of(settings)?.without_key(), HeaderMap::new()),
+            Some(_) => (Signer::new(settings)?.without_key(), HeaderMap::new()),
             None => (
-                Signer::of(settings)?,
+                Signer::new(settings)?,
                 headers::configured(settings, settings.is_http()),
             ),
         };
@@ -198,11 +198,11 @@ impl Composer {
         delivery: &Delivery,
         key: &str,
         start: &Start,
-    ) -> (Result<Option<Output>, Unmade>, Vec<String>) {
+    ) -> (Result<Option<Output>, ComposeError>, Vec<String>) {
         let Some(script) = &self.script else {
             return (Ok(Some(Output::default())), Vec::new());
         };
-        match hookgate_transform::input::of(
+        match hookgate_transform::input::from_delivery(
             delivery,
             key,
             self.settings.transform_env.clone(),
@@ -216,7 +216,7 @@ impl Composer {
                         ..input
                     })
                     .await;
-                (chosen.map_err(Unmade::from), lines)
+                (chosen.map_err(ComposeError::from), lines)
             }
             Err(error) => (Err(error.describe().into()), Vec::new()),
         }
@@ -227,8 +227,8 @@ impl Composer {
         &self,
         delivery: &Delivery,
         chosen: Output,
-        at: Occasion<'_>,
-    ) -> Result<Outgoing, Unmade> {
+        at: AttemptInfo<'_>,
+    ) -> Result<Outgoing, ComposeError> {
         let provider = self.schemes.provider(delivery);
         let (route, reshaped) =
             if self.script.is_some() || self.is_per_event() && delivery.facts().element.is_some() {
@@ -254,7 +254,7 @@ impl Composer {
             Some(Reshaped { delivery, added }) => (delivery, added),
             None => (delivery, &self.headers),
         };
-        let facts = headers::Facts {
+        let facts = headers::HeaderInputs {
             id: at.key,
             attempt: at.attempt,
             timestamp: self.signed_at.unwrap_or_else(|| Utc::now().timestamp()),

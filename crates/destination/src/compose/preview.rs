@@ -11,7 +11,7 @@ use hookgate_net::BoxError;
 use hookgate_transform::Start;
 use http::{HeaderName, HeaderValue};
 
-use super::{Composer, Occasion, Outgoing, OwnSchemes, target};
+use super::{AttemptInfo, Composer, Outgoing, OwnSchemes, target};
 
 /// A preview of how an event would be handled.
 pub struct Preview {
@@ -75,7 +75,7 @@ impl Composer {
     /// Makes the message of a first attempt with the downstream key `key`.
     pub async fn preview(&self, delivery: &Delivery, key: &str) -> Preview {
         let (chosen, log) = self.choose(delivery, key, &Start::default()).await;
-        let at = Occasion {
+        let at = AttemptInfo {
             key,
             attempt: 1,
             traceparent: None,

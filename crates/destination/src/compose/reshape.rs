@@ -19,7 +19,7 @@ use super::target::expects_no_body;
 use crate::Route;
 
 /// Headers that describe the received bytes, besides signatures.
-const OF_THE_BYTES: [&str; 11] = [
+const CONTENT_HEADERS: [&str; 11] = [
     "content-type",
     "content-encoding",
     "content-range",
@@ -73,7 +73,7 @@ pub(super) fn apply(
         .filter(|_| kind != Body::New)
         .cloned()
         .into();
-    let mut delivery = Delivery::of(DeliveryFacts {
+    let mut delivery = Delivery::from_facts(DeliveryFacts {
         body,
         object,
         indexes: Vec::new(),
@@ -148,7 +148,7 @@ pub(super) fn apply(
         text if is_ours(text) || is_of_a_hop(text) => true,
         _ if removed.contains(name) => false,
         _ if kind == Body::Received => true,
-        text if OF_THE_BYTES.contains(&text) => false,
+        text if CONTENT_HEADERS.contains(&text) => false,
         text if imitates && provider.signature_needs(text, lines()) => true,
         // A signature would be stale, and the source's secret never goes along. Others only have a suspicious name.
         text if is_credential(text, Some(provider)) && !names_event(received, name, provider) => {

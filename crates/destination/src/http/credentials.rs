@@ -25,7 +25,7 @@ enum Source {
 }
 
 impl Credentials {
-    pub(crate) fn of(forward: &ForwardSettings, dialer: &Dialer) -> Result<Self, BoxError> {
+    pub(crate) fn new(forward: &ForwardSettings, dialer: &Dialer) -> Result<Self, BoxError> {
         let dialer = &dialer.expecting(None);
         Ok(Self(match &forward.oauth2 {
             Some(oauth2) => Source::OAuth2(Tokens::new(oauth2, forward, dialer)?),

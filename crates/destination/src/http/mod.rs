@@ -30,9 +30,9 @@ use reqwest::Url;
 use tokio::time::Instant;
 
 use super::compose::target;
-use super::{Accepted, Destination, Looked, Message, headers};
+use super::{Accepted, Destination, LookupResult, Message, headers};
 pub(super) use credentials::Credentials;
-use response_body::Read;
+use response_body::ResponseBody;
 
 struct Http {
     forward: Arc<ForwardSettings>,
@@ -52,7 +52,7 @@ pub(super) fn open(
             &Wording::DESTINATION,
             dialer,
         )?,
-        credentials: Credentials::of(forward, dialer)?,
+        credentials: Credentials::new(forward, dialer)?,
     }))
 }
 
@@ -88,7 +88,7 @@ impl Destination for Http {
         let response = self
             .request(method, url, &mut headers, body, deadline)
             .await?;
-        let read = Read::of(response, wants_answer, self.rules(), deadline).await;
+        let read = ResponseBody::read(response, wants_answer, self.rules(), deadline).await;
         let verdict = self.judge(asked, &read);
         if verdict.meaning != Meaning::Done {
             let mut refusal = self.refusal(asked, &read, verdict, &headers);
@@ -114,7 +114,12 @@ impl Destination for Http {
         })
     }
 
-    async fn look_up(&self, key: &str, url: String, deadline: Instant) -> Result<Looked, Failure> {
+    async fn look_up(
+        &self,
+        key: &str,
+        url: String,
+        deadline: Instant,
+    ) -> Result<LookupResult, Failure> {
         let mut headers = headers::configured(&self.forward, true);
         if let Ok(value) = HeaderValue::from_str(key) {
             headers.insert("idempotency-key", value);
@@ -127,15 +132,15 @@ impl Destination for Http {
         let response = self
             .request(Method::GET, url, &mut headers, Bytes::new(), deadline)
             .await?;
-        let read = Read::of(response, true, self.rules(), deadline).await;
+        let read = ResponseBody::read(response, true, self.rules(), deadline).await;
         let status = read.head.status;
         let verdict = self.judge(RequestKind::Lookup, &read);
         if verdict.meaning == Meaning::Done {
             self.credentials.accepted();
-            return Ok(Looked::Found(read.accepted(true)));
+            return Ok(LookupResult::Found(read.accepted(true)));
         }
         if verdict.meaning == Meaning::Refused {
-            return Ok(Looked::Missing(status.as_u16()));
+            return Ok(LookupResult::Missing(status.as_u16()));
         }
         let mut refusal = Refusal {
             proves_no_effect: true,
@@ -145,7 +150,7 @@ impl Destination for Http {
             return Err(Failure::Refused(refusal));
         }
         refusal.why = format!("`lookup` proves nothing, since {}; {ADVICE}", refusal.why);
-        Ok(Looked::Unclear(refusal))
+        Ok(LookupResult::Unclear(refusal))
     }
 }
 
@@ -175,7 +180,7 @@ impl Http {
     }
 
     /// Reads a handler package's description of a failure, and masks the forward's secrets in it.
-    fn failure_report(&self, read: &Read, sent: &HeaderMap) -> Option<FailureReport> {
+    fn failure_report(&self, read: &ResponseBody, sent: &HeaderMap) -> Option<FailureReport> {
         FailedPart::from_headers(&read.head.headers)?;
 
         let (body, _) = unpack::start(&read.head.headers, &read.body);
@@ -192,7 +197,11 @@ impl Http {
         self.forward.answers.as_ref().unwrap_or(AnswerRules::NONE)
     }
 
-    fn judge(&self, asked: RequestKind<'_>, Read { head, body, extent }: &Read) -> Verdict {
+    fn judge(
+        &self,
+        asked: RequestKind<'_>,
+        ResponseBody { head, body, extent }: &ResponseBody,
+    ) -> Verdict {
         let may_be_from_proxy = self.endpoint.may_be_from_proxy(head.status);
         let status = head.status.as_u16();
         judge(
@@ -213,7 +222,7 @@ impl Http {
     fn refusal(
         &self,
         asked: RequestKind<'_>,
-        read: &Read,
+        read: &ResponseBody,
         verdict: Verdict,
         sent: &HeaderMap,
     ) -> Refusal {

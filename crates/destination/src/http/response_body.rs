@@ -19,32 +19,32 @@ use crate::Accepted;
 
 /// The response headers that are relayed to the sender. They all describe the body. Other headers, such as `Set-Cookie`
 /// and `Location`, are meant for hookgate and not for the sender.
-const PASSED_ON: [HeaderName; 4] = [
+const RELAYED_HEADERS: [HeaderName; 4] = [
     CONTENT_TYPE,
     CONTENT_ENCODING,
     CONTENT_LANGUAGE,
     CACHE_CONTROL,
 ];
 /// The wait for the body of a success that nobody asked for. Some receivers send their status first, and then work.
-const GLANCE: Duration = Duration::from_millis(100);
+const UNUSED_BODY_TIMEOUT: Duration = Duration::from_millis(100);
 /// The same for JSON and web pages, which may tell of a failure.
-const LOOK: Duration = Duration::from_secs(2);
+const INSPECTED_BODY_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the rest of that body is read in the background, so that the connection can be reused.
-const DRAIN: Duration = Duration::from_secs(1);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// The wait for the body of an error, which is quoted.
-const EXPLAIN: Duration = Duration::from_secs(5);
+const ERROR_BODY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest list of results that is read. A bulk API writes some hundred bytes for each event.
-const LONGEST_JUDGED: usize = 16 << 20;
+const MAX_INSPECTED_BYTES: usize = 16 << 20;
 
-pub(super) struct Read {
+pub(super) struct ResponseBody {
     pub(super) head: Parts,
     pub(super) body: Vec<u8>,
     pub(super) extent: Extent,
 }
 
-impl Read {
+impl ResponseBody {
     /// Takes at most half of the time that is left, so that the attempt does not time out after its status has come.
-    pub(super) async fn of(
+    pub(super) async fn read(
         response: Response<Incoming>,
         is_wanted: bool,
         rules: &AnswerRules,
@@ -59,13 +59,13 @@ impl Read {
         let is_telling = is_page || kind.is_some_and(|kind| kind.contains("json"));
         let (longest, wait) = match head.status {
             status if rules.reads_body() || status == StatusCode::MULTI_STATUS => {
-                (LONGEST_JUDGED, Duration::MAX)
+                (MAX_INSPECTED_BYTES, Duration::MAX)
             }
-            status if !status.is_success() && is_page => (MAX_ERROR_PAGE_BYTES, EXPLAIN),
-            status if !status.is_success() => (MAX_READ_BYTES, EXPLAIN),
+            status if !status.is_success() && is_page => (MAX_ERROR_PAGE_BYTES, ERROR_BODY_TIMEOUT),
+            status if !status.is_success() => (MAX_READ_BYTES, ERROR_BODY_TIMEOUT),
             _ if is_wanted => (MAX_ANSWER_BYTES, Duration::MAX),
-            _ if is_telling => (MAX_READ_BYTES, LOOK),
-            _ => (MAX_READ_BYTES, GLANCE),
+            _ if is_telling => (MAX_READ_BYTES, INSPECTED_BODY_TIMEOUT),
+            _ => (MAX_READ_BYTES, UNUSED_BODY_TIMEOUT),
         };
         let mut body = Vec::new();
         let extent = gather(
@@ -75,13 +75,13 @@ impl Read {
             Instant::now() + wait.min(left(end) / 2),
         )
         .await;
-        if extent.is_none() && wait == GLANCE {
+        if extent.is_none() && wait == UNUSED_BODY_TIMEOUT {
             tokio::spawn(async move {
                 gather(
                     &mut rest,
                     &mut Vec::new(),
                     MAX_READ_BYTES,
-                    Instant::now() + DRAIN,
+                    Instant::now() + DRAIN_TIMEOUT,
                 )
                 .await
             });
@@ -133,7 +133,7 @@ impl Read {
             let passed_on = |name: HeaderName| Some((name.clone(), headers.get(&name)?.clone()));
             Answer {
                 status,
-                headers: PASSED_ON.into_iter().filter_map(passed_on).collect(),
+                headers: RELAYED_HEADERS.into_iter().filter_map(passed_on).collect(),
                 body: body.into(),
             }
         });

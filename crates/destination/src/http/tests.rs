@@ -107,7 +107,7 @@ async fn the_bytes_received_are_the_bytes_sent() {
         HeaderValue::from_static("application/octet-stream"),
     );
     headers.insert("content-encoding", HeaderValue::from_static("gzip"));
-    let mut cx = context(Delivery::of(DeliveryFacts {
+    let mut cx = context(Delivery::from_facts(DeliveryFacts {
         body: Bytes::from(body.clone()),
         headers,
         ..sample().into_facts()

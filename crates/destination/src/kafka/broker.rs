@@ -20,28 +20,28 @@ use tokio::task::coop::unconstrained;
 use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::connection::{Connection, Lost};
+use super::connection::{Connection, RequestError};
 use super::login::log_in;
-use super::protocol::{Address, Code, Produce, Request, Verdict};
+use super::protocol::{Address, Code, PartitionResponse, Produce, Request};
 use crate::http::Credentials;
 use crate::shared_connection::until_moved;
 
 /// The size of a request without `max_request`. Azure Event Hubs hangs up above 1,046,528 bytes:
 /// <https://learn.microsoft.com/en-us/azure/event-hubs/apache-kafka-configurations>.
-const USUAL_REQUEST: usize = 1_000_000;
+const DEFAULT_MAX_REQUEST_BYTES: usize = 1_000_000;
 
 /// More than a request's header and the naming of one batch take.
 const FRAMING: usize = 320;
 
 /// The most batches that are taken from the queue at once.
-const MOST_BATCHES: usize = 4096;
+const MAX_DEQUEUED_BATCHES: usize = 4096;
 
 /// The longest pause for a quota. If a broker wants more, it lets the next request wait.
-const LONGEST_THROTTLE: Duration = Duration::from_secs(30);
+const MAX_THROTTLE: Duration = Duration::from_secs(30);
 
 /// A batch on its way to a partition.
 #[derive(Clone)]
-pub(super) struct Parcel {
+pub(super) struct EncodedBatch {
     pub(super) topic: String,
     pub(super) partition: usize,
     pub(super) batch: Bytes,
@@ -53,18 +53,18 @@ pub(super) struct Parcel {
     pub(super) deadline: Instant,
 }
 
-type Waiting = Awaited<Parcel, Result<Verdict, Lost>>;
+type Waiting = Awaited<EncodedBatch, Result<PartitionResponse, RequestError>>;
 
 /// The largest batch that fits into a request.
 pub(super) fn room(forward: &ForwardSettings) -> usize {
     forward
         .max_request
-        .map_or(USUAL_REQUEST, |size| size.0)
+        .map_or(DEFAULT_MAX_REQUEST_BYTES, |size| size.0)
         .saturating_sub(FRAMING)
 }
 
 /// Waits until somebody has stopped waiting for one of these replies.
-pub(super) async fn any_given_up<T>(replies: &mut [oneshot::Sender<T>]) {
+pub(super) async fn any_abandoned<T>(replies: &mut [oneshot::Sender<T>]) {
     let mut each = |cx: &mut Context<'_>| {
         replies
             .iter_mut()
@@ -106,7 +106,7 @@ impl Broker {
             session: AtomicU64::default(),
             kept: Mutex::default(),
         });
-        let (queue, batches) = batcher::queue(batcher::UNLIMITED, MOST_BATCHES);
+        let (queue, batches) = batcher::queue(batcher::UNLIMITED, MAX_DEQUEUED_BATCHES);
         let state = (Arc::clone(&link), batches.into_shared());
         let sender = supervisor::spawn("kafka_broker", &state, |(link, batches)| async move {
             let mut batches = batches.lock().await;
@@ -125,14 +125,14 @@ impl Broker {
     }
 
     /// Asks something that has no effect. `None` if the broker does not know such requests.
-    pub(super) async fn ask_if_known<R: Request>(
+    pub(super) async fn call_if_supported<R: Request>(
         &self,
         request: &R,
-    ) -> Result<Option<R::Response>, Lost> {
+    ) -> Result<Option<R::Response>, RequestError> {
         let mut kept = self.link.kept.lock().await;
         let mut open = self.link.usable(kept.take()).await?;
         let response = if open.connection.takes::<R>() {
-            Some(open.connection.ask(request).await?)
+            Some(open.connection.call(request).await?)
         } else {
             None
         };
@@ -141,14 +141,19 @@ impl Broker {
     }
 
     /// If this future is dropped before the batch's turn, it is not sent. If later, its connection is reset.
-    pub(super) async fn produce(&self, parcel: Parcel) -> Result<Verdict, Lost> {
+    pub(super) async fn produce(
+        &self,
+        parcel: EncodedBatch,
+    ) -> Result<PartitionResponse, RequestError> {
         let receipt = self
             .queue
             .submit(parcel)
-            .map_err(|_| Lost::Unsent("its connection has ended".to_owned()))?;
-        receipt
-            .await
-            .unwrap_or_else(|_| Err(Lost::Unanswered("its connection has ended".to_owned())))
+            .map_err(|_| RequestError::Unsent("its connection has ended".to_owned()))?;
+        receipt.await.unwrap_or_else(|_| {
+            Err(RequestError::Unanswered(
+                "its connection has ended".to_owned(),
+            ))
+        })
     }
 }
 
@@ -170,7 +175,7 @@ struct Open {
 }
 
 impl Link {
-    async fn usable(&self, kept: Option<Open>) -> Result<Open, Lost> {
+    async fn usable(&self, kept: Option<Open>) -> Result<Open, RequestError> {
         if let Some(mut open) = kept
             && !open.watch.is_finished()
             && open.connection.is_usable()
@@ -187,7 +192,7 @@ impl Link {
         timeout(limit, self.connect())
             .await
             .unwrap_or_else(late)
-            .map_err(Lost::Unsent)
+            .map_err(RequestError::Unsent)
     }
 
     async fn connect(&self) -> Result<Open, String> {
@@ -233,7 +238,7 @@ impl Link {
             parcel.session.is_some_and(|own| own != session)
         }) {
             reply
-                .send(Ok(Verdict {
+                .send(Ok(PartitionResponse {
                     message: "said by hookgate, because the connection is a new one".to_owned(),
                     ..Code::UnknownProducerId.into()
                 }))
@@ -265,7 +270,7 @@ impl Link {
                 .unwrap_or(half)
                 .min(patience / 2);
         }
-        for Parcel {
+        for EncodedBatch {
             topic,
             partition,
             batch,
@@ -280,12 +285,14 @@ impl Link {
         }
         let answered = tokio::select! {
             biased;
-            () = any_given_up(&mut replies) => None,
-            answered = timeout(patience, open.connection.ask(&request)) => answered.ok(),
+            () = any_abandoned(&mut replies) => None,
+            answered = timeout(patience, open.connection.call(&request)) => answered.ok(),
         };
-        let mut produced = match answered
-            .unwrap_or_else(|| Err(Lost::Unanswered("it did not answer in time".to_owned())))
-        {
+        let mut produced = match answered.unwrap_or_else(|| {
+            Err(RequestError::Unanswered(
+                "it did not answer in time".to_owned(),
+            ))
+        }) {
             Ok(produced) => produced,
             Err(lost) => {
                 drop(open);
@@ -295,13 +302,13 @@ impl Link {
         };
         *kept = Some(open);
         for (
-            Parcel {
+            EncodedBatch {
                 topic, partition, ..
             },
             reply,
         ) in parcels.into_iter().zip(replies)
         {
-            let omitted = || Lost::Unanswered("its answer omits the partition".to_owned());
+            let omitted = || RequestError::Unanswered("its answer omits the partition".to_owned());
             reply
                 .send(
                     produced
@@ -320,13 +327,16 @@ async fn send_all(link: Arc<Link>, batches: &mut Batches<Waiting>) {
         while !waiting.is_empty() {
             batches.top_up(&mut waiting).await;
             if let Some(pause) = link.send_some(&mut waiting).await {
-                tokio::time::sleep(pause.min(LONGEST_THROTTLE)).await;
+                tokio::time::sleep(pause.min(MAX_THROTTLE)).await;
             }
         }
     }
 }
 
-fn fail(replies: impl IntoIterator<Item = oneshot::Sender<Result<Verdict, Lost>>>, lost: &Lost) {
+fn fail(
+    replies: impl IntoIterator<Item = oneshot::Sender<Result<PartitionResponse, RequestError>>>,
+    lost: &RequestError,
+) {
     for reply in replies {
         reply.send(Err(lost.clone())).ok();
     }

@@ -14,12 +14,12 @@ use rand::seq::SliceRandom as _;
 use tokio::time::{Instant, timeout};
 
 use super::broker::Broker;
-use super::connection::Lost;
+use super::connection::RequestError;
 use super::protocol::{Address, Metadata, Topic};
 use crate::http::Credentials;
 
 /// How long a broker may take to answer before the next one is asked too.
-const PATIENCE: Duration = Duration::from_millis(250);
+const HEDGE_DELAY: Duration = Duration::from_millis(250);
 
 pub(super) struct Cluster {
     pub(super) forward: Arc<ForwardSettings>,
@@ -28,13 +28,13 @@ pub(super) struct Cluster {
     dialer: Arc<Dialer>,
     /// The brokers in `to`.
     configured: Vec<Address>,
-    known: Mutex<Known>,
+    known: Mutex<ClusterCache>,
     /// Lets one send ask at a time, so that those that wait can use its result. Holds the last failure.
     asking: tokio::sync::Mutex<Option<(Instant, String)>>,
 }
 
 #[derive(Default)]
-struct Known {
+struct ClusterCache {
     /// Each topic, with the time when a broker described it.
     topics: HashMap<String, (Instant, Arc<Topic>)>,
     /// The broker that last answered, and those that it advertised. The first is asked first.
@@ -97,14 +97,14 @@ impl Cluster {
         if let Some((_, why)) = failure.as_ref().filter(|(failed, _)| *failed > began) {
             return Err(why.clone());
         }
-        match self.ask_any(name).await {
+        match self.call_any(name).await {
             Ok((answered, topic)) => Ok(self.remember(name, answered, topic)),
             Err(why) => Err(failure.insert((Instant::now(), why)).1.clone()),
         }
     }
 
     /// Describes a topic as it is now.
-    pub(super) async fn topic_anew(&self, name: &str) -> Result<Arc<Topic>, String> {
+    pub(super) async fn refresh_topic(&self, name: &str) -> Result<Arc<Topic>, String> {
         self.remembered(name, Instant::now())
             .inspect(|outdated| self.forget(name, outdated));
         self.topic(name).await
@@ -147,7 +147,7 @@ impl Cluster {
 
     fn remember(&self, name: &str, answered: Address, topic: Topic) -> Arc<Topic> {
         let topic = Arc::new(topic);
-        let Known {
+        let ClusterCache {
             topics,
             advertised,
             brokers,
@@ -160,13 +160,13 @@ impl Cluster {
     }
 
     /// Asks one broker after the other, without waiting long for any, and takes the first answer.
-    async fn ask_any(&self, name: &str) -> Result<(Address, Topic), String> {
+    async fn call_any(&self, name: &str) -> Result<(Address, Topic), String> {
         let mut untried = self.candidates().into_iter();
         let mut asked = FuturesUnordered::new();
         let mut failures = Vec::new();
         loop {
-            asked.extend(untried.next().map(|address| self.ask(address, name)));
-            match timeout(PATIENCE, asked.next()).await {
+            asked.extend(untried.next().map(|address| self.call(address, name)));
+            match timeout(HEDGE_DELAY, asked.next()).await {
                 Ok(Some(Ok(answer))) => return Ok(answer),
                 Ok(Some(Err(why))) => failures.push(why),
                 Ok(None) => {
@@ -195,13 +195,17 @@ impl Cluster {
         candidates
     }
 
-    async fn ask(&self, address: Address, name: &str) -> Result<(Address, Topic), String> {
-        let why = match self.broker(&address).ask_if_known(&Metadata(name)).await {
+    async fn call(&self, address: Address, name: &str) -> Result<(Address, Topic), String> {
+        let why = match self
+            .broker(&address)
+            .call_if_supported(&Metadata(name))
+            .await
+        {
             Ok(Some(topic)) => return Ok((address, topic)),
             Ok(None) => "it does not describe topics: use a broker's port, and not a controller's"
                 .to_owned(),
             // This is how a broker treats a client that has not logged in.
-            Err(Lost::Unanswered(why)) if self.forward.sasl.is_none() => {
+            Err(RequestError::Unanswered(why)) if self.forward.sasl.is_none() => {
                 format!("{why}: if it needs a login, set `sasl` and `auth`")
             }
             Err(lost) => lost.why(),

@@ -12,19 +12,19 @@ use tokio::time::Instant;
 use super::protocol::{self, ApiVersions, Request, Versions};
 
 /// A response is about one topic, or a few batches. The first bytes of other protocols read as greater lengths.
-const LONGEST_RESPONSE: u32 = 32 << 20;
+const MAX_RESPONSE_BYTES: u32 = 32 << 20;
 
 /// Load balancers forget an idle connection without telling, some after four minutes.
-const LONGEST_IDLE: Duration = Duration::from_secs(180);
+const MAX_IDLE_TIME: Duration = Duration::from_secs(180);
 
 /// Why a request has no response.
 #[derive(Debug, Clone)]
-pub(super) enum Lost {
+pub(super) enum RequestError {
     Unsent(String),
     Unanswered(String),
 }
 
-impl Lost {
+impl RequestError {
     pub(super) fn why(self) -> String {
         let (Self::Unsent(why) | Self::Unanswered(why)) = self;
         why
@@ -53,7 +53,7 @@ impl Drop for Connection {
 
 impl Connection {
     /// Learns which requests the broker at the other end takes.
-    pub(super) async fn over(Dialed { stream, reset, .. }: Dialed) -> Result<Self, Lost> {
+    pub(super) async fn over(Dialed { stream, reset, .. }: Dialed) -> Result<Self, RequestError> {
         let versions = Versions::default();
         let mut connection = Self {
             stream,
@@ -69,21 +69,24 @@ impl Connection {
     }
 
     pub(super) fn takes<R: Request>(&self) -> bool {
-        self.versions.of::<R>().is_some()
+        self.versions.negotiate::<R>().is_some()
     }
 
     /// Whether a request may still be sent. A broker says nothing unasked, so anything to read means the end.
     pub(super) fn is_usable(&mut self) -> bool {
-        self.last_used.elapsed() < LONGEST_IDLE
+        self.last_used.elapsed() < MAX_IDLE_TIME
             && self.expires.is_none_or(|expires| Instant::now() < expires)
             && self.stream.read_u8().now_or_never().is_none()
     }
 
     /// Sends a request once. If this fails or is cancelled, the connection must be dropped.
-    pub(super) async fn ask<R: Request>(&mut self, request: &R) -> Result<R::Response, Lost> {
-        let version = self.versions.of::<R>().ok_or_else(|| {
+    pub(super) async fn call<R: Request>(
+        &mut self,
+        request: &R,
+    ) -> Result<R::Response, RequestError> {
+        let version = self.versions.negotiate::<R>().ok_or_else(|| {
             let (oldest, newest) = R::VERSIONS.into_inner();
-            Lost::Unsent(format!(
+            RequestError::Unsent(format!(
                 "it takes no {:?} request of the versions {oldest} to {newest}: use a broker of Kafka 1.1 or later, and \
                  not a controller's port",
                 R::KEY
@@ -96,13 +99,13 @@ impl Connection {
         &mut self,
         request: &R,
         version: i16,
-    ) -> Result<R::Response, Lost> {
+    ) -> Result<R::Response, RequestError> {
         self.number = self.number.wrapping_add(1);
         let frame = protocol::frame(request, version, self.number)
-            .ok_or_else(|| Lost::Unsent("the request is too long".to_owned()))?;
+            .ok_or_else(|| RequestError::Unsent("the request is too long".to_owned()))?;
         self.awaits_answer = true;
         let response = self.transfer(&frame).await.map_err(|error| {
-            Lost::Unanswered(match error.kind() {
+            RequestError::Unanswered(match error.kind() {
                 io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => {
                     "it closed the connection".to_owned()
                 }
@@ -112,7 +115,7 @@ impl Connection {
         self.awaits_answer = false;
         self.last_used = Instant::now();
         protocol::response::<R>(response.into(), version, self.number).ok_or_else(|| {
-            Lost::Unanswered(format!(
+            RequestError::Unanswered(format!(
                 "its answer to the request {:?} is malformed",
                 R::KEY
             ))
@@ -123,7 +126,7 @@ impl Connection {
         self.stream.write_all(frame).await?;
         self.stream.flush().await?;
         let length = self.stream.read_u32().await?;
-        if length > LONGEST_RESPONSE {
+        if length > MAX_RESPONSE_BYTES {
             return Err(io::Error::other("it does not answer in Kafka's protocol"));
         }
         let mut response = vec![0; length as usize];

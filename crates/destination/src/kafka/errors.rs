@@ -3,11 +3,11 @@
 use hookgate_config::Permanent;
 use hookgate_net::Failure;
 
-use super::protocol::{Code, Verdict};
+use super::protocol::{Code, PartitionResponse};
 
 /// Whether another broker, or the same one a moment later, is likely to take the record. A topic that is being created
 /// is unknown for a moment, too.
-pub(super) fn is_passing(error: Code) -> bool {
+pub(super) fn is_retriable(error: Code) -> bool {
     use Code::{
         CoordinatorLoadInProgress, KafkaStorageError, LeaderNotAvailable, NotLeaderOrFollower,
         UnknownTopicOrPartition,
@@ -19,12 +19,12 @@ pub(super) fn is_passing(error: Code) -> bool {
             | NotLeaderOrFollower
             | KafkaStorageError
             | CoordinatorLoadInProgress
-    ) || is_of_the_producer(error)
-        || forbids_numbers(error)
+    ) || is_producer_error(error)
+        || rejects_idempotence(error)
 }
 
 /// Whether the broker has lost track of the producer id, so that only a new one helps.
-pub(super) fn is_of_the_producer(error: Code) -> bool {
+pub(super) fn is_producer_error(error: Code) -> bool {
     use Code::{
         InvalidProducerEpoch, InvalidProducerIdMapping, OutOfOrderSequenceNumber, ProducerFenced,
         UnknownProducerId,
@@ -40,7 +40,7 @@ pub(super) fn is_of_the_producer(error: Code) -> bool {
 }
 
 /// Whether the login or the topic's format may allow the same records without a producer id.
-pub(super) fn forbids_numbers(error: Code) -> bool {
+pub(super) fn rejects_idempotence(error: Code) -> bool {
     matches!(
         error,
         Code::ClusterAuthorizationFailed | Code::UnsupportedForMessageFormat
@@ -52,12 +52,12 @@ pub(super) fn is_too_large(error: Code) -> bool {
 }
 
 /// Whether one record of a batch can have caused the error. Older brokers call an invalid record corrupt.
-pub(super) fn is_of_a_record(error: Code) -> bool {
+pub(super) fn is_record_error(error: Code) -> bool {
     matches!(error, Code::InvalidRecord | Code::CorruptMessage)
 }
 
 /// Whether the partition may have the batch in spite of an error.
-pub(super) fn may_be_stored(verdict: &Verdict) -> bool {
+pub(super) fn may_be_stored(verdict: &PartitionResponse) -> bool {
     verdict.error.is_some_and(|error| {
         verdict.is_appended
             || error == Code::NotEnoughReplicasAfterAppend
@@ -106,7 +106,7 @@ fn meaning(error: Code) -> (u16, &'static str) {
             503,
             "the broker gives no producer id yet: check that the controllers are up",
         ),
-        _ if is_passing(error) => (
+        _ if is_retriable(error) => (
             503,
             "each new producer id was outdated at once: check whether connections to the broker keep breaking",
         ),
@@ -114,7 +114,7 @@ fn meaning(error: Code) -> (u16, &'static str) {
     }
 }
 
-pub(super) fn failure(topic: &str, verdict: &Verdict, permanent: &Permanent) -> Failure {
+pub(super) fn failure(topic: &str, verdict: &PartitionResponse, permanent: &Permanent) -> Failure {
     let error = verdict.error.unwrap_or(Code::UnknownServerError);
     let (status, why) = meaning(error);
     let words: String = verdict
@@ -149,7 +149,7 @@ mod tests {
         let of = |error, is_appended| {
             is_unclear(&failure(
                 "t",
-                &Verdict {
+                &PartitionResponse {
                     error: Some(error),
                     is_appended,
                     message: String::new(),

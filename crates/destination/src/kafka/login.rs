@@ -5,12 +5,12 @@ use hookgate_base::scram::{Binding, Hash, Scram};
 use hookgate_config::{ForwardSettings, Login, Sasl};
 use tokio::time::Instant;
 
-use super::connection::{Connection, Lost};
+use super::connection::{Connection, RequestError};
 use super::protocol::{Code, SaslAuthenticate, SaslHandshake};
 use crate::http::Credentials;
 
 /// The part of a login's lifetime for which its connection is used.
-const PART: f64 = 0.8;
+const SESSION_LIFETIME_FRACTION: f64 = 0.8;
 
 /// Errors never quote the broker's own words, which could repeat what it was sent.
 pub(super) async fn log_in(
@@ -29,11 +29,16 @@ pub(super) async fn log_in(
     choose(connection, mechanism).await?;
     let token = match forward.login() {
         Some(Login::Password { user, password }) => {
-            return prove(connection, mechanism, hash, &user, password).await;
+            return log_in_with_password(connection, mechanism, hash, &user, password).await;
         }
         Some(Login::Token(token)) => token,
         None => credentials
-            .token(forward.connection.connect_timeout.mul_f64(PART))
+            .token(
+                forward
+                    .connection
+                    .connect_timeout
+                    .mul_f64(SESSION_LIFETIME_FRACTION),
+            )
             .await?
             .ok_or("`auth` is missing")?,
     };
@@ -47,7 +52,7 @@ pub(super) async fn log_in(
         "n,,\x01auth=Bearer {token}\x01{}\x01",
         extensions.collect::<String>()
     );
-    if say(connection, &message)
+    if sasl_step(connection, &message)
         .await?
         .is_none_or(|reply| !reply.is_empty())
     {
@@ -61,7 +66,7 @@ pub(super) async fn log_in(
 }
 
 /// Logs in with a password.
-async fn prove(
+async fn log_in_with_password(
     connection: &mut Connection,
     mechanism: &str,
     hash: Option<Hash>,
@@ -75,13 +80,15 @@ async fn prove(
     };
     let Some(hash) = hash else {
         // <https://www.rfc-editor.org/rfc/rfc4616#section-2>
-        return say(connection, &format!("\0{user}\0{password}"))
+        return sasl_step(connection, &format!("\0{user}\0{password}"))
             .await?
             .map(drop)
             .ok_or_else(wrong);
     };
     let scram = Scram::new(hash, Binding::Unable, user, rand::random());
-    let challenge = say(connection, &scram.first()).await?.ok_or_else(wrong)?;
+    let challenge = sasl_step(connection, &scram.first())
+        .await?
+        .ok_or_else(wrong)?;
     // Kafka does not normalise passwords: see `ScramFormatter` in its source.
     // Thousands of hashes would hold up other tasks.
     let hashed = tokio::task::spawn_blocking(move || scram.answer(&password, &challenge)).await;
@@ -89,7 +96,7 @@ async fn prove(
         .ok()
         .flatten()
         .ok_or("its SCRAM challenge is malformed")?;
-    if expected.verify(&say(connection, &answer).await?.ok_or_else(wrong)?) {
+    if expected.verify(&sasl_step(connection, &answer).await?.ok_or_else(wrong)?) {
         Ok(())
     } else {
         Err(
@@ -106,9 +113,9 @@ async fn choose(connection: &mut Connection, mechanism: &'static str) -> Result<
         return Err(NO_LOGIN.to_owned());
     }
     match connection
-        .ask(&SaslHandshake(mechanism))
+        .call(&SaslHandshake(mechanism))
         .await
-        .map_err(Lost::why)?
+        .map_err(RequestError::why)?
     {
         (None, _) => Ok(()),
         (Some(Code::UnsupportedSaslMechanism), offered) => Err(format!(
@@ -123,9 +130,9 @@ async fn choose(connection: &mut Connection, mechanism: &'static str) -> Result<
 }
 
 /// Sends one message of the mechanism, and returns the broker's reply unless that is an error.
-async fn say(connection: &mut Connection, message: &str) -> Result<Option<Bytes>, String> {
+async fn sasl_step(connection: &mut Connection, message: &str) -> Result<Option<Bytes>, String> {
     let began = Instant::now();
-    let asked = connection.ask(&SaslAuthenticate(message)).await;
+    let asked = connection.call(&SaslAuthenticate(message)).await;
     let answer =
         asked.map_err(|lost| format!("the login failed, because {}: check `auth`", lost.why()))?;
     let Some(answer) = answer else {
@@ -133,6 +140,6 @@ async fn say(connection: &mut Connection, message: &str) -> Result<Option<Bytes>
     };
     connection.expires = answer
         .lifetime
-        .and_then(|lifetime| began.checked_add(lifetime.mul_f64(PART)));
+        .and_then(|lifetime| began.checked_add(lifetime.mul_f64(SESSION_LIFETIME_FRACTION)));
     Ok(Some(answer.reply))
 }

@@ -35,9 +35,9 @@ use crate::http::Credentials;
 use crate::shared_connection::shortly_before;
 use crate::{Accepted, Destination, Message};
 use cluster::Cluster;
-use connection::Lost;
-use partition::{Entry, Fate, Partition, Receipt};
-use protocol::{Address, Code, Topic, Verdict};
+use connection::RequestError;
+use partition::{Entry, Partition, Receipt, WriteOutcome};
+use protocol::{Address, Code, PartitionResponse, Topic};
 use record::{Record, partition_of};
 
 /// The pauses before an attempt looks for a leader again, in milliseconds. After the last, the job's retries take over.
@@ -60,7 +60,7 @@ pub(super) fn open(
     let cluster = Arc::new(Cluster::new(
         forward,
         dialer,
-        Credentials::of(forward, dialer)?,
+        Credentials::new(forward, dialer)?,
     ));
     Ok(Box::new(Producer {
         forward: Arc::clone(forward),
@@ -80,7 +80,7 @@ struct Sending<'a> {
 }
 
 /// Why a try has failed.
-enum Setback {
+enum TryError {
     /// The record is certainly not stored, and the partition may have another leader by now.
     Passing(Failure),
     Final(Failure),
@@ -91,7 +91,7 @@ impl Destination for Producer {
     async fn send(&self, message: Message<'_>) -> Result<Accepted, Failure> {
         let topic = self.topic_of(&message)?;
         let key = message.ordering_key();
-        let record = Arc::new(Record::of(&message));
+        let record = Arc::new(Record::new(&message));
         let deadline = shortly_before(message.deadline);
         self.deliver(Sending {
             topic,
@@ -133,15 +133,15 @@ impl Producer {
             };
             self.cluster.forget(&sending.topic, &topic);
             match (setback, pauses.next()) {
-                (Setback::Passing(_), Some(pause)) if pause * 2 < left(sending.deadline) => {
+                (TryError::Passing(_), Some(pause)) if pause * 2 < left(sending.deadline) => {
                     tokio::time::sleep(pause).await;
                 }
-                (Setback::Passing(failure) | Setback::Final(failure), _) => return Err(failure),
+                (TryError::Passing(failure) | TryError::Final(failure), _) => return Err(failure),
             }
         }
     }
 
-    async fn try_once(&self, sending: &mut Sending<'_>, topic: &Topic) -> Result<(), Setback> {
+    async fn try_once(&self, sending: &mut Sending<'_>, topic: &Topic) -> Result<(), TryError> {
         let (partition, leader) = self.leader(sending, topic)?;
         let writer = self.partition(&sending.topic, partition);
         let entry = |is_alone| Entry {
@@ -152,30 +152,30 @@ impl Producer {
             deadline: sending.deadline,
         };
         let Receipt {
-            mut fate,
+            mut outcome,
             was_shared,
         } = writer.append(entry(false)).await;
-        let is_of_a_record = match &fate {
-            Fate::Answered(verdict) => {
-                !verdict.is_appended && verdict.error.is_some_and(errors::is_of_a_record)
+        let is_record_error = match &outcome {
+            WriteOutcome::Answered(verdict) => {
+                !verdict.is_appended && verdict.error.is_some_and(errors::is_record_error)
             }
-            other => matches!(other, Fate::TooLarge(..)),
+            other => matches!(other, WriteOutcome::TooLarge(..)),
         };
-        if was_shared && is_of_a_record {
+        if was_shared && is_record_error {
             // Nothing of the batch is stored. Alone, only the record that is to blame fails.
-            fate = writer.append(entry(true)).await.fate;
+            outcome = writer.append(entry(true)).await.outcome;
         }
-        Err(match fate {
-            Fate::Answered(Verdict { error: None, .. }) => return Ok(()),
-            Fate::Answered(verdict) => self.refused(sending, &verdict),
-            Fate::TooLarge(size, Some((limit, whose))) => {
-                Setback::Final(Failure::too_large(size, limit, &whose))
+        Err(match outcome {
+            WriteOutcome::Answered(PartitionResponse { error: None, .. }) => return Ok(()),
+            WriteOutcome::Answered(verdict) => self.refused(sending, &verdict),
+            WriteOutcome::TooLarge(size, Some((limit, whose))) => {
+                TryError::Final(Failure::too_large(size, limit, &whose))
             }
-            Fate::TooLarge(size, None) => Setback::Final(Failure::above(&format!(
+            WriteOutcome::TooLarge(size, None) => TryError::Final(Failure::above(&format!(
                 "it has {size} bytes, which is above `max.message.bytes` or `segment.bytes` of the topic `{}`",
                 sending.topic
             ))),
-            Fate::Lost(Lost::Unsent(why)) => {
+            WriteOutcome::RequestError(RequestError::Unsent(why)) => {
                 let origin = if self.cluster.is_configured(leader) {
                     ""
                 } else {
@@ -185,11 +185,11 @@ impl Producer {
                     format!("the leader of partition {partition} is at {leader}{origin}: {why}");
                 let failure = self.unreachable(&why);
                 sending.unreachable.push((leader.clone(), why));
-                Setback::Passing(failure)
+                TryError::Passing(failure)
             }
-            Fate::Lost(Lost::Unanswered(why)) => Setback::Final(Failure::Unanswered(format!(
-                "broker {leader} did not confirm the event: {why}"
-            ))),
+            WriteOutcome::RequestError(RequestError::Unanswered(why)) => TryError::Final(
+                Failure::Unanswered(format!("broker {leader} did not confirm the event: {why}")),
+            ),
         })
     }
 
@@ -207,7 +207,7 @@ impl Producer {
         &self,
         sending: &Sending<'_>,
         topic: &'t Topic,
-    ) -> Result<(usize, &'t Address), Setback> {
+    ) -> Result<(usize, &'t Address), TryError> {
         let refused = |error: Code| self.refused(sending, &error.into());
         if let Some(error) = topic.error {
             return Err(refused(error));
@@ -233,18 +233,18 @@ impl Producer {
         let chosen = partition_of(&sending.record.id, up.len()).and_then(|index| up.get(index));
         chosen.copied().ok_or_else(
             || match down.first().and_then(|(_, leader)| failed(leader)) {
-                Some((_, why)) => Setback::Final(self.unreachable(why)),
+                Some((_, why)) => TryError::Final(self.unreachable(why)),
                 None => refused(Code::LeaderNotAvailable),
             },
         )
     }
 
-    fn refused(&self, sending: &Sending<'_>, verdict: &Verdict) -> Setback {
+    fn refused(&self, sending: &Sending<'_>, verdict: &PartitionResponse) -> TryError {
         let failure = errors::failure(&sending.topic, verdict, &self.forward.permanent);
-        if verdict.error.is_some_and(errors::is_passing) && !verdict.is_appended {
-            Setback::Passing(failure)
+        if verdict.error.is_some_and(errors::is_retriable) && !verdict.is_appended {
+            TryError::Passing(failure)
         } else {
-            Setback::Final(failure)
+            TryError::Final(failure)
         }
     }
 

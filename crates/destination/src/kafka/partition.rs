@@ -13,32 +13,32 @@ use hookgate_net::left;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::broker::{Parcel, any_given_up, room};
+use super::broker::{EncodedBatch, any_abandoned, room};
 use super::cluster::Cluster;
-use super::connection::Lost;
+use super::connection::RequestError;
 use super::errors;
-use super::protocol::{Address, Code, DescribeLimit, InitProducer, Verdict};
+use super::protocol::{Address, Code, DescribeLimit, InitProducer, PartitionResponse};
 use super::record::{self, Record};
-use super::sequence::{Number, Numbering};
+use super::sequence::{SequenceNumber, Sequencer};
 
 /// The default of `max.message.bytes`. <https://kafka.apache.org/documentation/#topicconfigs_max.message.bytes>
-const USUAL_LIMIT: usize = 1_048_588;
+const DEFAULT_MAX_MESSAGE_BYTES: usize = 1_048_588;
 
 /// Records are combined up to this size, which is half of that.
-const LARGEST_BATCH: usize = 512 << 10;
+const MAX_BATCH_BYTES: usize = 512 << 10;
 
 /// Encoding more than this would hold up other tasks.
-const QUICKLY_ENCODED: usize = 64 << 10;
+const MAX_INLINE_ENCODE_BYTES: usize = 64 << 10;
 
 /// The most records that are taken from the queue at once.
-const MOST_RECORDS: usize = 4096;
+const MAX_DEQUEUED_RECORDS: usize = 4096;
 
 /// The first and the longest pause before a batch is sent again.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(500));
 
 /// How long a broker may wait for the replicas of a numbered batch: the first time, and later. Its other partitions wait
 /// as long.
-const FOR_REPLICAS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(5));
+const REPLICA_TIMEOUTS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(5));
 
 /// A record on its way to the partition.
 pub(super) struct Entry {
@@ -52,28 +52,28 @@ pub(super) struct Entry {
 
 /// What became of a batch. A broker takes or refuses it as a whole.
 #[derive(Clone)]
-pub(super) enum Fate {
-    Answered(Verdict),
+pub(super) enum WriteOutcome {
+    Answered(PartitionResponse),
     /// It has this size. The limit comes with its name, if it is known.
     TooLarge(usize, Option<(usize, String)>),
-    Lost(Lost),
+    RequestError(RequestError),
 }
 
-impl Fate {
+impl WriteOutcome {
     fn is_stored(&self) -> bool {
-        matches!(self, Self::Answered(Verdict { error: None, .. }))
+        matches!(self, Self::Answered(PartitionResponse { error: None, .. }))
     }
 
     fn is_unknown(&self) -> bool {
         match self {
             Self::Answered(verdict) => errors::may_be_stored(verdict),
-            other => matches!(other, Self::Lost(Lost::Unanswered(_))),
+            other => matches!(other, Self::RequestError(RequestError::Unanswered(_))),
         }
     }
 }
 
 pub(super) struct Receipt {
-    pub(super) fate: Fate,
+    pub(super) outcome: WriteOutcome,
     /// Whether the batch had other records too.
     pub(super) was_shared: bool,
 }
@@ -88,7 +88,7 @@ pub(super) struct Partition {
 
 impl Partition {
     pub(super) fn new(topic: &str, index: usize, cluster: &Arc<Cluster>) -> Self {
-        let (queue, batches) = batcher::queue(batcher::UNLIMITED, MOST_RECORDS);
+        let (queue, batches) = batcher::queue(batcher::UNLIMITED, MAX_DEQUEUED_RECORDS);
         let state = (topic.to_owned(), Arc::clone(cluster), batches.into_shared());
         let writer = supervisor::spawn(
             "kafka_partition",
@@ -114,7 +114,9 @@ impl Partition {
     /// Ends at about the entry's deadline. If this future is dropped, the record is not sent any more.
     pub(super) async fn append(&self, entry: Entry) -> Receipt {
         let ended = || Receipt {
-            fate: Fate::Lost(Lost::Unanswered("its writer has ended".to_owned())),
+            outcome: WriteOutcome::RequestError(RequestError::Unanswered(
+                "its writer has ended".to_owned(),
+            )),
             was_shared: false,
         };
         let Ok(receipt) = self.queue.submit(entry) else {
@@ -138,7 +140,7 @@ struct Producer {
     topic_id: Arc<str>,
     session: u64,
     /// `None` if the cluster gives no id.
-    numbering: Option<Numbering>,
+    sequencer: Option<Sequencer>,
 }
 
 impl Writer {
@@ -151,16 +153,18 @@ impl Writer {
                 let Some(deadline) = entries.iter().map(|entry| entry.deadline).min() else {
                     continue;
                 };
-                let mut fate = Fate::Lost(Lost::Unsent("it was not ready in time".to_owned()));
+                let mut outcome = WriteOutcome::RequestError(RequestError::Unsent(
+                    "it was not ready in time".to_owned(),
+                ));
                 tokio::select! {
                     biased;
-                    () = any_given_up(&mut replies) => {}
-                    _ = timeout_at(deadline, self.write(&entries, deadline, &mut fate)) => {}
+                    () = any_abandoned(&mut replies) => {}
+                    _ = timeout_at(deadline, self.write(&entries, deadline, &mut outcome)) => {}
                 }
                 for reply in replies {
                     reply
                         .send(Receipt {
-                            fate: fate.clone(),
+                            outcome: outcome.clone(),
                             was_shared: entries.len() > 1,
                         })
                         .ok();
@@ -177,22 +181,22 @@ impl Writer {
             reply.is_closed() || left(entry.deadline) < forward.policy.timeout / 10
         };
         for (_, reply) in waiting.extract_if(.., is_late) {
-            let fate = Fate::Lost(Lost::Unsent(
+            let outcome = WriteOutcome::RequestError(RequestError::Unsent(
                 "it did not confirm the records before this one in time".to_owned(),
             ));
             reply
                 .send(Receipt {
-                    fate,
+                    outcome,
                     was_shared: false,
                 })
                 .ok();
         }
-        let numbering = self
+        let sequencer = self
             .producer
             .as_ref()
-            .and_then(|producer| producer.numbering.as_ref());
-        if let Some(open) = numbering
-            .map(Numbering::unconfirmed)
+            .and_then(|producer| producer.sequencer.as_ref());
+        if let Some(open) = sequencer
+            .map(Sequencer::unconfirmed)
             .filter(|open| !open.is_empty())
         {
             let is_open = |(entry, _): &Waiting| !entry.is_alone && open.contains(&entry.record.id);
@@ -203,21 +207,21 @@ impl Writer {
         let mut size = 0;
         let sharing = waiting.iter().take_while(|(entry, _)| {
             size += entry.record.size();
-            !entry.is_alone && size <= LARGEST_BATCH.min(room(forward))
+            !entry.is_alone && size <= MAX_BATCH_BYTES.min(room(forward))
         });
         let count = sharing.count().max(1).min(waiting.len());
         waiting.drain(..count).collect()
     }
 
-    /// Keeps `fate` true at every wait, because this is dropped when an attempt ends.
-    async fn write(&mut self, entries: &[Entry], deadline: Instant, fate: &mut Fate) {
+    /// Keeps `outcome` true at every wait, because this is dropped when an attempt ends.
+    async fn write(&mut self, entries: &[Entry], deadline: Instant, outcome: &mut WriteOutcome) {
         let Some(newest) = entries.last() else { return };
         if let Err(refused) = self.identify(newest).await {
-            *fate = refused;
+            *outcome = refused;
             return;
         }
-        let before = self.numbering().cloned();
-        let number = self.numbering().map(|it| {
+        let before = self.sequencer().cloned();
+        let number = self.sequencer().map(|it| {
             it.begin(
                 entries
                     .iter()
@@ -225,14 +229,14 @@ impl Writer {
                     .collect(),
             )
         });
-        *fate = match self.encode(entries, number, &newest.leader, deadline).await {
+        *outcome = match self.encode(entries, number, &newest.leader, deadline).await {
             Ok(batch) => {
-                let parcel = Parcel {
+                let parcel = EncodedBatch {
                     topic: self.topic.clone(),
                     partition: self.index,
                     batch,
                     is_retry: entries.iter().any(|entry| entry.record.is_retry),
-                    for_replicas: number.map(|_| FOR_REPLICAS.0),
+                    for_replicas: number.map(|_| REPLICA_TIMEOUTS.0),
                     session: self.producer.as_ref().map(|it| it.session).filter(|_| {
                         before
                             .as_ref()
@@ -240,39 +244,41 @@ impl Writer {
                     }),
                     deadline,
                 };
-                self.send(parcel, &newest.leader, fate).await
+                self.send(parcel, &newest.leader, outcome).await
             }
             Err(unsent) => unsent,
         };
-        match (&*fate, self.numbering().zip(before)) {
-            (_, Some((numbering, _))) if fate.is_stored() => numbering.confirm(),
-            (_, None) if fate.is_stored() => {}
-            (Fate::Lost(Lost::Unsent(_)), Some((numbering, before))) => *numbering = before,
+        match (&*outcome, self.sequencer().zip(before)) {
+            (_, Some((sequencer, _))) if outcome.is_stored() => sequencer.confirm(),
+            (_, None) if outcome.is_stored() => {}
+            (WriteOutcome::RequestError(RequestError::Unsent(_)), Some((sequencer, before))) => {
+                *sequencer = before
+            }
             (
-                Fate::Answered(Verdict {
+                WriteOutcome::Answered(PartitionResponse {
                     error: Some(error), ..
                 }),
                 Some(_),
-            ) if errors::forbids_numbers(*error) => {
+            ) if errors::rejects_idempotence(*error) => {
                 self.cluster.warn_of_repeats(&error.to_string());
                 self.producer
                     .iter_mut()
-                    .for_each(|producer| producer.numbering = None);
+                    .for_each(|producer| producer.sequencer = None);
             }
             (
-                Fate::Answered(Verdict {
+                WriteOutcome::Answered(PartitionResponse {
                     error: Some(error), ..
                 }),
                 _,
-            ) if errors::is_of_the_producer(*error) => self.producer = None,
+            ) if errors::is_producer_error(*error) => self.producer = None,
             // What mends this failure may also permit an id.
             (_, None) => self.producer = None,
             _ => {}
         }
     }
 
-    fn numbering(&mut self) -> Option<&mut Numbering> {
-        self.producer.as_mut()?.numbering.as_mut()
+    fn sequencer(&mut self) -> Option<&mut Sequencer> {
+        self.producer.as_mut()?.sequencer.as_mut()
     }
 
     /// Asks for a producer id, unless there is a usable one.
@@ -281,27 +287,30 @@ impl Writer {
         Entry {
             leader, topic_id, ..
         }: &Entry,
-    ) -> Result<(), Fate> {
+    ) -> Result<(), WriteOutcome> {
         self.producer.take_if(|it| {
-            it.topic_id != *topic_id || it.numbering.as_ref().is_some_and(Numbering::is_used_up)
+            it.topic_id != *topic_id || it.sequencer.as_ref().is_some_and(Sequencer::is_used_up)
         });
         let broker = self.cluster.broker(leader);
         self.producer.take_if(|it| {
             it.session != broker.session()
                 && it
-                    .numbering
+                    .sequencer
                     .as_ref()
                     .is_none_or(|it| it.unconfirmed().is_empty())
         });
         if self.producer.is_some() {
             return Ok(());
         }
-        let given = broker.ask_if_known(&InitProducer).await;
-        let given = given.map_err(|lost| Fate::Lost(Lost::Unsent(lost.why())))?;
-        let numbering = match given.unwrap_or(Err(Code::UnsupportedVersion)) {
-            Ok(first) => Some(Numbering::from(first)),
+        let given = broker.call_if_supported(&InitProducer).await;
+        let given =
+            given.map_err(|lost| WriteOutcome::RequestError(RequestError::Unsent(lost.why())))?;
+        let sequencer = match given.unwrap_or(Err(Code::UnsupportedVersion)) {
+            Ok(first) => Some(Sequencer::from(first)),
             Err(error) if error.is_retriable() => {
-                return Err(Fate::Answered(Code::CoordinatorLoadInProgress.into()));
+                return Err(WriteOutcome::Answered(
+                    Code::CoordinatorLoadInProgress.into(),
+                ));
             }
             Err(error) => {
                 self.cluster.warn_of_repeats(&error.to_string());
@@ -311,7 +320,7 @@ impl Writer {
         self.producer = Some(Producer {
             topic_id: Arc::clone(topic_id),
             session: broker.session(),
-            numbering,
+            sequencer,
         });
         Ok(())
     }
@@ -319,10 +328,10 @@ impl Writer {
     async fn encode(
         &self,
         entries: &[Entry],
-        number: Option<Number>,
+        number: Option<SequenceNumber>,
         leader: &Address,
         deadline: Instant,
-    ) -> Result<Bytes, Fate> {
+    ) -> Result<Bytes, WriteOutcome> {
         let forward = &self.cluster.forward;
         let records: Vec<_> = entries
             .iter()
@@ -336,12 +345,12 @@ impl Writer {
         };
         let compression = forward.compression.unwrap_or(needed);
         let encode = move || record::batch(&records, number, compression);
-        let batch = if size > QUICKLY_ENCODED {
+        let batch = if size > MAX_INLINE_ENCODE_BYTES {
             tokio::task::spawn_blocking(encode).await.ok().flatten()
         } else {
             encode()
         };
-        let batch = batch.ok_or(Fate::TooLarge(size, None))?;
+        let batch = batch.ok_or(WriteOutcome::TooLarge(size, None))?;
         // A broker hangs up on a request that is far too large.
         let limit = match batch.len() {
             size if size > room(forward) && forward.max_request.is_some() => Some((
@@ -352,31 +361,38 @@ impl Writer {
             _ => None,
         };
         if limit.is_some() {
-            Err(Fate::TooLarge(batch.len(), limit))
+            Err(WriteOutcome::TooLarge(batch.len(), limit))
         } else {
             Ok(batch)
         }
     }
 
     /// `so_far` is the result if this is dropped.
-    async fn send(&self, parcel: Parcel, leader: &Address, so_far: &mut Fate) -> Fate {
-        *so_far = Fate::Lost(Lost::Unanswered("it did not answer in time".to_owned()));
+    async fn send(
+        &self,
+        parcel: EncodedBatch,
+        leader: &Address,
+        so_far: &mut WriteOutcome,
+    ) -> WriteOutcome {
+        *so_far = WriteOutcome::RequestError(RequestError::Unanswered(
+            "it did not answer in time".to_owned(),
+        ));
         *so_far = self
             .cluster
             .broker(leader)
             .produce(parcel.clone())
             .await
-            .map_or_else(Fate::Lost, Fate::Answered);
+            .map_or_else(WriteOutcome::RequestError, WriteOutcome::Answered);
         let size = parcel.batch.len();
         match so_far {
-            Fate::Answered(Verdict {
+            WriteOutcome::Answered(PartitionResponse {
                 error: Some(error), ..
             }) if errors::is_too_large(*error) => {
-                Fate::TooLarge(size, self.limit_below(size, leader, parcel.deadline).await)
+                WriteOutcome::TooLarge(size, self.limit_below(size, leader, parcel.deadline).await)
             }
-            _ if so_far.is_unknown() && parcel.for_replicas.is_some() => Fate::Answered(
-                self.insist(&Parcel {
-                    for_replicas: Some(FOR_REPLICAS.1),
+            _ if so_far.is_unknown() && parcel.for_replicas.is_some() => WriteOutcome::Answered(
+                self.resend_until_final(&EncodedBatch {
+                    for_replicas: Some(REPLICA_TIMEOUTS.1),
                     session: None,
                     ..parcel
                 })
@@ -387,12 +403,12 @@ impl Writer {
     }
 
     /// Sends a batch that may be stored to whichever broker leads the partition, until one gives a final answer.
-    async fn insist(&self, parcel: &Parcel) -> Verdict {
+    async fn resend_until_final(&self, parcel: &EncodedBatch) -> PartitionResponse {
         let mut pause = PAUSES.0;
         loop {
             tokio::time::sleep(pause).await;
             pause = PAUSES.1.min(2 * pause);
-            let Ok(topic) = self.cluster.topic_anew(&self.topic).await else {
+            let Ok(topic) = self.cluster.refresh_topic(&self.topic).await else {
                 continue;
             };
             let Some(Some(leader)) = topic.leaders.get(self.index) else {
@@ -404,7 +420,7 @@ impl Writer {
                 .is_none_or(|producer| producer.topic_id != topic.id)
             {
                 let message = "said by hookgate, because the topic was made anew".to_owned();
-                return Verdict {
+                return PartitionResponse {
                     is_appended: true,
                     message,
                     ..Code::UnknownProducerId.into()
@@ -413,7 +429,7 @@ impl Writer {
             if let Ok(verdict) = self.cluster.broker(leader).produce(parcel.clone()).await
                 && verdict.error.is_none_or(|error| !error.is_retriable())
             {
-                return Verdict {
+                return PartitionResponse {
                     is_appended: true,
                     ..verdict
                 };
@@ -430,12 +446,15 @@ impl Writer {
     ) -> Option<(usize, String)> {
         let halfway = Instant::now() + left(deadline) / 2;
         let broker = self.cluster.broker(leader);
-        let told = timeout_at(halfway, broker.ask_if_known(&DescribeLimit(&self.topic)))
-            .await
-            .ok()?
-            .ok()?;
+        let told = timeout_at(
+            halfway,
+            broker.call_if_supported(&DescribeLimit(&self.topic)),
+        )
+        .await
+        .ok()?
+        .ok()?;
         let limit = told
-            .unwrap_or(Some(USUAL_LIMIT))
+            .unwrap_or(Some(DEFAULT_MAX_MESSAGE_BYTES))
             .filter(|limit| size > *limit)?;
         Some((
             limit,

@@ -16,18 +16,18 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use kafka_protocol::messages::{self as wire, ApiKey, RequestHeader, ResponseHeader, TopicName};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion};
 
-use super::sequence::Number;
+use super::sequence::SequenceNumber;
 
 pub(super) trait Request: Sync {
     const KEY: ApiKey;
     const VERSIONS: RangeInclusive<i16>;
-    type Heard: Decodable + HeaderVersion;
+    type WireResponse: Decodable + HeaderVersion;
     type Response: Send;
 
     fn message(&self) -> impl Encodable;
 
     /// `None` if it makes no sense.
-    fn read(heard: Self::Heard) -> Option<Self::Response>;
+    fn read(heard: Self::WireResponse) -> Option<Self::Response>;
 }
 
 /// A request as it is sent: its length, its header and its body. `None` if a part is too long for its field.
@@ -53,10 +53,10 @@ pub(super) fn response<R: Request>(
     version: i16,
     number: i32,
 ) -> Option<R::Response> {
-    ResponseHeader::decode(&mut bytes, R::Heard::header_version(version))
+    ResponseHeader::decode(&mut bytes, R::WireResponse::header_version(version))
         .ok()
         .filter(|it| it.correlation_id == number)?;
-    R::read(R::Heard::decode(&mut bytes, version).ok()?)
+    R::read(R::WireResponse::decode(&mut bytes, version).ok()?)
 }
 
 /// Asks which requests a broker takes.
@@ -68,7 +68,7 @@ pub(super) struct Versions(BTreeMap<i16, RangeInclusive<i16>>);
 
 impl Versions {
     /// The newest version of a request that both sides know.
-    pub(super) fn of<R: Request>(&self) -> Option<i16> {
+    pub(super) fn negotiate<R: Request>(&self) -> Option<i16> {
         let theirs = self.0.get(&(R::KEY as i16))?;
         R::VERSIONS.rev().find(|version| theirs.contains(version))
     }
@@ -77,14 +77,14 @@ impl Versions {
 impl Request for ApiVersions {
     const KEY: ApiKey = ApiKey::ApiVersions;
     const VERSIONS: RangeInclusive<i16> = 0..=0;
-    type Heard = wire::ApiVersionsResponse;
+    type WireResponse = wire::ApiVersionsResponse;
     type Response = Versions;
 
     fn message(&self) -> impl Encodable {
         wire::ApiVersionsRequest::default()
     }
 
-    fn read(heard: Self::Heard) -> Option<Versions> {
+    fn read(heard: Self::WireResponse) -> Option<Versions> {
         let each = heard
             .api_keys
             .iter()
@@ -99,14 +99,14 @@ pub(super) struct SaslHandshake(pub(super) &'static str);
 impl Request for SaslHandshake {
     const KEY: ApiKey = ApiKey::SaslHandshake;
     const VERSIONS: RangeInclusive<i16> = 1..=1;
-    type Heard = wire::SaslHandshakeResponse;
+    type WireResponse = wire::SaslHandshakeResponse;
     type Response = (Option<Code>, Vec<String>);
 
     fn message(&self) -> impl Encodable {
         wire::SaslHandshakeRequest::default().with_mechanism(self.0.into())
     }
 
-    fn read(heard: Self::Heard) -> Option<Self::Response> {
+    fn read(heard: Self::WireResponse) -> Option<Self::Response> {
         Some((
             Code::try_from_code(heard.error_code),
             heard.mechanisms.iter().map(ToString::to_string).collect(),
@@ -126,14 +126,14 @@ pub(super) struct Authenticated {
 impl Request for SaslAuthenticate<'_> {
     const KEY: ApiKey = ApiKey::SaslAuthenticate;
     const VERSIONS: RangeInclusive<i16> = 0..=1;
-    type Heard = wire::SaslAuthenticateResponse;
+    type WireResponse = wire::SaslAuthenticateResponse;
     type Response = Option<Authenticated>;
 
     fn message(&self) -> impl Encodable {
         wire::SaslAuthenticateRequest::default().with_auth_bytes(self.0.to_owned().into())
     }
 
-    fn read(heard: Self::Heard) -> Option<Self::Response> {
+    fn read(heard: Self::WireResponse) -> Option<Self::Response> {
         let lifetime = milliseconds(heard.session_lifetime_ms);
         Some((heard.error_code == 0).then_some(Authenticated {
             reply: heard.auth_bytes,
@@ -148,8 +148,8 @@ pub(super) struct InitProducer;
 impl Request for InitProducer {
     const KEY: ApiKey = ApiKey::InitProducerId;
     const VERSIONS: RangeInclusive<i16> = 0..=1;
-    type Heard = wire::InitProducerIdResponse;
-    type Response = Result<Number, Code>;
+    type WireResponse = wire::InitProducerIdResponse;
+    type Response = Result<SequenceNumber, Code>;
 
     fn message(&self) -> impl Encodable {
         wire::InitProducerIdRequest::default()
@@ -157,8 +157,8 @@ impl Request for InitProducer {
             .with_transaction_timeout_ms(i32::MAX)
     }
 
-    fn read(heard: Self::Heard) -> Option<Self::Response> {
-        let first = Number {
+    fn read(heard: Self::WireResponse) -> Option<Self::Response> {
+        let first = SequenceNumber {
             producer: heard.producer_id.0,
             epoch: heard.producer_epoch,
             sequence: 0,
@@ -203,7 +203,7 @@ pub(super) struct Topic {
 impl Request for Metadata<'_> {
     const KEY: ApiKey = ApiKey::Metadata;
     const VERSIONS: RangeInclusive<i16> = 4..=12;
-    type Heard = wire::MetadataResponse;
+    type WireResponse = wire::MetadataResponse;
     type Response = Topic;
 
     fn message(&self) -> impl Encodable {
@@ -214,7 +214,7 @@ impl Request for Metadata<'_> {
             .with_allow_auto_topic_creation(true)
     }
 
-    fn read(heard: Self::Heard) -> Option<Topic> {
+    fn read(heard: Self::WireResponse) -> Option<Topic> {
         let brokers = heard.brokers.iter().map(|broker| {
             let host = broker.host.trim_matches(['[', ']']).to_owned();
             Some((
@@ -256,7 +256,7 @@ const LIMIT: &str = "max.message.bytes";
 impl Request for DescribeLimit<'_> {
     const KEY: ApiKey = ApiKey::DescribeConfigs;
     const VERSIONS: RangeInclusive<i16> = 1..=2;
-    type Heard = wire::DescribeConfigsResponse;
+    type WireResponse = wire::DescribeConfigsResponse;
     type Response = Option<usize>;
 
     fn message(&self) -> impl Encodable {
@@ -269,7 +269,7 @@ impl Request for DescribeLimit<'_> {
         ])
     }
 
-    fn read(heard: Self::Heard) -> Option<Option<usize>> {
+    fn read(heard: Self::WireResponse) -> Option<Option<usize>> {
         let setting = heard
             .results
             .first()?
@@ -290,14 +290,14 @@ pub(super) struct Produce<'a> {
 
 pub(super) struct Produced {
     /// What became of each batch, by topic and partition.
-    pub(super) verdicts: BTreeMap<(String, usize), Verdict>,
+    pub(super) verdicts: BTreeMap<(String, usize), PartitionResponse>,
     /// How long the producer must wait before its next request, because it exceeds a quota. The records are stored.
     pub(super) throttle: Option<Duration>,
 }
 
 /// What a broker says of a batch.
 #[derive(Debug, Clone)]
-pub(super) struct Verdict {
+pub(super) struct PartitionResponse {
     pub(super) error: Option<Code>,
     /// Whether a leader has given the batch an offset, or may have. It can do so and still report an error, if it then
     /// loses the partition or its replicas: see `DelayedProduce` in Kafka's source.
@@ -305,7 +305,7 @@ pub(super) struct Verdict {
     pub(super) message: String,
 }
 
-impl From<Code> for Verdict {
+impl From<Code> for PartitionResponse {
     fn from(error: Code) -> Self {
         Self {
             error: Some(error),
@@ -318,7 +318,7 @@ impl From<Code> for Verdict {
 impl Request for Produce<'_> {
     const KEY: ApiKey = ApiKey::Produce;
     const VERSIONS: RangeInclusive<i16> = 3..=8;
-    type Heard = wire::ProduceResponse;
+    type WireResponse = wire::ProduceResponse;
     type Response = Produced;
 
     fn message(&self) -> impl Encodable {
@@ -339,7 +339,7 @@ impl Request for Produce<'_> {
             .with_topic_data(topics.collect())
     }
 
-    fn read(heard: Self::Heard) -> Option<Produced> {
+    fn read(heard: Self::WireResponse) -> Option<Produced> {
         let mut verdicts = BTreeMap::new();
         for topic in heard.responses {
             for partition in topic.partition_responses {
@@ -350,7 +350,7 @@ impl Request for Produce<'_> {
                 let message = of_records
                     .chain(partition.error_message)
                     .find(|text| !text.is_empty());
-                let verdict = Verdict {
+                let verdict = PartitionResponse {
                     // As `Sender.completeBatch` of the Java client reads it: the broker has the batch already.
                     error: Code::try_from_code(partition.error_code)
                         .filter(|it| *it != Code::DuplicateSequenceNumber),
@@ -415,7 +415,7 @@ mod tests {
             let whole = Bytes::from([&start[..], middle, &[0, 0, 0, 50]].concat());
             let Produced { verdicts, throttle } =
                 response::<Produce<'_>>(whole.clone(), version, 9).unwrap();
-            let Verdict {
+            let PartitionResponse {
                 error, is_appended, ..
             } = verdicts[&("t".to_owned(), 2)];
             assert_eq!(

@@ -9,13 +9,13 @@ use hookgate_config::Compression;
 use kafka_protocol::protocol::StrBytes;
 use kafka_protocol::records::{self, RecordBatchEncoder, RecordEncodeOptions, TimestampType};
 
-use super::sequence::Number;
+use super::sequence::SequenceNumber;
 use crate::message::{Message, joined};
 
 /// More than the encoding adds to a record in a batch of its own, and to each of its headers.
 const FRAMING: (usize, usize) = (100, 10);
 
-const UNNUMBERED: Number = Number {
+const UNSEQUENCED: SequenceNumber = SequenceNumber {
     producer: records::NO_PRODUCER_ID,
     epoch: records::NO_PRODUCER_EPOCH,
     sequence: records::NO_SEQUENCE,
@@ -33,7 +33,7 @@ pub(super) struct Record {
 }
 
 impl Record {
-    pub(super) fn of(message: &Message<'_>) -> Self {
+    pub(super) fn new(message: &Message<'_>) -> Self {
         let headers = joined(message.spelled_attributes()).into_iter();
         Self {
             id: message.id.clone(),
@@ -66,14 +66,14 @@ impl Record {
 /// Encodes one batch, whose records all get the present time. `None` if it is too large for the format.
 pub(super) fn batch(
     all: &[Arc<Record>],
-    number: Option<Number>,
+    number: Option<SequenceNumber>,
     compression: Compression,
 ) -> Option<Bytes> {
-    let Number {
+    let SequenceNumber {
         producer,
         epoch,
         sequence,
-    } = number.unwrap_or(UNNUMBERED);
+    } = number.unwrap_or(UNSEQUENCED);
     let timestamp = chrono::Utc::now().timestamp_millis();
     let theirs = (0..)
         .zip(all)

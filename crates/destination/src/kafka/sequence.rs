@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Number {
+pub(super) struct SequenceNumber {
     pub(super) producer: i64,
     pub(super) epoch: i16,
     /// That of the batch's first record.
@@ -16,14 +16,14 @@ pub(super) struct Number {
 }
 
 #[derive(Clone)]
-pub(super) struct Numbering {
-    next: Number,
+pub(super) struct Sequencer {
+    next: SequenceNumber,
     /// The ids of the records that were sent under `next`, and how many records that were.
     unconfirmed: (BTreeSet<String>, usize),
 }
 
-impl From<Number> for Numbering {
-    fn from(next: Number) -> Self {
+impl From<SequenceNumber> for Sequencer {
+    fn from(next: SequenceNumber) -> Self {
         Self {
             next,
             unconfirmed: Default::default(),
@@ -31,7 +31,7 @@ impl From<Number> for Numbering {
     }
 }
 
-impl Numbering {
+impl Sequencer {
     pub(super) fn unconfirmed(&self) -> &BTreeSet<String> {
         &self.unconfirmed.0
     }
@@ -42,11 +42,11 @@ impl Numbering {
     }
 
     /// The number for a batch of the records with these ids.
-    pub(super) fn begin(&mut self, ids: Vec<String>) -> Number {
+    pub(super) fn begin(&mut self, ids: Vec<String>) -> SequenceNumber {
         let count = ids.len();
         let batch = (ids.into_iter().collect(), count);
         if self.unconfirmed.1 > 0 && self.unconfirmed != batch {
-            self.next = Number {
+            self.next = SequenceNumber {
                 epoch: self.next.epoch + 1,
                 sequence: 0,
                 ..self.next
@@ -73,17 +73,17 @@ mod tests {
     proptest! {
         #[test]
         fn a_number_stands_for_one_batch_and_a_repeat_keeps_it(batches in vec((btree_set("[ab]", 1..3), any::<bool>()), 0..20)) {
-            let mut numbering = Numbering::from(Number { producer: 1, epoch: 0, sequence: 0 });
+            let mut sequencer = Sequencer::from(SequenceNumber { producer: 1, epoch: 0, sequence: 0 });
             let (mut used, mut stored, mut open) = (BTreeMap::new(), BTreeMap::new(), None);
             for (ids, is_confirmed) in batches {
-                let Number { epoch, sequence, .. } = numbering.begin(ids.iter().cloned().collect());
+                let SequenceNumber { epoch, sequence, .. } = sequencer.begin(ids.iter().cloned().collect());
                 let earlier = used.insert((epoch, sequence), ids.clone());
                 prop_assert_eq!(earlier, open.take().filter(|open| *open == ids));
                 let count = stored.entry(epoch).or_insert(0);
                 prop_assert_eq!(sequence as usize, *count);
                 if is_confirmed {
                     *count += ids.len();
-                    numbering.confirm();
+                    sequencer.confirm();
                 } else {
                     open = Some(ids);
                 }

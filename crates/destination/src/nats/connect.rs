@@ -13,12 +13,12 @@ use rustls::ClientConfig;
 use tokio::sync::broadcast;
 
 use super::relay;
-use crate::failover::Rotation;
+use crate::failover::Failover;
 use crate::shared_connection::Shared;
 
 /// The size of the client's read buffer. Acknowledgements are short, and with small reads the client soon yields to
 /// other tasks if a server sends without end.
-const READ: u16 = 4096;
+const READ_BUFFER_BYTES: u16 = 4096;
 
 pub(super) struct Connection {
     pub(super) client: Client,
@@ -41,7 +41,7 @@ pub(super) struct Servers {
     forward: Arc<ForwardSettings>,
     dialer: Arc<Dialer>,
     tls: Option<ClientConfig>,
-    rotation: Rotation,
+    failover: Failover,
 }
 
 impl Servers {
@@ -56,17 +56,17 @@ impl Servers {
             forward: Arc::clone(forward),
             dialer: Arc::clone(dialer),
             tls,
-            rotation: Rotation::default(),
+            failover: Failover::default(),
         })
     }
 
     pub(super) async fn connect(&self) -> Result<Connection, BoxError> {
         let connection = self
-            .rotation
+            .failover
             .connect(&self.forward, |server| self.connect_to(server))
             .await?;
         // If this connection fails, its server may still accept clients although it has lost its cluster.
-        self.rotation.move_on();
+        self.failover.move_on();
         Ok(connection)
     }
 
@@ -102,12 +102,12 @@ impl Servers {
                 &self.forward.connection,
             )
             .await?;
-        let relay = relay::to(stream).await?;
+        let relay = relay::start(stream).await?;
         let options = self
             .logged_in()?
             .name("hookgate")
             .connection_timeout(self.forward.connection.connect_timeout)
-            .read_buffer_capacity(READ)
+            .read_buffer_capacity(READ_BUFFER_BYTES)
             // The relay refuses the client's own reconnects. Zero would mean no limit.
             .max_reconnects(1)
             .ignore_discovered_servers();

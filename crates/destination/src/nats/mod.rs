@@ -25,7 +25,7 @@ use serde_json::Value;
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 
-use super::{Accepted, Destination, Kept, Message};
+use super::{Accepted, ConnectionCache, Destination, Message};
 use connect::{Connection, Servers};
 
 /// The header that JetStream uses to detect duplicate messages.
@@ -33,7 +33,7 @@ const MESSAGE_ID: &str = "Nats-Msg-Id";
 
 /// A server ends the connection after a line above its `max_control_line`, by default 4096 bytes. This leaves room for
 /// the rest of the line.
-const LONGEST_SUBJECT: usize = 3900;
+const MAX_SUBJECT_BYTES: usize = 3900;
 
 /// JetStream's codes for a message above the stream's `max_msg_size`, and for headers above 64 kB:
 /// <https://github.com/nats-io/nats-server/blob/main/server/errors.json>.
@@ -41,22 +41,22 @@ const MESSAGE_TOO_LARGE: u32 = 10054;
 const HEADERS_TOO_LARGE: u32 = 10097;
 
 /// How long to wait for a stream's settings. A user who may not read them gets no answer.
-const ASK: Duration = Duration::from_secs(2);
+const STREAM_INFO_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long the official clients wait for a stream's confirmation.
-const LATE: Duration = Duration::from_secs(5);
+const ACK_TIMEOUT: Duration = Duration::from_secs(5);
 
 struct Nats {
     forward: Arc<ForwardSettings>,
     servers: Servers,
-    connection: Kept<Connection>,
+    connection: ConnectionCache<Connection>,
 }
 
 pub(super) fn open(
     forward: &Arc<ForwardSettings>,
     dialer: &Arc<Dialer>,
 ) -> Result<Box<dyn Destination>, BoxError> {
-    let connection = Kept::new(forward, dialer);
+    let connection = ConnectionCache::new(forward, dialer);
     Ok(Box::new(Nats {
         forward: Arc::clone(forward),
         servers: Servers::new(forward, dialer)?,
@@ -102,7 +102,7 @@ impl Nats {
         let reply = tokio::select! {
             reply = client.send_request(subject.clone(), request) => reply,
             failure = denied(violations, &subject, permanent) => return Err(failure),
-            Some(true) = lacks_stream(client, &subject, LATE.min(left(message.deadline) / 2)) => {
+            Some(true) = lacks_stream(client, &subject, ACK_TIMEOUT.min(left(message.deadline) / 2)) => {
                 let (status, why) = self.no_stream(&subject);
                 return Err(Failure::maybe_accepted(status, why + "; a plain subscriber has got the event, or a slow stream of another domain"));
             }
@@ -126,7 +126,13 @@ impl Nats {
             Reply::TooLarge { stream } => {
                 let whose = format!("the `max_msg_size` of the stream {stream}");
                 Err(
-                    match max_msg_size(client, &stream, ASK.min(left(message.deadline) / 2)).await {
+                    match max_msg_size(
+                        client,
+                        &stream,
+                        STREAM_INFO_TIMEOUT.min(left(message.deadline) / 2),
+                    )
+                    .await
+                    {
                         Some(limit) => Failure::too_large(size, limit, &whose),
                         None => Failure::above(&format!(
                             "it has {size} bytes, which is more than {whose}"
@@ -198,7 +204,7 @@ async fn lacks_stream(client: &Client, subject: &str, after: Duration) -> Option
     tokio::time::sleep(after).await;
     let request = Request::new()
         .payload(serde_json::json!({ "subject": subject }).to_string().into())
-        .timeout(Some(ASK));
+        .timeout(Some(STREAM_INFO_TIMEOUT));
     let reply = client
         .send_request("$JS.API.STREAM.NAMES", request)
         .await
@@ -224,12 +230,12 @@ async fn max_msg_size(client: &Client, stream: &str, within: Duration) -> Option
 /// NATS server, so a webhook's sender must not set them. Such a header is included only if the forward's `headers`
 /// setting lists it. In that case the configured value has already replaced any received value.
 fn is_published(name: &str, configured: &[StaticHeader]) -> bool {
-    !is_the_servers(name)
+    !is_server_header(name)
         || !name.eq_ignore_ascii_case(MESSAGE_ID)
             && configured.iter().any(|header| header.name == name)
 }
 
-fn is_the_servers(name: &str) -> bool {
+fn is_server_header(name: &str) -> bool {
     name.get(..5)
         .is_some_and(|start| start.eq_ignore_ascii_case("nats-"))
 }
@@ -237,7 +243,7 @@ fn is_the_servers(name: &str) -> bool {
 /// A header's name as the server knows it. It ignores its own headers in any other case:
 /// <https://github.com/nats-io/nats-server/blob/main/server/stream.go>.
 fn spelled(name: &str) -> Cow<'_, str> {
-    if !is_the_servers(name) {
+    if !is_server_header(name) {
         return name.into();
     }
     let word = |word: &str| {
@@ -258,9 +264,9 @@ fn spelled(name: &str) -> Cow<'_, str> {
 /// such as to purge a stream, so only the settings may choose one.
 fn check_subject(subject: &str, template: &str) -> Result<(), String> {
     let shown = subject.escape_debug();
-    if subject.len() > LONGEST_SUBJECT {
+    if subject.len() > MAX_SUBJECT_BYTES {
         Err(format!(
-            "the subject has {} bytes, and at most {LONGEST_SUBJECT} can be sent",
+            "the subject has {} bytes, and at most {MAX_SUBJECT_BYTES} can be sent",
             subject.len()
         ))
     } else if !kinds::nats::is_subject(subject) {

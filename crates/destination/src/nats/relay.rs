@@ -11,23 +11,26 @@ use tokio::net::TcpListener;
 use tokio::time::timeout;
 
 /// How long the port waits for the client, and afterwards for its one reconnect, which no other program must get.
-const PATIENCE: Duration = Duration::from_secs(5);
+const ACCEPT_TIMEOUT: Duration = Duration::from_secs(5);
 const BUFFER: usize = 64 * 1024;
 
 /// Returns an address whose first client is joined to `server`.
-pub(super) async fn to(server: Box<dyn Stream>) -> io::Result<SocketAddr> {
+pub(super) async fn start(server: Box<dyn Stream>) -> io::Result<SocketAddr> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
     let address = listener.local_addr()?;
     tokio::spawn(async move {
         // The client learns of an error when its connection closes.
         let _ = carry(&listener, server).await;
-        let _ = timeout(PATIENCE, async { while listener.accept().await.is_ok() {} }).await;
+        let _ = timeout(ACCEPT_TIMEOUT, async {
+            while listener.accept().await.is_ok() {}
+        })
+        .await;
     });
     Ok(address)
 }
 
 async fn carry(listener: &TcpListener, server: Box<dyn Stream>) -> io::Result<u64> {
-    let (mut client, _) = timeout(PATIENCE, listener.accept()).await??;
+    let (mut client, _) = timeout(ACCEPT_TIMEOUT, listener.accept()).await??;
     client.set_nodelay(true)?;
     let (from_client, mut to_client) = client.split();
     let (from_server, mut to_server) = split(server);

@@ -11,11 +11,11 @@ use reqwest::Url;
 use tokio::time::Instant;
 
 use super::connection::{Confirmation, Connection};
-use super::handshake::{Socket, Wishes};
+use super::handshake::{ConnectOptions, Socket};
 use super::properties;
 use super::wire::{Publication, Reason, Short};
-use crate::failover::Rotation;
-use crate::shared_connection::Kept;
+use crate::failover::Failover;
+use crate::shared_connection::ConnectionCache;
 use crate::{Accepted, Destination, Message};
 
 const ACCESS_REFUSED: u16 = 403;
@@ -25,8 +25,8 @@ const PRECONDITION_FAILED: u16 = 406;
 struct RabbitMq {
     forward: Arc<ForwardSettings>,
     dialer: Arc<Dialer>,
-    brokers: Rotation,
-    connection: Kept<Connection>,
+    brokers: Failover,
+    connection: ConnectionCache<Connection>,
 }
 
 pub(crate) fn open(
@@ -34,10 +34,10 @@ pub(crate) fn open(
     dialer: &Arc<Dialer>,
 ) -> Result<Box<dyn Destination>, BoxError> {
     Ok(Box::new(RabbitMq {
-        connection: Kept::new(forward, dialer),
+        connection: ConnectionCache::new(forward, dialer),
         forward: Arc::clone(forward),
         dialer: Arc::clone(dialer),
-        brokers: Rotation::default(),
+        brokers: Failover::default(),
     }))
 }
 
@@ -72,7 +72,7 @@ impl RabbitMq {
             .connect(host, port, broker.scheme() == "amqps", &forward.connection)
             .await?;
         let vhost = forward.servers().iter().find_map(settings::vhost);
-        let wishes = Wishes {
+        let options = ConnectOptions {
             name: format!("hookgate {}", forward.name.as_str()),
             login: forward.login(),
             has_certificate: forward
@@ -84,7 +84,7 @@ impl RabbitMq {
             heartbeat: settings::heartbeat(broker).unwrap_or_default(),
         };
         let mut socket = Socket::new(dialed.stream);
-        let tuning = socket.shake_hands(&wishes).await?;
+        let tuning = socket.shake_hands(&options).await?;
         Ok(Connection::over(socket, tuning, dialed.reset))
     }
 
@@ -122,7 +122,7 @@ impl RabbitMq {
         Ok(Publication::new(
             exchange,
             key,
-            properties::of(message, &self.forward.headers),
+            properties::from_message(message, &self.forward.headers),
             message.body.clone(),
         ))
     }

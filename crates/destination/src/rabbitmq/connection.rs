@@ -21,13 +21,13 @@ use super::wire::{self, Incoming, Outgoing, Publication, Reason, Tuning};
 use crate::shared_connection::Shared;
 
 /// How long the broker may take to close its end.
-const FAREWELL: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A heartbeat is due twice in the agreed time, and a peer that is silent for twice that time is lost:
 /// <https://www.rabbitmq.com/docs/heartbeats>.
-const SILENT_BEATS: u8 = 4;
+const MAX_MISSED_HEARTBEATS: u8 = 4;
 
-const READ: usize = 4096;
+const READ_BUFFER_BYTES: usize = 4096;
 
 /// What became of a message.
 #[derive(Debug, PartialEq, Eq)]
@@ -71,8 +71,8 @@ impl Shared for Connection {
 impl Connection {
     pub(super) fn over(socket: Socket, tuning: Tuning, reset: Reset) -> Self {
         let (requests, inbox) = mpsc::unbounded_channel();
-        let (tell_blocked, blocked) = watch::channel(None);
-        tokio::spawn(run(socket, tuning, inbox, tell_blocked, reset.clone()));
+        let (blocked_sender, blocked) = watch::channel(None);
+        tokio::spawn(run(socket, tuning, inbox, blocked_sender, reset.clone()));
         Self {
             requests,
             blocked,
@@ -117,7 +117,7 @@ async fn run(
             break why;
         }
         channels.assign();
-        input.reserve(READ);
+        input.reserve(READ_BUFFER_BYTES);
         let has_output = !is_flushed || !channels.output.0.is_empty();
         tokio::select! {
             read = reader.read_buf(&mut input) => match read {
@@ -141,7 +141,7 @@ async fn run(
             }
             _ = beats.tick(), if tuning.heartbeat > 0 => {
                 silent_beats += 1;
-                if silent_beats > SILENT_BEATS {
+                if silent_beats > MAX_MISSED_HEARTBEATS {
                     break "the broker's heartbeats have stopped".to_owned();
                 }
                 if !has_output {
@@ -165,7 +165,7 @@ async fn run(
         reader.read_buf(&mut input).await
     };
     // The socket closes in any case. This only spares the broker's log a warning.
-    let _ = tokio::time::timeout(FAREWELL, farewell).await;
+    let _ = tokio::time::timeout(CLOSE_TIMEOUT, farewell).await;
 }
 
 /// Makes some progress, and loses nothing if it is cancelled. Returns whether all has been sent.

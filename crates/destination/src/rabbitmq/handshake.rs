@@ -8,10 +8,10 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use super::wire::{self, Incoming, NotAmqp, Outgoing, Reason, Short, Tuning};
 
 /// The smallest `frame_max` that AMQP allows.
-const SMALLEST_FRAME: usize = 4096;
+const MIN_FRAME_BYTES: usize = 4096;
 
 /// What a client asks of the broker.
-pub(super) struct Wishes<'a> {
+pub(super) struct ConnectOptions<'a> {
     /// The connection's name in the broker's lists.
     pub(super) name: String,
     pub(super) login: Option<Login>,
@@ -37,33 +37,36 @@ impl Socket {
         }
     }
 
-    pub(super) async fn shake_hands(&mut self, wishes: &Wishes<'_>) -> Result<Tuning, BoxError> {
+    pub(super) async fn shake_hands(
+        &mut self,
+        options: &ConnectOptions<'_>,
+    ) -> Result<Tuning, BoxError> {
         let Incoming::Start(offered) = self.answer().await? else {
             return Err(NotAmqp.into());
         };
-        let (mechanism, response) = credentials(wishes, &offered)?;
+        let (mechanism, response) = credentials(options, &offered)?;
         self.output.method(
             0,
             &wire::start_ok(
-                &wishes.name,
+                &options.name,
                 Short::new(mechanism).unwrap_or_default(),
                 &response,
             ),
         );
         let tuning = match self.answer().await? {
-            Incoming::Tune(proposed) => agreed(proposed, wishes.heartbeat),
+            Incoming::Tune(proposed) => agreed(proposed, options.heartbeat),
             // The broker's text is left out, because it may quote a token.
-            Incoming::Close(_) => return Err(refused_login(wishes, mechanism).into()),
+            Incoming::Close(_) => return Err(refused_login(options, mechanism).into()),
             _ => return Err(NotAmqp.into()),
         };
         self.output.method(0, &wire::tune_ok(tuning));
         self.output.method(
             0,
-            &wire::open(Short::new(wishes.vhost).ok_or("the virtual host's name is too long")?),
+            &wire::open(Short::new(options.vhost).ok_or("the virtual host's name is too long")?),
         );
         match self.answer().await? {
             Incoming::Opened => Ok(tuning),
-            Incoming::Close(reason) => Err(refused_vhost(wishes.vhost, &reason).into()),
+            Incoming::Close(reason) => Err(refused_vhost(options.vhost, &reason).into()),
             _ => Err(NotAmqp.into()),
         }
     }
@@ -95,10 +98,13 @@ impl Socket {
 }
 
 /// The SASL mechanism and its response: <https://www.rabbitmq.com/docs/access-control#mechanisms>.
-fn credentials(wishes: &Wishes<'_>, offered: &str) -> Result<(&'static str, String), String> {
+fn credentials(
+    options: &ConnectOptions<'_>,
+    offered: &str,
+) -> Result<(&'static str, String), String> {
     let is_offered = |mechanism| offered.split(' ').any(|offered| offered == mechanism);
-    let response = match &wishes.login {
-        None if wishes.has_certificate && is_offered("EXTERNAL") => {
+    let response = match &options.login {
+        None if options.has_certificate && is_offered("EXTERNAL") => {
             return Ok(("EXTERNAL", String::new()));
         }
         None => "\0guest\0guest".to_owned(),
@@ -116,8 +122,8 @@ fn credentials(wishes: &Wishes<'_>, offered: &str) -> Result<(&'static str, Stri
     Ok(("PLAIN", response))
 }
 
-fn refused_login(wishes: &Wishes<'_>, mechanism: &str) -> &'static str {
-    match wishes.login {
+fn refused_login(options: &ConnectOptions<'_>, mechanism: &str) -> &'static str {
+    match options.login {
         Some(_) => {
             "the broker refused the login: correct the user and password in `auth` or `to`, or create the user with \
              `rabbitmqctl add_user`"
@@ -155,13 +161,13 @@ fn agreed(proposed: Tuning, heartbeat: u16) -> Tuning {
         }
     };
     let frame = if proposed.frame == 0 {
-        wire::LARGEST_FRAME
+        wire::MAX_FRAME_BYTES
     } else {
         proposed.frame
     };
     Tuning {
         channels: lower(proposed.channels, u16::MAX),
-        frame: frame.clamp(SMALLEST_FRAME, wire::LARGEST_FRAME),
+        frame: frame.clamp(MIN_FRAME_BYTES, wire::MAX_FRAME_BYTES),
         heartbeat: lower(proposed.heartbeat, heartbeat),
     }
 }

@@ -8,7 +8,7 @@ use crate::message::joined;
 
 /// The beginnings of the headers by which RabbitMQ and its plugins route, delay, drop or count messages, or which
 /// consumers trust because the broker writes them.
-const OF_THE_BROKER: &[&str] = &[
+const BROKER_HEADER_PREFIXES: &[&str] = &[
     "x-acquired-count",
     "x-amqp-",
     "x-basic-",
@@ -34,7 +34,10 @@ const OF_THE_BROKER: &[&str] = &[
 
 /// A property that is longer than AMQP allows is left out, and so is a header with such a name. Values of headers may
 /// be longer, so the event's type and content type can always be found there.
-pub(super) fn of<'a>(message: &'a Message<'_>, configured: &[StaticHeader]) -> Properties<'a> {
+pub(super) fn from_message<'a>(
+    message: &'a Message<'_>,
+    configured: &[StaticHeader],
+) -> Properties<'a> {
     let is_senders = |name: &str| {
         let received = message.delivery.headers().get_all(name);
         message
@@ -46,9 +49,14 @@ pub(super) fn of<'a>(message: &'a Message<'_>, configured: &[StaticHeader]) -> P
     };
     // The broker and its plugins know their own headers only in lower case.
     let both = message.attributes().zip(message.spelled_attributes());
-    let mut headers =
-        joined(both.map(|(plain, spelled)| if steers(plain.0) { plain } else { spelled }));
-    headers.retain(|name, _| !(steers(name) && is_senders(name)));
+    let mut headers = joined(both.map(|(plain, spelled)| {
+        if is_broker_header(plain.0) {
+            plain
+        } else {
+            spelled
+        }
+    }));
+    headers.retain(|name, _| !(is_broker_header(name) && is_senders(name)));
     let entries = headers
         .iter()
         .filter_map(|(name, value)| Some((Short::new(name)?, value)));
@@ -67,7 +75,9 @@ pub(super) fn of<'a>(message: &'a Message<'_>, configured: &[StaticHeader]) -> P
 
 /// Whether a webhook's sender must not set this header. `CC` and `BCC` add routing keys:
 /// <https://www.rabbitmq.com/docs/sender-selected>.
-fn steers(name: &str) -> bool {
+fn is_broker_header(name: &str) -> bool {
     matches!(name, "cc" | "bcc" | "timestamp_in_ms")
-        || OF_THE_BROKER.iter().any(|start| name.starts_with(start))
+        || BROKER_HEADER_PREFIXES
+            .iter()
+            .any(|start| name.starts_with(start))
 }

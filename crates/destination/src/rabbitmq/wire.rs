@@ -8,7 +8,7 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut, TryGetError};
 pub(super) const GREETING: &[u8] = b"AMQP\0\0\x09\x01";
 
 /// The largest frame that hookgate agrees to, which is RabbitMQ's default.
-pub(super) const LARGEST_FRAME: usize = 128 * 1024;
+pub(super) const MAX_FRAME_BYTES: usize = 128 * 1024;
 
 /// The bytes of a frame besides its payload: type, channel and length before it, and [`END`] after it.
 pub(super) const FRAMING: usize = 8;
@@ -84,13 +84,13 @@ pub(super) struct Tuning {
 /// Logs in. RabbitMQ reports alarms, and says that a login is wrong, only to clients that ask for it here:
 /// <https://www.rabbitmq.com/docs/connection-blocked>, <https://www.rabbitmq.com/docs/auth-notification>.
 pub(super) fn start_ok(name: &str, mechanism: Short<'_>, response: &str) -> Fields {
-    let wishes = [
+    let options = [
         "connection.blocked",
         "authentication_failure_close",
         "publisher_confirms",
         "basic.nack",
     ];
-    let capabilities = wishes.iter().fold(Fields::default(), |table, wish| {
+    let capabilities = options.iter().fold(Fields::default(), |table, wish| {
         table.short(Short(wish)).raw(b"t\x01")
     });
     let client = Fields::default()
@@ -300,7 +300,7 @@ pub(super) fn take(input: &mut BytesMut) -> Result<Option<(u16, Incoming)>, NotA
     let kind = rest.get_u8();
     let channel = rest.get_u16();
     let length = rest.get_u32() as usize;
-    if ![METHOD, HEADER, BODY, HEARTBEAT].contains(&kind) || length > LARGEST_FRAME {
+    if ![METHOD, HEADER, BODY, HEARTBEAT].contains(&kind) || length > MAX_FRAME_BYTES {
         return Err(NotAmqp);
     }
     let frame = match rest.get(..=length).and_then(<[u8]>::split_last) {

@@ -10,12 +10,12 @@ use hookgate_net::{BoxError, Dialer, Failure, left};
 use redis::{Cmd, Value};
 use tokio::time::Instant;
 
-use super::cluster::Homes;
+use super::cluster::StreamNodes;
 use super::entry::StreamEntry;
-use super::link::{Complaint, Link, TOO_LONG, refuses_size};
-use crate::failover::Rotation;
+use super::link::{ErrorReply, Link, TOO_LONG, refuses_size};
+use crate::failover::Failover;
 use crate::kinds::REDIS;
-use crate::shared_connection::Kept;
+use crate::shared_connection::ConnectionCache;
 use crate::{Accepted, Destination, Message};
 
 /// The limit on one argument of a command, such as the body.
@@ -28,14 +28,14 @@ const QUERY_LIMIT: &str = "client-query-buffer-limit";
 const ALWAYS_FITS: usize = 900 * 1024;
 
 /// The outer error ends the attempt.
-type Added = Result<Result<(), Complaint>, Failure>;
+type Added = Result<Result<(), ErrorReply>, Failure>;
 
 struct Redis {
     forward: Arc<ForwardSettings>,
     dialer: Arc<Dialer>,
-    servers: Rotation,
-    link: Kept<Link>,
-    homes: Homes,
+    servers: Failover,
+    link: ConnectionCache<Link>,
+    stream_nodes: StreamNodes,
     has_warned: AtomicBool,
 }
 
@@ -44,11 +44,11 @@ pub(crate) fn open(
     dialer: &Arc<Dialer>,
 ) -> Result<Box<dyn Destination>, BoxError> {
     Ok(Box::new(Redis {
-        link: Kept::new(forward, dialer),
-        homes: Homes::default(),
+        link: ConnectionCache::new(forward, dialer),
+        stream_nodes: StreamNodes::default(),
         forward: Arc::clone(forward),
         dialer: Arc::clone(dialer),
-        servers: Rotation::default(),
+        servers: Failover::default(),
         has_warned: AtomicBool::new(false),
     }))
 }
@@ -65,10 +65,10 @@ impl Destination for Redis {
         }
         let entry = &StreamEntry::new(&message, stream, forward.stream_max_length);
         let deadline = message.deadline;
-        let add = |link: Arc<Link>| async move { self.add_or_leave(&link, entry, deadline).await };
+        let add = |link: Arc<Link>| async move { self.add_or_retire(&link, entry, deadline).await };
         // Each server may redirect, and a name may lead to the new primary by now.
         let mut other_tries = 2 * forward.servers().len() + 1;
-        let mut node = self.homes.of(&entry.stream);
+        let mut node = self.stream_nodes.get(&entry.stream);
         let mut unreachable = None;
         loop {
             let added = match &node {
@@ -78,9 +78,9 @@ impl Destination for Redis {
                         .await
                 }
                 None => {
-                    let connect = self
-                        .servers
-                        .connect(forward, |server| Link::to(server, forward, &self.dialer));
+                    let connect = self.servers.connect(forward, |server| {
+                        Link::connect(server, forward, &self.dialer)
+                    });
                     self.link.using(deadline, connect, add).await
                 }
             };
@@ -94,27 +94,31 @@ impl Destination for Redis {
             };
             node.iter()
                 .filter(|_| is_doubted)
-                .for_each(|node| self.homes.forget(node));
+                .for_each(|node| self.stream_nodes.forget(node));
             node = match added {
                 Ok(Ok(())) => return Ok(Accepted::PLAIN),
-                Ok(Err(Complaint {
+                Ok(Err(ErrorReply {
                     moved_to: Some(server),
                     ..
-                })) if may_go_on => Some(self.homes.learn(&entry.stream, server, &self.dialer)),
-                Ok(Err(complaint)) if is_wrong_server(&complaint) && may_go_on => None,
-                Ok(Err(complaint)) => {
-                    let unreachable = unreachable.filter(|_| is_wrong_server(&complaint));
-                    return Err(unreachable.unwrap_or_else(|| self.judge(complaint, entry)));
+                })) if may_go_on => {
+                    Some(self.stream_nodes.learn(&entry.stream, server, &self.dialer))
+                }
+                Ok(Err(error_reply)) if is_wrong_server(&error_reply) && may_go_on => None,
+                Ok(Err(error_reply)) => {
+                    let unreachable = unreachable.filter(|_| is_wrong_server(&error_reply));
+                    return Err(unreachable.unwrap_or_else(|| self.judge(error_reply, entry)));
                 }
                 // The node has a successor, or is in `to` under another address than it knows itself.
                 Err(failure @ Failure::Unreachable(_)) if may_go_on && node.is_some() => {
-                    self.link.current().inspect(|link| self.leave(link));
+                    self.link.current().inspect(|link| self.retire(link));
                     unreachable = Some(failure);
                     None
                 }
-                Err(failure @ Failure::Unreachable(_)) if may_go_on => {
-                    Some(self.homes.any(&entry.stream, &self.dialer).ok_or(failure)?)
-                }
+                Err(failure @ Failure::Unreachable(_)) if may_go_on => Some(
+                    self.stream_nodes
+                        .any(&entry.stream, &self.dialer)
+                        .ok_or(failure)?,
+                ),
                 Err(failure) => return Err(failure),
             };
         }
@@ -122,30 +126,34 @@ impl Destination for Redis {
 }
 
 /// Whether the server says that another one takes this entry.
-fn is_wrong_server(complaint: &Complaint) -> bool {
+fn is_wrong_server(error_reply: &ErrorReply) -> bool {
     matches!(
-        complaint.code.as_str(),
+        error_reply.code.as_str(),
         "READONLY" | "MASTERDOWN" | "MOVED" | "REDIRECT" | "CLUSTERDOWN" | "LOADING"
     )
 }
 
 impl Redis {
-    async fn add_or_leave(&self, link: &Link, entry: &StreamEntry<'_>, deadline: Instant) -> Added {
+    async fn add_or_retire(
+        &self,
+        link: &Link,
+        entry: &StreamEntry<'_>,
+        deadline: Instant,
+    ) -> Added {
         let added = match entry.size() > ALWAYS_FITS {
             true => self.add_large(link, entry, deadline).await?,
             false => self.add_replicated(link, entry, deadline).await?,
         };
-        if added
-            .as_ref()
-            .is_err_and(|complaint| is_wrong_server(complaint) && complaint.moved_to.is_none())
-        {
-            self.leave(link);
+        if added.as_ref().is_err_and(|error_reply| {
+            is_wrong_server(error_reply) && error_reply.moved_to.is_none()
+        }) {
+            self.retire(link);
         }
         Ok(added)
     }
 
-    fn leave(&self, link: &Link) {
-        if link.leave() {
+    fn retire(&self, link: &Link) {
+        if link.retire() {
             self.servers.move_on();
         }
     }
@@ -171,12 +179,12 @@ impl Redis {
             Ok(Ok(true)) => Ok(added),
             Ok(Ok(false)) => {
                 // Its replicas may have chosen another primary.
-                self.leave(link);
+                self.retire(link);
                 Err(unreplicated(&format!(
                     "fewer than {replicas} confirmed it in time: bring them back, or lower that"
                 )))
             }
-            Ok(Err(Complaint { text, .. })) => Err(unreplicated(&format!(
+            Ok(Err(ErrorReply { text, .. })) => Err(unreplicated(&format!(
                 "the user must be able to run WAIT ({text})"
             ))),
             Err(error) => Err(Failure::Unanswered(format!(
@@ -196,7 +204,7 @@ impl Redis {
                 ));
             }
         }
-        let link = Link::to(&shared.server, &self.forward, &shared.dialer)
+        let link = Link::connect(&shared.server, &self.forward, &shared.dialer)
             .await
             .map_err(|error| {
                 Failure::Unreachable(format!(
@@ -209,7 +217,7 @@ impl Redis {
         let is_too_large = match &added {
             Ok(added) => added
                 .as_ref()
-                .is_err_and(|complaint| complaint.text.contains(TOO_LONG)),
+                .is_err_and(|error_reply| error_reply.text.contains(TOO_LONG)),
             Err(Failure::Refused(_)) => false,
             Err(_) => refuses_size(size, &link.server, &self.forward, &link.dialer).await,
         };
@@ -225,10 +233,10 @@ impl Redis {
     /// unless the forward relies on the script.
     async fn add(&self, link: &Link, entry: &StreamEntry<'_>) -> Added {
         if link.lacks_script.load(Ordering::Relaxed) {
-            return Ok(ask(link, &entry.add()).await?.map(drop));
+            return Ok(call(link, &entry.add()).await?.map(drop));
         }
         let repeats = &self.forward.repeats;
-        match ask(
+        match call(
             link,
             &entry.add_once(repeats.key_ttl.unwrap_or(REDIS.key_ttl)),
         )
@@ -236,22 +244,22 @@ impl Redis {
         {
             Ok(Value::Int(0)) => self.warn_of_repeats("the user may not run SET"),
             Ok(Value::Int(2)) if self.min_replicas().is_some() => {
-                self.leave(link);
+                self.retire(link);
                 return Err(unreplicated(
                     "it takes no write now, as if it were a replica, so the retry asks the next server",
                 ));
             }
             Ok(_) => {}
-            Err(complaint) if is_against_script(&complaint) && !repeats.idempotent => {
-                if let Err(complaint) = ask(link, &entry.add()).await? {
-                    return Ok(Err(complaint));
+            Err(error_reply) if rejects_scripts(&error_reply) && !repeats.idempotent => {
+                if let Err(error_reply) = call(link, &entry.add()).await? {
+                    return Ok(Err(error_reply));
                 }
                 // The slots differ only for a stream with stray braces in its name.
                 link.lacks_script
-                    .fetch_or(complaint.code != "CROSSSLOT", Ordering::Relaxed);
-                self.warn_of_repeats(&complaint.text);
+                    .fetch_or(error_reply.code != "CROSSSLOT", Ordering::Relaxed);
+                self.warn_of_repeats(&error_reply.text);
             }
-            Err(complaint) => return Ok(Err(complaint)),
+            Err(error_reply) => return Ok(Err(error_reply)),
         }
         Ok(Ok(()))
     }
@@ -267,15 +275,15 @@ impl Redis {
         }
     }
 
-    fn judge(&self, complaint: Complaint, entry: &StreamEntry<'_>) -> Failure {
-        let Complaint { code, text, .. } = &complaint;
+    fn judge(&self, error_reply: ErrorReply, entry: &StreamEntry<'_>) -> Failure {
+        let ErrorReply { code, text, .. } = &error_reply;
         let (status, remedy) = match code.as_str() {
             "WRONGTYPE" => (
                 409,
                 "the key holds something else than a stream: delete it, or choose another `stream`",
             ),
             "NOAUTH" => (401, "set `auth`"),
-            _ if is_against_script(&complaint) && self.forward.repeats.idempotent => (
+            _ if rejects_scripts(&error_reply) && self.forward.repeats.idempotent => (
                 403,
                 "with `idempotent`, the user needs EVAL, GET, SET and XADD, on the stream and on hookgate:*",
             ),
@@ -313,16 +321,16 @@ fn unreplicated(why: &str) -> Failure {
 
 /// Whether the server may take the same entry without the script: scripts are forbidden or unknown, or the marker is.
 /// Inside a script, a missing right is an `ERR`.
-fn is_against_script(Complaint { code, text, .. }: &Complaint) -> bool {
+fn rejects_scripts(ErrorReply { code, text, .. }: &ErrorReply) -> bool {
     matches!(code.as_str(), "NOPERM" | "CROSSSLOT")
         || code == "ERR" && !text.contains("Protocol error")
 }
 
-async fn ask(link: &Link, command: &Cmd) -> Result<Result<Value, Complaint>, Failure> {
+async fn call(link: &Link, command: &Cmd) -> Result<Result<Value, ErrorReply>, Failure> {
     let unanswered =
         |why: String| Failure::Unanswered(format!("the server did not confirm the entry: {why}"));
     match link
-        .ask(command)
+        .call(command)
         .await
         .map_err(|error| unanswered(error.to_string()))?
     {

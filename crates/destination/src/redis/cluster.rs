@@ -11,15 +11,15 @@ use hookgate_net::{BoxError, Dialer};
 use reqwest::Url;
 
 use super::link::Link;
-use crate::shared_connection::Kept;
+use crate::shared_connection::ConnectionCache;
 
 /// A script can name any number of streams. One that is forgotten costs a redirection.
-const MOST_STREAMS: usize = 16_384;
-const MOST_NODES: usize = 16;
+const MAX_CACHED_STREAMS: usize = 16_384;
+const MAX_NODES: usize = 16;
 
 pub(super) struct Node {
     server: Url,
-    pub(super) link: Kept<Link>,
+    pub(super) link: ConnectionCache<Link>,
 }
 
 impl Node {
@@ -32,8 +32,8 @@ impl Node {
         let may_be_misnamed = self.server.scheme() == "rediss"
             && dialer.server_name.is_none()
             && self.server.host_str().is_some_and(is_address);
-        match Link::to(&self.server, forward, dialer).await {
-            Err(error) if may_be_misnamed => Link::to(
+        match Link::connect(&self.server, forward, dialer).await {
+            Err(error) if may_be_misnamed => Link::connect(
                 &self.server,
                 forward,
                 &dialer.expecting(forward.to.host_str()),
@@ -47,14 +47,14 @@ impl Node {
 
 /// The node of each stream that the server in `to` does not have.
 #[derive(Default)]
-pub(super) struct Homes {
+pub(super) struct StreamNodes {
     streams: Mutex<HashMap<String, Arc<Node>>>,
     /// The nodes that were named last, in case those in `to` are gone.
     seen: Mutex<VecDeque<Url>>,
 }
 
-impl Homes {
-    pub(super) fn of(&self, stream: &str) -> Option<Arc<Node>> {
+impl StreamNodes {
+    pub(super) fn get(&self, stream: &str) -> Option<Arc<Node>> {
         locked(&self.streams).get(stream).cloned()
     }
 
@@ -68,25 +68,29 @@ impl Homes {
         let mut seen = locked(&self.seen);
         seen.retain(|known| *known != server);
         seen.push_back(server.clone());
-        if seen.len() > MOST_NODES {
+        if seen.len() > MAX_NODES {
             seen.pop_front();
         }
-        let mut homes = locked(&self.streams);
-        let node = homes
+        let mut stream_nodes = locked(&self.streams);
+        let node = stream_nodes
             .values()
             .find(|node| node.server == server)
             .cloned()
             .unwrap_or_else(|| {
                 let shown = format!("{server}, the cluster's node for this stream");
                 Arc::new(Node {
-                    link: Kept::to(std::slice::from_ref(&server), shown, dialer),
+                    link: ConnectionCache::for_servers(
+                        std::slice::from_ref(&server),
+                        shown,
+                        dialer,
+                    ),
                     server,
                 })
             });
-        if homes.len() >= MOST_STREAMS {
-            homes.clear();
+        if stream_nodes.len() >= MAX_CACHED_STREAMS {
+            stream_nodes.clear();
         }
-        homes.insert(stream.to_owned(), Arc::clone(&node));
+        stream_nodes.insert(stream.to_owned(), Arc::clone(&node));
         node
     }
 
@@ -96,8 +100,8 @@ impl Homes {
 }
 
 /// The server in "MOVED 3999 10.0.0.2:6381". An empty host is that of the server which answered.
-pub(super) fn moved_to(complaint: &str, from: &Url) -> Option<Url> {
-    let (host, port) = complaint
+pub(super) fn moved_to(error_reply: &str, from: &Url) -> Option<Url> {
+    let (host, port) = error_reply
         .strip_prefix("MOVED ")?
         .split_once(' ')?
         .1

@@ -23,7 +23,7 @@ const WAIT_MILLIS: u32 = 100;
 pub(super) const TOO_LONG: &str = "invalid bulk length";
 
 /// The server's answer that a command failed.
-pub(super) struct Complaint {
+pub(super) struct ErrorReply {
     /// The first word, such as `WRONGTYPE`.
     pub(super) code: String,
     /// All of it.
@@ -57,7 +57,7 @@ impl Shared for Link {
 }
 
 impl Link {
-    pub(super) async fn to(
+    pub(super) async fn connect(
         server: &Url,
         forward: &ForwardSettings,
         dialer: &Dialer,
@@ -86,7 +86,7 @@ impl Link {
             .find_map(settings::database)
             .filter(|number| *number != 0)
         {
-            link.ask(cmd("SELECT").arg(number)).await?.map_err(|Complaint { text, .. }| {
+            link.call(cmd("SELECT").arg(number)).await?.map_err(|ErrorReply { text, .. }| {
                 format!("the server does not select database {number} ({text}): correct the path of `to`")
             })?;
         }
@@ -94,12 +94,12 @@ impl Link {
     }
 
     async fn log_in(&self, login: Option<Login>) -> Result<(), BoxError> {
-        let answer = self.ask(&greeting(login.as_ref())).await.map_err(|error| {
+        let answer = self.call(&greeting(login.as_ref())).await.map_err(|error| {
             // What another kind of server answers may quote the password.
             let what = if error.is_io_error() { error.to_string() } else { "it is not Redis' protocol".to_owned() };
             format!("no usable answer ({what}): check the port, and whether it needs redis:// or rediss://")
         })?;
-        let Err(Complaint { code, text, .. }) = answer else {
+        let Err(ErrorReply { code, text, .. }) = answer else {
             return Ok(());
         };
         Err(match code.as_str() {
@@ -117,7 +117,10 @@ impl Link {
     }
 
     /// The outer error says that no answer came.
-    pub(super) async fn ask(&self, command: &Cmd) -> Result<Result<Value, Complaint>, RedisError> {
+    pub(super) async fn call(
+        &self,
+        command: &Cmd,
+    ) -> Result<Result<Value, ErrorReply>, RedisError> {
         let error = match self.commands.clone().send_packed_command(command).await? {
             Value::ServerError(error) => error,
             value => return Ok(Ok(value)),
@@ -134,7 +137,7 @@ impl Link {
             .filter(|c| !c.is_control())
             .take(300)
             .collect();
-        Ok(Err(Complaint {
+        Ok(Err(ErrorReply {
             code: error.code().to_owned(),
             moved_to: moved_to(&text, &self.server),
             text,
@@ -144,7 +147,7 @@ impl Link {
     /// A number from the server's configuration. `None` if it is withheld, as hosted servers do.
     pub(super) async fn limit(&self, name: &str) -> Option<usize> {
         let answer = self
-            .ask(cmd("CONFIG").arg("GET").arg(name))
+            .call(cmd("CONFIG").arg("GET").arg(name))
             .await
             .ok()?
             .ok()?;
@@ -159,22 +162,25 @@ impl Link {
         &self,
         replicas: u32,
         until: Instant,
-    ) -> Result<Result<bool, Complaint>, RedisError> {
+    ) -> Result<Result<bool, ErrorReply>, RedisError> {
         let written = Instant::now();
         let mut replicated = self.replicated.lock().await;
         while *replicated <= written && Instant::now() < until {
             let asked = Instant::now();
-            match self.ask(cmd("WAIT").arg(replicas).arg(WAIT_MILLIS)).await? {
+            match self
+                .call(cmd("WAIT").arg(replicas).arg(WAIT_MILLIS))
+                .await?
+            {
                 Ok(Value::Int(count)) if count >= replicas.into() => *replicated = asked,
                 Ok(_) => {}
-                Err(complaint) => return Ok(Err(complaint)),
+                Err(error_reply) => return Ok(Err(error_reply)),
             }
         }
         Ok(Ok(*replicated > written))
     }
 
     /// Keeps further attempts from using this link. Returns whether this is the first call.
-    pub(super) fn leave(&self) -> bool {
+    pub(super) fn retire(&self) -> bool {
         !self.is_left.swap(true, Ordering::Relaxed)
     }
 }

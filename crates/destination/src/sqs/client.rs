@@ -46,7 +46,7 @@ pub(crate) fn open(
             &WORDING,
             dialer,
         )?,
-        credentials: Credentials::of(forward, dialer)?,
+        credentials: Credentials::new(forward, dialer)?,
         queue_url: queue.into(),
     }))
 }
@@ -91,7 +91,7 @@ impl Destination for Sqs {
             return Ok(Accepted::PLAIN);
         }
         let error = response::Error::read(status, &answered);
-        let said = error.said();
+        let said = error.description();
         let why = format!(
             "SQS answered {status}: {}",
             quoted(said.as_bytes(), &secrets())

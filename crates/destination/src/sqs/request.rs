@@ -15,10 +15,10 @@ use sha2::{Digest, Sha256};
 use crate::Message;
 
 /// The most bytes of a message, with its attributes. A queue may allow fewer.
-const LARGEST: usize = 1024 * 1024;
-const MOST_ATTRIBUTES: usize = 10;
-const LONGEST_NAME: usize = 256;
-const LONGEST_ID: usize = 128;
+const MAX_MESSAGE_BYTES: usize = 1024 * 1024;
+const MAX_ATTRIBUTES: usize = 10;
+const MAX_NAME_LENGTH: usize = 256;
+const MAX_ID_LENGTH: usize = 128;
 const TYPE: &str = "String";
 
 /// The attribute with the downstream key.
@@ -26,7 +26,7 @@ const ID: &str = "webhook-id";
 /// The attribute that says how the body is encoded, if it is.
 const ENCODING: &str = "hookgate-body-encoding";
 /// The attribute with a JSON object of the headers that did not become attributes.
-const REST: &str = "hookgate-headers";
+const OVERFLOW_ATTRIBUTE: &str = "hookgate-headers";
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -63,7 +63,7 @@ impl<'a> SendMessage<'a> {
             .chain(encoding.map(|encoding| (ENCODING, encoding)));
         let headers = message
             .spelled_attributes()
-            .filter(|(name, _)| ![ID, ENCODING, REST].contains(name));
+            .filter(|(name, _)| ![ID, ENCODING, OVERFLOW_ATTRIBUTE].contains(name));
         let request = Self {
             queue_url,
             message_body: body,
@@ -72,9 +72,9 @@ impl<'a> SendMessage<'a> {
             message_deduplication_id: is_fifo.then(|| id(&message.id)),
         };
         match request.size() {
-            size if size > LARGEST => Err(Failure::too_large(
+            size if size > MAX_MESSAGE_BYTES => Err(Failure::too_large(
                 size,
-                LARGEST,
+                MAX_MESSAGE_BYTES,
                 "SQS's limit for a message with its attributes",
             )),
             _ => Ok(request),
@@ -112,8 +112,8 @@ fn text(body: &[u8]) -> (Cow<'_, str>, Option<&'static str>) {
 
 /// A group's or a message's id. Text that SQS would refuse is replaced by its hash.
 fn id(text: &str) -> Cow<'_, str> {
-    let is_valid =
-        (1..=LONGEST_ID).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic());
+    let is_valid = (1..=MAX_ID_LENGTH).contains(&text.len())
+        && text.bytes().all(|byte| byte.is_ascii_graphic());
     if is_valid {
         text.into()
     } else {
@@ -129,7 +129,7 @@ fn is_name(name: &str) -> bool {
                 .bytes()
                 .all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it))
     };
-    name.len() <= LONGEST_NAME
+    name.len() <= MAX_NAME_LENGTH
         && name.split('.').all(is_part)
         && !name.starts_with("aws.")
         && !name.starts_with("amazon.")
@@ -145,7 +145,7 @@ fn attributes<'a>(
         if let Some(earlier) = own.get_mut(name).or(rest.get_mut(name)) {
             // As HTTP joins a repeated header.
             *earlier = format!("{earlier}, {value}").into();
-        } else if own.len() < MOST_ATTRIBUTES - 1 && is_name(name) && is_taken(value) {
+        } else if own.len() < MAX_ATTRIBUTES - 1 && is_name(name) && is_taken(value) {
             own.insert(name, value.into());
         } else {
             rest.insert(name, value.into());
@@ -157,7 +157,7 @@ fn attributes<'a>(
         // JSON escapes the other characters that SQS refuses.
         let json = serde_json::to_string(&rest).unwrap_or_default();
         own.insert(
-            REST,
+            OVERFLOW_ATTRIBUTE,
             json.replace('\u{fffe}', "\\ufffe")
                 .replace('\u{ffff}', "\\uffff")
                 .into(),

@@ -60,7 +60,7 @@ impl Error {
     }
 
     /// What the server said. It may repeat secrets.
-    pub(super) fn said(&self) -> String {
+    pub(super) fn description(&self) -> String {
         if self.code.is_empty() {
             self.message.clone()
         } else {

@@ -15,23 +15,23 @@ use hookgate_store::database::{Addresses, Route};
 use tokio::sync::{Mutex, OnceCell, oneshot};
 use tokio::time::{Instant, timeout};
 
-use super::failure::Fault;
+use super::failure::WriteError;
 use super::row::Row;
 use super::writer::{TargetTable, Writer};
 use crate::shared_connection::shortly_before;
 use crate::{Accepted, Destination, Message};
 
 /// The most connections of one forward in one process.
-const WRITERS: usize = 2;
+const MAX_WRITERS: usize = 2;
 /// How long a writer works alone, before another takes the rows that wait. A transaction costs the server more than a
 /// row does, so one large batch is faster than two small ones.
-const ALONE: Duration = Duration::from_millis(5);
+const SECOND_WRITER_DELAY: Duration = Duration::from_millis(5);
 /// The most rows in one transaction.
-const ROWS: usize = 128;
+const MAX_BATCH_ROWS: usize = 128;
 /// A row with a larger body is written alone, which limits the size of a statement.
-const SMALL: usize = 256 * 1024;
+const MAX_BATCHED_BODY_BYTES: usize = 256 * 1024;
 /// How long an unused connection stays open.
-const IDLE: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 struct Table {
     place: Arc<TargetTable>,
@@ -82,7 +82,7 @@ impl Destination for Table {
         let deadline = shortly_before(message.deadline);
         // If there are no writers, `reply` is dropped.
         let _ = queue.push(|| Waiting {
-            row: Row::of(&message),
+            row: Row::new(&message),
             deadline,
             reply,
         });
@@ -116,9 +116,9 @@ impl Table {
                 self.place.forward.shown_servers()
             ))
         })?;
-        let (queue, batches) = batcher::queue(UNLIMITED, ROWS);
+        let (queue, batches) = batcher::queue(UNLIMITED, MAX_BATCH_ROWS);
         let shared = Arc::new((Mutex::new(batches), route));
-        for _ in 0..WRITERS.min(self.place.forward.policy.concurrency) {
+        for _ in 0..MAX_WRITERS.min(self.place.forward.policy.concurrency) {
             let state = (Arc::clone(&self.place), Arc::clone(&shared));
             supervisor::spawn("table_writer", &state, |(place, shared)| async move {
                 let (batches, route) = &*shared;
@@ -136,7 +136,7 @@ async fn work(mut writer: Writer, batches: &Mutex<Batches<Waiting>>) {
             turn.next().await.map(|batch| (turn, batch))
         };
         let next = if writer.is_connected() {
-            timeout(IDLE, next).await
+            timeout(IDLE_TIMEOUT, next).await
         } else {
             Ok(next.await)
         };
@@ -144,7 +144,7 @@ async fn work(mut writer: Writer, batches: &Mutex<Batches<Waiting>>) {
             Ok(Some((mut turn, mut batch))) => {
                 turn.top_up(&mut batch).await;
                 let mut writing = pin!(write(&mut writer, batch));
-                if timeout(ALONE, &mut writing).await.is_err() {
+                if timeout(SECOND_WRITER_DELAY, &mut writing).await.is_err() {
                     drop(turn);
                     writing.await;
                 }
@@ -158,8 +158,8 @@ async fn work(mut writer: Writer, batches: &Mutex<Batches<Waiting>>) {
 async fn write(writer: &mut Writer, batch: Vec<Waiting>) {
     // The row of an attempt that has ended might overtake a later one.
     let wanted = batch.into_iter().filter(|one| !one.reply.is_closed());
-    let (mut shared, mut alone): (Vec<_>, Vec<_>) =
-        wanted.partition(|one| !one.row.replaces && one.row.content().len() <= SMALL);
+    let (mut shared, mut alone): (Vec<_>, Vec<_>) = wanted
+        .partition(|one| !one.row.replaces && one.row.content().len() <= MAX_BATCHED_BODY_BYTES);
     if let Some(deadline) = shared
         .iter()
         .map(|one| one.deadline)
@@ -168,7 +168,7 @@ async fn write(writer: &mut Writer, batch: Vec<Waiting>) {
     {
         let rows: Vec<&Row> = shared.iter().map(|one| &one.row).collect();
         let written = writer.write(&rows, deadline).await;
-        if !written.as_ref().is_err_and(Fault::may_be_of_a_row) {
+        if !written.as_ref().is_err_and(WriteError::may_be_row_error) {
             for one in shared.drain(..) {
                 let _ = one.reply.send(
                     written

@@ -8,7 +8,7 @@ use hookgate_store::database::{failure_of_relay, without_rows};
 use super::sql;
 
 /// Why rows were not written.
-pub(super) enum Fault {
+pub(super) enum WriteError {
     /// No transaction began.
     Connecting(sqlx::Error),
     /// The transaction was not committed.
@@ -23,25 +23,25 @@ pub(super) enum Fault {
     Late,
 }
 
-impl From<sqlx::Error> for Fault {
+impl From<sqlx::Error> for WriteError {
     fn from(error: sqlx::Error) -> Self {
         Self::Writing(error)
     }
 }
 
-impl Fault {
+impl WriteError {
     /// Whether one of the rows may be the cause, so that the others would be taken without it.
-    pub(super) fn may_be_of_a_row(&self) -> bool {
+    pub(super) fn may_be_row_error(&self) -> bool {
         let (Self::Writing(error) | Self::Committing(error)) = self else {
             return matches!(self, Self::NotJson);
         };
         // A policy for rows refuses one with the code of a missing privilege.
         let is_doubtful = |class| matches!(class, ErrorClass::Conflict | ErrorClass::NoRight);
-        ErrorClass::from_error(error).is_some_and(|class| is_of_a_row(class) || is_doubtful(class))
+        ErrorClass::from_error(error).is_some_and(|class| is_row_error(class) || is_doubtful(class))
     }
 
     /// Whether a value was refused, as JSON is that `jsonb` can't hold.
-    pub(super) fn may_be_of_json(&self) -> bool {
+    pub(super) fn may_be_json_error(&self) -> bool {
         matches!(self, Self::Writing(error) if ErrorClass::from_error(error).is_some_and(ErrorClass::is_caused_by_value))
     }
 
@@ -89,7 +89,7 @@ impl Fault {
                         Failure::above(&format!("{table} refuses it: {}", text(error)))
                     }
                     (Some(class), _) => {
-                        let status = if is_of_a_row(class) { 422 } else { 503 };
+                        let status = if is_row_error(class) { 422 } else { 503 };
                         Failure::refused(
                             status,
                             refusal(error, class, table, role),
@@ -103,7 +103,7 @@ impl Fault {
 }
 
 /// A trigger may raise any code.
-fn is_of_a_row(class: ErrorClass) -> bool {
+fn is_row_error(class: ErrorClass) -> bool {
     class.is_caused_by_value()
         || matches!(
             class,
@@ -154,7 +154,7 @@ pub(super) fn text(error: &sqlx::Error) -> String {
         (None, Some(refusal)) if refusal.code().is_some_and(|code| code.starts_with("23")) => {
             refusal.message().into()
         }
-        (None, Some(refusal)) if !ErrorClass::from_error(error).is_some_and(is_of_a_row) => {
+        (None, Some(refusal)) if !ErrorClass::from_error(error).is_some_and(is_row_error) => {
             refusal.message().into()
         }
         (None, _) => without_rows(error),

@@ -35,12 +35,12 @@ pub(super) struct Row {
 }
 
 impl Row {
-    pub(super) fn of(message: &Message<'_>) -> Self {
+    pub(super) fn new(message: &Message<'_>) -> Self {
         let delivery = message.delivery;
         let text =
             |text: Option<&str>| text.map(|text| hookgate_store::sql::storable(text, usize::MAX));
         let plain = decompressed(message);
-        let json = std::str::from_utf8(without_mark(plain.as_deref().unwrap_or(&message.body[..])));
+        let json = std::str::from_utf8(without_bom(plain.as_deref().unwrap_or(&message.body[..])));
         let is_json = json.is_ok_and(|json| serde_json::from_str::<IgnoredAny>(json).is_ok());
         Self {
             webhook_id: message.key.to_owned(),
@@ -67,7 +67,7 @@ impl Row {
     /// Where the JSON begins in the content, counted from 1. Postgres parses it, so that numbers keep their digits.
     pub(super) fn json_from(&self) -> Option<i32> {
         self.is_json.then(|| {
-            if self.content().starts_with(MARK) {
+            if self.content().starts_with(BOM) {
                 4
             } else {
                 1
@@ -93,8 +93,8 @@ fn decompressed(message: &Message<'_>) -> Option<Vec<u8>> {
 }
 
 /// The byte order mark, which Postgres does not take before JSON.
-const MARK: &[u8] = b"\xef\xbb\xbf";
+const BOM: &[u8] = b"\xef\xbb\xbf";
 
-fn without_mark(body: &[u8]) -> &[u8] {
-    body.strip_prefix(MARK).unwrap_or(body)
+fn without_bom(body: &[u8]) -> &[u8] {
+    body.strip_prefix(BOM).unwrap_or(body)
 }

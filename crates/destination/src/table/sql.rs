@@ -122,7 +122,7 @@ pub(super) struct Layout {
 
 impl Layout {
     /// `found` has the name and type of each column. The error continues a sentence that begins with the table.
-    pub(super) fn of(table: &TableName, found: &[(String, String)]) -> Result<Self, String> {
+    pub(super) fn new(table: &TableName, found: &[(String, String)]) -> Result<Self, String> {
         let type_of = |name: &str| {
             found
                 .iter()
@@ -258,7 +258,7 @@ pub(super) async fn columns(
 }
 
 /// A table in the same schema whose name differs only by its capitals, as those that Prisma makes do.
-pub(super) async fn namesake(
+pub(super) async fn similar_table(
     conn: &mut PgConnection,
     table: &TableName,
 ) -> sqlx::Result<Option<String>> {

@@ -12,16 +12,16 @@ use sqlx::postgres::PgConnectOptions;
 use sqlx::{AssertSqlSafe, ConnectOptions, Connection, Executor, PgConnection};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::failure::{Fault, text};
+use super::failure::{WriteError, text};
 use super::row::Row;
 use super::sql::{self, Layout};
 
 /// The server's time for a statement, as a fraction of ours. So it is the server that gives up, and it says why.
-const PART: f64 = 0.9;
+const TIMEOUT_FRACTION: f64 = 0.9;
 /// The age at which a connection is replaced, so that it follows a name that has moved.
 const LIFETIME: Duration = Duration::from_secs(300);
 /// How often rows are written anew because the table was altered. A migration may have several statements.
-const ANEW: usize = 3;
+const MAX_REWRITES: usize = 3;
 
 /// Where a forward writes.
 pub(super) struct TargetTable {
@@ -65,7 +65,7 @@ impl Writer {
         }
     }
 
-    pub(super) fn explain(&self, fault: &Fault) -> Failure {
+    pub(super) fn explain(&self, fault: &WriteError) -> Failure {
         fault.explained(&self.place.forward, &self.table, &self.place.target.user)
     }
 
@@ -81,12 +81,16 @@ impl Writer {
     }
 
     /// Writes the rows into the columns that the table has when they commit.
-    pub(super) async fn write(&mut self, rows: &[&Row], deadline: Instant) -> Result<(), Fault> {
-        for _ in 0..ANEW {
+    pub(super) async fn write(
+        &mut self,
+        rows: &[&Row],
+        deadline: Instant,
+    ) -> Result<(), WriteError> {
+        for _ in 0..MAX_REWRITES {
             let written = self.write_once(rows, deadline).await;
             let is_altered = match &written {
-                Err(Fault::Altered) => true,
-                Err(Fault::NotJson | Fault::Writing(sqlx::Error::Database(_))) => {
+                Err(WriteError::Altered) => true,
+                Err(WriteError::NotJson | WriteError::Writing(sqlx::Error::Database(_))) => {
                     self.is_altered(deadline).await
                 }
                 _ => false,
@@ -113,7 +117,7 @@ impl Writer {
     }
 
     /// Transaction: the rows commit together. Either all of them replace earlier ones, or none.
-    async fn write_once(&mut self, rows: &[&Row], deadline: Instant) -> Result<(), Fault> {
+    async fn write_once(&mut self, rows: &[&Row], deadline: Instant) -> Result<(), WriteError> {
         let mut session = self.begin(deadline).await?;
         let written = async {
             let layout = match &mut session.layout {
@@ -121,7 +125,7 @@ impl Writer {
                 unknown => unknown.insert(self.examine(&mut session.conn, deadline).await?),
             };
             if !rows.iter().all(|row| layout.holds(row)) {
-                return Err(Fault::NotJson);
+                return Err(WriteError::NotJson);
             }
             layout
                 .write(&mut session.conn, rows, rows.iter().any(|row| row.replaces))
@@ -129,18 +133,18 @@ impl Writer {
             // Only now, because the insert's lock keeps `alter table` out until the commit:
             // <https://www.postgresql.org/docs/current/explicit-locking.html#LOCKING-TABLES>
             if sql::columns(&mut session.conn, &self.table).await? != self.columns {
-                return Err(Fault::Altered);
+                return Err(WriteError::Altered);
             }
             run(&mut session.conn, "commit".to_owned())
                 .await
-                .map_err(Fault::Committing)
+                .map_err(WriteError::Committing)
         };
         let written = timeout_at(deadline, written)
             .await
-            .unwrap_or(Err(Fault::Late));
+            .unwrap_or(Err(WriteError::Late));
         match &written {
             Ok(()) => self.session = Some(session),
-            Err(fault) if fault.may_be_of_a_row() || matches!(fault, Fault::Altered) => {
+            Err(fault) if fault.may_be_row_error() || matches!(fault, WriteError::Altered) => {
                 self.roll_back(session, deadline).await
             }
             Err(_) => {}
@@ -153,20 +157,20 @@ impl Writer {
         &mut self,
         row: &mut Row,
         deadline: Instant,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), WriteError> {
         let written = self.write(&[&*row], deadline).await;
-        if !row.is_json || !written.as_ref().is_err_and(Fault::may_be_of_json) {
+        if !row.is_json || !written.as_ref().is_err_and(WriteError::may_be_json_error) {
             return written;
         }
         // The cause may as well be a constraint or a trigger of the table.
         let mut session = self.begin(deadline).await?;
         let tried = timeout_at(deadline, sql::try_as_json(&mut session.conn, row))
             .await
-            .map_err(|_| Fault::Late)?;
+            .map_err(|_| WriteError::Late)?;
         self.roll_back(session, deadline).await;
         if !tried
-            .map_err(Fault::Writing)
-            .is_err_and(|fault| fault.may_be_of_json())
+            .map_err(WriteError::Writing)
+            .is_err_and(|fault| fault.may_be_json_error())
         {
             return written;
         }
@@ -184,7 +188,7 @@ impl Writer {
     }
 
     /// Begins a transaction, on a new connection if the kept one has broken meanwhile.
-    async fn begin(&mut self, deadline: Instant) -> Result<Session, Fault> {
+    async fn begin(&mut self, deadline: Instant) -> Result<Session, WriteError> {
         if self
             .session
             .as_ref()
@@ -212,7 +216,7 @@ impl Writer {
         };
         with_timeout(left(deadline), Box::pin(opening))
             .await
-            .map_err(Fault::Connecting)
+            .map_err(WriteError::Connecting)
     }
 
     /// Reads the table's columns, in a transaction that is open before and after.
@@ -222,7 +226,7 @@ impl Writer {
         &mut self,
         conn: &mut PgConnection,
         deadline: Instant,
-    ) -> Result<Layout, Fault> {
+    ) -> Result<Layout, WriteError> {
         self.table = sql::locate(conn, &self.place.table).await?;
         let mut columns = sql::columns(conn, &self.table).await?;
         if columns.is_empty() {
@@ -234,18 +238,18 @@ impl Writer {
             columns = sql::columns(conn, &self.table).await?;
         }
         self.columns = columns;
-        Layout::of(&self.table, &self.columns)
-            .map_err(|why| Fault::Unfit(format!("{} {why}", self.table)))
+        Layout::new(&self.table, &self.columns)
+            .map_err(|why| WriteError::Unfit(format!("{} {why}", self.table)))
     }
 
-    async fn create(&self, conn: &mut PgConnection) -> Result<(), Fault> {
+    async fn create(&self, conn: &mut PgConnection) -> Result<(), WriteError> {
         let table = &self.table;
-        if let Some(name) = sql::namesake(conn, table).await? {
+        if let Some(name) = sql::similar_table(conn, table).await? {
             let other = TableName {
                 schema: table.schema.clone(),
                 name,
             };
-            return Err(Fault::Unfit(format!(
+            return Err(WriteError::Unfit(format!(
                 "{table} does not exist, but {other} does: write table = '{other}', or choose another name"
             )));
         }
@@ -254,7 +258,7 @@ impl Writer {
             Err(error)
                 if ErrorClass::from_error(&error).is_some_and(|class| !class.is_outage()) =>
             {
-                Err(Fault::Unfit(format!(
+                Err(WriteError::Unfit(format!(
                     "{table} does not exist, and can't be created ({}). As the database's owner, run: {definition} {}",
                     text(&error),
                     sql::grant(table, &self.place.target.user)
@@ -269,7 +273,7 @@ impl Writer {
 /// vanished before its commit. A stricter isolation level would fail on a row that another gateway has just written.
 fn beginning(deadline: Instant) -> String {
     let limit = left(deadline)
-        .mul_f64(PART)
+        .mul_f64(TIMEOUT_FRACTION)
         .as_millis()
         .clamp(1, i32::MAX.unsigned_abs().into());
     format!(

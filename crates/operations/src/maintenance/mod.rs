@@ -99,7 +99,7 @@ async fn rescue_forever(
         while let Some(seen) = lookout.look(&[Sign::Rescue], pause).await
             && !seen.sight.shows(Sign::Rescue)
         {
-            contact.note(seen.sight.now, lease);
+            contact.record(seen.sight.now, lease);
             pause = lease / 4;
         }
     }

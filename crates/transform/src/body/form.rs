@@ -8,7 +8,7 @@ use hookgate_providers::fields::layout::{Layout, Slot};
 use percent_encoding::{AsciiSet, percent_encode};
 
 use super::text::{Check, Escape, Text, damaged, named};
-use super::{FORM, Unfit};
+use super::{EncodeError, FORM};
 
 /// What `encodeURIComponent` escapes.
 const ESCAPED: &AsciiSet = &RESERVED
@@ -38,7 +38,7 @@ pub(crate) struct Form<'b> {
 }
 
 impl<'b> Form<'b> {
-    pub(crate) fn of(content_type: &'b str, bytes: &'b [u8]) -> Option<Self> {
+    pub(crate) fn parse(content_type: &'b str, bytes: &'b [u8]) -> Option<Self> {
         let mut layout = Layout::of(content_type, bytes)?;
         // <https://developer.paypal.com/api/nvp-soap/ipn/IPNandPDTVariables/>
         let label = layout.slots.iter().find(|slot| {
@@ -81,7 +81,7 @@ impl<'b> Form<'b> {
             charset: None,
             slots: Vec::new(),
         };
-        Self::of(FORM, bytes).unwrap_or(Self {
+        Self::parse(FORM, bytes).unwrap_or(Self {
             content_type: FORM,
             bytes,
             layout,
@@ -105,7 +105,7 @@ impl<'b> Form<'b> {
             .rfind(|(_, slot)| slot.name == name.as_bytes())?;
         Some((
             index,
-            Text::of_document(&slot.value, slot.charset.as_deref()).into_owned(),
+            Text::from_document(&slot.value, slot.charset.as_deref()).into_owned(),
         ))
     }
 
@@ -129,21 +129,21 @@ impl<'b> Form<'b> {
     }
 
     fn name<'s>(&self, bytes: &'s [u8]) -> Text<'s> {
-        Text::of_value(bytes, self.layout.charset.as_deref())
+        Text::from_value(bytes, self.layout.charset.as_deref())
     }
 
     /// As in a filter, the label of a part is believed unless it says ASCII.
     fn text<'s>(&self, slot: &'s Slot) -> Text<'s> {
         match slot.charset.as_deref() {
             Some(label) if label.eq_ignore_ascii_case(b"utf-16") => {
-                Text::of_document(&slot.value, Some(label))
+                Text::from_document(&slot.value, Some(label))
             }
             Some(label)
                 if self.layout.boundary.is_some() && !label.eq_ignore_ascii_case(b"us-ascii") =>
             {
                 Text::labelled(&slot.value, Some(label))
             }
-            label => Text::of_value(&slot.value, label),
+            label => Text::from_value(&slot.value, label),
         }
     }
 
@@ -161,7 +161,7 @@ impl<'b> Form<'b> {
     }
 
     /// The form with another value in one field.
-    pub(super) fn with(&self, index: usize, value: &[u8]) -> Result<Vec<u8>, Unfit> {
+    pub(super) fn with(&self, index: usize, value: &[u8]) -> Result<Vec<u8>, EncodeError> {
         let entry = |(at, slot)| {
             if at == index {
                 self.refilled(slot, value)
@@ -181,7 +181,11 @@ impl<'b> Form<'b> {
     }
 
     /// The form with exactly these fields. Those that it does not have yet come last.
-    pub(crate) fn edited(&self, fields: &[Field<'_>], check: Check<'_>) -> Result<Vec<u8>, Unfit> {
+    pub(crate) fn edited(
+        &self,
+        fields: &[Field<'_>],
+        check: Check<'_>,
+    ) -> Result<Vec<u8>, EncodeError> {
         let old: Vec<_> = self.fields().collect();
         // For each name: how many of its places are left, and which of `fields` have none yet.
         let mut open: HashMap<&str, (usize, VecDeque<usize>)> = HashMap::new();
@@ -225,7 +229,7 @@ impl<'b> Form<'b> {
 
     /// Fails if only some of a name's equal values are left, and it matters which: their bytes differ, or their places
     /// say to which item they belong, as in Rails' `items[][count]`.
-    fn refuse_lookalikes(&self, old: &[Field<'_>], new: &[Field<'_>]) -> Result<(), Unfit> {
+    fn refuse_lookalikes(&self, old: &[Field<'_>], new: &[Field<'_>]) -> Result<(), EncodeError> {
         let mut alike: HashMap<&Field<'_>, (Vec<&[u8]>, usize)> = HashMap::new();
         old.iter()
             .zip(&self.layout.slots)
@@ -249,7 +253,7 @@ impl<'b> Form<'b> {
                 return Err(damaged());
             }
             if has_lost_items && name.contains("[][") {
-                return Err(Unfit(format!(
+                return Err(EncodeError(format!(
                     "nothing tells which of the equal values of `{name}` was removed: filter the pairs of \
                      new URLSearchParams(event.text) instead"
                 )));
@@ -263,13 +267,13 @@ impl<'b> Form<'b> {
         &self,
         bytes: &[u8],
         fields: impl Iterator<Item = &'f Field<'f>>,
-    ) -> Result<(), Unfit> {
-        let form = Form::of(self.content_type, bytes);
+    ) -> Result<(), EncodeError> {
+        let form = Form::parse(self.content_type, bytes);
         let mut pairs = form.iter().flat_map(Form::fields).zip(fields);
         match pairs.find(|((_, read), (_, meant))| matches!(meant, Value::Text(_)) && read != meant)
         {
             None => Ok(()),
-            Some((_, (name, _))) => Err(Unfit(format!(
+            Some((_, (name, _))) => Err(EncodeError(format!(
                 "the field `{name}` would be read in another character set: leave the field that names it alone"
             ))),
         }
@@ -284,7 +288,7 @@ impl<'b> Form<'b> {
         slot: &Slot,
         field: &Field<'_>,
         check: Check<'_>,
-    ) -> Result<Cow<'b, [u8]>, Unfit> {
+    ) -> Result<Cow<'b, [u8]>, EncodeError> {
         // A file that has only moved takes its headers along.
         if matches!(field.1, Value::File { .. })
             && let Some(own) = self
@@ -328,7 +332,7 @@ impl<'b> Form<'b> {
         }
     }
 
-    fn refilled(&self, slot: &Slot, value: &[u8]) -> Result<Cow<'b, [u8]>, Unfit> {
+    fn refilled(&self, slot: &Slot, value: &[u8]) -> Result<Cow<'b, [u8]>, EncodeError> {
         self.entry(
             &self.head_without(slot, ["content-length:", "content-md5:"]),
             value,
@@ -354,7 +358,11 @@ impl<'b> Form<'b> {
         lines.collect::<Vec<_>>().join(&b'\r')
     }
 
-    fn added(&self, (name, value): &Field<'_>, check: Check<'_>) -> Result<Cow<'b, [u8]>, Unfit> {
+    fn added(
+        &self,
+        (name, value): &Field<'_>,
+        check: Check<'_>,
+    ) -> Result<Cow<'b, [u8]>, EncodeError> {
         let written = |text: &str| self.name(b"").rewritten(&[text], Escape::None, check);
         // https://html.spec.whatwg.org/multipage/form-control-infrastructure.html#multipart-form-data
         let line = |text: &str| text.replace('\r', "%0D").replace('\n', "%0A");
@@ -385,19 +393,19 @@ impl<'b> Form<'b> {
                     bytes,
                 )
             }
-            (Value::File { .. }, None) => Err(Unfit(format!(
+            (Value::File { .. }, None) => Err(EncodeError(format!(
                 "`{name}` is a file, which only a received multipart form can hold: give bytes.toBase64()"
             ))),
         }
     }
 
-    fn entry(&self, head: &[u8], value: &[u8]) -> Result<Cow<'b, [u8]>, Unfit> {
+    fn entry(&self, head: &[u8], value: &[u8]) -> Result<Cow<'b, [u8]>, EncodeError> {
         let Some(boundary) = &self.layout.boundary else {
             return Ok([head, b"=", &escaped(value)].concat().into());
         };
         let part = [head, b"\r\n\r\n", value].concat();
         match memchr::memmem::find(&part, &[b"\n--", &boundary[..]].concat()) {
-            Some(_) => Err(Unfit(
+            Some(_) => Err(EncodeError(
                 "a line of a new value begins with the form's boundary: remove or encode it".into(),
             )),
             None => Ok(part.into()),

@@ -7,7 +7,7 @@ use super::json::{self, Member};
 use super::text::Text;
 
 /// Each level reads its text once more, so what is changed further down stays as JavaScript wrote it.
-const DEEPEST: usize = 100;
+const MAX_DEPTH: usize = 100;
 
 /// JSON without white space, as slices of the received text wherever that has not changed.
 pub(super) struct Merged<'j> {
@@ -27,10 +27,10 @@ fn value<'j>(old: &'j str, new: &'j str, whole: &Text<'_>, depth: usize) -> Merg
             is_same: true,
         },
         _ if json::is_same(old.as_bytes(), new.as_bytes()) => kept(old),
-        ([b'{', ..], [b'{', ..]) if depth < DEEPEST => {
+        ([b'{', ..], [b'{', ..]) if depth < MAX_DEPTH => {
             object(&json::members(old), &json::members(new), whole, depth + 1)
         }
-        ([b'[', ..], [b'[', ..]) if depth < DEEPEST => {
+        ([b'[', ..], [b'[', ..]) if depth < MAX_DEPTH => {
             list(&json::members(old), &json::members(new), whole, depth + 1)
         }
         _ => added(new),

@@ -18,7 +18,7 @@ pub(crate) const FORM: &str = "application/x-www-form-urlencoded";
 pub(crate) const MULTIPART: &str = "multipart/form-data";
 
 /// Why a result can't be written without damage, and what to do about it.
-pub(crate) struct Unfit(pub(crate) String);
+pub(crate) struct EncodeError(pub(crate) String);
 
 /// What is around an event's JSON.
 pub(crate) enum Wrapping<'i> {
@@ -53,11 +53,11 @@ impl Input {
     }
 
     pub(crate) fn text(&self) -> Text<'_> {
-        Text::of_document(&self.body, charset(self.declared()))
+        Text::from_document(&self.body, charset(self.declared()))
     }
 
     pub(crate) fn form(&self) -> Option<Form<'_>> {
-        Form::of(self.declared(), &self.body)
+        Form::parse(self.declared(), &self.body)
     }
 
     /// Whether a script sees replacement characters in the fields of `event.body`.
@@ -82,7 +82,7 @@ impl Input {
             return (text, Wrapping::Field(form, index));
         }
         match &self.document {
-            Some(claims) => (Text::of_document(claims, None), Wrapping::Token),
+            Some(claims) => (Text::from_document(claims, None), Wrapping::Token),
             // A multipart form is no JSON, and its files may be large.
             None if self.body.starts_with(b"--") => (Text::empty(None), Wrapping::None),
             None => (self.text(), Wrapping::None),
@@ -91,15 +91,15 @@ impl Input {
 }
 
 /// Whether an event has bytes that are no text. That is looked up once, and only if a result makes it matter.
-pub(crate) struct Damage<'i>(&'i Input, OnceCell<bool>);
+pub(crate) struct InvalidTextCheck<'i>(&'i Input, OnceCell<bool>);
 
-impl<'i> Damage<'i> {
-    pub(crate) fn of(input: &'i Input) -> Self {
+impl<'i> InvalidTextCheck<'i> {
+    pub(crate) fn new(input: &'i Input) -> Self {
         Self(input, OnceCell::new())
     }
 
     /// Fails if `text` may have a replacement character in the place of bytes that were received.
-    pub(crate) fn refuse(&self, text: &str) -> Result<(), Unfit> {
+    pub(crate) fn refuse(&self, text: &str) -> Result<(), EncodeError> {
         let Self(input, known) = self;
         let is_damaged = || {
             input

@@ -8,7 +8,7 @@ use std::fmt::Write;
 use encoding_rs::{DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 use hookgate_providers::fields::layout::charset_of_document;
 
-use super::Unfit;
+use super::EncodeError;
 
 const REPLACEMENT: &str = "\u{fffd}";
 
@@ -32,8 +32,8 @@ pub(crate) struct Text<'b> {
     gaps: Vec<(usize, [u8; 4], u8)>,
 }
 
-pub(super) fn damaged() -> Unfit {
-    Unfit(
+pub(super) fn damaged() -> EncodeError {
+    EncodeError(
         "the event has bytes that are no text in its character set, and the result would have U+FFFD for them: leave \
          that value in its place and return the event, read it with new TextDecoder('latin1').decode(event.bytes), or \
          give them up with replaceAll('\\uFFFD', '?')"
@@ -91,18 +91,18 @@ impl<'b> Text<'b> {
 
     /// A byte order mark counts first, then `label`, then an XML declaration:
     /// <https://www.rfc-editor.org/rfc/rfc7303#section-3.2>
-    pub(crate) fn of_document(bytes: &'b [u8], label: Option<&[u8]>) -> Self {
+    pub(crate) fn from_document(bytes: &'b [u8], label: Option<&[u8]>) -> Self {
         if let Some((encoding, length)) = Encoding::for_bom(bytes) {
             return Self {
                 has_mark: true,
                 ..Self::decoded(&bytes[length..], encoding)
             };
         }
-        Self::of_value(bytes, label.or_else(|| declared_in_xml(bytes)))
+        Self::from_value(bytes, label.or_else(|| declared_in_xml(bytes)))
     }
 
     /// Reads bytes whose label may be only the default of the sender's library.
-    pub(super) fn of_value(bytes: &'b [u8], label: Option<&[u8]>) -> Self {
+    pub(super) fn from_value(bytes: &'b [u8], label: Option<&[u8]>) -> Self {
         let is_called_wide = named(label).is_some_and(is_wide);
         let begins_document = || bytes.iter().take(2).any(|byte| b"{[< \r\n".contains(byte));
         match charset_of_document(bytes, label) {
@@ -253,7 +253,7 @@ impl<'b> Text<'b> {
         pieces: &[&str],
         escape: Escape,
         check: Check<'_>,
-    ) -> Result<Vec<u8>, Unfit> {
+    ) -> Result<Vec<u8>, EncodeError> {
         let mut text = String::from(if self.has_mark { "\u{feff}" } else { "" });
         let mut gaps = Vec::new();
         for piece in pieces {
@@ -274,7 +274,7 @@ impl<'b> Text<'b> {
         text: &str,
         gaps: &[(usize, &[u8])],
         escape: Escape,
-    ) -> Result<Vec<u8>, Unfit> {
+    ) -> Result<Vec<u8>, EncodeError> {
         let has_all = self.encoding.output_encoding() == UTF_8 && self.highest == char::MAX;
         let received = LazyCell::new(|| {
             self.text
@@ -321,14 +321,14 @@ impl<'b> Text<'b> {
 }
 
 /// Looks at a text that a script has made.
-pub(crate) type Check<'c> = &'c dyn Fn(&str) -> Result<(), Unfit>;
+pub(crate) type Check<'c> = &'c dyn Fn(&str) -> Result<(), EncodeError>;
 
 fn escaped(
     text: &str,
     escape: Escape,
     mut has: impl FnMut(char) -> bool,
     is_in_cdata: &mut bool,
-) -> Result<String, Unfit> {
+) -> Result<String, EncodeError> {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
         match escape {
@@ -340,7 +340,7 @@ fn escaped(
             Escape::Xml if *is_in_cdata => _ = write!(out, "]]>&#{};<![CDATA[", u32::from(c)),
             Escape::Xml => _ = write!(out, "&#{};", u32::from(c)),
             Escape::None => {
-                return Err(Unfit(format!(
+                return Err(EncodeError(format!(
                     "the body's character set can't hold U+{:04X}: replace that character, or return a `content-type` \
                      with `charset=utf-8` in `headers`",
                     u32::from(c)

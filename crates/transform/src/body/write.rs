@@ -8,7 +8,7 @@ use std::collections::HashSet;
 use super::form::{Field, Form, Value};
 use super::merge::merged;
 use super::text::{Escape, Text, damaged, declared_in_xml, named};
-use super::{Damage, FORM, MULTIPART, Unfit, Wrapping, charset, json, media_type};
+use super::{EncodeError, FORM, InvalidTextCheck, MULTIPART, Wrapping, charset, json, media_type};
 use crate::Input;
 use crate::input::JSON;
 
@@ -17,7 +17,7 @@ pub(crate) type Written<'i> = (Vec<u8>, Option<&'i str>);
 
 pub(crate) struct Writer<'i> {
     pub(crate) input: &'i Input,
-    pub(crate) damage: &'i Damage<'i>,
+    pub(crate) damage: &'i InvalidTextCheck<'i>,
     /// The `content-type` in the result's headers.
     pub(crate) chosen: Option<&'i str>,
     /// Whether the body is the received one or a copy of it, changed or not.
@@ -28,13 +28,13 @@ pub(crate) struct Writer<'i> {
 
 impl<'i> Writer<'i> {
     /// `None` if nothing has changed.
-    pub(crate) fn json(&self, new: String) -> Result<Option<Written<'i>>, Unfit> {
+    pub(crate) fn json(&self, new: String) -> Result<Option<Written<'i>>, EncodeError> {
         if self
             .chosen
             .is_some_and(|chosen| media_type(chosen) == MULTIPART)
             && (!self.is_edit || self.other_type().is_some())
         {
-            return Err(Unfit(
+            return Err(EncodeError(
                 "only a received multipart form can be sent as one: leave `content-type` as it is"
                     .into(),
             ));
@@ -45,7 +45,7 @@ impl<'i> Writer<'i> {
             .then(|| self.input.json())
             .filter(|(old, _)| json::is_valid(&old.text));
         let Some((old, wrapping)) = received else {
-            return self.anew(&new, Escape::Json, JSON).map(Some);
+            return self.encode_new(&new, Escape::Json, JSON).map(Some);
         };
         let merged = merged(&old, &new);
         if let Wrapping::Field(form, index) = &wrapping
@@ -72,17 +72,17 @@ impl<'i> Writer<'i> {
         };
         if !self.is_edit || !self.other_type().is_none_or(only_renames) {
             return self
-                .anew(&merged.pieces.concat(), Escape::Json, JSON)
+                .encode_new(&merged.pieces.concat(), Escape::Json, JSON)
                 .map(Some);
         }
         if merged.is_same {
             return Ok(None);
         }
-        let bytes = self.like(&old, &merged.pieces, Escape::Json)?;
+        let bytes = self.encode_like(&old, &merged.pieces, Escape::Json)?;
         match wrapping {
             Wrapping::None => Ok(Some((bytes, self.received().or(Some(JSON))))),
             Wrapping::Field(form, index) => Ok(Some((form.with(index, &bytes)?, self.received()))),
-            Wrapping::Token => Err(Unfit(
+            Wrapping::Token => Err(EncodeError(
                 "the body is a token that the provider signed, so it can't be changed: return { body: event.body } to \
                  send its claims as JSON"
                     .into(),
@@ -91,7 +91,10 @@ impl<'i> Writer<'i> {
     }
 
     /// `None` if nothing has changed.
-    pub(crate) fn form(&self, mut fields: Vec<Field<'_>>) -> Result<Option<Written<'i>>, Unfit> {
+    pub(crate) fn form(
+        &self,
+        mut fields: Vec<Field<'_>>,
+    ) -> Result<Option<Written<'i>>, EncodeError> {
         let is_received = |field: &Field<'_>| {
             self.input
                 .form()
@@ -131,12 +134,12 @@ impl<'i> Writer<'i> {
         }
         let empty = self
             .chosen
-            .and_then(|chosen| Form::of(chosen, b""))
+            .and_then(|chosen| Form::parse(chosen, b""))
             .unwrap_or_else(|| Form::encoded(b""));
         Ok(Some((empty.edited(&fields, &check)?, Some(FORM))))
     }
 
-    pub(crate) fn text(&self, new: String) -> Result<Written<'i>, Unfit> {
+    pub(crate) fn text(&self, new: String) -> Result<Written<'i>, EncodeError> {
         if new.is_empty() {
             return Ok((Vec::new(), None));
         }
@@ -168,7 +171,7 @@ impl<'i> Writer<'i> {
                 (is_alike || shares_most_words(&old.text, &new)) && json::is_valid(&old.text)
             }
             FORM => self.is_like_form(&new),
-            MULTIPART => Form::of(self.input.declared(), new.as_bytes()).is_some(),
+            MULTIPART => Form::parse(self.input.declared(), new.as_bytes()).is_some(),
             // XML that a script has edited is still XML.
             other => !other.ends_with("json"),
         };
@@ -177,7 +180,7 @@ impl<'i> Writer<'i> {
             if old.is_damaged() && is_alike && new.contains(char::REPLACEMENT_CHARACTER) {
                 return Err(damaged());
             }
-            return self.anew(
+            return self.encode_new(
                 &new,
                 escape,
                 if is_json {
@@ -191,15 +194,15 @@ impl<'i> Writer<'i> {
         let is_redeclared = charset(self.input.declared()).is_none()
             && declared != declared_in_xml(old.text.as_bytes());
         let bytes = if is_redeclared {
-            self.like(&Text::empty(declared), &[&new], escape)
+            self.encode_like(&Text::empty(declared), &[&new], escape)
         } else {
-            self.like(&old, &pieces, escape)
+            self.encode_like(&old, &pieces, escape)
         };
         Ok((bytes?, self.received()))
     }
 
     /// For a script that returns no body. Another label may correct the sender's, but that of UTF-8 must be true.
-    pub(crate) fn relabelled(&self) -> Result<Option<Written<'i>>, Unfit> {
+    pub(crate) fn relabelled(&self) -> Result<Option<Written<'i>>, EncodeError> {
         if named(self.other_type().and_then(charset)) != Some(encoding_rs::UTF_8) {
             return Ok(None);
         }
@@ -216,7 +219,7 @@ impl<'i> Writer<'i> {
         }
     }
 
-    pub(crate) fn bytes(&self, new: Vec<u8>) -> Result<Written<'i>, Unfit> {
+    pub(crate) fn bytes(&self, new: Vec<u8>) -> Result<Written<'i>, EncodeError> {
         let media_type = self.input.media_type();
         let keeps_type =
             new == self.input.body || !(media_type.ends_with("json") || media_type == FORM);
@@ -227,7 +230,7 @@ impl<'i> Writer<'i> {
             && is_utf8(&new)
             && !self.input.text().is_utf8()
         {
-            return Err(Unfit("the bytes are UTF-8, and the received `content-type` says otherwise: return a string, or a `content-type`".into()));
+            return Err(EncodeError("the bytes are UTF-8, and the received `content-type` says otherwise: return a string, or a `content-type`".into()));
         }
         Ok((
             new,
@@ -261,12 +264,12 @@ impl<'i> Writer<'i> {
                 .is_some_and(|(name, _)| has(&name))
     }
 
-    fn anew(
+    fn encode_new(
         &self,
         text: &str,
         escape: Escape,
         content_type: &'i str,
-    ) -> Result<Written<'i>, Unfit> {
+    ) -> Result<Written<'i>, EncodeError> {
         let label = self
             .chosen
             .and_then(|chosen| charset(chosen).or_else(|| declared_in_xml(text.as_bytes())));
@@ -281,7 +284,7 @@ impl<'i> Writer<'i> {
             )
         });
         Ok((
-            self.like(
+            self.encode_like(
                 &Text::empty(label),
                 &[renamed.as_deref().unwrap_or(text)],
                 escape,
@@ -290,7 +293,12 @@ impl<'i> Writer<'i> {
         ))
     }
 
-    fn like(&self, model: &Text<'_>, pieces: &[&str], escape: Escape) -> Result<Vec<u8>, Unfit> {
+    fn encode_like(
+        &self,
+        model: &Text<'_>,
+        pieces: &[&str],
+        escape: Escape,
+    ) -> Result<Vec<u8>, EncodeError> {
         model.rewritten(pieces, escape, &|text| self.damage.refuse(text))
     }
 }

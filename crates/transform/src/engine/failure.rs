@@ -5,10 +5,10 @@ use rquickjs::{Coerced, Ctx, Value};
 
 use super::loops;
 use super::program::FILE;
-use crate::body::Unfit;
+use crate::body::EncodeError;
 use crate::{Limits, ScriptError};
 
-const LONGEST_MESSAGE: usize = 400;
+const MAX_MESSAGE_LENGTH: usize = 400;
 const FUNCTION: &str =
     "write `event => ({ body: … })` or `export default function (event, env) { … }`";
 
@@ -40,8 +40,8 @@ pub(super) enum Failure {
     Misfit(String),
 }
 
-impl From<Unfit> for Failure {
-    fn from(Unfit(why): Unfit) -> Self {
+impl From<EncodeError> for Failure {
+    fn from(EncodeError(why): EncodeError) -> Self {
         Self::Misfit(why)
     }
 }
@@ -114,7 +114,7 @@ impl Failure {
     }
 
     /// Takes the exception of parsing a script.
-    pub(super) fn of_parser(ctx: &Ctx<'_>, error: &rquickjs::Error) -> Self {
+    pub(super) fn from_parse_error(ctx: &Ctx<'_>, error: &rquickjs::Error) -> Self {
         if !ctx.has_exception() {
             return Self::caught(ctx, error);
         }
@@ -184,7 +184,7 @@ impl Failure {
             _ => self.line().map(|line| line.clamp(1, last)),
         };
         // Secrets are hidden first, because a part of one would not be recognised.
-        let short = |message: &str| one_line(&env.hide(message), LONGEST_MESSAGE);
+        let short = |message: &str| one_line(&env.hide(message), MAX_MESSAGE_LENGTH);
         let advised = |message: &str, advice: Option<&str>| match advice {
             Some(advice) => format!("{}: {advice}", short(message)),
             None => short(message),

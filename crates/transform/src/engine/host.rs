@@ -16,8 +16,8 @@ use crate::Input;
 use crate::body::form::{self, Form};
 use crate::body::{MULTIPART, json};
 
-const MOST_LINES: usize = 100;
-const LONGEST_LINE: usize = 4000;
+const MAX_LOG_LINES: usize = 100;
+const MAX_LOG_LINE_LENGTH: usize = 4000;
 
 /// The event that is being transformed, and what its run has done so far.
 #[derive(Default)]
@@ -35,25 +35,25 @@ pub(super) struct Host(pub(super) Rc<RefCell<Current>>);
 impl Host {
     pub(super) fn functions<'js>(&self, ctx: &Ctx<'js>) -> rquickjs::Result<Object<'js>> {
         let object = Object::new(ctx.clone())?;
-        macro_rules! offer {
+        macro_rules! register {
             ($name:literal, $host:ident, $function:expr) => {
                 let $host = self.clone();
                 object.set($name, Function::new(ctx.clone(), $function)?)?;
             };
         }
         let string = rquickjs::String::from_str;
-        offer!("text", host, move |ctx: Ctx<'js>| string(
+        register!("text", host, move |ctx: Ctx<'js>| string(
             ctx,
             &host.input().text().text
         ));
-        offer!("bytes", host, move |ctx: Ctx<'js>| {
+        register!("bytes", host, move |ctx: Ctx<'js>| {
             TypedArray::<u8>::new_copy(ctx, &host.input().body)
         });
-        offer!("document", host, move |ctx: Ctx<'js>| string(
+        register!("document", host, move |ctx: Ctx<'js>| string(
             ctx,
             &host.input().json().0.text
         ));
-        offer!("parsePlain", host, move |ctx: Ctx<'js>| {
+        register!("parsePlain", host, move |ctx: Ctx<'js>| {
             let input = host.input();
             let document = input.json().0.text;
             let is_plain =
@@ -62,7 +62,7 @@ impl Host {
                 .then(|| ctx.json_parse(document.into_owned()))
                 .transpose()
         });
-        offer!("headers", host, move || {
+        register!("headers", host, move || {
             let headers = &host.input().headers;
             headers
                 .keys()
@@ -70,7 +70,7 @@ impl Host {
                 .collect::<Value>()
                 .to_string()
         });
-        offer!("fields", host, move |ctx: Ctx<'js>, part: String| {
+        register!("fields", host, move |ctx: Ctx<'js>, part: String| {
             let input = host.input();
             let form = if part == "query" {
                 Some(input.query_form())
@@ -79,27 +79,27 @@ impl Host {
             };
             form.map(|form| fields(&ctx, &form)).transpose()
         });
-        offer!("contentType", host, move || host
+        register!("contentType", host, move || host
             .input()
             .content_type
             .clone());
-        offer!("isDeclaredJson", host, move || host
+        register!("isDeclaredJson", host, move || host
             .input()
             .media_type()
             .ends_with("json")
             && host.input().document.is_none());
-        offer!("isMultipart", host, move || host.input().media_type()
+        register!("isMultipart", host, move || host.input().media_type()
             == MULTIPART);
-        offer!("now", host, move || host.input().now.timestamp_millis()
+        register!("now", host, move || host.input().now.timestamp_millis()
             as f64);
-        offer!("random", host, move || host.random());
-        offer!("isLogging", host, move || host
+        register!("random", host, move || host.random());
+        register!("isLogging", host, move || host
             .0
             .borrow()
             .lines
             .as_ref()
-            .is_some_and(|it| it.len() <= MOST_LINES));
-        offer!("log", host, move |line: String| host.log(&line));
+            .is_some_and(|it| it.len() <= MAX_LOG_LINES));
+        register!("log", host, move |line: String| host.log(&line));
         let has_odd_number = |text: rquickjs::String<'js>| {
             text.to_cstring()
                 .map(|it| json::has_odd_number(it.as_bytes()))
@@ -112,7 +112,7 @@ impl Host {
                 modules::load(&ctx, &name)
             })?,
         )?;
-        web::offer(&object)?;
+        web::register(&object)?;
         Ok(object)
     }
 
@@ -137,9 +137,9 @@ impl Host {
     }
 
     fn log(&self, line: &str) {
-        let line = one_line(&self.input().env.hide(line), LONGEST_LINE);
+        let line = one_line(&self.input().env.hide(line), MAX_LOG_LINE_LENGTH);
         if let Some(lines) = &mut self.0.borrow_mut().lines {
-            lines.push(if lines.len() < MOST_LINES {
+            lines.push(if lines.len() < MAX_LOG_LINES {
                 line
             } else {
                 "… (further lines are left out)".to_owned()

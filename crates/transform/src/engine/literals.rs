@@ -6,13 +6,13 @@ use super::realm::Realm;
 use crate::body::form::{Form, Value};
 use crate::{Input, Limits};
 
-const LARGEST_SAFE: u128 = (1 << 53) - 1;
+const MAX_SAFE_INTEGER: u128 = (1 << 53) - 1;
 
 /// The integers beyond 2^53 in a program's text, each with its place.
 pub(super) struct Literals(Vec<(usize, String)>);
 
 impl Literals {
-    pub(super) fn of(program: &str, limits: Limits) -> Self {
+    pub(super) fn find(program: &str, limits: Limits) -> Self {
         let mut found = Vec::new();
         keep_code(
             program,
@@ -63,7 +63,7 @@ fn long_integers(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let words = text.split(|c: char| !c.is_alphanumeric() && !"_$.".contains(c));
     let long = words.filter(|word| {
         word.parse::<u128>()
-            .is_ok_and(|number| number > LARGEST_SAFE)
+            .is_ok_and(|number| number > MAX_SAFE_INTEGER)
     });
     long.map(|word| (word.as_ptr().addr() - text.as_ptr().addr(), word))
 }

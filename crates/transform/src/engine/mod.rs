@@ -42,7 +42,7 @@ impl Compiled {
         match program::compile(&source.text, limits) {
             Ok(program) => Ok(Self {
                 source: source.clone(),
-                literals: Literals::of(&program, limits),
+                literals: Literals::find(&program, limits),
                 program,
                 limits,
             }),
@@ -52,10 +52,10 @@ impl Compiled {
 
     /// Transforms one event, in the thread's `shared` realm if possible. Also tells whether the time ran out.
     fn run(&self, shared: &mut Option<Realm>, input: Input, is_logged: bool) -> (ScriptRun, bool) {
-        input.start.note();
+        input.start.mark_started();
         let input = Rc::new(input);
         let mut lines = is_logged.then(Vec::new);
-        let result = self.run_in_any_way(shared, &input, &mut lines);
+        let result = self.run_with_fallbacks(shared, &input, &mut lines);
         if let Some(lines) = lines.as_mut().filter(|_| input.has_unreadable_value()) {
             lines.push(UNREADABLE.to_owned());
         }
@@ -65,7 +65,7 @@ impl Compiled {
         ((result, lines.unwrap_or_default()), is_overdue)
     }
 
-    fn run_in_any_way(
+    fn run_with_fallbacks(
         &self,
         shared: &mut Option<Realm>,
         input: &Rc<Input>,
@@ -80,7 +80,7 @@ impl Compiled {
                 used.map_or_else(|| Realm::new(&self.program, self.limits, is_frozen), Ok)?;
             let result = realm.run(input, lines);
             if is_frozen
-                && realm.is_at_rest()
+                && realm.is_reusable()
                 && !matches!(result, Err(Failure::Time { .. } | Failure::Memory { .. }))
             {
                 *shared = Some(realm);

@@ -9,7 +9,7 @@ use rquickjs::{FromJs, Object};
 
 use super::failure::Failure;
 use super::host;
-use crate::body::Damage;
+use crate::body::InvalidTextCheck;
 use crate::body::form::{Field, Form, Value};
 use crate::body::write::Writer;
 use crate::{Input, Output};
@@ -19,7 +19,7 @@ type Header = List<(String, Option<String>)>;
 
 /// Fails if the result has more than `limit` bytes.
 pub(super) fn read(written: &Object<'_>, input: &Input, limit: usize) -> Result<Output, Failure> {
-    let damage = Damage::of(input);
+    let damage = InvalidTextCheck::new(input);
     let text = |name: &str| get::<Option<String>>(written, name);
     let headers: Option<Vec<Header>> = get(written, "headers")?;
     let set = headers
@@ -125,7 +125,7 @@ fn fields(object: &Object<'_>, name: &str) -> Result<Vec<Field<'static>>, Failur
 fn query(
     written: &Object<'_>,
     input: &Input,
-    damage: &Damage<'_>,
+    damage: &InvalidTextCheck<'_>,
 ) -> Result<Option<String>, Failure> {
     let Some(query) = get::<rquickjs::Value<'_>>(written, "query")?.into_object() else {
         let text: Option<String> = get(written, "query")?;
@@ -144,7 +144,7 @@ fn header(
     name: &str,
     value: Option<String>,
     input: &Input,
-    damage: &Damage<'_>,
+    damage: &InvalidTextCheck<'_>,
 ) -> Result<(HeaderName, Option<HeaderValue>), Failure> {
     let name = HeaderName::try_from(name).map_err(|_| {
         Failure::Misfit(format!(

@@ -10,7 +10,7 @@ use crate::Limits;
 /// The script's name in the engine's stack traces.
 pub(super) const FILE: &str = "<script>";
 /// How many places are tried as the start of a function that stands alone, from each end of the script.
-const MOST_TRIES: usize = 20;
+const MAX_START_CANDIDATES: usize = 20;
 /// The inner function lets a script declare a `module` of its own.
 const OPENING: &str = "(module, exports) => (function () {";
 const DECLARED: &str = "typeof transform === 'function' ? transform : typeof handler === 'function' ? handler : undefined";
@@ -35,8 +35,8 @@ pub(super) fn compile(text: &str, limits: Limits) -> Result<String, Failure> {
     };
     let alone = function_starts(&code)
         .rev()
-        .take(MOST_TRIES)
-        .chain(function_starts(&code).take(MOST_TRIES));
+        .take(MAX_START_CANDIDATES)
+        .chain(function_starts(&code).take(MAX_START_CANDIDATES));
     let alone = alone.map(|at| format!("{};exports.default = {}", &code[..at], &code[at..]));
     // The last finds a single function with a name of its own.
     for code in alone.chain([format!("exports.default = ({code}\n)")]) {

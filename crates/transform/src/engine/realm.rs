@@ -14,7 +14,7 @@ use super::{modules, output, program};
 use crate::{Input, Limits, Output};
 
 /// How much of its thread's stack the engine may use.
-pub(super) const STACK: usize = 4 << 20;
+pub(super) const MAX_STACK_BYTES: usize = 4 << 20;
 
 pub(super) struct Realm {
     /// What `js/main.js` returned. It must be dropped before the context.
@@ -30,7 +30,7 @@ impl Realm {
     pub(super) fn new(program: &str, limits: Limits, is_shared: bool) -> Result<Self, Failure> {
         let no_memory = |_| Failure::Memory { line: None };
         let runtime = Runtime::new().map_err(no_memory)?;
-        runtime.set_max_stack_size(STACK);
+        runtime.set_max_stack_size(MAX_STACK_BYTES);
         let context = Context::full(&runtime).map_err(no_memory)?;
         let host = Host::default();
         let main = context.with(|ctx| {
@@ -38,7 +38,7 @@ impl Realm {
             options.filename = Some(program::FILE.to_owned());
             let top_level = ctx
                 .eval_with_options(program, options)
-                .map_err(|error| Failure::of_parser(&ctx, &error))?;
+                .map_err(|error| Failure::from_parse_error(&ctx, &error))?;
             let main = install(&ctx, &host, top_level, is_shared)
                 .map_err(|error| Failure::caught(&ctx, &error))?;
             Ok::<_, Failure>(Persistent::save(&ctx, main))
@@ -134,7 +134,7 @@ impl Realm {
     }
 
     /// Whether the last run left nothing that would run during the next.
-    pub(super) fn is_at_rest(&self) -> bool {
+    pub(super) fn is_reusable(&self) -> bool {
         !self.context.runtime().is_job_pending()
     }
 

@@ -16,9 +16,9 @@ use super::realm::{self, Realm};
 use crate::{Input, Limits, ScriptError, ScriptRun};
 
 /// A thread ends when it has had no event for this long.
-const IDLE: Duration = Duration::from_secs(10);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Another thread starts when an event has waited for this long.
-const PATIENCE: Duration = Duration::from_millis(20);
+const SPAWN_DELAY: Duration = Duration::from_millis(20);
 
 pub(crate) struct Threads(Arc<Shared>);
 
@@ -88,7 +88,7 @@ impl Threads {
             && state
                 .queue
                 .front()
-                .is_some_and(|first| job.queued - first.queued > PATIENCE);
+                .is_some_and(|first| job.queued - first.queued > SPAWN_DELAY);
         if state.threads == 0 || (is_behind && state.threads < self.0.most_threads) {
             let shared = self.0.clone();
             match builder().spawn(move || shared.work()) {
@@ -185,9 +185,9 @@ impl Shared {
         let mut state = locked(&self.state);
         loop {
             state.idle += 1;
-            let waited = self
-                .wake
-                .wait_timeout_while(state, IDLE, |it| it.queue.is_empty() && !it.is_dropped);
+            let waited = self.wake.wait_timeout_while(state, IDLE_TIMEOUT, |it| {
+                it.queue.is_empty() && !it.is_dropped
+            });
             state = waited.unwrap_or_else(PoisonError::into_inner).0;
             state.idle -= 1;
             match state.queue.pop_front() {
@@ -205,7 +205,7 @@ impl Shared {
 fn builder() -> thread::Builder {
     thread::Builder::new()
         .name("transform".to_owned())
-        .stack_size(2 * realm::STACK)
+        .stack_size(2 * realm::MAX_STACK_BYTES)
 }
 
 fn no_thread(source: &ScriptSource, error: &std::io::Error) -> ScriptError {
@@ -242,7 +242,7 @@ mod tests {
         let threads = Threads::compile(
             &source,
             Limits {
-                time: IDLE,
+                time: IDLE_TIMEOUT,
                 memory: 8 << 20,
                 output: 1,
             },
@@ -262,7 +262,7 @@ mod tests {
 
         drop(threads);
         // Before it would end for being idle.
-        let deadline = Instant::now() + IDLE * 9 / 10;
+        let deadline = Instant::now() + IDLE_TIMEOUT * 9 / 10;
         while count() > 0 {
             assert!(Instant::now() < deadline, "the thread is still there");
             thread::sleep(Duration::from_millis(1));

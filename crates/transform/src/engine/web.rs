@@ -6,7 +6,7 @@ use encoding_rs::Encoding;
 use rquickjs::{Ctx, Function, Object, TypedArray};
 use url::{Url, quirks};
 
-pub(super) fn offer<'js>(host: &Object<'js>) -> rquickjs::Result<()> {
+pub(super) fn register<'js>(host: &Object<'js>) -> rquickjs::Result<()> {
     let ctx = || host.ctx().clone();
     let encode = |ctx: Ctx<'js>, text: String| TypedArray::<u8>::new_copy(ctx, text);
     let name =

@@ -94,7 +94,7 @@ async fn while_a_snapshot_is_held_looks_do_not_read_all_that_was_done_since() {
         "{read} entries were read for {TO_DO} lanes"
     );
 
-    // New events set a mark, which the scout keeps alive. A lane that appears before it still runs.
+    // New events set a mark, which the head scan keeps alive. A lane that appears before it still runs.
     let gateway = start(&database, "", vec![handler(&done)]).await;
     for id in ["evt_2", "evt_3"] {
         Signed::stripe_event(id, "a.b", "in_1")

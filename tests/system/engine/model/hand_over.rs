@@ -287,7 +287,7 @@ impl World<'_> {
     async fn run(mut self) {
         let mut random = StdRng::seed_from_u64(self.seed);
         self.search().await;
-        // Such a worker makes a claim only when its survey has found work.
+        // Such a worker makes a claim only when queue discovery has found work.
         if self.reference.option == "turns" {
             self.send(0, "").await;
             let polled = self
@@ -304,7 +304,7 @@ impl World<'_> {
         if self.reference.option == "pull" {
             self.process
                 .worker
-                .lend("ordered", "claim", 1, Duration::ZERO, || false)
+                .lease_jobs("ordered", "claim", 1, Duration::ZERO, || false)
                 .await
                 .unwrap();
             self.reference.searched(true);

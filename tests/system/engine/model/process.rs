@@ -131,10 +131,10 @@ impl Process {
         }
     }
 
-    /// Makes the worker find its work as it does for endpoints: by a survey.
+    /// Makes the worker find its work as it does for endpoints: by queue discovery.
     pub(super) fn surveying(self) -> Self {
         self.worker
-            .survey
+            .discovery
             .serves_all
             .store(true, std::sync::atomic::Ordering::Relaxed);
         self
@@ -163,12 +163,12 @@ impl Process {
         let now = Instant::now() + LEASE * self.polls;
         let table = self.read_registry().await?;
         worker
-            .survey(table.generation, now)
+            .discover_queues(table.generation, now)
             .await
             .map_err(|error| error.to_string())?;
         let (mut requests, _) = worker.claim_requests(table, now);
         if requests.is_empty() {
-            // With free slots, this means that the survey has found nothing, which the reference must confirm.
+            // With free slots, this means that queue discovery has found nothing, which the reference must confirm.
             let has_slots = worker
                 .handlers
                 .load()

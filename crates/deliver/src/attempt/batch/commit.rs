@@ -8,8 +8,8 @@ use hookgate_store::sql::queue::lanes;
 use hookgate_store::sql::{ClaimTarget, LaneKey};
 use sqlx::{Postgres, Transaction};
 
-use super::{Member, Ran};
-use crate::IDLE_AT_MOST;
+use super::{CallResult, Member};
+use crate::MAX_IDLE_IN_TRANSACTION;
 use crate::attempt::Attempt;
 use crate::attempt::store_result::NotStored;
 use crate::attempt::{payload, savepoints};
@@ -22,7 +22,7 @@ impl Attempt<'_> {
     pub(super) async fn commit_batch(
         &self,
         members: &mut [Member],
-        ran: &Ran,
+        ran: &CallResult,
         mut tx: Transaction<'static, Postgres>,
     ) -> Result<Vec<Option<Applied>>, NotStored> {
         let Self { worker, claim, .. } = *self;
@@ -46,7 +46,7 @@ impl Attempt<'_> {
             .filter_map(|member| member.job.lane)
             .collect();
         let committing = async move {
-            if !handler_tx::take_back(&mut tx, claim.token, IDLE_AT_MOST).await? {
+            if !handler_tx::take_back(&mut tx, claim.token, MAX_IDLE_IN_TRANSACTION).await? {
                 return Err(NotStored::Escaped);
             }
             let held = if keys.is_empty() {

@@ -10,26 +10,26 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::handler::Batch;
 
-/// A batch whose time is up stays open while jobs keep joining, at most this often for [`A_MOMENT`]. The first of many
+/// A batch whose time is up stays open while jobs keep joining, at most this often for [`EXTENSION`]. The first of many
 /// jobs that were claimed together would otherwise be a batch of its own.
-const MOMENTS: usize = 10;
-const A_MOMENT: Duration = Duration::from_millis(1);
+const MAX_EXTENSIONS: usize = 10;
+const EXTENSION: Duration = Duration::from_millis(1);
 
 /// Retries, replays and large payloads need a query each, so their jobs join one by one. While such queries run, a batch
-/// waits this long for its next job, and at most [`READING`] in all.
-const A_READ: Duration = Duration::from_millis(100);
-const READING: Duration = Duration::from_secs(1);
+/// waits this long for its next job, and at most [`MAX_PAYLOAD_READ_WAIT`] in all.
+const PAYLOAD_READ_WAIT: Duration = Duration::from_millis(100);
+const MAX_PAYLOAD_READ_WAIT: Duration = Duration::from_secs(1);
 
 /// A subscription, a tenant and a number of failures. So no batch mixes sources or tenants, or retries with first attempts.
 type Group = (i32, Option<hookgate_store::tenant::TenantKey>, i32);
 
 /// The open batches of one handler.
-pub(crate) struct Gathering<M> {
-    open: Mutex<HashMap<Group, Weak<Forming<M>>>>,
+pub(crate) struct BatchCollector<M> {
+    open: Mutex<HashMap<Group, Weak<OpenBatch<M>>>>,
 }
 
 /// A batch that has not started. Its leader owns it, so its members are dropped with the leader.
-pub(super) struct Forming<M> {
+pub(super) struct OpenBatch<M> {
     group: Group,
     state: Mutex<State<M>>,
     /// Notified when the batch is full, or its deadline has come closer.
@@ -53,7 +53,7 @@ pub(super) struct Admission {
     pub(super) runs_alone: bool,
 }
 
-impl<M> Default for Gathering<M> {
+impl<M> Default for BatchCollector<M> {
     fn default() -> Self {
         Self {
             open: Mutex::default(),
@@ -61,20 +61,20 @@ impl<M> Default for Gathering<M> {
     }
 }
 
-impl<M> std::fmt::Debug for Gathering<M> {
+impl<M> std::fmt::Debug for BatchCollector<M> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Gathering").finish_non_exhaustive()
     }
 }
 
-impl<M> Gathering<M> {
+impl<M> BatchCollector<M> {
     /// Adds a member to the open batch of its group. If it has to begin a new one, returns that to lead.
     pub(super) fn join(
         &self,
         member: M,
         entry: Admission,
         limits: &Batch,
-    ) -> Option<Arc<Forming<M>>> {
+    ) -> Option<Arc<OpenBatch<M>>> {
         let Admission {
             group,
             bytes,
@@ -83,16 +83,16 @@ impl<M> Gathering<M> {
         } = entry;
         let is_full = runs_alone || limits.events == 1 || bytes >= limits.bytes;
         let mut open = locked(&self.open);
-        if let Some(forming) = open
+        if let Some(open_batch) = open
             .get(&group)
             .filter(|_| !is_full)
             .and_then(Weak::upgrade)
         {
-            let mut state = locked(&forming.state);
+            let mut state = locked(&open_batch.state);
             let fits = !state.is_full && state.bytes + bytes <= limits.bytes;
             state.is_full = !fits || state.members.len() + 1 >= limits.events;
             if state.is_full || deadline < state.deadline {
-                forming.changed.notify_one();
+                open_batch.changed.notify_one();
             }
             if fits {
                 state.members.push(member);
@@ -107,32 +107,32 @@ impl<M> Gathering<M> {
             deadline,
             is_full,
         });
-        let forming = Arc::new(Forming {
+        let open_batch = Arc::new(OpenBatch {
             group,
             state,
             changed: Notify::new(),
         });
         if !is_full {
-            open.insert(group, Arc::downgrade(&forming));
+            open.insert(group, Arc::downgrade(&open_batch));
         }
-        Some(forming)
+        Some(open_batch)
     }
 
     /// Takes the members of a batch, which none can join any more. Also says whether it was full.
-    pub(super) fn close(&self, forming: &Arc<Forming<M>>) -> (Vec<M>, bool) {
+    pub(super) fn close(&self, open_batch: &Arc<OpenBatch<M>>) -> (Vec<M>, bool) {
         let mut open = locked(&self.open);
         if open
-            .get(&forming.group)
-            .is_some_and(|it| it.ptr_eq(&Arc::downgrade(forming)))
+            .get(&open_batch.group)
+            .is_some_and(|it| it.ptr_eq(&Arc::downgrade(open_batch)))
         {
-            open.remove(&forming.group);
+            open.remove(&open_batch.group);
         }
-        let mut state = locked(&forming.state);
+        let mut state = locked(&open_batch.state);
         (std::mem::take(&mut state.members), state.is_full)
     }
 }
 
-impl<M> Forming<M> {
+impl<M> OpenBatch<M> {
     /// Waits until the batch is full or its time is up. `claimed` counts the handler's jobs in this process,
     /// and `is_reading` says whether a job waits for a query about its payload.
     pub(super) async fn fill(&self, claimed: impl Fn() -> usize, is_reading: impl Fn() -> bool) {
@@ -143,12 +143,12 @@ impl<M> Forming<M> {
         }
         self.wait_for_reads(&claimed, is_reading).await;
         let mut before = 0;
-        for _ in 0..MOMENTS {
+        for _ in 0..MAX_EXTENSIONS {
             match self.unless_full() {
                 Some((members, _)) if members > before && members < claimed() => before = members,
                 _ => return,
             }
-            let _elapsed = timeout(A_MOMENT, self.changed.notified()).await;
+            let _elapsed = timeout(EXTENSION, self.changed.notified()).await;
         }
     }
 
@@ -163,15 +163,16 @@ impl<M> Forming<M> {
             if members > before {
                 (before, joined_at) = (members, Instant::now());
             }
-            if joined_at.elapsed() >= A_READ || began.elapsed() >= READING {
+            if joined_at.elapsed() >= PAYLOAD_READ_WAIT || began.elapsed() >= MAX_PAYLOAD_READ_WAIT
+            {
                 return;
             }
-            let _elapsed = timeout(A_MOMENT, self.changed.notified()).await;
+            let _elapsed = timeout(EXTENSION, self.changed.notified()).await;
         }
     }
 
     /// Something of each member so far.
-    pub(super) fn each<T>(&self, of: impl Fn(&M) -> T) -> Vec<T> {
+    pub(super) fn map_members<T>(&self, of: impl Fn(&M) -> T) -> Vec<T> {
         locked(&self.state).members.iter().map(of).collect()
     }
 
@@ -188,7 +189,7 @@ mod tests {
 
     #[test]
     fn a_batch_keeps_to_its_limits_and_to_one_subscription() {
-        let (gathering, limits) = (Gathering::default(), Batch::new().events(3).bytes(100));
+        let (gathering, limits) = (BatchCollector::default(), Batch::new().events(3).bytes(100));
         let jobs = [
             (1, 10),
             (2, 10),
@@ -218,7 +219,7 @@ mod tests {
         let led: Vec<_> = led.collect();
         let batches: Vec<Vec<usize>> = led
             .iter()
-            .map(|forming| gathering.close(forming).0)
+            .map(|open_batch| gathering.close(open_batch).0)
             .collect();
         assert_eq!(
             batches,
@@ -236,14 +237,14 @@ mod tests {
 
     /// The size of an overdue batch for 50 claimed jobs, which join this many milliseconds apart.
     async fn size(apart: u64, is_reading: bool) -> usize {
-        let (gathering, limits) = (Gathering::default(), Batch::new().events(25));
+        let (gathering, limits) = (BatchCollector::default(), Batch::new().events(25));
         let entry = Admission {
             group: (1, None, 1),
             bytes: 1,
             deadline: Instant::now(),
             runs_alone: false,
         };
-        let forming = gathering.join(0, entry, &limits).unwrap();
+        let open_batch = gathering.join(0, entry, &limits).unwrap();
         let joining = async {
             for n in 1..50 {
                 tokio::time::sleep(Duration::from_millis(apart)).await;
@@ -251,10 +252,10 @@ mod tests {
             }
         };
         tokio::select! {
-            () = forming.fill(|| 50, || is_reading) => {}
+            () = open_batch.fill(|| 50, || is_reading) => {}
             () = joining => {}
         }
-        gathering.close(&forming).0.len()
+        gathering.close(&open_batch).0.len()
     }
 
     #[tokio::test(start_paused = true)]

@@ -14,12 +14,12 @@ use hookgate_store::sql::queue::{lane_batches, lanes};
 use hookgate_store::sql::{ClaimTarget, JobKey, LaneKey};
 use sqlx::{Postgres, Transaction};
 
-use super::lane_batch::Stretch;
-use super::ready::Ready;
-use crate::IDLE_AT_MOST;
+use super::lane_batch::LaneBatch;
+use super::ready::PreparedJob;
+use crate::MAX_IDLE_IN_TRANSACTION;
 use crate::attempt::Attempt;
 use crate::attempt::savepoints;
-use crate::attempt::store_result::{FIRST_PAUSE, LONGEST_PAUSE, NotStored, REFUSALS};
+use crate::attempt::store_result::{FIRST_PAUSE, MAX_RETRY_PAUSE, MAX_STORE_REJECTIONS, NotStored};
 use crate::recovery::stall::Stage;
 
 type PgTransaction = Transaction<'static, Postgres>;
@@ -35,24 +35,24 @@ impl<'w> Attempt<'w> {
         }
     }
 
-    /// Completes the first `size` jobs, and takes them out of the stretch if that is stored. The stretch's very last job
+    /// Completes the first `size` jobs, and takes them out of the lane batch if that is stored. The lane batch's very last job
     /// also moves the lane on, to `next` if it can. Without a transaction of the handler, that job is left to the caller.
     pub(super) async fn complete(
         &self,
-        stretch: &mut Stretch<'w>,
+        batch: &mut LaneBatch<'w>,
         size: usize,
         transaction: Option<PgTransaction>,
         next: Option<&Job>,
     ) -> Result<Applied, NotStored> {
         let _storing = self.claim.active.stages.enter(Stage::Storing);
-        let ahead = size.min(stretch.jobs.len() - 1);
-        let mut updates: Vec<JobUpdate> = stretch.jobs[..ahead]
+        let ahead = size.min(batch.jobs.len() - 1);
+        let mut updates: Vec<JobUpdate> = batch.jobs[..ahead]
             .iter()
-            .map(|one| self.by_own_claim(one, Transition::Done))
+            .map(|one| self.update_keeping_lane(one, Transition::Done))
             .collect();
         let applied = match transaction {
             Some(tx) => {
-                if let Some(last) = stretch.jobs[..size].get(ahead) {
+                if let Some(last) = batch.jobs[..size].get(ahead) {
                     updates.push(self.with_job(&last.job).update(
                         &last.result,
                         Transition::Done,
@@ -61,25 +61,29 @@ impl<'w> Attempt<'w> {
                 }
                 with_timeout(
                     self.worker.timeout(),
-                    self.commit_lent(&stretch.lane, &updates, tx),
+                    self.commit_with_handler_writes(&batch.lane, &updates, tx),
                 )
                 .await?
             }
-            None => self.insist(&stretch.lane, &updates).await,
+            None => self.store_all_with_retries(&batch.lane, &updates).await,
         };
         if applied.is_stored() {
-            stretch.parts.drain(..updates.len());
-            for mut one in stretch.jobs.drain(..updates.len()) {
+            batch.parts.drain(..updates.len());
+            for mut one in batch.jobs.drain(..updates.len()) {
                 self.observe(&mut one, Transition::Done);
-                self.tell_streak(&one.result.outcome, Transition::Done);
-                self.with_job(&one.job).tell_waiting(None);
+                self.record_streak(&one.result.outcome, Transition::Done);
+                self.with_job(&one.job).notify_waiting_requests(None);
             }
         }
         Ok(applied)
     }
 
-    /// The update that ends a job of a stretch, and leaves its lane claimed.
-    pub(super) fn by_own_claim(&self, one: &Ready<'_>, transition: Transition) -> JobUpdate {
+    /// The update that ends a job of a lane batch, and leaves its lane claimed.
+    pub(super) fn update_keeping_lane(
+        &self,
+        one: &PreparedJob<'_>,
+        transition: Transition,
+    ) -> JobUpdate {
         let update = self
             .with_job(&one.job)
             .update(&one.result, transition, None);
@@ -90,19 +94,20 @@ impl<'w> Attempt<'w> {
     }
 
     /// Tells the trace, the metrics and the log how a job's attempt ended.
-    pub(super) fn observe(&self, one: &mut Ready<'_>, transition: Transition) {
+    pub(super) fn observe(&self, one: &mut PreparedJob<'_>, transition: Transition) {
         self.end_span(one);
-        self.with_job(&one.job).measure(&one.result, transition);
+        self.with_job(&one.job)
+            .record_metrics(&one.result, transition);
     }
 
     /// Transaction: the handler's writes commit together with all updates.
-    async fn commit_lent(
+    async fn commit_with_handler_writes(
         &self,
         lane: &LaneKey,
         updates: &[JobUpdate],
         mut tx: PgTransaction,
     ) -> Result<Applied, NotStored> {
-        if !handler_tx::take_back(&mut tx, self.claim.token, IDLE_AT_MOST).await? {
+        if !handler_tx::take_back(&mut tx, self.claim.token, MAX_IDLE_IN_TRANSACTION).await? {
             return Err(NotStored::Escaped);
         }
         let (applied, _) = self.apply_all(&mut tx, lane, updates).await?;
@@ -116,7 +121,11 @@ impl<'w> Attempt<'w> {
     }
 
     /// Stores the updates in one transaction, retrying for as long as the database is unavailable.
-    pub(super) async fn insist(&self, lane: &LaneKey, updates: &[JobUpdate]) -> Applied {
+    pub(super) async fn store_all_with_retries(
+        &self,
+        lane: &LaneKey,
+        updates: &[JobUpdate],
+    ) -> Applied {
         let mut pause = FIRST_PAUSE;
         let mut rejections = 0;
         let mut is_retry = false;
@@ -141,11 +150,11 @@ impl<'w> Attempt<'w> {
                         u32::from(ErrorClass::from_error(&error).is_some_and(ErrorClass::is_final))
                 }
             }
-            if rejections == REFUSALS {
+            if rejections == MAX_STORE_REJECTIONS {
                 return Applied::Unchanged;
             }
             tokio::time::sleep(pause).await;
-            (pause, is_retry) = ((2 * pause).min(LONGEST_PAUSE), true);
+            (pause, is_retry) = ((2 * pause).min(MAX_RETRY_PAUSE), true);
         }
         Applied::Unclaimed
     }

@@ -17,8 +17,8 @@ use hookgate_store::sql::queue::jobs;
 use hookgate_store::sql::queue::jobs::Job;
 use hookgate_telemetry::traces::SpanContext;
 
-use super::gathering::Forming;
-use super::{Member, Ran, Storing};
+use super::gathering::OpenBatch;
+use super::{CallResult, Member, StoreAction};
 use crate::attempt::admit::{SLOT_WAIT, may_start};
 use crate::attempt::store_result::NotStored;
 use crate::attempt::{Attempt, AttemptResult};
@@ -26,68 +26,68 @@ use crate::handler::{Batching, Call, Delivery, HandlerKind};
 use crate::recovery::stall::Stage;
 
 /// A batch that took longer than this to fill asks the database whether its jobs may still run.
-const UNCHECKED: Duration = Duration::from_millis(50);
+const RECHECK_AFTER: Duration = Duration::from_millis(50);
 
 /// How often a batch that is still filling asks that.
-const LOOK: Duration = Duration::from_secs(1);
+const CANCEL_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Members that have no verdict yet, and the failure that they share if they can't be tried (again).
-type Untried = (Vec<Member>, Option<Ran>);
+type Untried = (Vec<Member>, Option<CallResult>);
 
 impl Attempt<'_> {
     /// Waits for the batch to fill and for a slot, runs it, and gives each member its verdict.
-    pub(super) async fn lead(&self, forming: Arc<Forming<Member>>, batching: &Batching) {
+    pub(super) async fn lead(&self, open_batch: Arc<OpenBatch<Member>>, batching: &Batching) {
         let Self { worker, claim, .. } = *self;
         let active = &claim.active;
         let opened = Instant::now();
         tokio::select! {
-            () = forming.fill(|| active.slots.claimed(), || worker.reading_payload.try_lock().is_err()) => {}
-            () = self.is_called_off(&forming) => {}
+            () = open_batch.fill(|| active.slots.claimed(), || worker.reading_payload.try_lock().is_err()) => {}
+            () = self.until_cancelled(&open_batch) => {}
             () = worker.memory.is_wanted() => {}
             () = worker.stop.cancelled() => {}
         }
-        let has_waited = opened.elapsed() > UNCHECKED;
+        let has_waited = opened.elapsed() > RECHECK_AFTER;
         let slot = active
             .slots
-            .acquire_for(claim.own_slots.as_deref(), SLOT_WAIT, &worker.stop)
+            .acquire_for(claim.endpoint_slots.as_deref(), SLOT_WAIT, &worker.stop)
             .await;
-        let (members, is_full) = active.batches.close(&forming);
+        let (members, is_full) = active.batches.close(&open_batch);
         if slot.is_some() {
-            active.slots.note_batch(is_full.then_some(members.len()));
+            active.slots.record_batch(is_full.then_some(members.len()));
         } else {
             active
                 .slots
-                .note_requeued_batch(claim.own_slots.as_deref(), members.len());
+                .record_requeued_batch(claim.endpoint_slots.as_deref(), members.len());
         }
         let keys = members
             .iter()
             .map(|member| member.job.key())
             .collect::<Vec<_>>();
         if slot.is_none() || (has_waited && !self.are_still_wanted(keys).await.unwrap_or(false)) {
-            return tell(members, None, || Storing::Own);
+            return send_results(members, None, || StoreAction::Own);
         }
         let began = Instant::now();
-        let mut untried = vec![(members, None::<Ran>)];
+        let mut untried = vec![(members, None::<CallResult>)];
         while let Some((members, failure)) = untried.pop() {
             let is_covered = members
                 .iter()
-                .all(|member| worker.heartbeats.cover(member.claimed_at));
+                .all(|member| worker.heartbeats.is_claim_valid(member.claimed_at));
             let may_call = if failure.is_some() {
-                self.may_go_on(began)
+                self.may_call_again(began)
             } else {
                 may_start(worker, claim)
             };
             if is_covered && may_call {
                 untried.extend(self.try_batch(members, failure, batching).await);
             } else {
-                share(members, failure);
+                send_shared_failure(members, failure);
             }
         }
-        active.slots.note_run(began.elapsed());
+        active.slots.record_run(began.elapsed());
     }
 
     /// Whether the search for a bad event may make another call. It holds a slot, so it ends with the handler's timeout.
-    pub(super) fn may_go_on(&self, began: Instant) -> bool {
+    pub(super) fn may_call_again(&self, began: Instant) -> bool {
         let Self { worker, claim, .. } = *self;
         began.elapsed() < claim.active.handler.timeout
             && !worker.stop.is_cancelled()
@@ -95,10 +95,10 @@ impl Attempt<'_> {
     }
 
     /// Returns when the database says that one of the members may not run. An outage ends no wait.
-    async fn is_called_off(&self, forming: &Forming<Member>) {
+    async fn until_cancelled(&self, open_batch: &OpenBatch<Member>) {
         loop {
-            tokio::time::sleep(LOOK).await;
-            let keys = forming.each(|member| member.job.key());
+            tokio::time::sleep(CANCEL_POLL_INTERVAL).await;
+            let keys = open_batch.map_members(|member| member.job.key());
             if matches!(self.are_still_wanted(keys).await, Ok(false)) {
                 return;
             }
@@ -116,7 +116,7 @@ impl Attempt<'_> {
     async fn try_batch(
         &self,
         mut members: Vec<Member>,
-        before: Option<Ran>,
+        before: Option<CallResult>,
         batching: &Batching,
     ) -> Vec<Untried> {
         let kind = self.claim.active.handler.kind;
@@ -139,7 +139,7 @@ impl Attempt<'_> {
             .await;
         let transaction = result.transaction.take();
         let has_published = result.has_published;
-        let mut ran = Ran::new(result, started_at);
+        let mut ran = CallResult::new(result, started_at);
         ran.called = before
             .and_then(|before| before.called)
             .filter(|called| *called)
@@ -151,20 +151,22 @@ impl Attempt<'_> {
                 self.worker.wake.notify_outbox();
             }
             match committed {
-                Ok(applied) => return settle(members, applied, ran),
+                Ok(applied) => return send_commit_results(members, applied, ran),
                 Err(error) => may_split = ran.did_not_commit(error, count),
             }
         }
         if count == 1 || ran.outcome == Outcome::Ok {
-            tell(members, Some(ran), || Storing::Own);
+            send_results(members, Some(ran), || StoreAction::Own);
         } else if matches!(ran.outcome, Outcome::Deferred { .. } | Outcome::Escaped) {
-            tell(members, Some(for_all(kind, ran, count)), || Storing::Own);
+            send_results(members, Some(shared_failure(kind, ran, count)), || {
+                StoreAction::Own
+            });
         } else if may_split {
             let second = members.split_off(count / 2);
-            let failure = Some(for_all(kind, ran, count));
+            let failure = Some(shared_failure(kind, ran, count));
             return vec![(second, failure.clone()), (members, failure)];
         } else {
-            share(members, Some(for_all(kind, ran, count)));
+            send_shared_failure(members, Some(shared_failure(kind, ran, count)));
         }
         Vec::new()
     }
@@ -190,21 +192,21 @@ impl Attempt<'_> {
             job,
             started_at,
         };
-        worker.note_progress();
+        worker.record_progress();
         let called_at = Utc::now();
         let result = attempt.call_handler(call, Arc::clone(delivery), span).await;
-        worker.note_progress();
-        attempt.tell_breaker(&result).await;
+        worker.record_progress();
+        attempt.report_to_breaker(&result).await;
         Attempt {
             started_at: called_at,
             ..attempt
         }
-        .tell_slots(&result);
+        .record_endpoint_health(&result);
         result
     }
 }
 
-fn tell(members: Vec<Member>, ran: Option<Ran>, storing: impl Fn() -> Storing) {
+fn send_results(members: Vec<Member>, ran: Option<CallResult>, storing: impl Fn() -> StoreAction) {
     for (position, member) in members.into_iter().enumerate() {
         let _stopped = member
             .reply
@@ -212,20 +214,24 @@ fn tell(members: Vec<Member>, ran: Option<Ran>, storing: impl Fn() -> Storing) {
     }
 }
 
-fn share(members: Vec<Member>, failure: Option<Ran>) {
+fn send_shared_failure(members: Vec<Member>, failure: Option<CallResult>) {
     let jitter: f64 = rand::random();
-    tell(members, failure, || Storing::Shared { jitter });
+    send_results(members, failure, || StoreAction::Shared { jitter });
 }
 
 /// Tells the members what the commit made of them. Returns those that were rolled back because of another.
-fn settle(members: Vec<Member>, applied: Vec<Option<Applied>>, ran: Ran) -> Vec<Untried> {
+fn send_commit_results(
+    members: Vec<Member>,
+    applied: Vec<Option<Applied>>,
+    ran: CallResult,
+) -> Vec<Untried> {
     let mut rolled_back = Vec::new();
     for (member, applied) in members.into_iter().zip(applied) {
         match applied {
             Some(applied) => drop(
                 member
                     .reply
-                    .send(Some((ran.clone(), Storing::Over(applied)))),
+                    .send(Some((ran.clone(), StoreAction::AlreadyStored(applied)))),
             ),
             None => rolled_back.push(member),
         }
@@ -239,7 +245,7 @@ fn settle(members: Vec<Member>, applied: Vec<Option<Applied>>, ran: Ran) -> Vec<
     );
     vec![(
         rolled_back,
-        Some(Ran {
+        Some(CallResult {
             outcome: Outcome::Failed { retry_after: None },
             error,
             ..ran
@@ -249,7 +255,7 @@ fn settle(members: Vec<Member>, applied: Vec<Option<Applied>>, ran: Ran) -> Vec<
 
 /// Whether one event may have caused this failure, and trying again at once is safe and can find it. The statuses are
 /// those that blame the content: <https://www.rfc-editor.org/rfc/rfc9110#section-15.5>.
-pub(super) fn may_split(kind: HandlerKind, ran: &Ran) -> bool {
+pub(super) fn may_split(kind: HandlerKind, ran: &CallResult) -> bool {
     if kind == HandlerKind::Forward {
         // Unless a user's rule explains it, a 409 may mean that this very batch is being stored.
         return ran.is_handler_failure
@@ -269,7 +275,7 @@ pub(super) fn may_split(kind: HandlerKind, ran: &Ran) -> bool {
 
 /// Builds the failure that is stored for every event of a batch. What the handler or the destination said is left out: it may quote
 /// one event, and would outlive that event's erasure in the history of the others.
-pub(super) fn for_all(kind: HandlerKind, ran: Ran, count: usize) -> Ran {
+pub(super) fn shared_failure(kind: HandlerKind, ran: CallResult, count: usize) -> CallResult {
     let is_our_text = match kind {
         HandlerKind::Forward => ran.status.is_none(),
         _ => matches!(ran.outcome, Outcome::Timeout | Outcome::Deferred { .. }),
@@ -287,7 +293,7 @@ pub(super) fn for_all(kind: HandlerKind, ran: Ran, count: usize) -> Ran {
         | Outcome::Held { .. } => Outcome::Failed { retry_after: None },
         outcome => outcome,
     };
-    Ran {
+    CallResult {
         outcome,
         error: Some(format!("in a batch of {count}: {why}")),
         failure_details: None,

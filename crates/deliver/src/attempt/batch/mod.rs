@@ -38,12 +38,12 @@ use crate::handler::{Batching, Delivery, HandlerKind, Part};
 use crate::internal::*;
 use crate::recovery::stall::Stage;
 use gathering::Admission;
-use lane_batch::Stretch;
-use ready::{Ready, prepare};
+use lane_batch::LaneBatch;
+use ready::{PreparedJob, prepare};
 use regroup::limits_after;
 
 /// The open batches of one handler.
-pub(crate) type OpenBatches = gathering::Gathering<Member>;
+pub(crate) type OpenBatches = gathering::BatchCollector<Member>;
 
 /// A prepared job in a batch.
 pub(crate) struct Member {
@@ -54,12 +54,12 @@ pub(crate) struct Member {
     claimed_at: Instant,
     /// The update that completes the job in the handler's transaction.
     done: JobUpdate,
-    reply: oneshot::Sender<Verdict>,
+    reply: oneshot::Sender<MemberResult>,
 }
 
 /// How a call of the handler ended.
 #[derive(Clone)]
-struct Ran {
+struct CallResult {
     started_at: DateTime<Utc>,
     outcome: Outcome,
     error: Option<String>,
@@ -72,7 +72,7 @@ struct Ran {
     failure_details: Option<String>,
 }
 
-impl Ran {
+impl CallResult {
     fn new(result: AttemptResult, started_at: DateTime<Utc>) -> Self {
         let has_failed = result.outcome != Outcome::Ok;
         Self {
@@ -122,17 +122,17 @@ impl Ran {
 }
 
 /// What a member still has to store.
-enum Storing {
+enum StoreAction {
     /// The outcome, as that of an attempt by itself.
     Own,
     /// A failure of which another member may be the cause. All members get the same `jitter`, so they come due together.
     Shared { jitter: f64 },
     /// Nothing: the leader has applied `done`.
-    Over(Applied),
+    AlreadyStored(Applied),
 }
 
 /// What a leader tells a member. `None` if the handler was not called.
-type Verdict = Option<(Ran, Storing)>;
+type MemberResult = Option<(CallResult, StoreAction)>;
 
 /// How an attempt has advanced its claim.
 struct Progress {
@@ -157,7 +157,7 @@ pub(super) async fn run_claim(worker: &Worker, claim: &mut Claim, batching: &Bat
     let mut max_following = usize::MAX;
     while let Some(job) = claim.jobs.pop_front() {
         let row = claim.payload.take();
-        let Progress { applied, taken } = perform(
+        let Progress { applied, taken } = run_attempt(
             worker,
             claim,
             &job,
@@ -170,7 +170,7 @@ pub(super) async fn run_claim(worker: &Worker, claim: &mut Claim, batching: &Bat
         let Some(Applied::Next(started, row)) = applied else {
             return;
         };
-        // Where stretches end early, as with large events, most payloads would be read in vain.
+        // Where lane batches end early, as with large events, most payloads would be read in vain.
         max_following = taken.map_or(max_following, |taken| 2 * taken + 2);
         claim.jobs.drain(..taken.unwrap_or(0));
         claim.payload = Some(row);
@@ -181,7 +181,7 @@ pub(super) async fn run_claim(worker: &Worker, claim: &mut Claim, batching: &Bat
 }
 
 /// Makes one attempt. A lane batch may include up to `max_following` of the claim's following jobs.
-async fn perform(
+async fn run_attempt(
     worker: &Worker,
     claim: &Claim,
     job: &Job,
@@ -227,20 +227,20 @@ async fn perform(
 
     // Either form a batch with the following jobs of this lane…
     let runs_alone = attempt.runs_alone(&ready.delivery);
-    let (behind, limits) = if runs_alone {
+    let (following, limits) = if runs_alone {
         (0, batching.limits)
     } else {
-        attempt.to_take_along(max_following, batching)
+        attempt.plan_lane_batch(max_following, batching)
     };
-    if let Some(lane) = job.lane.filter(|_| behind > 0) {
-        let stretch = Stretch {
+    if let Some(lane) = job.lane.filter(|_| following > 0) {
+        let batch = LaneBatch {
             lane,
             limits,
             jobs: vec![ready],
             parts: vec![part],
         };
         let (applied, taken) =
-            Box::pin(attempt.run_stretch(stretch, behind, turn_began, batching)).await;
+            Box::pin(attempt.run_lane_batch(batch, following, turn_began, batching)).await;
         return Progress {
             applied,
             taken: Some(taken),
@@ -249,7 +249,7 @@ async fn perform(
 
     // …or join a batch with the jobs of other claims. The job that opens it is the leader, and calls the handler.
     let deadline = tokio::time::Instant::now() + attempt.left_to_wait(batching.limits.wait);
-    let runs_alone = runs_alone || attempt.is_of_burst();
+    let runs_alone = runs_alone || attempt.is_debounced_burst();
     let entry = Admission {
         group: (job.subscription, job.tenant_key, job.failures),
         bytes: part.bytes,
@@ -280,10 +280,10 @@ async fn perform(
         batching.limits,
         &claim.active.handler.policy,
     );
-    let forming = claim.active.batches.join(member, entry, &limits);
+    let open_batch = claim.active.batches.join(member, entry, &limits);
     let leading = async {
-        if let Some(forming) = forming {
-            Box::pin(attempt.lead(forming, batching)).await;
+        if let Some(open_batch) = open_batch {
+            Box::pin(attempt.lead(open_batch, batching)).await;
         }
     };
     let ((), applied) = tokio::join!(leading, attempt.follow(ready, verdict, memory, turn_began));
@@ -294,8 +294,8 @@ impl Attempt<'_> {
     /// Waits for the leader's verdict, and stores it.
     async fn follow(
         &self,
-        mut ready: Ready<'_>,
-        verdict: oneshot::Receiver<Verdict>,
+        mut ready: PreparedJob<'_>,
+        verdict: oneshot::Receiver<MemberResult>,
         memory: Option<Reserved>,
         turn_began: Instant,
     ) -> Option<Applied> {
@@ -308,7 +308,7 @@ impl Attempt<'_> {
                     started_at: ran.started_at,
                     ..*self
                 };
-                ready.note(ran);
+                ready.record_call(ran);
                 self.end_span(&mut ready);
                 drop((ready.delivery, memory));
                 return attempt
@@ -350,27 +350,27 @@ impl Attempt<'_> {
     async fn store_member(
         &self,
         result: AttemptResult,
-        storing: Storing,
+        storing: StoreAction,
         next: Option<&Job>,
     ) -> Option<Applied> {
         let Self { claim, job, .. } = *self;
         let _storing = claim.active.stages.enter(Stage::Storing);
         let transition = match storing {
-            Storing::Shared { jitter } => job::decide_shared(
+            StoreAction::Shared { jitter } => job::decide_shared(
                 &result.outcome,
                 job.failures.unsigned_abs(),
                 &claim.active.handler.policy,
                 jitter,
             ),
-            Storing::Own | Storing::Over(_) => self.decide(&result),
+            StoreAction::Own | StoreAction::AlreadyStored(_) => self.decide(&result),
         };
-        self.measure(&result, transition);
-        let Storing::Over(applied) = storing else {
+        self.record_metrics(&result, transition);
+        let StoreAction::AlreadyStored(applied) = storing else {
             return Box::pin(self.store_with_retries(result, transition, next)).await;
         };
         if applied.is_stored() {
-            self.tell_streak(&result.outcome, transition);
-            self.tell_waiting(None);
+            self.record_streak(&result.outcome, transition);
+            self.notify_waiting_requests(None);
         }
         self.after_storing(Some(applied)).await
     }

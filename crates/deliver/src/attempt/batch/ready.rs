@@ -5,13 +5,13 @@ use std::sync::Arc;
 use hookgate_store::sql::queue::jobs::Job;
 use hookgate_telemetry::traces::{SpanContext, Tracer};
 
-use super::Ran;
+use super::CallResult;
 use crate::attempt::span::AttemptSpan;
 use crate::attempt::{Attempt, AttemptResult};
 use crate::handler::{Batching, Call, Delivery, Part};
 
 /// An attempt that has come as far as a batch, or has ended before.
-pub(super) struct Ready<'w> {
+pub(super) struct PreparedJob<'w> {
     pub(super) job: Job,
     pub(super) delivery: Arc<Delivery>,
     /// The result of preparing, and then that of the latest call.
@@ -26,7 +26,7 @@ pub(super) async fn prepare<'w>(
     attempt: &Attempt<'_>,
     delivery: Arc<Delivery>,
     batching: &Batching,
-) -> (Ready<'w>, Option<Part>) {
+) -> (PreparedJob<'w>, Option<Part>) {
     let span = tracer.map(|tracer| AttemptSpan::begin(tracer, &delivery));
     let context = span.as_ref().map(|span| span.context);
     let mut part = None;
@@ -38,7 +38,7 @@ pub(super) async fn prepare<'w>(
         )
         .await;
     (
-        Ready {
+        PreparedJob {
             job: attempt.job.clone(),
             delivery,
             result,
@@ -50,7 +50,7 @@ pub(super) async fn prepare<'w>(
 
 impl Attempt<'_> {
     /// Ends the span of a job of this claim.
-    pub(super) fn end_span(&self, ready: &mut Ready<'_>) {
+    pub(super) fn end_span(&self, ready: &mut PreparedJob<'_>) {
         if let Some(span) = ready.span.take() {
             span.end(
                 &self.claim.active.handler,
@@ -62,13 +62,13 @@ impl Attempt<'_> {
     }
 }
 
-impl Ready<'_> {
+impl PreparedJob<'_> {
     pub(super) fn span(&self) -> Option<SpanContext> {
         self.span.as_ref().map(|span| span.context)
     }
 
     /// Records the result of a call that included this event. Once `called` is true, it stays true.
-    pub(super) fn record_call(&mut self, call: Ran) {
+    pub(super) fn record_call(&mut self, call: CallResult) {
         let result = &mut self.result;
         result.outcome = call.outcome;
         result.error = call.error;

@@ -11,7 +11,7 @@ use hookgate_store::sql::queue::jobs::Job;
 use crate::handler::Batch;
 
 /// Each failure divides the limits by this.
-const SHRINK: usize = 4;
+const SHRINK_FACTOR: usize = 4;
 
 /// The limits of a batch that has `job`, and whose events have failed `failures` times.
 pub(super) fn limits_after(failures: i32, job: &Job, limits: Batch, policy: &Policy) -> Batch {
@@ -28,7 +28,7 @@ pub(super) fn limits_after(failures: i32, job: &Job, limits: Batch, policy: &Pol
     {
         return limits.events(1);
     }
-    let by = SHRINK.saturating_pow(failures);
+    let by = SHRINK_FACTOR.saturating_pow(failures);
     limits
         .events(limits.events.div_ceil(by))
         .bytes(limits.bytes.div_ceil(by))

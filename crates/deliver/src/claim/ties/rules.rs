@@ -14,7 +14,7 @@ pub(super) static PROVIDERS: LazyLock<Vec<&'static str>> = LazyLock::new(|| {
 });
 
 /// What one event says of its object. There is no `Debug`, because this is content.
-pub(super) struct Facts {
+pub(super) struct OrderingFacts {
     /// See [`Object::key`].
     object: String,
     rank: Option<u8>,
@@ -24,9 +24,9 @@ pub(super) struct Facts {
     before: Option<Value>,
 }
 
-impl Facts {
+impl OrderingFacts {
     /// Returns `None` unless the request has exactly one event, and that has an object.
-    pub(super) fn of(provider: &Provider, request: &Request<'_>) -> Option<Self> {
+    pub(super) fn new(provider: &Provider, request: &Request<'_>) -> Option<Self> {
         let events = provider.claimed_events(request);
         let [event] = events.as_slice() else {
             return None;

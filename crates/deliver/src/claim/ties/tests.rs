@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use super::*;
 
 /// Puts the event's type where the provider has it.
-fn facts(provider: &str, event_type: &str, body: &Value) -> Option<Facts> {
+fn facts(provider: &str, event_type: &str, body: &Value) -> Option<OrderingFacts> {
     let mut body = body.clone();
     let mut headers = hookgate_providers::Headers::new();
     match provider {
@@ -18,7 +18,7 @@ fn facts(provider: &str, event_type: &str, body: &Value) -> Option<Facts> {
         _ => body["event_type"] = json!(event_type),
     }
     let body = body.to_string();
-    Facts::of(
+    OrderingFacts::new(
         find(provider)?,
         &Request {
             method: "POST",
@@ -44,7 +44,8 @@ fn empty_tie(is_latest: bool) -> Tie {
 }
 
 fn order(provider: &str, events: [(&str, &Value); 2]) -> [bool; 2] {
-    let chains = Chains::of(&events.map(|(event_type, body)| facts(provider, event_type, body)));
+    let chains =
+        Successors::new(&events.map(|(event_type, body)| facts(provider, event_type, body)));
     [chains.is_older(0, 1), chains.is_older(1, 0)]
 }
 

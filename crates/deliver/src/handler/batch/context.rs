@@ -95,7 +95,7 @@ impl BatchContext {
         scope: &str,
         business_key: &str,
     ) -> Result<bool, HandlerError> {
-        self.turn_to(event).once(scope, business_key).await
+        self.select_event(event).once(scope, business_key).await
     }
 
     /// Publishes a message that follows from `event`. Its id does not depend on the batch. See [`Context::publish`].
@@ -105,7 +105,7 @@ impl BatchContext {
         topic: impl Into<String>,
         payload: impl Serialize,
     ) -> Publish<'_> {
-        self.turn_to(event).publish(topic, payload)
+        self.select_event(event).publish(topic, payload)
     }
 
     /// Guards calls to an external system with a circuit breaker. See [`Context::dependency`].
@@ -123,7 +123,7 @@ impl BatchContext {
         self.cx.traceparent()
     }
 
-    fn turn_to<E>(&mut self, event: &BatchEvent<E>) -> &mut Context {
+    fn select_event<E>(&mut self, event: &BatchEvent<E>) -> &mut Context {
         let cx = &mut self.cx;
         let event = &event.0;
         let before = mem::replace(&mut cx.parts.job, event.job);
@@ -145,13 +145,13 @@ impl fmt::Debug for BatchContext {
 
 /// Lends a worker's context to a [`BatchContext`], which can have no lifetime. The worker gets it back even after a
 /// timeout or a panic, and so can examine the transaction.
-pub(super) struct Loan<'a> {
+pub(super) struct ContextGuard<'a> {
     owner: &'a mut Context,
     pub(super) batch: BatchContext,
 }
 
-impl<'a> Loan<'a> {
-    pub(super) fn of(owner: &'a mut Context) -> Self {
+impl<'a> ContextGuard<'a> {
+    pub(super) fn new(owner: &'a mut Context) -> Self {
         let stand_in = Context::new(owner.parts.clone());
         let cx = mem::replace(owner, stand_in);
         Self {
@@ -164,7 +164,7 @@ impl<'a> Loan<'a> {
     }
 }
 
-impl Drop for Loan<'_> {
+impl Drop for ContextGuard<'_> {
     fn drop(&mut self) {
         let BatchContext { cx, published } = &mut self.batch;
         // The worker asks only whether anything was published.

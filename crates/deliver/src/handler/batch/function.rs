@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use futures_util::future::BoxFuture;
 
-use super::context::{Loan, Prepared};
+use super::context::{ContextGuard, Prepared};
 use super::{Batch, BatchContext, BatchEvent, Batching, Part, RunMany};
 use crate::handler::{Context, FromDelivery, Handler, HandlerError, HandlerKind, Named, Run};
 use crate::internal::*;
@@ -135,7 +135,7 @@ where
                 .into_iter()
                 .map(BatchEvent)
                 .collect();
-            let mut loan = Loan::of(cx);
+            let mut loan = ContextGuard::new(cx);
             let running: BoxFuture<'_, Result<(), HandlerError>> =
                 Box::pin(self.call.call(&events, &mut loan.batch));
             let ended = running.await;

@@ -16,7 +16,7 @@ use crate::handler::{Context, Delivery, Dependency, HandlerError, HandlerKind};
 use crate::internal::*;
 
 /// The maximum length of a step's name, in bytes.
-const LONGEST_NAME: usize = 200;
+const MAX_STEP_NAME_BYTES: usize = 200;
 
 impl Context {
     /// The 36-character idempotency key to send to external systems, so that they do the work only once. The key stays
@@ -54,10 +54,10 @@ impl Context {
     /// Registers a step. Fails if its name is invalid or already used in this run, or if `cx.tx()` was called before.
     pub(in crate::handler) fn enter(&self, name: &str) -> Result<(), HandlerError> {
         let refused = |why: String| Err(HandlerError::permanently(why));
-        if name.is_empty() || name.len() > LONGEST_NAME || name.contains('\0') {
+        if name.is_empty() || name.len() > MAX_STEP_NAME_BYTES || name.contains('\0') {
             let len = name.len();
             return refused(format!(
-                "a step's name has 1 to {LONGEST_NAME} bytes and no U+0000, and this one has {len}"
+                "a step's name has 1 to {MAX_STEP_NAME_BYTES} bytes and no U+0000, and this one has {len}"
             ));
         }
         if self.writes {
@@ -88,7 +88,7 @@ impl Context {
             return Ok(false);
         };
         let is_approved = self
-            .patiently(async {
+            .wait_or_postpone(async {
                 holds::is_approved(&mut *single(pool).await?, self.parts.job).await
             })
             .await?;
@@ -103,7 +103,8 @@ impl Context {
         let (Some(continuity), Some(pool)) = (&self.parts.continuity, &self.parts.pool) else {
             return Ok(());
         };
-        self.patiently(Box::pin(continuity.raise(pool))).await
+        self.wait_or_postpone(Box::pin(continuity.raise(pool)))
+            .await
     }
 
     /// Whether this attempt may have called another system, if its outcome and status don't show that. With a permanent
@@ -122,11 +123,11 @@ impl Context {
 #[easy_ext::ext(InternalContextCalls)]
 pub impl Context {
     /// Tells `status` that a forward repeats a call which may have taken effect, because its lookup found nothing.
-    async fn note_resent(&self, handler: &str) -> Result<(), HandlerError> {
+    async fn record_resent(&self, handler: &str) -> Result<(), HandlerError> {
         let Some(pool) = &self.parts.pool else {
             return Ok(());
         };
-        self.patiently(async {
+        self.wait_or_postpone(async {
             notices::note_resent(&mut *single(pool).await?, handler, &self.idempotency_key).await
         })
         .await
@@ -139,7 +140,9 @@ pub impl Context {
             return Ok(attempts::EarlierAttempts::default());
         };
         let earlier = self
-            .patiently(async { attempts::earlier(&mut *single(pool).await?, self.parts.job).await })
+            .wait_or_postpone(async {
+                attempts::earlier(&mut *single(pool).await?, self.parts.job).await
+            })
             .await?;
         if earlier.is_approved {
             self.use_approval().await?;
@@ -167,7 +170,7 @@ mod tests {
     #[test]
     fn the_downstream_key_hangs_on_the_work_and_on_nothing_else() {
         let key = downstream_key(&sample(), "credit", 0);
-        let replayed = Delivery::of(DeliveryFacts {
+        let replayed = Delivery::from_facts(DeliveryFacts {
             replay: true,
             sequence: Some(9),
             ..sample().into_facts()
@@ -181,7 +184,7 @@ mod tests {
             downstream_key(&sample(), "credit2", 0),
             downstream_key(&sample(), "credit", 1),
             downstream_key(
-                &Delivery::of(DeliveryFacts {
+                &Delivery::from_facts(DeliveryFacts {
                     event: 1,
                     ..sample().into_facts()
                 }),
@@ -189,7 +192,7 @@ mod tests {
                 0,
             ),
             downstream_key(
-                &Delivery::of(DeliveryFacts {
+                &Delivery::from_facts(DeliveryFacts {
                     id: Uuid::from_u128(7),
                     ..sample().into_facts()
                 }),

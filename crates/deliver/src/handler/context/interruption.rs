@@ -8,25 +8,25 @@ use tokio_util::sync::CancellationToken;
 #[derive(Debug, Default)]
 pub struct Interruption {
     asked: CancellationToken,
-    is_heeded: AtomicBool,
+    was_observed: AtomicBool,
 }
 
 impl Interruption {
-    pub fn ask(&self) {
+    pub fn request(&self) {
         self.asked.cancel();
     }
 
     /// Waits for the request, for ever if there can be none. Once this has returned, the attempt is recorded as
     /// interrupted, whatever the handler returns.
-    pub async fn heed(this: Option<&Self>) {
+    pub async fn wait(this: Option<&Self>) {
         let Some(this) = this else {
             return std::future::pending().await;
         };
         this.asked.cancelled().await;
-        this.is_heeded.store(true, Ordering::Relaxed);
+        this.was_observed.store(true, Ordering::Relaxed);
     }
 
-    pub(crate) fn is_heeded(&self) -> bool {
-        self.is_heeded.load(Ordering::Relaxed)
+    pub(crate) fn was_observed(&self) -> bool {
+        self.was_observed.load(Ordering::Relaxed)
     }
 }

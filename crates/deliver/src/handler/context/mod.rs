@@ -93,7 +93,7 @@ impl Notes {
     pub fn may_have_lost_claim(&self) -> bool {
         self.lease
             .as_ref()
-            .is_some_and(|(heartbeats, began)| !heartbeats.cover(*began))
+            .is_some_and(|(heartbeats, began)| !heartbeats.is_claim_valid(*began))
     }
 }
 
@@ -210,7 +210,7 @@ where
     }
 
     /// Leaves at least this much time for queries, after a script has used up the attempt's.
-    fn keep_left(&mut self, least: Duration) {
+    fn ensure_time_left(&mut self, least: Duration) {
         self.parts.deadline = self.parts.deadline.max(Instant::now() + least);
     }
 }

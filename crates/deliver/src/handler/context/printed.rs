@@ -9,7 +9,7 @@ use hookgate_base::locked;
 use hookgate_store::sql::storable;
 
 /// How many bytes are kept. They are the last ones, because that is where a program says why it failed.
-const KEPT: usize = 16 * 1024;
+const MAX_OUTPUT_BYTES: usize = 16 * 1024;
 
 /// The end of a command's output. It belongs to the attempt's context, so it is still there after a timeout.
 #[derive(Default)]
@@ -26,14 +26,14 @@ impl Printed {
     /// Appends a piece of standard output or standard error.
     pub fn push(&self, piece: &[u8]) {
         let mut tail = locked(&self.0);
-        let (early, piece) = piece.split_at(piece.len().saturating_sub(KEPT));
-        let excess = (tail.bytes.len() + piece.len()).saturating_sub(KEPT);
+        let (early, piece) = piece.split_at(piece.len().saturating_sub(MAX_OUTPUT_BYTES));
+        let excess = (tail.bytes.len() + piece.len()).saturating_sub(MAX_OUTPUT_BYTES);
         tail.bytes.drain(..excess);
         tail.bytes.extend(piece);
         tail.left_out = tail.left_out.saturating_add(excess + early.len());
     }
 
-    /// Notes how the command has failed.
+    /// Records how the command has failed.
     pub fn set_exit(&self, exit: ExitStatus) {
         locked(&self.0).exit = Some(exit);
     }
@@ -97,11 +97,11 @@ mod tests {
 
     #[test]
     fn the_end_is_kept_from_a_whole_character_on() {
-        let long = "é".repeat(KEPT);
+        let long = "é".repeat(MAX_OUTPUT_BYTES);
         let expected = format!(
             "[{} earlier bytes are left out]\n{}!",
-            KEPT + 5,
-            "é".repeat(KEPT / 2 - 1)
+            MAX_OUTPUT_BYTES + 5,
+            "é".repeat(MAX_OUTPUT_BYTES / 2 - 1)
         );
         assert_eq!(text_of(&[b"abc", long.as_bytes(), b"!"]), Some(expected));
     }

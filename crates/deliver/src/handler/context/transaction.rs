@@ -55,7 +55,7 @@ impl Context {
 
     /// Runs `work`, which needs a pooled connection. If `work` times out, usually because no connection is free,
     /// returns an error that postpones the job.
-    pub(in crate::handler) async fn patiently<T>(
+    pub(in crate::handler) async fn wait_or_postpone<T>(
         &self,
         work: impl Future<Output = sqlx::Result<T>>,
     ) -> Result<T, HandlerError> {

@@ -10,7 +10,7 @@ use crate::handler::{Delivery, HandlerError, downstream_key};
 use crate::internal::*;
 
 /// The longest topic, in bytes.
-const LONGEST_TOPIC: usize = 200;
+const MAX_TOPIC_BYTES: usize = 200;
 
 /// A message with a valid topic, and without an id yet. It has no `Debug`, because it contains the payload.
 pub struct Draft {
@@ -24,7 +24,7 @@ pub struct Draft {
 /// Why a message can't be published.
 #[derive(Debug, thiserror::Error)]
 pub enum DraftError {
-    #[error("`{}` is not a topic: use 1 to {LONGEST_TOPIC} bytes without spaces, such as `order.paid`", .0.escape_debug())]
+    #[error("`{}` is not a topic: use 1 to {MAX_TOPIC_BYTES} bytes without spaces, such as `order.paid`", .0.escape_debug())]
     Topic(String),
     #[error("topics that begin with `compensate.` undo the steps of handlers: choose another")]
     Reserved,
@@ -41,9 +41,9 @@ impl Draft {
         name: Option<String>,
     ) -> Result<Self, DraftError> {
         let is_usable = |c: char| !c.is_control() && !c.is_whitespace();
-        if topic.is_empty() || topic.len() > LONGEST_TOPIC || !topic.chars().all(is_usable) {
+        if topic.is_empty() || topic.len() > MAX_TOPIC_BYTES || !topic.chars().all(is_usable) {
             return Err(DraftError::Topic(
-                topic[..topic.floor_char_boundary(2 * LONGEST_TOPIC)].to_owned(),
+                topic[..topic.floor_char_boundary(2 * MAX_TOPIC_BYTES)].to_owned(),
             ));
         }
         Ok(Self {
@@ -55,7 +55,7 @@ impl Draft {
     }
 
     /// A pull worker's message. Such a worker must not start the compensations of other handlers.
-    pub fn of_worker(
+    pub fn from_pull_worker(
         topic: String,
         payload: String,
         key: Option<String>,

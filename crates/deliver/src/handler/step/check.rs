@@ -25,7 +25,7 @@ use crate::handler::{Context, Handler, HandlerError};
 use crate::internal::*;
 
 /// When to ask again about a call whose attempt has not reached its deadline. A cancelled job may still be running.
-const RUNNING: Duration = Duration::from_secs(5);
+const RUNNING_CALL_DELAY: Duration = Duration::from_secs(5);
 
 tokio::task_local! {
     /// Steps borrow the handler's context, so they all run in the task that runs the handler.
@@ -109,7 +109,7 @@ impl Check {
         wait: Duration,
     ) -> Result<T, HandlerError> {
         while wanted.key != self.step {
-            match cx.patiently(cx.journal().peek(wanted)).await? {
+            match cx.wait_or_postpone(cx.journal().peek(wanted)).await? {
                 StepState::Ended(result) | StepState::Undone(result) => {
                     return read(wanted.name, &result);
                 }
@@ -142,7 +142,7 @@ impl Check {
     ) -> Result<Finding, HandlerError> {
         let Some(found) = found else {
             let pause = if self.quiet < 0.0 {
-                Some(RUNNING)
+                Some(RUNNING_CALL_DELAY)
             } else {
                 lookup_wait::pause(wait, self.quiet)
             };

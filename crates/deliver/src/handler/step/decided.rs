@@ -18,7 +18,7 @@ pub const CHOICES: &str = "If it did, say so with `hookgate held confirm ID --re
 /// whose database may lack hookgate's tables.
 ///
 /// If a confirmed result does not fit the step's type, the job is held again, so that the person can correct it.
-pub(super) async fn about<T: DeserializeOwned>(
+pub(super) async fn load_decision<T: DeserializeOwned>(
     cx: &Context,
     name: &str,
     key: Uuid,
@@ -28,7 +28,7 @@ pub(super) async fn about<T: DeserializeOwned>(
     };
     let reading =
         async { decisions::about_step(&mut *single(pool).await?, data_keys, cx.job(), key).await };
-    let result = match cx.patiently(reading).await? {
+    let result = match cx.wait_or_postpone(reading).await? {
         None => return Ok(None),
         Some(Decided::Repeat) => {
             cx.use_approval().await?;

@@ -11,11 +11,11 @@ use crate::handler::HandlerError;
 use crate::internal::*;
 
 /// How long a job is postponed while another job runs the step that they share.
-const BUSY: Duration = Duration::from_secs(1);
+const BUSY_STEP_DELAY: Duration = Duration::from_secs(1);
 
 pub(super) fn busy(name: &str) -> HandlerError {
     HandlerError::deferred(
-        BUSY,
+        BUSY_STEP_DELAY,
         format!("another job makes the call of step `{name}` now"),
     )
 }

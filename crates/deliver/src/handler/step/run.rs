@@ -22,7 +22,7 @@ use crate::internal::*;
 
 /// The shortest and the longest pause, in seconds, of a job that waits for a compensation. The pause grows, because a
 /// compensation may wait days for approval.
-const UNDOING: (f64, f64) = (1.0, 60.0);
+const COMPENSATION_WAIT_RANGE: (f64, f64) = (1.0, 60.0);
 
 impl<T: Serialize + DeserializeOwned + Send> Step<'_, T> {
     pub(super) async fn run(self) -> Result<T, HandlerError> {
@@ -73,14 +73,19 @@ impl<T: Serialize + DeserializeOwned + Send> Step<'_, T> {
                 .await;
         }
         let begun = loop {
-            match cx.patiently(cx.journal().begin(wanted, cx.left())).await? {
+            match cx
+                .wait_or_postpone(cx.journal().begin(wanted, cx.left()))
+                .await?
+            {
                 StepState::Begun(begun) => break begun,
                 StepState::Spent => wanted.key = after_compensation(cx, wanted).await?,
                 StepState::Ended(result) => {
                     let state = match &undo {
                         Some(undo) => {
-                            cx.patiently(cx.journal().rely(wanted, result, undo))
-                                .await?
+                            cx.wait_or_postpone(
+                                cx.journal().compensate_finished_step(wanted, result, undo),
+                            )
+                            .await?
                         }
                         None => StepState::Ended(result),
                     };
@@ -95,7 +100,7 @@ impl<T: Serialize + DeserializeOwned + Send> Step<'_, T> {
         // What is known without a call: the result, a reason to stop, or `None` if the call is to be made.
         let known = match (is_forgotten, verify) {
             (false, _) => None,
-            (true, None) => match decided::about(cx, &name, key).await {
+            (true, None) => match decided::load_decision(cx, &name, key).await {
                 Ok(Some(Decided::Repeat)) => None,
                 Ok(Some(Decided::Happened(result))) => Some(Ok(result)),
                 Ok(None) => Some(Err(unknown(&name, key, begun))),
@@ -112,7 +117,7 @@ impl<T: Serialize + DeserializeOwned + Send> Step<'_, T> {
             Some(known) => known,
             None => {
                 if is_forgotten {
-                    cx.patiently(cx.journal().start_over(key)).await?;
+                    cx.wait_or_postpone(cx.journal().start_over(key)).await?;
                 }
                 call(key.to_string()).await
             }
@@ -122,7 +127,7 @@ impl<T: Serialize + DeserializeOwned + Send> Step<'_, T> {
                 let result =
                     serde_json::to_vec(&value).map_err(|error| unwritable(&name, &error))?;
                 let state = cx
-                    .patiently(cx.journal().finish(wanted, result, undo.as_ref()))
+                    .wait_or_postpone(cx.journal().finish(wanted, result, undo.as_ref()))
                     .await?;
                 ended(wanted, state)
             }
@@ -136,7 +141,9 @@ impl<T: Serialize + DeserializeOwned + Send> Step<'_, T> {
                 };
                 // Ignore an error from releasing the step. At worst, other jobs that share the step wait until this
                 // attempt's deadline.
-                let _ = cx.patiently(cx.journal().release(key, begun, left)).await;
+                let _ = cx
+                    .wait_or_postpone(cx.journal().release(key, begun, left))
+                    .await;
                 Err(error)
             }
         }
@@ -171,7 +178,10 @@ pub(super) fn next_key(undone: Uuid) -> Uuid {
 /// Returns [`next_key`] once the step's compensation has succeeded. Before that, both calls would be in effect, and a
 /// compensation that goes by the business key could undo the wrong one.
 async fn after_compensation(cx: &Context, wanted: StepRequest<'_>) -> Result<Uuid, HandlerError> {
-    match cx.patiently(cx.journal().undoing(wanted.key)).await? {
+    match cx
+        .wait_or_postpone(cx.journal().undoing(wanted.key))
+        .await?
+    {
         Undoing {
             dead: Some(message),
             ..
@@ -181,7 +191,9 @@ async fn after_compensation(cx: &Context, wanted: StepRequest<'_>) -> Result<Uui
             ago,
             ..
         } => {
-            let pause = Duration::from_secs_f64((ago / 10.0).clamp(UNDOING.0, UNDOING.1));
+            let pause = Duration::from_secs_f64(
+                (ago / 10.0).clamp(COMPENSATION_WAIT_RANGE.0, COMPENSATION_WAIT_RANGE.1),
+            );
             Err(errors::being_undone(wanted.name, pause))
         }
         Undoing { .. } => Ok(next_key(wanted.key)),
@@ -212,7 +224,7 @@ async fn undoable(
         ))
     })?;
     let undo = Undo::new(cx, handler, payload);
-    if !cx.patiently(cx.journal().can_undo(&undo)).await? {
+    if !cx.wait_or_postpone(cx.journal().can_undo(&undo)).await? {
         return Err(HandlerError::permanently(format!(
             "step `{name}` names `{handler}` for its compensation, and no handler of this name takes compensations: add \
              `.handler(compensation(\"{handler}\").run(…))`",

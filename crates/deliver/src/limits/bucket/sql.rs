@@ -40,7 +40,7 @@ pub(crate) async fn lock(
 }
 
 /// Stores the remaining number of tokens for each bucket. The caller must have locked the buckets.
-pub(crate) async fn leave(
+pub(crate) async fn store_tokens(
     conn: &mut PgConnection,
     left: &[(&str, f64, DateTime<Utc>)],
 ) -> sqlx::Result<()> {

@@ -58,7 +58,7 @@ pub(super) async fn lock(
 }
 
 /// Stores these buckets, and deletes as many others of the handler that are full again. The caller has the [`lock`].
-pub(super) async fn leave(
+pub(super) async fn store_tokens(
     tx: &mut PgConnection,
     handler: &str,
     left: &[(TenantKey, Bucket)],

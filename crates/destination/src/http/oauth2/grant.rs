@@ -126,7 +126,7 @@ impl Grant {
         })
     }
 
-    pub(super) async fn ask(&self) -> Result<Granted, NotGranted> {
+    pub(super) async fn request_token(&self) -> Result<Granted, NotGranted> {
         let late = |_| {
             Err(format!(
                 "`oauth2.token_url` did not answer within {} s",

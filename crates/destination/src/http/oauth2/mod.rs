@@ -18,10 +18,10 @@ use grant::{Grant, Granted, NotGranted};
 use schedule::Schedule;
 
 /// A job waits this long for the end of a pause between requests for a token. During a longer one, it fails.
-const PATIENCE: Duration = Duration::from_secs(4);
+const MAX_PAUSE_WAIT: Duration = Duration::from_secs(4);
 
 /// A request for a token, whose result all that wait for it share.
-type Asking = Shared<BoxFuture<'static, Result<HeaderValue, String>>>;
+type TokenRequest = Shared<BoxFuture<'static, Result<HeaderValue, String>>>;
 
 pub(super) struct Tokens {
     grant: Grant,
@@ -31,7 +31,7 @@ pub(super) struct Tokens {
 #[derive(Default)]
 struct State {
     schedule: Schedule,
-    asking: Option<Asking>,
+    pending_request: Option<TokenRequest>,
 }
 
 impl Tokens {
@@ -50,41 +50,46 @@ impl Tokens {
     /// The value of the header `authorization`. While a token is valid, the next one is fetched in the background.
     /// Otherwise this waits at most `limit` for it.
     pub(super) async fn header(self: &Arc<Self>, limit: Duration) -> Result<HeaderValue, String> {
-        let asking = {
+        let pending_request = {
             let mut state = locked(&self.state);
             let now = Instant::now();
-            let State { schedule, asking } = &mut *state;
+            let State {
+                schedule,
+                pending_request,
+            } = &mut *state;
             let (pause, why) = schedule.pause(now);
             match schedule.token(now) {
                 Some((header, is_due)) => {
-                    if is_due && pause.is_zero() && asking.is_none() {
-                        *asking = Some(self.ask_after(pause));
+                    if is_due && pause.is_zero() && pending_request.is_none() {
+                        *pending_request = Some(self.request_after(pause));
                     }
                     return Ok(header);
                 }
-                None if asking.is_none() && pause > PATIENCE => {
+                None if pending_request.is_none() && pause > MAX_PAUSE_WAIT => {
                     return Err(format!(
                         "{why} (the next token is asked for in {} s)",
                         pause.as_secs()
                     ));
                 }
-                None => asking.get_or_insert_with(|| self.ask_after(pause)).clone(),
+                None => pending_request
+                    .get_or_insert_with(|| self.request_after(pause))
+                    .clone(),
             }
         };
-        tokio::time::timeout(limit, asking)
+        tokio::time::timeout(limit, pending_request)
             .await
             .unwrap_or_else(|_| Err("none came in time".to_owned()))
     }
 
     /// The request is a task, so that it goes on if the job that caused it has less time than the endpoint takes.
-    fn ask_after(self: &Arc<Self>, pause: Duration) -> Asking {
+    fn request_after(self: &Arc<Self>, pause: Duration) -> TokenRequest {
         let tokens = Arc::clone(self);
         let task = tokio::spawn(async move {
             tokio::time::sleep(pause).await;
             let asked = Instant::now();
-            let answer = tokens.grant.ask().await;
+            let answer = tokens.grant.request_token().await;
             let mut state = locked(&tokens.state);
-            state.asking = None;
+            state.pending_request = None;
             match answer {
                 Ok(Granted { header, lifetime }) => {
                     state.schedule.granted(header.clone(), lifetime, asked);

@@ -7,9 +7,9 @@ use http::HeaderValue;
 use tokio::time::Instant;
 
 /// The lifetime of a token that comes without one.
-const UNSTATED: Duration = Duration::from_secs(300);
+const DEFAULT_TOKEN_LIFETIME: Duration = Duration::from_secs(300);
 /// No token is kept longer.
-const LONGEST_KEPT: Duration = Duration::from_secs(24 * 3600);
+const MAX_TOKEN_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 /// A token is renewed in the last quarter of its life, but at most this long before its end.
 const RENEW_BEFORE: Duration = Duration::from_secs(300);
 /// A token is not used in the last tenth of its life, but at most this long, so that it does not expire on the way.
@@ -18,9 +18,9 @@ const MARGIN: Duration = Duration::from_secs(10);
 const RENEW_AGAIN: Duration = Duration::from_secs(10);
 /// The shortest time between two requests for a token. It doubles with each refused token in a row.
 const PAUSE: Duration = Duration::from_secs(1);
-const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+const MAX_REQUEST_PAUSE: Duration = Duration::from_secs(30);
 /// The longest `Retry-After` of the token endpoint that is obeyed.
-const LONGEST_ASKED: Duration = Duration::from_secs(300);
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(300);
 
 #[derive(Default)]
 pub(super) struct Schedule {
@@ -61,7 +61,9 @@ impl Schedule {
         lifetime: Option<Duration>,
         asked: Instant,
     ) {
-        let lifetime = lifetime.unwrap_or(UNSTATED).min(LONGEST_KEPT);
+        let lifetime = lifetime
+            .unwrap_or(DEFAULT_TOKEN_LIFETIME)
+            .min(MAX_TOKEN_LIFETIME);
         let end = asked + lifetime;
         let (renew_at, expires) = (
             end - RENEW_BEFORE.min(lifetime / 4),
@@ -78,7 +80,9 @@ impl Schedule {
 
     pub(super) fn not_granted(&mut self, why: String, retry_after: Option<Duration>, now: Instant) {
         self.pause = Some((
-            now + retry_after.unwrap_or_default().clamp(PAUSE, LONGEST_ASKED),
+            now + retry_after
+                .unwrap_or_default()
+                .clamp(PAUSE, MAX_RETRY_AFTER),
             why,
         ));
         if let Some(token) = &mut self.token {
@@ -95,7 +99,7 @@ impl Schedule {
         let Some(token) = self.token.take_if(|token| token.header == sent) else {
             return;
         };
-        let until = token.asked + Backoff::doubling(PAUSE, LONGEST_PAUSE).delay(self.refusals);
+        let until = token.asked + Backoff::doubling(PAUSE, MAX_REQUEST_PAUSE).delay(self.refusals);
         self.refusals = self.refusals.saturating_add(1);
         if self
             .pause

@@ -209,7 +209,7 @@ async fn claim(
         )));
     }
     let given = worker(&operator)?
-        .lend(&name, &claim, max, wait, || line.has_hung_up())
+        .lease_jobs(&name, &claim, max, wait, || line.has_hung_up())
         .await?;
     let jobs = given
         .jobs
@@ -268,7 +268,7 @@ fn drafts(messages: Vec<NewMessage>) -> Result<Vec<Draft>, ApiError> {
             id,
         },
     ): (usize, NewMessage)| {
-        Draft::of_worker(topic, payload.get().to_owned(), key, id)
+        Draft::from_pull_worker(topic, payload.get().to_owned(), key, id)
             .map_err(|why| ApiError::Invalid(format!("publish[{n}]: {why}")))
     };
     messages.into_iter().enumerate().map(draft).collect()

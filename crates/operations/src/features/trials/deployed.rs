@@ -38,7 +38,7 @@ impl Deployed {
         });
         Self {
             handlers: forwards.chain(pulls).collect(),
-            schemes: OwnSchemes::of(config),
+            schemes: OwnSchemes::from_config(config),
         }
     }
 }

@@ -132,7 +132,7 @@ async fn run(
         hookgate_base::unpack::Packed::from_header_map(delivery.headers(), delivery.body())
             .is_some();
     let input = hookgate_base::unpack::run_blocking_if(is_packed, || {
-        input::of(delivery, &key, definition.env(), provider)
+        input::from_delivery(delivery, &key, definition.env(), provider)
     })
     .map_err(|error| error.describe())?;
     let definition = definition.clone();
