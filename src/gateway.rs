@@ -162,7 +162,7 @@ impl Builder {
 
     /// Names the environment from which the configuration is loaded, if it is not only that of the process.
     pub(crate) fn environment(mut self, options: &config::LoadOptions) -> Self {
-        self.program.provided.variables = config::DatabaseVariables::of(options);
+        self.program.provided.variables = config::DatabaseVariables::new(options);
         self
     }
 

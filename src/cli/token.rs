@@ -9,7 +9,7 @@ use serde_json::json;
 pub(super) fn run(invocation: &Invocation) -> Result<Exit, Failure> {
     let random: [u8; 32] = rand::random();
     let token = format!("hgt_{}", BASE64_URL_SAFE_NO_PAD.encode(random));
-    let hash = TokenHash::of(token.as_bytes());
+    let hash = TokenHash::from_token(token.as_bytes());
     let screen = invocation.screen;
     screen.line(format!(
         "Token, shown only now: {token}\n\nIn the configuration, its hash is enough:\n"

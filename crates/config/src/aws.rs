@@ -48,7 +48,7 @@ pub struct Access {
 type Found = (String, String);
 
 /// The places to look in if an option is not set.
-struct Surroundings<'a> {
+struct Fallbacks<'a> {
     variables: &'a Variables,
     profile: Option<Profile>,
 }
@@ -58,7 +58,7 @@ impl Access {
         let section = written.section;
         // A profile belongs to its keys. Its endpoint must not get requests that are signed with others.
         let has_keys = written.access_key_id.is_some() || written.secret_access_key.is_some();
-        let around = Surroundings {
+        let around = Fallbacks {
             variables,
             profile: if has_keys {
                 None
@@ -89,7 +89,7 @@ impl Access {
     }
 }
 
-impl Surroundings<'_> {
+impl Fallbacks<'_> {
     /// The first of these variables that is set, or else the profile's setting.
     fn find(&self, variables: &[&str], setting: &str) -> Result<Option<Found>, String> {
         for name in variables {

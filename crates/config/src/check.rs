@@ -23,7 +23,7 @@ mod wiring;
 use std::fmt;
 
 pub use handlers::shared_event;
-pub use subscriptions::{of_handler as events_of_handler, suspicions as conditions_of_handler};
+pub use subscriptions::{conditions_of_handler, events_of_handler};
 
 use super::error::Errors;
 use super::{Config, ConfigError, Fault, HandlerPolicy, Name, Settings};
@@ -119,9 +119,9 @@ impl Settings {
             );
         }
         self.written
-            .doubts
+            .typos
             .iter()
-            .for_each(|doubt| found.note(&doubt.sentence));
+            .for_each(|typo| found.note(&typo.sentence));
         found
             .0
             .sort_by_key(|problem| std::cmp::Reverse(problem.severity));

@@ -16,9 +16,9 @@
 //! | `inherited` | `[source_defaults]` or `[forward_defaults]` may set it too. |
 //! | `only = ["http"]` | Only the kinds of destination with these schemes take it. A forward to another kind is refused. |
 //! | `apart = "LINES"` | The example does not fit with the others, and gets a source or forward of its own, as with `NATS_EXAMPLE`. |
-//! | `name`, `kind`, `options` | Replace what follows from the field's name and type: see [`Declared`]. |
+//! | `name`, `kind`, `options` | Replace what follows from the field's name and type: see [`OptionSpec`]. |
 //!
-//! `f` is a function's name, or a path or closure in parentheses; [`rules`](super::rules) has the usual ones.
+//! `f` is a function's name, or a path or closure in parentheses; [`validators`](super::validators) has the usual ones.
 //! [`value`] has the usual types, and says how to add one. `name: T as U` says that the option is written
 //! as a `U`, a tuple struct around `T`.
 //! After a change, run `HOOKGATE_RENEW=1 cargo test -p hookgate-config default_file`.
@@ -27,6 +27,7 @@
 //! with a literal. So each is extended by a private struct, which dereferences to it.
 
 mod macros;
+pub(crate) mod per_option;
 mod reader;
 mod value;
 
@@ -34,13 +35,13 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-pub(crate) use macros::{declare, option, options, settings};
-pub(crate) use reader::{Entry, Reader, Stop, Table, unless_refused};
+pub(crate) use macros::{declare, options, settings};
+pub(crate) use reader::{Entry, ReadError, Reader, Table, unless_rejected};
 pub(crate) use value::{Inner, Shown, Size, Value, checked, serialize, shown, values};
 
 /// What is declared about an option or a section.
 #[derive(Clone, Copy)]
-pub struct Declared {
+pub struct OptionSpec {
     pub name: &'static str,
     pub(crate) doc: &'static [&'static str],
     pub kind: &'static str,
@@ -54,13 +55,13 @@ pub struct Declared {
     /// A scheme of each kind of destination that takes the option. Empty if all do.
     pub only: &'static [&'static str],
     /// The options inside, if this is a table.
-    pub options: fn() -> Vec<Declared>,
+    pub options: fn() -> Vec<OptionSpec>,
     /// Fails if a value does not have the option's type.
-    pub(crate) validate: fn(Entry<'_>, &mut Reader<'_>) -> Result<(), Stop>,
+    pub(crate) validate: fn(Entry<'_>, &mut Reader<'_>) -> Result<(), ReadError>,
 }
 
-impl Declared {
-    pub fn of<T: Value>(name: &'static str, doc: &'static [&'static str]) -> Self {
+impl OptionSpec {
+    pub fn new<T: Value>(name: &'static str, doc: &'static [&'static str]) -> Self {
         Self {
             name,
             doc,
@@ -81,7 +82,7 @@ impl Declared {
     pub fn section<G: Group>(name: &'static str) -> Self {
         Self {
             options: G::declared,
-            ..Self::of::<toml::Table>(name, G::doc())
+            ..Self::new::<toml::Table>(name, G::doc())
         }
     }
 }
@@ -110,7 +111,7 @@ pub(crate) type SecretValues = BTreeMap<&'static str, Vec<Vec<u8>>>;
 /// A struct of declared options. The macros of this module implement it. The defaults are for a part without options.
 #[doc(hidden)]
 pub trait Group {
-    fn declared() -> Vec<Declared>
+    fn declared() -> Vec<OptionSpec>
     where
         Self: Sized,
     {
@@ -142,17 +143,17 @@ pub trait Group {
 
 /// A group that can be read from a table.
 pub(crate) trait Read: Sized {
-    fn read(table: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop>;
+    fn read(table: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, ReadError>;
 }
 
 /// What a [`settings!`] struct extends if it has no public part.
 #[derive(Debug, Clone, Serialize)]
-pub struct Nothing {}
+pub struct NoOptions {}
 
-impl Group for Nothing {}
+impl Group for NoOptions {}
 
-impl Read for Nothing {
-    fn read(_: &Table<'_>, _: &mut Reader<'_>) -> Result<Self, Stop> {
+impl Read for NoOptions {
+    fn read(_: &Table<'_>, _: &mut Reader<'_>) -> Result<Self, ReadError> {
         Ok(Self {})
     }
 }

@@ -16,7 +16,7 @@ use std::path::Path;
 
 use super::ConfigError;
 use super::encoding::{decode, is_invisible};
-use super::phrase::nearest;
+use super::parse_errors::nearest;
 pub use filling::filled;
 
 pub type Env = BTreeMap<String, String>;
@@ -105,7 +105,7 @@ pub(super) fn add(env: &mut Env, file: &str, bytes: &[u8]) {
     } else {
         text.replace('\r', "\n")
     };
-    let mut reading = Reading { env, file, line: 1 };
+    let mut reading = EnvFileParser { env, file, line: 1 };
     let mut rest = text.as_str();
     while !rest.is_empty() {
         let end = reading.statement(rest);
@@ -114,13 +114,13 @@ pub(super) fn add(env: &mut Env, file: &str, bytes: &[u8]) {
     }
 }
 
-struct Reading<'a> {
+struct EnvFileParser<'a> {
     env: &'a mut Env,
     file: &'a str,
     line: usize,
 }
 
-impl Reading<'_> {
+impl EnvFileParser<'_> {
     /// Reads the statement with which `text` begins, and returns where its last line ends.
     fn statement(&mut self, text: &str) -> usize {
         let line = values::first_line(text);

@@ -8,7 +8,7 @@ mod catalog;
 
 use hookgate_providers::{Locate, Provider};
 
-use super::phrase::nearest;
+use super::parse_errors::nearest;
 use super::{Settings, Source};
 pub use catalog::current;
 use hookgate_base::condition::Pattern;

@@ -29,7 +29,7 @@ use serde::{Serialize, Serializer};
 use super::policy::HandlerSettings;
 use super::secret::{Keyring, Reference, Secret, SecretLocation, WrittenSecret};
 use super::{HandlerPolicy, Mode, Name, SourceSettings};
-use crate::declare::{Read, Reader, Shown, Stop, Table, checked, settings, shown, values};
+use crate::declare::{Read, ReadError, Reader, Shown, Table, checked, settings, shown, values};
 use address::Addressed;
 pub use address::Login;
 use hookgate_base::condition::{Condition, HoldWhen, Pattern};
@@ -160,7 +160,7 @@ settings! {
         stream: Option<String>,
         /// For Redis: how many entries the stream keeps. Older ones are deleted, even if nobody has read them. If it is
         /// not set, the stream grows until its consumers trim it.
-        #[option(example = 100000, check = (super::rules::at_least_one), only = ["redis"], apart = TRIMMED_EXAMPLE)]
+        #[option(example = 100000, check = (super::validators::at_least_one), only = ["redis"], apart = TRIMMED_EXAMPLE)]
         stream_max_length: Option<u32>,
         /// For Redis: how many replicas must have an entry before its job is done. Without it, a failover can lose
         /// entries whose jobs are done.
@@ -293,7 +293,7 @@ impl ForwardSettings {
         table: &Table<'_>,
         sources: &BTreeMap<Name, SourceSettings>,
         reader: &mut Reader<'_>,
-    ) -> Result<Self, Stop> {
+    ) -> Result<Self, ReadError> {
         let written = WrittenForward::read(table, reader)?;
         if Rules::implied(table).is_none() {
             // Fails if it is missing.
@@ -301,7 +301,7 @@ impl ForwardSettings {
         }
         let (frozen, rules) = written
             .resolve(table, sources, reader)
-            .ok_or(Stop::Refused)?;
+            .ok_or(ReadError::Rejected)?;
         let forward = Self::extend(frozen, table, reader)?;
         reader
             .accept((rules.check)(&table.path, &forward))
@@ -340,7 +340,7 @@ pub(crate) fn http_url(key: &str, text: &str) -> Result<Url, String> {
              {{ basic = {{ user = \"…\", password = {{ env = \"VARIABLE\" }} }} }}"
         ));
     }
-    written_out(key, text, &url)?;
+    require_dotted_decimal(key, text, &url)?;
     if url.fragment().is_some() {
         return Err(format!(
             "`{key}` has a fragment (#…), which HTTP does not send: remove it"
@@ -366,7 +366,7 @@ pub(crate) fn is_loopback(url: &Url) -> bool {
 /// Refuses an IPv4 address that is not in dotted decimal form. For example, HTTP clients read `0x7f.1` and `2130706433`
 /// as 127.0.0.1. Such forms hide the real destination from readers, and from tools that check a generated configuration
 /// for private addresses.
-pub(crate) fn written_out(key: &str, text: &str, url: &Url) -> Result<(), String> {
+pub(crate) fn require_dotted_decimal(key: &str, text: &str, url: &Url) -> Result<(), String> {
     let Some(address) = url
         .host_str()
         .filter(|host| host.parse::<Ipv4Addr>().is_ok())

@@ -16,7 +16,7 @@ use reqwest::Url;
 fn server(prefix: &str, text: &str, example: &str, port: fn(&Url) -> u16) -> Result<Url, String> {
     let mut url = Url::parse(text)
         .map_err(|error| format!("`{prefix}.to` is not a URL ({error}): write {example}"))?;
-    crate::written_out(&format!("{prefix}.to"), text, &url)?;
+    crate::require_dotted_decimal(&format!("{prefix}.to"), text, &url)?;
     let _ = url.set_port(url.port().or(Some(port(&url))));
     Ok(url)
 }

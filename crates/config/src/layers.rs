@@ -5,8 +5,8 @@
 //! environment variable.
 
 mod commands;
-mod slips;
 mod syntax;
+mod typos;
 mod written;
 
 use std::borrow::Cow;
@@ -16,7 +16,7 @@ use toml::Spanned;
 use toml::de::{DeArray, DeTable, DeValue};
 
 use super::error::ConfigError;
-use super::phrase;
+use super::parse_errors;
 use crate::declare::Entry;
 pub(super) use written::Written;
 
@@ -44,10 +44,10 @@ impl<'t> Layers<'t> {
         let start = self.add_piece(LayerOrigin::File(file.to_owned()), text);
         let parsed = DeTable::parse(text).map_err(|error| {
             let at = error.span().map(|span| span.start);
-            let slip = at.and_then(|at| syntax::slip(text, at, error.message()));
+            let likely_cause = at.and_then(|at| syntax::likely_cause(text, at, error.message()));
             self.error(
                 at.map(|at| at + start),
-                slip.unwrap_or_else(|| phrase::from_toml(error.message())),
+                likely_cause.unwrap_or_else(|| parse_errors::from_toml(error.message())),
             )
         })?;
         for (key, value) in shift_table(parsed.into_inner(), start) {
@@ -164,7 +164,7 @@ impl<'t> Layers<'t> {
     pub(super) fn explain(&self, message: &str, at: usize) -> ConfigError {
         self.error(
             Some(at),
-            self.with_remedy(phrase::from_toml(message), message, at),
+            self.with_suggested_fix(parse_errors::from_toml(message), message, at),
         )
     }
 
@@ -311,12 +311,12 @@ fn place<'t>(
                 }
             }
             let needed = LISTS.iter().find(|(list, _)| *list == segment);
-            let remedy = needed.map(|(_, option)| {
+            let fix = needed.map(|(_, option)| {
                 format!(": correct the name, or add one by setting its `{option}` too")
             });
-            let remedy = remedy.unwrap_or_default();
+            let fix = fix.unwrap_or_default();
             Err(format!(
-                "there is no `{segment}` named `{}` in the file to override{remedy}",
+                "there is no `{segment}` named `{}` in the file to override{fix}",
                 rest[0]
             ))
         }

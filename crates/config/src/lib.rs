@@ -28,13 +28,10 @@
 extern crate hookgate_base;
 
 pub mod aws;
-mod bucket_url;
 pub mod builtin_source;
-mod changes;
 mod check;
-mod consequences;
 mod declare;
-mod duration;
+mod delay;
 mod encoding;
 pub mod env_file;
 mod error;
@@ -45,50 +42,44 @@ mod forward;
 pub mod internal;
 pub mod kinds;
 mod layers;
-pub mod listen_address;
 mod load;
-mod name;
-mod phrase;
-mod places;
+mod parse_errors;
 mod platform;
 mod policy;
 mod print;
 mod provider;
 mod proxy;
 mod pull;
-mod rate;
 #[doc(hidden)]
 pub mod reference;
+mod reload;
 pub mod repair;
 mod reply;
-mod rules;
 mod secret;
 mod sections;
 mod settings;
-mod size;
 mod source;
-mod taken;
 mod tenants;
-mod text;
 pub mod tool;
 mod unused_database;
-mod waiting;
+mod validators;
+mod values;
 
 use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-pub use bucket_url::BucketUrl;
-pub use changes::Changes;
 pub use check::{Problem, Severity, conditions_of_handler, events_of_handler, shared_event};
 pub use declare::{Fault, Group};
 pub use encoding::{is_utf16, read_utf8};
 pub use error::{ConfigError, Invalid};
 pub use hookgate_base::condition::Pattern;
 pub use hookgate_base::outbound::Network;
-pub use taken::sources_of;
+pub use reload::changes::Changes;
+pub use values::bucket_url::BucketUrl;
+pub use values::source_pattern::sources_of;
 
-pub use duration::{parse as parse_duration, show as show_duration};
+pub use delay::Waiting;
 pub use forward::batch::{BatchFormat, BatchSettings, batch_events, batch_wait};
 pub use forward::kafka::{Compression, Sasl};
 pub use forward::oauth2::{ClientAuth, OAuth2Settings};
@@ -98,18 +89,14 @@ pub use forward::table::TableName;
 pub use forward::{
     Connection, Forward, ForwardTls, Http2, Method, Permanent, Repeats, Signing, StaticHeader,
 };
-pub(crate) use forward::{Form, http_url, written_out};
+pub(crate) use forward::{Form, http_url, require_dotted_decimal};
 pub use forward::{
     ForwardSettings, Login, Rules, has_credentials, is_of_a_hop, is_ours, trusting, with_key,
 };
 pub use load::Rereader;
 pub use load::one_source::{Interest, OneSource};
 pub use load::{DEFAULT_TOML, LoadOptions};
-pub use name::{
-    Name, OUTBOX, check_tenant, declared_name, is_endpoint, is_operation, is_plain_in_url,
-    template_of,
-};
-pub use phrase::{from_other_toml, is_near};
+pub use parse_errors::{from_other_toml, is_near};
 pub(crate) use policy::UNBOUNDED;
 pub use policy::{Conflict, GIVE_UP_AFTER, HandlerPolicy, OnFailure, Order, bounds, listed};
 pub use print::significant;
@@ -119,7 +106,6 @@ pub use proxy::{
     climbs, is_surely_secret, only_names_a_caller, plain_path, tools_of,
 };
 pub use pull::{Pull, PullSettings};
-pub use rate::Rate;
 pub use repair::{RepairMethod, RepairRules, RepairSettings};
 pub use reply::Reply;
 pub use secret::{Reference, Secret, fault};
@@ -144,12 +130,18 @@ pub use sections::sign_in::{OidcSettings, ProxySettings};
 pub use sections::traces::Traces;
 pub use sections::worker::{Shares, Worker};
 pub use settings::Settings;
-pub use size::{parse as parse_size, show as show_size};
 pub use source::{OnConflict, ReplayGuard, Source, SourceSettings};
 pub use tenants::TenantLimits;
 pub use tool::ToolSettings;
 pub use unused_database::DatabaseVariables;
-pub use waiting::Waiting;
+pub use values::duration::{parse as parse_duration, show as show_duration};
+pub use values::listen_address;
+pub use values::name::{
+    Name, OUTBOX, check_tenant, declared_name, is_endpoint, is_operation, is_plain_in_url,
+    template_of,
+};
+pub use values::rate::Rate;
+pub use values::size::{parse as parse_size, show as show_size};
 
 /// A view of [`Settings`](struct.Settings.html) whose fields a program can read and change. Serialising it
 /// hides the secrets.

@@ -1,7 +1,7 @@
 //! Loads [`Settings`] by merging the defaults, the file and the environment variables, in that order.
 
-mod again;
 pub(super) mod one_source;
+mod rereader;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,8 +14,8 @@ use super::secret::Keyring;
 use super::{
     Config, DatabaseSettings, Mode, ServerSettings, Settings, env_file, platform, read_utf8,
 };
-use crate::declare::{Reader, Stop, Table};
-pub use again::Rereader;
+use crate::declare::{ReadError, Reader, Table};
+pub use rereader::Rereader;
 
 /// The text of `hookgate.default.toml`, which has every option with its default and a comment.
 pub const DEFAULT_TOML: &str = include_str!("../hookgate.default.toml");
@@ -158,7 +158,7 @@ impl Config {
         Self::from_toml("", &BTreeMap::new(), Mode::Dev)
     }
 
-    fn read(root: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+    fn read(root: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, ReadError> {
         let settings = Settings::read(root, reader)?;
         for option in &reader.newer {
             reader.errors.push(format!(
@@ -181,7 +181,7 @@ impl TryFrom<Config> for Settings {
     }
 }
 
-type ReadRoot<T> = fn(&Table<'_>, &mut Reader<'_>) -> Result<T, Stop>;
+type ReadRoot<T> = fn(&Table<'_>, &mut Reader<'_>) -> Result<T, ReadError>;
 
 fn from_file<T>(options: &LoadOptions, read: ReadRoot<T>) -> Result<T, ConfigError> {
     from_found(find_file(options)?.as_ref(), options, read)
@@ -225,7 +225,7 @@ fn from_text<T>(
 fn read_layers<T>(
     layers: &Layers<'_>,
     keyring: Keyring<'_>,
-    read: impl FnOnce(&Table<'_>, &mut Reader<'_>) -> Result<T, Stop>,
+    read: impl FnOnce(&Table<'_>, &mut Reader<'_>) -> Result<T, ReadError>,
 ) -> Result<T, ConfigError> {
     let written = layers.written(keyring.env);
     let mut reader = Reader::new(keyring, written);
@@ -235,8 +235,8 @@ fn read_layers<T>(
         .and_then(|root| read(&root, &mut reader))
     {
         Ok(value) if !reader.errors.any() => Ok(value),
-        Ok(_) | Err(Stop::Refused) => Err(reader.refusal()),
-        Err(Stop::Malformed { message, at }) => Err(layers.explain(&message, at)),
+        Ok(_) | Err(ReadError::Rejected) => Err(reader.refusal()),
+        Err(ReadError::Malformed { message, at }) => Err(layers.explain(&message, at)),
     }
 }
 
@@ -354,7 +354,7 @@ fn merged_for<'t>(
     if is_platform {
         platform::add_database(&mut layers, env)?;
     }
-    layers.settle_commands()?;
+    layers.prepare_commands()?;
     layers.inherit("source", "source_defaults");
     layers.inherit("forward", "forward_defaults");
     layers.inherit("forward", "handler_defaults");

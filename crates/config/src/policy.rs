@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::Rate;
+use super::delay::Debounce;
 use super::layers::Written;
-use super::places::{self, Places, readable};
-use super::rules::{Quantity, at_least_one, refuse_if};
 use super::secret::Keyring;
 use super::tenants::PerTenant;
-use super::waiting::Debounce;
-use super::{Rate, duration};
+use super::validators::{Quantity, at_least_one, refuse_if};
+use super::values::duration;
+use super::values::locations::{self, Locations, readable};
 use crate::declare::{Group, Read, Reader, Table, checked, options, settings, values};
 
 /// How long a job is retried if neither `attempts` nor `give_up_after` is set. Providers stop retrying once hookgate
@@ -122,12 +123,12 @@ options! {
         /// Where this handler reads the ordering key, as up to 8 locations. If none of them has a value, the source's
         /// locations are used. Applies if `order` is `"lane"` or `"latest"`.
         #[option(example = ["json:/data/object/customer"], check = readable, reload)]
-        #[serde(default, deserialize_with = "places::deserialize", skip_serializing_if = "Option::is_none")]
-        pub ordering_key: Option<Vec<String>> as Places,
+        #[serde(default, deserialize_with = "locations::deserialize", skip_serializing_if = "Option::is_none")]
+        pub ordering_key: Option<Vec<String>> as Locations,
         /// Where this handler reads the version of the event's object. The same rules apply as for `ordering_key`.
         #[option(example = ["json:/data/object/updated"], check = readable, reload)]
-        #[serde(default, deserialize_with = "places::deserialize", skip_serializing_if = "Option::is_none")]
-        pub version: Option<Vec<String>> as Places,
+        #[serde(default, deserialize_with = "locations::deserialize", skip_serializing_if = "Option::is_none")]
+        pub version: Option<Vec<String>> as Locations,
     }
     finish bounded
 }

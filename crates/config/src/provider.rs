@@ -1,6 +1,6 @@
 //! Builds a source's verification rules by applying its settings to a provider from `hookgate-providers`.
 
-mod mistaken;
+mod wrong_credentials;
 
 use std::time::Duration;
 
@@ -9,13 +9,13 @@ use hookgate_providers::{
     find,
 };
 
-use super::phrase::{self, nearest};
+use super::parse_errors::{self, nearest};
 use super::secret::{Secret, fault};
 use super::{Invalid, show_duration};
 
 /// The value of `provider` for sources that define a custom signature scheme.
 const CUSTOM: &str = "hmac";
-const LONGEST_TOLERANCE: Duration = Duration::from_secs(86_400);
+const MAX_TOLERANCE: Duration = Duration::from_secs(86_400);
 
 /// The provider that a source chooses, and what it changes in that provider's rules.
 pub(super) struct Choice<'a> {
@@ -69,7 +69,10 @@ fn described(source: &str, description: &toml::Table) -> Result<Provider, String
             .clone()
             .try_into()
             .map_err(|error: toml::de::Error| {
-                format!("[{source}.hmac]: {}", phrase::from_toml(error.message()))
+                format!(
+                    "[{source}.hmac]: {}",
+                    parse_errors::from_toml(error.message())
+                )
             })?;
     custom(&description).map_err(|error| format!("[{source}.hmac]: {error}"))
 }
@@ -108,7 +111,7 @@ fn tolerating(
     tolerance: Duration,
 ) -> Result<Provider, String> {
     let seconds = u32::try_from(tolerance.as_secs()).unwrap_or(u32::MAX);
-    if seconds == 0 || tolerance > LONGEST_TOLERANCE {
+    if seconds == 0 || tolerance > MAX_TOLERANCE {
         return Err(format!(
             "`{source}.tolerance` is {}: it must be between 1s and 1d",
             show_duration(tolerance)
@@ -138,7 +141,7 @@ pub fn endpoint_key(provider: &Provider, secret: &str) -> Result<Key, Invalid> {
 }
 
 fn parsed(provider: &Provider, secret: &str) -> Result<Key, Invalid> {
-    if let Some(mistaken) = mistaken::mistaken(provider.name, secret) {
+    if let Some(mistaken) = wrong_credentials::mistaken(provider.name, secret) {
         return Err(mistaken.into());
     }
     let malformed = |error: SecretError| Invalid::caused(error.to_string(), error);

@@ -12,7 +12,7 @@ use hookgate_base::judge::AnswerRules;
 use http::HeaderName;
 use reqwest::Url;
 
-use super::rules::{above_zero, at_least_one, refuse_if};
+use super::validators::{above_zero, at_least_one, refuse_if};
 use super::{Connection, Invalid, is_of_a_hop};
 use crate::declare::{Size, checked, settings, shown};
 pub(crate) use credential::Credential;
@@ -138,9 +138,9 @@ impl ApiProxySettings {
 pub struct KeyHeader(pub HeaderName);
 
 checked!(KeyHeader => "header name", from: |key, name: String, _| {
-    const TAKEN: [&str; 4] = ["authorization", "cookie", "content-type", "content-encoding"];
+    const RESERVED_HEADERS: [&str; 4] = ["authorization", "cookie", "content-type", "content-encoding"];
     match name.parse::<HeaderName>() {
-        Ok(name) if !is_of_a_hop(name.as_str()) && !TAKEN.contains(&name.as_str()) => Ok(Self(name)),
+        Ok(name) if !is_of_a_hop(name.as_str()) && !RESERVED_HEADERS.contains(&name.as_str()) => Ok(Self(name)),
         _ => Err(format!("`{key}` is not a valid header for an idempotency key: write a name such as \"request-id\"")),
     }
 });

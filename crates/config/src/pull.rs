@@ -5,10 +5,10 @@ use serde::Serialize;
 
 use super::forward::allows_approval;
 use super::policy::HandlerSettings;
-use super::rules::refuse_if;
+use super::validators::refuse_if;
 use super::{HandlerPolicy, Name};
-use crate::declare::{Entry, Reader, Stop, Value, options, settings};
-use crate::taken::Taken;
+use crate::declare::{Entry, ReadError, Reader, Value, options, settings};
+use crate::values::source_pattern::SourcePattern;
 
 settings! {
     /// A handler whose jobs are run by your own workers, which fetch them from the operator API.
@@ -33,7 +33,7 @@ options! {
         pub name: Name,
         /// The sources to subscribe to, as for a forward.
         #[option(example = "stripe")]
-        pub from: Pattern as Taken,
+        pub from: Pattern as SourcePattern,
         /// The event types to subscribe to, as for a forward.
         #[option(default = ["*"], example = ["invoice.*"], require = some_event)]
         pub events: Vec<Pattern>,
@@ -66,7 +66,7 @@ struct Conditions(Vec<Condition>);
 impl Value for Conditions {
     const KIND: &'static str = When::KIND;
 
-    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, ReadError> {
         let When(conditions) = entry.deserialize()?;
         if !conditions.is_empty() {
             reader.errors.take(Filter::new(&entry.key, &conditions));

@@ -2,7 +2,7 @@
 //! up to date.
 
 use super::Settings;
-use crate::declare::Declared;
+use crate::declare::OptionSpec;
 
 const RENEW: &str = "HOOKGATE_RENEW=1 cargo test -p hookgate-config default_file";
 
@@ -57,7 +57,7 @@ const KINDS: [(&str, &str); 9] = [
 ];
 
 /// The header of a section, as the documentation names it.
-fn header(path: &str, table: &Declared) -> String {
+fn header(path: &str, table: &OptionSpec) -> String {
     match (table.is_list, path) {
         (true, _) => format!("[[{path}]]"),
         (false, "source" | "proxy") => format!("[{path}.NAME]"),
@@ -65,20 +65,20 @@ fn header(path: &str, table: &Declared) -> String {
     }
 }
 
-fn is_table(option: &Declared) -> bool {
+fn is_table(option: &OptionSpec) -> bool {
     !(option.options)().is_empty()
 }
 
 /// Every table with its header, each followed by the tables inside it.
-pub(super) fn tables() -> Vec<(String, Declared)> {
-    fn add(path: &str, table: Declared, all: &mut Vec<(String, Declared)>) {
+pub(super) fn tables() -> Vec<(String, OptionSpec)> {
+    fn add(path: &str, table: OptionSpec, all: &mut Vec<(String, OptionSpec)>) {
         let header = header(path, &table);
         all.push((header.clone(), table));
         for inner in (table.options)().into_iter().filter(is_table) {
             let path = format!("{}.{}", header.trim_matches(['[', ']']), inner.name);
             add(
                 &path,
-                Declared {
+                OptionSpec {
                     reload: inner.reload || table.reload,
                     ..inner
                 },
@@ -94,7 +94,7 @@ pub(super) fn tables() -> Vec<(String, Declared)> {
 }
 
 /// The options of `[handler_defaults]` that this table has too.
-fn of_handlers(table: &Declared) -> Vec<&'static str> {
+fn of_handlers(table: &OptionSpec) -> Vec<&'static str> {
     let defaults = Settings::declared()
         .into_iter()
         .filter(|section| section.name == "handler_defaults");
@@ -139,7 +139,7 @@ pub fn page() -> String {
         let own = options
             .iter()
             .filter(|option| !is_table(option) && !of_handlers.contains(&option.name));
-        let is_fixed = |option: &Declared| {
+        let is_fixed = |option: &OptionSpec| {
             header == "[proxy.NAME]" && super::proxy::NEED_RESTART.contains(&option.name)
         };
         page.extend(own.map(|option| row(option, table.reload && !is_fixed(option))));
@@ -147,8 +147,8 @@ pub fn page() -> String {
     page
 }
 
-fn row(option: &Declared, table_reloads: bool) -> String {
-    let Declared { name, kind, .. } = option;
+fn row(option: &OptionSpec, table_reloads: bool) -> String {
+    let OptionSpec { name, kind, .. } = option;
     let kind = if option.is_list {
         format!("list of {kind}s")
     } else {
@@ -199,7 +199,7 @@ pub fn default_file() -> String {
     file
 }
 
-fn write_table(path: &str, table: &Declared, is_example: bool, file: &mut String) {
+fn write_table(path: &str, table: &OptionSpec, is_example: bool, file: &mut String) {
     *file += &format!(
         "{}{}{}\n",
         comment(table),
@@ -244,11 +244,11 @@ fn write_table(path: &str, table: &Declared, is_example: bool, file: &mut String
     }
 }
 
-fn comment(option: &Declared) -> String {
+fn comment(option: &OptionSpec) -> String {
     option.doc.iter().map(|line| format!("#{line}\n")).collect()
 }
 
-fn line(option: &Declared, is_example: bool) -> String {
+fn line(option: &OptionSpec, is_example: bool) -> String {
     match option.default.filter(|_| !is_example) {
         Some(default) => format!("{} = {}\n", option.name, one_line(default)),
         None => format!(

@@ -1,6 +1,6 @@
 //! `[source.NAME.repair]`: how hookgate reaches a provider's API, to get back the events that never arrived.
 
-mod of_endpoint;
+mod endpoint;
 pub mod providers;
 
 use std::fmt;
@@ -13,10 +13,10 @@ use serde::{Deserialize, Serialize};
 
 use super::aws::KeyId;
 use super::forward::{Proxy, ProxyLogin, http_url, is_loopback};
-use super::rules::{Quantity, above_zero, refuse_if};
+use super::validators::{Quantity, above_zero, refuse_if};
 use super::{Connection, ForwardTls, Http2, Rate, Secret, has_credentials};
 use crate::declare::{
-    Declared, Entry, Fault, Reader, Stop, Value, checked, settings, shown, values,
+    Entry, Fault, OptionSpec, ReadError, Reader, Value, checked, settings, shown, values,
 };
 
 const DAY: Duration = Duration::from_secs(86_400);
@@ -44,7 +44,7 @@ settings! {
         #[option(default = "auto")]
         method: RepairMethod,
         /// The rate limit for requests to the provider's API. It replaces hookgate's built-in limits for that provider.
-        #[option(example = "10/s", check = lets_some_through)]
+        #[option(example = "10/s", check = rate_above_zero)]
         rate: Option<Rate>,
         /// The event types that the webhook endpoint subscribes to. Set this if the provider's API does not report
         /// them, or if the credentials lack permission to read them.
@@ -102,11 +102,11 @@ settings! {
 impl Value for Box<RepairSettings> {
     const KIND: &'static str = RepairSettings::KIND;
 
-    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, ReadError> {
         <RepairSettings as Value>::read(entry, reader).map(Box::new)
     }
 
-    fn options() -> Vec<Declared> {
+    fn options() -> Vec<OptionSpec> {
         RepairSettings::options()
     }
 
@@ -161,7 +161,7 @@ pub struct RepairRules {
 }
 
 impl RepairRules {
-    pub(super) fn of(provider: &str) -> Option<Self> {
+    pub(super) fn for_provider(provider: &str) -> Option<Self> {
         providers::ALL
             .into_iter()
             .find(|rules| rules.provider == provider)
@@ -183,7 +183,7 @@ fn up_to_30_days(overlap: &Duration) -> Result<(), String> {
     )
 }
 
-fn lets_some_through(rate: &Option<Rate>) -> Result<(), String> {
+fn rate_above_zero(rate: &Option<Rate>) -> Result<(), String> {
     refuse_if(
         rate.is_zero(),
         "is 0, so the provider could never be asked: make it at least 1",
@@ -228,7 +228,7 @@ impl fmt::Display for ProviderId {
 impl Value for ProviderId {
     const KIND: &'static str = "string or integer";
 
-    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, ReadError> {
         if entry.value.get_ref().as_integer().is_some() {
             return Ok(Self(entry.deserialize::<u64>()?.to_string()));
         }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::declare::checked;
 
 const TEXT: &str = "text/plain; charset=utf-8";
-const LARGEST_BODY: usize = 4096;
+const MAX_BODY_SIZE: usize = 4096;
 
 /// The HTTP response that the sender receives once its webhook is stored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -51,10 +51,10 @@ impl WrittenReply {
         if self
             .body
             .as_ref()
-            .is_some_and(|body| body.len() > LARGEST_BODY)
+            .is_some_and(|body| body.len() > MAX_BODY_SIZE)
         {
             return Err(format!(
-                "`{setting}.body` has more than {LARGEST_BODY} bytes: shorten it"
+                "`{setting}.body` has more than {MAX_BODY_SIZE} bytes: shorten it"
             ));
         }
         if self.content_type.is_some() && !has_body {

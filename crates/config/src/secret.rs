@@ -27,7 +27,7 @@ pub struct Secret {
 
 impl Secret {
     /// Wraps a value that comes from the embedding program instead of the configuration.
-    pub(super) fn of_program(value: String) -> Self {
+    pub(super) fn from_program(value: String) -> Self {
         Self {
             name: None,
             reference: Reference::Literal,
@@ -36,7 +36,7 @@ impl Secret {
     }
 
     /// Wraps the value of a variable that a command was given.
-    pub(super) fn of_variable(variable: &str, value: &str) -> Self {
+    pub(super) fn from_variable(variable: &str, value: &str) -> Self {
         Self {
             name: None,
             reference: Reference::Env(variable.to_owned()),

@@ -14,7 +14,7 @@ use super::{
     ApiProxySettings, BucketUrl, Config, ForwardSettings, Name, PullSettings, Source,
     SourceSettings, ToolSettings, aws, sections,
 };
-use crate::declare::{Declared, Group, Nothing, Read, Reader, Stop, Table};
+use crate::declare::{Group, NoOptions, OptionSpec, Read, ReadError, Reader, Table};
 
 /// Declares [`Settings`] with a field for each section, and the code that goes through the sections.
 macro_rules! sections {
@@ -43,20 +43,20 @@ macro_rules! sections {
 
         impl Settings {
             /// The declarations of the sections that are written once.
-            pub(super) fn declared_sections() -> Vec<Declared> {
+            pub(super) fn declared_sections() -> Vec<OptionSpec> {
                 vec![
-                    $(Declared::section::<$frozen_type>(stringify!($frozen)),)*
-                    $(Declared::section::<$newer_type>(stringify!($newer)),)*
+                    $(OptionSpec::section::<$frozen_type>(stringify!($frozen)),)*
+                    $(OptionSpec::section::<$newer_type>(stringify!($newer)),)*
                 ]
             }
 
             /// The sections that are written once, each with its declaration.
-            pub(super) fn sections(&self) -> impl Iterator<Item = (Declared, &dyn Group)> {
+            pub(super) fn sections(&self) -> impl Iterator<Item = (OptionSpec, &dyn Group)> {
                 let groups: Vec<&dyn Group> = vec![$(&self.$frozen,)* $(&self.$newer,)*];
                 Self::declared_sections().into_iter().zip(groups)
             }
 
-            pub(super) fn read(root: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+            pub(super) fn read(root: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, ReadError> {
                 root.table("source_defaults")?.validate(reader)?;
                 root.table("forward_defaults")?.validate(reader)?;
                 let sources = root.each_named("source", |name, table| {
@@ -76,7 +76,7 @@ macro_rules! sections {
             }
 
             /// Gives every option that `config` lacks its default.
-            pub(super) fn extend(config: Config, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+            pub(super) fn extend(config: Config, reader: &mut Reader<'_>) -> Result<Self, ReadError> {
                 let root = Table::empty(String::new(), Self::declared());
                 let (source, forward, pull) = (root.table("source")?, root.table("forward")?, root.table("pull")?);
                 Ok(Self {
@@ -87,7 +87,7 @@ macro_rules! sections {
                     proxies: BTreeMap::new(),
                     sources: (config.sources.into_iter())
                         .map(|(name, it)| Ok((name, SourceSettings::extend(it, &source, reader)?)))
-                        .collect::<Result<_, Stop>>()?,
+                        .collect::<Result<_, ReadError>>()?,
                     forwards: (config.forwards.into_iter())
                         .map(|it| ForwardSettings::extend(it.into(), &forward, reader))
                         .collect::<Result<_, _>>()?,
@@ -138,18 +138,18 @@ sections! {
 
 impl Settings {
     /// Everything that may be written at the top of the file.
-    pub(super) fn declared() -> Vec<Declared> {
-        fn inherited<G: Group>() -> Vec<Declared> {
+    pub(super) fn declared() -> Vec<OptionSpec> {
+        fn inherited<G: Group>() -> Vec<OptionSpec> {
             G::declared()
                 .into_iter()
                 .filter(|option| option.inherited)
                 .collect()
         }
-        let defaults = |name, doc, options| Declared {
+        let defaults = |name, doc, options| OptionSpec {
             doc,
             options,
             reload: true,
-            ..Declared::section::<Nothing>(name)
+            ..OptionSpec::section::<NoOptions>(name)
         };
         let mut all = Self::declared_sections();
         all.extend([
@@ -163,30 +163,30 @@ impl Settings {
                 &[" Defaults for each `[source.NAME]`."],
                 inherited::<SourceSettings>,
             ),
-            Declared {
+            OptionSpec {
                 reload: true,
                 example: Some("stripe"),
-                ..Declared::section::<SourceSettings>("source")
+                ..OptionSpec::section::<SourceSettings>("source")
             },
-            Declared {
+            OptionSpec {
                 reload: true,
                 is_list: true,
-                ..Declared::section::<ForwardSettings>("forward")
+                ..OptionSpec::section::<ForwardSettings>("forward")
             },
-            Declared {
+            OptionSpec {
                 reload: true,
                 is_list: true,
-                ..Declared::section::<PullSettings>("pull")
+                ..OptionSpec::section::<PullSettings>("pull")
             },
-            Declared {
+            OptionSpec {
                 reload: true,
                 example: Some("payments"),
-                ..Declared::section::<ApiProxySettings>("proxy")
+                ..OptionSpec::section::<ApiProxySettings>("proxy")
             },
-            Declared {
+            OptionSpec {
                 reload: true,
                 is_list: true,
-                ..Declared::section::<ToolSettings>("tool")
+                ..OptionSpec::section::<ToolSettings>("tool")
             },
         ]);
         all
@@ -199,7 +199,7 @@ impl Settings {
 
     fn with_aws_variables(mut self, env: &BTreeMap<String, String>) -> Self {
         if self.buckets().next().is_some() {
-            self.s3.variables = aws::Variables::of(env);
+            self.s3.variables = aws::Variables::from_env(env);
         }
         self.forwards
             .iter_mut()

@@ -10,12 +10,13 @@ use hookgate_providers::{
 };
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::places::{Places, listed};
-use super::rules::{Quantity, base_url, refuse_if};
 use super::secret::{Secret, WrittenSecret};
 use super::tenants::TenantFrom;
-use super::{Invalid, Name, Rate, RepairSettings, Reply, RetentionClass, provider, size};
-use crate::declare::{Reader, Size, Stop, Table, declare, settings, values};
+use super::validators::{Quantity, base_url, refuse_if};
+use super::values::locations::{Locations, listed};
+use super::values::size;
+use super::{Invalid, Name, Rate, RepairSettings, Reply, RetentionClass, provider};
+use crate::declare::{ReadError, Reader, Size, Table, declare, settings, values};
 use crate::internal::*;
 use hmac::{HMAC_EXAMPLE, hmac_options};
 
@@ -108,10 +109,10 @@ declare! {
         pub allow_from: Vec<Network>,
         /// The rate limit for the source's deliveries. The number is also the burst size. Above the limit, requests get
         /// 429 and Retry-After. Each process counts separately.
-        #[option(example = "1000/s", check = lets_some_through, inherited)]
+        #[option(example = "1000/s", check = rate_above_zero, inherited)]
         pub rate: Option<Rate>,
         /// Like `rate`, but for the requests from one address, valid or not.
-        #[option(example = "100/s", check = lets_some_through, inherited)]
+        #[option(example = "100/s", check = rate_above_zero, inherited)]
         pub peer_rate: Option<Rate>,
         /// What happens when a known delivery id arrives with a different body. `"park"` stores the delivery, but runs
         /// it only after `hookgate replay ID`. `"process"` handles it as a separate delivery. The default is `"park"`,
@@ -137,18 +138,18 @@ declare! {
         /// timestamps are not accepted, because they can change between retries. This option is not allowed for
         /// `"api"`.
         #[option(example = ["json:/id"])]
-        pub delivery_id: Option<Vec<String>> as Places,
+        pub delivery_id: Option<Vec<String>> as Locations,
         /// Overrides where the event type is read. For `"api"`, it applies if the URL contains no operation, and
         /// defaults to the body's `type` field.
         #[option(example = ["json:/type"])]
-        pub event_type: Option<Vec<String>> as Places,
+        pub event_type: Option<Vec<String>> as Locations,
         /// Overrides where the ordering key is read.
         #[option(example = ["json:/data/object/id"])]
-        pub ordering_key: Option<Vec<String>> as Places,
+        pub ordering_key: Option<Vec<String>> as Locations,
         /// Overrides where the version is read. The version is a date or a number that increases with each change to an
         /// object.
         #[option(example = ["json:/created"])]
-        pub version: Option<Vec<String>> as Places,
+        pub version: Option<Vec<String>> as Locations,
         /// Overrides the response that the provider expects. `status` is 200 to 299. `body` has at most 4096 bytes, and
         /// defaults to hookgate's JSON with the delivery id. It is not allowed for `"api"`.
         #[option(example = { status = 200, body = "ok", content_type = "text/plain" })]
@@ -187,13 +188,13 @@ impl SourceSettings {
     /// This endpoint with the secret that is the value of `variable`.
     pub fn with_secret(mut self, variable: &str, secret: &str) -> Result<Self, Invalid> {
         self.frozen.keys = vec![provider::endpoint_key(&self.provider, secret)?];
-        self.frozen.secrets = vec![Secret::of_variable(variable, secret)];
+        self.frozen.secrets = vec![Secret::from_variable(variable, secret)];
         Ok(self)
     }
 
     /// This endpoint with the key in its URL.
     pub fn with_url_key(mut self, url_key: &str) -> Self {
-        self.frozen.url_key = Some(Secret::of_program(url_key.to_owned()));
+        self.frozen.url_key = Some(Secret::from_program(url_key.to_owned()));
         self
     }
 }
@@ -205,7 +206,7 @@ fn up_to_100(weight: &u16) -> Result<(), String> {
     )
 }
 
-fn lets_some_through(rate: &Option<Rate>) -> Result<(), String> {
+fn rate_above_zero(rate: &Option<Rate>) -> Result<(), String> {
     refuse_if(
         rate.is_zero(),
         "is 0, which would block all work: make it at least 1, or set `enabled = false`",
@@ -257,7 +258,7 @@ impl Source {
         name: Name,
         table: &Table<'_>,
         reader: &mut Reader<'_>,
-    ) -> Result<Self, Stop> {
+    ) -> Result<Self, ReadError> {
         let provider: String = table.get("provider", reader)?;
         let setting = table.key("secrets");
         let is_template: bool = table.get("template", reader)?;

@@ -4,13 +4,13 @@ use hookgate_providers::{Locate, OneOrMore};
 use serde::Serialize;
 
 use crate::declare::{checked, settings, shown};
-use crate::places::{listed, readable};
 use crate::policy::HandlerSettings;
-use crate::rules::at_least_one;
+use crate::validators::at_least_one;
+use crate::values::locations::{listed, readable};
 use crate::{Rate, SourceSettings};
 
 /// The value of `tenant_from` that stands for the provider's own locations.
-const OF_PROVIDER: &str = "provider";
+const PROVIDER_KEYWORD: &str = "provider";
 
 fn of_provider(name: &str) -> &'static [&'static str] {
     match name {
@@ -51,7 +51,7 @@ impl SourceSettings {
     pub fn tenant_places(&self) -> Vec<String> {
         let written = self.tenant_from.iter().flat_map(|from| &from.0);
         let expanded = |place: &String| match place.as_str() {
-            OF_PROVIDER => of_provider(self.provider.name)
+            PROVIDER_KEYWORD => of_provider(self.provider.name)
                 .iter()
                 .map(|place| (*place).to_owned())
                 .collect(),
@@ -67,7 +67,7 @@ impl SourceSettings {
             .clone()?
             .0
             .into_iter()
-            .partition(|place| place == OF_PROVIDER);
+            .partition(|place| place == PROVIDER_KEYWORD);
         let asks_provider = !asked.is_empty();
         if self.template || self.tenant.is_some() {
             return Some("can't be combined with `tenant` or `template`, which also give a tenant: remove one".into());

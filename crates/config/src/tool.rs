@@ -9,7 +9,7 @@ use hookgate_base::condition::HoldWhen;
 
 use super::check::ConfiguredHandler;
 use super::forward::allows_approval;
-use super::rules::refuse_if;
+use super::validators::refuse_if;
 use super::{ApiProxySettings, Name, RouteSettings, Settings};
 use crate::declare::settings;
 use schema::InputSchema;

@@ -21,12 +21,12 @@ pub struct DatabaseVariables(Vec<(&'static str, SecretString)>);
 
 impl Default for DatabaseVariables {
     fn default() -> Self {
-        Self::of(&LoadOptions::of_process(None, Mode::Serve))
+        Self::new(&LoadOptions::of_process(None, Mode::Serve))
     }
 }
 
 impl DatabaseVariables {
-    pub fn of(options: &LoadOptions) -> Self {
+    pub fn new(options: &LoadOptions) -> Self {
         let value = |name| options.env.get(name).filter(|url| !url.trim().is_empty());
         Self(
             VARIABLES

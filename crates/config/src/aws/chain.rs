@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use reqwest::Url;
 use secrecy::SecretString;
 
-use super::{KeyId, Profile, Surroundings, Variables, Written, endpoint, host};
+use super::{Fallbacks, KeyId, Profile, Variables, Written, endpoint, host};
 use crate::{Invalid, Secret};
 
 /// An access key.
@@ -21,7 +21,9 @@ pub struct Keys {
 
 impl Keys {
     /// Takes the id, the secret and the session token, each with the name by which errors call it.
-    pub fn of([id, secret, token]: [(Option<&str>, String); 3]) -> Result<Option<Self>, Invalid> {
+    pub fn from_parts(
+        [id, secret, token]: [(Option<&str>, String); 3],
+    ) -> Result<Option<Self>, Invalid> {
         let keys = match (id.0, secret.0) {
             (None, None) => return Ok(None),
             (Some(_), None) => {
@@ -114,7 +116,7 @@ impl Role {
     fn new(
         arn: &str,
         profile: Option<&Profile>,
-        around: &Surroundings<'_>,
+        around: &Fallbacks<'_>,
         region: &str,
     ) -> Result<Self, String> {
         let session = around
@@ -163,7 +165,7 @@ impl fmt::Display for Credentials {
 impl Credentials {
     pub(super) fn choose(
         written: &Written<'_>,
-        around: &Surroundings<'_>,
+        around: &Fallbacks<'_>,
         region: &str,
     ) -> Result<Self, String> {
         let section = written.section;
@@ -172,7 +174,7 @@ impl Credentials {
             "set `{section}.access_key_id` and `{section}.secret_access_key`, or AWS_ACCESS_KEY_ID and \
              AWS_SECRET_ACCESS_KEY"
         );
-        if let Some(keys) = Keys::of([
+        if let Some(keys) = Keys::from_parts([
             (
                 written.access_key_id.map(KeyId::expose),
                 format!("`{section}.access_key_id`"),
@@ -197,20 +199,20 @@ impl Credentials {
             named("AWS_SECRET_ACCESS_KEY")?,
             named("AWS_SESSION_TOKEN")?,
         ];
-        if let Some(keys) = Keys::of(keys)? {
+        if let Some(keys) = Keys::from_parts(keys)? {
             return Ok(Self::Variables(keys));
         }
-        let of_profile = || {
+        let from_profile = || {
             around
                 .profile
                 .as_ref()
-                .map_or(Ok(None), |it| Self::of_profile(it, around, region, &[]))
+                .map_or(Ok(None), |it| Self::from_profile(it, around, region, &[]))
         };
         if around
             .profile
             .as_ref()
             .is_some_and(|profile| profile.is_chosen)
-            && let Some(chosen) = of_profile()?
+            && let Some(chosen) = from_profile()?
         {
             return Ok(chosen);
         }
@@ -225,7 +227,7 @@ impl Credentials {
                 token_file: token_file.to_owned(),
             });
         }
-        if let Some(found) = of_profile()? {
+        if let Some(found) = from_profile()? {
             return Ok(found);
         }
         if let Some(container) = Self::container(around)? {
@@ -239,9 +241,9 @@ impl Credentials {
     }
 
     /// `above` names the profiles whose roles are assumed with this one's credentials.
-    fn of_profile(
+    fn from_profile(
         profile: &Profile,
-        around: &Surroundings<'_>,
+        around: &Fallbacks<'_>,
         region: &str,
         above: &[&str],
     ) -> Result<Option<Self>, String> {
@@ -292,7 +294,7 @@ impl Credentials {
     /// The credentials with which a profile's role is assumed.
     fn source_of(
         profile: &Profile,
-        around: &Surroundings<'_>,
+        around: &Fallbacks<'_>,
         region: &str,
         above: &[&str],
     ) -> Result<Self, String> {
@@ -309,7 +311,7 @@ impl Credentials {
                 let above = [above, &[profile.name.as_str()]].concat();
                 let source = profile
                     .other(name)
-                    .map(|source| Self::of_profile(&source, around, region, &above));
+                    .map(|source| Self::from_profile(&source, around, region, &above));
                 ("source_profile", source.transpose()?.flatten())
             }
             (None, Some("EcsContainer")) => ("credential_source", Self::container(around)?),
@@ -329,7 +331,7 @@ impl Credentials {
         })
     }
 
-    fn sso(profile: &Profile, around: &Surroundings<'_>) -> Result<Self, String> {
+    fn sso(profile: &Profile, around: &Fallbacks<'_>) -> Result<Self, String> {
         let line = |name: &str| match profile.get(name) {
             Some(value) => Ok(format!("{name} = {value}\n")),
             None => Err(format!(
@@ -361,7 +363,7 @@ impl Credentials {
         })
     }
 
-    fn instance(around: &Surroundings<'_>) -> Result<Option<Self>, String> {
+    fn instance(around: &Fallbacks<'_>) -> Result<Option<Self>, String> {
         if around.is_on("AWS_EC2_METADATA_DISABLED", "")? {
             return Ok(None);
         }
@@ -374,7 +376,7 @@ impl Credentials {
         Ok(Some(Self::Instance(endpoint(&place, &text)?)))
     }
 
-    fn container(around: &Surroundings<'_>) -> Result<Option<Self>, String> {
+    fn container(around: &Fallbacks<'_>) -> Result<Option<Self>, String> {
         const RELATIVE: &str = "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI";
         const FULL: &str = "AWS_CONTAINER_CREDENTIALS_FULL_URI";
         let variables = around.variables;
@@ -386,7 +388,7 @@ impl Credentials {
             (None, Some(url)) => (FULL, url.to_owned()),
             (None, None) => return Ok(None),
         };
-        let url = Url::parse(&text).ok().filter(may_hand_out_credentials).ok_or_else(|| {
+        let url = Url::parse(&text).ok().filter(is_trusted_credentials_host).ok_or_else(|| {
             format!("{variable} is neither an https URL nor one of this machine or its container agent: correct it")
         })?;
         let file = variables
@@ -413,7 +415,7 @@ fn refuse(profile: &Profile, setting: &str) -> Result<(), String> {
 }
 
 /// Without TLS, credentials may come only from this machine, or from the agents of ECS and EKS.
-fn may_hand_out_credentials(url: &Url) -> bool {
+fn is_trusted_credentials_host(url: &Url) -> bool {
     let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
     let is_near = matches!(
         host,

@@ -82,7 +82,7 @@ impl Profile {
             "aws_secret_access_key",
             "aws_session_token",
         ];
-        Keys::of(names.map(|name| (self.get(name), format!("`{name}` of {self}"))))
+        Keys::from_parts(names.map(|name| (self.get(name), format!("`{name}` of {self}"))))
     }
 
     /// Reads the keys anew, because tools replace temporary keys in the files.

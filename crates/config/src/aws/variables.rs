@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use secrecy::{ExposeSecret, SecretString};
 use serde::Serialize;
 
-use crate::declare::{Declared, Fault, Group, Read, Reader, SecretValues, Stop, Table};
+use crate::declare::{Fault, Group, OptionSpec, Read, ReadError, Reader, SecretValues, Table};
 use crate::env_file;
 
 /// Every variable that is read: <https://docs.aws.amazon.com/sdkref/latest/guide/settings-reference.html#EVarSettings>.
@@ -47,7 +47,7 @@ pub struct Variables {
 
 impl Variables {
     /// A blank variable is not set.
-    pub fn of(env: &BTreeMap<String, String>) -> Self {
+    pub fn from_env(env: &BTreeMap<String, String>) -> Self {
         let value = |name| {
             let text = env_file::variable(env, name)
                 .map(|text| text.map(str::trim).filter(|text| !text.is_empty()));
@@ -87,13 +87,13 @@ impl Variables {
 /// Reads nothing. The variables may be meant for a handler or another program, so they count only once the whole
 /// configuration is known to need them.
 impl Read for Variables {
-    fn read(_: &Table<'_>, _: &mut Reader<'_>) -> Result<Self, Stop> {
+    fn read(_: &Table<'_>, _: &mut Reader<'_>) -> Result<Self, ReadError> {
         Ok(Self::default())
     }
 }
 
 impl Group for Variables {
-    fn declared() -> Vec<Declared> {
+    fn declared() -> Vec<OptionSpec> {
         Vec::new()
     }
 

@@ -85,7 +85,7 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
 /// A word in braces that seems to name a part of the event, as it would in a topic. No other word is returned, because
 /// the URL may be secret.
 fn unreplaced_in_url(forward: &ForwardSettings) -> Option<&'static str> {
-    const OF_EVENTS: [&str; 8] = [
+    const EVENT_PLACEHOLDERS: [&str; 8] = [
         "event",
         "source",
         "type",
@@ -96,7 +96,7 @@ fn unreplaced_in_url(forward: &ForwardSettings) -> Option<&'static str> {
         "id",
     ];
     let to = forward.to.as_str().replace("%7B", "{").replace("%7D", "}");
-    OF_EVENTS
+    EVENT_PLACEHOLDERS
         .into_iter()
         .find(|word| forward.is_http() && to.contains(&format!("{{{word}}}")))
 }
@@ -104,7 +104,7 @@ fn unreplaced_in_url(forward: &ForwardSettings) -> Option<&'static str> {
 /// In the key of a Redis stream, braces are usual: they choose the slot in a cluster. There, only those count that
 /// seem to name a part of the event.
 fn has_unknown_placeholder(place: &str, forward: &ForwardSettings) -> bool {
-    const OF_EVENTS: [&str; 7] = [
+    const EVENT_PLACEHOLDERS: [&str; 7] = [
         "{type}",
         "{event_type}",
         "{event.",
@@ -115,7 +115,7 @@ fn has_unknown_placeholder(place: &str, forward: &ForwardSettings) -> bool {
     ];
     let rest = place.replace("{event}", "").replace("{source}", "");
     if forward.stream.is_some() {
-        OF_EVENTS.iter().any(|it| rest.contains(it))
+        EVENT_PLACEHOLDERS.iter().any(|it| rest.contains(it))
     } else {
         rest.contains(['{', '}'])
     }
@@ -249,7 +249,7 @@ pub(super) fn reaches(to: &Url, listener: SocketAddr) -> bool {
             let is_loopback = ip.is_loopback() || ip.is_unspecified();
             ip == listener.ip()
                 || is_loopback && listener.ip().is_loopback()
-                || listens_to_all && is_of_this_machine(ip)
+                || listens_to_all && is_local_address(ip)
         }
         None => {
             let name = to.host_str().unwrap_or_default().trim_end_matches('.');
@@ -261,7 +261,7 @@ pub(super) fn reaches(to: &Url, listener: SocketAddr) -> bool {
 }
 
 /// Whether `ip` belongs to this machine. The test is to bind a socket, which succeeds only for a local address.
-fn is_of_this_machine(ip: IpAddr) -> bool {
+fn is_local_address(ip: IpAddr) -> bool {
     ip.is_unspecified() || UdpSocket::bind((ip, 0)).is_ok()
 }
 

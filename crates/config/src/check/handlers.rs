@@ -12,7 +12,7 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
     conflicts("handler_defaults", defaults, defaults, found);
     for handler in config.handlers() {
         conflicts(&handler.section, handler.policy, defaults, found);
-        latest_has_no_head(&handler.section, handler.policy, found);
+        on_failure_with_latest(&handler.section, handler.policy, found);
     }
     responders(config, found);
     waits(config, found);
@@ -55,7 +55,7 @@ fn conflicts(
 }
 
 /// With `order = "latest"`, `"skip"` and `"halt"` are errors even if they are inherited, and `"block"` never is.
-fn latest_has_no_head(section: &str, policy: &HandlerPolicy, found: &mut Findings) {
+fn on_failure_with_latest(section: &str, policy: &HandlerPolicy, found: &mut Findings) {
     if policy.order == Order::Latest && policy.on_failure != OnFailure::Block {
         let said = if policy.on_failure == OnFailure::Skip {
             "skip"

@@ -21,7 +21,7 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
         // One problem for each forward is enough, however many others it overlaps.
         let mut overlaps = forwards[..index]
             .iter()
-            .filter_map(|first| Overlap::of(first, second));
+            .filter_map(|first| Overlap::between(first, second));
         let certain = overlaps.clone().find(|overlap| overlap.is_certain);
         let Some(Overlap {
             first,
@@ -58,7 +58,7 @@ struct Overlap<'f> {
 }
 
 impl<'f> Overlap<'f> {
-    fn of(first: &'f ForwardSettings, second: &'f ForwardSettings) -> Option<Self> {
+    fn between(first: &'f ForwardSettings, second: &'f ForwardSettings) -> Option<Self> {
         if !is_same_route(&first.to, &second.to) {
             return None;
         }

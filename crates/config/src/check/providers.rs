@@ -94,7 +94,7 @@ fn promises(source: &SourceSettings, config: &Settings, found: &mut Findings) {
                 if config.server.platform { "\"s3\"" } else { "\"local\" or \"s3\"" }
             ));
         } else {
-            let remedy = RepairRules::of(provider.name)
+            let remedy = RepairRules::for_provider(provider.name)
                 .map(|_| format!(", unless you set `source.{name}.repair`"));
             found.note(format!(
                 "`source.{name}`: {} does not retry automatically, so you must manually resend webhooks that arrive \

@@ -11,7 +11,7 @@ use percent_encoding::percent_decode_str;
 use super::Findings;
 use super::destinations::{reachable, reaches};
 use super::wiring::overlap;
-use crate::rules::refuse_if;
+use crate::validators::refuse_if;
 use crate::{ApiProxySettings, KeyField, RouteSettings, Settings};
 
 pub(super) fn check(config: &Settings, found: &mut Findings) {

@@ -12,7 +12,7 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
             continue;
         };
         let table = format!("source.{}.repair", source.name);
-        let Some(rules) = RepairRules::of(source.provider.name) else {
+        let Some(rules) = RepairRules::for_provider(source.provider.name) else {
             let known = crate::repair::providers::ALL.map(|rules| rules.provider);
             found.error(format!(
                 "`{table}` is set, and hookgate can't list the events of the provider \"{}\": remove it; repair works \

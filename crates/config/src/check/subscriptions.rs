@@ -11,7 +11,7 @@ use crate::events::{self, Doubt, doubt};
 pub(super) fn check(config: &Settings, found: &mut Findings) {
     for handler in config.handlers() {
         let patterns = handler.events.iter().map(Pattern::as_str);
-        found.0.extend(doubts(
+        found.0.extend(check_patterns(
             config,
             &format!("`{}.events`", handler.section),
             handler.from,
@@ -19,7 +19,7 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
         ));
     }
     for handler in config.handlers() {
-        found.0.extend(suspicions(
+        found.0.extend(conditions_of_handler(
             config,
             &format!("`{}.when`", handler.section),
             handler.from,
@@ -30,7 +30,7 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
 
 /// Returns a problem for each pattern that matches no event of the handler's sources. It is a warning if the pattern is
 /// certainly wrong, and otherwise a note.
-fn doubts<'p>(
+fn check_patterns<'p>(
     config: &Settings,
     setting: &str,
     from: &Pattern,
@@ -38,11 +38,11 @@ fn doubts<'p>(
 ) -> Vec<Problem> {
     let sources = from.among(&config.sources);
     let told = |pattern: &str| {
-        let doubts: Option<Vec<Doubt>> = sources
+        let check_patterns: Option<Vec<Doubt>> = sources
             .iter()
             .map(|source| doubt(source, pattern))
             .collect();
-        let doubt = doubts?.into_iter().next()?;
+        let doubt = check_patterns?.into_iter().next()?;
         let source = sources.first()?;
         let title = source.provider.title;
         let severity = if doubt == Doubt::Unknown {
@@ -68,13 +68,13 @@ fn doubts<'p>(
 
 /// Checks a Rust handler's event patterns. Returns a log message for each pattern that matches no event of the
 /// handler's sources.
-pub fn of_handler(
+pub fn events_of_handler(
     config: &Settings,
     name: &str,
     from: &Pattern,
     patterns: &[String],
 ) -> Vec<Problem> {
-    doubts(
+    check_patterns(
         config,
         &format!("the handler `{name}`"),
         from,
@@ -83,7 +83,7 @@ pub fn of_handler(
 }
 
 /// A warning for each test that the samples show to be wrong, and a note for each that only looks so.
-pub fn suspicions(
+pub fn conditions_of_handler(
     config: &Settings,
     setting: &str,
     from: &Pattern,

@@ -10,7 +10,7 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
     for handler in config.handlers() {
         policy(&handler.section, handler.policy, config, found);
     }
-    horizons(config, found);
+    receipts_outlast_payloads(config, found);
 }
 
 fn lease(config: &Settings, found: &mut Findings) {
@@ -74,7 +74,7 @@ fn policy(section: &str, policy: &HandlerPolicy, config: &Settings, found: &mut 
 
 /// Checks that receipts (deduplication records) are kept at least as long as payloads. Without its receipt, an event
 /// that is replayed or resent could be handled twice.
-fn horizons(config: &Settings, found: &mut Findings) {
+fn receipts_outlast_payloads(config: &Settings, found: &mut Findings) {
     let receipts = config.retention.receipts;
     for class in RetentionClass::ALL {
         let kept = config.retention.of(class);

@@ -8,7 +8,7 @@ use hookgate_base::outbound::Network;
 
 use super::{ConfiguredHandler, Findings};
 use crate::internal::*;
-use crate::phrase::nearest;
+use crate::parse_errors::nearest;
 use crate::{IntakeLog, OUTBOX, ProcessRole, ServerTls, Settings, builtin_source, declared_name};
 
 pub(super) fn check(config: &Settings, found: &mut Findings) {

@@ -1,9 +1,52 @@
-//! The macros that turn a struct of declared options into code. The parent module says how to use them.
+//! The macros that turn a struct of options into code, so that an option's type, default, check and
+//! documentation are written only once, at its field.
+//!
+//! | macro | generates | use it for |
+//! | --- | --- | --- |
+//! | [`declare!`] | the struct and `impl Group`, which lists and checks its options | a struct that is read by hand |
+//! | [`options!`] | the same, and `impl Read`, which builds it from a TOML table | the structs of the public API |
+//! | [`settings!`] | the same, and `Deref` to a public struct that it extends | **every new option** |
+//!
+//! A struct of the public API is *frozen*: a new field would break the programs that build it with a
+//! literal. So newer options go into a wrapper:
+//!
+//! ```text
+//! settings! {
+//!     struct WorkerSettings extends Worker {
+//!         /// How long to wait.
+//!         #[option(default = "5s", check = above_zero)]
+//!         wait: Duration,
+//!     }
+//! }
+//! ```
+//!
+//! That expands to roughly this:
+//!
+//! ```text
+//! pub struct WorkerSettings { pub frozen: Worker, pub wait: Duration, unset: Vec<&'static str> }
+//!
+//! impl Group for WorkerSettings {
+//!     fn declared()           // Worker's options, then OptionSpec { name: "wait", default: "5s", .. }
+//!     fn faults(&self)        // Worker's faults, then the error of above_zero(&self.wait)
+//!     fn secret_values(&self) // the secrets in each field, which a reload compares
+//!     fn unset(&self)         // ["wait"] if it has its default, so that it changes no fingerprint
+//! }
+//! impl Read for WorkerSettings { .. } // reads Worker, then `wait`, from the same table
+//! impl Deref for WorkerSettings { type Target = Worker; .. }
+//! ```
+//!
+//! The parent module lists what `#[option(…)]` takes, and [`per_option`](super::per_option) has the code
+//! for a single field. The `const _: () = { … }` blocks keep imports out of the calling module.
 
-/// Declares a struct of options, and implements `Group`. [`options!`] and [`settings!`] add the reading.
+/// Declares a struct of options, and implements `Group` for it.
 ///
-/// The options of the groups in `extends` and `includes` are written in the same table, and are listed before and after
-/// the struct's own. `derived` has fields that are no options, and `group` more methods of `Group`.
+/// `field: T as U` means that the value is parsed as `U`, a tuple struct around `T`. These optional
+/// blocks can follow the struct:
+///
+/// - `extends`: other groups whose options are in the same TOML table, listed before the struct's own.
+/// - `includes`: the same, but listed after the struct's own.
+/// - `derived`: ordinary fields, which are not options.
+/// - `group`: further methods for `impl Group`.
 macro_rules! declare {
     (
         $(#[$meta:meta])*
@@ -12,7 +55,7 @@ macro_rules! declare {
                 $(#[doc = $doc:literal])*
                 #[option($($key:ident $(= $value:tt)?),*)]
                 $(#[$attribute:meta])*
-                $field_vis:vis $field:ident: $type:ty $(as $written:ty)?,
+                $field_vis:vis $field:ident: $type:ty $(as $wrapper:ty)?,
             )*
         }
         $(extends { $($base:ident: $base_type:ty,)* })?
@@ -30,27 +73,38 @@ macro_rules! declare {
 
         #[allow(unused_imports, unused_mut, reason = "the struct may have no options of its own")]
         const _: () = {
-            use $crate::declare::{Declared, Fault, Group, SecretValues, option};
-            use $crate::declare::Value;
+            use $crate::declare::{OptionSpec, Fault, Group, SecretValues, Value, per_option};
 
             impl Group for $name {
-                fn declared() -> Vec<Declared> {
-                    let own = vec![$({
-                        let mut it = Declared::of::<option!(type $($written,)? $type)>(stringify!($field), &[$($doc),*]);
-                        $(option!(set it, $key $(= $value)?);)*
-                        it
+                fn declared() -> Vec<OptionSpec> {
+                    let own_options = vec![$({
+                        let mut spec = OptionSpec::new::<per_option::parsed_type!($type $(as $wrapper)?)>(
+                            stringify!($field),
+                            &[$($doc),*],
+                        );
+                        $(per_option::set_attribute!(spec, $key $(= $value)?);)*
+                        spec
                     }),*];
-                    [$($(<$base_type>::declared(),)*)? own, $($(<$part_type>::declared(),)*)?].concat()
+
+                    [
+                        $($(<$base_type>::declared(),)*)?
+                        own_options,
+                        $($(<$part_type>::declared(),)*)?
+                    ]
+                    .concat()
                 }
 
                 fn faults(&self) -> Vec<Fault> {
                     let mut faults = Vec::new();
                     $($(faults.extend(self.$base.faults());)*)?
+
+                    // For each field: its own `check`, then those of the options nested in it.
                     $(
-                        $(option!(check faults, $field, &self.$field, $key $(= $value)?);)*
-                        let inner = option!(value $($written)?; self.$field.inner_faults());
-                        faults.extend(Fault::within(stringify!($field), inner));
+                        $(per_option::run_check!(faults, $field, &self.$field, $key $(= $value)?);)*
+                        let nested = per_option::empty_if_wrapped!(self.$field.inner_faults() $(, $wrapper)?);
+                        faults.extend(Fault::within(stringify!($field), nested));
                     )*
+
                     $($(faults.extend(self.$part.faults());)*)?
                     faults
                 }
@@ -58,7 +112,12 @@ macro_rules! declare {
                 fn secret_values(&self) -> SecretValues {
                     let mut values = SecretValues::new();
                     $($(values.extend(self.$base.secret_values());)*)?
-                    $(values.insert(stringify!($field), option!(value $($written)?; self.$field.secrets()));)*
+
+                    $(
+                        let secrets = per_option::empty_if_wrapped!(self.$field.secrets() $(, $wrapper)?);
+                        values.insert(stringify!($field), secrets);
+                    )*
+
                     $($(values.extend(self.$part.secret_values());)*)?
                     values
                 }
@@ -69,7 +128,9 @@ macro_rules! declare {
     };
 }
 
-/// Declares a struct that is read option by option. The method after `finish` adjusts it once it is read.
+/// Like [`declare!`], and also implements `Read`.
+///
+/// With `finish METHOD` after the struct, the result of reading is passed through `METHOD(self, table)`.
 macro_rules! options {
     (
         $(#[$meta:meta])*
@@ -78,7 +139,7 @@ macro_rules! options {
                 $(#[doc = $doc:literal])*
                 #[option($($key:ident $(= $value:tt)?),*)]
                 $(#[$attribute:meta])*
-                $field_vis:vis $field:ident: $type:ty $(as $written:ty)?,
+                $field_vis:vis $field:ident: $type:ty $(as $wrapper:ty)?,
             )*
         }
         $(includes { $($(#[$part_meta:meta])* $part_vis:vis $part:ident: $part_type:ty,)* })?
@@ -87,22 +148,27 @@ macro_rules! options {
         $crate::declare::declare! {
             $(#[$meta])*
             $vis struct $name {
-                $($(#[doc = $doc])* #[option($($key $(= $value)?),*)] $(#[$attribute])* $field_vis $field: $type $(as $written)?,)*
+                $(
+                    $(#[doc = $doc])*
+                    #[option($($key $(= $value)?),*)]
+                    $(#[$attribute])*
+                    $field_vis $field: $type $(as $wrapper)?,
+                )*
             }
             $(includes { $($(#[$part_meta])* $part_vis $part: $part_type,)* })?
         }
 
         const _: () = {
-            use $crate::declare::{Read, option};
-            use $crate::declare::{Reader, Stop, Table};
+            use $crate::declare::{Read, ReadError, Reader, Table, per_option};
 
             impl Read for $name {
-                fn read(table: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+                fn read(table: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, ReadError> {
                     let read = Self {
-                        $($field: option!(read table, reader, $field $(, $written)?),)*
+                        $($field: per_option::read_field!(table, reader, $field $(, $wrapper)?),)*
                         $($($part: Read::read(table, reader)?,)*)?
                     };
-                    $($(option!(require table, reader, $field, &read.$field, $key $(= $value)?);)*)*
+
+                    $($(per_option::run_require!(table, reader, $field, &read.$field, $key $(= $value)?);)*)*
                     Ok(read$(.$finish(table))?)
                 }
             }
@@ -110,18 +176,31 @@ macro_rules! options {
     };
 }
 
-/// Declares a private struct of options, which may grow. With `extends`, it adds options to a public struct. Without,
-/// it is a new section, or a table that is the value of an option. Each field's type implements `Shown`.
+/// Declares a struct of options that is not in the public API, and so may get new fields. Each field's
+/// type must implement `Shown`.
 macro_rules! settings {
+    // Without `extends`: a new section, or a table that is the value of an option.
     ($(#[doc = $about:literal])* struct $name:ident { $($fields:tt)* }) => {
-        $crate::declare::settings! { $(#[doc = $about])* struct $name extends $crate::declare::Nothing { $($fields)* } }
+        $crate::declare::settings! {
+            $(#[doc = $about])*
+            struct $name extends $crate::declare::NoOptions { $($fields)* }
+        }
+
+        // Let the struct be printed and read as the value of an option.
         $crate::declare::shown!($name);
         impl $crate::declare::Inner for $name {}
     };
+
+    // With `extends`: adds options to the public struct `$frozen`. `$part` is a further group in the
+    // same table, such as the options that all handlers share.
     (
         $(#[doc = $about:literal])*
         struct $name:ident extends $frozen:ty $(, $part:ident: $part_type:ty)? {
-            $($(#[doc = $doc:literal])* #[option($($key:ident $(= $value:tt)?),*)] $field:ident: $type:ty,)*
+            $(
+                $(#[doc = $doc:literal])*
+                #[option($($key:ident $(= $value:tt)?),*)]
+                $field:ident: $type:ty,
+            )*
         }
     ) => {
         $crate::declare::declare! {
@@ -151,12 +230,11 @@ macro_rules! settings {
 
         #[allow(unused_imports, unused_mut, unused_variables, reason = "the struct may have no options of its own")]
         const _: () = {
-            use $crate::declare::{Read, option};
-            use $crate::declare::{Reader, Stop, Table};
+            use $crate::declare::{Read, ReadError, Reader, Table, per_option};
 
             impl $name {
-                /// Reads the options that `frozen` lacks.
-                pub(crate) fn extend(frozen: $frozen, table: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+                /// Reads the options that `frozen` lacks, and lists those with their default in `unset`.
+                pub(crate) fn extend(frozen: $frozen, table: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, ReadError> {
                     let mut unset = Vec::new();
                     let read = Self {
                         frozen,
@@ -164,14 +242,16 @@ macro_rules! settings {
                         $($field: table.newer(stringify!($field), reader, &mut unset)?,)*
                         unset,
                     };
-                    $($(option!(require table, reader, $field, &read.$field, $key $(= $value)?);)*)*
+
+                    $($(per_option::run_require!(table, reader, $field, &read.$field, $key $(= $value)?);)*)*
                     Ok(read)
                 }
             }
 
-            // With `for`, the bound may be false. It is for a source and a forward, which need more than their table.
+            // A source or forward needs more than its table, so it has no `Read` and calls `extend` itself.
+            // With `for<'a>`, the compiler accepts a bound that is false, and the impl does not apply.
             impl Read for $name where for<'a> $frozen: Read {
-                fn read(table: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+                fn read(table: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, ReadError> {
                     Self::extend(Read::read(table, reader)?, table, reader)
                 }
             }
@@ -193,39 +273,4 @@ macro_rules! settings {
     };
 }
 
-/// The pieces of code that the macros above generate for one option.
-macro_rules! option {
-    (type $first:ty $(, $second:ty)?) => { $first };
-
-    (set $it:ident, default = $toml:tt) => { $it.default = Some(stringify!($toml)) };
-    (set $it:ident, example = $toml:tt) => { $it.example = Some(stringify!($toml)) };
-    (set $it:ident, apart = $lines:tt) => { $it.apart = Some($lines) };
-    (set $it:ident, only = $schemes:tt) => { $it.only = &$schemes };
-    (set $it:ident, check = $check:tt) => {};
-    (set $it:ident, require = $check:tt) => {};
-    (set $it:ident, $key:ident = $value:tt) => { $it.$key = $value };
-    (set $it:ident, $flag:ident) => { $it.$flag = true };
-
-    (read $table:ident, $reader:ident, $field:ident) => { $table.get(stringify!($field), $reader)? };
-    (read $table:ident, $reader:ident, $field:ident, $written:ty) => { $table.get::<$written>(stringify!($field), $reader)?.0 };
-
-    // A field that is written as another type is no `Value` itself.
-    (value; $list:expr) => { $list };
-    (value $written:ty; $list:expr) => { Vec::new() };
-
-    // Through `map_or`, a closure learns the type of its argument.
-    (call ($check:expr), $it:expr) => { Some($it).map_or(Ok::<(), String>(()), $check) };
-    (call $check:ident, $it:expr) => { $check($it) };
-
-    (require $table:ident, $reader:ident, $field:ident, $it:expr, require = $check:tt) => {
-        $reader.errors.take(option!(call $check, $it).map_err(|why| format!("`{}` {why}", $table.key(stringify!($field)))))
-    };
-    (require $($other:tt)*) => {};
-
-    (check $faults:ident, $field:ident, $it:expr, check = $check:tt) => {
-        $faults.extend(option!(call $check, $it).err().map(|why| Fault { option: stringify!($field).to_owned(), why: why.into() }))
-    };
-    (check $($other:tt)*) => {};
-}
-
-pub(crate) use {declare, option, options, settings};
+pub(crate) use {declare, options, settings};

@@ -1,4 +1,8 @@
-//! Reads the merged layers option by option, as they are declared.
+//! Turns parsed TOML, merged from the file and the environment, into typed options.
+//!
+//! A [`Table`] pairs a TOML table with the options that are declared for it. It rejects unknown keys and
+//! supplies defaults. An [`Entry`] is one value, with its position for error messages. The [`Reader`]
+//! collects errors, so that one run can report several.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -8,7 +12,7 @@ use serde::de::DeserializeOwned;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue, ValueDeserializer};
 
-use super::{Declared, Read, Shown, Value};
+use super::{OptionSpec, Read, Shown, Value};
 use crate::Name;
 use crate::error::{ConfigError, Errors};
 use crate::layers::Written;
@@ -24,11 +28,11 @@ pub struct Reader<'a> {
 }
 
 /// Why a value could not be read.
-pub enum Stop {
+pub enum ReadError {
     /// A key is unknown or missing, or a value has the wrong form. Loading ends. `message` is in serde's words.
     Malformed { message: String, at: usize },
     /// A value can't be used, such as an unset secret. [`Reader::errors`] says why, and loading goes on to find more.
-    Refused,
+    Rejected,
 }
 
 impl<'a> Reader<'a> {
@@ -41,38 +45,36 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The recorded errors, each after the slips that may have caused it.
+    /// The recorded errors, each after the typos that may have caused it.
     pub(crate) fn refusal(self) -> ConfigError {
         let mut sentences = Vec::new();
-        let mut doubts: Vec<_> = self.written.doubts.iter().collect();
-        // Several options can need one unreadable line of an env file.
-        let mut said = BTreeSet::new();
-        for error in self
-            .errors
-            .0
-            .into_iter()
-            .filter(|error| said.insert(error.clone()))
-        {
-            sentences.extend(
-                doubts
-                    .extract_if(.., |doubt| doubt.explains(&error))
-                    .map(|it| it.sentence.clone()),
-            );
+        let mut typos: Vec<_> = self.written.typos.iter().collect();
+        let mut seen = BTreeSet::new();
+
+        for error in self.errors.0 {
+            // Several options can need one unreadable line of an env file.
+            if !seen.insert(error.clone()) {
+                continue;
+            }
+            for typo in typos.extract_if(.., |typo| typo.explains(&error)) {
+                sentences.push(typo.sentence.clone());
+            }
             sentences.push(error);
         }
+
         Errors(sentences).into_error()
     }
 
     /// Records the error, if there is one.
-    pub(crate) fn accept<T>(&mut self, result: Result<T, String>) -> Result<T, Stop> {
-        self.errors.take(result).ok_or(Stop::Refused)
+    pub(crate) fn accept<T>(&mut self, result: Result<T, String>) -> Result<T, ReadError> {
+        self.errors.take(result).ok_or(ReadError::Rejected)
     }
 }
 
 /// Turns a refused value into `None`, so that the caller can read on.
-pub(crate) fn unless_refused<T>(read: Result<T, Stop>) -> Result<Option<T>, Stop> {
+pub(crate) fn unless_rejected<T>(read: Result<T, ReadError>) -> Result<Option<T>, ReadError> {
     match read {
-        Err(Stop::Refused) => Ok(None),
+        Err(ReadError::Rejected) => Ok(None),
         other => other.map(Some),
     }
 }
@@ -84,10 +86,10 @@ pub struct Entry<'t> {
 }
 
 impl<'t> Entry<'t> {
-    pub(crate) fn deserialize<T: DeserializeOwned>(&self) -> Result<T, Stop> {
+    pub(crate) fn deserialize<T: DeserializeOwned>(&self) -> Result<T, ReadError> {
         T::deserialize(ValueDeserializer::from(self.value.clone())).map_err(|error| {
             let words = if error.message().starts_with("wanted ") {
-                words_of::<T>()
+                enum_variants::<T>()
             } else {
                 None
             };
@@ -103,12 +105,12 @@ impl<'t> Entry<'t> {
         &self,
         reader: &mut Reader<'_>,
         from: impl FnOnce(&str, W, &Keyring<'_>) -> Result<T, String>,
-    ) -> Result<T, Stop> {
+    ) -> Result<T, ReadError> {
         reader.accept(from(&self.key, self.deserialize()?, &reader.keyring))
     }
 
     /// The elements of a list. Each has the list's key.
-    pub(crate) fn list(self) -> Result<Vec<Self>, Stop> {
+    pub(crate) fn list(self) -> Result<Vec<Self>, ReadError> {
         let list = self
             .value
             .get_ref()
@@ -124,7 +126,7 @@ impl<'t> Entry<'t> {
     }
 
     /// The entries of a table whose keys are names, each with its name.
-    pub(crate) fn named(self) -> Result<Vec<(Self, Self)>, Stop> {
+    pub(crate) fn named(self) -> Result<Vec<(Self, Self)>, ReadError> {
         let table = self
             .value
             .get_ref()
@@ -148,7 +150,7 @@ impl<'t> Entry<'t> {
     }
 
     /// Opens a table of these options. Fails if it has any other key.
-    pub(crate) fn table(self, declared: Vec<Declared>) -> Result<Table<'t>, Stop> {
+    pub(crate) fn table(self, declared: Vec<OptionSpec>) -> Result<Table<'t>, ReadError> {
         let entries = self
             .value
             .get_ref()
@@ -167,7 +169,7 @@ impl<'t> Entry<'t> {
                 unknown.get_ref(),
                 known.join(", ")
             );
-            return Err(Stop::Malformed {
+            return Err(ReadError::Malformed {
                 message,
                 at: unknown.span().start,
             });
@@ -181,13 +183,13 @@ impl<'t> Entry<'t> {
     }
 
     /// The error for a value of another type.
-    pub(crate) fn is_not(&self, expected: &str) -> Stop {
+    pub(crate) fn is_not(&self, expected: &str) -> ReadError {
         let found = match self.value.get_ref() {
             DeValue::Array(_) => "sequence",
             DeValue::Float(_) => "floating point",
             other => other.type_str(),
         };
-        Stop::Malformed {
+        ReadError::Malformed {
             message: format!("invalid type: {found}, expected {expected}"),
             at: self.value.span().start,
         }
@@ -195,7 +197,7 @@ impl<'t> Entry<'t> {
 }
 
 /// The words that an enum takes. Serde lists them only when it refuses another word.
-fn words_of<T: DeserializeOwned>() -> Option<String> {
+fn enum_variants<T: DeserializeOwned>() -> Option<String> {
     let no_word = Spanned::new(0..0, DeValue::String("".into()));
     let error = T::deserialize(ValueDeserializer::from(no_word)).err()?;
     Some(
@@ -207,8 +209,8 @@ fn words_of<T: DeserializeOwned>() -> Option<String> {
     )
 }
 
-fn malformed(error: &toml::de::Error, or_else: Range<usize>) -> Stop {
-    Stop::Malformed {
+fn malformed(error: &toml::de::Error, or_else: Range<usize>) -> ReadError {
+    ReadError::Malformed {
         message: error.message().to_owned(),
         at: error.span().unwrap_or(or_else).start,
     }
@@ -220,12 +222,12 @@ pub(crate) struct Table<'t> {
     pub(crate) path: String,
     at: usize,
     entries: DeTable<'t>,
-    declared: Vec<Declared>,
+    declared: Vec<OptionSpec>,
 }
 
 impl<'t> Table<'t> {
     /// A table in which every option has its default.
-    pub(crate) fn empty(path: String, declared: Vec<Declared>) -> Self {
+    pub(crate) fn empty(path: String, declared: Vec<OptionSpec>) -> Self {
         Self {
             path,
             at: 0,
@@ -263,7 +265,7 @@ impl<'t> Table<'t> {
     }
 
     /// Opens a table inside this one. If it is not written, it is empty.
-    pub(crate) fn table(&self, name: &str) -> Result<Self, Stop> {
+    pub(crate) fn table(&self, name: &str) -> Result<Self, ReadError> {
         let declared = self.options_in(name);
         match self.entry(name) {
             Some(entry) => entry.table(declared),
@@ -272,7 +274,11 @@ impl<'t> Table<'t> {
     }
 
     /// Reads the section `name`.
-    pub(crate) fn section<G: Read>(&self, name: &str, reader: &mut Reader<'_>) -> Result<G, Stop> {
+    pub(crate) fn section<G: Read>(
+        &self,
+        name: &str,
+        reader: &mut Reader<'_>,
+    ) -> Result<G, ReadError> {
         G::read(&self.table(name)?, reader)
     }
 
@@ -280,14 +286,14 @@ impl<'t> Table<'t> {
     pub(crate) fn each_named<G>(
         &self,
         kind: &str,
-        mut read: impl FnMut(&Name, &Self) -> Result<G, Stop>,
-    ) -> Result<BTreeMap<Name, G>, Stop> {
+        mut read: impl FnMut(&Name, &Self) -> Result<G, ReadError>,
+    ) -> Result<BTreeMap<Name, G>, ReadError> {
         // A map that is collected at once has full nodes. Inserting one by one leaves half of each empty.
         let mut all = Vec::new();
         for (name, entry) in self.entry(kind).map_or(Ok(Vec::new()), Entry::named)? {
             let name: Name = name.deserialize()?;
             all.extend(
-                unless_refused(read(&name, &entry.table(self.options_in(kind))?))?
+                unless_rejected(read(&name, &entry.table(self.options_in(kind))?))?
                     .map(|it| (name, it)),
             );
         }
@@ -298,25 +304,29 @@ impl<'t> Table<'t> {
     pub(crate) fn each_listed<T>(
         &self,
         kind: &str,
-        mut read: impl FnMut(&Self) -> Result<T, Stop>,
-    ) -> Result<Vec<T>, Stop> {
+        mut read: impl FnMut(&Self) -> Result<T, ReadError>,
+    ) -> Result<Vec<T>, ReadError> {
         let mut all = Vec::new();
         for entry in self.entry(kind).map_or(Ok(Vec::new()), Entry::list)? {
-            all.extend(unless_refused(read(
+            all.extend(unless_rejected(read(
                 &entry.table(self.options_in(kind))?.with_name(),
             ))?);
         }
         Ok(all)
     }
 
-    fn options_in(&self, table: &str) -> Vec<Declared> {
+    fn options_in(&self, table: &str) -> Vec<OptionSpec> {
         self.declared(table)
             .map(|table| (table.options)())
             .unwrap_or_default()
     }
 
     /// Reads an option, or else its default.
-    pub(crate) fn get<T: Value>(&self, option: &str, reader: &mut Reader<'_>) -> Result<T, Stop> {
+    pub(crate) fn get<T: Value>(
+        &self,
+        option: &str,
+        reader: &mut Reader<'_>,
+    ) -> Result<T, ReadError> {
         match self.entry(option) {
             Some(entry) => T::read(entry, reader),
             None => self.default(option, reader),
@@ -329,7 +339,7 @@ impl<'t> Table<'t> {
         option: &'static str,
         reader: &mut Reader<'_>,
         unset: &mut Vec<&'static str>,
-    ) -> Result<T, Stop> {
+    ) -> Result<T, ReadError> {
         let value: T = self.get(option, reader)?;
         if self
             .default(option, reader)
@@ -343,7 +353,7 @@ impl<'t> Table<'t> {
     }
 
     /// The options that are written with another value than their default.
-    pub(crate) fn set_options(&self) -> impl Iterator<Item = &Declared> {
+    pub(crate) fn set_options(&self) -> impl Iterator<Item = &OptionSpec> {
         self.declared.iter().filter(|option| {
             let default = || {
                 option
@@ -356,18 +366,18 @@ impl<'t> Table<'t> {
     }
 
     /// Checks that each value has the type of its option.
-    pub(crate) fn validate(&self, reader: &mut Reader<'_>) -> Result<(), Stop> {
+    pub(crate) fn validate(&self, reader: &mut Reader<'_>) -> Result<(), ReadError> {
         for option in &self.declared {
             if let Some(entry) = self.entry(option.name) {
-                unless_refused((option.validate)(entry, reader))?;
+                unless_rejected((option.validate)(entry, reader))?;
             }
         }
         Ok(())
     }
 
-    fn default<T: Value>(&self, option: &str, reader: &mut Reader<'_>) -> Result<T, Stop> {
+    fn default<T: Value>(&self, option: &str, reader: &mut Reader<'_>) -> Result<T, ReadError> {
         let Some(text) = self.declared(option).and_then(|declared| declared.default) else {
-            return T::absent().ok_or_else(|| Stop::Malformed {
+            return T::absent().ok_or_else(|| ReadError::Malformed {
                 message: format!("missing field `{option}`"),
                 at: self.at,
             });
@@ -382,7 +392,7 @@ impl<'t> Table<'t> {
         )
     }
 
-    pub(crate) fn declared(&self, option: &str) -> Option<&Declared> {
+    pub(crate) fn declared(&self, option: &str) -> Option<&OptionSpec> {
         self.declared
             .iter()
             .find(|declared| declared.name == option)

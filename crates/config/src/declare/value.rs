@@ -17,9 +17,10 @@ use hookgate_base::outbound::Network;
 use http::HeaderValue;
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::{Declared, Entry, Fault, Group, Read, Reader, Stop, unless_refused};
+use super::{Entry, Fault, Group, OptionSpec, Read, ReadError, Reader, unless_rejected};
 use crate::secret::{Secret, WrittenSecret};
-use crate::{Name, Rate, duration, listen_address, size};
+use crate::values::{duration, listen_address, size};
+use crate::{Name, Rate};
 
 /// The type of an option.
 #[doc(hidden)]
@@ -28,7 +29,7 @@ pub trait Value: Sized {
     const KIND: &'static str;
     const IS_LIST: bool = false;
 
-    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop>;
+    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, ReadError>;
 
     /// The value of an option that is not written and has no default. `None` if such an option is required.
     fn absent() -> Option<Self> {
@@ -36,7 +37,7 @@ pub trait Value: Sized {
     }
 
     /// The options inside, if the value is a table of declared options.
-    fn options() -> Vec<Declared> {
+    fn options() -> Vec<OptionSpec> {
         Vec::new()
     }
 
@@ -65,12 +66,12 @@ pub(crate) fn serialize<S: Serializer>(value: &impl Shown, out: S) -> Result<S::
 macro_rules! checked {
     ($type:ty => $kind:expr, from: $from:expr $(, absent: $absent:expr)? $(, secrets: |$it:ident| $secrets:expr)?) => {
         const _: () = {
-            use $crate::declare::{Entry, Reader, Stop};
+            use $crate::declare::{Entry, Reader, ReadError};
 
             impl $crate::declare::Value for $type {
                 const KIND: &'static str = $kind;
 
-                fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+                fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, ReadError> {
                     entry.checked(reader, $from)
                 }
 
@@ -173,7 +174,7 @@ pub(crate) trait Inner: Group + Read {
 impl<T: Inner> Value for T {
     const KIND: &'static str = "table";
 
-    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, ReadError> {
         let table = entry.table(T::declared())?;
         Read::read(
             &if T::NAME.is_some() {
@@ -185,7 +186,7 @@ impl<T: Inner> Value for T {
         )
     }
 
-    fn options() -> Vec<Declared> {
+    fn options() -> Vec<OptionSpec> {
         T::declared()
     }
 
@@ -205,15 +206,15 @@ impl<T: Value> Value for Option<T> {
     const KIND: &'static str = T::KIND;
     const IS_LIST: bool = T::IS_LIST;
 
-    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
-        unless_refused(T::read(entry, reader))
+    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, ReadError> {
+        unless_rejected(T::read(entry, reader))
     }
 
     fn absent() -> Option<Self> {
         Some(None)
     }
 
-    fn options() -> Vec<Declared> {
+    fn options() -> Vec<OptionSpec> {
         T::options()
     }
 
@@ -236,15 +237,15 @@ impl<T: Value> Value for Vec<T> {
     const KIND: &'static str = T::KIND;
     const IS_LIST: bool = true;
 
-    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, ReadError> {
         entry
             .list()?
             .into_iter()
-            .filter_map(|entry| unless_refused(T::read(entry, reader)).transpose())
+            .filter_map(|entry| unless_rejected(T::read(entry, reader)).transpose())
             .collect()
     }
 
-    fn options() -> Vec<Declared> {
+    fn options() -> Vec<OptionSpec> {
         T::options()
     }
 

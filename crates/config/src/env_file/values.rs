@@ -30,7 +30,7 @@ const UNSET: Cause = "refers with ${…} to a variable that is not set or can't 
                       or put the value in single quotes to keep it as written";
 const PEM: &str = "-----BEGIN ";
 /// Variables that repeat each other can grow without bound.
-const LONGEST: usize = 1 << 24;
+const MAX_VALUE_LEN: usize = 1 << 24;
 
 pub(super) fn first_line(text: &str) -> &str {
     text.split_once('\n').map_or(text, |(line, _)| line)
@@ -155,7 +155,7 @@ fn expand(written: &str, quoted: bool, env: &Env) -> Result<String, Cause> {
             _ => ("$", 0),
         };
         value += text;
-        if value.len() > LONGEST {
+        if value.len() > MAX_VALUE_LEN {
             return Err("is longer than 16 MB with its variables replaced");
         }
         rest = &after[taken..];

@@ -13,9 +13,9 @@ use super::CapturedRequest;
 /// The time limit for the search, so that a request with many headers does not keep the user waiting.
 const TIME_LIMIT_MS: u128 = 3_000;
 /// The maximum length of a signature's prefix, such as `sha256=`.
-const LONGEST_PREFIX: usize = 16;
+const MAX_PREFIX_LEN: usize = 16;
 /// The separators to try between the parts of the signed text, such as the timestamp and the body.
-const BETWEEN: [&str; 3] = [".", ":", ""];
+const SEPARATORS: [&str; 3] = [".", ":", ""];
 
 /// Returns settings for `[source.NAME.hmac]` under which the signature verifies, if any are found.
 pub(crate) fn fitting(asked: &CapturedRequest<'_>) -> Option<String> {
@@ -108,7 +108,7 @@ fn signatures(name: &str, value: &str) -> Vec<Signature> {
     // The signature may have a prefix, as in `sha256=…`, `v0=…` or `HMAC-SHA256 …`.
     if let Some(at) = value
         .find(['=', ' ', ':'])
-        .filter(|at| *at < LONGEST_PREFIX)
+        .filter(|at| *at < MAX_PREFIX_LEN)
     {
         found.extend(of(
             &value[at + 1..],
@@ -183,7 +183,7 @@ fn layouts(signature: &Signature, times: &[(&str, &str)], headers: &[(&str, &str
         .map(|(name, _)| format!("header:{name}"))
         .collect();
     for (place, unit) in &places {
-        for between in BETWEEN {
+        for between in SEPARATORS {
             let with_id = ids
                 .iter()
                 .map(|id| signs(&[id, between, "timestamp", between, "body"]));

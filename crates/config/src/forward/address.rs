@@ -12,7 +12,7 @@ use super::{
     Form, Forward, Rules, Signing, StaticHeader, WrittenForward, auth_header, has_credentials,
 };
 use crate::Mode;
-use crate::declare::{Declared, Entry, Fault, Group, Reader, SecretValues, Stop, Value};
+use crate::declare::{Entry, Fault, Group, OptionSpec, ReadError, Reader, SecretValues, Value};
 use crate::secret::{Keyring, Reference, Secret, WrittenSecret};
 
 /// A forward with those parts of its `to`, `tls` and `headers` that [`Forward`] has no field for.
@@ -139,7 +139,7 @@ impl Serialize for Addressed {
 }
 
 impl Group for Addressed {
-    fn declared() -> Vec<Declared> {
+    fn declared() -> Vec<OptionSpec> {
         WrittenForward::declared()
     }
 
@@ -197,7 +197,7 @@ pub(super) struct WrittenTo(pub(super) Vec<WrittenSecret>);
 impl Value for WrittenTo {
     const KIND: &'static str = "URL or secret";
 
-    fn read(entry: Entry<'_>, _: &mut Reader<'_>) -> Result<Self, Stop> {
+    fn read(entry: Entry<'_>, _: &mut Reader<'_>) -> Result<Self, ReadError> {
         let is_list = entry.value.get_ref().as_array().is_some();
         Ok(Self(if is_list {
             entry.deserialize()?
@@ -246,7 +246,7 @@ impl Address {
                     && let Some(found) = take_login(prefix, &mut part, may_log_in)?
                 {
                     let found =
-                        auth_header::of_login(&format!("{prefix}.to"), &found, text.reference())?;
+                        auth_header::from_login(&format!("{prefix}.to"), &found, text.reference())?;
                     if login
                         .replace(found.clone())
                         .is_some_and(|other| other.value != found.value)

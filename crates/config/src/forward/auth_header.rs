@@ -6,9 +6,9 @@ use http::{HeaderName, HeaderValue, header};
 use serde::Deserialize;
 
 use super::{Login, StaticHeader};
-use crate::declare::{Entry, Reader, Stop, Value, values};
-use crate::rules::refuse_if;
+use crate::declare::{Entry, ReadError, Reader, Value, values};
 use crate::secret::{Keyring, Reference, WrittenSecret};
+use crate::validators::refuse_if;
 
 /// How hookgate authenticates to a destination.
 #[derive(Deserialize)]
@@ -36,7 +36,7 @@ values!(hidden Basic => "table");
 impl Value for StaticHeader {
     const KIND: &'static str = "table";
 
-    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, ReadError> {
         let has = |key: &str| entry.value.get_ref().get(key).is_some();
         if ["creds", "credentials", "nkey"].into_iter().any(has) {
             let why = "takes `bearer` or `basic`: for NATS, write the option `nats_credentials` or `nkey` instead";
@@ -93,7 +93,7 @@ impl Basic {
 }
 
 /// The credentials from the URL in the option `key`, as if they were written in `auth`.
-pub(super) fn of_login(
+pub(super) fn from_login(
     key: &str,
     login: &Login,
     reference: &Reference,

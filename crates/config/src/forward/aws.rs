@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use super::ForwardSettings;
 use crate::aws::{Access, KeyId, Variables, Written, hosts};
-use crate::declare::{Declared, Entry, Fault, Group, Reader, Stop, Table, Value, settings, shown};
+use crate::declare::{
+    Entry, Fault, Group, OptionSpec, ReadError, Reader, Table, Value, settings, shown,
+};
 use crate::{Invalid, Sasl, Secret};
 
 settings! {
@@ -48,7 +50,7 @@ impl ForwardAws {
 impl Value for ForwardAws {
     const KIND: &'static str = AwsSettings::KIND;
 
-    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, ReadError> {
         Ok(Self {
             written: Value::read(entry, reader)?,
             ..Self::default()
@@ -59,7 +61,7 @@ impl Value for ForwardAws {
         Some(Self::default())
     }
 
-    fn options() -> Vec<Declared> {
+    fn options() -> Vec<OptionSpec> {
         AwsSettings::options()
     }
 
@@ -91,7 +93,7 @@ pub(super) fn or_queue(to: Secret, table: &Table<'_>) -> Secret {
         to.expose().starts_with("https:") && (has("sign") || has("secret")) && !has("aws");
     hosts::queue_address(to.expose())
         .filter(|_| !is_http)
-        .map_or(to, Secret::of_program)
+        .map_or(to, Secret::from_program)
 }
 
 impl ForwardSettings {
@@ -106,7 +108,7 @@ impl ForwardSettings {
 
     /// Keeps AWS's variables, if this forward needs them.
     pub(crate) fn keep_aws_variables(&mut self, env: &BTreeMap<String, String>) {
-        self.aws.variables = self.signs_for_aws().then(|| Variables::of(env));
+        self.aws.variables = self.signs_for_aws().then(|| Variables::from_env(env));
         self.aws.files = self
             .aws
             .variables

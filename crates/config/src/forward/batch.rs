@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Invalid;
 use crate::declare::{Size, settings, values};
-use crate::rules::{at_least_one, refuse_if};
+use crate::validators::{at_least_one, refuse_if};
 
 settings! {
     /// Many events in one request.

@@ -10,8 +10,8 @@ use rustix::fs::Access;
 
 use super::ForwardSettings;
 use super::script::ScriptEnv;
-use crate::declare::{Entry, Reader, Stop, Value, shown};
-use crate::rules::refuse_if;
+use crate::declare::{Entry, ReadError, Reader, Value, shown};
+use crate::validators::refuse_if;
 use crate::{Invalid, is_utf16, user_files};
 
 /// Where programs are, besides the folders in the gateway's `PATH`.
@@ -34,7 +34,7 @@ impl Value for Program {
     const KIND: &'static str = "string";
     const IS_LIST: bool = true;
 
-    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, ReadError> {
         let read = match entry.value.get_ref().as_str() {
             Some(line) => Err(format!(
                 "must be a list, because it is not run by a shell: write command = {}",

@@ -6,7 +6,7 @@ use reqwest::Url;
 use serde::{Deserialize, Serialize, Serializer};
 
 use crate::declare::{Table, options, values};
-use crate::rules::{Quantity, refuse_if};
+use crate::validators::{Quantity, refuse_if};
 
 options! {
     /// Settings that prevent a retried request from taking effect twice at the destination.

@@ -3,7 +3,7 @@
 use reqwest::Url;
 
 use super::{ForwardSettings, schemes};
-use crate::declare::{Declared, Table};
+use crate::declare::{OptionSpec, Table};
 use crate::kinds::{command, http, kafka, nats, rabbitmq, redis, sqs, table};
 
 /// How the settings of a forward to one kind of destination are validated. The functions get the prefix for setting
@@ -60,14 +60,14 @@ impl Rules {
     }
 
     /// The rules for this scheme, or else those for HTTP.
-    pub(super) fn of(scheme: &str) -> &'static Self {
+    pub(super) fn for_scheme(scheme: &str) -> &'static Self {
         Self::all()
             .find(|rules| rules.schemes.contains(&scheme))
             .unwrap_or(Self::DEFAULT)
     }
 
     /// The rules for a forward with this `to`. The error lists the schemes that exist.
-    pub(super) fn of_written(prefix: &str, to: &str) -> Result<&'static Self, String> {
+    pub(super) fn for_address(prefix: &str, to: &str) -> Result<&'static Self, String> {
         let to = to.trim();
         // The parser of URLs also takes `https:/host`.
         let scheme = to
@@ -93,7 +93,7 @@ impl Rules {
         self.name == Self::DEFAULT.name
     }
 
-    pub(super) fn takes(&self, option: &Declared) -> bool {
+    pub(super) fn takes(&self, option: &OptionSpec) -> bool {
         option.only.is_empty()
             || option
                 .only
@@ -102,7 +102,7 @@ impl Rules {
     }
 
     /// Refuses an option that is set, if it is for other kinds only.
-    pub(super) fn permit(&self, prefix: &str, option: &Declared) -> Result<(), String> {
+    pub(super) fn permit(&self, prefix: &str, option: &OptionSpec) -> Result<(), String> {
         let setting = option.name;
         if self.takes(option) {
             return Ok(());
@@ -161,7 +161,7 @@ mod tests {
     fn a_setting_of_another_kind_is_refused_and_a_common_one_is_not() {
         let all = ForwardSettings::declared();
         let permit = |to, name: &str| {
-            Rules::of(to)
+            Rules::for_scheme(to)
                 .permit("f", all.iter().find(|it| it.name == name).unwrap())
                 .err()
         };
@@ -185,7 +185,7 @@ mod tests {
 
     #[test]
     fn an_option_for_some_kinds_names_known_schemes_and_is_not_inherited_by_the_others() {
-        for Declared {
+        for OptionSpec {
             name,
             only,
             inherited,
@@ -205,7 +205,7 @@ mod tests {
     fn each_scheme_selects_its_own_kind() {
         for rules in Rules::all() {
             for scheme in rules.schemes.iter().chain(rules.tls_schemes) {
-                assert_eq!(Rules::of(scheme).name, rules.name, "{scheme}");
+                assert_eq!(Rules::for_scheme(scheme).name, rules.name, "{scheme}");
             }
         }
     }

@@ -3,7 +3,7 @@
 use super::{Form, Rules};
 
 /// What people write, or copy from other programs, with the scheme that they mean.
-const MEANT: [(&[&str], &str); 11] = [
+const SCHEME_ALIASES: [(&[&str], &str); 11] = [
     (&["rabbitmq", "rabbit", "pyamqp"], "amqp"),
     (
         &[
@@ -84,7 +84,7 @@ pub(super) fn unknown(prefix: &str, to: &str) -> String {
         .map(str::to_ascii_lowercase);
     let (fault, meant) = match &scheme {
         Some(scheme) => {
-            let meant = MEANT
+            let meant = SCHEME_ALIASES
                 .iter()
                 .find(|(written, _)| written.contains(&scheme.as_str()));
             (
@@ -104,7 +104,7 @@ pub(super) fn unknown(prefix: &str, to: &str) -> String {
             "to run a program, write command = [\"./program\"] instead of `to`".to_owned()
         }
         Some(meant) => {
-            let rules = Rules::of(meant);
+            let rules = Rules::for_scheme(meant);
             format!(
                 "for {}, begin it with {meant}://, as in {}",
                 rules.name,

@@ -9,8 +9,8 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 
-use crate::declare::{Entry, Reader, Shown, Size, Stop, Value, settings, unless_refused};
-use crate::rules::{above_zero, at_least_one, refuse_if};
+use crate::declare::{Entry, ReadError, Reader, Shown, Size, Value, settings, unless_rejected};
+use crate::validators::{above_zero, at_least_one, refuse_if};
 use crate::{Invalid, Reference, read_utf8};
 
 /// The text of a script.
@@ -29,7 +29,7 @@ impl ScriptSource {
     /// continues a sentence that begins with the option's name.
     pub fn written(text: &str, folder: &Path) -> Result<Self, Invalid> {
         if is_file_name(text) {
-            return Self::of_file(Path::new(text), folder);
+            return Self::from_file(Path::new(text), folder);
         }
         Ok(Self {
             name: Self::INLINE.to_owned(),
@@ -37,7 +37,7 @@ impl ScriptSource {
         })
     }
 
-    fn of_file(file: &Path, folder: &Path) -> Result<Self, Invalid> {
+    fn from_file(file: &Path, folder: &Path) -> Result<Self, Invalid> {
         let path = folder.join(file);
         let text = read_utf8(&path).map_err(|error| {
             Invalid::caused(
@@ -66,7 +66,7 @@ fn is_file_name(text: &str) -> bool {
 impl Value for ScriptSource {
     const KIND: &'static str = "script";
 
-    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, ReadError> {
         #[derive(Deserialize)]
         #[serde(
             deny_unknown_fields,
@@ -78,7 +78,7 @@ impl Value for ScriptSource {
         let folder = &reader.written.folder;
         let source = match entry.value.get_ref().as_str() {
             Some(text) => Self::written(text, folder),
-            None => Self::of_file(&entry.deserialize::<InFile>()?.file, folder),
+            None => Self::from_file(&entry.deserialize::<InFile>()?.file, folder),
         };
         reader.accept(source.map_err(|why| format!("`{}` {why}", entry.key)))
     }
@@ -166,14 +166,14 @@ impl std::fmt::Debug for ScriptEnv {
 impl Value for ScriptEnv {
     const KIND: &'static str = "table";
 
-    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, ReadError> {
         let mut entries = Vec::new();
         for (name, value) in entry.named()? {
             let read = match value.deserialize::<toml::Value>()? {
                 toml::Value::String(text) => Some((text, Reference::Literal)),
                 toml::Value::Table(_) => {
                     let secret = reader.keyring.fetch_any(&value.key, value.deserialize()?);
-                    unless_refused(reader.accept(secret))?
+                    unless_rejected(reader.accept(secret))?
                         .map(|it| (it.expose().to_owned(), it.reference().clone()))
                 }
                 _ => {
@@ -219,7 +219,7 @@ settings! {
         #[option(default = "1s", check = above_zero)]
         time: Duration,
         /// The maximum memory, including the parsed event.
-        #[option(default = "128MB", check = holds_the_engine)]
+        #[option(default = "128MB", check = enough_for_engine)]
         memory: Size,
         /// The maximum size of the result.
         #[option(default = "25MB", check = at_least_one)]
@@ -227,7 +227,7 @@ settings! {
     }
 }
 
-fn holds_the_engine(memory: &Size) -> Result<(), String> {
+fn enough_for_engine(memory: &Size) -> Result<(), String> {
     refuse_if(
         memory.0 < 1 << 20,
         "is too small for any script: make it at least 1MB",

@@ -16,7 +16,7 @@ pub impl Forward {
     fn shown_to(&self) -> Url {
         let mut url = self.to.clone();
         if self.to_is_secret {
-            if Rules::of(url.scheme()).form == Form::Url {
+            if Rules::for_scheme(url.scheme()).form == Form::Url {
                 url.set_path("/***");
             }
             url.set_query(None);
@@ -26,7 +26,7 @@ pub impl Forward {
 
     /// Whether the destination is an HTTP endpoint.
     fn is_http(&self) -> bool {
-        Rules::of(self.to.scheme()).is_http()
+        Rules::for_scheme(self.to.scheme()).is_http()
     }
 }
 

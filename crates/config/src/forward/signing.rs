@@ -40,7 +40,7 @@ pub enum Signing {
 
 impl Signing {
     /// Returns the names of the headers in `headers` that signing the request would overwrite.
-    pub(super) fn written_by_it<'h>(&self, headers: &'h [StaticHeader]) -> Vec<&'h str> {
+    pub(super) fn overwritten_headers<'h>(&self, headers: &'h [StaticHeader]) -> Vec<&'h str> {
         let Self::Provider { provider, .. } = self else {
             return Vec::new();
         };

@@ -3,12 +3,12 @@
 use std::fmt;
 
 use super::{ForwardSettings, Login};
-use crate::declare::{Entry, Reader, Stop, Value, shown};
-use crate::rules::refuse_if;
+use crate::declare::{Entry, ReadError, Reader, Value, shown};
+use crate::validators::refuse_if;
 use crate::{ForwardDatabase, Invalid, Secret};
 
 /// Postgres cuts a longer name short.
-const LONGEST: usize = 63;
+const MAX_IDENTIFIER_LEN: usize = 63;
 
 /// A table's name, as Postgres has it in its catalog. It is displayed as SQL, with quotes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,9 +20,9 @@ pub struct TableName {
 impl TableName {
     /// Reads a name as SQL does: <https://www.postgresql.org/docs/current/sql-syntax-lexical.html#SQL-SYNTAX-IDENTIFIERS>
     fn parse(text: &str) -> Result<Self, String> {
-        const HOW: &str = "write name or schema.name, and put a part with other characters than letters, digits and _ in \
+        const SYNTAX_HINT: &str = "write name or schema.name, and put a part with other characters than letters, digits and _ in \
                            double quotes, as in 'app.\"web-hooks\"'";
-        let wrong = || format!("is not the name of a table: {HOW}");
+        let wrong = || format!("is not the name of a table: {SYNTAX_HINT}");
         let (first, rest) = identifier(text.trim()).ok_or_else(wrong)?;
         let table = match rest.strip_prefix('.').and_then(identifier) {
             None if rest.is_empty() => Self {
@@ -39,10 +39,10 @@ impl TableName {
             .schema
             .iter()
             .chain([&table.name])
-            .any(|part| part.len() > LONGEST);
+            .any(|part| part.len() > MAX_IDENTIFIER_LEN);
         refuse_if(
             is_long,
-            format!("is too long: Postgres takes {LONGEST} bytes for a name"),
+            format!("is too long: Postgres takes {MAX_IDENTIFIER_LEN} bytes for a name"),
         )?;
         let is_ours = table.schema.as_deref() == Some("hookgate");
         refuse_if(
@@ -96,8 +96,8 @@ impl fmt::Display for TableName {
 impl Value for TableName {
     const KIND: &'static str = "string";
 
-    fn read(entry: Entry<'_>, _: &mut Reader<'_>) -> Result<Self, Stop> {
-        let malformed = |why| Stop::Malformed {
+    fn read(entry: Entry<'_>, _: &mut Reader<'_>) -> Result<Self, ReadError> {
+        let malformed = |why| ReadError::Malformed {
             message: format!("`{}` {why}", entry.key),
             at: entry.value.span().start,
         };

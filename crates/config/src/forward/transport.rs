@@ -9,10 +9,10 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use serde::{Deserialize, Serialize};
 
 use super::auth_header::Basic;
-use super::{StaticHeader, has_credentials, written_out};
-use crate::declare::{Read, Reader, Stop, Table, Value, checked, declare, shown, values};
-use crate::duration;
+use super::{StaticHeader, has_credentials, require_dotted_decimal};
+use crate::declare::{Read, ReadError, Reader, Table, Value, checked, declare, shown, values};
 use crate::secret::{Keyring, Secret, SecretLocation, WrittenSecret};
+use crate::values::duration;
 
 declare! {
     /// How a forward connects to its destination.
@@ -49,7 +49,7 @@ declare! {
 }
 
 impl Read for Connection {
-    fn read(table: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+    fn read(table: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, ReadError> {
         let prefix = &table.path;
         let connect_timeout: Duration = table.get("connect_timeout", reader)?;
         let url: Option<String> = table.get("proxy", reader)?;
@@ -116,7 +116,7 @@ pub fn trusting(authorities: String) -> ForwardTls {
     ForwardTls {
         client_cert: None,
         client_key: None,
-        ca: Some(Secret::of_program(authorities)),
+        ca: Some(Secret::from_program(authorities)),
     }
 }
 
@@ -168,7 +168,7 @@ shown!(ForwardTls);
 
 impl ForwardTls {
     /// Reads the CA, the client certificate and its key. Each has the name by which errors call it, and maybe a path.
-    pub(crate) fn of_files(
+    pub(crate) fn from_files(
         files: [(&str, Option<&str>); 3],
         keyring: &Keyring<'_>,
     ) -> Result<Self, String> {
@@ -271,6 +271,6 @@ fn proxy(prefix: &str, text: &str) -> Result<Url, String> {
              {{ user = \"…\", password = {{ env = \"VARIABLE\" }} }}"
         ));
     }
-    written_out(&format!("{prefix}.proxy"), text, &url)?;
+    require_dotted_decimal(&format!("{prefix}.proxy"), text, &url)?;
     Ok(url)
 }

@@ -12,9 +12,9 @@ use super::{
 };
 use crate::aws::hosts::emulator_advice;
 use crate::declare::{Reader, Table, options};
-use crate::rules::refuse_if;
 use crate::secret::{SecretLocation, WrittenSecret};
-use crate::taken::Taken;
+use crate::validators::refuse_if;
+use crate::values::source_pattern::SourcePattern;
 use crate::{HandlerPolicy, Name, SourceSettings};
 
 options! {
@@ -27,7 +27,7 @@ options! {
         /// subscribes to the messages that handlers and applications publish, and `"hookgate"` to the gateway's own
         /// events. These two are never matched by a wildcard, and can't be part of a list.
         #[option(example = "stripe")]
-        from: Pattern as Taken,
+        from: Pattern as SourcePattern,
         /// The event types to subscribe to. If a type has two parts, like GitHub's `pull_request.opened`, the first
         /// part alone matches all types that begin with it.
         #[option(default = ["*"], example = ["invoice.*", "customer.subscription.*"], require = some_event, inherited)]
@@ -131,7 +131,7 @@ impl WrittenForward {
         });
         let texts = errors.take(texts.collect::<Result<Vec<_>, _>>())?;
         let rules = match (implied, texts.first()) {
-            (None, Some(first)) => errors.take(Rules::of_written(prefix, first.expose()))?,
+            (None, Some(first)) => errors.take(Rules::for_address(prefix, first.expose()))?,
             (implied, _) => implied.unwrap_or(Rules::DEFAULT),
         };
         let mut address = errors.take(Address::read(prefix, &texts, is_overridden, rules, keyring));
@@ -188,7 +188,7 @@ impl WrittenForward {
         }
         if signing
             .iter()
-            .any(|signing| !signing.written_by_it(self.auth.as_slice()).is_empty())
+            .any(|signing| !signing.overwritten_headers(self.auth.as_slice()).is_empty())
         {
             errors.push(format!(
                 "`{prefix}.auth` is a header that `{prefix}.sign` = \"provider\" writes itself: remove one of the two"
@@ -196,7 +196,7 @@ impl WrittenForward {
         }
         for name in signing
             .iter()
-            .flat_map(|signing| signing.written_by_it(&headers))
+            .flat_map(|signing| signing.overwritten_headers(&headers))
         {
             errors.push(format!(
                 "`{prefix}.headers.{name}` is a header that `{prefix}.sign` = \"provider\" writes itself: remove one of the \

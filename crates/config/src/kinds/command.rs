@@ -2,7 +2,7 @@
 
 use reqwest::Url;
 
-use crate::rules::refuse_if;
+use crate::validators::refuse_if;
 use crate::{Form, ForwardSettings, Rules};
 
 pub const RULES: Rules = Rules {

@@ -11,7 +11,7 @@ use crate::ConfigError;
 use crate::load::DOCUMENT;
 
 /// The options that decide what runs. `transform` chooses arguments.
-const OF_THE_FILE: [&str; 4] = ["command", "command_dir", "command_env", "transform"];
+const FILE_ONLY_OPTIONS: [&str; 4] = ["command", "command_dir", "command_env", "transform"];
 
 /// Each option with its default, and the section whose value goes before that if the user wrote one.
 const DEFAULTS: [(&str, &str, Option<&str>); 3] = [
@@ -25,7 +25,7 @@ const DEFAULTS: [(&str, &str, Option<&str>); 3] = [
 impl<'t> Layers<'t> {
     /// Refuses a command that does not come from the file, and gives the others their defaults. Call it before forwards
     /// inherit.
-    pub(crate) fn settle_commands(&mut self) -> Result<(), ConfigError> {
+    pub(crate) fn prepare_commands(&mut self) -> Result<(), ConfigError> {
         let forwards = self
             .table
             .get("forward")
@@ -64,7 +64,7 @@ impl<'t> Layers<'t> {
     }
 
     fn check_command(&self, forward: &DeTable<'t>) -> Result<(), ConfigError> {
-        for option in OF_THE_FILE {
+        for option in FILE_ONLY_OPTIONS {
             if let Some(at) = forward
                 .get(option)
                 .and_then(|value| self.outside_of_the_file(value))

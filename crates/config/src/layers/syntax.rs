@@ -1,10 +1,10 @@
-//! Finds the slip behind an error of the TOML parser. This module does no I/O, and never quotes a value.
+//! Finds the typo behind an error of the TOML parser. This module does no I/O, and never quotes a value.
 
 use crate::encoding::hidden;
 use crate::secret::is_variable;
 
-/// Says what is wrong in the line around the offset `at`, if it is a usual slip. `message` is the parser's.
-pub(super) fn slip(text: &str, at: usize, message: &str) -> Option<String> {
+/// Says what is wrong in the line around the offset `at`, if it is a usual typo. `message` is the parser's.
+pub(super) fn likely_cause(text: &str, at: usize, message: &str) -> Option<String> {
     let start = text.get(..at)?.rfind('\n').map_or(0, |end| end + 1);
     let line = text[start..].lines().next().unwrap_or_default();
     let code = without_strings(if start == 0 {

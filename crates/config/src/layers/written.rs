@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use super::slips::Doubt;
+use super::typos::Typo;
 use super::{LayerOrigin, Layers};
 
 /// The sections that exist only in the tables that inherit from them.
@@ -16,7 +16,7 @@ const INHERITED: [&str; 2] = ["source_defaults", "forward_defaults"];
 #[derive(Debug, Default)]
 pub(crate) struct Written {
     sections: Vec<Section>,
-    pub(crate) doubts: Vec<Doubt>,
+    pub(crate) typos: Vec<Typo>,
     /// The folder of the configuration file. It is empty if that is the working directory, or if there is no file.
     pub(crate) folder: PathBuf,
 }
@@ -83,7 +83,7 @@ impl Layers<'_> {
         });
         Written {
             sections,
-            doubts: self.doubts(env),
+            typos: self.typos(env),
             folder: folder.map(Path::to_owned).unwrap_or_default(),
         }
     }

@@ -10,13 +10,13 @@ use toml::Spanned;
 use toml::de::DeValue;
 
 use super::{merged, read_layers};
-use crate::declare::{Entry, Reader, Stop, Table};
+use crate::declare::{Entry, ReadError, Reader, Table};
 use crate::secret::{Keyring, SecretLocation, WrittenSecret};
-use crate::taken::Taken;
+use crate::values::source_pattern::SourcePattern;
 use crate::{ConfigError, Mode, Reference, Secret, Settings, SourceSettings, env_file};
 
 /// Takes the place of the source's secrets.
-const STAND_IN: &str = "['whsec_bm90IHRoZSBzZWNyZXQgb2YgYW55IHNvdXJjZQ==']";
+const PLACEHOLDER_SECRETS: &str = "['whsec_bm90IHRoZSBzZWNyZXQgb2YgYW55IHNvdXJjZQ==']";
 
 pub struct OneSource {
     /// The source, `server.public_url` and `[outbound]`. Everything else has its default.
@@ -66,7 +66,7 @@ impl OneSource {
                 retain(sources, |source| source == name);
                 if let Some(secrets) =
                     inside(sources, name).and_then(|source| inside(source, "secrets"))
-                    && let Ok(stand_in) = DeValue::parse(STAND_IN)
+                    && let Ok(stand_in) = DeValue::parse(PLACEHOLDER_SECRETS)
                 {
                     written = Entry {
                         key: String::new(),
@@ -76,7 +76,11 @@ impl OneSource {
                 }
             }
             let settings = Settings::read(&part.table(Settings::declared())?, reader)?;
-            let source = settings.sources.get(name).cloned().ok_or(Stop::Refused)?;
+            let source = settings
+                .sources
+                .get(name)
+                .cloned()
+                .ok_or(ReadError::Rejected)?;
             if source.template {
                 reader.errors.push(format!(
                     "`source.{name}` is a template, so it has no URL and no secret to set up: create an endpoint with \
@@ -126,12 +130,16 @@ impl OneSource {
     }
 }
 
-fn interests(root: &Table<'_>, kind: &str, reader: &mut Reader<'_>) -> Result<Vec<Interest>, Stop> {
+fn interests(
+    root: &Table<'_>,
+    kind: &str,
+    reader: &mut Reader<'_>,
+) -> Result<Vec<Interest>, ReadError> {
     root.each_listed(kind, |table| {
         let handler = table.get("name", reader)?;
         Ok(Interest {
             handler,
-            from: table.get::<Taken>("from", reader)?.0,
+            from: table.get::<SourcePattern>("from", reader)?.0,
             events: table.get("events", reader)?,
         })
     })

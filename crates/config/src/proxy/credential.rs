@@ -10,7 +10,7 @@ use crate::declare::{shown, values};
 /// Parts of names that choose whom a request is made for, as `Stripe-Account` and `OpenAI-Organization` do, or that a
 /// proxy in front sets once it has checked a login, as in `X-Forwarded-User` and `X-Forwarded-Client-Cert`.
 #[rustfmt::skip]
-const OF_ACCOUNTS: [&str; 20] = [
+const ACCOUNT_NAME_PARTS: [&str; 20] = [
     "account", "organization", "org-id", "project", "tenant", "workspace", "merchant", "shop", "customer", "consumer",
     "user", "principal", "identity", "session", "client-id", "cert", "ssl-client", "jwt", "email", "stripe-context",
 ];
@@ -21,7 +21,7 @@ const HARMLESS: [&str; 3] = ["idempoten", "user-agent", "request-id"];
 /// The beginnings of the names of cookies that load balancers, CDNs, bot filters and analytics set, in lower case. They
 /// come and go between two tries of one caller. `AWSELBAuthSessionCookie` is a login, and so is `CF_Authorization`.
 #[rustfmt::skip]
-const NOBODYS_COOKIES: [&str; 42] = [
+const INFRASTRUCTURE_COOKIES: [&str; 42] = [
     "awsalb", "awselb", "gclb", "gcilb", "gaesa", "arraffinity", "applicationgatewayaffinity", "aslbsa", "bigipserver",
     "serverid", "srvname", "srv_id", "routeid", "ingresscookie", "do-lb", "heroku-session-affinity", "nsc_wt", "__cf",
     "_cfuvid", "cf_clearance", "ak_bmsc", "bm_sv", "bm_sz", "_abck", "incap_ses", "visid_incap", "_ga", "_gid", "_gcl", "__utm",
@@ -115,8 +115,8 @@ impl Credentials<'_> {
     }
 
     pub fn has_cookie(self, name: &[u8]) -> bool {
-        let counts =
-            self.is_former || !is_nobodys(&String::from_utf8_lossy(name).to_ascii_lowercase());
+        let counts = self.is_former
+            || !is_infrastructure_cookie(&String::from_utf8_lossy(name).to_ascii_lowercase());
         let Some(listed) = self.listed else {
             return counts;
         };
@@ -145,14 +145,14 @@ impl Credentials<'_> {
 }
 
 /// Rails calls its session `_APP_session`, which may begin like any of these.
-fn is_nobodys(cookie: &str) -> bool {
+fn is_infrastructure_cookie(cookie: &str) -> bool {
     let may_be_a_login = is_sensitive(&cookie.replace("cookie", "")) || cookie.ends_with("session");
     let is_analytics =
         |start: &str| start != "_ga" || matches!(cookie.get(3..4), None | Some("_" | "t" | "c"));
     cookie == "route"
         || cookie.ends_with("_mixpanel")
         || !may_be_a_login
-            && NOBODYS_COOKIES
+            && INFRASTRUCTURE_COOKIES
                 .iter()
                 .any(|start| cookie.starts_with(start) && is_analytics(start))
 }
@@ -228,5 +228,5 @@ pub fn chooses_an_account(header: &str) -> bool {
 fn suggests_a_caller(header: &str) -> bool {
     let name = header.replace('_', "-");
     let has = |parts: &[&str]| parts.iter().any(|part| name.contains(part));
-    (is_sensitive(&name) || has(&OF_ACCOUNTS)) && !has(&HARMLESS)
+    (is_sensitive(&name) || has(&ACCOUNT_NAME_PARTS)) && !has(&HARMLESS)
 }

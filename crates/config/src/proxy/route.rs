@@ -9,14 +9,14 @@ use serde::{Deserialize, Serialize};
 
 use super::path::PathPattern;
 use super::{ApiProxySettings, KeyHeader};
-use crate::declare::{Inner, Nothing, settings, shown, values};
+use crate::declare::{Inner, NoOptions, settings, shown, values};
 use crate::internal::*;
-use crate::rules::above_zero;
+use crate::validators::above_zero;
 use crate::{Name, Repeats};
 
 settings! {
     /// The options of one route.
-    struct RouteSettings extends Nothing {
+    struct RouteSettings extends NoOptions {
         /// The route's name, for operators and tools. Renaming a route keeps its keys.
         #[option(example = "refund")]
         name: Name,

@@ -3,7 +3,7 @@
 use hookgate_base::jwt::Key;
 
 use super::{RepairMethod, RepairRules, RepairSettings};
-use crate::rules::refuse_if;
+use crate::validators::refuse_if;
 
 pub(crate) const ALL: [RepairRules; 8] = [
     CHARGEBEE, GITHUB, GITLAB, PADDLE, PAYPAL, SQUARE, STRIPE, WORKOS,

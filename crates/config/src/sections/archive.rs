@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use super::retention::LONGEST;
+use super::retention::MAX_RETENTION;
 use crate::BucketUrl;
 use crate::declare::settings;
-use crate::rules::refuse_if;
+use crate::validators::refuse_if;
 
 settings! {
     /// The archive, which keeps deliveries and their attempts in a bucket after their retention in Postgres has ended.
@@ -16,14 +16,14 @@ settings! {
         url: Option<BucketUrl>,
         /// How long archived deliveries are kept, counted from the day they were received. The default is forever.
         /// Legal holds extend this period. As with `[retention]`, a shorter period takes effect after a delay.
-        #[option(example = "3650d", check = within_the_calendar)]
+        #[option(example = "3650d", check = at_most_max_retention)]
         keep: Option<Duration>,
     }
 }
 
-fn within_the_calendar(keep: &Option<Duration>) -> Result<(), String> {
+fn at_most_max_retention(keep: &Option<Duration>) -> Result<(), String> {
     refuse_if(
-        *keep > Some(LONGEST),
+        *keep > Some(MAX_RETENTION),
         "is more than a thousand years: remove it to keep the archive for ever",
     )
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::declare::{options, settings};
-use crate::duration;
-use crate::rules::{above_zero, at_least_one};
+use crate::validators::{above_zero, at_least_one};
+use crate::values::duration;
 
 settings! {
     /// Each forward has a circuit breaker, and so has each dependency that a Rust handler names. While the destination

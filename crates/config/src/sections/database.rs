@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use serde::Serialize;
 
 use crate::declare::{checked, options, settings};
-use crate::rules::at_least_one;
+use crate::validators::at_least_one;
 pub use url::DatabaseUrl;
 pub(crate) use url::ForwardDatabase;
 

@@ -4,8 +4,9 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize, Serializer, ser};
 
-use crate::declare::{Group, Read, Reader, Size, Stop, Table, checked, options, settings};
-use crate::{BucketUrl, size};
+use crate::BucketUrl;
+use crate::declare::{Group, Read, ReadError, Reader, Size, Table, checked, options, settings};
+use crate::values::size;
 
 settings! {
     /// What happens to verified requests while the database is unavailable. This matters for providers that never
@@ -97,7 +98,7 @@ pub struct LogLocation {
 }
 
 impl Read for LogLocation {
-    fn read(table: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+    fn read(table: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, ReadError> {
         let is_bucket = table
             .entry("log")
             .map(|log| log.deserialize())

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use tracing_subscriber::filter::{EnvFilter, LevelFilter};
 
 use crate::declare::{options, settings, values};
-use crate::rules::refuse_if;
+use crate::validators::refuse_if;
 
 settings! {
     /// Logging. Logs are written to standard error.

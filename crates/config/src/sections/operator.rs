@@ -8,8 +8,8 @@ use sha2::{Digest, Sha256};
 
 use super::sign_in::{GroupsSettings, OidcSettings, ProxySettings};
 use crate::declare::{
-    Declared, Entry, Group, Read, Reader, Stop, Table, Value, checked, declare, settings, shown,
-    values,
+    Entry, Group, OptionSpec, Read, ReadError, Reader, Table, Value, checked, declare, settings,
+    shown, values,
 };
 use crate::secret::{Keyring, Secret, SecretLocation, WrittenSecret};
 use crate::{Name, check_tenant};
@@ -22,7 +22,7 @@ settings! {
         /// The dashboard's URL, used for the links in alerts. The default is the first of these that applies:
         /// `oidc.url`, `server.public_url` if `server.platform` is enabled, or the operator listener's address if it is
         /// on loopback.
-        #[option(example = "https://hookgate.example.com/", check = (crate::rules::base_url), reload)]
+        #[option(example = "https://hookgate.example.com/", check = (crate::validators::base_url), reload)]
         public_url: Option<String>,
         /// Lets people sign in to the dashboard with OpenID Connect. It requires `secrets.sealing_key`.
         #[option(reload)]
@@ -53,7 +53,7 @@ settings! {
         name: Name,
         /// `"read"` can view the tenant's deliveries, including payloads. `"operate"` can also replay them, one at a
         /// time.
-        #[option(default = "read", check = confinable)]
+        #[option(default = "read", check = can_be_limited_to_tenant)]
         role: TokenRole,
         /// The token or its hash, as in `operator.token`.
         #[option(example = { env = "HOOKGATE_ACME_TOKEN" })]
@@ -61,7 +61,7 @@ settings! {
     }
 }
 
-fn confinable(role: &TokenRole) -> Result<(), String> {
+fn can_be_limited_to_tenant(role: &TokenRole) -> Result<(), String> {
     match role {
         TokenRole::Read | TokenRole::Operate => Ok(()),
         TokenRole::Work | TokenRole::Admin => {
@@ -128,7 +128,7 @@ declare! {
 }
 
 impl Read for Operator {
-    fn read(table: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+    fn read(table: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, ReadError> {
         Ok(Self {
             tokens: table.get::<Option<_>>("token", reader)?.unwrap_or_default(),
         })
@@ -158,7 +158,7 @@ declare! {
 impl Value for Token {
     const KIND: &'static str = "table";
 
-    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, ReadError> {
         if !entry.value.get_ref().is_table() {
             return Err(entry.is_not("a table with name, role and secret"));
         }
@@ -172,7 +172,7 @@ impl Value for Token {
         })
     }
 
-    fn options() -> Vec<Declared> {
+    fn options() -> Vec<OptionSpec> {
         Self::declared()
     }
 }
@@ -218,13 +218,13 @@ pub struct TokenHash(pub [u8; 32]);
 impl TokenHash {
     const PREFIX: &str = "sha256:";
 
-    pub fn of(token: &[u8]) -> Self {
+    pub fn from_token(token: &[u8]) -> Self {
         Self(Sha256::digest(token).into())
     }
 
     /// The hash of a configured secret, which is a token or its hash.
     pub fn of_secret(secret: &str) -> Self {
-        Self::parse(secret).unwrap_or_else(|| Self::of(secret.as_bytes()))
+        Self::parse(secret).unwrap_or_else(|| Self::from_token(secret.as_bytes()))
     }
 
     /// Parses a `sha256:…` hash. Returns `None` for any other text, such as a plain token.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::ForwardTls;
 use crate::declare::{options, settings};
 use crate::forward::{Proxy, ProxyLogin};
-use crate::rules::refuse_if;
+use crate::validators::refuse_if;
 
 settings! {
     /// Controls outgoing connections, and protects against server-side request forgery (SSRF). An IP address written

@@ -2,9 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::Rate;
 use crate::declare::{Size, options, settings};
-use crate::rules::at_least_one;
-use crate::{Rate, size};
+use crate::validators::at_least_one;
+use crate::values::size;
 
 settings! {
     /// Rejected requests to known sources are kept in the database, so that you can see the cause with

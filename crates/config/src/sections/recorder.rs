@@ -5,8 +5,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::declare::{Size, options, settings};
-use crate::rules::{above_zero, at_least_one};
-use crate::{duration, size};
+use crate::validators::{above_zero, at_least_one};
+use crate::values::{duration, size};
 
 settings! {
     /// Verified requests are committed to the database in batches.

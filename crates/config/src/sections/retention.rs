@@ -5,8 +5,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::declare::{options, settings, values};
-use crate::duration;
-use crate::rules::refuse_if;
+use crate::validators::refuse_if;
+use crate::values::duration;
 
 settings! {
     /// How long data is kept. These periods are stored in the database and apply to all processes. A longer period
@@ -23,7 +23,7 @@ options! {
         /// The deduplication window: how long a repeated delivery is recognised as a duplicate. It must be at least as
         /// long as payloads are kept, or a replay could run a handler twice. It must also cover the retry period of
         /// every source's provider.
-        #[option(default = "100d", check = within_the_calendar, reload)]
+        #[option(default = "100d", check = at_most_max_retention, reload)]
         #[serde(with = "duration")]
         pub receipts: Duration,
         /// How long payloads, attempts and rejected requests are kept for sources with `retention = "short"`.
@@ -41,14 +41,14 @@ options! {
     }
 }
 
-pub(super) const LONGEST: Duration = Duration::from_secs(1000 * 366 * 24 * 3600);
+pub(super) const MAX_RETENTION: Duration = Duration::from_secs(1000 * 366 * 24 * 3600);
 
 /// Expired data is found by subtracting the retention from the current time. With a much longer retention, the result
 /// would be outside Postgres's range of dates, and every purge would fail.
-fn within_the_calendar(kept: &Duration) -> Result<(), String> {
+fn at_most_max_retention(kept: &Duration) -> Result<(), String> {
     let shown = duration::show(*kept);
     refuse_if(
-        *kept > LONGEST,
+        *kept > MAX_RETENTION,
         format!(
             "({shown}) is more than a thousand years: write how long a provider may send an event again"
         ),

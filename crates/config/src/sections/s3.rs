@@ -3,14 +3,14 @@
 use reqwest::Url;
 
 use crate::aws::{self, Access, KeyId, Variables, Written};
-use crate::declare::{Nothing, checked, settings, shown};
+use crate::declare::{NoOptions, checked, settings, shown};
 use crate::{BucketUrl, Invalid, Secret};
 
 settings! {
     /// Access to the buckets in `intake.url` and `archive.url`. Options that are not set here are read from the
     /// standard AWS environment variables and shared configuration files. Without access keys, hookgate uses the IAM
     /// role of its pod, container or instance.
-    struct S3Settings extends Nothing, variables: Variables {
+    struct S3Settings extends NoOptions, variables: Variables {
         /// The URL of an S3-compatible store, without the bucket's name. If it is not set, `AWS_ENDPOINT_URL_S3` or
         /// `AWS_ENDPOINT_URL` applies.
         #[option(example = "http://127.0.0.1:8333")]

@@ -4,7 +4,7 @@
 use hookgate_base::sealing::{SealingKey, SealingKeys};
 use serde::Serialize;
 
-use crate::declare::{Read, Reader, Stop, Table, declare, settings};
+use crate::declare::{Read, ReadError, Reader, Table, declare, settings};
 use crate::{Mode, Secret};
 
 settings! {
@@ -54,7 +54,7 @@ pub impl Secrets {
 }
 
 impl Read for Secrets {
-    fn read(table: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+    fn read(table: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, ReadError> {
         let sealing_key: Option<Secret> = table.get("sealing_key", reader)?;
         let sealing_key_old: Vec<Secret> = table.get("sealing_key_old", reader)?;
         let mut parse = |option: &str, secret: &Secret| {

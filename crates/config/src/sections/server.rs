@@ -8,9 +8,10 @@ use std::time::Duration;
 use hookgate_base::outbound::Network;
 use serde::{Deserialize, Serialize};
 
+use crate::ServerTls;
 use crate::declare::{Size, options, settings};
-use crate::rules::{above_zero, at_least_one, base_url, refuse_if};
-use crate::{ServerTls, duration, size};
+use crate::validators::{above_zero, at_least_one, base_url, refuse_if};
+use crate::values::{duration, size};
 
 settings! {
     /// The listeners, and the limits that apply before a request is matched to a source.
@@ -114,7 +115,7 @@ options! {
         #[option(default = 2048, check = at_least_one)]
         pub connections_per_peer: usize,
         /// The maximum size of the request line and headers, at least 8kB. Larger requests get 431.
-        #[option(default = "32kB", check = room_for_a_head)]
+        #[option(default = "32kB", check = fits_request_headers)]
         #[serde(with = "size")]
         pub max_head: usize as Size,
         /// The maximum size of a request body, unless the source has its own limit. Larger requests get 413. GitHub
@@ -150,7 +151,7 @@ fn some_role(roles: &BTreeSet<ProcessRole>) -> Result<(), String> {
 }
 
 /// `max_head` also limits hyper's read buffer, and hyper panics if the limit is below 8 KiB.
-fn room_for_a_head(bytes: &usize) -> Result<(), String> {
+fn fits_request_headers(bytes: &usize) -> Result<(), String> {
     refuse_if(
         *bytes < 8 << 10,
         format!(

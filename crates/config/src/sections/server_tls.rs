@@ -10,7 +10,7 @@ use rustls::sign::CertifiedKey;
 use serde::{Deserialize, Serialize};
 
 use crate::Invalid;
-use crate::declare::{Declared, Entry, Group, Reader, Stop, Value, declare, values};
+use crate::declare::{Entry, Group, OptionSpec, ReadError, Reader, Value, declare, values};
 
 declare! {
     /// The files of the certificate and its key.
@@ -29,11 +29,11 @@ declare! {
 impl Value for ServerTls {
     const KIND: &'static str = "table";
 
-    fn read(entry: Entry<'_>, _: &mut Reader<'_>) -> Result<Self, Stop> {
+    fn read(entry: Entry<'_>, _: &mut Reader<'_>) -> Result<Self, ReadError> {
         entry.deserialize()
     }
 
-    fn options() -> Vec<Declared> {
+    fn options() -> Vec<OptionSpec> {
         Self::declared()
     }
 }

@@ -10,7 +10,7 @@ use reqwest::Url;
 use crate::aws::KeyId;
 use crate::declare::settings;
 use crate::forward::{Proxy, ProxyLogin, is_loopback};
-use crate::rules::refuse_if;
+use crate::validators::refuse_if;
 use crate::{ClientAuth, Connection, ForwardTls, Http2, Secret, TokenRole, has_credentials};
 
 settings! {

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use crate::declare::{Table, options, settings};
 use crate::forward::StaticHeader;
-use crate::rules::refuse_if;
+use crate::validators::refuse_if;
 use standard::Standard;
 
 settings! {

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::declare::{Entry, Fault, Group, Reader, Stop, Value, declare, options, settings};
-use crate::duration;
-use crate::rules::{above_zero, at_least_one};
+use crate::declare::{Entry, Fault, Group, ReadError, Reader, Value, declare, options, settings};
+use crate::validators::{above_zero, at_least_one};
+use crate::values::duration;
 
 settings! {
     /// How workers claim jobs, and how a crashed worker is detected.
@@ -68,7 +68,7 @@ declare! {
 impl Value for Shares {
     const KIND: &'static str = "table";
 
-    fn read(entry: Entry<'_>, _: &mut Reader<'_>) -> Result<Self, Stop> {
+    fn read(entry: Entry<'_>, _: &mut Reader<'_>) -> Result<Self, ReadError> {
         entry.deserialize()
     }
 

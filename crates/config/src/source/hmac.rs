@@ -5,12 +5,12 @@ use std::sync::LazyLock;
 
 use hookgate_providers::{CustomHmac, OneOrMore};
 
-use crate::declare::{Declared, Group, declare};
+use crate::declare::{Group, OptionSpec, declare};
 
 pub(super) const HMAC_EXAMPLE: &str =
     "[source.inhouse]\nprovider = \"hmac\"\nsecrets = [{ env = \"INHOUSE_SECRET\" }]";
 
-pub(super) fn hmac_options() -> Vec<Declared> {
+pub(super) fn hmac_options() -> Vec<OptionSpec> {
     static DEFAULTS: LazyLock<BTreeMap<String, String>> = LazyLock::new(|| {
         let plain = toml::from_str::<CustomHmac>("header = ''")
             .ok()
@@ -23,7 +23,7 @@ pub(super) fn hmac_options() -> Vec<Declared> {
             .map(|(name, value)| (name, value.to_string()))
             .collect()
     });
-    let with_default = |option: Declared| Declared {
+    let with_default = |option: OptionSpec| OptionSpec {
         default: DEFAULTS.get(option.name).map(String::as_str),
         ..option
     };

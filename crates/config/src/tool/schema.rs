@@ -244,7 +244,7 @@ impl Schema {
 
 impl InputSchema {
     /// An error continues a sentence that begins with the option's name.
-    fn of(written: toml::Value) -> Result<Self, String> {
+    fn from_toml(written: toml::Value) -> Result<Self, String> {
         let json = match &written {
             toml::Value::String(text) => serde_json::from_str(text),
             other => serde_json::to_value(other),
@@ -275,5 +275,5 @@ impl InputSchema {
     }
 }
 
-checked!(InputSchema => "table", from: |key, written, _| Self::of(written).map_err(|why| format!("`{key}` {why}")));
+checked!(InputSchema => "table", from: |key, written, _| Self::from_toml(written).map_err(|why| format!("`{key}` {why}")));
 shown!(InputSchema, |it| &it.written);

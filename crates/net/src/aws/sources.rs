@@ -221,7 +221,7 @@ fn validate_credentials(
     }
     let parts = [Some(id), Some(secret), token.filter(|it| !it.is_empty())]
         .map(|part| (part, "its answer".to_owned()));
-    Ok(lasting(&Keys::of(parts)?.ok_or(NONE)?, until))
+    Ok(lasting(&Keys::from_parts(parts)?.ok_or(NONE)?, until))
 }
 
 /// What a container's agent answers, or a program prints.

@@ -175,7 +175,7 @@ fn bearer(headers: &HeaderMap) -> Option<&[u8]> {
 /// Finds the token whose secret is `given`. The time that this takes must reveal nothing about a secret's bytes or
 /// length. So the function compares hashes, and it compares all tokens, even after a match.
 pub(crate) fn holder<'t>(tokens: &'t [OperatorToken], given: &[u8]) -> Option<&'t OperatorToken> {
-    let given = TokenHash::of(given);
+    let given = TokenHash::from_token(given);
     let mut found = None;
     for token in tokens {
         let secret = token.secret.expose_secret();
@@ -287,7 +287,7 @@ mod tests {
 
     #[test]
     fn a_hash_opens_for_its_token_and_not_for_itself() {
-        let hash = TokenHash::of(b"one").to_string();
+        let hash = TokenHash::from_token(b"one").to_string();
         let tokens = [token("a", &hash)];
         assert!(holder(&tokens, b"one").is_some());
         for given in [

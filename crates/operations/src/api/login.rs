@@ -169,7 +169,8 @@ pub(crate) async fn login(
         let holder = tenant_tokens::holder(&operator, given)
             .await?
             .ok_or_else(|| auth::unknown(&headers))?;
-        let (mut signed, value) = cookie::issue_confined(&settings, TokenHash::of(given), end);
+        let (mut signed, value) =
+            cookie::issue_confined(&settings, TokenHash::from_token(given), end);
         signed.caller = Caller {
             csrf: signed.caller.csrf.take(),
             ..holder

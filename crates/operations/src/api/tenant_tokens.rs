@@ -67,7 +67,7 @@ fn caller(tenant: &str, name: &str, role: Role) -> Caller {
 
 /// Finds the holder of the token that a request gives.
 pub(super) async fn holder(operator: &Operator, given: &[u8]) -> sqlx::Result<Option<Caller>> {
-    let hash = TokenHash::of(given);
+    let hash = TokenHash::from_token(given);
     match given {
         [] => Ok(None),
         _ if is_made(given) => by_hash(operator, hash).await,

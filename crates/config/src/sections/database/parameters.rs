@@ -9,7 +9,7 @@ use super::syntax::Written;
 use super::user_files::{self, Environment};
 
 /// The parameters that take effect, each with the variable that supplies it if the string does not.
-const HEEDED: [(&str, &str); 37] = [
+const SUPPORTED: [(&str, &str); 37] = [
     ("channel_binding", "PGCHANNELBINDING"),
     ("connect_timeout", "PGCONNECT_TIMEOUT"),
     ("dbname", "PGDATABASE"),
@@ -82,7 +82,7 @@ fn without_effect(name: &str) -> Option<&'static str> {
 }
 
 pub(super) fn is_known(name: &str) -> bool {
-    HEEDED
+    SUPPORTED
         .iter()
         .chain(&ALIASES)
         .any(|(known, _)| *known == name)
@@ -115,7 +115,7 @@ pub(super) struct Parameters {
 
 impl Parameters {
     /// Takes the parameters of the string alone.
-    pub(super) fn of(written: &Written) -> Result<Self, String> {
+    pub(super) fn new(written: &Written) -> Result<Self, String> {
         let mut this = Self::default();
         let mut least_mode = None;
         let mut follows_secret = false;
@@ -187,7 +187,7 @@ impl Parameters {
         } else {
             "a parameter".to_owned()
         };
-        if let Some((name, _)) = HEEDED.iter().find(|(known, _)| *known == name) {
+        if let Some((name, _)) = SUPPORTED.iter().find(|(known, _)| *known == name) {
             self.set(name, value);
         } else if let Some(why) = without_effect(name) {
             let is_so_anyway =
@@ -218,7 +218,7 @@ impl Parameters {
         let given = |name, variable| self.get(name).map(str::to_owned).or_else(|| env(variable));
         if let Some(service) = given("service", "PGSERVICE") {
             let pairs = user_files::service(&service, given("servicefile", "PGSERVICEFILE"), env)?;
-            let service = Self::of(&Written {
+            let service = Self::new(&Written {
                 pairs,
                 is_url: false,
             })
@@ -228,7 +228,7 @@ impl Parameters {
                 self.values.entry(name).or_insert(value);
             }
         }
-        for (name, variable) in HEEDED
+        for (name, variable) in SUPPORTED
             .into_iter()
             .filter(|(_, variable)| !variable.is_empty())
         {

@@ -79,7 +79,10 @@ pub enum Pem {
 }
 
 impl Protection {
-    pub(super) fn of(parameters: &mut Parameters, env: &Environment<'_>) -> Result<Self, String> {
+    pub(super) fn from_parameters(
+        parameters: &mut Parameters,
+        env: &Environment<'_>,
+    ) -> Result<Self, String> {
         let wishes = [
             ("disable", Wish::Disable),
             ("prefer", Wish::Prefer),

@@ -60,10 +60,13 @@ pub struct Tcp {
 
 impl Target {
     /// An error continues a sentence that begins with the option's name.
-    pub(super) fn of(parameters: &mut Parameters, env: &Environment<'_>) -> Result<Self, String> {
+    pub(super) fn from_parameters(
+        parameters: &mut Parameters,
+        env: &Environment<'_>,
+    ) -> Result<Self, String> {
         let hosts = hosts(parameters)?;
         let seeks_primary = seeks_primary(parameters)? || hosts.len() > 1;
-        let protection = Protection::of(parameters, env)?;
+        let protection = Protection::from_parameters(parameters, env)?;
         refuse_other_protocols(parameters)?;
         let owned = |name| parameters.get(name).map(str::to_owned);
         let user = owned("user").or_else(|| user_files::user_name(env));

@@ -29,10 +29,10 @@ pub struct DatabaseUrl {
 
 impl DatabaseUrl {
     fn read(secret: Secret, env: &Environment<'_>) -> Result<Self, String> {
-        let mut parameters = Parameters::of(&split(secret.expose())?)?;
+        let mut parameters = Parameters::new(&split(secret.expose())?)?;
         let shown = shown(&parameters);
         parameters.complete(env)?;
-        let target = Some(Arc::new(Target::of(&mut parameters, env)?));
+        let target = Some(Arc::new(Target::from_parameters(&mut parameters, env)?));
         let fingerprint = parameters.fingerprint();
         Ok(Self {
             secret,
@@ -67,7 +67,7 @@ pub impl DatabaseUrl {
             options.get_database().unwrap_or_default()
         );
         Self {
-            secret: Secret::of_program(shown.clone()),
+            secret: Secret::from_program(shown.clone()),
             shown,
             target: None,
             remarks: Vec::new(),
@@ -117,9 +117,9 @@ impl ForwardDatabase {
             .chain(written.pairs)
             .chain(after.iter().map(owned))
             .collect();
-        let mut parameters = Parameters::of(&written)?;
+        let mut parameters = Parameters::new(&written)?;
         parameters.complete(&user_files::bare)?;
-        let target = Arc::new(Target::of(&mut parameters, &user_files::bare)?);
+        let target = Arc::new(Target::from_parameters(&mut parameters, &user_files::bare)?);
         Ok(Self {
             target,
             remarks: parameters.remarks,
@@ -232,7 +232,7 @@ mod tests {
                 .find(|(known, _)| *known == name)
                 .map(|(_, value)| (*value).to_owned())
         };
-        DatabaseUrl::read(Secret::of_program(text.into()), &env)
+        DatabaseUrl::read(Secret::from_program(text.into()), &env)
     }
 
     #[test]

@@ -9,7 +9,7 @@ use reqwest::Url;
 use serde::{Serialize, Serializer};
 
 use super::variables::{Variables, pairs};
-use crate::declare::{Group, Read, Reader, SecretValues, Stop, Table};
+use crate::declare::{Group, Read, ReadError, Reader, SecretValues, Table};
 use crate::secret::Keyring;
 use crate::{ForwardTls, has_credentials, is_of_a_hop};
 
@@ -74,7 +74,7 @@ impl Default for Standard {
 }
 
 impl Read for Standard {
-    fn read(table: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+    fn read(table: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, ReadError> {
         let mut standard = Self::default();
         let mut variables = Variables::new(reader.keyring.env);
         let written = table
@@ -254,7 +254,7 @@ impl Standard {
             );
             return variables.warnings.push(sentence);
         }
-        match ForwardTls::of_files(
+        match ForwardTls::from_files(
             files.each_ref().map(|(path, name)| (name.as_str(), *path)),
             keyring,
         ) {

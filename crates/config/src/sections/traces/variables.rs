@@ -12,7 +12,7 @@ use percent_encoding::percent_decode_str;
 use crate::env_file;
 
 /// The largest number that the specification asks for. As milliseconds, it stands for "no limit".
-const LARGEST: u64 = i32::MAX as u64;
+const MAX_NUMBER: u64 = i32::MAX as u64;
 
 pub(super) struct Variables<'a> {
     env: &'a BTreeMap<String, String>,
@@ -99,7 +99,7 @@ impl<'a> Variables<'a> {
     pub(super) fn timeout(&mut self, name: &str) -> Option<Duration> {
         self.duration(name).map(|limit| {
             if limit.is_zero() {
-                Duration::from_millis(LARGEST)
+                Duration::from_millis(MAX_NUMBER)
             } else {
                 limit
             }
@@ -108,7 +108,9 @@ impl<'a> Variables<'a> {
 }
 
 fn number(text: &str) -> Option<u64> {
-    text.parse::<u64>().ok().map(|number| number.min(LARGEST))
+    text.parse::<u64>()
+        .ok()
+        .map(|number| number.min(MAX_NUMBER))
 }
 
 /// The percent-decoded entries of `key=value,key=value`. An entry of another form is `None`.

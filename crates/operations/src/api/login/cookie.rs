@@ -215,7 +215,7 @@ mod tests {
 
     #[test]
     fn a_session_ends_at_its_time_and_with_its_token() {
-        let hash = TokenHash::of(b"three").to_string();
+        let hash = TokenHash::from_token(b"three").to_string();
         let tokens = vec![
             token("a", "one"),
             token("b", "two"),

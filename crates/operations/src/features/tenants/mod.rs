@@ -37,7 +37,13 @@ const SPREAD: Duration = Duration::from_secs(1);
 async fn add_token(pool: &PgPool, grant: &Grant<'_>, actor: &str) -> sqlx::Result<NewTenantToken> {
     let token = tenant_tokens::make();
     let mut tx = begin(pool).await?;
-    let stored = sql::insert(&mut tx, grant, TokenHash::of(token.as_bytes()), actor).await?;
+    let stored = sql::insert(
+        &mut tx,
+        grant,
+        TokenHash::from_token(token.as_bytes()),
+        actor,
+    )
+    .await?;
     let detail = json!({"tenant": stored.tenant, "name": stored.name, "role": stored.role, "expires_at": stored.expires_at});
     audit(
         &mut tx,

@@ -1,4 +1,4 @@
-//! Finds the slip behind a value that is refused, and values that are accepted but probably not meant as written. No
+//! Finds the typo behind a value that is refused, and values that are accepted but probably not meant as written. No
 //! sentence quotes a value.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,19 +8,19 @@ use toml::de::DeValue;
 
 use super::{LayerOrigin, Layers};
 use crate::Settings;
-use crate::declare::Declared;
+use crate::declare::OptionSpec;
 use crate::encoding::{JOINERS, hidden};
 use crate::secret::has_reference;
 
-/// Something that is probably a slip.
+/// Something that is probably a typo.
 #[derive(Debug)]
-pub(crate) struct Doubt {
+pub(crate) struct Typo {
     /// The option's full key, such as `forward.billing.to`.
     option: String,
     pub(crate) sentence: String,
 }
 
-impl Doubt {
+impl Typo {
     /// Whether this may be the cause of an error that does not name a cause of this kind itself.
     pub(crate) fn explains(&self, error: &str) -> bool {
         error.contains(&format!("`{}", self.option)) && !error.contains("does not replace")
@@ -62,7 +62,7 @@ fn walk<'l, 't>(
 }
 
 /// The innermost declared option on a path, and the length of its own path.
-fn declared(path: &[&str]) -> Option<(Declared, usize)> {
+fn declared(path: &[&str]) -> Option<(OptionSpec, usize)> {
     let mut options = Settings::declared();
     let mut found = None;
     let mut is_name = false;
@@ -90,7 +90,7 @@ fn variable_for(path: &[&str]) -> String {
 
 /// The variables for the options of the sections, by their names with single underscores.
 fn variables() -> BTreeMap<String, String> {
-    let of_section = |section: Declared| {
+    let of_section = |section: OptionSpec| {
         (section.options)()
             .into_iter()
             .map(move |option| variable_for(&[section.name, option.name]))
@@ -103,7 +103,7 @@ fn variables() -> BTreeMap<String, String> {
 }
 
 /// What is odd about a string, as the end of a sentence that begins with its option.
-fn oddity(path: &[&str], text: &str, in_file: bool) -> Option<String> {
+fn describe_odd_string(path: &[&str], text: &str, in_file: bool) -> Option<String> {
     if let Some(name) = text
         .chars()
         .filter(|c| !JOINERS.contains(c))
@@ -150,8 +150,8 @@ impl<'t> Layers<'t> {
     }
 
     /// Finds odd strings, and variables that look like an override but are none.
-    pub(super) fn doubts(&self, env: &BTreeMap<String, String>) -> Vec<Doubt> {
-        let (mut doubts, mut seen, mut referred) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+    pub(super) fn typos(&self, env: &BTreeMap<String, String>) -> Vec<Typo> {
+        let (mut typos, mut seen, mut referred) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
         self.walk(&mut |path, value| {
             let (Some(text), at) = (value.get_ref().as_str(), value.span().start) else {
                 return;
@@ -160,15 +160,18 @@ impl<'t> Layers<'t> {
                 referred.insert(text);
             }
             // An inherited value is in the table several times.
-            if let Some(oddity) = oddity(path, text, self.is_in_file(at))
+            if let Some(describe_odd_string) = describe_odd_string(path, text, self.is_in_file(at))
                 && seen.insert(at)
             {
                 let option =
                     path[..declared(path).map_or(path.len(), |(_, length)| length)].join(".");
                 let sentence = self
-                    .error(Some(at), format!("`{}` {oddity}", path.join(".")))
+                    .error(
+                        Some(at),
+                        format!("`{}` {describe_odd_string}", path.join(".")),
+                    )
                     .to_string();
-                doubts.push(Doubt { option, sentence });
+                typos.push(Typo { option, sentence });
             }
         });
         for (single, meant) in variables() {
@@ -180,17 +183,17 @@ impl<'t> Layers<'t> {
                 let sentence = format!(
                     "{single} is set, but hookgate does not read it; did you mean {meant}?"
                 );
-                doubts.push(Doubt {
+                typos.push(Typo {
                     option: single,
                     sentence,
                 });
             }
         }
-        doubts
+        typos
     }
 
     /// Completes the `sentence` about the key or value at the offset `at`. `message` is in serde's words.
-    pub(super) fn with_remedy(&self, sentence: String, message: &str, at: usize) -> String {
+    pub(super) fn with_suggested_fix(&self, sentence: String, message: &str, at: usize) -> String {
         if message.starts_with("unknown field") {
             let Some(LayerOrigin::Variable(name)) = self.piece(at).map(|piece| &piece.origin)
             else {
@@ -215,10 +218,12 @@ impl<'t> Layers<'t> {
                 completed = match value
                     .get_ref()
                     .as_str()
-                    .and_then(|text| oddity(path, text, in_file))
+                    .and_then(|text| describe_odd_string(path, text, in_file))
                 {
-                    Some(oddity) => Some(format!("`{}` {oddity}", path.join("."))),
-                    None => remedy(path, value.get_ref(), message, in_file)
+                    Some(describe_odd_string) => {
+                        Some(format!("`{}` {describe_odd_string}", path.join(".")))
+                    }
+                    None => suggest_fix(path, value.get_ref(), message, in_file)
                         .map(|it| format!("{sentence}: {it}")),
                 };
             }
@@ -228,7 +233,7 @@ impl<'t> Layers<'t> {
 }
 
 /// What to write instead of a value of the wrong form.
-fn remedy(path: &[&str], value: &DeValue<'_>, message: &str, in_file: bool) -> Option<String> {
+fn suggest_fix(path: &[&str], value: &DeValue<'_>, message: &str, in_file: bool) -> Option<String> {
     let (option, length) = declared(path)?;
     let name = option.name;
     let wants_list = message.ends_with("expected a sequence");
@@ -252,7 +257,7 @@ fn remedy(path: &[&str], value: &DeValue<'_>, message: &str, in_file: bool) -> O
         .as_str()
         .and_then(|text| DeValue::parse(text.trim()).ok());
     let is_number = matches!(option.kind, "integer" | "number");
-    let remedy = match (value, quoted.as_ref().map(Spanned::get_ref)) {
+    let fix = match (value, quoted.as_ref().map(Spanned::get_ref)) {
         (DeValue::String(text), _) if text.is_empty() && is_wrong_type => {
             "it is empty; give it a value, or remove it"
         }
@@ -288,5 +293,5 @@ fn remedy(path: &[&str], value: &DeValue<'_>, message: &str, in_file: bool) -> O
         }
         _ => return None,
     };
-    Some(remedy.to_owned())
+    Some(fix.to_owned())
 }

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use crate::declare::{checked, shown};
 
 /// S3 allows 1,024 bytes for an object's whole name.
-const LONGEST_PREFIX: usize = 512;
+const MAX_PREFIX_LEN: usize = 512;
 
 /// A bucket, and the part of it that hookgate may use.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -126,7 +126,7 @@ fn check_prefix(prefix: &str) -> Result<(), &'static str> {
             .any(|part| matches!(part, "" | "." | ".."))
     {
         Err("has a prefix with `//`, `.` or `..` in its path: remove that part")
-    } else if prefix.len() > LONGEST_PREFIX {
+    } else if prefix.len() > MAX_PREFIX_LEN {
         Err("has a prefix of more than 512 bytes: shorten it")
     } else {
         Ok(())

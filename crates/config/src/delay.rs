@@ -6,7 +6,7 @@ use crate::declare::settings;
 use crate::policy::HandlerSettings;
 use crate::{HandlerPolicy, Order};
 
-const LONGEST: Duration = Duration::from_secs(14 * 86_400);
+const MAX_DELAY: Duration = Duration::from_secs(14 * 86_400);
 
 settings! {
     /// Lets a key's events wait until it is quiet.
@@ -35,7 +35,7 @@ impl HandlerSettings {
             (
                 it.quiet,
                 it.longest
-                    .unwrap_or(it.quiet.saturating_mul(10).min(LONGEST)),
+                    .unwrap_or(it.quiet.saturating_mul(10).min(MAX_DELAY)),
             )
         };
         Waiting {
@@ -58,7 +58,7 @@ impl Waiting {
     ) -> Option<(&'static str, &'static str)> {
         const TOO_LONG: &str = "is longer than 14d: shorten it";
         Some(match self.debounce {
-            _ if self.delay > LONGEST => ("delay", TOO_LONG),
+            _ if self.delay > MAX_DELAY => ("delay", TOO_LONG),
             _ if responds && !self.delay.is_zero() => (
                 "delay",
                 "would make `respond` too late: remove one of the two",
@@ -75,7 +75,7 @@ impl Waiting {
             Some((quiet, _)) if quiet.as_millis() == 0 => {
                 ("debounce.quiet", "is 0: set a duration above zero")
             }
-            Some((quiet, longest)) if quiet.max(longest) > LONGEST => ("debounce", TOO_LONG),
+            Some((quiet, longest)) if quiet.max(longest) > MAX_DELAY => ("debounce", TOO_LONG),
             Some((quiet, longest)) if longest < quiet => {
                 ("debounce.longest", "is shorter than `quiet`: raise it")
             }

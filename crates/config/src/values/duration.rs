@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::text::TextVisitor;
+use crate::values::text::TextVisitor;
 
 /// Each unit with its length in milliseconds. The largest unit comes first, because printing uses the first unit that
 /// divides the duration evenly.
@@ -48,11 +48,11 @@ pub fn show(duration: Duration) -> String {
     format!("{}{unit}", millis / size)
 }
 
-pub(super) fn serialize<S: Serializer>(duration: &Duration, out: S) -> Result<S::Ok, S::Error> {
+pub(crate) fn serialize<S: Serializer>(duration: &Duration, out: S) -> Result<S::Ok, S::Error> {
     out.serialize_str(&show(*duration))
 }
 
-pub(super) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<Duration, D::Error> {
+pub(crate) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<Duration, D::Error> {
     input.deserialize_any(TextVisitor {
         expected: "a duration in quotes with its unit, as in \"30s\"",
         parse,
@@ -62,13 +62,13 @@ pub(super) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<Duratio
 /// A duration as it is written.
 #[derive(Serialize, Deserialize)]
 #[serde(transparent)]
-pub(super) struct Text(#[serde(with = "self")] pub(super) Duration);
+pub(crate) struct Text(#[serde(with = "self")] pub(crate) Duration);
 
-pub(super) fn optional<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Duration>, D::Error> {
+pub(crate) fn optional<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Duration>, D::Error> {
     deserialize(input).map(Some)
 }
 
-pub(super) fn list<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<Duration>, D::Error> {
+pub(crate) fn list<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<Duration>, D::Error> {
     Ok(Vec::<Text>::deserialize(input)?
         .into_iter()
         .map(|Text(one)| one)

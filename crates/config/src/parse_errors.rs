@@ -2,7 +2,7 @@
 
 use super::encoding::hidden;
 use super::reference;
-use crate::declare::Declared;
+use crate::declare::OptionSpec;
 
 const ADDRESS: &str = "IP:PORT in quotes, such as \"127.0.0.1:8080\"";
 const REFERENCE: &str = concat!(
@@ -10,7 +10,7 @@ const REFERENCE: &str = concat!(
     "/blob/main/docs/reference/configuration.md"
 );
 /// A longer list of keys would bury the error.
-const MOST_LISTED: usize = 25;
+const MAX_LISTED_KEYS: usize = 25;
 
 /// Translates serde's name for an expected type, such as "a sequence", into a phrase for users.
 fn plain(wanted: &str) -> &str {
@@ -116,7 +116,7 @@ fn unknown(what: &str, rest: &str, homes: fn(&str) -> Vec<String>) -> String {
     match meant.or_else(|| nearest(found, &known)) {
         Some(near) => format!("unknown {what} `{found}`; did you mean `{near}`?"),
         None if known.is_empty() => format!("unknown {what} `{found}`"),
-        None if known.len() > MOST_LISTED => {
+        None if known.len() > MAX_LISTED_KEYS => {
             format!(
                 "unknown {what} `{found}`; {}all options are in {REFERENCE}",
                 related(found, &known)
@@ -191,7 +191,7 @@ fn synonym<'k>(found: &str, known: &[&'k str]) -> Option<&'k str> {
 
 /// Returns the headers of the sections that have an option `key`.
 fn sections_with_key(key: &str) -> Vec<String> {
-    let has_key = |option: &Declared| option.name == key && (option.options)().is_empty();
+    let has_key = |option: &OptionSpec| option.name == key && (option.options)().is_empty();
     let tables = reference::tables()
         .into_iter()
         .filter(|(_, table)| (table.options)().iter().any(has_key));

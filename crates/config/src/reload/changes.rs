@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 use serde_json::Value;
 
-use super::error::Errors;
-use super::print::json;
-use super::{ConfigError, Name, Settings};
 use crate::declare::{Group, SecretValues};
+use crate::error::Errors;
+use crate::print::json;
+use crate::{ConfigError, Name, Settings};
 
 /// The name of the setting that lists a source's secrets.
 const SECRETS: &str = "secrets";
@@ -81,7 +81,7 @@ impl Settings {
             let [was, now] = [self, next].map(|it| it.proxies.get(name).map(json));
             match was.zip(now) {
                 Some((was, now)) => {
-                    let fixed = super::proxy::NEED_RESTART
+                    let fixed = crate::proxy::NEED_RESTART
                         .into_iter()
                         .filter(|option| was[*option] != now[*option]);
                     needing_restart.extend(fixed.map(|option| format!("proxy.{name}.{option}")));

@@ -1,6 +1,6 @@
 //! Finds the changes of a reload that turn senders away, open the operator API, or keep less than they seem to.
 
-use super::{Name, ProcessRole, Secret, Settings, SourceSettings};
+use crate::{Name, ProcessRole, Secret, Settings, SourceSettings};
 
 /// What a change does to those who call the gateway.
 #[derive(Debug, PartialEq, Eq)]

@@ -5,14 +5,14 @@ use hookgate_base::internal::*;
 use hookgate_providers::OneOrMore;
 
 use crate::declare::checked;
-use crate::places::listed;
-use crate::rules::refuse_if;
+use crate::validators::refuse_if;
+use crate::values::locations::listed;
 use crate::{OUTBOX, builtin_source};
 
 /// A name or a pattern, or a list of them.
-pub(crate) struct Taken(pub(crate) Pattern);
+pub(crate) struct SourcePattern(pub(crate) Pattern);
 
-checked!(Taken => "pattern or list of patterns", from: |key, written: OneOrMore, _| {
+checked!(SourcePattern => "pattern or list of patterns", from: |key, written: OneOrMore, _| {
     let all = listed(written);
     refuse_if(all.is_empty(), format!("`{key}` is an empty list: name a source, or write \"*\" for all"))?;
     sources_of(&all.join(",")).map(Self).map_err(|why| format!("`{key}`: {why}"))

@@ -3,9 +3,9 @@
 use serde::de::{Error, Visitor};
 
 /// Accepts only a string, and parses it. `expected` completes serde's error for any other type.
-pub(super) struct TextVisitor<T> {
-    pub(super) expected: &'static str,
-    pub(super) parse: fn(&str) -> Result<T, String>,
+pub(crate) struct TextVisitor<T> {
+    pub(crate) expected: &'static str,
+    pub(crate) parse: fn(&str) -> Result<T, String>,
 }
 
 impl<T> Visitor<'_> for TextVisitor<T> {

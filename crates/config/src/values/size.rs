@@ -2,7 +2,7 @@
 
 use serde::{Deserializer, Serialize, Serializer};
 
-use super::text::TextVisitor;
+use crate::values::text::TextVisitor;
 
 const UNITS: [(&str, usize); 4] = [("GB", 1 << 30), ("MB", 1 << 20), ("kB", 1 << 10), ("B", 1)];
 
@@ -32,18 +32,18 @@ pub fn show(bytes: usize) -> String {
     format!("{}{unit}", bytes / size)
 }
 
-pub(super) fn serialize<S: Serializer>(bytes: &usize, out: S) -> Result<S::Ok, S::Error> {
+pub(crate) fn serialize<S: Serializer>(bytes: &usize, out: S) -> Result<S::Ok, S::Error> {
     out.serialize_str(&show(*bytes))
 }
 
-pub(super) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<usize, D::Error> {
+pub(crate) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<usize, D::Error> {
     input.deserialize_any(TextVisitor {
         expected: "a size in quotes with its unit, as in \"25MB\"",
         parse,
     })
 }
 
-pub(super) fn serialize_optional<S: Serializer>(
+pub(crate) fn serialize_optional<S: Serializer>(
     bytes: &Option<usize>,
     out: S,
 ) -> Result<S::Ok, S::Error> {

@@ -18,7 +18,7 @@ impl SourceSettings {
     pub fn repair_of_endpoint(&self, own: &Map<String, Value>) -> Result<RepairSettings, Invalid> {
         let name = &self.name;
         let provider = self.provider.name;
-        let rules = RepairRules::of(provider).ok_or_else(|| {
+        let rules = RepairRules::for_provider(provider).ok_or_else(|| {
             format!("repair: hookgate can't list the events of the provider \"{provider}\"")
         })?;
         let mut repair = self.repair.as_deref().cloned().ok_or_else(|| {
@@ -83,7 +83,7 @@ fn secret(value: &Value) -> Result<Secret, &'static str> {
         .as_str()
         .filter(|text| !text.trim().is_empty())
         .ok_or("must be a string that is not blank")?;
-    fault(text, None).map_or_else(|| Ok(Secret::of_program(text.to_owned())), Err)
+    fault(text, None).map_or_else(|| Ok(Secret::from_program(text.to_owned())), Err)
 }
 
 fn word(value: &Value) -> Result<String, &'static str> {
