@@ -10,7 +10,7 @@ use chrono::{TimeDelta, Utc};
 use hookgate_base::headers::{HeaderPattern, is_kept};
 use hookgate_base::with_causes;
 use hookgate_config::internal::*;
-use hookgate_config::{Name, is_of_a_hop, parse_duration};
+use hookgate_config::{Name, is_hop_by_hop, parse_duration};
 use hookgate_net::http::caller::{Caller, request};
 use hookgate_operations::api::masking::HeaderLine;
 use hookgate_operations::features::deliveries::api::{Delivery, DeliveryState};
@@ -314,7 +314,7 @@ pub(super) fn received(lines: &[HeaderLine], signer: Option<&Provider>) -> Heade
             .as_ref()
             .and_then(|text| base64::prelude::BASE64_STANDARD.decode(text).ok());
         let value = line.value.clone().map(String::into_bytes).or(binary);
-        if is_of_a_hop(name) || name.starts_with("hookgate-") || name.starts_with("hookgate_") {
+        if is_hop_by_hop(name) || name.starts_with("hookgate-") || name.starts_with("hookgate_") {
             continue;
         }
         match value {

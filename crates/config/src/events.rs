@@ -70,7 +70,7 @@ pub fn providers_of<'c>(config: &'c Settings, from: &Pattern) -> Vec<&'c Provide
 
 /// The reason why an event pattern is probably a mistake.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Doubt {
+pub enum PatternProblem {
     /// The pattern looks misspelt. The field holds the suggested spelling.
     Misspelt(String),
     /// The pattern matches no event type. The field holds a longer pattern that would match.
@@ -83,7 +83,7 @@ pub enum Doubt {
 
 /// Says why a pattern may match no event of a source. Returns `None` if the pattern looks right, or if hookgate does
 /// not know the source's event names. The names are unknown if, for example, the source sets `event_type` itself.
-pub fn doubt(source: &Source, pattern: &str) -> Option<Doubt> {
+pub fn pattern_problem(source: &Source, pattern: &str) -> Option<PatternProblem> {
     if pattern == "*" {
         return None;
     }
@@ -92,7 +92,7 @@ pub fn doubt(source: &Source, pattern: &str) -> Option<Doubt> {
         let advice = "its events have no type, so write \"*\" or set the source's `event_type`";
         return pattern
             .contains(|c| c != '*')
-            .then_some(Doubt::Impossible(advice));
+            .then_some(PatternProblem::Impossible(advice));
     }
     let (names, is_complete) = catalog::events(provider);
     let is_own = source.hmac.is_some() || provider.takes_commands() || provider.is_plain_token();
@@ -124,7 +124,7 @@ pub fn doubt(source: &Source, pattern: &str) -> Option<Doubt> {
     {
         let longer = format!("{pattern}{between}*");
         if (is_complete || *between != "_") && matches(&longer) {
-            return Some(Doubt::TooShort(longer));
+            return Some(PatternProblem::TooShort(longer));
         }
     }
     // If `names` lists all of the provider's events, `misspelt` suggests a name up to two letters away, instead of one.
@@ -136,9 +136,9 @@ pub fn doubt(source: &Source, pattern: &str) -> Option<Doubt> {
         is_complete || provider.name == "shopify",
         &matches,
     );
-    (meant.map(Doubt::Misspelt))
-        .or_else(|| catalog::advice(provider, pattern).map(Doubt::Impossible))
-        .or(is_complete.then_some(Doubt::Unknown))
+    (meant.map(PatternProblem::Misspelt))
+        .or_else(|| catalog::advice(provider, pattern).map(PatternProblem::Impossible))
+        .or(is_complete.then_some(PatternProblem::Unknown))
 }
 
 /// Suggests the known event name or prefix that `pattern` probably means. If `names` lists all of the provider's
@@ -199,7 +199,7 @@ mod tests {
     use super::*;
     use crate::Mode;
 
-    fn of(provider: &str, pattern: &str) -> Option<Doubt> {
+    fn of(provider: &str, pattern: &str) -> Option<PatternProblem> {
         let secret = if provider == "braintree" {
             "public:private"
         } else {
@@ -207,20 +207,24 @@ mod tests {
         };
         let text = format!("[source.s]\nprovider = '{provider}'\nsecrets = ['{secret}']");
         let config = Settings::from_toml(&text, &BTreeMap::new(), Mode::Dev).expect("accepted");
-        doubt(&config.sources["s"], pattern)
+        pattern_problem(&config.sources["s"], pattern)
     }
 
     #[test]
     fn a_pattern_that_matches_nothing_names_what_was_meant() {
-        let misspelt = |meant: &str| Some(Doubt::Misspelt(meant.to_owned()));
-        let short = |meant: &str| Some(Doubt::TooShort(meant.to_owned()));
+        let misspelt = |meant: &str| Some(PatternProblem::Misspelt(meant.to_owned()));
+        let short = |meant: &str| Some(PatternProblem::TooShort(meant.to_owned()));
         for (provider, pattern, expected) in [
             ("stripe", "invoice.payed", misspelt("invoice.paid")),
             ("stripe", "Invoice.Paid", misspelt("invoice.paid")),
             ("stripe", "invioce.*", misspelt("invoice.*")),
             ("stripe", "invoices", misspelt("invoice.*")),
             ("stripe", "invoice", short("invoice.*")),
-            ("stripe", "nothing.of.the.kind", Some(Doubt::Unknown)),
+            (
+                "stripe",
+                "nothing.of.the.kind",
+                Some(PatternProblem::Unknown),
+            ),
             ("github", "pull_requests", misspelt("pull_request")),
             (
                 "github",
@@ -377,7 +381,7 @@ mod tests {
         ] {
             assert!(pattern.parse::<Pattern>().is_ok(), "{pattern}");
             assert!(
-                matches!(of(provider, pattern), Some(Doubt::Impossible(_))),
+                matches!(of(provider, pattern), Some(PatternProblem::Impossible(_))),
                 "{provider} {pattern}"
             );
         }

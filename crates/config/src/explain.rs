@@ -27,7 +27,7 @@ pub struct CapturedRequest<'a> {
 
 /// How the gateway would treat the request.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Treatment {
+pub enum RequestOutcome {
     /// The request is accepted as an event.
     Delivery,
     /// The request is a handshake: it gets a response, but creates no event.
@@ -48,7 +48,7 @@ pub struct Diagnosis {
     pub is_certain: bool,
 }
 
-impl Treatment {
+impl RequestOutcome {
     /// Returns `accepted`, `handshake`, or the name of the error for which the request is refused.
     pub fn verdict(&self) -> &'static str {
         match self {
@@ -67,9 +67,9 @@ impl Treatment {
     }
 }
 
-pub fn answer(asked: &CapturedRequest<'_>) -> Treatment {
-    let body = asked.request.body.len();
-    let largest = asked.max_body;
+pub fn evaluate(captured: &CapturedRequest<'_>) -> RequestOutcome {
+    let body = captured.request.body.len();
+    let largest = captured.max_body;
     if body > largest {
         let sentence = format!(
             "its body has {body} bytes and `max_body` is {}, so it is not read: raise the limit to accept it",
@@ -77,24 +77,29 @@ pub fn answer(asked: &CapturedRequest<'_>) -> Treatment {
         );
         return refused("too_large", sentence);
     }
-    if Coding::of(asked.request.headers).is_none() {
+    if Coding::of(captured.request.headers).is_none() {
         let sentence = format!(
             "its content-encoding is none of {}, so it is refused unread: have the sender use one of these, or none",
             Coding::ACCEPTED
         );
         return refused("unknown_coding", sentence);
     }
-    let refusal = match verify(asked.provider, &asked.request, asked.secrets, asked.now) {
-        Ok(Verdict::Handshake(_)) => return Treatment::Handshake,
-        Ok(Verdict::Delivery(_)) if asked.provider.sends_events_by(asked.request.method) => {
-            return Treatment::Delivery;
+    let refusal = match verify(
+        captured.provider,
+        &captured.request,
+        captured.secrets,
+        captured.now,
+    ) {
+        Ok(Verdict::Handshake(_)) => return RequestOutcome::Handshake,
+        Ok(Verdict::Delivery(_)) if captured.provider.sends_events_by(captured.request.method) => {
+            return RequestOutcome::Delivery;
         }
         Ok(Verdict::Delivery(_)) => {
-            let methods = asked.provider.methods.join(", ");
+            let methods = captured.provider.methods.join(", ");
             let sentence = format!(
                 "it is signed, but came with {}, and {} sends events with {methods} only: a redirect may have \
                  changed the method",
-                asked.request.method, asked.provider.title
+                captured.request.method, captured.provider.title
             );
             return refused("method_not_expected", sentence);
         }
@@ -102,39 +107,39 @@ pub fn answer(asked: &CapturedRequest<'_>) -> Treatment {
         Err(reject) => reject.as_str(),
     };
     let findings = explain(&Refused {
-        provider: asked.provider,
-        request: asked.request,
-        secrets: asked.secrets,
-        retired: asked.retired,
+        provider: captured.provider,
+        request: captured.request,
+        secrets: captured.secrets,
+        retired: captured.retired,
         keys: &Keys::new(),
         others: ALL,
-        now: asked.now,
+        now: captured.now,
     });
     let mut reasons: Vec<Diagnosis> = findings.iter().map(reason).collect();
     // With provider "hmac", the user configures the signature's format, so these settings may be the cause. Check them
     // unless an unrelated cause is proven. The reason `written_otherwise` (a correct signature in an unexpected format)
     // points to these same settings: `prefix` or `encoding` is wrong.
     let is_notation = |reason: &Diagnosis| reason.code == "written_otherwise";
-    if asked.provider.name == "hmac"
+    if captured.provider.name == "hmac"
         && reasons
             .iter()
             .all(|reason| !reason.is_certain || is_notation(reason))
     {
-        let described = description(asked);
+        let described = description(captured);
         if described.is_certain {
             reasons.retain(|reason| !is_notation(reason));
         }
         reasons.insert(0, described);
     }
-    Treatment::Refused(refusal, reasons)
+    RequestOutcome::Refused(refusal, reasons)
 }
 
 /// For provider "hmac": reports that the fault may be in the `[source.NAME.hmac]` settings rather than in the secret.
 /// If the signature verifies with different settings, the reason lists those settings.
-fn description(asked: &CapturedRequest<'_>) -> Diagnosis {
-    let fitting = layouts::fitting(asked);
-    let is_certain = fitting.is_some();
-    let sentence = match fitting {
+fn description(captured: &CapturedRequest<'_>) -> Diagnosis {
+    let find_matching = layouts::find_matching(captured);
+    let is_certain = find_matching.is_some();
+    let sentence = match find_matching {
         Some(lines) => format!("the secret is right, and the source's [source.NAME.hmac] is not: write {lines}"),
         None => "the secret may be right, and the source's [source.NAME.hmac] wrong: compare `header`, `encoding`, `prefix` and \
                  `signs` with the sender's documentation (`hookgate providers show hmac`)"
@@ -147,8 +152,8 @@ fn description(asked: &CapturedRequest<'_>) -> Diagnosis {
     }
 }
 
-fn refused(code: &'static str, sentence: String) -> Treatment {
-    Treatment::Refused(
+fn refused(code: &'static str, sentence: String) -> RequestOutcome {
+    RequestOutcome::Refused(
         code,
         vec![Diagnosis {
             code: code.into(),

@@ -37,7 +37,7 @@ use hookgate_base::headers::HeaderPattern;
 use hookgate_base::judge::AnswerRules;
 pub use permanent::Permanent;
 use reserved::refuse_reserved;
-pub use reserved::{is_of_a_hop, is_ours};
+pub use reserved::{is_hop_by_hop, is_reserved_header};
 pub(crate) use retry_safety::allows_approval;
 pub use retry_safety::{Method, Repeats, with_key};
 pub(crate) use rules::Form;
@@ -401,8 +401,8 @@ fn header(
     })?;
     // `Content-Encoding` can't be configured either. The body is forwarded exactly as it was received, so a configured
     // encoding might not match the body.
-    if is_of_a_hop(name.as_str())
-        || is_ours(name.as_str())
+    if is_hop_by_hop(name.as_str())
+        || is_reserved_header(name.as_str())
         || name == http::header::CONTENT_ENCODING
     {
         return Err(format!(

@@ -91,19 +91,20 @@ pub use forward::{
 };
 pub(crate) use forward::{Form, http_url, require_dotted_decimal};
 pub use forward::{
-    ForwardSettings, Login, Rules, has_credentials, is_of_a_hop, is_ours, trusting, with_key,
+    ForwardSettings, Login, Rules, has_credentials, is_hop_by_hop, is_reserved_header, trusting,
+    with_key,
 };
 pub use load::Rereader;
-pub use load::one_source::{Interest, OneSource};
+pub use load::one_source::{HandlerEvents, OneSource};
 pub use load::{DEFAULT_TOML, LoadOptions};
 pub use parse_errors::{from_other_toml, is_near};
 pub(crate) use policy::UNBOUNDED;
 pub use policy::{Conflict, GIVE_UP_AFTER, HandlerPolicy, OnFailure, Order, bounds, listed};
-pub use print::significant;
+pub use print::digest_input;
 pub use provider::endpoint_key;
 pub use proxy::{
-    ApiProxySettings, Applied, Credentials, Guards, KeyField, RouteSettings, chooses_an_account,
-    climbs, is_surely_secret, only_names_a_caller, plain_path, tools_of,
+    ApiProxySettings, Applied, Credentials, Guards, KeyField, RouteSettings, has_parent_segment,
+    is_account_header, is_identity_header, is_secret_parameter, plain_path, tools_of,
 };
 pub use pull::{Pull, PullSettings};
 pub use repair::{RepairMethod, RepairRules, RepairSettings};

@@ -44,17 +44,17 @@ impl Settings {
         shown["source"] = self
             .sources
             .iter()
-            .map(|(name, source)| (name.as_str(), significant(source)))
+            .map(|(name, source)| (name.as_str(), digest_input(source)))
             .collect();
-        shown["forward"] = self.forwards.iter().map(significant).collect();
+        shown["forward"] = self.forwards.iter().map(digest_input).collect();
         if !self.pulls.is_empty() {
-            shown["pull"] = self.pulls.iter().map(significant).collect();
+            shown["pull"] = self.pulls.iter().map(digest_input).collect();
         }
         if !self.tools.is_empty() {
-            shown["tool"] = self.tools.iter().map(significant).collect();
+            shown["tool"] = self.tools.iter().map(digest_input).collect();
         }
         for (name, proxy) in &self.proxies {
-            let mut options = significant(proxy);
+            let mut options = digest_input(proxy);
             if let Some(options) = options.as_object_mut() {
                 options.retain(|option, _| !super::proxy::NEED_RESTART.contains(&option.as_str()));
             }
@@ -95,7 +95,7 @@ pub(super) fn json(settings: &impl Serialize) -> Value {
 
 /// The JSON of a source or handler for a digest. It leaves out newer options that have their default, so that a file
 /// has the same digest in every release.
-pub fn significant(settings: &(impl Group + Serialize)) -> Value {
+pub fn digest_input(settings: &(impl Group + Serialize)) -> Value {
     let mut shown = json(settings);
     remove_unset(&mut shown, settings);
     shown

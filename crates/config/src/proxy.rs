@@ -13,12 +13,12 @@ use http::HeaderName;
 use reqwest::Url;
 
 use super::validators::{above_zero, at_least_one, refuse_if};
-use super::{Connection, Invalid, is_of_a_hop};
+use super::{Connection, Invalid, is_hop_by_hop};
 use crate::declare::{Size, checked, settings, shown};
 pub(crate) use credential::Credential;
-pub use credential::{Credentials, chooses_an_account, is_surely_secret, only_names_a_caller};
+pub use credential::{Credentials, is_account_header, is_identity_header, is_secret_parameter};
 pub use guards::{Guards, tools_of};
-pub use path::{climbs, plain_path};
+pub use path::{has_parent_segment, plain_path};
 pub use route::{Applied, KeyField, RouteSettings};
 
 /// The options of a proxy that a reload can't change.
@@ -140,7 +140,7 @@ pub struct KeyHeader(pub HeaderName);
 checked!(KeyHeader => "header name", from: |key, name: String, _| {
     const RESERVED_HEADERS: [&str; 4] = ["authorization", "cookie", "content-type", "content-encoding"];
     match name.parse::<HeaderName>() {
-        Ok(name) if !is_of_a_hop(name.as_str()) && !RESERVED_HEADERS.contains(&name.as_str()) => Ok(Self(name)),
+        Ok(name) if !is_hop_by_hop(name.as_str()) && !RESERVED_HEADERS.contains(&name.as_str()) => Ok(Self(name)),
         _ => Err(format!("`{key}` is not a valid header for an idempotency key: write a name such as \"request-id\"")),
     }
 });

@@ -3,7 +3,7 @@
 use hookgate_base::headers::{is_kept, is_login, is_proxy_header, is_secret};
 use hookgate_base::hops;
 use hookgate_base::percent::{IN_HEADER, percent_encoded};
-use hookgate_config::{ForwardSettings, Signing, is_of_a_hop, is_ours};
+use hookgate_config::{ForwardSettings, Signing, is_hop_by_hop, is_reserved_header};
 use hookgate_deliver::handler::Delivery;
 use hookgate_deliver::internal::*;
 use hookgate_deliver::remote;
@@ -61,7 +61,7 @@ pub(super) fn outgoing(
     // In a batch, the headers become part of the body.
     let is_stored = !facts.forward.is_http() || facts.forward.batch.is_some();
     let mut out = end_to_end(delivery.headers(), |name| {
-        is_ours(name.as_str()) && !facts.signer.uses_provider_scheme(name)
+        is_reserved_header(name.as_str()) && !facts.signer.uses_provider_scheme(name)
             || is_command && is_for_the_gateway(name)
             || facts.traceparent.is_some() && is_trace_header(name)
             || is_stored && is_unfit_to_store(name.as_str(), &facts)
@@ -142,7 +142,7 @@ fn end_to_end(received: &HeaderMap, is_left_out: impl Fn(&HeaderName) -> bool) -
     received
         .iter()
         .filter(|(name, _)| {
-            !is_of_a_hop(name.as_str())
+            !is_hop_by_hop(name.as_str())
                 && !is_left_out(name)
                 // hookgate reads the response, so the sender must not choose its encoding.
                 && **name != header::ACCEPT_ENCODING

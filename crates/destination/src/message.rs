@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use hookgate_config::{declared_name, is_ours};
+use hookgate_config::{declared_name, is_reserved_header};
 use hookgate_deliver::handler::{Delivery, Interruption, Printed};
 use hookgate_net::Failure;
 use http::header::{CONTENT_LENGTH, USER_AGENT};
@@ -162,7 +162,7 @@ impl Message<'_> {
         match (place(&REQUIRED_ATTRIBUTES), place(&PREFERRED_ATTRIBUTES)) {
             (Some(place), _) => (0, place),
             (_, Some(place)) => (2, place),
-            _ if is_ours(name.as_str()) => (3, 0),
+            _ if is_reserved_header(name.as_str()) => (3, 0),
             _ if self
                 .delivery
                 .headers()

@@ -6,7 +6,7 @@ pub(crate) mod unknown;
 use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use hookgate_config::{ApiProxySettings, Credentials, only_names_a_caller};
+use hookgate_config::{ApiProxySettings, Credentials, is_identity_header};
 use hookgate_idempotency::contract::Covers;
 use hookgate_net::http::echoed_secrets::in_header as credential_forms;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, COOKIE};
@@ -60,7 +60,7 @@ impl Caller {
         parts
             .headers
             .contains_key(COOKIE)
-            .then(|| Self::or_guessed(proxy, proxy.credentials().formerly(), parts))
+            .then(|| Self::or_guessed(proxy, proxy.credentials().with_all_cookies(), parts))
     }
 
     /// Identifies the caller like `hash`, but stays the same when a JWT is renewed.
@@ -120,7 +120,7 @@ impl Caller {
         {
             if name != COOKIE {
                 found.push((b'h', name.as_str().as_bytes(), value.as_bytes()));
-                let is_account = only_names_a_caller(name.as_str());
+                let is_account = is_identity_header(name.as_str());
                 // A phone's address changes between two tries.
                 let is_lasting = is_account && !name.as_str().ends_with("-ip");
                 account.extend(

@@ -44,7 +44,9 @@ use axum::extract::Request;
 use axum::response::Response;
 use hookgate_base::unpack::UnpackLimiter;
 use hookgate_base::{Error, InternalError, hops, locked};
-use hookgate_config::{ApiProxySettings, Guards, Name, RouteSettings, Settings, climbs};
+use hookgate_config::{
+    ApiProxySettings, Guards, Name, RouteSettings, Settings, has_parent_segment,
+};
 use hookgate_net::Dialer;
 use hookgate_net::http::service::NoAnswer;
 use hookgate_net::http::upstream::Upstream;
@@ -207,7 +209,7 @@ impl Proxy {
                 "the request has no path: use the proxy's address as the API's base URL",
             );
         }
-        if self.settings.to.path() != "/" && climbs(path) {
+        if self.settings.to.path() != "/" && has_parent_segment(path) {
             return outcome::invalid(
                 "the path has `..` in it, which could lead out of the API: remove that",
             );
@@ -263,7 +265,7 @@ impl Proxy {
     fn falls_short(&self, in_force: &Guards, parts: &Parts) -> bool {
         message::methods(parts).any(|it| {
             self.guards
-                .fall_short_of(in_force, it.as_str(), parts.uri.path())
+                .conflict_for_request(in_force, it.as_str(), parts.uri.path())
         })
     }
 

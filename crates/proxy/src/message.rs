@@ -7,7 +7,7 @@ use axum::body::{Body, HttpBody as _};
 use axum::extract::ConnectInfo;
 use bytes::Bytes;
 use hookgate_base::hops;
-use hookgate_config::is_of_a_hop;
+use hookgate_config::is_hop_by_hop;
 use hookgate_providers::{Headers, decoded};
 use http::header::{
     CONNECTION, CONTENT_ENCODING, CONTENT_LENGTH, COOKIE, HOST, LOCATION, TRANSFER_ENCODING, VIA,
@@ -232,7 +232,7 @@ fn remove_those_of_the_hop(headers: &mut HeaderMap) {
     let listed = listed.filter_map(|name| HeaderName::from_bytes(name.trim_ascii()).ok());
     let fixed = headers
         .keys()
-        .filter(|name| is_of_a_hop(name.as_str()))
+        .filter(|name| is_hop_by_hop(name.as_str()))
         .cloned();
     let gone: Vec<HeaderName> = fixed
         .chain(listed)

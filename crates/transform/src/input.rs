@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use hookgate_base::headers::{is_credential, is_login};
-use hookgate_config::{ScriptEnv, is_of_a_hop, is_ours};
+use hookgate_config::{ScriptEnv, is_hop_by_hop, is_reserved_header};
 use hookgate_deliver::handler::{Delivery, FromDelivery, HandlerError, Raw};
 use hookgate_deliver::internal::*;
 use hookgate_providers::fields::layout::{Layout, document_field};
@@ -123,8 +123,8 @@ pub fn bytes(delivery: &Delivery) -> Result<Bytes, HandlerError> {
 pub fn is_visible(name: &HeaderName, provider: &Provider) -> bool {
     let text = name.as_str();
     !(is_credential(text, Some(provider))
-        || is_of_a_hop(text)
-        || is_ours(text)
+        || is_hop_by_hop(text)
+        || is_reserved_header(text)
         || *name == CONTENT_ENCODING)
 }
 
@@ -133,7 +133,7 @@ pub fn names_event(delivery: &Delivery, name: &HeaderName, provider: &Provider) 
     let facts = delivery.facts();
     let known = [&facts.event_type, &facts.event_id, &facts.ordering_key];
     is_login(name.as_str(), provider)
-        && !is_ours(name.as_str())
+        && !is_reserved_header(name.as_str())
         && delivery
             .headers()
             .get_all(name)

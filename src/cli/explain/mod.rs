@@ -7,7 +7,7 @@ mod captured;
 use std::path::PathBuf;
 
 use chrono::{DateTime, SecondsFormat, Utc};
-use hookgate_config::explain::{self, CapturedRequest, Treatment};
+use hookgate_config::explain::{self, CapturedRequest, RequestOutcome};
 use hookgate_config::internal::*;
 use hookgate_config::{Mode, Name, Settings, SourceSettings, fault};
 use hookgate_operations::terminal::{Exit, Failure, Invocation, local_url};
@@ -86,11 +86,11 @@ pub(super) fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure>
         max_body: source.max_body.unwrap_or(config.server.max_body),
         now: at.timestamp(),
     };
-    let answer = explain::answer(&asked);
+    let answer = explain::evaluate(&asked);
     print_report(invocation, args, source, &captured, (at, at_from), &answer);
     Ok(match answer {
-        Treatment::Refused(..) => Exit::No,
-        Treatment::Delivery | Treatment::Handshake => Exit::Done,
+        RequestOutcome::Refused(..) => Exit::No,
+        RequestOutcome::Delivery | RequestOutcome::Handshake => Exit::Done,
     })
 }
 
@@ -149,7 +149,7 @@ fn print_report(
     source: &SourceSettings,
     captured: &Captured,
     (at, at_from): (DateTime<Utc>, &str),
-    answer: &Treatment,
+    answer: &RequestOutcome,
 ) {
     let print_line =
         |label: &str, text: String| invocation.screen.line(format!("{label:<9} {text}"));
@@ -201,11 +201,11 @@ fn print_report(
     }
     let reasons = answer.reasons();
     let verdict = match answer {
-        Treatment::Delivery => "it would be accepted".to_owned(),
-        Treatment::Handshake => {
+        RequestOutcome::Delivery => "it would be accepted".to_owned(),
+        RequestOutcome::Handshake => {
             "it is a handshake: it would be answered, and is not an event".to_owned()
         }
-        Treatment::Refused(why, _) => format!("it would be refused: {why}"),
+        RequestOutcome::Refused(why, _) => format!("it would be refused: {why}"),
     };
     print_line("verdict", verdict);
     if !reasons.is_empty() {
@@ -232,7 +232,7 @@ fn print_report(
         "secrets": secrets,
         "retired": args.old_secret_env,
         "notes": notes,
-        "accepted": !matches!(answer, Treatment::Refused(..)),
+        "accepted": !matches!(answer, RequestOutcome::Refused(..)),
         "verdict": answer.verdict(),
         "reasons": reasons,
     }));

@@ -6,7 +6,7 @@ use hookgate_providers::{Provider, Request, Sample, document, element};
 
 use super::{Findings, Problem, Severity};
 use crate::Settings;
-use crate::events::{self, Doubt, doubt};
+use crate::events::{self, PatternProblem, pattern_problem};
 
 pub(super) fn check(config: &Settings, found: &mut Findings) {
     for handler in config.handlers() {
@@ -38,23 +38,27 @@ fn check_patterns<'p>(
 ) -> Vec<Problem> {
     let sources = from.among(&config.sources);
     let told = |pattern: &str| {
-        let check_patterns: Option<Vec<Doubt>> = sources
+        let check_patterns: Option<Vec<PatternProblem>> = sources
             .iter()
-            .map(|source| doubt(source, pattern))
+            .map(|source| pattern_problem(source, pattern))
             .collect();
-        let doubt = check_patterns?.into_iter().next()?;
+        let pattern_problem = check_patterns?.into_iter().next()?;
         let source = sources.first()?;
         let title = source.provider.title;
-        let severity = if doubt == Doubt::Unknown {
+        let severity = if pattern_problem == PatternProblem::Unknown {
             Severity::Note
         } else {
             Severity::Warning
         };
-        let why = match doubt {
-            Doubt::Misspelt(meant) => format!("{title} does not send: did you mean \"{meant}\"?"),
-            Doubt::TooShort(longer) => format!("matches no event of {title}: write \"{longer}\""),
-            Doubt::Impossible(advice) => format!("matches no event of {title}: {advice}"),
-            Doubt::Unknown => format!(
+        let why = match pattern_problem {
+            PatternProblem::Misspelt(meant) => {
+                format!("{title} does not send: did you mean \"{meant}\"?")
+            }
+            PatternProblem::TooShort(longer) => {
+                format!("matches no event of {title}: write \"{longer}\"")
+            }
+            PatternProblem::Impossible(advice) => format!("matches no event of {title}: {advice}"),
+            PatternProblem::Unknown => format!(
                 "matches no event of {title} that hookgate knows: check the spelling in the provider's documentation"
             ),
         };

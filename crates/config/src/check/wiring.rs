@@ -82,7 +82,7 @@ fn listeners(config: &Settings, found: &mut Findings) {
             token.name
         ));
     }
-    let hash = |secret: &crate::Secret| crate::TokenHash::of_secret(secret.expose()).0;
+    let hash = |secret: &crate::Secret| crate::TokenHash::from_secret(secret.expose()).0;
     let mut hashes: BTreeSet<_> = config
         .operator
         .tokens

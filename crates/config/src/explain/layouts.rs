@@ -18,9 +18,9 @@ const MAX_PREFIX_LEN: usize = 16;
 const SEPARATORS: [&str; 3] = [".", ":", ""];
 
 /// Returns settings for `[source.NAME.hmac]` under which the signature verifies, if any are found.
-pub(crate) fn fitting(asked: &CapturedRequest<'_>) -> Option<String> {
+pub(crate) fn find_matching(captured: &CapturedRequest<'_>) -> Option<String> {
     let begun = Instant::now();
-    let headers: Vec<(&str, &str)> = (asked.request.headers.iter())
+    let headers: Vec<(&str, &str)> = (captured.request.headers.iter())
         .filter_map(|(name, value)| Some((name, std::str::from_utf8(value).ok()?.trim())))
         .collect();
     let times: Vec<(&str, &str)> = headers
@@ -37,7 +37,7 @@ pub(crate) fn fitting(asked: &CapturedRequest<'_>) -> Option<String> {
             }
             let mut description = signature.written.clone();
             description.extend(signed);
-            if fits(asked, &description) {
+            if fits(captured, &description) {
                 return Some(
                     description
                         .iter()
@@ -51,7 +51,7 @@ pub(crate) fn fitting(asked: &CapturedRequest<'_>) -> Option<String> {
     None
 }
 
-fn fits(asked: &CapturedRequest<'_>, description: &Table) -> bool {
+fn fits(captured: &CapturedRequest<'_>, description: &Table) -> bool {
     let provider = description
         .clone()
         .try_into::<CustomHmac>()
@@ -60,7 +60,7 @@ fn fits(asked: &CapturedRequest<'_>, description: &Table) -> bool {
     let Some(provider) = provider else {
         return false;
     };
-    match verify(&provider, &asked.request, asked.secrets, asked.now) {
+    match verify(&provider, &captured.request, captured.secrets, captured.now) {
         Ok(_) => true,
         // `verify` checks the timestamp only after the signature has matched. So the settings fit even if the timestamp
         // is refused.
@@ -235,7 +235,7 @@ mod tests {
             body: b"{}",
         };
         let secrets = [secret];
-        let asked = CapturedRequest {
+        let captured = CapturedRequest {
             provider: &believed,
             request,
             secrets: &secrets,
@@ -243,7 +243,7 @@ mod tests {
             max_body: 1000,
             now: 1_764_540_900,
         };
-        fitting(&asked)
+        find_matching(&captured)
     }
 
     #[test]

@@ -7,7 +7,7 @@ use hookgate_base::headers::HeaderPattern;
 
 /// Whether `name` is a hop-by-hop header, which describes the connection or the message framing and is not forwarded
 /// (RFC 9110 section 7.6.1).
-pub fn is_of_a_hop(name: &str) -> bool {
+pub fn is_hop_by_hop(name: &str) -> bool {
     matches!(
         &*normalize(name),
         "connection"
@@ -28,7 +28,7 @@ pub fn is_of_a_hop(name: &str) -> bool {
 
 /// Whether the header `name` is reserved for hookgate. Reserving these headers stops senders from impersonating
 /// hookgate.
-pub fn is_ours(name: &str) -> bool {
+pub fn is_reserved_header(name: &str) -> bool {
     let name = normalize(name);
     name.starts_with("hookgate-")
         || matches!(
@@ -40,7 +40,9 @@ pub fn is_ours(name: &str) -> bool {
 /// Refuses a name in `drop_headers` or `keep_headers` that would have no effect.
 pub(super) fn refuse_reserved(patterns: &[HeaderPattern]) -> Result<(), String> {
     let mut names = patterns.iter().map(HeaderPattern::as_str);
-    match names.find(|name| is_of_a_hop(name) || is_ours(name) || *name == "content-encoding") {
+    match names
+        .find(|name| is_hop_by_hop(name) || is_reserved_header(name) || *name == "content-encoding")
+    {
         Some(name) => Err(format!(
             "has `{name}`, which hookgate or HTTP sets itself: remove it"
         )),

@@ -17,7 +17,7 @@ pub const RULES: Rules = Rules {
 };
 
 /// The length of AMQP's short strings, which hold all names.
-pub const LONGEST_NAME: usize = 255;
+pub const MAX_NAME_LEN: usize = 255;
 
 /// In seconds, as RabbitMQ proposes by default.
 const HEARTBEAT: u16 = 60;
@@ -31,9 +31,9 @@ fn broker(prefix: &str, text: &str) -> Result<Url, String> {
     if !super::has_host(&url) || url.fragment().is_some() {
         return Err(wrong("is not a RabbitMQ broker"));
     }
-    if vhost(&url).is_some_and(|vhost| vhost.len() > LONGEST_NAME) {
+    if vhost(&url).is_some_and(|vhost| vhost.len() > MAX_NAME_LEN) {
         return Err(wrong(&format!(
-            "has a virtual host of more than {LONGEST_NAME} bytes"
+            "has a virtual host of more than {MAX_NAME_LEN} bytes"
         )));
     }
     if heartbeat(&url).is_none() {
@@ -73,9 +73,9 @@ fn check(prefix: &str, forward: &ForwardSettings) -> Result<(), String> {
         ("exchange", &forward.exchange),
         ("routing_key", &forward.routing_key),
     ] {
-        if name.as_ref().is_some_and(|name| name.len() > LONGEST_NAME) {
+        if name.as_ref().is_some_and(|name| name.len() > MAX_NAME_LEN) {
             return Err(format!(
-                "`{prefix}.{option}` is too long: AMQP allows {LONGEST_NAME} bytes"
+                "`{prefix}.{option}` is too long: AMQP allows {MAX_NAME_LEN} bytes"
             ));
         }
     }

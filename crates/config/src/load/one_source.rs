@@ -28,11 +28,11 @@ pub struct OneSource {
     /// Those that are not set, or blank.
     pub blanks: Vec<Reference>,
     /// Every forward and pull handler.
-    pub handlers: Vec<Interest>,
+    pub handlers: Vec<HandlerEvents>,
 }
 
 /// The events that a handler takes.
-pub struct Interest {
+pub struct HandlerEvents {
     pub handler: String,
     pub from: Pattern,
     pub events: Vec<Pattern>,
@@ -134,10 +134,10 @@ fn interests(
     root: &Table<'_>,
     kind: &str,
     reader: &mut Reader<'_>,
-) -> Result<Vec<Interest>, ReadError> {
+) -> Result<Vec<HandlerEvents>, ReadError> {
     root.each_listed(kind, |table| {
         let handler = table.get("name", reader)?;
-        Ok(Interest {
+        Ok(HandlerEvents {
             handler,
             from: table.get::<SourcePattern>("from", reader)?.0,
             events: table.get("events", reader)?,

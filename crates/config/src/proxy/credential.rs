@@ -87,7 +87,7 @@ impl Credentials<'_> {
         }
     }
 
-    pub fn formerly(self) -> Self {
+    pub fn with_all_cookies(self) -> Self {
         Self {
             is_former: true,
             ..self
@@ -129,7 +129,7 @@ impl Credentials<'_> {
 
     /// Whether such a parameter must be hidden from a person.
     pub fn is_secret(self, parameter: &str) -> bool {
-        is_surely_secret(parameter) || self.listed.is_some() && !chooses_an_account(parameter)
+        is_secret_parameter(parameter) || self.listed.is_some() && !is_account_header(parameter)
     }
 
     /// Whether a query parameter, named without escapes, holds credentials.
@@ -159,7 +159,7 @@ fn is_infrastructure_cookie(cookie: &str) -> bool {
 
 /// Whether a query parameter that may be a credential is one for sure, unlike `recipient_key` or `author`. A person who
 /// decides on the request must see the others.
-pub fn is_surely_secret(parameter: &str) -> bool {
+pub fn is_secret_parameter(parameter: &str) -> bool {
     #[rustfmt::skip]
     const KEYS: [&str; 24] = [
         "", "api", "app", "access", "auth", "client", "private", "secret", "subscription", "user", "license", "master",
@@ -182,7 +182,7 @@ pub fn is_surely_secret(parameter: &str) -> bool {
 }
 
 /// Whether a header only names an account or a person, and so is no secret.
-pub fn only_names_a_caller(header: &str) -> bool {
+pub fn is_identity_header(header: &str) -> bool {
     const PROOFS: [&str; 8] = [
         "session", "jwt", "identity", "pwd", "pass", "-pin", "otp", "code",
     ];
@@ -193,7 +193,7 @@ pub fn only_names_a_caller(header: &str) -> bool {
 
 /// Whether a header says for which shop or account a request is, as `Stripe-Account` and `X-Store-Id` do, or what
 /// is to be done.
-pub fn chooses_an_account(header: &str) -> bool {
+pub fn is_account_header(header: &str) -> bool {
     #[rustfmt::skip]
     const CHOSEN: [&str; 36] = [
         "account", "organization", "organisation", "org", "project", "tenant", "workspace", "merchant", "shop", "store",

@@ -9,7 +9,7 @@ use sha2::{Digest, Sha256};
 
 use super::path::PathPattern;
 use super::{ApiProxySettings, RouteSettings};
-use crate::{Name, Settings, ToolSettings, significant};
+use crate::{Name, Settings, ToolSettings, digest_input};
 
 /// What gateways must agree on about one proxy. Processes of different releases compare this, so add only members with
 /// a default.
@@ -129,7 +129,7 @@ impl Settings {
         Guards {
             api: hex::encode(&Sha256::digest(proxy.to.as_str())[..8]),
             key_header: proxy.key_header.0.to_string(),
-            credentials: serde_json::from_value(significant(proxy)["credentials"].clone())
+            credentials: serde_json::from_value(digest_input(proxy)["credentials"].clone())
                 .unwrap_or_default(),
             credentials_rotate: proxy.credentials_rotate,
             pass_host: proxy.pass_host,
@@ -169,7 +169,7 @@ impl Guards {
 
     /// Whether a gateway with these guards would skip an approval for this request, or give it another key, than one
     /// with those `in_force`.
-    pub fn fall_short_of(&self, in_force: &Self, method: &str, path: &str) -> bool {
+    pub fn conflict_for_request(&self, in_force: &Self, method: &str, path: &str) -> bool {
         let own = self.route(method, path);
         let wanted = in_force.route(method, path);
         // A route may have moved to another path, and its tools with it.
@@ -200,8 +200,8 @@ impl Guards {
             || wanted.holds.iter().any(|hold| !own.holds.contains(hold))
     }
 
-    /// Like [`Self::fall_short_of`], for a call of a source's tool.
-    pub fn tool_falls_short_of(&self, in_force: &Self, tool: &str) -> bool {
+    /// Like [`Self::conflict_for_request`], for a call of a source's tool.
+    pub fn conflict_for_tool(&self, in_force: &Self, tool: &str) -> bool {
         let Some(own) = self.routes.iter().find(|it| it.name == tool) else {
             return false;
         };
@@ -269,7 +269,7 @@ impl Guards {
     }
 
     /// The routes with an approval that `next` lacks.
-    pub fn unheld_by<'a>(&'a self, next: &'a Self) -> impl Iterator<Item = &'a str> {
+    pub fn approvals_removed_by<'a>(&'a self, next: &'a Self) -> impl Iterator<Item = &'a str> {
         let is_unheld = |route: &&RouteGuard| {
             let kept = next
                 .routes

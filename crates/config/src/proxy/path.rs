@@ -163,7 +163,7 @@ impl PathPattern {
 }
 
 /// Whether a server might read a segment of `path` as "one level up".
-pub fn climbs(path: &str) -> bool {
+pub fn has_parent_segment(path: &str) -> bool {
     path.contains(['.', '%'])
         && decoded(path)
             .split(['/', '\\'])

@@ -223,7 +223,7 @@ impl TokenHash {
     }
 
     /// The hash of a configured secret, which is a token or its hash.
-    pub fn of_secret(secret: &str) -> Self {
+    pub fn from_secret(secret: &str) -> Self {
         Self::parse(secret).unwrap_or_else(|| Self::from_token(secret.as_bytes()))
     }
 

@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use hookgate_base::headers::{is_credential, is_kept, is_login, is_secret};
-use hookgate_config::{ForwardSettings, Signing, is_of_a_hop, is_ours};
+use hookgate_config::{ForwardSettings, Signing, is_hop_by_hop, is_reserved_header};
 use hookgate_deliver::handler::Delivery;
 use hookgate_deliver::internal::*;
 use hookgate_providers::Provider;
@@ -145,7 +145,7 @@ pub(super) fn apply(
     };
     let stays = |name: &HeaderName| match name.as_str() {
         // None of these is passed on, but the count of hops is read from them.
-        text if is_ours(text) || is_of_a_hop(text) => true,
+        text if is_reserved_header(text) || is_hop_by_hop(text) => true,
         _ if removed.contains(name) => false,
         _ if kind == Body::Received => true,
         text if CONTENT_HEADERS.contains(&text) => false,
@@ -188,7 +188,9 @@ fn is_as_received(
 }
 
 fn refuse_reserved(name: &HeaderName, configured: &HeaderMap) -> Result<(), String> {
-    let whose = if is_of_a_hop(name.as_str()) || is_ours(name.as_str()) || *name == CONTENT_ENCODING
+    let whose = if is_hop_by_hop(name.as_str())
+        || is_reserved_header(name.as_str())
+        || *name == CONTENT_ENCODING
     {
         "hookgate or HTTP sets itself"
     } else if configured.contains_key(name) {

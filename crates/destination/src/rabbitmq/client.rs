@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use hookgate_config::ForwardSettings;
-use hookgate_config::kinds::rabbitmq::{self as settings, LONGEST_NAME};
+use hookgate_config::kinds::rabbitmq::{self as settings, MAX_NAME_LEN};
 use hookgate_deliver::internal::*;
 use hookgate_net::{BoxError, Dialer, Failure, Refusal, Retry, left};
 use reqwest::Url;
@@ -113,7 +113,7 @@ impl RabbitMq {
             Short::new(name).ok_or_else(|| {
                 let size = str::len(name);
                 Failure::Unsendable(format!(
-                    "the {what} has {size} bytes, and AMQP allows {LONGEST_NAME}: shorten it"
+                    "the {what} has {size} bytes, and AMQP allows {MAX_NAME_LEN}: shorten it"
                 ))
             })
         };

@@ -179,7 +179,7 @@ pub(crate) fn holder<'t>(tokens: &'t [OperatorToken], given: &[u8]) -> Option<&'
     let mut found = None;
     for token in tokens {
         let secret = token.secret.expose_secret();
-        let known = TokenHash::of_secret(secret);
+        let known = TokenHash::from_secret(secret);
         let same = known.0.ct_eq(&given.0);
         // Never match a token whose secret is empty. Otherwise a caller could authenticate with an empty string.
         let set = Choice::from(u8::from(!secret.is_empty()));

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hookgate_base::headers::{is_credential, is_proxy_header, is_sensitive};
-use hookgate_config::{is_of_a_hop, is_ours};
+use hookgate_config::{is_hop_by_hop, is_reserved_header};
 use hookgate_providers::{Headers, Provider};
 use http::header::{CONTENT_ENCODING, HeaderMap};
 use schemars::JsonSchema;
@@ -47,8 +47,9 @@ pub(crate) fn for_workers(
 ) -> BTreeMap<String, String> {
     let mut given = BTreeMap::<String, String>::new();
     for (name, value) in received {
-        let is_dropped =
-            *name == CONTENT_ENCODING || is_of_a_hop(name.as_str()) || is_ours(name.as_str());
+        let is_dropped = *name == CONTENT_ENCODING
+            || is_hop_by_hop(name.as_str())
+            || is_reserved_header(name.as_str());
         let line = header(name.as_str(), value.as_bytes(), provider);
         if let Some(value) = line.value.filter(|value| !is_dropped && value != MASK) {
             given

@@ -37,7 +37,7 @@ impl InFile {
         let tokens = config.operator.tenant_token.iter().flatten();
         let holders = tokens.map(|token| {
             let holder = caller(&token.tenant, token.name.as_str(), Role::of(token.role));
-            (TokenHash::of_secret(token.secret.0.expose()).0, holder)
+            (TokenHash::from_secret(token.secret.0.expose()).0, holder)
         });
         Self(holders.collect())
     }

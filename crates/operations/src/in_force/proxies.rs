@@ -41,7 +41,7 @@ pub(super) async fn put(
                     store::DECLARED
                 };
                 let unheld = before
-                    .unheld_by(guards)
+                    .approvals_removed_by(guards)
                     .map(|route| format!("route.{route}.hold_when{how}"));
                 before
                     .rekeyed_by(guards)

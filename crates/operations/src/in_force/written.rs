@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use hookgate_config::{
     Guards, OnConflict, ProcessRole, Reference, RetentionClass, Settings, SourceSettings,
-    show_duration, show_size, significant,
+    digest_input, show_duration, show_size,
 };
 use hookgate_providers::Provider;
 use hookgate_receive::credentials::secret_usage::usage_id_of;
@@ -80,11 +80,11 @@ impl FileSettings {
         let forwards = config
             .forwards
             .iter()
-            .map(|forward| (forward.name.to_string(), digest(significant(forward))));
+            .map(|forward| (forward.name.to_string(), digest(digest_input(forward))));
         let pulls = config
             .pulls
             .iter()
-            .map(|pull| (pull.name.to_string(), digest(significant(pull))));
+            .map(|pull| (pull.name.to_string(), digest(digest_input(pull))));
         let receives = config.server.roles.contains(&ProcessRole::Ingest);
         let received = config
             .sources
@@ -199,8 +199,8 @@ fn with_tools(config: &Settings, source: &SourceSettings) -> Value {
         .tools
         .iter()
         .filter(|tool| tool.source.as_ref() == Some(&source.name));
-    let mut shown = significant(source);
-    let tools = tools.map(significant).collect::<Vec<_>>();
+    let mut shown = digest_input(source);
+    let tools = tools.map(digest_input).collect::<Vec<_>>();
     if !tools.is_empty() {
         shown["tool"] = tools.into();
     }

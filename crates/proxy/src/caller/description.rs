@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use axum::extract::ConnectInfo;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
-use hookgate_config::chooses_an_account;
+use hookgate_config::is_account_header;
 use http::header::{AUTHORIZATION, FORWARDED, HOST};
 use http::request::Parts;
 use serde_json::Value;
@@ -62,7 +62,7 @@ pub(crate) fn context(parts: &Parts) -> String {
     let chosen = parts
         .headers
         .iter()
-        .filter(|(name, _)| chooses_an_account(name.as_str()));
+        .filter(|(name, _)| is_account_header(name.as_str()));
     let chosen =
         chosen.map(|(name, value)| format!("{name}: {}\n", value.as_bytes().escape_ascii()));
     let hosts = hosts(parts).map(|(name, port)| format!("{name} {}\n", port.unwrap_or(0)));

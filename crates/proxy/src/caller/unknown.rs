@@ -1,6 +1,6 @@
 //! Compares the headers whose meaning the proxy does not know. Any of them may choose a shop. This module does no I/O.
 
-use hookgate_config::{ApiProxySettings, chooses_an_account};
+use hookgate_config::{ApiProxySettings, is_account_header};
 use hookgate_idempotency::contract::key_id;
 use http::HeaderMap;
 
@@ -46,7 +46,7 @@ impl UnknownHeaders {
     pub(crate) fn of(proxy: &ApiProxySettings, headers: &HeaderMap, key: &str) -> Self {
         let is_known = |name: &str| {
             proxy.credentials().has_header(name)
-                || chooses_an_account(name)
+                || is_account_header(name)
                 || proxy.key_header.0 == name
                 || proxy
                     .pass_key

@@ -2,7 +2,7 @@
 //! payloads are.
 
 use hookgate_base::sealing::{DataKeys, TooLarge, UnsealError};
-use hookgate_config::is_surely_secret;
+use hookgate_config::is_secret_parameter;
 use hookgate_idempotency::contract::Kept;
 use hookgate_store::sql::requests::data_keys;
 use serde::{Deserialize, Serialize};
@@ -39,7 +39,7 @@ impl Shown {
             String::from_utf8_lossy(&masked(text.as_bytes(), &request.caller.secrets)).into_owned()
         };
         let parameter = |pair: &str| match pair.split_once('=') {
-            Some((name, _)) if is_surely_secret(name) => format!("{name}={MASK}"),
+            Some((name, _)) if is_secret_parameter(name) => format!("{name}={MASK}"),
             _ => pair.to_owned(),
         };
         let target = match request.target.split_once('?') {

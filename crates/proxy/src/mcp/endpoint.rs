@@ -73,9 +73,8 @@ async fn of_source(State(sources): State<Sources>, request: Request) -> Response
     let guarded = tools_of(declared_name(name));
     let in_force = sources.in_force.load_full();
     let guards = offered.guards.get(&guarded).zip(in_force.get(&guarded));
-    let is_outdated = |tool: &String| {
-        guards.is_some_and(|(own, in_force)| own.tool_falls_short_of(in_force, tool))
-    };
+    let is_outdated =
+        |tool: &String| guards.is_some_and(|(own, in_force)| own.conflict_for_tool(in_force, tool));
     let outdated = tools
         .iter()
         .map(|tool| tool.name.to_string())

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use hookgate_base::sealing::DataKeys;
 use hookgate_base::{headers, hops};
-use hookgate_config::explain::{self, CapturedRequest, Treatment};
+use hookgate_config::explain::{self, CapturedRequest, RequestOutcome};
 use hookgate_config::is_endpoint;
 use hookgate_idempotency::Problem;
 use hookgate_providers::Request;
@@ -86,7 +86,7 @@ impl Receiving {
     /// Explains how the gateway would treat the request under the current configuration. The signature's timestamp is
     /// checked against the request's original arrival time. Returns `None` if this process does not serve the request's
     /// source.
-    pub async fn explain(&self, refusal: &StoredRefusal) -> Option<Treatment> {
+    pub async fn explain(&self, refusal: &StoredRefusal) -> Option<RequestOutcome> {
         let ingest = self.ingest.upgrade()?;
         let source = verifier(&ingest, refusal).await.ok()?.ok()?;
         let url = url(&ingest, &source, refusal).await;
@@ -97,7 +97,7 @@ impl Receiving {
         let _alone = self.explaining.lock().await;
         let explaining = tokio::task::spawn_blocking(move || {
             let headers = headers::decode(&refusal.headers);
-            explain::answer(&CapturedRequest {
+            explain::evaluate(&CapturedRequest {
                 provider: &source.provider,
                 request: Request {
                     method: &refusal.method,

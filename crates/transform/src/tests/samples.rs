@@ -156,7 +156,7 @@ fn a_script_that_edits_one_field_leaves_all_else() {
         };
         let headers = headers.iter().filter(|(name, _)| {
             *name != "content-type"
-                && !hookgate_config::is_ours(name)
+                && !hookgate_config::is_reserved_header(name)
                 && !provider.vouches_in_header(name)
         });
         let headers: HeaderMap = headers

@@ -1,8 +1,8 @@
 //! Chooses the event types that an endpoint must have. This module does no I/O.
 
 use hookgate_base::condition::Pattern;
-use hookgate_config::events::{Doubt, doubt};
-use hookgate_config::{Interest, Source};
+use hookgate_config::events::{PatternProblem, pattern_problem};
+use hookgate_config::{HandlerEvents, Source};
 use hookgate_operations::terminal::Failure;
 
 /// The patterns to subscribe to: those that are `given` on the command line, and those of the source's handlers.
@@ -10,13 +10,13 @@ use hookgate_operations::terminal::Failure;
 pub(super) fn wanted(
     source: &Source,
     given: &[Pattern],
-    handlers: &[Interest],
+    handlers: &[HandlerEvents],
     notes: &mut Vec<String>,
 ) -> Result<Vec<String>, Failure> {
     let title = source.provider.title;
     let mut patterns = Vec::new();
     for pattern in given {
-        if let Some(advice) = doubt(source, pattern.as_str())
+        if let Some(advice) = pattern_problem(source, pattern.as_str())
             .as_ref()
             .and_then(correction)
         {
@@ -27,7 +27,7 @@ pub(super) fn wanted(
         }
         patterns.push(pattern.to_string());
     }
-    for Interest {
+    for HandlerEvents {
         handler,
         from,
         events,
@@ -41,10 +41,10 @@ pub(super) fn wanted(
             continue;
         }
         for pattern in events {
-            match doubt(source, pattern.as_str()) {
+            match pattern_problem(source, pattern.as_str()) {
                 // It is probably meant for another of the handler's sources.
-                Some(Doubt::Unknown) if !from.is_exact() => {}
-                doubt => match doubt.as_ref().and_then(correction) {
+                Some(PatternProblem::Unknown) if !from.is_exact() => {}
+                pattern_problem => match pattern_problem.as_ref().and_then(correction) {
                     Some(advice) => notes.push(format!(
                         "\"{pattern}\" of the handler {handler} is left out, since {title} does not send it: {advice}"
                     )),
@@ -59,12 +59,12 @@ pub(super) fn wanted(
 }
 
 /// What to write instead of a pattern that is certainly wrong. An unknown type may be new, so the provider judges it.
-fn correction(doubt: &Doubt) -> Option<String> {
-    match doubt {
-        Doubt::Misspelt(meant) | Doubt::TooShort(meant) => {
+fn correction(pattern_problem: &PatternProblem) -> Option<String> {
+    match pattern_problem {
+        PatternProblem::Misspelt(meant) | PatternProblem::TooShort(meant) => {
             Some(format!("did you mean \"{meant}\"?"))
         }
-        Doubt::Impossible(advice) => Some((*advice).to_owned()),
-        Doubt::Unknown => None,
+        PatternProblem::Impossible(advice) => Some((*advice).to_owned()),
+        PatternProblem::Unknown => None,
     }
 }

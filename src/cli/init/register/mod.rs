@@ -30,7 +30,7 @@ use draft::Draft;
 pub(super) use flags::Flags;
 use hookgate_base::condition::Pattern;
 use hookgate_base::git_ignore;
-use hookgate_config::{Interest, OneSource, sources_of};
+use hookgate_config::{HandlerEvents, OneSource, sources_of};
 use hookgate_deliver::internal::*;
 use hookgate_operations::terminal::format::text;
 use hookgate_operations::terminal::{Exit, Failure};
@@ -261,14 +261,14 @@ fn prepare(
 }
 
 /// The handlers of the program that runs this command. `check` reports a pattern that can't be read.
-fn own_handlers(builder: &Builder) -> impl Iterator<Item = Interest> {
+fn own_handlers(builder: &Builder) -> impl Iterator<Item = HandlerEvents> {
     builder.handlers().iter().filter_map(|handler| {
         let events = handler
             .patterns()
             .iter()
             .filter_map(|text| text.parse::<Pattern>().ok())
             .collect();
-        Some(Interest {
+        Some(HandlerEvents {
             handler: handler.name().to_owned(),
             from: sources_of(handler.sources()).ok()?,
             events,

@@ -36,7 +36,7 @@ pub struct Protection {
     pub is_direct: bool,
     /// The allowed versions of TLS 1.
     pub minor_versions: RangeInclusive<u8>,
-    pub channel_binding: Wish,
+    pub channel_binding: Preference,
     /// The ways to log in that the server may ask for. `None` allows all.
     pub methods: Option<Vec<&'static str>>,
     /// The account that must own the other end of a Unix socket.
@@ -55,7 +55,7 @@ pub enum SslMode {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Wish {
+pub enum Preference {
     Disable,
     Prefer,
     Require,
@@ -84,11 +84,11 @@ impl Protection {
         env: &Environment<'_>,
     ) -> Result<Self, String> {
         let wishes = [
-            ("disable", Wish::Disable),
-            ("prefer", Wish::Prefer),
-            ("require", Wish::Require),
+            ("disable", Preference::Disable),
+            ("prefer", Preference::Prefer),
+            ("require", Preference::Require),
         ];
-        let needs_gss = parameters.choice("gssencmode", &wishes)? == Some(Wish::Require);
+        let needs_gss = parameters.choice("gssencmode", &wishes)? == Some(Preference::Require);
         let why = "requires GSSAPI, and hookgate has none: use `sslmode=verify-full`";
         parameters.refuse_if(needs_gss, "gssencmode", why)?;
         let mode = mode(parameters)?;
@@ -130,16 +130,16 @@ impl Protection {
             return Err("has `sslcrl` or `sslcrldir`, but the certificate is not checked: add `sslrootcert`".into());
         }
         let certificate_modes = [
-            ("disable", Wish::Disable),
-            ("allow", Wish::Prefer),
-            ("require", Wish::Require),
+            ("disable", Preference::Disable),
+            ("allow", Preference::Prefer),
+            ("require", Preference::Require),
         ];
         let certificate_mode = parameters.choice("sslcertmode", &certificate_modes)?;
         let identity = match (
             pem("sslcert", "postgresql.crt"),
             pem("sslkey", "postgresql.key"),
         ) {
-            _ if mode == SslMode::Disable || certificate_mode == Some(Wish::Disable) => None,
+            _ if mode == SslMode::Disable || certificate_mode == Some(Preference::Disable) => None,
             (Some(certificate), Some(key)) => Some((certificate, key)),
             (Some(_), None) if parameters.get("sslcert").is_some() => {
                 return Err(parameters.refusal(
@@ -162,13 +162,13 @@ impl Protection {
             roots,
             revocations,
             identity,
-            must_identify: certificate_mode == Some(Wish::Require),
+            must_identify: certificate_mode == Some(Preference::Require),
             sends_name: parameters.choice("sslsni", &[("0", false), ("1", true)])? != Some(false),
             is_direct,
             minor_versions: minor_versions(parameters)?,
             channel_binding: parameters
                 .choice("channel_binding", &wishes)?
-                .unwrap_or(Wish::Prefer),
+                .unwrap_or(Preference::Prefer),
             methods: methods(parameters)?,
             peer: parameters.get("requirepeer").map(str::to_owned),
         })
@@ -176,7 +176,7 @@ impl Protection {
 
     /// Whether anything is asked of the login. The parameters of TLS are not meant: a Unix socket has no TLS.
     pub fn restricts_login(&self) -> bool {
-        self.channel_binding == Wish::Require
+        self.channel_binding == Preference::Require
             || self.must_identify
             || self.methods.is_some()
             || self.peer.is_some()

@@ -11,7 +11,7 @@ use serde::{Serialize, Serializer};
 use super::variables::{Variables, pairs};
 use crate::declare::{Group, Read, ReadError, Reader, SecretValues, Table};
 use crate::secret::Keyring;
-use crate::{ForwardTls, has_credentials, is_of_a_hop};
+use crate::{ForwardTls, has_credentials, is_hop_by_hop};
 
 /// Where `OTEL_TRACES_EXPORTER=otlp` alone sends spans.
 const DEFAULT_COLLECTOR: &str = "http://localhost:4318";
@@ -218,7 +218,7 @@ impl Standard {
                     "write name=value, separate entries with commas, and percent-encode other commas"
                 }
                 Some((name, _))
-                    if is_of_a_hop(name.as_str()) || name.as_str().starts_with("content-") =>
+                    if is_hop_by_hop(name.as_str()) || name.as_str().starts_with("content-") =>
                 {
                     "hookgate sets that header itself"
                 }

@@ -2,7 +2,7 @@
 //! `receive/rejected/release.rs` verifies and records them.
 
 use hookgate_base::headers;
-use hookgate_config::explain::Treatment;
+use hookgate_config::explain::RequestOutcome;
 use hookgate_providers::Request;
 use hookgate_receive::rejected::release;
 use hookgate_store::sql::config::registry;
@@ -83,16 +83,16 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
     })))
 }
 
-impl From<Treatment> for Explanation {
-    fn from(answer: Treatment) -> Self {
+impl From<RequestOutcome> for Explanation {
+    fn from(answer: RequestOutcome) -> Self {
         let verdict = answer.verdict().to_owned();
         match answer {
-            Treatment::Delivery | Treatment::Handshake => Self {
+            RequestOutcome::Delivery | RequestOutcome::Handshake => Self {
                 accepted: true,
                 verdict,
                 reasons: Vec::new(),
             },
-            Treatment::Refused(_, reasons) => Self {
+            RequestOutcome::Refused(_, reasons) => Self {
                 accepted: false,
                 verdict,
                 reasons,

@@ -2,7 +2,7 @@
 //! <https://www.postgresql.org/docs/current/protocol-flow.html#PROTOCOL-FLOW-START-UP>
 
 use hookgate_base::scram::{Binding, Hash, Scram};
-use hookgate_config::protection::{Protection, Wish};
+use hookgate_config::protection::{Preference, Protection};
 use hookgate_config::target::{Host, Target};
 use md5::{Digest, Md5};
 use secrecy::{ExposeSecret, SecretString};
@@ -102,7 +102,7 @@ async fn authenticate(target: &Target, host: &Host, channel: &mut Channel) -> Re
             "the server's way to log in is `{method}`, which `require_auth` rules out"
         )));
     }
-    if protection.channel_binding == Wish::Require && asked != SASL {
+    if protection.channel_binding == Preference::Require && asked != SASL {
         return Err(Failure::lasting(UNBOUND));
     }
     if asked == OK {
@@ -145,10 +145,12 @@ async fn prove(
     let tls = channel
         .tls
         .as_ref()
-        .filter(|_| protection.channel_binding != Wish::Disable);
+        .filter(|_| protection.channel_binding != Preference::Disable);
     let binding = match tls.and_then(|tls| end_point(&tls.certificate)) {
         Some(hash) if offered.iter().any(|name| name == SCRAM_BOUND) => Binding::EndPoint(hash),
-        _ if protection.channel_binding == Wish::Require => return Err(Failure::lasting(UNBOUND)),
+        _ if protection.channel_binding == Preference::Require => {
+            return Err(Failure::lasting(UNBOUND));
+        }
         Some(_) => Binding::NotOffered,
         None => Binding::Unable,
     };
