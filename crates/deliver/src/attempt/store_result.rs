@@ -374,7 +374,7 @@ impl Attempt<'_> {
             .as_deref()
             .map(sealed)
             .map(|error| match result.exit {
-                // Postgres must be able to read this. What the program said is in its output, which is sealed.
+                // The previous release reads this text in SQL. What the program said is in its output, which is sealed.
                 Some(exit) if sealed_text(&error).is_some() => {
                     format!("the program {}", dead::how_it_ended(exit))
                 }
@@ -386,6 +386,7 @@ impl Attempt<'_> {
             started_at: Some(started_at),
             status: result.status,
             called: result.called,
+            ended_by_signal: result.exit.is_some_and(|exit| exit.code().is_none()),
             error,
             script: result.transformed.as_ref().map(|it| it.script.id),
             sent: result.transformed.as_ref().and_then(|it| it.sent),

@@ -81,7 +81,6 @@ impl CallResult {
             error: result.error,
             status: result.status,
             called: result.called,
-            ended_by_signal: result.exit.is_some_and(|exit| exit.code().is_none()),
             answer: result.answer,
             unhandled: result.unhandled,
             is_handler_failure: result.is_handler_failure,
