@@ -12,7 +12,7 @@ use hookgate_receive::command::Commands;
 use hookgate_receive::credentials::pairing_handshake::{self, Pairing};
 use hookgate_receive::credentials::public_keys::{KeyStore, Outbound, TestServer};
 use hookgate_receive::credentials::secret_usage;
-use hookgate_receive::credentials::secret_usage::Uses;
+use hookgate_receive::credentials::secret_usage::SecretUsage;
 use hookgate_receive::database::clock::{self, DatabaseClock};
 use hookgate_receive::intake::{self, Intake, Local};
 use hookgate_receive::limits::body::BodyLimits;
@@ -58,7 +58,7 @@ impl Receiver {
 
 pub(super) struct Writers {
     tasks: Supervisor,
-    uses: Arc<Uses>,
+    uses: Arc<SecretUsage>,
     pool: PgPool,
     grace: Duration,
     startup: Startup,
@@ -175,7 +175,7 @@ fn start_background_tasks(process: &Arc<ProcessState>, ingest: &Ingest, tasks: &
         secret_usage::store_forever(uses, pool)
     });
 
-    let state = (Arc::clone(&ingest.strays.list), pools.operator.clone());
+    let state = (Arc::clone(&ingest.misdirected.list), pools.operator.clone());
     tasks.spawn_after_startup("misdirected_requests", &state, |(list, pool)| {
         misdirected::store_forever(list, pool)
     });
@@ -266,12 +266,12 @@ async fn ingest(
         writer,
         intake,
         refusals: Arc::clone(&ingest_state.refusals),
-        strays: misdirected::Strays::default(),
+        misdirected: misdirected::MisdirectedRequests::default(),
         quarantine,
         answers: Arc::clone(answers),
         commands,
         keys: KeyStore::new(Outbound::new(&config.outbound, test_server)),
-        circles: hops::LoopWarning::default(),
+        loop_warning: hops::LoopWarning::default(),
         uses: Arc::default(),
         tracer: tracer.clone(),
     };

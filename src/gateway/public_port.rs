@@ -53,15 +53,17 @@ pub(super) fn start(
     }
     let stop = running.stop_ingest.clone();
     let router = router.merge(probes::router(vitals, stop.clone()));
-    let strays = from_fn_with_state(ingest, receive::rejected::misdirected::around_fallback);
+    let misdirected = from_fn_with_state(ingest, receive::rejected::misdirected::around_fallback);
     let router = match operator {
         Some(operator) => {
             running.operator_addr = address.filter(|_| process.api_settings.load().has_logins());
-            shared_port::together(router, operator.layer(strays))
+            shared_port::together(router, operator.layer(misdirected))
         }
-        None => {
-            router.fallback_service(Router::new().fallback(receive::unknown_path).layer(strays))
-        }
+        None => router.fallback_service(
+            Router::new()
+                .fallback(receive::unknown_path)
+                .layer(misdirected),
+        ),
     };
     let serving = process.startup.serving(async move {
         serve::serve(listener, router, &settings, certificates, stop).await

@@ -9,7 +9,7 @@ use hookgate_base::internal::*;
 use hookgate_config::{BucketUrl, ProcessRole, Settings};
 use hookgate_net::bucket::{Bucket, OWNER_RECORD};
 use hookgate_operations::archive::{Archive, catalog};
-use hookgate_receive::ownership::{Ownership, Shelf, Stores};
+use hookgate_receive::ownership::{Location, Ownership, Stores};
 use hookgate_store::database::{Pools, polled, query};
 
 use super::running::Running;
@@ -40,7 +40,7 @@ pub(super) fn start(
             &state,
             |(ownership, bucket)| async move {
                 ownership
-                    .keep(Shelf::Bucket(bucket, OWNER_RECORD.to_owned()), || false)
+                    .keep(Location::Bucket(bucket, OWNER_RECORD.to_owned()), || false)
                     .await
             },
         );
@@ -67,7 +67,7 @@ pub(super) fn start(
                 };
                 ownership
                     .keep(
-                        Shelf::Bucket(bucket, format!("{OWNER_RECORD}-{deployment}")),
+                        Location::Bucket(bucket, format!("{OWNER_RECORD}-{deployment}")),
                         || false,
                     )
                     .await;
@@ -105,7 +105,7 @@ pub(super) async fn bucket_log_once(
     let ownership = bucket_log_ownership(url, pools);
     let bucket = open(url, config)?;
     let judged = ownership
-        .glance(&Shelf::Bucket(bucket.clone(), OWNER_RECORD.to_owned()))
+        .check_once(&Location::Bucket(bucket.clone(), OWNER_RECORD.to_owned()))
         .await;
     judged.map_err(|why| Error::invalid_config(why.to_string()))?;
     Ok(Some(bucket.guarded(ownership.standing())))

@@ -53,7 +53,7 @@ use hookgate_net::http::upstream::Upstream;
 use hookgate_receive::Ingest;
 use hookgate_receive::command::AskApproval;
 use hookgate_receive::limits::body::BodyLimits;
-use hookgate_receive::serve::Line;
+use hookgate_receive::serve::ClientConnection;
 use hookgate_telemetry as telemetry;
 use http::request::Parts;
 use hyper::body::Incoming;
@@ -162,7 +162,7 @@ pub fn router(current: Arc<ArcSwap<Proxy>>, shared: Arc<Shared>) -> Router {
         let proxy = current.load_full();
         let shared = Arc::clone(&shared);
         async move {
-            let line = request.extensions().get::<Line>().cloned().unwrap_or_default();
+            let line = request.extensions().get::<ClientConnection>().cloned().unwrap_or_default();
             let origin = outcome::admitted_origin(request.headers(), &proxy.settings.key_header.0);
             let method = request.method().clone();
             let task = task::Task::of(&proxy, &request);

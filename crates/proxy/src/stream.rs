@@ -9,7 +9,7 @@ use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
 use futures_util::stream;
-use hookgate_receive::serve::Line;
+use hookgate_receive::serve::ClientConnection;
 use http::HeaderMap;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
@@ -102,7 +102,7 @@ impl HttpBody for Fenced {
 /// Ends a silent body when its caller has left, and a stream of events at `stop`. Neither would ever end.
 pub(super) fn watched(
     response: Response,
-    line: Line,
+    line: ClientConnection,
     stop: Option<&CancellationToken>,
 ) -> Response {
     if response.body().is_end_stream() {
@@ -121,7 +121,7 @@ pub(super) fn watched(
 
 struct Watched {
     body: Body,
-    line: Line,
+    line: ClientConnection,
     stop: Option<CancellationToken>,
     check: Option<Pin<Box<Sleep>>>,
 }
@@ -154,7 +154,7 @@ impl HttpBody for Watched {
                     .poll(cx)
             );
             self.check = None;
-            if self.line.has_hung_up() {
+            if self.line.is_disconnected() {
                 return cut();
             }
         }

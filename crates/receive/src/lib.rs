@@ -45,7 +45,7 @@ use hookgate_telemetry::traces::Tracer;
 
 use credentials::pairing_handshake::Pairing;
 use credentials::public_keys::KeyStore;
-use credentials::secret_usage::Uses;
+use credentials::secret_usage::SecretUsage;
 use database::clock::DatabaseClock;
 use intake::Intake;
 use record::write::Writer;
@@ -70,14 +70,14 @@ pub struct Ingest {
     pub writer: Arc<Writer>,
     pub intake: Intake,
     pub refusals: Arc<Refusals>,
-    pub strays: rejected::misdirected::Strays,
+    pub misdirected: rejected::misdirected::MisdirectedRequests,
     pub quarantine: Quarantine,
     pub answers: Arc<Answers>,
     pub commands: command::Commands,
     pub keys: Arc<KeyStore>,
     pub pairing: Arc<Pairing>,
-    pub circles: hops::LoopWarning,
-    pub uses: Arc<Uses>,
+    pub loop_warning: hops::LoopWarning,
+    pub uses: Arc<SecretUsage>,
     /// If `None`, nothing is traced.
     pub tracer: Option<Tracer>,
 }

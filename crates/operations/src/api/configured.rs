@@ -7,7 +7,7 @@ use hookgate_base::sealing::SealingKeys;
 use hookgate_config::internal::*;
 use hookgate_config::{self as config, ForwardSettings, Settings};
 use hookgate_providers::Provider;
-use hookgate_receive::credentials::secret_usage::usage_id_of;
+use hookgate_receive::credentials::secret_usage::usage_id_for;
 use hookgate_store::breaker;
 use reqwest::Url;
 use schemars::JsonSchema;
@@ -139,7 +139,7 @@ impl Configured {
                 .secrets
                 .iter()
                 .map(|secret| secret.name().map(ToString::to_string));
-            let secrets = names.zip(source.keys.iter().map(usage_id_of)).collect();
+            let secrets = names.zip(source.keys.iter().map(usage_id_for)).collect();
             let address = Address::of(source, &config.server);
             let kept = config.retention.of(source.retention);
             let is_template = source.template;

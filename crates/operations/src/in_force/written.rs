@@ -9,7 +9,7 @@ use hookgate_config::{
     digest_input, show_duration, show_size,
 };
 use hookgate_providers::Provider;
-use hookgate_receive::credentials::secret_usage::usage_id_of;
+use hookgate_receive::credentials::secret_usage::usage_id_for;
 use hookgate_store::sql::config::configuration::{
     ARCHIVE, FOR_EVER, KEEP, LONG, Limits, RECEIPTS, REQUESTS, SHORT, SIZE, STANDARD, StoredSource,
 };
@@ -115,7 +115,7 @@ impl FileSettings {
             secret_marks: config
                 .sources
                 .values()
-                .flat_map(|source| source.keys.iter().map(usage_id_of))
+                .flat_map(|source| source.keys.iter().map(usage_id_for))
                 .collect(),
             intake_log: match (config.intake.bucket(), config.intake.has_log()) {
                 (Some(_), _) => "s3",

@@ -18,7 +18,7 @@ impl Arrival {
     }
 
     /// Sets the ids of the request's endpoint.
-    pub(crate) fn identify(&mut self, ids: Option<Arc<OwnIds>>) {
+    pub(crate) fn set_endpoint_ids(&mut self, ids: Option<Arc<OwnIds>>) {
         self.endpoint = ids;
         if self.is_filtered() {
             self.describe_batch();
@@ -27,13 +27,13 @@ impl Arrival {
 
     /// The settings by which the request is recorded. `None` if the database lacks its source, or its endpoint's ids are
     /// not known.
-    pub(crate) fn routed_by<'t>(&self, table: &'t RoutingTable) -> Option<&'t RoutedSource> {
+    pub(crate) fn routed_source<'t>(&self, table: &'t RoutingTable) -> Option<&'t RoutedSource> {
         table
             .declared(&self.source)
             .filter(|_| self.endpoint.is_some() || !self.is_at_endpoint())
     }
 
-    /// The source's id in the request's rows. `source` must come from [`Self::routed_by`].
+    /// The source's id in the request's rows. `source` must come from [`Self::routed_source`].
     pub fn source_id(&self, source: &RoutedSource) -> i32 {
         self.endpoint.as_ref().map_or(source.id, |ids| ids.source)
     }

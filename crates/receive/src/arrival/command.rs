@@ -11,7 +11,7 @@ use crate::command::{AskApproval, Command};
 impl Arrival {
     /// Identifies the request by the caller's idempotency key. The path after the source's name, if any, becomes the
     /// event type.
-    pub(crate) fn commanded(
+    pub(crate) fn into_command(
         mut self,
         Command {
             pointer,
@@ -36,7 +36,7 @@ impl Arrival {
     }
 
     /// Stores with the command that its jobs wait for a person.
-    pub(crate) fn asking(mut self, asked: Option<&AskApproval>) -> Self {
+    pub(crate) fn with_approval_request(mut self, asked: Option<&AskApproval>) -> Self {
         if let Some(AskApproval { hold_for }) = asked {
             let sender = self.sender.get_or_insert_default();
             sender.asks_approval = true;

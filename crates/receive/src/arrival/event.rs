@@ -25,7 +25,7 @@ pub(super) struct ArrivedEvent {
     pub(super) former_key: Option<[u8; 16]>,
     /// Set instead of `former_key` if a header is part of the event's id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) occasion: Option<Occasion>,
+    pub(super) occasion: Option<LegacyIdentity>,
     pub(super) fingerprint: [u8; 16],
     /// Whether the id comes from the source's own `delivery_id`, and so may name an object.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -70,7 +70,7 @@ impl ArrivedEvent {
                 .as_deref()
                 .filter(|_| matches!(id_names, IdNames::Object) && event.former_key.is_none())
                 .map(receipt_key),
-            occasion: Occasion::of(event),
+            occasion: LegacyIdentity::from_event(event),
             fingerprint: first_16(&event.fingerprint),
             has_own_id: id_names == IdNames::Event("") && event.dedup_key.is_some(),
             index,
@@ -114,15 +114,15 @@ pub(super) fn describe(events: &[ArrivedEvent]) -> Option<RequestEvents> {
 /// One of several events that may have the same object and the same body. Older gateways knew such an event
 /// only by these two.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Occasion {
+pub(super) struct LegacyIdentity {
     /// The receipt keys of the object: without the body, as before migration 0012, and with it.
     former_keys: [[u8; 16]; 2],
     /// The header that tells these events apart, as it is stored.
     header: Vec<u8>,
 }
 
-impl Occasion {
-    fn of(event: &Event) -> Option<Self> {
+impl LegacyIdentity {
+    fn from_event(event: &Event) -> Option<Self> {
         let former = event.former_key.as_ref()?;
         Some(Self {
             former_keys: [
@@ -140,7 +140,7 @@ impl Occasion {
 
 impl Arrival {
     /// The receipts that older gateways may have stored for this request's events at `source`.
-    pub(crate) fn object_receipts(&self, source: i32) -> impl Iterator<Item = ObjectReceipt<'_>> {
+    pub(crate) fn legacy_receipts(&self, source: i32) -> impl Iterator<Item = ObjectReceipt<'_>> {
         let occasions = self
             .events
             .iter()

@@ -18,7 +18,7 @@ impl Arrival {
     ///
     /// A write that was given up needs this as much as its copy in the intake log, because it may still reach the
     /// database first.
-    pub(crate) fn answered_at(&mut self, answered_at: DateTime<Utc>) {
+    pub(crate) fn set_response_time(&mut self, answered_at: DateTime<Utc>) {
         self.place = Some(Place {
             received_at: self.received_at,
             answered_at,
@@ -27,10 +27,10 @@ impl Arrival {
     }
 
     /// Notes that the sender has its answer within this time of the receipt.
-    pub(crate) fn answered_within(&mut self, time: Duration) {
+    pub(crate) fn set_response_deadline(&mut self, time: Duration) {
         let time = TimeDelta::from_std(time).ok();
         if let Some(at) = time.and_then(|time| self.received_at.checked_add_signed(time)) {
-            self.answered_at(at);
+            self.set_response_time(at);
         }
     }
 
@@ -47,7 +47,7 @@ impl Arrival {
 
 /// Finds the late requests that may have been overtaken so long ago that their lanes no longer show it. After a long
 /// outage of the database these are none, because nothing was recorded meanwhile. Asks only if a request is that old.
-pub(crate) async fn doubt_old_places<'a>(
+pub(crate) async fn flag_uncertain_order<'a>(
     pool: &PgPool,
     conn: &mut PgConnection,
     arrivals: impl Iterator<Item = &'a mut Arrival>,
@@ -61,6 +61,7 @@ pub(crate) async fn doubt_old_places<'a>(
     if old.is_empty() {
         return Ok(());
     }
+
     let mut single = single_on(pool, conn).await?;
     let last = expired::last_received(&mut single, forgotten).await?;
     for place in old {

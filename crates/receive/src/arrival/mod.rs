@@ -35,7 +35,7 @@ use hookgate_store::sql::requests::repeats::Guard;
 use hookgate_store::sql::requests::request_events::RequestEvents;
 use hookgate_store::sql::storable;
 use hookgate_store::tenant::Tenants;
-pub(crate) use late::doubt_old_places;
+pub(crate) use late::flag_uncertain_order;
 pub(crate) use repaired::find_missed;
 
 /// A verified request with its delivery id. An arrival owns its data, so the recorder can store it even if the sender
@@ -117,6 +117,7 @@ impl RawRequest {
         let received = headers::decode(&self.headers);
         let with_token = signature_headers(provider, &received);
         let target = Envelope::without_token(&self.target, provider);
+
         // Some proxies repeat the URL in a header.
         let query = self
             .target
@@ -126,6 +127,7 @@ impl RawRequest {
         let repeats = |value: &[u8]| {
             query.is_some_and(|query| memchr::memmem::find(value, query.as_bytes()).is_some())
         };
+
         let kept: Headers = received
             .iter()
             .filter(|(name, value)| !with_token.contains(name) && !repeats(value))
@@ -154,35 +156,36 @@ impl Arrival {
     pub fn new(
         stamp: (Uuid, DateTime<Utc>),
         source: Arc<str>,
-        wire: RawRequest,
+        raw: RawRequest,
         Verification {
             provider,
             verified,
             secret,
         }: Verification<'_>,
     ) -> Self {
-        Self::of_request(stamp, source, wire, provider, verified.events(), secret)
+        Self::from_request(stamp, source, raw, provider, verified.events(), secret)
     }
 
-    fn of_request(
+    fn from_request(
         stamp @ (id, _): (Uuid, DateTime<Utc>),
         source: Arc<str>,
-        wire: RawRequest,
+        raw: RawRequest,
         provider: &Provider,
         events: &[Event],
         secret: i16,
     ) -> Self {
-        let wire = if provider.is_plain_token() {
-            wire.without_token(provider)
+        let raw = if provider.is_plain_token() {
+            raw.without_token(provider)
         } else {
-            wire
+            raw
         };
-        let sender = Envelope::sender(&wire.target, provider);
+
+        let sender = Envelope::sender(&raw.target, provider);
         // The content of an event by GET is in its query. Its body is empty, like that of every other such event.
         let by_get =
-            (wire.method == "GET").then(|| Envelope::new("GET", &wire.target, provider, None));
-        let content = by_get.and_then(|envelope| envelope.content(provider, &wire.body));
-        let address = token_path_and_query(&wire, provider);
+            (raw.method == "GET").then(|| Envelope::new("GET", &raw.target, provider, None));
+        let content = by_get.and_then(|envelope| envelope.content(provider, &raw.body));
+        let address = token_path_and_query(&raw, provider);
 
         let arrived = |event: &Event| {
             let hashed = match (&content, &address) {
@@ -192,30 +195,32 @@ impl Arrival {
                     .chain_update(address)
                     .finalize(),
             };
+
             let mut event = event.clone();
             event.fingerprint = hashed.into();
             ArrivedEvent::new(id, &event, provider.id_names)
         };
+
         let events = events.iter().map(arrived).collect();
-        let target = storable(&wire.target, usize::MAX);
-        let content_type = wire.content_type.map(|text| storable(&text, READABLE));
-        let wire = RawRequest {
+        let target = storable(&raw.target, usize::MAX);
+        let content_type = raw.content_type.map(|text| storable(&text, READABLE));
+        let raw = RawRequest {
             target,
             content_type,
-            ..wire
+            ..raw
         };
         Self {
             secret,
             sender,
-            ..Self::of_events(stamp, source, wire, *provider, events)
+            ..Self::from_events(stamp, source, raw, *provider, events)
         }
     }
 
-    /// What every kind of arrival starts from. `wire` must be in its stored form.
-    fn of_events(
+    /// What every kind of arrival starts from. `raw` must be in its stored form.
+    fn from_events(
         (id, received_at): (Uuid, DateTime<Utc>),
         source: Arc<str>,
-        wire: RawRequest,
+        raw: RawRequest,
         provider: Provider,
         events: Vec<ArrivedEvent>,
     ) -> Self {
@@ -225,16 +230,16 @@ impl Arrival {
             source,
             endpoint: None,
             tenant: None,
-            method: wire.method,
-            target: wire.target,
-            headers: wire.headers,
-            body: wire.body,
+            method: raw.method,
+            target: raw.target,
+            headers: raw.headers,
+            body: raw.body,
             secret: 0,
             sender: None,
             place: None,
             is_late: false,
             happened_at: None,
-            content_type: wire.content_type,
+            content_type: raw.content_type,
             batch: describe(&events),
             events,
             provider,
@@ -293,12 +298,12 @@ impl Arrival {
 
 /// Returns the subpath and query of a request that is authenticated with a plain token, if it has either. Such senders
 /// may put data there, so both count towards the event's fingerprint.
-fn token_path_and_query(wire: &RawRequest, provider: &Provider) -> Option<String> {
+fn token_path_and_query(raw: &RawRequest, provider: &Provider) -> Option<String> {
     if !provider.is_plain_token() {
         return None;
     }
 
-    let envelope = Envelope::new(&wire.method, &wire.target, provider, None);
+    let envelope = Envelope::new(&raw.method, &raw.target, provider, None);
     match (envelope.path, envelope.query.unwrap_or_default()) {
         (None, query) if query.is_empty() => None,
         (path, query) => Some(format!("{}?{query}", path.unwrap_or_default())),

@@ -39,7 +39,8 @@ impl Arrival {
             object: Some(EventObject::of_ordering_key(message.ordering_key.is_some())),
             ..ArrivedEvent::default()
         };
-        let wire = RawRequest::new("POST", "/", &stored, message.payload.into());
-        Self::of_events(stamp, source, wire, Provider::DEFAULT, vec![event])
+
+        let raw = RawRequest::new("POST", "/", &stored, message.payload.into());
+        Self::from_events(stamp, source, raw, Provider::DEFAULT, vec![event])
     }
 }

@@ -26,13 +26,13 @@ impl Arrival {
     pub(crate) fn fetched(
         stamp: (Uuid, DateTime<Utc>),
         source: Arc<str>,
-        wire: RawRequest,
+        raw: RawRequest,
         provider: &Provider,
         event: Event,
         secret: i16,
         happened_at: DateTime<Utc>,
     ) -> Self {
-        let mut arrival = Self::of_request(stamp, source, wire, provider, &[event], secret);
+        let mut arrival = Self::from_request(stamp, source, raw, provider, &[event], secret);
         arrival.sender.get_or_insert_default().fetched = true;
         arrival.mark_missed(happened_at);
         arrival
@@ -60,7 +60,7 @@ impl Arrival {
     /// Whether the event's origin follows from its id alone, so that it is the same if a restored backup loses the
     /// event and repair brings other bytes. An event from before the source had `repair` may have run under the origin
     /// of its content, and keeps that.
-    pub(super) fn has_origin_of_id(&self, source: &RoutedSource) -> bool {
+    pub(super) fn derives_origin_from_id(&self, source: &RoutedSource) -> bool {
         let at = self.happened_at.unwrap_or(self.received_at);
         source.repaired_since.is_some_and(|since| since <= at)
             && matches!(&self.events[..], [event] if !event.has_own_id)
@@ -69,16 +69,16 @@ impl Arrival {
     fn recovered(&self, table: &RoutingTable) -> Option<Recovered> {
         Some(Recovered {
             happened_at: self.happened_at?,
-            source: self.source_id(self.routed_by(table)?),
+            source: self.source_id(self.routed_source(table)?),
             ordering_key: self.events.first()?.readable_key.clone(),
             handler_keys: self.handler_keys(),
         })
     }
 
     /// The source's id and the receipt key under which repair may await this webhook.
-    fn awaited_as(&self, table: &RoutingTable) -> Option<(i32, [u8; 16])> {
+    fn missing_event_key(&self, table: &RoutingTable) -> Option<(i32, [u8; 16])> {
         let source = self
-            .routed_by(table)
+            .routed_source(table)
             .filter(|source| source.repaired_since.is_some())?;
         match &self.events[..] {
             [event] if self.happened_at.is_none() => Some((self.source_id(source), event.key)),
@@ -96,15 +96,19 @@ pub(crate) async fn find_missed(
 ) -> sqlx::Result<()> {
     let keys: Vec<_> = arrivals
         .iter()
-        .filter_map(|arrival| arrival.awaited_as(table))
+        .filter_map(|arrival| arrival.missing_event_key(table))
         .collect();
     if keys.is_empty() && arrivals.iter().all(|arrival| arrival.happened_at.is_none()) {
         return Ok(());
     }
+
     let mut single = single_on(pool, conn).await?;
     let times = missing::times(&mut single, &keys).await?;
     for arrival in &mut *arrivals {
-        if let Some(happened_at) = arrival.awaited_as(table).and_then(|key| times.get(&key)) {
+        if let Some(happened_at) = arrival
+            .missing_event_key(table)
+            .and_then(|key| times.get(&key))
+        {
             arrival.mark_missed(*happened_at);
         }
     }
@@ -127,6 +131,7 @@ async fn place_in_provider_order(
             missed.push(arrival);
         }
     }
+
     if events.is_empty() {
         return Ok(());
     }

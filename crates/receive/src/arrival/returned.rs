@@ -11,22 +11,28 @@ use uuid::{Builder, Uuid};
 
 use super::event::ArrivedEvent;
 use super::{Arrival, RawRequest};
-use crate::sql::copies::Mistaken;
+use crate::sql::copies::FalseDuplicate;
 
 impl Arrival {
-    /// Returns the request `copy`, which came with the receipt key `key` after this late one, and repeated `stored`.
+    /// Returns the request `duplicate`, which came with the receipt key `key` after this late one, and repeated `stored`.
     /// Of a batch, only the repeated event may be recorded.
-    pub(crate) fn returned(&self, key: [u8; 16], copy: &Mistaken, stored: Stored) -> Self {
+    pub(crate) fn returned(
+        &self,
+        key: [u8; 16],
+        duplicate: &FalseDuplicate,
+        stored: Stored,
+    ) -> Self {
         // Two gateways that find the same copy at once derive the same id.
         let hash = short_hash(&[
             b"returned",
             stored.id.as_bytes(),
             &key,
-            &copy.received_at.timestamp_micros().to_be_bytes(),
+            &duplicate.received_at.timestamp_micros().to_be_bytes(),
         ]);
-        let millis = copy.received_at.timestamp_millis().unsigned_abs();
+        let millis = duplicate.received_at.timestamp_millis().unsigned_abs();
         let id = Builder::from_unix_timestamp_millis(millis, &std::array::from_fn(|n| hash[n]))
             .into_uuid();
+
         // Bodies are ordered by id, and both requests may have come in one millisecond.
         let id = id.max(Uuid::from_u128(self.id.as_u128() + 1));
         let only = RequestEvent {
@@ -36,10 +42,11 @@ impl Arrival {
             version: stored.version,
             ..RequestEvent::default()
         };
+
         let described = stored.batch.map_or_else(|| vec![only], |batch| batch.0);
         let events = (0..).zip(described).map(|(index, event)| ArrivedEvent {
             key,
-            fingerprint: copy.fingerprint,
+            fingerprint: duplicate.fingerprint,
             index,
             pointer: event.pointer,
             version: event.version,
@@ -57,33 +64,35 @@ impl Arrival {
             sender,
             ..
         } = stored;
-        let wire = RawRequest {
+        let raw = RawRequest {
             method,
             target,
             headers,
             content_type,
             body: body.into(),
         };
-        let arrival = Self::of_events(
-            (id, copy.received_at),
+
+        let arrival = Self::from_events(
+            (id, duplicate.received_at),
             self.source.clone(),
-            wire,
+            raw,
             self.provider,
             events.collect(),
         );
+
         // It stays behind this request, even if it came before this request was answered.
         let place = self.place.map(|place| {
             let behind = place.answered_at + TimeDelta::microseconds(self.events.len() as i64);
             Place {
-                received_at: copy.received_at,
-                answered_at: behind.max(copy.received_at),
+                received_at: duplicate.received_at,
+                answered_at: behind.max(duplicate.received_at),
                 ..place
             }
         });
         let endpoint = self.endpoint.clone();
         Self {
             endpoint,
-            secret: copy.secret,
+            secret: duplicate.secret,
             sender: sender.map(|sender| sender.0),
             place,
             ..arrival

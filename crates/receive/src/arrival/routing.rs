@@ -109,12 +109,14 @@ impl Arrival {
         if self.routed == Some(table.generation) {
             return;
         }
+
         let Some(source) = table.declared(&self.source) else {
             return;
         };
         self.routed = Some(table.generation);
         self.find_tenants(source);
         let was_filtered = self.is_filtered();
+
         // Fast path: for most sources, no handler has a filter condition.
         if !was_filtered
             && table
@@ -124,6 +126,7 @@ impl Arrival {
         {
             return;
         }
+
         let array = self
             .events
             .first()
@@ -143,6 +146,7 @@ impl Arrival {
                 table.on(source.id),
             )
         };
+
         let mut decided = run_blocking_if(
             Packed::from_stored(&self.headers, &self.body).is_some(),
             decide,
@@ -151,6 +155,7 @@ impl Arrival {
         for event in &mut self.events {
             event.filtered = decided.next().unwrap_or_default();
         }
+
         if was_filtered || self.is_filtered() {
             self.describe_batch();
         }
@@ -161,11 +166,14 @@ impl Arrival {
     }
 
     /// Yields the ids of the subscriptions whose conditions filtered out an event. Considers only the events whose
-    /// index satisfies `is_meant`.
-    pub(crate) fn kept_from(&self, is_meant: impl Fn(i32) -> bool) -> impl Iterator<Item = i32> {
+    /// index satisfies `is_included`.
+    pub(crate) fn filtered_subscriptions(
+        &self,
+        is_included: impl Fn(i32) -> bool,
+    ) -> impl Iterator<Item = i32> {
         self.events
             .iter()
-            .filter(move |event| is_meant(event.index))
+            .filter(move |event| is_included(event.index))
             .flat_map(|event| event.filtered.iter().copied())
     }
 

@@ -104,7 +104,7 @@ impl Arrival {
             no_dedup: first.is_some_and(|e| e.no_dedup),
             filtered: self.is_filtered().then(|| {
                 let mut kept: Vec<i32> = self
-                    .kept_from(|_| true)
+                    .filtered_subscriptions(|_| true)
                     .filter_map(|routed| self.subscription_id(routed))
                     .collect();
                 kept.sort_unstable();
@@ -113,7 +113,7 @@ impl Arrival {
             }),
             data_key: self.sealed.as_ref().map(|sealed| sealed.data_key),
             sender: self.sender.as_ref(),
-            origins: self.origins(self.has_origin_of_id(source)),
+            origins: self.origins(self.derives_origin_from_id(source)),
             handler_keys: self.handler_keys(),
             place: self.place,
         }

@@ -1,8 +1,8 @@
 //! Serializes arrivals for the intake log and reads them back. An entry keeps the verification result, time and
 //! metadata of the original request, so the request is never verified again.
 //!
-//! An entry consists of a version byte, length-prefixed `Facts` as JSON, length-prefixed headers, and the body as
-//! received. New fields in `Facts` need a default, since a newer release may read an older log. If payloads are
+//! An entry consists of a version byte, length-prefixed `Metadata` as JSON, length-prefixed headers, and the body as
+//! received. New fields in `Metadata` need a default, since a newer release may read an older log. If payloads are
 //! encrypted, an entry consists of the byte `SEALED`, the encryption key's id, and the ciphertext of all of the above.
 
 use std::borrow::Cow;
@@ -27,7 +27,7 @@ const SEALED: u8 = 2;
 /// separate fields of the log's `Entry`. Values that come from the registry, such as the subscriptions that get jobs,
 /// are left out too.
 #[derive(Serialize, Deserialize)]
-struct Facts<'a> {
+struct Metadata<'a> {
     id: Uuid,
     provider: Cow<'a, str>,
     method: Cow<'a, str>,
@@ -48,7 +48,9 @@ impl Arrival {
     /// Serializes this request as an entry for a local log, and seals it if payloads are sealed.
     pub(crate) fn to_entry(&self, keys: &DataKeys) -> LogEntry {
         let mut entry = self.to_plain_entry();
-        if let Some(Sealed { key, bytes }) = keys.seal_on_disk(&entry.bytes, &name(&self.source)) {
+        if let Some(Sealed { key, bytes }) =
+            keys.seal_on_disk(&entry.bytes, &associated_data(&self.source))
+        {
             entry.bytes = [&[SEALED][..], &key, &bytes].concat().into();
         }
         entry
@@ -56,7 +58,7 @@ impl Arrival {
 
     /// Serializes this request as an entry for the bucket log, which seals whole objects.
     pub(crate) fn to_plain_entry(&self) -> LogEntry {
-        let facts = Facts {
+        let metadata = Metadata {
             id: self.id,
             provider: self.provider.name.into(),
             method: self.method.as_str().into(),
@@ -68,12 +70,13 @@ impl Arrival {
             content_type: self.content_type.as_deref().map(Cow::from),
             events: self.events.as_slice().into(),
         };
-        // `Facts` contains only numbers and text, so serializing it can't fail.
-        let facts = serde_json::to_vec(&facts).unwrap_or_default();
+
+        // `Metadata` contains only numbers and text, so serializing it can't fail.
+        let metadata = serde_json::to_vec(&metadata).unwrap_or_default();
         let mut bytes =
-            BytesMut::with_capacity(9 + facts.len() + self.headers.len() + self.body.len());
+            BytesMut::with_capacity(9 + metadata.len() + self.headers.len() + self.body.len());
         bytes.put_u8(VERSION);
-        for part in [&facts, &self.headers] {
+        for part in [&metadata, &self.headers] {
             bytes.put_u32(part.len() as u32);
             bytes.put_slice(part);
         }
@@ -89,7 +92,7 @@ impl Arrival {
     /// verified again, because only verified requests are written to the log. `provider` is the source's provider, if
     /// the source is still configured.
     pub(crate) fn from_log(
-        kept: &StoredEntry,
+        stored: &StoredEntry,
         provider: Option<Provider>,
         keys: &DataKeys,
     ) -> Result<Self, String> {
@@ -97,16 +100,17 @@ impl Arrival {
             source,
             received_at,
             bytes,
-        } = kept.entry();
-        let mut rest = opened(bytes, &name(source), keys)?;
+        } = stored.entry();
+        let mut rest = decrypt(bytes, &associated_data(source), keys)?;
         let version = take(&mut rest, 1).ok_or("the entry is empty")?[0];
         if version != VERSION {
             return Err(format!(
                 "the entry has format version {version}, which this release does not know"
             ));
         }
-        let (facts, headers) = part(&mut rest)
-            .zip(part(&mut rest))
+
+        let (metadata, headers) = take_length_prefixed(&mut rest)
+            .zip(take_length_prefixed(&mut rest))
             .ok_or("the entry is truncated")?;
         // Report only the error's position. serde's message would quote request metadata, which must not reach the
         // logs.
@@ -116,37 +120,39 @@ impl Arrival {
                 error.column()
             )
         };
-        let facts: Facts<'_> = serde_json::from_slice(&facts).map_err(unread)?;
-        let known = provider.filter(|provider| provider.name == facts.provider);
-        let known = known.or_else(|| hookgate_providers::find(&facts.provider).copied());
+
+        let metadata: Metadata<'_> = serde_json::from_slice(&metadata).map_err(unread)?;
+        let known = provider.filter(|provider| provider.name == metadata.provider);
+        let known = known.or_else(|| hookgate_providers::find(&metadata.provider).copied());
         let provider = known.unwrap_or(Provider::DEFAULT);
-        let wire = RawRequest {
-            method: facts.method.into_owned(),
-            target: facts.target.into_owned(),
+        let raw = RawRequest {
+            method: metadata.method.into_owned(),
+            target: metadata.target.into_owned(),
             headers: headers.into(),
-            content_type: facts.content_type.map(Cow::into_owned),
+            content_type: metadata.content_type.map(Cow::into_owned),
             body: rest,
         };
-        let arrival = Self::of_events(
-            (facts.id, *received_at),
+
+        let arrival = Self::from_events(
+            (metadata.id, *received_at),
             source.clone(),
-            wire,
+            raw,
             provider,
-            facts.events.into_owned(),
+            metadata.events.into_owned(),
         );
-        let answered_at = facts.answered_at.unwrap_or(*received_at);
+        let answered_at = metadata.answered_at.unwrap_or(*received_at);
         let place = Some(Place {
             received_at: *received_at,
             answered_at,
             is_unsure: false,
         });
-        let tenant = facts
+        let tenant = metadata
             .tenant
             .map(|tenant| tenant.into_owned().into_boxed_str());
         Ok(Self {
             tenant,
-            secret: facts.secret,
-            sender: facts.sender,
+            secret: metadata.secret,
+            sender: metadata.sender,
             is_late: true,
             place,
             ..arrival
@@ -156,11 +162,11 @@ impl Arrival {
 
 /// Returns the associated data for encrypting a log entry. Decryption needs the same value, so the ciphertext can't be
 /// reused for another source or purpose.
-fn name(source: &str) -> String {
+fn associated_data(source: &str) -> String {
     format!("{source}/intake")
 }
 
-fn opened(bytes: &Bytes, name: &str, keys: &DataKeys) -> Result<Bytes, String> {
+fn decrypt(bytes: &Bytes, name: &str, keys: &DataKeys) -> Result<Bytes, String> {
     let Some((&SEALED, rest)) = bytes.split_first() else {
         return Ok(bytes.clone());
     };
@@ -173,7 +179,7 @@ fn opened(bytes: &Bytes, name: &str, keys: &DataKeys) -> Result<Bytes, String> {
         .into())
 }
 
-fn part(rest: &mut Bytes) -> Option<Bytes> {
+fn take_length_prefixed(rest: &mut Bytes) -> Option<Bytes> {
     let length = take(rest, 4)?;
     take(
         rest,

@@ -14,7 +14,7 @@ impl Arrival {
     pub(crate) fn test(
         stamp @ (id, _): (Uuid, DateTime<Utc>),
         source: Arc<str>,
-        wire: RawRequest,
+        raw: RawRequest,
         Verification {
             provider,
             verified,
@@ -28,7 +28,8 @@ impl Arrival {
             (event.dedup_key, event.former_key) = (Some(own), None);
             event.ordering_key = Some(format!("test:{id}"));
         }
-        let mut arrival = Self::of_request(stamp, source, wire, provider, &events, secret);
+
+        let mut arrival = Self::from_request(stamp, source, raw, provider, &events, secret);
         arrival.sender.get_or_insert_default().test = true;
         arrival
     }

@@ -12,41 +12,42 @@ use hookgate_store::outage;
 use sqlx::PgPool;
 
 use crate::database::timeouts::ingest_query;
-use crate::sql::calls::{self, Called};
+use crate::sql::calls::{self, CallRecord};
 
 /// The capacity of the queue of call records that wait to be stored. If the queue is full, new records are dropped.
-const QUEUE: usize = 1024;
+const QUEUE_CAPACITY: usize = 1024;
 /// The maximum number of calls in one commit.
-const TOGETHER: usize = 250;
+const MAX_BATCH_SIZE: usize = 250;
 /// The longest time for which a response is delayed while the record of its request is stored.
 const TIME_LIMIT: Duration = Duration::from_secs(1);
 
 /// Passes calls to the task that stores them.
 #[derive(Debug)]
-pub(super) struct Calls(Batcher<Awaited<Called, ()>>);
+pub(super) struct Calls(Batcher<Awaited<CallRecord, ()>>);
 
 impl Calls {
     /// Starts the background task that stores calls. Once this value is dropped, the task stores the queued calls and
     /// exits.
     pub(super) fn start(pool: PgPool, tasks: &mut Supervisor) -> Self {
-        let (batcher, batches) = batcher::queue::<Awaited<Called, ()>>(QUEUE, TOGETHER);
+        let (batcher, batches) =
+            batcher::queue::<Awaited<CallRecord, ()>>(QUEUE_CAPACITY, MAX_BATCH_SIZE);
         let state = (pool, batches.into_shared());
         tasks.spawn("call_log", &state, |(pool, batches)| async move {
             let mut batches = batches.lock().await;
             while let Some(batch) = batches.next().await {
-                let (calls, told): (Vec<Called>, Vec<_>) = batch.into_iter().unzip();
+                let (calls, waiters): (Vec<CallRecord>, Vec<_>) = batch.into_iter().unzip();
                 outage::noted(
                     "calls",
                     &ingest_query(&pool, async |conn| calls::insert(conn, &calls).await).await,
                 );
-                drop(told);
+                drop(waiters);
             }
         });
         Self(batcher)
     }
 
     /// Stores a call. Returns when the call is stored, or could not be stored in time.
-    pub(super) async fn keep(&self, call: Called) {
+    pub(super) async fn record(&self, call: CallRecord) {
         let Ok(stored) = self.0.submit(call) else {
             tracing::warn!("call.not_kept: too many calls wait to be stored");
             return;

@@ -8,11 +8,11 @@ use hookgate_store::sql::storable;
 use http::StatusCode;
 use http::request::Parts;
 
-use super::{LONGEST_NAME, behind};
+use super::{MAX_NAME_BYTES, subpath};
 use crate::Ingest;
 use crate::request::SourceRequest;
 use crate::response;
-use crate::sql::calls::Called;
+use crate::sql::calls::CallRecord;
 
 /// An extension of a request. Only code in this process can set it.
 #[derive(Debug, Clone)]
@@ -58,12 +58,13 @@ impl ProxiedCall<'_> {
         if !ingest.writer.startup.is_complete() {
             return;
         }
+
         let (id, at) = ingest.clock.stamp();
-        let called = Called {
+        let called = CallRecord {
             id,
             at,
-            task: storable(self.task.unwrap_or_default(), LONGEST_NAME),
-            step: self.step.map(|step| storable(step, LONGEST_NAME)),
+            task: storable(self.task.unwrap_or_default(), MAX_NAME_BYTES),
+            step: self.step.map(|step| storable(step, MAX_NAME_BYTES)),
             source: None,
             proxy: Some(self.proxy.to_owned()),
             tool: self.tool.map(str::to_owned),
@@ -78,13 +79,13 @@ impl ProxiedCall<'_> {
                 .and_then(|status| i16::try_from(status.as_u16()).ok()),
             hold: self.hold,
         };
-        ingest.commands.calls.keep(called).await;
+        ingest.commands.calls.record(called).await;
     }
 }
 
 impl ForTool {
     /// The tool whose call this request is. Its caller was admitted just before.
-    pub(crate) fn called(parts: &Parts) -> Option<&str> {
+    pub(crate) fn tool_name(parts: &Parts) -> Option<&str> {
         match parts.extensions.get::<Self>()? {
             Self::Admit => None,
             Self::Call(tool) | Self::Refused(tool, _) => Some(tool.as_str()),
@@ -99,7 +100,7 @@ impl ForTool {
         tenant: &str,
     ) -> Option<Response> {
         Some(match self {
-            Self::Admit if behind(call.source, &call.kept_target).is_empty() => (
+            Self::Admit if subpath(call.source, &call.stored_target).is_empty() => (
                 Extension(Admitted {
                     max_body: call.source.max_body,
                 }),
@@ -109,7 +110,7 @@ impl ForTool {
             Self::Refused(_, why) => {
                 ingest
                     .commands
-                    .keep(call, ingest.clock.stamp(), tenant, None, (*why, None))
+                    .log_call(call, ingest.clock.stamp(), tenant, None, (*why, None))
                     .await;
                 StatusCode::NO_CONTENT.into_response()
             }

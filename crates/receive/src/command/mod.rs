@@ -32,18 +32,18 @@ use uuid::Uuid;
 
 use crate::Ingest;
 use crate::arrival::Verification;
-use crate::credentials::secrets::Live;
+use crate::credentials::secrets::SecretSet;
 use crate::database::timeouts::confirmed_query;
 use crate::limits::body::Memory;
 use crate::observe::request_spans::Spans;
-use crate::record::duplicates::is_past;
+use crate::record::duplicates::is_expired;
 use crate::record::recorder::Recorded;
 use crate::record::write::Writer;
 use crate::request::{Handled, SourceRequest};
 use crate::response::from_handler;
 use crate::response::{self, Status};
 use crate::sources::source::Source;
-use crate::sql::calls::Called;
+use crate::sql::calls::CallRecord;
 use crate::sql::commands;
 use call_log::Calls;
 pub use for_tool::{Admitted, ProxiedCall};
@@ -54,22 +54,22 @@ use hookgate_store::outage;
 use hookgate_store::sql::requests::receipts;
 use hookgate_store::sql::search::Stamp;
 use hookgate_store::sql::storable;
-pub(crate) use pointer::Pointer;
+pub(crate) use pointer::CommandId;
 use state::{CommandStatus, Lookup};
 
 /// The maximum number of requests that may wait for a command's result at the same time.
-const WAITERS: usize = 32;
+const MAX_WAITERS: usize = 32;
 /// The maximum number of connections used to query the state of commands. The rest of the pool is left for recording.
-const STATE_READERS: usize = 1;
+const MAX_STATE_READERS: usize = 1;
 /// How long a request waits for a database connection on which to query a command's state.
-const TURN: Duration = Duration::from_secs(2);
+const STATE_READER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum stored length of a task, step or operation name, in bytes.
-const LONGEST_NAME: usize = 255;
+const MAX_NAME_BYTES: usize = 255;
 
 /// A command's identity and fingerprint. The fingerprint detects a different request that reuses the key.
 #[derive(Debug)]
 pub(crate) struct Command {
-    pub(crate) pointer: Pointer,
+    pub(crate) pointer: CommandId,
     pub(crate) fingerprint: [u8; 16],
     /// The fingerprint of the command's fields, if it is a form (see `same_form.rs`).
     pub(crate) form: Option<[u8; 16]>,
@@ -99,8 +99,8 @@ impl Commands {
         Self {
             writer,
             calls,
-            state_readers: Semaphore::new(STATE_READERS),
-            waiters: Semaphore::new(WAITERS),
+            state_readers: Semaphore::new(MAX_STATE_READERS),
+            waiters: Semaphore::new(MAX_WAITERS),
         }
     }
 
@@ -109,7 +109,7 @@ impl Commands {
     async fn poll_state(
         &self,
         source: &str,
-        pointer: &Pointer,
+        pointer: &CommandId,
         wait: Duration,
     ) -> Result<Lookup, Problem> {
         if !self.writer.startup.is_complete() {
@@ -139,8 +139,8 @@ impl Commands {
         }
     }
 
-    async fn read_state(&self, source: &str, pointer: &Pointer) -> sqlx::Result<Lookup> {
-        let place = tokio::time::timeout(TURN, self.state_readers.acquire()).await;
+    async fn read_state(&self, source: &str, pointer: &CommandId) -> sqlx::Result<Lookup> {
+        let place = tokio::time::timeout(STATE_READER_TIMEOUT, self.state_readers.acquire()).await;
         let _place = place
             .ok()
             .and_then(Result::ok)
@@ -155,29 +155,32 @@ impl Commands {
         &self,
         conn: &mut PgConnection,
         source: &str,
-        pointer: &Pointer,
+        pointer: &CommandId,
     ) -> sqlx::Result<Lookup> {
         let Some(source) = self.writer.source_id(&mut *conn, source).await? else {
             return Ok(Lookup::Unknown);
         };
+
         let delivery =
             receipts::delivery(&mut *conn, source, &receipt_key(&pointer.identity())).await?;
-        let Some(delivery) = delivery.filter(|delivery| !is_past(*delivery, &self.writer)) else {
+        let Some(delivery) = delivery.filter(|delivery| !is_expired(*delivery, &self.writer))
+        else {
             return Ok(Lookup::Unknown);
         };
+
         let Some(received_at) = commands::received_at(&mut *conn, delivery).await? else {
             return Ok(Lookup::Gone);
         };
-        let works = commands::works(conn, &self.writer.data_keys, delivery).await?;
+        let handlers = commands::handler_progress(conn, &self.writer.data_keys, delivery).await?;
         Ok(Lookup::Known(CommandStatus {
             delivery,
             received_at: Stamp(received_at),
-            works,
+            handlers,
         }))
     }
 
     /// Stores a record of the request and its outcome, if it names a task or is a tool's call (see `call_log.rs`).
-    async fn keep(
+    async fn log_call(
         &self,
         call: &SourceRequest<'_>,
         (id, at): (Uuid, DateTime<Utc>),
@@ -188,23 +191,26 @@ impl Commands {
         if !self.writer.startup.is_complete() {
             return;
         }
+
         let named = |name: &str| {
             let value = call.headers.single(name).ok().flatten()?;
-            Some(storable(&String::from_utf8_lossy(value), LONGEST_NAME))
+            Some(storable(&String::from_utf8_lossy(value), MAX_NAME_BYTES))
                 .filter(|name| !name.is_empty())
         };
-        let tool = ForTool::called(call.parts).map(str::to_owned);
+
+        let tool = ForTool::tool_name(call.parts).map(str::to_owned);
         let task = named("hookgate-task").or_else(|| tool.is_some().then(String::new));
         let (Some(task), Some(source)) = (task, self.writer.known_id(&call.source.name)) else {
             return;
         };
-        let operation = behind(call.source, &call.kept_target).trim_start_matches('/');
-        let operation = storable(operation, LONGEST_NAME);
+
+        let operation = subpath(call.source, &call.stored_target).trim_start_matches('/');
+        let operation = storable(operation, MAX_NAME_BYTES);
         let step = named("hookgate-step");
         let tenant = tenant.to_owned();
         let key = key.map(str::to_owned);
         let source = Some(source);
-        let called = Called {
+        let called = CallRecord {
             id,
             at,
             task,
@@ -216,9 +222,9 @@ impl Commands {
             key,
             outcome,
             delivery,
-            ..Called::default()
+            ..CallRecord::default()
         };
-        self.calls.keep(called).await;
+        self.calls.record(called).await;
     }
 }
 
@@ -237,47 +243,51 @@ pub(crate) async fn post(
     let command = match parse(
         call.source,
         tenant,
-        &call.kept_target,
+        &call.stored_target,
         (&call.headers, &call.parts.headers),
         &body,
     ) {
         Ok(command) => command,
         Err(problem) => {
             let stamp = ingest.clock.stamp();
-            let word = word(&problem);
-            commands.keep(call, stamp, tenant, None, (word, None)).await;
-            return ingest.refuse(call, problem.into_response(), word, size);
+            let label = problem_label(&problem);
+            commands
+                .log_call(call, stamp, tenant, None, (label, None))
+                .await;
+            return ingest.reject(call, problem.into_response(), label, size);
         }
     };
+
     let asked = call.parts.extensions.get::<AskApproval>();
     let arrival = Box::new(
         ingest
             .build_arrival(call, body, verification)
-            .commanded(&command)
-            .asking(asked),
+            .into_command(&command)
+            .with_approval_request(asked),
     );
     let stamp = (arrival.id, arrival.received_at);
     let pointer = command.pointer;
     let mut spans = Spans::begin(ingest.tracer.as_ref(), &arrival, Some(call.started));
-    let recorded = ingest.intake.record_or_refuse(arrival, memory).await;
+    let recorded = ingest.intake.record_directly(arrival, memory).await;
     spans.recorded(&recorded);
     let Ok(recorded) = recorded else {
         return Handled::new(Problem::Unavailable.into_response(), "not_durable");
     };
     if recorded.status == Status::Conflict {
-        let word = word(&Problem::KeyReused);
+        let label = problem_label(&Problem::KeyReused);
         commands
-            .keep(call, stamp, tenant, Some(&pointer.key), (word, None))
+            .log_call(call, stamp, tenant, Some(&pointer.key), (label, None))
             .await;
-        return ingest.refuse(call, Problem::KeyReused.into_response(), word, size);
+        return ingest.reject(call, Problem::KeyReused.into_response(), label, size);
     }
+
     let outcome = if recorded.status == Status::Duplicate {
         "duplicate"
     } else {
         "accepted"
     };
     commands
-        .keep(
+        .log_call(
             call,
             stamp,
             tenant,
@@ -289,23 +299,27 @@ pub(crate) async fn post(
         .form
         .filter(|_| recorded.status != Status::Duplicate)
     {
-        same_form::note(&commands.writer.pool, recorded.delivery, form).await;
+        same_form::record(&commands.writer.pool, recorded.delivery, form).await;
     }
+
     let mut response =
         match recorded.responder.is_some() && !call.parts.headers.contains_key("prefer") {
-            true => responded(ingest, call, &recorded, &pointer).await,
+            true => handler_response(ingest, call, &recorded, &pointer).await,
             false => accepted(&recorded),
         };
     let wait = contract::preferred_wait(&call.parts.headers).min(call.source.respond_within);
-    if !wait.is_zero() || ForTool::called(call.parts).is_some() {
+    if !wait.is_zero() || ForTool::tool_name(call.parts).is_some() {
         match commands.poll_state(&call.source.name, &pointer, wait).await {
-            Ok(Lookup::Known(status)) if status.is_settled() => response = shown(&status, &pointer),
+            Ok(Lookup::Known(status)) if status.is_settled() => {
+                response = render(&status, &pointer)
+            }
             Ok(Lookup::Known(_)) => {}
             Ok(Lookup::Gone) => _ = response.extensions_mut().insert(NoState::Gone),
             // The command is already recorded, and the caller can query its state later.
             Ok(Lookup::Unknown) | Err(_) => _ = response.extensions_mut().insert(NoState::Unread),
         }
     }
+
     let location = format!(
         "{}{}/{}",
         call.source.prefix(),
@@ -316,6 +330,7 @@ pub(crate) async fn post(
     if let Ok(location) = HeaderValue::from_str(&location) {
         headers.insert(header::LOCATION, location);
     }
+
     if recorded.status == Status::Duplicate {
         headers.insert(contract::REPLAYED, HeaderValue::from_static("true"));
     }
@@ -323,13 +338,13 @@ pub(crate) async fn post(
 }
 
 /// The response of the handler with `respond`. Its caller may read no state, so a failed command must not get a 2xx.
-async fn responded(
+async fn handler_response(
     ingest: &Ingest,
     call: &SourceRequest<'_>,
     recorded: &Recorded,
-    pointer: &Pointer,
+    pointer: &CommandId,
 ) -> Response {
-    if let Some(answer) = from_handler::await_answer(&ingest.answers, call, recorded).await {
+    if let Some(answer) = from_handler::await_response(&ingest.answers, call, recorded).await {
         return response::handler_response(recorded, &answer);
     }
     match ingest
@@ -351,8 +366,9 @@ pub(crate) async fn get(ingest: &Ingest, call: &SourceRequest<'_>) -> Handled {
         headers: &call.headers,
         body: b"",
     };
+
     let now = ingest.clock.now();
-    let check = |live: &Live| {
+    let check = |live: &SecretSet| {
         authenticate(
             &source.provider,
             &request,
@@ -361,20 +377,22 @@ pub(crate) async fn get(ingest: &Ingest, call: &SourceRequest<'_>) -> Handled {
             now.timestamp(),
         )
     };
-    let mut live = source.secrets.now();
+
+    let mut live = source.secrets.current();
     if check(&live).is_err() && ingest.secrets_changed(source, &live, call.started).await {
-        live = source.secrets.now();
+        live = source.secrets.current();
     }
+
     let tenant = match check(&live) {
         Ok(place) => {
             if let Some(usage_id) = live.usage_id(place) {
-                ingest.uses.note(&source.name, usage_id, now);
+                ingest.uses.record(&source.name, usage_id, now);
             }
             source.caller(live.number(place))
         }
         Err(why) => {
             let Handled { response, .. } =
-                ingest.refuse(call, response::refused(&source.refusal), why.as_str(), 0);
+                ingest.reject(call, response::rejected(&source.refusal), why.as_str(), 0);
             return Handled::new(response, "refused");
         }
     };
@@ -383,6 +401,7 @@ pub(crate) async fn get(ingest: &Ingest, call: &SourceRequest<'_>) -> Handled {
     {
         return Handled::new(response, "shown");
     }
+
     let wait = contract::preferred_wait(&call.parts.headers).min(source.respond_within);
     match state(ingest, call, tenant, wait).await {
         Ok(response) => Handled::new(response, "shown"),
@@ -396,12 +415,13 @@ async fn state(
     tenant: &str,
     wait: Duration,
 ) -> Result<Response, Problem> {
-    let (operation, key) = pointer::asked(behind(call.source, &call.kept_target))?;
-    let pointer = Pointer {
+    let (operation, key) = pointer::parse_status_path(subpath(call.source, &call.stored_target))?;
+    let pointer = CommandId {
         tenant: tenant.to_owned(),
         operation: operation.to_owned(),
         key,
     };
+
     match ingest
         .commands
         .poll_state(&call.source.name, &pointer, wait)
@@ -411,13 +431,13 @@ async fn state(
         Lookup::Gone => Err(Problem::AnswerGone {
             location: Some(format!("{}{}", call.source.prefix(), call.parts.uri.path())),
         }),
-        Lookup::Known(status) => Ok(shown(&status, &pointer)),
+        Lookup::Known(status) => Ok(render(&status, &pointer)),
     }
 }
 
 /// Returns the part of a stored request target's path that follows the source's name and URL key.
-fn behind<'t>(source: &Source, target: &'t str) -> &'t str {
-    pointer::behind(target, &source.name, source.url_key().is_some())
+fn subpath<'t>(source: &Source, target: &'t str) -> &'t str {
+    pointer::subpath(target, &source.name, source.url_key().is_some())
 }
 
 /// Reads the identity and fingerprint of a POST request, whether it is new or released from the quarantine. `target` is
@@ -429,7 +449,7 @@ pub(crate) fn parse(
     (headers, map): (&Headers, &HeaderMap),
     body: &[u8],
 ) -> Result<Command, Problem> {
-    let operation = pointer::operation(behind(source, target))?.to_owned();
+    let operation = pointer::operation(subpath(source, target))?.to_owned();
     let key = contract::key(map)?;
     let query = target
         .split_once('?')
@@ -441,6 +461,7 @@ pub(crate) fn parse(
         headers,
         body,
     };
+
     // The fingerprint leaves out the source's name and URL key. If an operator changed one of them, a retry of the same
     // command would otherwise look like a different request.
     let (mut parts, ()) = http::Request::new(()).into_parts();
@@ -454,7 +475,7 @@ pub(crate) fn parse(
         same_form::fingerprint(target, headers, &body),
     );
     Ok(Command {
-        pointer: Pointer {
+        pointer: CommandId {
             tenant: tenant.to_owned(),
             operation,
             key,
@@ -470,11 +491,11 @@ fn accepted(recorded: &Recorded) -> Response {
     json(StatusCode::ACCEPTED, &recorded.delivery.to_string(), body)
 }
 
-fn shown(status: &CommandStatus, pointer: &Pointer) -> Response {
+fn render(status: &CommandStatus, pointer: &CommandId) -> Response {
     json(
         StatusCode::OK,
         &status.delivery.to_string(),
-        status.shown(pointer),
+        status.render(pointer),
     )
 }
 
@@ -491,7 +512,7 @@ fn json(status: StatusCode, delivery: &str, body: String) -> Response {
 }
 
 /// Returns the label that appears in metrics and in the operator API.
-pub(crate) fn word(problem: &Problem) -> &'static str {
+pub(crate) fn problem_label(problem: &Problem) -> &'static str {
     match problem {
         Problem::KeyMissing => "key_missing",
         Problem::KeyInvalid(_) => "key_invalid",

@@ -12,7 +12,7 @@ use hookgate_idempotency::Problem;
 
 /// The identity of a command within its source.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Pointer {
+pub(crate) struct CommandId {
     /// The name of the caller that sent the command.
     pub(crate) tenant: String,
     /// The path after the source's name. Empty if there is none.
@@ -20,7 +20,7 @@ pub(crate) struct Pointer {
     pub(crate) key: String,
 }
 
-impl Pointer {
+impl CommandId {
     /// Returns the string by which commands are deduplicated, `TENANT/OPERATION/KEY`. Different commands always get
     /// different strings: only the operation can contain a slash, so the three parts can't be confused.
     pub(crate) fn identity(&self) -> String {
@@ -40,21 +40,21 @@ impl Pointer {
 /// Returns the part of the path after the source's name and URL key. `target` must be the stored request target, in
 /// which the placeholder `{url_key}` replaces the URL key. If the source has no URL key, any `{url_key}` in the path
 /// came from the caller, and stays in the result.
-pub(super) fn behind<'t>(target: &'t str, source: &str, has_url_key: bool) -> &'t str {
+pub(super) fn subpath<'t>(target: &'t str, source: &str, has_url_key: bool) -> &'t str {
     let path = target.split('?').next().unwrap_or_default();
-    let behind = path
+    let subpath = path
         .strip_prefix("/in/")
         .and_then(|path| path.strip_prefix(source))
         .unwrap_or_default();
-    let behind_key = behind
+    let behind_key = subpath
         .strip_prefix('/')
         .and_then(|rest| rest.strip_prefix(KEY_REMOVED));
-    behind_key.filter(|_| has_url_key).unwrap_or(behind)
+    behind_key.filter(|_| has_url_key).unwrap_or(subpath)
 }
 
 /// Validates the part of a POST request's path that follows the source's name, and returns it as the operation's name.
-pub(super) fn operation(behind: &str) -> Result<&str, Problem> {
-    let Some(operation) = behind.strip_prefix('/') else {
+pub(super) fn operation(subpath: &str) -> Result<&str, Problem> {
+    let Some(operation) = subpath.strip_prefix('/') else {
         return Ok("");
     };
     if !is_operation(operation) {
@@ -67,8 +67,8 @@ pub(super) fn operation(behind: &str) -> Result<&str, Problem> {
 }
 
 /// Parses the operation and the idempotency key from the path of a status request.
-pub(super) fn asked(behind: &str) -> Result<(&str, String), Problem> {
-    let Some((before, segment)) = behind
+pub(super) fn parse_status_path(subpath: &str) -> Result<(&str, String), Problem> {
+    let Some((before, segment)) = subpath
         .rsplit_once('/')
         .filter(|(_, segment)| !segment.is_empty())
     else {
@@ -94,8 +94,8 @@ mod tests {
 
     use super::*;
 
-    fn pointer(tenant: &str, operation: &str, key: &str) -> Pointer {
-        Pointer {
+    fn pointer(tenant: &str, operation: &str, key: &str) -> CommandId {
+        CommandId {
             tenant: tenant.into(),
             operation: operation.into(),
             key: key.into(),
@@ -113,7 +113,7 @@ mod tests {
             ("/in/pay/{url_key}/charge", "charge"),
         ] {
             assert_eq!(
-                operation(behind(target, "pay", true)).unwrap(),
+                operation(subpath(target, "pay", true)).unwrap(),
                 expected,
                 "{target}"
             );
@@ -124,7 +124,7 @@ mod tests {
             "/in/pay/=a",
             &format!("/in/pay/{}", "a".repeat(201)),
         ] {
-            assert!(operation(behind(target, "pay", true)).is_err(), "{target}");
+            assert!(operation(subpath(target, "pay", true)).is_err(), "{target}");
         }
     }
 
@@ -136,7 +136,11 @@ mod tests {
             ("/cards/charge/order%2F7%3b", "cards/charge", "order/7;"),
             ("/charge/=Li4", "charge", ".."),
         ] {
-            assert_eq!(asked(path).unwrap(), (operation, key.to_owned()), "{path}");
+            assert_eq!(
+                parse_status_path(path).unwrap(),
+                (operation, key.to_owned()),
+                "{path}"
+            );
         }
         for path in [
             "",
@@ -147,7 +151,7 @@ mod tests {
             "/charge/%ff",
             "/a b/k",
         ] {
-            assert!(asked(path).is_err(), "{path}");
+            assert!(parse_status_path(path).is_err(), "{path}");
         }
     }
 
@@ -166,13 +170,13 @@ mod tests {
             let segment = one.segment();
             prop_assert!(segment.bytes().all(|byte| is_plain(byte) || byte == b'='));
             prop_assert!(!segment.starts_with('.'));
-            prop_assert_eq!(asked(&format!("/b/{segment}")).unwrap().1, key.clone());
+            prop_assert_eq!(parse_status_path(&format!("/b/{segment}")).unwrap().1, key.clone());
             prop_assert_eq!(one.identity() == another.identity(), key == other);
         }
 
         #[test]
         fn no_path_panics(path in "\\PC{0,50}") {
-            let _ = asked(&path);
+            let _ = parse_status_path(&path);
             let _ = operation(&path);
         }
     }

@@ -11,7 +11,7 @@ use super::state::CommandStatus;
 /// pass for ours: <https://www.rfc-editor.org/rfc/rfc4918#section-11.4>
 pub(super) fn failed(status: &CommandStatus) -> Response {
     let why = status
-        .works
+        .handlers
         .iter()
         .find_map(|work| work.error.as_deref())
         .unwrap_or("every handler has skipped it");
@@ -32,6 +32,7 @@ pub(crate) fn as_problem(response: Response) -> Response {
     if response.extensions().get::<Refusal>().is_some() {
         return response;
     }
+
     let status = response.status();
     let (name, title, detail, retry) = match status {
         StatusCode::BAD_REQUEST => (
@@ -90,6 +91,7 @@ pub(crate) fn as_problem(response: Response) -> Response {
         ),
         _ => return response,
     };
+
     let (mut plain, _) = response.into_parts();
     plain.headers.remove(header::CONTENT_TYPE);
     let mut problem = Refusal::new(status, name, title, detail, retry).into_response();

@@ -35,7 +35,7 @@ pub(super) fn fingerprint(target: &str, headers: &Headers, body: &[u8]) -> Optio
     Covers::default().of_form(&parts, body)
 }
 
-fn of_stored(target: &str, headers: &[u8], body: &[u8]) -> Option<[u8; 16]> {
+fn stored_fingerprint(target: &str, headers: &[u8], body: &[u8]) -> Option<[u8; 16]> {
     let headers = headers::decode(headers);
     let request = Request {
         method: "POST",
@@ -48,17 +48,17 @@ fn of_stored(target: &str, headers: &[u8], body: &[u8]) -> Option<[u8; 16]> {
     })
 }
 
-fn noted_as(delivery: Uuid, form: [u8; 16]) -> Uuid {
+fn once_key(delivery: Uuid, form: [u8; 16]) -> Uuid {
     derived_keys::derived("hookgate command form 1", &[delivery.as_bytes(), &form])
 }
 
 /// Notes the form of a command that was just recorded. A failure is ignored, because the stored request serves until it
 /// expires.
-pub(super) async fn note(pool: &PgPool, delivery: Uuid, form: [u8; 16]) {
-    let noting = query(pool, async |conn| {
-        once::claim(conn, noted_as(delivery, form), delivery).await
+pub(super) async fn record(pool: &PgPool, delivery: Uuid, form: [u8; 16]) {
+    let insert = query(pool, async |conn| {
+        once::claim(conn, once_key(delivery, form), delivery).await
     });
-    let _ = with_ingest_timeout(noting).await;
+    let _ = with_ingest_timeout(insert).await;
 }
 
 /// Whether `retry` has the same fields as the command that was recorded as the delivery `first`.
@@ -68,14 +68,14 @@ pub(crate) async fn is_same(
     first: Uuid,
     retry: &Arrival,
 ) -> sqlx::Result<bool> {
-    let Some(form) = of_stored(&retry.target, &retry.headers, &retry.body) else {
+    let Some(form) = stored_fingerprint(&retry.target, &retry.headers, &retry.body) else {
         return Ok(false);
     };
-    if once::is_known(&mut *conn, noted_as(first, form)).await? {
+    if once::is_known(&mut *conn, once_key(first, form)).await? {
         return Ok(true);
     }
     let stored = deliveries::load(conn, keys, first, None).await?;
     Ok(stored.is_some_and(|stored| {
-        of_stored(&stored.target, &stored.headers, &stored.body) == Some(form)
+        stored_fingerprint(&stored.target, &stored.headers, &stored.body) == Some(form)
     }))
 }

@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 use uuid::Uuid;
 
-use super::pointer::Pointer;
+use super::pointer::CommandId;
 use crate::sql::commands::HandlerProgress;
 
 /// The result of looking up a command.
@@ -27,7 +27,7 @@ pub(super) enum Lookup {
 pub(super) struct CommandStatus {
     pub(super) delivery: Uuid,
     pub(super) received_at: Stamp,
-    pub(super) works: Vec<HandlerProgress>,
+    pub(super) handlers: Vec<HandlerProgress>,
 }
 
 impl CommandStatus {
@@ -39,7 +39,7 @@ impl CommandStatus {
     /// the command then had no effect, and has failed.
     pub(super) fn state(&self) -> &'static str {
         let states = ["pending", "held", "uncertain", "failed", "completed"];
-        let is_in = |state: &&str| self.works.iter().any(|work| work.state == *state);
+        let is_in = |state: &&str| self.handlers.iter().any(|work| work.state == *state);
         match states.into_iter().find(is_in) {
             Some("failed") if is_in(&"completed") => "uncertain",
             None if is_in(&"skipped") => "failed",
@@ -59,7 +59,7 @@ impl CommandStatus {
         };
         self.state() == "failed"
             && self
-                .works
+                .handlers
                 .iter()
                 .filter(|work| work.state != "skipped")
                 .all(has_rejected)
@@ -71,8 +71,8 @@ impl CommandStatus {
     }
 
     /// Builds the JSON body of the status response.
-    pub(super) fn shown(&self, Pointer { operation, key, .. }: &Pointer) -> String {
-        let results = self.works.iter().map(HandlerResult::of).collect();
+    pub(super) fn render(&self, CommandId { operation, key, .. }: &CommandId) -> String {
+        let results = self.handlers.iter().map(HandlerResult::new).collect();
         let state = self.state();
         let command = Command {
             id: self.delivery,
@@ -128,7 +128,7 @@ enum ResultBody<'a> {
 }
 
 impl<'a> HandlerResult<'a> {
-    fn of(work: &'a HandlerProgress) -> Self {
+    fn new(work: &'a HandlerProgress) -> Self {
         let result = work.result.as_ref();
         let content_type =
             result.and_then(|answer| answer.headers.get(CONTENT_TYPE)?.to_str().ok());
@@ -176,11 +176,11 @@ mod tests {
 
     use super::*;
 
-    fn status(works: Vec<HandlerProgress>) -> CommandStatus {
+    fn status(handlers: Vec<HandlerProgress>) -> CommandStatus {
         CommandStatus {
             delivery: Uuid::nil(),
             received_at: Stamp(DateTime::UNIX_EPOCH),
-            works,
+            handlers,
         }
     }
 
@@ -245,12 +245,12 @@ mod tests {
     #[test]
     fn a_result_is_shown_as_what_it_is() {
         let shown = |content_type, body| {
-            let pointer = Pointer {
+            let pointer = CommandId {
                 tenant: "a".into(),
                 operation: "charge".into(),
                 key: "k".into(),
             };
-            let text = status(vec![work("completed", Some((content_type, body)))]).shown(&pointer);
+            let text = status(vec![work("completed", Some((content_type, body)))]).render(&pointer);
             let json: serde_json::Value = serde_json::from_str(&text).unwrap();
             (
                 json["results"][0]["encoding"].as_str().unwrap().to_owned(),
@@ -258,13 +258,13 @@ mod tests {
                 text,
             )
         };
-        let (encoding, _, text) = shown("application/json; charset=utf-8", b"{\"cents\": 1.00}");
+        let (encoding, _, text) = render("application/json; charset=utf-8", b"{\"cents\": 1.00}");
         assert!(
             encoding == "json" && text.contains("{\"cents\": 1.00}"),
             "{text}"
         );
-        assert_eq!(shown("application/json", b"{").0, "utf-8");
-        assert_eq!(shown("text/plain", b"\"hi\"").1, r#""\"hi\"""#);
-        assert_eq!(shown("image/png", b"\xff").0, "base64");
+        assert_eq!(render("application/json", b"{").0, "utf-8");
+        assert_eq!(render("text/plain", b"\"hi\"").1, r#""\"hi\"""#);
+        assert_eq!(render("image/png", b"\xff").0, "base64");
     }
 }

@@ -27,10 +27,10 @@ use crate::sources::source::Source;
 use crate::sql::pairing::{self, row_name};
 
 /// How often the paired secrets are read again.
-const REFRESH: Duration = Duration::from_secs(2);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 /// The minimum interval between the reloads of paired secrets that failed verifications trigger. A request waits at
 /// most twice this long for the reload.
-const POLL_AGAIN: Duration = Duration::from_secs(1);
+const MIN_REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// The timeout for storing an offered secret. When it expires, the provider gets an error.
 const TIME_LIMIT: Duration = Duration::from_millis(2500);
 
@@ -45,7 +45,7 @@ pub struct Pairing {
     /// replaces a newer one.
     read_at: tokio::sync::Mutex<Option<Instant>>,
     /// The secrets whose decryption failure has already been logged.
-    told: Mutex<HashSet<(String, i16)>>,
+    logged: Mutex<HashSet<(String, i16)>>,
 }
 
 impl Pairing {
@@ -61,7 +61,7 @@ impl Pairing {
             keys,
             sources,
             read_at: tokio::sync::Mutex::default(),
-            told: Mutex::default(),
+            logged: Mutex::default(),
         }
     }
 
@@ -72,13 +72,14 @@ impl Pairing {
         source: &Source,
         offered: &Secret,
     ) -> sqlx::Result<HandshakeOutcome> {
-        let offer = database::with_timeout(TIME_LIMIT, self.take_for_good(source, offered)).await?;
+        let offer =
+            database::with_timeout(TIME_LIMIT, self.accept_and_commit(source, offered)).await?;
         match offer {
             // The secret is committed, so the handshake succeeds even if this reload fails. The next reload picks up
             // the secret.
             HandshakeOutcome::Answered if !source.is_endpoint() => outage::noted(
                 "pairing",
-                &database::with_timeout(POLL_AGAIN, self.refresh()).await,
+                &database::with_timeout(MIN_REFRESH_INTERVAL, self.refresh()).await,
             ),
             HandshakeOutcome::PairingNoKey => {
                 tracing::error!(
@@ -91,9 +92,9 @@ impl Pairing {
         Ok(offer)
     }
 
-    /// Runs [`Self::take`] in a transaction, and has a standby confirm it if one must. That includes a repeated
+    /// Runs [`Self::accept`] in a transaction, and has a standby confirm it if one must. That includes a repeated
     /// handshake, which may find a secret that only the primary has.
-    async fn take_for_good(
+    async fn accept_and_commit(
         &self,
         source: &Source,
         offered: &Secret,
@@ -101,7 +102,7 @@ impl Pairing {
         let mut conn = acquire(&self.pool).await?;
         let mut tx = begin_on(&self.pool, &mut conn).await?;
         let examined = self.replication.examine(&mut tx).await?;
-        let (outcome, number) = self.take(&mut tx, source, offered).await?;
+        let (outcome, number) = self.accept(&mut tx, source, offered).await?;
         if outcome == HandshakeOutcome::Answered {
             tx.commit().await?;
             if let Some(number) = number {
@@ -118,7 +119,7 @@ impl Pairing {
 
     /// Stores the encrypted secret, closes the pairing window and writes the audit entry. Also returns the secret's
     /// number, if it is new.
-    async fn take(
+    async fn accept(
         &self,
         tx: &mut PgConnection,
         to: &Source,
@@ -132,6 +133,7 @@ impl Pairing {
             }
             endpoints::lock(tx).await?;
         }
+
         let window = match pairing::lock(tx, source).await? {
             Some(window) if window.is_open => window,
             _ => return Ok((HandshakeOutcome::PairingClosed, None)),
@@ -151,17 +153,19 @@ impl Pairing {
                 None,
             ));
         }
-        if !to.secrets.now().has_room() {
+
+        if !to.secrets.current().has_room() {
             return Ok((HandshakeOutcome::PairingFull, None));
         }
         let number = pairing::next_number(tx, window.source).await?;
         let Some(sealed) = self.keys.seal(offered, &row_name(source, number)) else {
             return Ok((HandshakeOutcome::PairingNoKey, None));
         };
-        pairing::take(tx, &window, number, &sealed).await?;
+        pairing::store_secret(tx, &window, number, &sealed).await?;
         if to.is_endpoint() {
             endpoints::mark_changed(tx, source).await?;
         }
+
         let detail = json!({ "secret": number, "before": "open", "after": "closed" });
         audit(tx, &window.opened_by, "source.paired", source, &detail).await?;
         Ok((HandshakeOutcome::Answered, Some(number)))
@@ -184,7 +188,7 @@ impl Pairing {
 
     /// Reads the paired secrets of all sources. Returns whether any changed.
     pub async fn refresh(&self) -> sqlx::Result<bool> {
-        if self.sources.all_offering().is_empty() {
+        if self.sources.all_with_pairing().is_empty() {
             return Ok(false);
         }
         let mut read_at = self.read_at.lock().await;
@@ -198,19 +202,19 @@ impl Pairing {
     pub(crate) async fn catch_up(&self, since: Instant) {
         // Reloads run one at a time. Without a timeout, callers would queue up behind each other during a database
         // outage.
-        let _ = timeout(2 * POLL_AGAIN, self.read_since(since)).await;
+        let _ = timeout(2 * MIN_REFRESH_INTERVAL, self.read_since(since)).await;
     }
 
-    /// Reloads the secrets, unless a reload began after `since`. If the last reload was less than `POLL_AGAIN` ago,
+    /// Reloads the secrets, unless a reload began after `since`. If the last reload was less than `MIN_REFRESH_INTERVAL` ago,
     /// waits until another is allowed. Skipping the reload could miss a newly paired secret.
     async fn read_since(&self, since: Instant) {
         loop {
             let mut read_at = self.read_at.lock().await;
             match *read_at {
                 Some(at) if at >= since => return,
-                Some(at) if at.elapsed() < POLL_AGAIN => {
+                Some(at) if at.elapsed() < MIN_REFRESH_INTERVAL => {
                     drop(read_at);
-                    sleep_until(at + POLL_AGAIN).await;
+                    sleep_until(at + MIN_REFRESH_INTERVAL).await;
                 }
                 _ => {
                     *read_at = Some(Instant::now());
@@ -222,7 +226,7 @@ impl Pairing {
     }
 
     async fn read(&self) -> sqlx::Result<bool> {
-        let sources = self.sources.all_offering();
+        let sources = self.sources.all_with_pairing();
         let names: Vec<String> = sources
             .iter()
             .map(|source| source.name.to_string())
@@ -244,6 +248,7 @@ impl Pairing {
                 Err(why) => self.log_unreadable_once(row, why),
             }
         }
+
         let mut changed = false;
         for source in &sources {
             changed |= source
@@ -255,8 +260,8 @@ impl Pairing {
 
     /// Logs an unreadable secret once, instead of after every read.
     fn log_unreadable_once(&self, row: &pairing::Row, why: hookgate_base::sealing::UnsealError) {
-        let mut told = locked(&self.told);
-        if told.insert((row.source.clone(), row.number)) {
+        let mut logged = locked(&self.logged);
+        if logged.insert((row.source.clone(), row.number)) {
             tracing::error!(
                 source = row.source,
                 number = row.number,
@@ -268,11 +273,11 @@ impl Pairing {
 
 /// Periodically reloads the paired secrets from the database, until the future is dropped.
 pub async fn refresh_forever(pairing: Arc<Pairing>) {
-    let mut tick = tokio::time::interval(REFRESH);
+    let mut tick = tokio::time::interval(REFRESH_INTERVAL);
     loop {
         tick.tick().await;
         // Without such a source nothing is read, so the success would say nothing about the database.
-        if !pairing.sources.all_offering().is_empty() {
+        if !pairing.sources.all_with_pairing().is_empty() {
             outage::noted("pairing", &pairing.refresh().await);
         }
     }

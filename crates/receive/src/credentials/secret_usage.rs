@@ -20,37 +20,37 @@ use crate::database::timeouts::with_ingest_timeout;
 use crate::sql::secret_uses::{self, Use};
 
 /// The minimum interval between two writes. The last-use time that operators see can lag by this much.
-const EVERY: Duration = Duration::from_secs(60);
+const WRITE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The most times that one statement writes. Each of very many endpoints may have one.
-const PAGE: usize = 1000;
+const MAX_BATCH_SIZE: usize = 1000;
 
 /// Computes the id under which a configured secret's last use is stored. The id does not depend on the order of secrets
 /// in the configuration. It contains only 24 bits of the secret's hash. That is enough to tell a source's secrets
 /// apart. But 24 bits can't reveal a secret by brute force, because many wrong guesses have the same id.
-pub fn usage_id_of(secret: &Secret) -> i32 {
+pub fn usage_id_for(secret: &Secret) -> i32 {
     let mut hash = Sha256::new_with_prefix("hookgate: use of a secret\0");
     hash.update(secret.expose());
     let hash = hash.finalize();
     i32::from_be_bytes([1, hash[0], hash[1], hash[2]])
 }
 
-/// The time of each secret's last use, keyed by the source's name and the secret's id (see `usage_id_of`).
-type Noted = HashMap<(Arc<str>, i32), DateTime<Utc>>;
+/// The time of each secret's last use, keyed by the source's name and the secret's id (see `usage_id_for`).
+type LastUsed = HashMap<(Arc<str>, i32), DateTime<Utc>>;
 
 /// Buffers the secrets' last-use times until they are written to the database.
 #[derive(Debug, Default)]
-pub struct Uses {
-    noted: Mutex<Noted>,
+pub struct SecretUsage {
+    noted: Mutex<LastUsed>,
     /// Notified when there is something to store.
-    news: Notify,
+    changed: Notify,
 }
 
-impl Uses {
-    pub(crate) fn note(&self, source: &Arc<str>, usage_id: i32, at: DateTime<Utc>) {
+impl SecretUsage {
+    pub(crate) fn record(&self, source: &Arc<str>, usage_id: i32, at: DateTime<Utc>) {
         let mut noted = locked(&self.noted);
         if noted.is_empty() {
-            self.news.notify_one();
+            self.changed.notify_one();
         }
         let last = noted.entry((Arc::clone(source), usage_id)).or_insert(at);
         *last = at.max(*last);
@@ -62,21 +62,22 @@ impl Uses {
         if taken.is_empty() {
             return Ok(());
         }
+
         let uses = taken.iter().map(|((source, usage_id), at)| Use {
             source: source.to_string(),
             usage_id: *usage_id,
             at: *at,
         });
         let uses: Vec<Use> = uses.collect();
-        for page in uses.chunks(PAGE) {
+        for page in uses.chunks(MAX_BATCH_SIZE) {
             let stored = with_ingest_timeout(query(pool, async |conn| {
-                secret_uses::note(conn, page).await
+                secret_uses::record(conn, page).await
             }))
             .await;
             if stored.is_err() {
                 taken
                     .into_iter()
-                    .for_each(|((source, usage_id), at)| self.note(&source, usage_id, at));
+                    .for_each(|((source, usage_id), at)| self.record(&source, usage_id, at));
                 return stored;
             }
         }
@@ -85,11 +86,11 @@ impl Uses {
 }
 
 /// Writes the secrets' last-use times to the database in a loop, until the future is dropped.
-pub async fn store_forever(uses: Arc<Uses>, pool: PgPool) {
+pub async fn store_forever(uses: Arc<SecretUsage>, pool: PgPool) {
     loop {
-        uses.news.notified().await;
+        uses.changed.notified().await;
         outage::noted("secret_uses", &uses.store(&pool).await);
-        tokio::time::sleep(EVERY).await;
+        tokio::time::sleep(WRITE_INTERVAL).await;
     }
 }
 
@@ -99,8 +100,8 @@ mod tests {
 
     #[test]
     fn a_usage_id_differs_from_the_number_of_any_paired_secret() {
-        let [one, other] = ["one", "other"].map(|text| usage_id_of(&Secret::new(text).unwrap()));
+        let [one, other] = ["one", "other"].map(|text| usage_id_for(&Secret::new(text).unwrap()));
         assert!(one != other && one >= 1 << 24 && other >= 1 << 24);
-        assert_eq!(one, usage_id_of(&Secret::new("one").unwrap()));
+        assert_eq!(one, usage_id_for(&Secret::new("one").unwrap()));
     }
 }

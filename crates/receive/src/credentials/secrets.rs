@@ -5,19 +5,19 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use hookgate_providers::{MAX_SECRETS, Secret};
 
-use crate::credentials::secret_usage::usage_id_of;
+use crate::credentials::secret_usage::usage_id_for;
 use crate::sql::pairing;
 
 /// A source's secrets, which may change at any time.
 #[derive(Debug)]
 pub(crate) struct LiveSecrets {
     configured: Vec<Secret>,
-    live: RwLock<Arc<Live>>,
+    live: RwLock<Arc<SecretSet>>,
 }
 
 /// A snapshot of a source's secrets.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Live {
+pub(crate) struct SecretSet {
     secrets: Vec<Secret>,
     /// Each secret's number, which is stored with a delivery to show which secret verified it.
     numbers: Vec<i16>,
@@ -27,13 +27,15 @@ pub(crate) struct Live {
 
 impl LiveSecrets {
     pub(crate) fn new(configured: Vec<Secret>) -> Self {
-        let live = RwLock::new(Arc::new(Live::of((0..).zip(configured.iter().cloned()))));
+        let live = RwLock::new(Arc::new(SecretSet::new(
+            (0..).zip(configured.iter().cloned()),
+        )));
         Self { configured, live }
     }
 
     /// A snapshot of the current secrets. A verification uses one snapshot throughout, even if the secrets change
     /// meanwhile.
-    pub(crate) fn now(&self) -> Arc<Live> {
+    pub(crate) fn current(&self) -> Arc<SecretSet> {
         Arc::clone(&self.live.read().unwrap_or_else(PoisonError::into_inner))
     }
 
@@ -44,7 +46,7 @@ impl LiveSecrets {
 
     /// Replaces all secrets, which come with their numbers. Returns whether anything changed.
     pub(crate) fn replace(&self, numbered: impl Iterator<Item = (i16, Secret)>) -> bool {
-        let next = Live::of(numbered);
+        let next = SecretSet::new(numbered);
         let mut live = self.live.write().unwrap_or_else(PoisonError::into_inner);
         let changed = **live != next;
         // Keep the same `Arc` if nothing changed. Callers take a new pointer to mean new secrets, and would needlessly
@@ -56,15 +58,15 @@ impl LiveSecrets {
     }
 }
 
-impl Live {
+impl SecretSet {
     /// The paired secrets come last. Verification may hash the body once for each secret. To
     /// limit that cost, the list is capped at `MAX_SECRETS` by dropping the oldest paired secrets.
-    fn of(numbered: impl Iterator<Item = (i16, Secret)>) -> Self {
+    fn new(numbered: impl Iterator<Item = (i16, Secret)>) -> Self {
         let (numbers, secrets): (Vec<i16>, Vec<Secret>) = numbered.take(MAX_SECRETS).unzip();
         let each = numbers.iter().zip(&secrets);
         let usage_ids = each.map(|(number, secret)| {
-            if *number < pairing::FIRST {
-                usage_id_of(secret)
+            if *number < pairing::FIRST_SECRET_NUMBER {
+                usage_id_for(secret)
             } else {
                 (*number).into()
             }
@@ -80,16 +82,16 @@ impl Live {
         &self.secrets
     }
 
-    /// The number that identifies the secret at index `place` in stored deliveries. Configured secrets use their index
+    /// The number that identifies the secret at index `index` in stored deliveries. Configured secrets use their index
     /// in the configuration, and paired secrets are numbered from 100.
-    pub(crate) fn number(&self, place: usize) -> i16 {
-        self.numbers.get(place).copied().unwrap_or(i16::MAX)
+    pub(crate) fn number(&self, index: usize) -> i16 {
+        self.numbers.get(index).copied().unwrap_or(i16::MAX)
     }
 
-    /// Returns the id under which the last use of the secret at index `place` is stored. Returns `None` if the request
+    /// Returns the id under which the last use of the secret at index `index` is stored. Returns `None` if the request
     /// was verified without a secret.
-    pub(crate) fn usage_id(&self, place: usize) -> Option<i32> {
-        self.usage_ids.get(place).copied()
+    pub(crate) fn usage_id(&self, index: usize) -> Option<i32> {
+        self.usage_ids.get(index).copied()
     }
 
     /// Returns the ids under which the secrets' last-use times are stored.
@@ -104,7 +106,7 @@ impl Live {
             .iter()
             .copied()
             .zip(self.secrets.iter().cloned());
-        all.filter(|(number, _)| *number >= pairing::FIRST)
+        all.filter(|(number, _)| *number >= pairing::FIRST_SECRET_NUMBER)
             .collect()
     }
 
@@ -125,20 +127,20 @@ mod tests {
     #[test]
     fn paired_ones_stand_behind_the_configured_ones_and_keep_their_numbers() {
         let live = LiveSecrets::new(vec![secret(0), secret(1)]);
-        let before = live.now();
+        let before = live.current();
         assert!(live.pair(vec![(101, secret(101)), (100, secret(100))]));
-        let now = live.now();
+        let now = live.current();
         assert!(
             !live.pair(vec![(101, secret(101)), (100, secret(100))]),
             "nothing new"
         );
-        assert!(Arc::ptr_eq(&live.now(), &now));
+        assert!(Arc::ptr_eq(&live.current(), &now));
         assert_eq!(
             now.secrets(),
             [secret(0), secret(1), secret(101), secret(100)]
         );
         assert_eq!(
-            (0..4).map(|place| now.number(place)).collect::<Vec<_>>(),
+            (0..4).map(|index| now.number(index)).collect::<Vec<_>>(),
             [0, 1, 101, 100]
         );
         assert_eq!(
@@ -147,14 +149,14 @@ mod tests {
             "a verification keeps the snapshot that it began with"
         );
         assert!(live.pair(Vec::new()));
-        assert_eq!(live.now(), before);
+        assert_eq!(live.current(), before);
     }
 
     #[test]
     fn never_more_are_live_than_verification_tries() {
         let live = LiveSecrets::new(vec![secret(0)]);
         live.pair((100..130).rev().map(|n| (n, secret(n))).collect());
-        let now = live.now();
+        let now = live.current();
         assert_eq!(
             (now.secrets().len(), now.number(1), now.has_room()),
             (MAX_SECRETS, 129, false)

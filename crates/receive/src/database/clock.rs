@@ -17,11 +17,11 @@ use sqlx::PgPool;
 use uuid::{ContextV7, Timestamp, Uuid};
 
 /// How often the database's clock is read.
-const TICK: Duration = Duration::from_secs(5);
+const SYNC_INTERVAL: Duration = Duration::from_secs(5);
 /// Every so many readings use the pool itself, so that no firewall takes its connections for abandoned.
-const THROUGH_POOL: usize = 12;
+const SYNCS_PER_POOL_QUERY: usize = 12;
 /// If this machine's clock was ahead by more than this, new ids do not go on from those that it gave.
-const FAR_AHEAD: TimeDelta = TimeDelta::minutes(1);
+const MAX_CLOCK_LEAD: TimeDelta = TimeDelta::minutes(1);
 
 /// Creates delivery ids from the database's time. The ids of one process always increase.
 #[derive(Debug)]
@@ -66,7 +66,7 @@ impl DatabaseClock {
     }
 
     /// Corrects the estimate by asking the database.
-    pub(crate) async fn ask(&self, pool: &PgPool) -> sqlx::Result<()> {
+    pub(crate) async fn refresh(&self, pool: &PgPool) -> sqlx::Result<()> {
         let mut conn = single(pool).await?;
         let asked = Instant::now();
         partitions::now(&mut conn)
@@ -78,7 +78,7 @@ impl DatabaseClock {
     /// ones. But a clock that was far ahead must not keep all later ids in the future, where no partition may exist.
     pub(crate) fn replace_guess(&self, now: DateTime<Utc>) {
         let mut state = locked(&self.0);
-        if state.now() - now > FAR_AHEAD {
+        if state.now() - now > MAX_CLOCK_LEAD {
             (state.sequence, state.latest) = (ContextV7::new(), now);
         } else {
             state.latest = state.latest.max(state.now()).max(now);
@@ -120,10 +120,10 @@ pub async fn sync_forever(clock: Arc<DatabaseClock>, pool: PgPool, lookout: Look
     loop {
         outage::noted(
             "clock",
-            &database::with_timeout(TICK, clock.ask(&pool)).await,
+            &database::with_timeout(SYNC_INTERVAL, clock.refresh(&pool)).await,
         );
-        for _ in 0..THROUGH_POOL {
-            let Some(seen) = lookout.look(&[], TICK).await else {
+        for _ in 0..SYNCS_PER_POOL_QUERY {
+            let Some(seen) = lookout.look(&[], SYNC_INTERVAL).await else {
                 break;
             };
             clock.correct(seen.sight.now, seen.began.elapsed());

@@ -32,7 +32,7 @@ pub(crate) async fn on_connection<T>(
     exchange: impl AsyncFnOnce(&mut PgConnection) -> sqlx::Result<T>,
 ) -> sqlx::Result<T> {
     let outcome = with_ingest_timeout(exchange(&mut conn)).await;
-    give_back(conn, &outcome);
+    return_connection(conn, &outcome);
     outcome
 }
 
@@ -69,7 +69,7 @@ pub(crate) async fn confirmed_query<T>(
 }
 
 /// Returns a connection to its pool. Closes the connection instead if the server did not respond or is a standby.
-pub(crate) fn give_back<T>(conn: PoolConnection<Postgres>, outcome: &sqlx::Result<T>) {
+pub(crate) fn return_connection<T>(conn: PoolConnection<Postgres>, outcome: &sqlx::Result<T>) {
     if outcome.as_ref().is_err_and(database::is_spent) {
         drop(conn.detach());
     }

@@ -13,7 +13,7 @@ use super::log::LogEntry;
 use crate::limits::body::Memory;
 
 /// The maximum number of entries in one append. Their senders all wait until the whole append is durable.
-const BATCH: usize = 256;
+const MAX_BATCH_SIZE: usize = 256;
 
 /// The queue of entries waiting to be appended.
 #[derive(Debug)]
@@ -40,7 +40,7 @@ impl Appender {
         tasks: &mut Supervisor,
     ) -> Self {
         let (queue, batches) =
-            batcher::queue::<Awaited<QueuedEntry, bool>>(batcher::UNLIMITED, BATCH);
+            batcher::queue::<Awaited<QueuedEntry, bool>>(batcher::UNLIMITED, MAX_BATCH_SIZE);
         let state = (log, counts, appended, batches.into_shared());
         tasks.spawn(
             "intake_append",
@@ -82,6 +82,7 @@ async fn write_batches(
                 counts.failed(entries);
             }
         }
+
         for (_waiting, durable) in batch {
             // Sending the result fails if the client has disconnected. Its entry stays in the log anyway.
             let _ = durable.send(outcome.is_ok());

@@ -17,7 +17,7 @@ use super::log::{Contents, LogEntry, Part};
 
 /// How long new entries are refused after a failed append. A full disk rarely recovers within seconds. Also, after each
 /// failure the log's file must be reopened, which may scan the whole file.
-const REST: Duration = Duration::from_secs(5);
+const BACKOFF_AFTER_FAILURE: Duration = Duration::from_secs(5);
 
 /// Counts the entries in the intake log. An entry is counted from just before it is appended until it is in the
 /// database. While a source's count is above zero, its new requests go through the log too, so they can't overtake the
@@ -27,7 +27,7 @@ pub(super) struct Counts {
     state: Mutex<Totals>,
     /// Whether the database is known to be unreachable. Always false while the log is empty. hookgate notices that the
     /// database is back only by recording the log's entries, so with an empty log nothing would reset this flag.
-    away: watch::Sender<bool>,
+    unavailable: watch::Sender<bool>,
     limit: u64,
 }
 
@@ -38,7 +38,7 @@ struct Totals {
     declared: BTreeMap<String, Part>,
     bytes: u64,
     oldest: Option<DateTime<Utc>>,
-    apart: u64,
+    set_aside: u64,
     /// When the log last became non-empty, and how many entries were added since then.
     since: Option<(Instant, u64)>,
     /// When an append last failed.
@@ -51,7 +51,7 @@ struct Totals {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum SpoolReason {
     /// The database could not be reached or did not record the request.
-    Away,
+    DatabaseUnavailable,
     /// The database may be healthy, but the request goes through the log for one of three reasons. Its source has
     /// earlier entries in the log, the write queue is full, or the request timed out in the queue for large requests.
     Order,
@@ -67,6 +67,7 @@ impl Counts {
                 "intake.resumed: the intake log holds deliveries of an earlier run; they are recorded first"
             );
         }
+
         let bytes: u64 = sources.values().map(|part| part.bytes).sum();
         let mut declared: BTreeMap<String, Part> = BTreeMap::new();
         for (source, part) in &sources {
@@ -90,31 +91,37 @@ impl Counts {
         });
         Self {
             state,
-            away: watch::Sender::new(false),
+            unavailable: watch::Sender::new(false),
             limit,
         }
     }
 
     /// Whether new requests for this source must be written to the intake log instead of the database.
-    pub(super) fn diverts(&self, source: &str) -> bool {
-        // Release the borrow of `away` before locking `state`. Other methods lock `state` first and then write
-        // `away`, so holding both here could deadlock.
-        let away = *self.away.borrow();
-        away || locked(&self.state).sources.contains_key(source)
+    pub(super) fn must_spool(&self, source: &str) -> bool {
+        // Release the borrow of `unavailable` before locking `state`. Other methods lock `state` first and then write
+        // `unavailable`, so holding both here could deadlock.
+        let unavailable = *self.unavailable.borrow();
+        unavailable || locked(&self.state).sources.contains_key(source)
     }
 
     /// Completes when the database is known to be unreachable.
     pub(super) async fn wait_until_unreachable(&self) {
         // `self` owns the channel's sender, so the wait can't fail.
-        let _ = self.away.subscribe().wait_for(|away| *away).await;
+        let _ = self
+            .unavailable
+            .subscribe()
+            .wait_for(|unavailable| *unavailable)
+            .await;
     }
 
     /// Reserves space for an entry before it is appended. Returns `false` if the log is full, or if an append failed
     /// recently.
     pub(super) fn reserve(&self, entry: &LogEntry, why: SpoolReason) -> bool {
         let mut state = locked(&self.state);
-        let is_resting = state.failed.is_some_and(|failed| failed.elapsed() < REST);
-        if is_resting || state.bytes + entry.bytes.len() as u64 > self.limit {
+        let is_backing_off = state
+            .failed
+            .is_some_and(|failed| failed.elapsed() < BACKOFF_AFTER_FAILURE);
+        if is_backing_off || state.bytes + entry.bytes.len() as u64 > self.limit {
             return false;
         }
         if state.since.is_none() {
@@ -123,7 +130,7 @@ impl Counts {
             );
         }
         state.add(entry);
-        if why == SpoolReason::Away {
+        if why == SpoolReason::DatabaseUnavailable {
             self.set_unreachable(true);
         }
         true
@@ -157,7 +164,7 @@ impl Counts {
     }
 
     /// Marks the database as unreachable, unless the log is empty.
-    pub(super) fn database_is_away(&self) {
+    pub(super) fn mark_database_unavailable(&self) {
         let state = locked(&self.state);
         if !state.sources.is_empty() {
             self.set_unreachable(true);
@@ -165,7 +172,7 @@ impl Counts {
     }
 
     /// Marks the database as reachable again.
-    pub(super) fn database_is_back(&self) {
+    pub(super) fn mark_database_available(&self) {
         self.set_unreachable(false);
     }
 
@@ -180,8 +187,8 @@ impl Counts {
 
     pub(super) fn set_aside(&self, more: u64) {
         let mut state = locked(&self.state);
-        state.apart += more;
-        metrics::gauge!(telemetry::INTAKE_SET_ASIDE).set(state.apart as f64);
+        state.set_aside += more;
+        metrics::gauge!(telemetry::INTAKE_SET_ASIDE).set(state.set_aside as f64);
     }
 
     /// Stores the arrival time of the oldest entry in the log.
@@ -190,7 +197,7 @@ impl Counts {
     }
 
     /// Updates the metric for the age of the oldest entry in the log.
-    pub(super) fn show_age(&self, now: DateTime<Utc>) {
+    pub(super) fn update_age_gauge(&self, now: DateTime<Utc>) {
         let age = locked(&self.state)
             .oldest
             .and_then(|oldest| (now - oldest).to_std().ok())
@@ -200,7 +207,7 @@ impl Counts {
 
     /// Returns a snapshot of the intake log's state for operators.
     pub(super) fn status(&self) -> LogStatus {
-        let database_away = *self.away.borrow();
+        let database_away = *self.unavailable.borrow();
         let state = locked(&self.state);
         LogStatus {
             database_away,
@@ -208,7 +215,7 @@ impl Counts {
             bytes: state.bytes,
             limit: self.limit,
             oldest: state.oldest.map(Stamp),
-            set_aside: state.apart,
+            set_aside: state.set_aside,
             sources: state
                 .declared
                 .iter()
@@ -218,7 +225,7 @@ impl Counts {
     }
 
     fn set_unreachable(&self, is_away: bool) {
-        self.away
+        self.unavailable
             .send_if_modified(|known| std::mem::replace(known, is_away) != is_away);
     }
 }
@@ -248,6 +255,7 @@ impl Totals {
         ) else {
             return;
         };
+
         for part in [&mut *own, &mut *sum] {
             part.deliveries = part.deliveries.saturating_sub(1);
             part.bytes = part.bytes.saturating_sub(size);
@@ -257,6 +265,7 @@ impl Totals {
         if own.deliveries == 0 {
             self.sources.remove(&entry.source);
         }
+
         if sum.deliveries == 0 {
             self.declared.remove(declared);
         }

@@ -15,16 +15,16 @@ use super::log::{LogEntry, Position, SetAside, StoredEntry};
 use super::transfer::{EntryOutcome, Transfer, TransferLimit};
 use crate::arrival::Arrival;
 use crate::database::timeouts::with_ingest_timeout;
-use crate::ownership::{Ownership, Shelf};
+use crate::ownership::{Location, Ownership};
 
 /// The interval between checks of whether the disk has recovered.
-const PAUSE: Duration = Duration::from_millis(500);
+const DISK_RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Pause between two attempts to delete recorded entries from the log.
-const RETRY: Duration = Duration::from_secs(30);
+const DELETE_RETRY_DELAY: Duration = Duration::from_secs(30);
 
 /// How long the log must stay empty before it is scrubbed. Under overload it runs empty many times a second, and each
 /// scrub holds up appends.
-const QUIET: Duration = Duration::from_millis(200);
+const IDLE_BEFORE_SCRUB: Duration = Duration::from_millis(200);
 
 /// Where a local log is, and whose.
 #[derive(Debug, Clone)]
@@ -53,37 +53,41 @@ impl Drain {
             let status = self.counts.status();
             status.deliveries + status.set_aside == 0
         };
-        ownership.keep(Shelf::Folder(path.clone()), is_empty).await;
+        ownership
+            .keep(Location::Folder(path.clone()), is_empty)
+            .await;
     }
 
     /// Moves log entries into the database until the future is dropped. The next run repeats interrupted work.
-    pub(super) async fn empty(&self) {
+    pub(super) async fn drain(&self) {
         if !self.transfer.writer.startup.completed().await {
             return;
         }
         self.folder.ownership.owned().await;
+
         // Entries up to this position are already in the database but could not be deleted from the log. On a full
         // disk, even deleting fails.
         let mut after = None;
         let mut limit = TransferLimit::new(self.batch);
+
         // An earlier process may have stopped before it scrubbed the log.
-        let mut has_remains = true;
+        let mut needs_scrub = true;
         loop {
             match self.log.read(after, limit.now()).await {
-                Ok(kept) if kept.is_empty() && after.is_none() && has_remains => {
-                    has_remains = !self.scrub().await
+                Ok(stored) if stored.is_empty() && after.is_none() && needs_scrub => {
+                    needs_scrub = !self.scrub().await
                 }
-                Ok(kept) if kept.is_empty() => after = self.rest(after).await,
-                Ok(kept) => {
-                    has_remains = true;
-                    let tried = kept.len();
+                Ok(stored) if stored.is_empty() => after = self.wait_for_entries(after).await,
+                Ok(stored) => {
+                    needs_scrub = true;
+                    let tried = stored.len();
                     let done;
-                    (after, done) = self.record(kept, after).await;
+                    (after, done) = self.record(stored, after).await;
                     limit.adapt(tried, done);
                 }
                 Err(error) => {
                     tracing::error!(%error, "intake.read_failed");
-                    tokio::time::sleep(PAUSE).await;
+                    tokio::time::sleep(DISK_RETRY_DELAY).await;
                 }
             }
         }
@@ -92,7 +96,7 @@ impl Drain {
     /// Removes what deleted entries have left in the log's storage, unless new entries arrive first. Returns whether
     /// it did.
     async fn scrub(&self) -> bool {
-        if tokio::time::timeout(QUIET, self.appended.notified())
+        if tokio::time::timeout(IDLE_BEFORE_SCRUB, self.appended.notified())
             .await
             .is_ok()
         {
@@ -102,7 +106,7 @@ impl Drain {
             Ok(is_clean) => is_clean,
             Err(error) => {
                 tracing::warn!(%error, "intake.scrub_failed: recorded requests stay readable in the intake log's file for now");
-                let _ = tokio::time::timeout(RETRY, self.appended.notified()).await;
+                let _ = tokio::time::timeout(DELETE_RETRY_DELAY, self.appended.notified()).await;
                 false
             }
         }
@@ -111,14 +115,14 @@ impl Drain {
     /// Called when the log has no entries left to record. If `after` is set, the entries up to that position are
     /// recorded but not yet deleted, so this tries to delete them. If there is nothing to delete or the delete fails,
     /// it waits for new entries. Returns the position after which reading continues.
-    async fn rest(&self, after: Option<Position>) -> Option<Position> {
+    async fn wait_for_entries(&self, after: Option<Position>) -> Option<Position> {
         if let Some(through) = after
             && self.log.forget(through, Vec::new()).await.is_ok()
         {
             return None;
         }
-        // If recorded entries could not be deleted from the log, wake up after `RETRY` to try again.
-        let again = after.map_or(Duration::MAX, |_| RETRY);
+        // If recorded entries could not be deleted from the log, wake up after `DELETE_RETRY_DELAY` to try again.
+        let again = after.map_or(Duration::MAX, |_| DELETE_RETRY_DELAY);
         let _ = tokio::time::timeout(again, self.appended.notified()).await;
         after
     }
@@ -127,30 +131,36 @@ impl Drain {
     /// number of entries that were recorded or permanently refused.
     async fn record(
         &self,
-        kept: Vec<StoredEntry>,
+        stored: Vec<StoredEntry>,
         after: Option<Position>,
     ) -> (Option<Position>, usize) {
-        if let Some(first) = kept.first() {
+        if let Some(first) = stored.first() {
             self.counts.set_oldest(first.entry.received_at);
-            self.counts.show_age(self.transfer.writer.clock.now());
+            self.counts
+                .update_age_gauge(self.transfer.writer.clock.now());
         }
-        let outcomes = self.transfer.write(&kept).await;
+
+        let outcomes = self.transfer.write(&stored).await;
         // Retry from the first failed entry onwards. Deduplication skips any later entries that were already recorded.
         let done = outcomes
             .iter()
-            .position(|outcome| matches!(outcome, EntryOutcome::NotNow))
-            .unwrap_or(kept.len());
+            .position(|outcome| matches!(outcome, EntryOutcome::RetryLater))
+            .unwrap_or(stored.len());
         if outcomes.contains(&EntryOutcome::Recorded) {
-            self.counts.database_is_back();
+            self.counts.mark_database_available();
         }
+
         let after = match done.checked_sub(1) {
-            Some(last) => self.forget(&kept[..=last], outcomes, after).await,
+            Some(last) => self.forget(&stored[..=last], outcomes, after).await,
             None => after,
         };
-        if done < kept.len() {
-            self.counts.database_is_away();
+        if done < stored.len() {
+            self.counts.mark_database_unavailable();
             self.transfer
-                .wait_for_database(|| self.counts.show_age(self.transfer.writer.clock.now()))
+                .wait_for_database(|| {
+                    self.counts
+                        .update_age_gauge(self.transfer.writer.clock.now())
+                })
                 .await;
         }
         (after, done)
@@ -158,19 +168,19 @@ impl Drain {
 
     /// Whether an operator's erasure order covers an entry that the database refused. Only the source and arrival time
     /// are compared, because nothing else may be known about such an entry. If so, keeps repair from bringing it back.
-    async fn is_erased(&self, kept: &StoredEntry) -> bool {
+    async fn is_erased(&self, stored: &StoredEntry) -> bool {
         let LogEntry {
             source,
             received_at,
             ..
-        } = &kept.entry;
+        } = &stored.entry;
         let writer = &self.transfer.writer;
         let asking = query(&writer.pool, async |conn| {
             let is_covered =
                 erase::covers_time(conn, source, partitions::first_id_at(*received_at)).await?;
             if is_covered {
                 let request = Arrival::describe(
-                    kept,
+                    stored,
                     self.transfer.sources.provider(source),
                     &writer.data_keys,
                     None,
@@ -190,15 +200,15 @@ impl Drain {
         outcomes: Vec<EntryOutcome>,
         after: Option<Position>,
     ) -> Option<Position> {
-        let mut apart = Vec::new();
-        for (kept, outcome) in done.iter().zip(outcomes) {
-            if let EntryOutcome::Never(why) = outcome {
+        let mut unrecordable = Vec::new();
+        for (stored, outcome) in done.iter().zip(outcomes) {
+            if let EntryOutcome::Unrecordable(why) = outcome {
                 let LogEntry {
                     source,
                     received_at,
                     ..
-                } = &kept.entry;
-                if self.is_erased(kept).await {
+                } = &stored.entry;
+                if self.is_erased(stored).await {
                     tracing::info!(
                         %source, %received_at,
                         "intake.erased: an entry that can't be recorded is deleted, because an erasure covers it"
@@ -209,21 +219,22 @@ impl Drain {
                     %source, %received_at, why,
                     "intake.set_aside: an entry can't be recorded; it is retried at the next start"
                 );
-                apart.push(SetAside {
-                    position: kept.position,
+                unrecordable.push(SetAside {
+                    position: stored.position,
                     why,
                 });
             }
         }
+
         let through = done.last()?.position;
-        let set_aside = apart.len() as u64;
+        let set_aside = unrecordable.len() as u64;
         // After a failed delete, the log's file must be reopened, which may scan the whole file. So if an earlier
         // delete failed (`after` is set), postpone deleting until all entries are recorded. The exception is a batch
         // with entries that the database refused. They must be set aside now, or the postponed delete would discard
         // them.
         let forgotten = after.is_none() || set_aside > 0;
         let forgotten = forgotten
-            && match self.log.forget(through, apart).await {
+            && match self.log.forget(through, unrecordable).await {
                 Ok(()) => true,
                 Err(error) => {
                     tracing::warn!(%error, "intake.forget_failed: recorded deliveries stay in the intake log for now");
@@ -231,11 +242,11 @@ impl Drain {
                 }
             };
         if !forgotten && set_aside > 0 {
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(DISK_RETRY_DELAY).await;
             return after;
         }
         self.counts.set_aside(set_aside);
-        self.counts.release(done.iter().map(|kept| &kept.entry));
+        self.counts.release(done.iter().map(|stored| &stored.entry));
         (!forgotten).then_some(through)
     }
 }

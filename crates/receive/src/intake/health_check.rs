@@ -8,28 +8,28 @@ use tokio::time::{sleep, timeout};
 use super::counts::Counts;
 use super::local::Local;
 
-const EVERY: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// A disk that takes longer counts as hanging.
-const PATIENCE: Duration = Duration::from_secs(20);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Runs until the future is dropped.
 pub(super) async fn run(log: &Local, counts: &Counts) {
     loop {
-        sleep(EVERY).await;
+        sleep(CHECK_INTERVAL).await;
         let mut probe = std::pin::pin!(log.probe());
-        let probed = match timeout(PATIENCE, &mut probe).await {
+        let probed = match timeout(CHECK_TIMEOUT, &mut probe).await {
             Ok(probed) => probed,
             Err(_) => {
-                note(counts, Some("its disk does not answer".to_owned()));
+                record_result(counts, Some("its disk does not answer".to_owned()));
                 // Each further try would take another thread.
                 probe.await
             }
         };
-        note(counts, probed.err().map(|error| error.to_string()));
+        record_result(counts, probed.err().map(|error| error.to_string()));
     }
 }
 
-fn note(counts: &Counts, fault: Option<String>) {
+fn record_result(counts: &Counts, fault: Option<String>) {
     match (counts.replace_fault(fault.clone()), fault) {
         (None, Some(error)) => tracing::error!(
             error,

@@ -13,13 +13,13 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 use super::LogStatus;
 use super::counts::Counts;
 use super::drain::{Drain, Folder};
-use super::local::{Local, Unopened};
+use super::local::{Local, OpenError};
 use super::transfer::Transfer;
 use crate::record::write::Writer;
 use crate::sources::Sources;
 
 /// How often to look whether the log is empty.
-const POLL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A log that this process has opened, or why it can't.
 type Opened = Result<(Local, Arc<Counts>), String>;
@@ -50,10 +50,11 @@ impl Leftover {
             counts: OnceLock::new(),
             open_logs,
         });
-        let opened = leftover.take().await;
+        let opened = leftover.try_open().await;
         if opened.is_none() && !successor {
             return None;
         }
+
         let transfer = Transfer {
             writer: Arc::clone(writer),
             sources: Arc::clone(sources),
@@ -88,8 +89,9 @@ impl Leftover {
         while opened.is_none() && Local::is_in(&self.folder) {
             // During an outage the folder stays free, in case its gateway is only restarting.
             transfer.wait_for_database(|| ()).await;
-            *opened = self.take().await;
+            *opened = self.try_open().await;
         }
+
         let Some(Ok((log, counts))) = opened.clone() else {
             return;
         };
@@ -104,16 +106,17 @@ impl Leftover {
         };
         tokio::select! {
             () = drain.keep_ownership() => {}
-            () = drain.empty() => {}
+            () = drain.drain() => {}
             () = emptied(&counts) => {}
         }
+
         if let Err(error) = log.scrub().await {
             tracing::warn!(%error, "intake.scrub_failed: recorded requests stay readable in the intake log's file for now");
         }
     }
 
     /// Opens the log, and notes the result. Returns `None` if the log is another running gateway's.
-    async fn take(&self) -> Option<Opened> {
+    async fn try_open(&self) -> Option<Opened> {
         let opened = open(self.folder.clone(), self.open_logs.token())
             .await
             .transpose()?;
@@ -149,7 +152,7 @@ async fn open(
     let opening = tokio::task::spawn_blocking(move || Local::open(&folder, token));
     let log = match opening.await.map_err(|error| error.to_string())? {
         Ok(log) => log,
-        Err(Unopened::InUse) => return Ok(None),
+        Err(OpenError::InUse) => return Ok(None),
         Err(why) => return Err(why.to_string()),
     };
     let contents = log.contents().await.map_err(|error| error.to_string())?;
@@ -158,6 +161,6 @@ async fn open(
 
 async fn emptied(counts: &Counts) {
     while counts.status().deliveries > 0 {
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

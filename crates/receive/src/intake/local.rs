@@ -31,13 +31,13 @@ const HEADS: TableDefinition<u64, (&str, i64, u64)> = TableDefinition::new("head
 const BYTES: TableDefinition<u64, &[u8]> = TableDefinition::new("bytes");
 /// Entries that the database permanently refused. Each value holds the source, the arrival time, the reason and the
 /// entry's bytes.
-const APART: TableDefinition<u64, (&str, i64, &str, &[u8])> = TableDefinition::new("apart");
+const SET_ASIDE: TableDefinition<u64, (&str, i64, &str, &[u8])> = TableDefinition::new("apart");
 
 const FILE: &str = "intake.redb";
 /// The name of the file that is being written to replace [`FILE`].
 const NEW_FILE: &str = "intake.redb.new";
 /// The size of redb's cache. It is small, since each entry is read only once.
-const CACHE: usize = 8 << 20;
+const CACHE_BYTES: usize = 8 << 20;
 
 /// An intake log that is stored in a local directory: a durable FIFO queue. Entries stay readable until they are
 /// explicitly deleted.
@@ -56,7 +56,7 @@ pub(super) struct Store {
     next: u64,
     /// The first position of a failed append. Its entries may have reached the disk anyway. Reading skips them, because
     /// their senders got an error.
-    refused: Option<u64>,
+    failed_from: Option<u64>,
     /// Whether the file was replaced and the folder has not been synced since. A power cut could then bring the old
     /// file back, so no append may be acknowledged.
     is_renamed: bool,
@@ -67,7 +67,7 @@ pub(super) struct Store {
 
 /// Why the log can't be used.
 #[derive(Debug, thiserror::Error)]
-pub enum Unopened {
+pub enum OpenError {
     #[error("another process uses it: give each gateway an `intake.folder` of its own")]
     InUse,
     #[error("{0}: check that hookgate may write there, or set `intake.folder`")]
@@ -86,31 +86,33 @@ impl Local {
     /// try.
     ///
     /// Work on the disk goes on when its future is dropped, and keeps the file locked. `open` is held until it ends.
-    pub fn open(folder: &Path, open: TaskTrackerToken) -> Result<Self, Unopened> {
+    pub fn open(folder: &Path, open: TaskTrackerToken) -> Result<Self, OpenError> {
         // The log contains payloads, so make the folder accessible only to its owner.
         fs::DirBuilder::new()
             .recursive(true)
             .mode(0o700)
             .create(folder)
-            .map_err(Unopened::Folder)?;
+            .map_err(OpenError::Folder)?;
         hookgate_base::git_ignore::folder(folder, hookgate_base::git_ignore::INTAKE);
         let mut store = Store {
             folder: folder.to_owned(),
             database: None,
             next: 0,
-            refused: None,
+            failed_from: None,
             is_renamed: false,
             _open: open,
         };
+
         match store.database() {
             Ok(_) => {}
-            Err(redb::Error::DatabaseAlreadyOpen) => return Err(Unopened::InUse),
-            Err(redb::Error::Io(error)) => return Err(Unopened::Folder(error)),
-            Err(error) => return Err(Unopened::Store(error.into())),
+            Err(redb::Error::DatabaseAlreadyOpen) => return Err(OpenError::InUse),
+            Err(redb::Error::Io(error)) => return Err(OpenError::Folder(error)),
+            Err(error) => return Err(OpenError::Store(error.into())),
         }
-        // `put_back` requeues the entries that the database refused earlier. It fails on a full disk, but the gateway
+
+        // `requeue_set_aside` requeues the entries that the database refused earlier. It fails on a full disk, but the gateway
         // must still start.
-        if let Err(error) = store.put_back() {
+        if let Err(error) = store.requeue_set_aside() {
             tracing::warn!(%error, "intake.still_aside: deliveries that were set aside are tried again at the next start");
             store.database = None;
         }
@@ -164,16 +166,16 @@ impl Local {
         self.on_disk(move |store| store.read(after, limit)).await
     }
 
-    /// Removes all entries up to and including `through` from the queue. The entries listed in `apart` are moved to
+    /// Removes all entries up to and including `through` from the queue. The entries listed in `set_aside` are moved to
     /// separate storage for refused entries. If this call fails, nothing is moved, and deleted entries may reappear
     /// after a restart.
     pub(super) async fn forget(
         &self,
         through: Position,
-        apart: Vec<SetAside>,
+        set_aside: Vec<SetAside>,
     ) -> Result<(), LogError> {
-        self.on_disk(move |store| match store.forget(through, &apart) {
-            Err(error) if apart.is_empty() => store.replace_file(through).map_err(|_| error),
+        self.on_disk(move |store| match store.forget(through, &set_aside) {
+            Err(error) if set_aside.is_empty() => store.replace_file(through).map_err(|_| error),
             outcome => outcome,
         })
         .await
@@ -204,7 +206,10 @@ impl Store {
     fn database(&mut self) -> RedbResult<&Database> {
         if self.database.is_none() {
             let file = self.folder.join(FILE);
-            let database = Database::builder().set_cache_size(CACHE).create(&file)?;
+            let database = Database::builder()
+                .set_cache_size(CACHE_BYTES)
+                .create(&file)?;
+
             // Create the tables only in a new file. Opening an existing file must not write, so that it works on a full
             // disk.
             if database.begin_read()?.list_tables()?.next().is_none() {
@@ -213,7 +218,7 @@ impl Store {
                 let tx = database.begin_write()?;
                 tx.open_table(HEADS)?;
                 tx.open_table(BYTES)?;
-                tx.open_table(APART)?;
+                tx.open_table(SET_ASIDE)?;
                 tx.commit()?;
                 // After a power cut a new file exists only if its folder was synced too.
                 File::open(&self.folder)?.sync_all()?;
@@ -225,17 +230,18 @@ impl Store {
 
     fn append(&mut self, entries: &[LogEntry]) -> RedbResult<()> {
         self.sync_folder()?;
-        let refused = self.refused;
+        let failed_from = self.failed_from;
         let tx = self.database()?.begin_write()?;
         {
             let (mut heads, mut bytes) = (tx.open_table(HEADS)?, tx.open_table(BYTES)?);
-            if let Some(refused) = refused {
-                heads.retain_in(refused.., |_, _| false)?;
-                bytes.retain_in(refused.., |_, _| false)?;
+            if let Some(failed_from) = failed_from {
+                heads.retain_in(failed_from.., |_, _| false)?;
+                bytes.retain_in(failed_from.., |_, _| false)?;
             }
+
             let last = heads.last()?.map(|(position, _)| position.value());
             self.next = self.next.max(last.map_or(0, |last| last + 1));
-            self.refused.get_or_insert(self.next);
+            self.failed_from.get_or_insert(self.next);
             for entry in entries {
                 let received_at = entry.received_at.timestamp_micros();
                 heads.insert(
@@ -247,32 +253,33 @@ impl Store {
             }
         }
         tx.commit()?;
-        self.refused = None;
+        self.failed_from = None;
         Ok(())
     }
 
     /// The positions after `after` that hold successfully appended entries.
-    fn behind(&self, after: Option<u64>) -> Range<u64> {
-        after.map_or(0, |after| after + 1)..self.refused.unwrap_or(u64::MAX)
+    fn positions_after(&self, after: Option<u64>) -> Range<u64> {
+        after.map_or(0, |after| after + 1)..self.failed_from.unwrap_or(u64::MAX)
     }
 
     fn read(
         &mut self,
         after: Option<Position>,
-        (most, most_bytes): (usize, usize),
+        (max_entries, max_bytes): (usize, usize),
     ) -> RedbResult<Vec<StoredEntry>> {
-        let positions = self.behind(after.map(|Position(after)| after));
+        let positions = self.positions_after(after.map(|Position(after)| after));
         let tx = self.database()?.begin_read()?;
         let (heads, bytes) = (tx.open_table(HEADS)?, tx.open_table(BYTES)?);
         let mut found = Vec::new();
         let mut size = 0;
-        for head in heads.range(positions)?.take(most) {
+        for head in heads.range(positions)?.take(max_entries) {
             let (position, head) = head?;
             let (source, received_at, length) = head.value();
             size += length as usize;
-            if size > most_bytes && !found.is_empty() {
+            if size > max_bytes && !found.is_empty() {
                 break;
             }
+
             let bytes = bytes
                 .get(position.value())?
                 .map(|bytes| Bytes::copy_from_slice(bytes.value()));
@@ -290,7 +297,7 @@ impl Store {
         Ok(found)
     }
 
-    fn forget(&mut self, Position(through): Position, apart: &[SetAside]) -> RedbResult<()> {
+    fn forget(&mut self, Position(through): Position, set_aside: &[SetAside]) -> RedbResult<()> {
         // Move `next` past these entries before deleting them, so that their positions are not reused. `next` starts at
         // 0 after a restart, and `append` normally raises it past the last entry in the file. But that entry may be
         // removed first: by this delete, or by `replace_file` if the delete fails.
@@ -300,12 +307,12 @@ impl Store {
             let (mut heads, mut bytes, mut kept) = (
                 tx.open_table(HEADS)?,
                 tx.open_table(BYTES)?,
-                tx.open_table(APART)?,
+                tx.open_table(SET_ASIDE)?,
             );
             for SetAside {
                 position: Position(position),
                 why,
-            } in apart
+            } in set_aside
             {
                 if let (Some(head), Some(bytes)) = (heads.get(position)?, bytes.get(position)?) {
                     let (source, received_at, _) = head.value();
@@ -323,10 +330,10 @@ impl Store {
     /// aside.
     fn replace_file(&mut self, Position(through): Position) -> RedbResult<()> {
         self.database = None;
-        let positions = self.behind(Some(through));
+        let positions = self.positions_after(Some(through));
         let tx = self.database()?.begin_read()?;
         if tx.open_table(HEADS)?.range(positions)?.next().is_some()
-            || tx.open_table(APART)?.last()?.is_some()
+            || tx.open_table(SET_ASIDE)?.last()?.is_some()
         {
             return Err(io::Error::from(io::ErrorKind::StorageFull).into());
         }
@@ -339,11 +346,12 @@ impl Store {
     /// Replaces the file with a new one that has only the entries that were set aside, unless the queue has entries.
     /// The rename is atomic, so a crash leaves one complete file or the other.
     fn scrub(&mut self) -> RedbResult<bool> {
-        let positions = self.behind(None);
+        let positions = self.positions_after(None);
         let old = self.database()?.begin_read()?;
         if old.open_table(HEADS)?.range(positions)?.next().is_some() {
             return Ok(false);
         }
+
         let path = self.folder.join(NEW_FILE);
         File::options()
             .write(true)
@@ -351,12 +359,14 @@ impl Store {
             .truncate(true)
             .mode(0o600)
             .open(&path)?;
-        let new = Database::builder().set_cache_size(CACHE).create(&path)?;
+        let new = Database::builder()
+            .set_cache_size(CACHE_BYTES)
+            .create(&path)?;
         let tx = new.begin_write()?;
         {
             tx.open_table(HEADS)?;
             tx.open_table(BYTES)?;
-            let (from, mut to) = (old.open_table(APART)?, tx.open_table(APART)?);
+            let (from, mut to) = (old.open_table(SET_ASIDE)?, tx.open_table(SET_ASIDE)?);
             for entry in from.iter()? {
                 let (number, entry) = entry?;
                 to.insert(number.value(), entry.value())?;
@@ -364,6 +374,7 @@ impl Store {
         }
         tx.commit()?;
         drop(old);
+
         // Both files are open, and so locked, during the rename. No other process can take the log over meanwhile.
         fs::rename(path, self.folder.join(FILE))?;
         (self.database, self.is_renamed) = (Some(new), true);
@@ -379,18 +390,18 @@ impl Store {
         Ok(())
     }
 
-    fn put_back(&mut self) -> RedbResult<()> {
+    fn requeue_set_aside(&mut self) -> RedbResult<()> {
         let tx = self.database()?.begin_write()?;
         {
-            let (mut heads, mut bytes, mut apart) = (
+            let (mut heads, mut bytes, mut set_aside) = (
                 tx.open_table(HEADS)?,
                 tx.open_table(BYTES)?,
-                tx.open_table(APART)?,
+                tx.open_table(SET_ASIDE)?,
             );
-            if apart.is_empty()? {
+            if set_aside.is_empty()? {
                 return Ok(());
             }
-            while let Some((_, kept)) = apart.pop_first()? {
+            while let Some((_, kept)) = set_aside.pop_first()? {
                 let (source, received_at, _, payload) = kept.value();
                 let next = heads.last()?.map_or(0, |(last, _)| last.value() + 1);
                 heads.insert(next, (source, received_at, payload.len() as u64))?;

@@ -100,7 +100,7 @@ impl Settings {
     ) -> Option<SpoolReason> {
         match outcome {
             Err(NotDurable::TooSlow) if is_large => Some(SpoolReason::Order),
-            Err(NotDurable::Failed | NotDurable::TooSlow) => Some(SpoolReason::Away),
+            Err(NotDurable::Failed | NotDurable::TooSlow) => Some(SpoolReason::DatabaseUnavailable),
             Err(NotDurable::Busy) if self.overload => Some(SpoolReason::Order),
             Ok(_) | Err(NotDurable::Busy | NotDurable::Unstorable) => None,
         }
@@ -109,20 +109,21 @@ impl Settings {
 
 /// What a request's handlers need.
 #[derive(Debug, Clone, Copy)]
-struct Needs {
+struct HandlerNeeds {
     /// A handler must produce the response, so the request can't wait in a log.
-    answer: bool,
+    response: bool,
     /// The source has ordered handlers, or its handlers are not known yet.
     order: bool,
 }
 
-impl Needs {
-    fn of(arrival: &mut Arrival, writer: &Writer) -> Self {
+impl HandlerNeeds {
+    fn new(arrival: &mut Arrival, writer: &Writer) -> Self {
         let table = writer.routing_table();
         arrival.apply_conditions(&table);
         let source = table.declared(&arrival.source);
         Self {
-            answer: source.is_some_and(|source| arrival.routed_responder(source, &table).is_some()),
+            response: source
+                .is_some_and(|source| arrival.routed_responder(source, &table).is_some()),
             order: source.is_none_or(|source| {
                 table
                     .on(source.id)
@@ -164,6 +165,7 @@ impl Intake {
             writer: Arc::clone(&writer),
             sources,
         };
+
         let drain = Drain {
             log,
             counts: Arc::clone(&counts),
@@ -172,11 +174,12 @@ impl Intake {
             batch: settings.batch,
             folder,
         };
+
         let end = CancellationToken::new();
         let _end = end.clone().drop_guard();
         let drain = Arc::new(drain);
         tasks.spawn_until(&end, "intake_drain", &drain, |drain| async move {
-            drain.empty().await;
+            drain.drain().await;
         });
         tasks.spawn_until(&end, "intake_ownership", &drain, |drain| async move {
             drain.keep_ownership().await;
@@ -227,7 +230,7 @@ impl Intake {
 
     /// Records a request in the database, without falling back to the intake log. Used for commands. Their sender must
     /// learn at once whether its idempotency key was used before, and only the database knows that.
-    pub(crate) async fn record_or_refuse(
+    pub(crate) async fn record_directly(
         &self,
         arrival: Box<Arrival>,
         memory: Memory,
@@ -260,43 +263,45 @@ impl LocalSpool {
         mut arrival: Box<Arrival>,
         memory: Memory,
     ) -> Result<Recorded, NotDurable> {
-        arrival.answered_within(self.settings.timeout);
+        arrival.set_response_deadline(self.settings.timeout);
+
         // If a handler must produce the response, the request can't wait in the log. The sender gets a 503 instead.
-        let asks = Needs::of(&mut arrival, &self.writer).answer;
-        if self.counts.diverts(&arrival.source) {
-            return if asks {
+        let needs_response = HandlerNeeds::new(&mut arrival, &self.writer).response;
+        if self.counts.must_spool(&arrival.source) {
+            return if needs_response {
                 Err(NotDurable::Busy)
             } else {
-                self.keep(arrival, memory, SpoolReason::Order).await
+                self.append(arrival, memory, SpoolReason::Order).await
             };
         }
-        if asks {
+
+        if needs_response {
             return recorder.record(arrival, memory).await;
         }
         // Keep a copy for the intake log, in case the database write fails or times out. If that write commits after
         // all, the copy is later recognised as already recorded.
-        let kept = arrival.clone();
-        let its_memory = Arc::clone(&memory);
+        let copy = arrival.clone();
+        let copy_memory = Arc::clone(&memory);
         let why = tokio::select! {
             outcome = recorder.record(arrival, memory) => {
-                match self.settings.reason_to_spool(&outcome, recorder.is_large(&kept)) {
+                match self.settings.reason_to_spool(&outcome, recorder.is_large(&copy)) {
                     Some(why) => why,
                     None => return outcome,
                 }
             }
             // Another request has already found the database unreachable, so don't wait for this write to time out.
-            () = self.counts.wait_until_unreachable() => SpoolReason::Away,
+            () = self.counts.wait_until_unreachable() => SpoolReason::DatabaseUnavailable,
         };
-        self.keep(kept, its_memory, why).await
+        self.append(copy, copy_memory, why).await
     }
 
-    async fn keep(
+    async fn append(
         &self,
         mut arrival: Box<Arrival>,
         memory: Memory,
         why: SpoolReason,
     ) -> Result<Recorded, NotDurable> {
-        arrival.answered_at(self.writer.clock.reserve(arrival.events()));
+        arrival.set_response_time(self.writer.clock.reserve(arrival.events()));
         let entry = arrival.to_entry(&self.writer.data_keys);
         if !self.counts.reserve(&entry, why) {
             return Err(NotDurable::Busy);

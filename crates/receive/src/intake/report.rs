@@ -95,8 +95,9 @@ impl Logs {
                 disk_fault: self.fault(),
             });
         };
-        let sighting = inspector.latest();
-        let survey = &sighting.survey;
+
+        let result = inspector.latest();
+        let survey = &result.survey;
         let (order_unchecked, last_unchecked_at) =
             own.map(Occupancy::unchecked).unwrap_or_default();
         let status = LogStatus {
@@ -108,11 +109,12 @@ impl Logs {
             set_aside: survey.set_aside(),
             sources: Default::default(),
         };
+
         let bucket = BucketReport {
             url: inspector.url(),
             objects: survey.objects,
             listed_at: survey.at.map(Stamp),
-            fault: sighting.fault.clone().or_else(|| self.fault()),
+            fault: result.fault.clone().or_else(|| self.fault()),
             order_unchecked,
             last_unchecked_at: last_unchecked_at.map(Stamp),
         };

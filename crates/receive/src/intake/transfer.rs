@@ -22,7 +22,7 @@ use crate::record::write::Writer;
 use crate::sources::Sources;
 
 /// The interval between checks of whether the database has recovered.
-const PAUSE: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// What it takes to record entries.
 #[derive(Debug, Clone)]
@@ -37,27 +37,29 @@ pub(super) struct Transfer {
 pub(super) enum EntryOutcome {
     Recorded,
     /// The database will refuse this entry every time.
-    Never(String),
-    NotNow,
+    Unrecordable(String),
+    RetryLater,
 }
 
 impl Transfer {
     /// Writes a batch of log entries to the database. This is safe even if some of them were recorded before.
-    pub(super) async fn write(&self, kept: &[StoredEntry]) -> Vec<EntryOutcome> {
-        let mut arrivals: Vec<_> = kept.iter().map(|kept| self.arrival(kept)).collect();
-        if self.refuse_other_tenants(&mut arrivals).await.is_err() {
-            return kept.iter().map(|_| EntryOutcome::NotNow).collect();
+    pub(super) async fn write(&self, stored: &[StoredEntry]) -> Vec<EntryOutcome> {
+        let mut arrivals: Vec<_> = stored.iter().map(|stored| self.arrival(stored)).collect();
+        if self.reject_other_tenants(&mut arrivals).await.is_err() {
+            return stored.iter().map(|_| EntryOutcome::RetryLater).collect();
         }
+
         let ids: Vec<Uuid> = arrivals
             .iter()
             .flatten()
             .map(|arrival| arrival.id)
             .collect();
         self.create_far_partitions(ids.iter().copied()).await;
-        let mut outcomes = Vec::with_capacity(kept.len());
+        let mut outcomes = Vec::with_capacity(stored.len());
         let mut arrivals = arrivals.into_iter().peekable();
+
         // Whether an object's body is a retry depends on the body before it, so each object is in a write only once.
-        while arrivals.peek().is_some() && !outcomes.contains(&EntryOutcome::NotNow) {
+        while arrivals.peek().is_some() && !outcomes.contains(&EntryOutcome::RetryLater) {
             let mut objects = HashSet::new();
             let mut is_first = |arrival: &Result<Arrival, String>| {
                 let own_ids = || arrival.iter().flat_map(Arrival::own_ids);
@@ -65,10 +67,12 @@ impl Transfer {
                 objects.extend(own_ids());
                 is_first
             };
+
             let together = std::iter::from_fn(|| arrivals.next_if(&mut is_first)).collect();
-            outcomes.extend(self.write_together(together).await);
+            outcomes.extend(self.write_batch(together).await);
         }
-        outcomes.resize_with(kept.len(), || EntryOutcome::NotNow);
+        outcomes.resize_with(stored.len(), || EntryOutcome::RetryLater);
+
         // An erasure that ran while these requests were in the log has missed them, so make erasures scan this range of
         // delivery ids again. If `rescan_erasures` fails, keep the entries in the log and retry. Deduplication prevents
         // them from being recorded twice.
@@ -77,15 +81,15 @@ impl Transfer {
                 .iter_mut()
                 .filter(|outcome| **outcome == EntryOutcome::Recorded)
             {
-                *outcome = EntryOutcome::NotNow;
+                *outcome = EntryOutcome::RetryLater;
             }
         }
         outcomes
     }
 
-    fn arrival(&self, kept: &StoredEntry) -> Result<Arrival, String> {
-        let provider = self.sources.provider(&kept.entry.source);
-        let mut arrival = Arrival::from_log(kept, provider, &self.writer.data_keys)?;
+    fn arrival(&self, stored: &StoredEntry) -> Result<Arrival, String> {
+        let provider = self.sources.provider(&stored.entry.source);
+        let mut arrival = Arrival::from_log(stored, provider, &self.writer.data_keys)?;
         arrival
             .prepare(&self.writer.routing_table(), &self.writer.data_keys)
             .map_err(|why| why.to_string())?;
@@ -93,7 +97,7 @@ impl Transfer {
     }
 
     /// A restored backup may lack an endpoint, whose name can then go to another tenant. That one must not get its events.
-    async fn refuse_other_tenants(
+    async fn reject_other_tenants(
         &self,
         arrivals: &mut [Result<Arrival, String>],
     ) -> sqlx::Result<()> {
@@ -106,6 +110,7 @@ impl Transfer {
         if names.is_empty() {
             return Ok(());
         }
+
         let reading = query(&self.writer.pool, async |conn| {
             endpoints::tenants_of(conn, &names).await
         });
@@ -129,7 +134,7 @@ impl Transfer {
     }
 
     /// Writes the arrivals as one batch, and waits for the outcome of each.
-    async fn write_together(&self, arrivals: Vec<Result<Arrival, String>>) -> Vec<EntryOutcome> {
+    async fn write_batch(&self, arrivals: Vec<Result<Arrival, String>>) -> Vec<EntryOutcome> {
         let mut pending = Vec::with_capacity(arrivals.len());
         let mut receivers = Vec::with_capacity(arrivals.len());
         for arrival in arrivals {
@@ -152,14 +157,14 @@ impl Transfer {
                         } else {
                             "the database does not know its source; configure that source"
                         };
-                        EntryOutcome::Never(why.into())
+                        EntryOutcome::Unrecordable(why.into())
                     }
                     Err(NotDurable::Unstorable) => {
-                        EntryOutcome::Never("the database refuses its data; the log has the error".into())
+                        EntryOutcome::Unrecordable("the database refuses its data; the log has the error".into())
                     }
-                    Err(NotDurable::Busy | NotDurable::TooSlow | NotDurable::Failed) => EntryOutcome::NotNow,
+                    Err(NotDurable::Busy | NotDurable::TooSlow | NotDurable::Failed) => EntryOutcome::RetryLater,
                 },
-                Err(why) => EntryOutcome::Never(why),
+                Err(why) => EntryOutcome::Unrecordable(why),
             });
         }
         outcomes
@@ -200,9 +205,9 @@ impl Transfer {
     /// write instead would log an error on every try, throughout an outage.
     pub(super) async fn wait_for_database(&self, meanwhile: impl Fn()) {
         loop {
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             meanwhile();
-            if with_ingest_timeout(self.writer.clock.ask(&self.writer.pool))
+            if with_ingest_timeout(self.writer.clock.refresh(&self.writer.pool))
                 .await
                 .is_ok()
             {
@@ -244,13 +249,13 @@ impl TransferLimit {
 }
 
 /// How many of the first `entries` keep within a number of entries and of bytes. It is at least 1.
-pub(super) fn fitting<'e>(
+pub(super) fn count_that_fit<'e>(
     entries: impl Iterator<Item = &'e LogEntry>,
-    (most, most_bytes): (usize, usize),
+    (max_entries, max_bytes): (usize, usize),
 ) -> usize {
-    crate::record::recorder::fitting(
-        entries.take(most).map(|entry| entry.bytes.len()),
-        most_bytes,
+    crate::record::recorder::count_that_fit(
+        entries.take(max_entries).map(|entry| entry.bytes.len()),
+        max_bytes,
     )
 }
 

@@ -15,9 +15,9 @@ use tokio::time::timeout;
 
 /// The memory budget is a semaphore with one permit per page of this many bytes. With one permit per byte, a large
 /// budget would exceed the maximum number of permits.
-const PAGE: usize = 1024;
+const PAGE_BYTES: usize = 1024;
 /// Bodies larger than this many bytes are buffered in a memory map instead of on the heap.
-const LARGE: usize = 256 << 10;
+const MAX_HEAP_BYTES: usize = 256 << 10;
 /// How long a compressed body waits for others to be unpacked. After that, the sender is asked to retry.
 const UNPACKING_WAIT: Duration = Duration::from_secs(5);
 
@@ -61,7 +61,7 @@ pub struct BodyLimits {
 
 impl BodyLimits {
     pub fn new(bytes_in_flight: usize, timeout: Duration, stall_timeout: Duration) -> Self {
-        let memory = Arc::new(Semaphore::new(bytes_in_flight.div_ceil(PAGE)));
+        let memory = Arc::new(Semaphore::new(bytes_in_flight.div_ceil(PAGE_BYTES)));
         Self {
             timeout,
             stall_timeout,
@@ -80,10 +80,11 @@ impl BodyLimits {
         body: Body,
         limit: usize,
     ) -> Result<(Bytes, Memory), BodyError> {
-        if stated_length(&parts.headers).is_some_and(|length| length > limit as u64) {
+        if content_length(&parts.headers).is_some_and(|length| length > limit as u64) {
             return Err(BodyError::TooLarge);
         }
-        let _head = self.reserve(waiting_head(parts), 0)?;
+
+        let _head = self.reserve(header_memory(parts), 0)?;
         let mut permit = self.reserve(0, 0)?;
         let read = async {
             let mut body = Limited::new(body, limit);
@@ -103,13 +104,14 @@ impl BodyLimits {
                     continue;
                 };
                 bytes.push(&data, limit)?;
-                let held = permit.num_permits() * PAGE;
+                let held = permit.num_permits() * PAGE_BYTES;
                 if bytes.len() > held {
                     permit.merge(self.reserve(bytes.len() - held, permit.num_permits())?);
                 }
             }
             Ok(bytes.into())
         };
+
         let bytes = timeout(self.timeout, read)
             .await
             .map_err(|_| BodyError::TooSlow)??;
@@ -134,7 +136,7 @@ impl BodyLimits {
 
     /// Reserves memory for a body that did not come from a connection: a quarantined request, or an event that hookgate
     /// itself created.
-    pub(crate) fn hold(&self, body: &[u8]) -> Result<Memory, BodyError> {
+    pub(crate) fn reserve_for(&self, body: &[u8]) -> Result<Memory, BodyError> {
         self.reserve(body.len(), 0).map(Arc::new)
     }
 
@@ -142,7 +144,7 @@ impl BodyLimits {
     /// be larger than the free part of the budget. Large bodies are thus refused while there is still room for small
     /// ones.
     fn reserve(&self, bytes: usize, held: usize) -> Result<OwnedSemaphorePermit, BodyError> {
-        let pages = bytes.div_ceil(PAGE);
+        let pages = bytes.div_ceil(PAGE_BYTES);
         if held + 2 * pages > self.memory.available_permits() {
             return Err(BodyError::NoMemory);
         }
@@ -174,7 +176,7 @@ impl BodyBuffer {
     /// Appends to a body that will have at most `limit` bytes.
     fn push(&mut self, data: &[u8], limit: usize) -> Result<(), BodyError> {
         if let Self::Small(bytes) = self
-            && bytes.len() + data.len() > LARGE
+            && bytes.len() + data.len() > MAX_HEAP_BYTES
         {
             let map = MmapOptions::new().len(limit).no_reserve_swap().map_anon();
             let mut map = map.map_err(|_| BodyError::NoMemory)?;
@@ -184,6 +186,7 @@ impl BodyBuffer {
                 map,
             };
         }
+
         match self {
             Self::Small(bytes) => bytes.extend_from_slice(data),
             Self::Large { map, len } => {
@@ -208,7 +211,7 @@ impl From<BodyBuffer> for Bytes {
 /// keeps a copy. Returns 0 for HTTP/1, where a connection has only one request at a time. On HTTP/2, a sender can
 /// cheaply fill memory with headers: one connection carries up to 100 requests at once, and their headers are
 /// compressed.
-fn waiting_head(parts: &Parts) -> usize {
+fn header_memory(parts: &Parts) -> usize {
     if parts.version < Version::HTTP_2 {
         return 0;
     }
@@ -219,7 +222,7 @@ fn waiting_head(parts: &Parts) -> usize {
         .sum::<usize>()
 }
 
-fn stated_length(headers: &HeaderMap) -> Option<u64> {
+fn content_length(headers: &HeaderMap) -> Option<u64> {
     headers
         .get(http::header::CONTENT_LENGTH)?
         .to_str()
@@ -260,7 +263,7 @@ mod tests {
 
     #[test]
     fn a_body_that_outgrows_the_heap_has_the_same_bytes() {
-        for size in [0, 1, LARGE, LARGE + 1, 3 * LARGE] {
+        for size in [0, 1, MAX_HEAP_BYTES, MAX_HEAP_BYTES + 1, 3 * MAX_HEAP_BYTES] {
             let sent: Vec<u8> = (0..size).map(|n| (n % 251) as u8).collect();
             let mut body = BodyBuffer::Small(Vec::new());
             for part in sent.chunks(70_001) {

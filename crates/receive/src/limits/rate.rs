@@ -12,30 +12,30 @@ use crate::serve::Peer;
 
 /// The number of peers that each of the rate limiter's two maps can hold. With more peers than this, some are
 /// forgotten, so limits become approximate.
-pub(crate) const PEERS: usize = 10_000;
+pub(crate) const MAX_PEERS: usize = 10_000;
 /// The same for an endpoint, of which there may be very many.
-pub(crate) const PEERS_OF_ENDPOINT: usize = 100;
+pub(crate) const MAX_PEERS_PER_ENDPOINT: usize = 100;
 
-/// Allows a burst of `at_once` requests, and one more after each interval.
+/// Allows a burst of `burst` requests, and one more after each interval.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Pace {
+pub(crate) struct RateLimit {
     interval: Duration,
-    at_once: u32,
+    burst: u32,
 }
 
 /// When the next request would be due if requests were evenly spaced. `None` before the first request.
 type Due = Option<Instant>;
 
-impl Pace {
-    pub(crate) const fn new(interval: Duration, at_once: u32) -> Self {
-        Self { interval, at_once }
+impl RateLimit {
+    pub(crate) const fn new(interval: Duration, burst: u32) -> Self {
+        Self { interval, burst }
     }
 
     /// Admits and counts one request. If the limit is reached, returns the time until a request is allowed again.
     fn take(self, due: &mut Due, now: Instant) -> Result<(), Duration> {
         let at = due.map_or(now, |due| due.max(now));
         let ahead = at.saturating_duration_since(now);
-        let allowed = self.interval * (self.at_once.saturating_sub(1));
+        let allowed = self.interval * (self.burst.saturating_sub(1));
         if ahead > allowed {
             return Err(ahead - allowed);
         }
@@ -45,7 +45,7 @@ impl Pace {
 }
 
 /// A rate of N per period allows a burst of N requests, then one request every period / N.
-impl From<Rate> for Pace {
+impl From<Rate> for RateLimit {
     fn from(rate: Rate) -> Self {
         Self::new(rate.per / rate.jobs.max(1), rate.jobs)
     }
@@ -53,13 +53,13 @@ impl From<Rate> for Pace {
 
 /// A single limit shared by all senders.
 #[derive(Debug)]
-pub(crate) struct Paced {
-    pace: Pace,
+pub(crate) struct RateLimiter {
+    pace: RateLimit,
     due: Mutex<Due>,
 }
 
-impl Paced {
-    pub(crate) fn new(pace: Pace) -> Self {
+impl RateLimiter {
+    pub(crate) fn new(pace: RateLimit) -> Self {
         Self {
             pace,
             due: Mutex::default(),
@@ -73,9 +73,9 @@ impl Paced {
 
 /// A rate limit that applies to each peer separately.
 #[derive(Debug)]
-pub(crate) struct PacedPeers {
-    pace: Pace,
-    most: usize,
+pub(crate) struct PeerRateLimiter {
+    pace: RateLimit,
+    max_peers: usize,
     generations: Mutex<Generations>,
 }
 
@@ -87,24 +87,24 @@ struct Generations {
     old: HashMap<Peer, Due>,
 }
 
-impl PacedPeers {
-    pub(crate) fn new(pace: Pace, most: usize) -> Self {
+impl PeerRateLimiter {
+    pub(crate) fn new(pace: RateLimit, max_peers: usize) -> Self {
         Self {
             pace,
-            most,
+            max_peers,
             generations: Mutex::default(),
         }
     }
 
     pub(crate) fn take(&self, peer: Peer, now: Instant) -> Result<(), Duration> {
         let mut generations = locked(&self.generations);
-        self.pace.take(generations.due(peer, self.most), now)
+        self.pace.take(generations.due(peer, self.max_peers), now)
     }
 }
 
 impl Generations {
-    fn due(&mut self, peer: Peer, most: usize) -> &mut Due {
-        if self.young.len() >= most && !self.young.contains_key(&peer) {
+    fn due(&mut self, peer: Peer, max_peers: usize) -> &mut Due {
+        if self.young.len() >= max_peers && !self.young.contains_key(&peer) {
             self.old = std::mem::take(&mut self.young);
         }
         let Self { young, old } = self;
@@ -128,7 +128,7 @@ mod tests {
 
     #[test]
     fn a_minutes_worth_is_taken_at_once_and_then_one_each_interval() {
-        let paced = Paced::new(Rate::parse("60/m").unwrap().into());
+        let paced = RateLimiter::new(Rate::parse("60/m").unwrap().into());
         let start = Instant::now();
         assert_eq!((0..70).filter(|_| paced.take(start).is_ok()).count(), 60);
         assert_eq!(paced.take(start), Err(SECOND));
@@ -149,9 +149,9 @@ mod tests {
 
     #[test]
     fn peers_are_counted_apart_and_most_of_them_forgotten() {
-        let paced = PacedPeers::new(Rate::parse("1/h").unwrap().into(), PEERS);
+        let paced = PeerRateLimiter::new(Rate::parse("1/h").unwrap().into(), MAX_PEERS);
         let now = Instant::now();
-        for number in 0..PEERS as u32 {
+        for number in 0..MAX_PEERS as u32 {
             assert_eq!(paced.take(peer(number), now), Ok(()));
         }
         assert!(paced.take(peer(7), now).is_err());
@@ -164,10 +164,10 @@ mod tests {
             paced.take(peer(7), now).is_err(),
             "who comes again is remembered"
         );
-        for number in 0..3 * PEERS as u32 {
+        for number in 0..3 * MAX_PEERS as u32 {
             let _ = paced.take(peer(number + 1_000_000), now);
         }
         let generations = paced.generations.lock().unwrap();
-        assert!(generations.young.len() <= PEERS && generations.old.len() <= PEERS);
+        assert!(generations.young.len() <= MAX_PEERS && generations.old.len() <= MAX_PEERS);
     }
 }

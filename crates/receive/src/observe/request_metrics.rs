@@ -35,7 +35,7 @@ impl RequestMetrics {
         }
     }
 
-    pub(crate) fn note(&self, outcome: &'static str, took: Duration) {
+    pub(crate) fn record(&self, outcome: &'static str, took: Duration) {
         let other = (outcome != Status::Accepted.as_str()).then(|| requests(&self.source, outcome));
         metrics::with_recorder(|recorder| {
             recorder

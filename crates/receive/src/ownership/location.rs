@@ -9,15 +9,15 @@ use hookgate_net::bucket::{Bucket, BucketError};
 use tokio::fs;
 use tokio::io::AsyncWriteExt as _;
 
-use super::owner_record::Deed;
+use super::owner_record::OwnerRecord;
 
 const FILE: &str = "owner.json";
 const NEW_FILE: &str = "owner.json.new";
 const TIME_LIMIT: Duration = Duration::from_secs(4);
 
-/// Where a deed lies.
+/// Where a record lies.
 #[derive(Debug)]
-pub enum Shelf {
+pub enum Location {
     /// An object with this name.
     Bucket(Bucket, String),
     /// A file in the folder of a local intake log, which this process has locked.
@@ -27,29 +27,33 @@ pub enum Shelf {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Found {
     None,
-    Deed(Deed),
+    Record(OwnerRecord),
     Unreadable,
 }
 
-impl Shelf {
+impl Location {
     pub(super) async fn read(&self) -> Result<Found, BucketError> {
         let bytes = match self {
-            Self::Bucket(bucket, name) => in_time(bucket, bucket.get(name)).await?.map(Vec::from),
+            Self::Bucket(bucket, name) => {
+                with_timeout(bucket, bucket.get(name)).await?.map(Vec::from)
+            }
             Self::Folder(folder) => match fs::read(folder.join(FILE)).await {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => None,
                 read => Some(read.unwrap_or_default()),
             },
         };
         Ok(bytes.map_or(Found::None, |bytes| {
-            serde_json::from_slice(&bytes).map_or(Found::Unreadable, Found::Deed)
+            serde_json::from_slice(&bytes).map_or(Found::Unreadable, Found::Record)
         }))
     }
 
-    pub(super) async fn write(&self, deed: &Deed) -> Result<(), BucketError> {
+    pub(super) async fn write(&self, record: &OwnerRecord) -> Result<(), BucketError> {
         let bytes =
-            serde_json::to_vec(deed).map_err(|error| BucketError::fault(error.to_string()))?;
+            serde_json::to_vec(record).map_err(|error| BucketError::fault(error.to_string()))?;
         match self {
-            Self::Bucket(bucket, name) => in_time(bucket, bucket.put(name, bytes.into())).await,
+            Self::Bucket(bucket, name) => {
+                with_timeout(bucket, bucket.put(name, bytes.into())).await
+            }
             Self::Folder(folder) => replace(folder, &bytes).await.map_err(|error| {
                 BucketError::fault(format!(
                     "{} can't be written: {error}",
@@ -75,7 +79,7 @@ async fn replace(folder: &Path, bytes: &[u8]) -> io::Result<()> {
     fs::rename(new, folder.join(FILE)).await
 }
 
-async fn in_time<T>(
+async fn with_timeout<T>(
     bucket: &Bucket,
     call: impl Future<Output = Result<T, BucketError>>,
 ) -> Result<T, BucketError> {

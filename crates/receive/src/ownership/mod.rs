@@ -24,22 +24,22 @@ use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
 use location::Found;
-pub use location::Shelf;
-use owner_record::{Database, Deed, Evidence, Verdict};
+pub use location::Location;
+use owner_record::{Database, Decision, Evidence, OwnerRecord};
 
-/// How often a deed is read. One of the owner's gateways renews it about as often.
-const ROUND: Duration = Duration::from_secs(5);
+/// How often a record is read. One of the owner's gateways renews it about as often.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// The interval while the owner is unknown.
-const IN_DOUBT: Duration = Duration::from_secs(1);
-/// A deed in a bucket that stays as it is for this long has no running gateway.
-const SILENCE: Duration = Duration::from_secs(15);
+const UNKNOWN_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// A record in a bucket that stays as it is for this long has no running gateway.
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a process waits for the owner's gateways to follow it or to end, before it reports the store as foreign.
-const PATIENCE: Duration = Duration::from_secs(45);
+const MAX_TAKEOVER_WAIT: Duration = Duration::from_secs(45);
 /// How long a stop waits for the stores.
-const LEAVING: Duration = Duration::from_secs(1);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often the owner's restore counter must advance to prove that it is alive. The value in a record is a few seconds
 /// old, so one advance may be from before a failover.
-const ADVANCES: usize = 2;
+const MIN_COUNTER_ADVANCES: usize = 2;
 
 /// The stores of a process.
 #[derive(Debug, Clone, Default)]
@@ -56,7 +56,7 @@ impl Stores {
             .into_iter()
             .flatten()
             .map(|store| store.leave());
-        let _ = timeout(LEAVING, futures_util::future::join_all(leaving)).await;
+        let _ = timeout(SHUTDOWN_TIMEOUT, futures_util::future::join_all(leaving)).await;
     }
 
     /// Those that belong to another database, each with a sentence that says so.
@@ -82,22 +82,22 @@ pub struct Ownership {
     continuity: Arc<Continuity>,
     addresses: Vec<String>,
     standing: watch::Sender<OwnershipStatus>,
-    memory: Mutex<Memory>,
+    state: Mutex<State>,
 }
 
 #[derive(Debug, Default)]
-struct Memory {
-    shelf: Option<Arc<Shelf>>,
-    /// The deed under which the process owns the store.
-    held: Option<Deed>,
+struct State {
+    location: Option<Arc<Location>>,
+    /// The record under which the process owns the store.
+    held: Option<OwnerRecord>,
     /// What was last read or written, and since when every read has found that.
     seen: Option<(Found, Instant)>,
     /// For each process of another database, the values of its restore counter that this database lacked.
-    lacked: BTreeMap<Uuid, BTreeSet<i64>>,
+    missing_counters: BTreeMap<Uuid, BTreeSet<i64>>,
     waits_since: Option<Instant>,
     /// Whether the process has ever reached its database.
-    has_met: bool,
-    stood_in: Option<OfflineHeartbeat>,
+    has_connected: bool,
+    offline_heartbeat: Option<OfflineHeartbeat>,
 }
 
 /// A heartbeat that this process wrote before it could reach its database.
@@ -106,7 +106,7 @@ struct OfflineHeartbeat {
     beat: Uuid,
     written_at: Instant,
     /// The record that was there before.
-    replaced: Deed,
+    replaced: OwnerRecord,
 }
 
 /// How a read of the record compares with the previous one. Both flags are false if there was none.
@@ -117,12 +117,12 @@ struct Observation {
     since: Instant,
 }
 
-impl Memory {
+impl State {
     /// Undoes this process's own heartbeat, which is no evidence that other gateways are running.
     fn without_own_heartbeat(&self, found: Found) -> Found {
-        match (found, &self.stood_in) {
-            (Found::Deed(deed), Some(own)) if deed.beat == own.beat => {
-                Found::Deed(own.replaced.clone())
+        match (found, &self.offline_heartbeat) {
+            (Found::Record(record), Some(own)) if record.beat == own.beat => {
+                Found::Record(own.replaced.clone())
             }
             (found, _) => found,
         }
@@ -147,8 +147,10 @@ impl Memory {
     }
 
     /// Whether the owner keeps receiving writes that this database lacks. If so, this database is a copy.
-    fn lives_beside(&self) -> bool {
-        self.lacked.values().any(|marks| marks.len() > ADVANCES)
+    fn owner_is_alive(&self) -> bool {
+        self.missing_counters
+            .values()
+            .any(|marks| marks.len() > MIN_COUNTER_ADVANCES)
     }
 }
 
@@ -161,7 +163,7 @@ impl Ownership {
             continuity: Arc::clone(&pools.continuity),
             addresses: pools.addresses.clone(),
             standing: watch::Sender::new(OwnershipStatus::Unknown(None)),
-            memory: Mutex::default(),
+            state: Mutex::default(),
         })
     }
 
@@ -182,188 +184,202 @@ impl Ownership {
             .await;
     }
 
-    /// Follows and renews the deed, until the future is dropped. `is_empty` is for a store that no other process can fill:
+    /// Follows and renews the record, until the future is dropped. `is_empty` is for a store that no other process can fill:
     /// while it is empty, it is nobody's.
-    pub async fn keep(&self, shelf: Shelf, is_empty: impl Fn() -> bool) {
-        let shelf = Arc::new(shelf);
+    pub async fn keep(&self, location: Location, is_empty: impl Fn() -> bool) {
+        let location = Arc::new(location);
         let mut is_free = is_empty();
-        self.memory.lock().await.shelf = Some(Arc::clone(&shelf));
+        self.state.lock().await.location = Some(Arc::clone(&location));
         loop {
             let place = self.continuity.place();
-            let mut memory = self.memory.lock().await;
-            match shelf.read().await {
+            let mut state = self.state.lock().await;
+            match location.read().await {
                 Ok(found) => {
                     let found = if is_free { Found::None } else { found };
-                    if let Err(error) = self.round(&shelf, &mut memory, found, is_empty()).await {
+                    if let Err(error) = self
+                        .reconcile(&location, &mut state, found, is_empty())
+                        .await
+                    {
                         tracing::debug!(%error, "store.not_judged");
                     }
                 }
                 Err(error) => {
-                    memory.seen = None;
+                    state.seen = None;
                     if matches!(*self.standing.borrow(), OwnershipStatus::Unknown(_)) {
                         self.standing
                             .send_replace(OwnershipStatus::Unknown(Some(error)));
                     }
                 }
             }
-            is_free &= memory.held.is_none();
-            drop(memory);
+            is_free &= state.held.is_none();
+            drop(state);
             let pause = if matches!(*self.standing.borrow(), OwnershipStatus::Unknown(_)) {
-                IN_DOUBT
+                UNKNOWN_POLL_INTERVAL
             } else {
-                ROUND
+                POLL_INTERVAL
             };
+
             let _ = timeout(pause, self.continuity.moved(place.as_ref())).await;
         }
     }
 
     /// Acts on the record that was just read: claims a store without one, renews our own, or considers a takeover.
-    async fn round(
+    async fn reconcile(
         &self,
-        shelf: &Shelf,
-        memory: &mut Memory,
+        location: &Location,
+        state: &mut State,
         found: Found,
         is_empty: bool,
     ) -> sqlx::Result<()> {
-        let found = memory.without_own_heartbeat(found);
-        let observation = memory.observe(&found);
+        let found = state.without_own_heartbeat(found);
+        let observation = state.observe(&found);
         let since = observation.since;
 
-        let deed = match found {
-            Found::Deed(deed) => deed,
-            Found::Unreadable if memory.held.is_none() => {
-                self.lose(
-                    memory,
+        let record = match found {
+            Found::Record(record) => record,
+            Found::Unreadable if state.held.is_none() => {
+                self.mark_foreign(
+                    state,
                     "a database that can't be told, because the record of its owner is damaged",
                 );
                 return Ok(());
             }
             Found::None | Found::Unreadable => {
-                if let Some((here, _)) = self.here(None).await? {
-                    let _ = self.succeed(shelf, memory, here, 0).await;
+                if let Some((here, _)) = self.current_database(None).await? {
+                    let _ = self.start_term(location, state, here, 0).await;
                 }
                 return Ok(());
             }
         };
+
         let place = self.continuity.place();
-        memory.has_met |= place.is_some();
-        let is_held = memory
+        state.has_connected |= place.is_some();
+        let is_held = state
             .held
             .as_ref()
-            .is_some_and(|held| held.database.place == deed.database.place);
-        let is_here = place.as_ref() == Some(&deed.database.place);
+            .is_some_and(|held| held.database.place == record.database.place);
+        let is_here = place.as_ref() == Some(&record.database.place);
         if is_here || is_held && place.is_none() {
-            // Of several gateways, one is enough to renew the deed.
-            let renews = (observation.is_unchanged || !is_held || deed.has_left) && !is_empty;
-            self.own(memory, deed.clone());
-            let mut owner = deed.database;
+            // Of several gateways, one is enough to renew the record.
+            let renews = (observation.is_unchanged || !is_held || record.has_left) && !is_empty;
+            self.mark_owned(state, record.clone());
+            let mut owner = record.database;
             if owner.add_addresses(&self.addresses) || renews {
-                let _ = self.write(shelf, memory, deed.term, owner).await;
+                let _ = self.write(location, state, record.term, owner).await;
             }
             return Ok(());
         }
+
         // This gateway started during an outage, and is configured with the owner's address. It spools requests for the
         // owner, so it keeps the heartbeat going.
-        let renewed_at = memory
-            .stood_in
+        let renewed_at = state
+            .offline_heartbeat
             .as_ref()
             .map_or(since, |own| since.max(own.written_at));
-        if place.is_none() && deed.database.is_at(&self.addresses) && renewed_at.elapsed() >= ROUND
+        if place.is_none()
+            && record.database.is_at(&self.addresses)
+            && renewed_at.elapsed() >= POLL_INTERVAL
         {
             let beat = Uuid::new_v4();
-            memory.stood_in = Some(OfflineHeartbeat {
+            state.offline_heartbeat = Some(OfflineHeartbeat {
                 beat,
                 written_at: Instant::now(),
-                replaced: deed.clone(),
+                replaced: record.clone(),
             });
-            let _ = shelf
-                .write(&Deed {
+            let _ = location
+                .write(&OwnerRecord {
                     beat,
                     has_left: false,
-                    ..deed
+                    ..record
                 })
                 .await;
             return Ok(());
         }
+
         // A gateway with another address must not spool while the owner's gateways are running. Once they have stopped
         // it may, because it could be their successor with a new `database.url`.
-        if !memory.has_met && !deed.database.is_at(&self.addresses) {
-            if deed.has_left || since.elapsed() >= SILENCE {
+        if !state.has_connected && !record.database.is_at(&self.addresses) {
+            if record.has_left || since.elapsed() >= HEARTBEAT_TIMEOUT {
                 self.standing.send_replace(OwnershipStatus::Unknown(None));
             } else if observation.has_changed {
-                self.lose(memory, &described(&deed.database));
+                self.mark_foreign(state, &describe(&record.database));
             }
         }
 
-        self.consider_takeover(shelf, memory, deed, since).await
+        self.consider_takeover(location, state, record, since).await
     }
 
     /// Handles a record that names another database and has not changed `since`: takes over, waits, or reports the
     /// store as foreign.
     async fn consider_takeover(
         &self,
-        shelf: &Shelf,
-        memory: &mut Memory,
-        deed: Deed,
+        location: &Location,
+        state: &mut State,
+        record: OwnerRecord,
         since: Instant,
     ) -> sqlx::Result<()> {
-        let Some((here, is_behind)) = self.here(Some(&deed)).await? else {
+        let Some((here, is_behind)) = self.current_database(Some(&record)).await? else {
             return Ok(());
         };
-        if is_behind && !memory.lives_beside() {
-            memory
-                .lacked
-                .entry(deed.process)
+        if is_behind && !state.owner_is_alive() {
+            state
+                .missing_counters
+                .entry(record.process)
                 .or_default()
-                .insert(deed.mark);
+                .insert(record.restore_counter);
         }
-        let silence = if matches!(shelf, Shelf::Folder(_)) {
+
+        let silence = if matches!(location, Location::Folder(_)) {
             Duration::ZERO
         } else {
-            SILENCE
+            HEARTBEAT_TIMEOUT
         };
+
         let evidence = Evidence {
-            held: memory.held.as_ref(),
+            held: state.held.as_ref(),
             is_behind,
             silence_left: silence.saturating_sub(since.elapsed()),
-            lives_beside: memory.lives_beside(),
+            owner_is_alive: state.owner_is_alive(),
         };
-        match owner_record::judge(&deed, &here, evidence) {
-            Verdict::Keep => self.own(memory, deed),
-            Verdict::Succeed => {
-                if is_behind && memory.held.is_none() {
+
+        match owner_record::decide(&record, &here, evidence) {
+            Decision::Keep => self.mark_owned(state, record),
+            Decision::TakeOver => {
+                if is_behind && state.held.is_none() {
                     self.note_behind().await?;
                 }
-                let _ = self.succeed(shelf, memory, here, deed.term).await;
+                let _ = self.start_term(location, state, here, record.term).await;
             }
-            Verdict::Wait
-                if memory
-                    .waits_since
-                    .get_or_insert_with(Instant::now)
-                    .elapsed()
-                    < PATIENCE =>
+            Decision::Wait
+                if state.waits_since.get_or_insert_with(Instant::now).elapsed()
+                    < MAX_TAKEOVER_WAIT =>
             {
-                memory.held = None;
+                state.held = None;
                 self.standing.send_replace(OwnershipStatus::Unknown(None));
             }
-            Verdict::Wait | Verdict::Ask if deed.database.was_promoted_from(&here) => {
-                self.lose(memory, "a standby that was promoted from this server (after a failover, stop this server)");
+            Decision::Wait | Decision::AskOperator if record.database.was_promoted_from(&here) => {
+                self.mark_foreign(state, "a standby that was promoted from this server (after a failover, stop this server)");
             }
-            Verdict::Wait | Verdict::Ask => self.lose(memory, &described(&deed.database)),
+            Decision::Wait | Decision::AskOperator => {
+                self.mark_foreign(state, &describe(&record.database))
+            }
         }
         Ok(())
     }
 
-    /// Asks the database what it is, and whether it is behind the restore counter in `deed`. Returns `None` while it may not be used.
-    async fn here(&self, deed: Option<&Deed>) -> sqlx::Result<Option<(Database, bool)>> {
+    /// Asks the database what it is, and whether it is behind the restore counter in `record`. Returns `None` while it may not be used.
+    async fn current_database(
+        &self,
+        record: Option<&OwnerRecord>,
+    ) -> sqlx::Result<Option<(Database, bool)>> {
         if self.continuity.place().is_none() {
             return Ok(None);
         }
-        let (here, is_behind) = polled(self.ask(deed)).await?;
+        let (here, is_behind) = polled(self.query_identity(record)).await?;
         Ok((self.continuity.place().as_ref() == Some(&here.place)).then_some((here, is_behind)))
     }
 
-    async fn ask(&self, deed: Option<&Deed>) -> sqlx::Result<(Database, bool)> {
+    async fn query_identity(&self, record: Option<&OwnerRecord>) -> sqlx::Result<(Database, bool)> {
         let mut conn = acquire(&self.pool).await?;
         let place: Whereabouts = restore_counters::look(&mut conn).await?.1.place;
         let (cluster, timeline) = (
@@ -376,27 +392,30 @@ impl Ownership {
             timeline,
             addresses: self.addresses.clone(),
         };
-        let is_behind = match deed {
-            Some(deed) => restore_counters::mark(&mut conn, deed.process).await? < deed.mark,
+
+        let is_behind = match record {
+            Some(record) => {
+                restore_counters::mark(&mut conn, record.process).await? < record.restore_counter
+            }
             None => false,
         };
         Ok((here, is_behind))
     }
 
-    /// Begins a term after `term`. The store is this database's even if the deed can't be written: a log must be emptied
+    /// Begins a term after `term`. The store is this database's even if the record can't be written: a log must be emptied
     /// also from a full disk, and the next round writes again.
-    async fn succeed(
+    async fn start_term(
         &self,
-        shelf: &Shelf,
-        memory: &mut Memory,
+        location: &Location,
+        state: &mut State,
         here: Database,
         term: u64,
     ) -> Result<(), BucketError> {
         let term = term
-            .max(memory.held.as_ref().map_or(0, |held| held.term))
+            .max(state.held.as_ref().map_or(0, |held| held.term))
             .saturating_add(1);
-        self.own(memory, self.deed(term, here.clone()));
-        self.write(shelf, memory, term, here).await
+        self.mark_owned(state, self.new_record(term, here.clone()));
+        self.write(location, state, term, here).await
     }
 
     /// Records that this database lacks data that the previous owner has already drained from the store.
@@ -408,13 +427,13 @@ impl Ownership {
         .await
     }
 
-    fn deed(&self, term: u64, database: Database) -> Deed {
-        let (process, mark) = self.continuity.mark();
-        Deed {
+    fn new_record(&self, term: u64, database: Database) -> OwnerRecord {
+        let (process, restore_counter) = self.continuity.mark();
+        OwnerRecord {
             term,
             database,
             process,
-            mark,
+            restore_counter,
             beat: Uuid::new_v4(),
             has_left: false,
         }
@@ -422,22 +441,23 @@ impl Ownership {
 
     async fn write(
         &self,
-        shelf: &Shelf,
-        memory: &mut Memory,
+        location: &Location,
+        state: &mut State,
         term: u64,
         owner: Database,
     ) -> Result<(), BucketError> {
-        let deed = self.deed(term, owner);
-        shelf
-            .write(&deed)
+        let record = self.new_record(term, owner);
+        location
+            .write(&record)
             .await
             .inspect_err(|error| tracing::debug!(%error, "store.deed_not_written"))?;
-        memory.seen = Some((Found::Deed(deed), Instant::now()));
+        state.seen = Some((Found::Record(record), Instant::now()));
         Ok(())
     }
 
-    fn own(&self, memory: &mut Memory, deed: Deed) {
-        (memory.held, memory.lacked, memory.waits_since) = (Some(deed), BTreeMap::new(), None);
+    fn mark_owned(&self, state: &mut State, record: OwnerRecord) {
+        (state.held, state.missing_counters, state.waits_since) =
+            (Some(record), BTreeMap::new(), None);
         if matches!(
             self.standing.send_replace(OwnershipStatus::Own),
             OwnershipStatus::Foreign(_)
@@ -446,9 +466,9 @@ impl Ownership {
         }
     }
 
-    fn lose(&self, memory: &mut Memory, owner: &str) {
-        memory.held = None;
-        let sentence = self.sentence(owner);
+    fn mark_foreign(&self, state: &mut State, owner: &str) {
+        state.held = None;
+        let sentence = self.foreign_message(owner);
         if !matches!(
             self.standing
                 .send_replace(OwnershipStatus::Foreign(Arc::clone(&sentence))),
@@ -460,48 +480,49 @@ impl Ownership {
         }
     }
 
-    fn sentence(&self, owner: &str) -> Arc<str> {
+    fn foreign_message(&self, owner: &str) -> Arc<str> {
         format!("{} belongs to {owner}", self.name).into()
     }
 
     async fn leave(&self) {
-        let memory = self.memory.lock().await;
-        if let (Some(shelf), Some(held)) = (&memory.shelf, &memory.held) {
-            let _ = shelf
-                .write(&Deed {
+        let state = self.state.lock().await;
+        if let (Some(location), Some(held)) = (&state.location, &state.held) {
+            let _ = location
+                .write(&OwnerRecord {
                     has_left: true,
-                    ..self.deed(held.term, held.database.clone())
+                    ..self.new_record(held.term, held.database.clone())
                 })
                 .await;
         }
     }
 
     /// Gives the store to this database, at an operator's request.
-    pub async fn take_over(&self) -> Result<(), NotTaken> {
-        let mut memory = self.memory.lock().await;
-        let shelf = memory.shelf.clone().ok_or(sqlx::Error::PoolTimedOut)?;
-        let deed = match shelf.read().await? {
-            Found::Deed(deed) => Some(deed),
+    pub async fn take_over(&self) -> Result<(), OwnershipError> {
+        let mut state = self.state.lock().await;
+        let location = state.location.clone().ok_or(sqlx::Error::PoolTimedOut)?;
+        let record = match location.read().await? {
+            Found::Record(record) => Some(record),
             Found::None | Found::Unreadable => None,
         };
         let (here, is_behind) = self
-            .here(deed.as_ref())
+            .current_database(record.as_ref())
             .await?
             .ok_or(sqlx::Error::PoolTimedOut)?;
         if is_behind {
             self.note_behind().await?;
         }
-        let term = deed.map_or(0, |deed| deed.term).saturating_add(1);
-        self.write(&shelf, &mut memory, term, here.clone()).await?;
-        self.own(&mut memory, self.deed(term, here));
+        let term = record.map_or(0, |record| record.term).saturating_add(1);
+        self.write(&location, &mut state, term, here.clone())
+            .await?;
+        self.mark_owned(&mut state, self.new_record(term, here));
         Ok(())
     }
 
     /// Judges the store once, for a command that runs no gateway and so can't wait for proof.
-    pub async fn glance(&self, shelf: &Shelf) -> Result<(), NotTaken> {
-        let standing = match (shelf.read().await?, self.ask(None).await?) {
-            (Found::Deed(deed), (here, _)) if !here.continues(&deed.database) => {
-                OwnershipStatus::Foreign(self.sentence(&described(&deed.database)))
+    pub async fn check_once(&self, location: &Location) -> Result<(), OwnershipError> {
+        let standing = match (location.read().await?, self.query_identity(None).await?) {
+            (Found::Record(record), (here, _)) if !here.continues(&record.database) => {
+                OwnershipStatus::Foreign(self.foreign_message(&describe(&record.database)))
             }
             _ => OwnershipStatus::Own,
         };
@@ -510,7 +531,7 @@ impl Ownership {
     }
 }
 
-fn described(owner: &Database) -> String {
+fn describe(owner: &Database) -> String {
     format!(
         "another database, which was at {}",
         owner.addresses.join(" or ").escape_debug()
@@ -519,7 +540,7 @@ fn described(owner: &Database) -> String {
 
 /// Why the owner of a store could not be checked or changed.
 #[derive(Debug, thiserror::Error)]
-pub enum NotTaken {
+pub enum OwnershipError {
     #[error(transparent)]
     Store(#[from] BucketError),
     #[error("the database failed")]

@@ -10,18 +10,18 @@ use hookgate_store::sql::system::restore_counters::Whereabouts;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-const MOST_ADDRESSES: usize = 32;
+const MAX_ADDRESSES: usize = 32;
 
 /// Format 1. A reader ignores members that it does not know.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Deed {
+pub(super) struct OwnerRecord {
     /// Grows whenever the store passes to another place, so that a late write of the former owner is known as one.
     pub(super) term: u64,
     pub(super) database: Database,
     /// A process of that database, and its restore counter there.
     pub(super) process: Uuid,
     #[serde(rename = "mark")]
-    pub(super) mark: i64,
+    pub(super) restore_counter: i64,
     /// Differs in every write, so that a reader sees that the owner's gateways run, also while their database is away.
     pub(super) beat: Uuid,
     /// Whether its writer has stopped. Any other gateway of the owner takes that back within a round.
@@ -39,7 +39,7 @@ pub(super) struct Database {
 }
 
 impl Database {
-    fn is_of_cluster(&self, other: &Self) -> bool {
+    fn is_same_cluster(&self, other: &Self) -> bool {
         self.cluster.is_some() && self.cluster == other.cluster
     }
 
@@ -53,7 +53,7 @@ impl Database {
     pub(super) fn add_addresses(&mut self, addresses: &[String]) -> bool {
         let before = self.addresses.len();
         for address in addresses {
-            if !self.addresses.contains(address) && self.addresses.len() < MOST_ADDRESSES {
+            if !self.addresses.contains(address) && self.addresses.len() < MAX_ADDRESSES {
                 self.addresses.push(address.clone());
             }
         }
@@ -61,7 +61,7 @@ impl Database {
     }
 
     pub(super) fn was_promoted_from(&self, other: &Self) -> bool {
-        self.is_of_cluster(other)
+        self.is_same_cluster(other)
             && self
                 .timeline
                 .zip(other.timeline)
@@ -70,72 +70,75 @@ impl Database {
 
     /// Whether this is `other`, or has replaced it after a restart or a failover.
     pub(super) fn continues(&self, other: &Self) -> bool {
-        self.place == other.place || self.is_of_cluster(other) && self.is_at(&other.addresses)
+        self.place == other.place || self.is_same_cluster(other) && self.is_at(&other.addresses)
     }
 }
 
-/// What a process has found out, apart from the deed.
+/// What a process has found out, apart from the record.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Evidence<'a> {
-    /// The deed under which this process last owned the store.
-    pub(super) held: Option<&'a Deed>,
+    /// The record under which this process last owned the store.
+    pub(super) held: Option<&'a OwnerRecord>,
     /// Whether this database is behind the record's restore counter.
     pub(super) is_behind: bool,
-    /// How much longer the deed must stay as it is, before its gateways count as gone.
+    /// How much longer the record must stay as it is, before its gateways count as gone.
     pub(super) silence_left: Duration,
-    /// Whether the deed's database was seen to take writes that this one does not get.
-    pub(super) lives_beside: bool,
+    /// Whether the record's database was seen to take writes that this one does not get.
+    pub(super) owner_is_alive: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Verdict {
-    /// The deed names this database.
+pub(super) enum Decision {
+    /// The record names this database.
     Keep,
-    /// This database has taken the place of the one that the deed names.
-    Succeed,
-    /// It may have. That depends on whether gateways go on renewing the deed.
+    /// This database has taken the place of the one that the record names.
+    TakeOver,
+    /// It may have. That depends on whether gateways go on renewing the record.
     Wait,
     /// It may be a copy, and only an operator can decide.
-    Ask,
+    AskOperator,
 }
 
-pub(super) fn judge(deed: &Deed, here: &Database, evidence: Evidence<'_>) -> Verdict {
-    let owner = &deed.database;
+pub(super) fn decide(record: &OwnerRecord, here: &Database, evidence: Evidence<'_>) -> Decision {
+    let owner = &record.database;
     let Evidence {
         held,
         is_behind,
         silence_left,
-        lives_beside,
+        owner_is_alive,
     } = evidence;
     if owner.place == here.place {
-        return Verdict::Keep;
+        return Decision::Keep;
     }
+
     // The process has followed its database through a restart, a failover or a restore.
-    if held.is_some_and(|held| deed.term < held.term || held.database.place == owner.place) {
-        return Verdict::Succeed;
+    if held.is_some_and(|held| record.term < held.term || held.database.place == owner.place) {
+        return Decision::TakeOver;
     }
-    if lives_beside {
-        return Verdict::Ask;
+
+    if owner_is_alive {
+        return Decision::AskOperator;
     }
-    let lacks_nothing = here.is_of_cluster(owner) && !is_behind;
+    let lacks_nothing = here.is_same_cluster(owner) && !is_behind;
     let is_at_address = here.is_at(&owner.addresses);
+
     // A copy in another network has the same address, and a standby may be promoted for a drill.
     let may_be_successor = is_at_address || lacks_nothing && here.was_promoted_from(owner);
     if !may_be_successor {
-        return Verdict::Ask;
+        return Decision::AskOperator;
     }
 
-    let is_clean_restart = is_at_address && lacks_nothing && deed.has_left;
+    let is_clean_restart = is_at_address && lacks_nothing && record.has_left;
     if is_clean_restart || silence_left.is_zero() {
-        Verdict::Succeed
+        Decision::TakeOver
     } else {
-        Verdict::Wait
+        Decision::Wait
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Verdict::*;
+    use super::Decision::*;
     use super::*;
 
     fn database(started: i64, cluster: &str, address: &str) -> Database {
@@ -151,12 +154,12 @@ mod tests {
         }
     }
 
-    fn deed(term: u64, database: Database) -> Deed {
-        Deed {
+    fn new_record(term: u64, database: Database) -> OwnerRecord {
+        OwnerRecord {
             term,
             database,
             process: Uuid::nil(),
-            mark: 1,
+            restore_counter: 1,
             beat: Uuid::nil(),
             has_left: false,
         }
@@ -164,7 +167,7 @@ mod tests {
 
     #[test]
     fn a_new_process_takes_a_store_only_for_the_owner_or_its_successor() {
-        let owners = deed(3, database(1, "one", "db"));
+        let owners = new_record(3, database(1, "one", "db"));
         for (what, here, is_behind, while_renewed, once_silent) in [
             (
                 "the same, through a pooler",
@@ -178,7 +181,7 @@ mod tests {
                 database(2, "one", "db"),
                 false,
                 Wait,
-                Succeed,
+                TakeOver,
             ),
             (
                 "a promoted standby",
@@ -188,54 +191,54 @@ mod tests {
                 },
                 false,
                 Wait,
-                Succeed,
+                TakeOver,
             ),
             (
                 "a snapshot of the disk elsewhere",
                 database(2, "one", "scratch"),
                 false,
-                Ask,
-                Ask,
+                AskOperator,
+                AskOperator,
             ),
             (
                 "a base backup in place, or in another network",
                 database(2, "one", "db"),
                 true,
                 Wait,
-                Succeed,
+                TakeOver,
             ),
             (
                 "a dump in place, or in another network",
                 database(2, "two", "db"),
                 true,
                 Wait,
-                Succeed,
+                TakeOver,
             ),
             (
                 "a base backup elsewhere",
                 database(2, "one", "scratch"),
                 true,
-                Ask,
-                Ask,
+                AskOperator,
+                AskOperator,
             ),
             (
                 "a dump elsewhere, however fresh",
                 database(2, "two", "scratch"),
                 false,
-                Ask,
-                Ask,
+                AskOperator,
+                AskOperator,
             ),
         ] {
-            let verdict = |seconds, lives_beside| {
+            let verdict = |seconds, owner_is_alive| {
                 let silence_left = Duration::from_secs(seconds);
-                judge(
+                decide(
                     &owners,
                     &here,
                     Evidence {
                         held: None,
                         is_behind,
                         silence_left,
-                        lives_beside,
+                        owner_is_alive,
                     },
                 )
             };
@@ -246,7 +249,11 @@ mod tests {
             );
             assert_eq!(
                 verdict(0, true),
-                if once_silent == Keep { Keep } else { Ask },
+                if once_silent == Keep {
+                    Keep
+                } else {
+                    AskOperator
+                },
                 "{what}, beside the owner"
             );
         }
@@ -255,43 +262,43 @@ mod tests {
     #[test]
     fn a_running_owner_follows_its_database_but_yields_to_a_later_term() {
         let (former, elsewhere) = (database(1, "one", "db"), database(2, "two", "scratch"));
-        let held = deed(3, former.clone());
+        let held = new_record(3, former.clone());
         let evidence = Evidence {
             held: Some(&held),
             is_behind: true,
             ..Evidence::default()
         };
-        assert_eq!(judge(&held, &elsewhere, evidence), Succeed);
+        assert_eq!(decide(&held, &elsewhere, evidence), TakeOver);
         assert_eq!(
-            judge(&deed(2, elsewhere.clone()), &former, evidence),
-            Succeed,
+            decide(&new_record(2, elsewhere.clone()), &former, evidence),
+            TakeOver,
             "a late write"
         );
         assert_eq!(
-            judge(&deed(3, elsewhere.clone()), &former, evidence),
-            Ask,
+            decide(&new_record(3, elsewhere.clone()), &former, evidence),
+            AskOperator,
             "two took a new store at once"
         );
         assert_eq!(
-            judge(&deed(4, elsewhere), &former, evidence),
-            Ask,
+            decide(&new_record(4, elsewhere), &former, evidence),
+            AskOperator,
             "a person gave it to another"
         );
     }
 
     #[test]
     fn only_a_restart_need_not_wait_after_the_last_gateway_has_stopped() {
-        let left = Deed {
+        let left = OwnerRecord {
             has_left: true,
-            ..deed(1, database(1, "one", "db"))
+            ..new_record(1, database(1, "one", "db"))
         };
         let evidence = Evidence {
             silence_left: Duration::MAX,
             ..Evidence::default()
         };
         assert_eq!(
-            ["one", "two"].map(|cluster| judge(&left, &database(2, cluster, "db"), evidence)),
-            [Succeed, Wait]
+            ["one", "two"].map(|cluster| decide(&left, &database(2, cluster, "db"), evidence)),
+            [TakeOver, Wait]
         );
     }
 
@@ -306,10 +313,10 @@ mod tests {
             ..Evidence::default()
         };
         assert_eq!(
-            judge(
-                &Deed {
+            decide(
+                &OwnerRecord {
                     has_left: true,
-                    ..deed(1, unread(1))
+                    ..new_record(1, unread(1))
                 },
                 &unread(2),
                 evidence

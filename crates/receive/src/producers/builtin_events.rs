@@ -15,9 +15,9 @@ use uuid::Uuid;
 use crate::arrival::{Arrival, RawRequest, Verification};
 use crate::observe::request_spans::Spans;
 use crate::record::recorder::{NotDurable, Recorded};
-use crate::rejected::misdirected::StrayPath;
+use crate::rejected::misdirected::MisdirectedPath;
 use crate::rejected::release::Receiving;
-use crate::sources::source::Declared;
+use crate::sources::source::SourceConfig;
 
 impl Receiving {
     /// Lists the sources and templates of this process's file. Each comes with the time of its last event, and the ids
@@ -26,8 +26,8 @@ impl Receiving {
         let Some(ingest) = self.ingest.upgrade() else {
             return Vec::new();
         };
-        let heard = |declared: &Declared, usage_ids: &[i32]| {
-            let at = declared.heard_ms.load(Ordering::Relaxed);
+        let heard = |declared: &SourceConfig, usage_ids: &[i32]| {
+            let at = declared.last_event_ms.load(Ordering::Relaxed);
             Heard {
                 source: declared.label.to_string(),
                 at: DateTime::from_timestamp_millis(at).filter(|_| at > 0),
@@ -37,7 +37,7 @@ impl Receiving {
         let (sources, templates) = (ingest.sources.all(), ingest.sources.templates());
         let sources = sources
             .iter()
-            .map(|source| heard(&source.declared, source.secrets.now().usage_ids()));
+            .map(|source| heard(&source.declared, source.secrets.current().usage_ids()));
         sources
             .chain(templates.iter().map(|template| heard(template, &[])))
             .collect()
@@ -47,15 +47,15 @@ impl Receiving {
     pub fn refused_and_not_kept(&self, since: DateTime<Utc>) -> Vec<(String, &'static str)> {
         self.ingest
             .upgrade()
-            .map(|ingest| ingest.refusals.not_kept_since(since))
+            .map(|ingest| ingest.refusals.unquarantined_since(since))
             .unwrap_or_default()
     }
 
     /// The paths without a source to which this process has seen webhooks go.
-    pub fn stray_paths(&self) -> Vec<StrayPath> {
+    pub fn stray_paths(&self) -> Vec<MisdirectedPath> {
         self.ingest
             .upgrade()
-            .map(|ingest| ingest.strays.list.all())
+            .map(|ingest| ingest.misdirected.list.all())
             .unwrap_or_default()
     }
 
@@ -69,15 +69,16 @@ impl Receiving {
             signed(provider, id, body.as_bytes(), stamp.1.timestamp()).ok_or(NotDurable::Failed)?;
         let memory = ingest
             .limits
-            .hold(body.as_bytes())
+            .reserve_for(body.as_bytes())
             .map_err(|_| NotDurable::Busy)?;
-        let wire = RawRequest::new("POST", "/", &headers, body.to_owned().into());
+        let raw = RawRequest::new("POST", "/", &headers, body.to_owned().into());
         let verification = Verification {
             provider,
             verified: &verified,
             secret: 0,
         };
-        let arrival = Box::new(Arrival::new(stamp, SOURCE.into(), wire, verification));
+
+        let arrival = Box::new(Arrival::new(stamp, SOURCE.into(), raw, verification));
         let mut spans = Spans::begin(ingest.tracer.as_ref(), &arrival, None);
         let recorded = ingest.intake.record_or_spool(arrival, memory).await;
         spans.recorded(&recorded);
@@ -99,6 +100,7 @@ fn signed(provider: &Provider, id: &str, body: &[u8], now: i64) -> Option<(Heade
         id,
         now,
     };
+
     let added = sign(provider, &unsigned, &secret).ok()?;
     headers.extend(added.iter());
     let request = Request {
@@ -107,6 +109,7 @@ fn signed(provider: &Provider, id: &str, body: &[u8], now: i64) -> Option<(Heade
         headers: &headers,
         body,
     };
+
     match verify(provider, &request, &[secret], now) {
         Ok(Verdict::Delivery(verified)) => Some((headers, verified)),
         _ => None,

@@ -24,13 +24,13 @@ use crate::limits::body::Memory;
 use crate::observe::request_spans::Spans;
 use crate::record::pending::{NotDurable, Pending, Recorded};
 use crate::rejected::release::Receiving;
-use crate::request::verify::{Authentic, NotAccepted};
+use crate::request::verify::{Authentic, VerifyError};
 use crate::response::Status;
 use crate::sources::path::PathRules;
 use crate::sources::source::Source;
 
 /// Headers that describe how the webhook's own bytes were sent.
-const OF_TRANSPORT: [&str; 5] = [
+const TRANSPORT_HEADERS: [&str; 5] = [
     "host",
     "connection",
     "content-length",
@@ -164,9 +164,10 @@ async fn prepare(
             "it has {size} bytes: raise the source's `max_body`"
         )));
     }
+
     let memory = ingest
         .limits
-        .hold(&fetched.body)
+        .reserve_for(&fetched.body)
         .map_err(|_| Skipped::RetryLater(NotDurable::Busy))?;
 
     let mut arrival = Box::new(build_arrival(ingest, source, fetched).await?);
@@ -183,6 +184,7 @@ async fn still_missing(
     events: &[Fetched<'_>],
 ) -> Result<HashSet<[u8; 16]>, NotDurable> {
     let writer = &ingest.writer;
+
     // Only a write notices that a reload has added the source, and no webhook of any source may have come since.
     if writer.routing_table().declared(&source.name).is_none() {
         writer
@@ -190,6 +192,7 @@ async fn still_missing(
             .await
             .map_err(|_| NotDurable::Failed)?;
     }
+
     if !writer.startup.is_complete() {
         return Err(NotDurable::Failed);
     }
@@ -220,6 +223,7 @@ async fn build_arrival(
         Some(_) => format!("/in/{}/{KEY_REMOVED}", source.name),
         None => format!("/in/{}", source.name),
     };
+
     let base = source.public_url.as_ref().unwrap_or(&ingest.listens_at);
     let url = format!("{base}{}", PathRules::restore(&target, url_key));
 
@@ -234,9 +238,10 @@ async fn build_arrival(
         id: "",
         now: now.timestamp(),
     };
+
     let signature = source
         .secrets
-        .now()
+        .current()
         .secrets()
         .iter()
         .find_map(|key| sign(&source.provider, &unsigned, key).ok());
@@ -250,6 +255,7 @@ async fn build_arrival(
         headers: &headers,
         body,
     };
+
     let (events, secret) = match signature {
         // Only the provider has the key, as with PayPal. The connection to its API vouches for the event instead.
         None => (source.provider.claimed_events(&request), 0),
@@ -266,11 +272,11 @@ async fn build_arrival(
         }
     };
 
-    let wire = RawRequest::new("POST", &target, &headers, fetched.body);
+    let raw = RawRequest::new("POST", &target, &headers, fetched.body);
     Ok(Arrival::fetched(
         ingest.clock.stamp(),
         source.name.clone(),
-        wire,
+        raw,
         &source.provider,
         event,
         secret,
@@ -294,10 +300,10 @@ async fn verify(
         }) => Ok((verified.into_events(), secret)),
         Ok(Authentic::Handshake(_)) => Err(Skipped::Handshake),
         Err(
-            NotAccepted::KeyUnavailable
-            | NotAccepted::NotOpened
-            | NotAccepted::NoMemory
-            | NotAccepted::Starting,
+            VerifyError::KeyUnavailable
+            | VerifyError::DecompressionBusy
+            | VerifyError::NoMemory
+            | VerifyError::Starting,
         ) => Err(Skipped::RetryLater(NotDurable::Busy)),
         Err(why) => Err(Skipped::Rejected(format!(
             "the source refuses it as `{}`",
@@ -315,7 +321,9 @@ fn unsigned_headers(source: &Source, listed: &[(String, String)]) -> Headers {
         .collect();
     let signatures = signature_headers(&source.provider, &listed);
     let is_void = |name: &str| {
-        signatures.contains(&name) || name.contains("signature") || OF_TRANSPORT.contains(&name)
+        signatures.contains(&name)
+            || name.contains("signature")
+            || TRANSPORT_HEADERS.contains(&name)
     };
     listed.iter().filter(|(name, _)| !is_void(name)).collect()
 }

@@ -38,15 +38,15 @@ use crate::record::recorder::Recorded;
 use crate::response::Status;
 
 /// How often to poll for messages that another process published, or left behind when it exited.
-const POLL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How often to poll while a handler takes messages. An application's `hookgate.publish` wakes nobody: see `wake.rs` for
 /// why a transaction that writes must not notify.
-const QUICK_POLL: Duration = Duration::from_millis(100);
+const ACTIVE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The timeout for recording one batch of messages.
 const TIME_LIMIT: Duration = Duration::from_secs(30);
-/// The maximum number of messages in one batch. A batch is also limited to about `BYTES_A_TURN` bytes.
-const A_TURN: i64 = 200;
-const BYTES_A_TURN: i64 = 4 << 20;
+/// The maximum number of messages in one batch. A batch is also limited to about `MAX_BATCH_BYTES` bytes.
+const MAX_BATCH_SIZE: i64 = 200;
+const MAX_BATCH_BYTES: i64 = 4 << 20;
 
 /// Turns outbox messages into deliveries, until the future is dropped.
 pub async fn run(pool: PgPool, data_keys: Arc<DataKeys>, wake: Arc<Wake>, tracer: Option<Tracer>) {
@@ -56,25 +56,27 @@ pub async fn run(pool: PgPool, data_keys: Arc<DataKeys>, wake: Arc<Wake>, tracer
         wake,
         tracer,
     };
+
     let mut table = None;
-    let mut most = A_TURN;
+    let mut batch_size = MAX_BATCH_SIZE;
     loop {
-        let turn = with_timeout(TIME_LIMIT, relay.turn(&mut table, most)).await;
+        let next = with_timeout(TIME_LIMIT, relay.relay_batch(&mut table, batch_size)).await;
+
         // On a slow machine, a full batch can exceed the database's time limits at every try.
-        most = if turn.is_ok() {
-            A_TURN.min(most * 2)
+        batch_size = if next.is_ok() {
+            MAX_BATCH_SIZE.min(batch_size * 2)
         } else {
             1
         };
-        outage::noted("outbox", &turn);
-        let pause = match turn {
-            Ok(Turn::More) => continue,
-            Ok(Turn::Soon) => QUICK_POLL,
-            Ok(Turn::Nothing) | Err(_) => POLL,
+        outage::noted("outbox", &next);
+        let pause = match next {
+            Ok(NextPoll::Now) => continue,
+            Ok(NextPoll::Soon) => ACTIVE_POLL_INTERVAL,
+            Ok(NextPoll::Later) | Err(_) => POLL_INTERVAL,
         };
         tokio::select! {
-            () = until_messages(&relay.wake.lookout, pause), if turn.is_ok() => {}
-            () = tokio::time::sleep(pause), if turn.is_err() => {}
+            () = until_messages(&relay.wake.lookout, pause), if next.is_ok() => {}
+            () = tokio::time::sleep(pause), if next.is_err() => {}
             // Wake early if a handler in this process publishes a message.
             () = relay.wake.published() => {}
         }
@@ -87,21 +89,21 @@ async fn until_messages(lookout: &Lookout, mut pause: Duration) {
         && !seen.sight.shows(Sign::Messages)
     {
         pause = if seen.sight.shows(Sign::Takers) {
-            QUICK_POLL
+            ACTIVE_POLL_INTERVAL
         } else {
-            POLL
+            POLL_INTERVAL
         };
     }
 }
 
 /// Whether the relay should try to record another batch at once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Turn {
+enum NextPoll {
     /// There may be more messages, or the batch must be repeated because the registry of sources and handlers changed.
-    More,
+    Now,
     /// There is nothing to do now, but handlers wait for messages.
     Soon,
-    Nothing,
+    Later,
 }
 
 struct Relay {
@@ -112,26 +114,32 @@ struct Relay {
 }
 
 impl Relay {
-    async fn turn(&self, table: &mut Option<RoutingTable>, most: i64) -> sqlx::Result<Turn> {
+    async fn relay_batch(
+        &self,
+        table: &mut Option<RoutingTable>,
+        batch_size: i64,
+    ) -> sqlx::Result<NextPoll> {
         let look = polled(async { store::look(&mut *single(&self.pool).await?).await }).await?;
         if !look.has_messages {
             return Ok(if look.has_takers {
-                Turn::Soon
+                NextPoll::Soon
             } else {
-                Turn::Nothing
+                NextPoll::Later
             });
         }
+
         let current = match table.take() {
             Some(current) => current,
             None => self.routing_table().await?,
         };
-        let turn = self.record(&current, most).await?;
-        // Keep `current`, the copy of the registry, for the next batch. If `turn` is `None`, the registry has changed,
+
+        let next = self.record(&current, batch_size).await?;
+        // Keep `current`, the copy of the registry, for the next batch. If `next` is `None`, the registry has changed,
         // so drop the copy. The next batch then loads a new one.
-        if turn.is_some() {
+        if next.is_some() {
             *table = Some(current);
         }
-        Ok(turn.unwrap_or(Turn::More))
+        Ok(next.unwrap_or(NextPoll::Now))
     }
 
     /// Loads the registry, and declares the source `@outbox` if it is missing.
@@ -146,16 +154,22 @@ impl Relay {
 
     /// Transaction: inserts the deliveries and their jobs, and deletes the messages from the outbox. Returns `None` if
     /// the registry has changed.
-    async fn record(&self, table: &RoutingTable, most: i64) -> sqlx::Result<Option<Turn>> {
+    async fn record(
+        &self,
+        table: &RoutingTable,
+        batch_size: i64,
+    ) -> sqlx::Result<Option<NextPoll>> {
         let Some(source) = table.source(OUTBOX) else {
             return Ok(None);
         };
+
         let mut tx = begin(&self.pool).await?;
         session::plan_by_index(&mut tx).await?;
         let Some(now) = store::lead(&mut tx).await? else {
-            return Ok(Some(Turn::Soon));
+            return Ok(Some(NextPoll::Soon));
         };
-        let messages = store::oldest(&mut tx, &self.data_keys, most, BYTES_A_TURN).await?;
+
+        let messages = store::oldest(&mut tx, &self.data_keys, batch_size, MAX_BATCH_BYTES).await?;
         let clock = DatabaseClock::new(now);
         let ids = messages
             .iter()
@@ -169,10 +183,12 @@ impl Relay {
                 .map_err(|why| sqlx::Error::Encode(why.into()))?;
             arrivals.push(arrival);
         }
+
         let mut batch = record::NewRows::default();
         for arrival in &arrivals {
             arrival.push_into(&mut batch, source, table);
         }
+
         let written = record::record(&mut tx, table.generation, &batch, None).await?;
         if written.generation != table.generation {
             tx.rollback().await?;
@@ -190,7 +206,7 @@ impl Relay {
             };
             Spans::begin(self.tracer.as_ref(), arrival, None).recorded(&Ok(recorded));
         }
-        Ok(Some(Turn::More))
+        Ok(Some(NextPoll::Now))
     }
 }
 

@@ -11,7 +11,7 @@ use crate::arrival::{Arrival, RawRequest, Verification};
 use crate::record::recorder::{NotDurable, Recorded};
 use crate::rejected::release::Receiving;
 use crate::request::verify::Authentic;
-use crate::sources::directory::Absent;
+use crate::sources::directory::LookupError;
 use crate::sources::path::{KEY_REMOVED, PathRules};
 use crate::sources::source::Source;
 
@@ -33,10 +33,15 @@ impl Receiving {
                 "a template receives nothing itself: send the event to one of its endpoints",
             );
         }
+
         let source = ingest.directory.find(name).await.map_err(|why| match why {
-            Absent::Unknown => "this gateway has no source and no enabled endpoint of this name",
-            Absent::Unread => "the endpoint can't be read from the database now: try again",
-            Absent::Sealed => {
+            LookupError::Unknown => {
+                "this gateway has no source and no enabled endpoint of this name"
+            }
+            LookupError::Unavailable => {
+                "the endpoint can't be read from the database now: try again"
+            }
+            LookupError::Undecryptable => {
                 "this gateway can't unseal the endpoint's secrets: correct `secrets.sealing_key`"
             }
         })?;
@@ -55,7 +60,7 @@ impl Target {
     }
 
     pub fn secrets(&self) -> Vec<Secret> {
-        self.source.secrets.now().secrets().to_vec()
+        self.source.secrets.current().secrets().to_vec()
     }
 
     /// The time by which signatures are checked, in Unix seconds.
@@ -72,11 +77,11 @@ impl Target {
             .unwrap_or(&self.ingest.listens_at);
         format!(
             "{base}{}",
-            PathRules::restore(&self.kept_path(), self.source.url_key())
+            PathRules::restore(&self.stored_path(), self.source.url_key())
         )
     }
 
-    fn kept_path(&self) -> String {
+    fn stored_path(&self) -> String {
         let key = self
             .source
             .url_key()
@@ -100,6 +105,7 @@ impl Target {
                 source.max_body
             ));
         }
+
         let url = self.url() + query;
         let request = Request {
             method,
@@ -107,6 +113,7 @@ impl Target {
             headers,
             body,
         };
+
         let (verified, secret) = match ingest
             .verify_with_secrets(source, &request, ingest.clock.now(), Instant::now())
             .await
@@ -124,9 +131,10 @@ impl Target {
                 ));
             }
         };
-        let wire = RawRequest::new(
+
+        let raw = RawRequest::new(
             method,
-            &(self.kept_path() + query),
+            &(self.stored_path() + query),
             headers,
             body.to_vec().into(),
         );
@@ -135,10 +143,11 @@ impl Target {
             verified: &verified,
             secret,
         };
+
         let mut arrival = Arrival::test(
             ingest.clock.stamp(),
             Arc::clone(&source.name),
-            wire,
+            raw,
             verification,
         );
         arrival.tenant = source.tenant().map(Box::from);
@@ -150,11 +159,11 @@ impl Target {
         let memory = self
             .ingest
             .limits
-            .hold(&arrival.body)
+            .reserve_for(&arrival.body)
             .map_err(|_| NotDurable::Busy)?;
         self.ingest
             .intake
-            .record_or_refuse(Box::new(arrival), memory)
+            .record_directly(Box::new(arrival), memory)
             .await
     }
 }

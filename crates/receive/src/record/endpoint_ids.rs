@@ -22,7 +22,7 @@ pub(crate) struct EndpointIds(RwLock<HashMap<Box<str>, Arc<OwnIds>>>);
 
 impl EndpointIds {
     /// Caches the ids from a row that was read anyway, so that the endpoint's first event needs no query.
-    pub(crate) fn learn(&self, row: &EndpointRow) {
+    pub(crate) fn update(&self, row: &EndpointRow) {
         let subscriptions = row
             .parents
             .iter()
@@ -42,7 +42,7 @@ impl EndpointIds {
     /// Forgets the ids of an arrival's endpoint, because they may be outdated.
     pub(crate) fn forget(&self, arrival: &mut Arrival) {
         self.set(&arrival.source, None);
-        arrival.identify(None);
+        arrival.set_endpoint_ids(None);
     }
 
     fn set(&self, name: &str, ids: Option<Arc<OwnIds>>) {
@@ -66,7 +66,7 @@ impl EndpointIds {
     /// without ids, and can't be recorded.
     ///
     /// Transaction: subscriptions for handlers that came after the endpoint commit by themselves.
-    pub(crate) async fn identify(
+    pub(crate) async fn assign(
         &self,
         pool: &PgPool,
         conn: &mut PgConnection,
@@ -78,13 +78,14 @@ impl EndpointIds {
             if !arrival.is_at_endpoint() {
                 continue;
             }
+
             let ids = self
                 .get(&arrival.source)
-                .filter(|ids| lacking(ids, &arrival.source, table).is_empty());
+                .filter(|ids| missing_subscriptions(ids, &arrival.source, table).is_empty());
             if ids.is_none() {
                 unknown.push(arrival.source.to_string());
             }
-            arrival.identify(ids);
+            arrival.set_endpoint_ids(ids);
         }
 
         if unknown.is_empty() {
@@ -96,7 +97,7 @@ impl EndpointIds {
             if let Some(ids) = found.get(&*arrival.source) {
                 let ids = Arc::new(ids.clone());
                 self.set(&arrival.source, Some(Arc::clone(&ids)));
-                arrival.identify(Some(ids));
+                arrival.set_endpoint_ids(Some(ids));
             }
         }
         Ok(())
@@ -104,7 +105,7 @@ impl EndpointIds {
 }
 
 /// The active subscriptions of an endpoint's template for which it has none of its own.
-fn lacking(ids: &OwnIds, endpoint: &str, table: &RoutingTable) -> Vec<i32> {
+fn missing_subscriptions(ids: &OwnIds, endpoint: &str, table: &RoutingTable) -> Vec<i32> {
     let of_template = table
         .declared(endpoint)
         .map(|template| table.on(template.id))
@@ -130,7 +131,7 @@ async fn load_ids(
 
     let (mut endpoints, mut parents) = (Vec::new(), Vec::new());
     for (name, ids) in &found {
-        parents.extend(lacking(ids, name, table));
+        parents.extend(missing_subscriptions(ids, name, table));
         endpoints.resize(parents.len(), ids.source);
     }
     if !parents.is_empty() {
@@ -139,6 +140,6 @@ async fn load_ids(
     }
     single.done().await?;
 
-    found.retain(|name, ids| lacking(ids, name, table).is_empty());
+    found.retain(|name, ids| missing_subscriptions(ids, name, table).is_empty());
     Ok(found)
 }

@@ -22,15 +22,15 @@ use crate::response::Status;
 pub(crate) fn report(writer: &Arc<Writer>, batch: Vec<Pending>, written: &RecordedRows) {
     let table = writer.routing_table();
     let summary = WriteSummary::new(written);
-    note_repeats(&batch, &written.repeats);
+    report_repeats(&batch, &written.repeats);
 
     let mut known = Vec::new();
     for mut pending in batch {
         pending.arrival.apply_conditions(&table);
         let arrival = &pending.arrival;
-        let Some(source) = arrival.routed_by(&table) else {
+        let Some(source) = arrival.routed_source(&table) else {
             // The source's row was deleted, so nothing was written for the request.
-            pending.answer(Err(NotDurable::Unstorable));
+            pending.complete(Err(NotDurable::Unstorable));
             continue;
         };
 
@@ -39,7 +39,7 @@ pub(crate) fn report(writer: &Arc<Writer>, batch: Vec<Pending>, written: &Record
         }
 
         match summary.result(arrival, source, &table) {
-            Some(recorded) => pending.answer(Ok(recorded)),
+            Some(recorded) => pending.complete(Ok(recorded)),
             None => known.push(pending),
         }
     }
@@ -112,7 +112,7 @@ fn count_filtered(
     table: &RoutingTable,
     written: &RecordedRows,
 ) {
-    if arrival.kept_from(|_| true).next().is_none() {
+    if arrival.filtered_subscriptions(|_| true).next().is_none() {
         return;
     }
 
@@ -123,11 +123,11 @@ fn count_filtered(
         .map(|(_, event)| *event)
         .collect();
 
-    for kept_from in arrival.kept_from(|event| new.contains(&event)) {
+    for filtered_by in arrival.filtered_subscriptions(|event| new.contains(&event)) {
         if let Some(subscription) = table
             .on(source.id)
             .iter()
-            .find(|subscription| subscription.id == kept_from)
+            .find(|subscription| subscription.id == filtered_by)
         {
             metrics::counter!(telemetry::FILTERED, "handler" => subscription.handler.clone())
                 .increment(1);
@@ -137,7 +137,7 @@ fn count_filtered(
 
 /// Counts possible replay attacks: events whose signed content was already received under another id. If such an event
 /// was withheld from handlers, logs how an operator can run it.
-fn note_repeats(batch: &[Pending], repeats: &[Repeat]) {
+fn report_repeats(batch: &[Pending], repeats: &[Repeat]) {
     if repeats.is_empty() {
         return;
     }

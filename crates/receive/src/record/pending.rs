@@ -42,7 +42,7 @@ pub enum NotDurable {
 pub struct Pending {
     /// The request is boxed because the struct is about a kilobyte, and is moved through queues, batches and futures.
     pub(crate) arrival: Box<Arrival>,
-    answer: oneshot::Sender<Result<Recorded, NotDurable>>,
+    result: oneshot::Sender<Result<Recorded, NotDurable>>,
     pub(crate) timed_out: Arc<AtomicBool>,
     // The request's queue slot and memory reservation, which are released on drop.
     _held: Option<(OwnedSemaphorePermit, Memory)>,
@@ -54,15 +54,15 @@ impl Pending {
         arrival: Box<Arrival>,
         held: Option<(OwnedSemaphorePermit, Memory)>,
     ) -> (Self, oneshot::Receiver<Result<Recorded, NotDurable>>) {
-        let (answer, answered) = oneshot::channel();
+        let (result, receiver) = oneshot::channel();
         (
             Self {
                 arrival,
-                answer,
+                result,
                 timed_out: Arc::default(),
                 _held: held,
             },
-            answered,
+            receiver,
         )
     }
 
@@ -74,12 +74,12 @@ impl Pending {
 
     /// Whether the request timed out or its sender disconnected. In either case the sender got no acknowledgement and
     /// will retry.
-    pub(crate) fn is_given_up(&self) -> bool {
-        self.answer.is_closed()
+    pub(crate) fn is_abandoned(&self) -> bool {
+        self.result.is_closed()
     }
 
-    pub fn answer(self, outcome: Result<Recorded, NotDurable>) {
+    pub fn complete(self, outcome: Result<Recorded, NotDurable>) {
         // Sending fails if the request's sender has disconnected. A recorded delivery stays recorded.
-        let _ = self.answer.send(outcome);
+        let _ = self.result.send(outcome);
     }
 }

@@ -10,7 +10,7 @@ use hookgate_store::database::Replication;
 
 /// How long a failure keeps the gateway unready. Without this limit, the gateway could stay unready forever: only a
 /// recorded request clears the failure, and load balancers send no requests to an unready gateway.
-const DOUBTFUL: Duration = Duration::from_secs(5);
+const UNREADY_AFTER_FAILURE: Duration = Duration::from_secs(5);
 
 /// The time of the last failure to record a request because of a database problem. The next success clears it. A health
 /// check query would miss some problems: reads still work if the disk is full, a table is locked, or no standby
@@ -32,12 +32,12 @@ impl Recording {
         }
     }
 
-    pub(crate) fn worked(&self) {
+    pub(crate) fn record_success(&self) {
         *locked(&self.failed_at) = None;
         *locked(&self.worked_at) = Some(Instant::now());
     }
 
-    pub(crate) fn failed(&self) {
+    pub(crate) fn record_failure(&self) {
         *locked(&self.failed_at) = Some(Instant::now());
     }
 
@@ -61,6 +61,6 @@ impl Recording {
     }
 
     pub fn is_failing(&self) -> bool {
-        locked(&self.failed_at).is_some_and(|at| at.elapsed() < DOUBTFUL)
+        locked(&self.failed_at).is_some_and(|at| at.elapsed() < UNREADY_AFTER_FAILURE)
     }
 }

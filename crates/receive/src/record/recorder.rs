@@ -41,7 +41,7 @@ struct ArrivalQueue {
 }
 
 /// A queue's memory budget has one permit for this many bytes.
-const PAGE: usize = 1024;
+const PAGE_BYTES: usize = 1024;
 
 impl Recorder {
     /// Starts the writers. Once every clone of the recorder is dropped, they write the queued arrivals and exit.
@@ -82,17 +82,17 @@ impl Recorder {
         let queue = if is_large { &self.large } else { &self.small };
         let bytes = queue.reserve(arrival.size())?;
 
-        let (pending, answered) = Pending::new(arrival, Some((bytes, memory)));
+        let (pending, result) = Pending::new(arrival, Some((bytes, memory)));
         let timed_out = Arc::clone(&pending.timed_out);
         queue.push(pending)?;
 
-        match tokio::time::timeout(self.timeout, answered).await {
+        match tokio::time::timeout(self.timeout, result).await {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(_)) => Err(NotDurable::Failed),
             Err(_) => {
                 timed_out.store(true, Ordering::Release);
                 if !is_large {
-                    self.writer.recording.failed();
+                    self.writer.recording.record_failure();
                 }
                 Err(NotDurable::TooSlow)
             }
@@ -120,13 +120,13 @@ impl ArrivalQueue {
 
         Self {
             pending,
-            bytes: Arc::new(Semaphore::new(settings.queue_bytes.div_ceil(PAGE))),
+            bytes: Arc::new(Semaphore::new(settings.queue_bytes.div_ceil(PAGE_BYTES))),
         }
     }
 
     /// Reserves `size` bytes of the queue's memory budget, without waiting.
     fn reserve(&self, size: usize) -> Result<OwnedSemaphorePermit, NotDurable> {
-        let pages = u32::try_from(size.div_ceil(PAGE)).map_err(|_| NotDurable::Busy)?;
+        let pages = u32::try_from(size.div_ceil(PAGE_BYTES)).map_err(|_| NotDurable::Busy)?;
         Arc::clone(&self.bytes)
             .try_acquire_many_owned(pages)
             .map_err(|_| NotDurable::Busy)
@@ -168,7 +168,7 @@ async fn write_in_batches(writer: &Arc<Writer>, mut batch: Vec<Pending>, batch_b
             return;
         }
 
-        let count = fitting(
+        let count = count_that_fit(
             batch.iter().map(|pending| pending.arrival.size()),
             batch_bytes,
         );
@@ -181,7 +181,7 @@ async fn write_in_batches(writer: &Arc<Writer>, mut batch: Vec<Pending>, batch_b
 }
 
 /// How many of the first `sizes` fit into `limit` together. The first counts even if it is too large.
-pub(crate) fn fitting(sizes: impl Iterator<Item = usize>, limit: usize) -> usize {
+pub(crate) fn count_that_fit(sizes: impl Iterator<Item = usize>, limit: usize) -> usize {
     let mut bytes = 0;
     let fitting = sizes.take_while(|size| {
         bytes += size;

@@ -26,9 +26,9 @@ use sqlx::pool::PoolConnection;
 use sqlx::{PgConnection, PgPool, Postgres};
 use uuid::Uuid;
 
-use crate::arrival::{doubt_old_places, find_missed};
+use crate::arrival::{find_missed, flag_uncertain_order};
 use crate::database::clock::{DatabaseClock, query_time};
-use crate::database::timeouts::{give_back, keep_if_writable, with_ingest_timeout};
+use crate::database::timeouts::{keep_if_writable, return_connection, with_ingest_timeout};
 use crate::record::duplicates::Duplicates;
 use crate::record::endpoint_ids::EndpointIds;
 use crate::record::outcome;
@@ -194,7 +194,7 @@ impl Writer {
                     todo.push((second_half, tries));
                     todo.push((batch, tries));
                 }
-                Recovery::Reject => self.refuse(batch, &error),
+                Recovery::Reject => self.reject(batch, &error),
                 Recovery::Retry => {
                     tries.again = true;
                     todo.push((batch, tries));
@@ -210,7 +210,7 @@ impl Writer {
     }
 
     /// Fails a request whose content the database can't store.
-    fn refuse(&self, culprit: Vec<Pending>, error: &sqlx::Error) {
+    fn reject(&self, culprit: Vec<Pending>, error: &sqlx::Error) {
         count_failure(error);
         tracing::error!(
             error = without_rows(error),
@@ -223,7 +223,7 @@ impl Writer {
     fn give_up(&self, all: impl Iterator<Item = Pending>, error: &sqlx::Error) {
         count_failure(error);
         outage::failed("record", error);
-        self.recording.failed();
+        self.recording.record_failure();
         fail_all(all, NotDurable::Failed);
     }
 
@@ -269,7 +269,7 @@ impl Writer {
             match &outcome {
                 // An unchanged generation also proves that the database was not restarted or replaced.
                 Ok(written) if written.generation == table.generation => vouch(conn),
-                _ => give_back(conn, &outcome),
+                _ => return_connection(conn, &outcome),
             }
 
             let written = outcome?;
@@ -278,7 +278,7 @@ impl Writer {
             }
 
             outage::went_well("record");
-            self.recording.worked();
+            self.recording.record_success();
             metrics::histogram!(telemetry::RECORD_SECONDS).record(started.elapsed());
             self.clock.correct(written.at, started.elapsed());
 
@@ -333,10 +333,10 @@ impl Writer {
             .collect();
 
         self.endpoint_ids
-            .identify(&self.pool, conn, &mut arrivals, table)
+            .assign(&self.pool, conn, &mut arrivals, table)
             .await?;
         find_missed(&self.pool, conn, &mut arrivals, table).await?;
-        doubt_old_places(&self.pool, conn, arrivals.into_iter(), self.clock.now()).await
+        flag_uncertain_order(&self.pool, conn, arrivals.into_iter(), self.clock.now()).await
     }
 
     /// The time before which receipts have expired, if any have.
@@ -374,14 +374,14 @@ impl<'a> BatchRows<'a> {
         let mut rows = Self::default();
         for Pending { arrival, .. } in batch {
             arrival.apply_conditions(table);
-            let Some(source) = arrival.routed_by(table) else {
+            let Some(source) = arrival.routed_source(table) else {
                 continue;
             };
 
             arrival.push_into(&mut rows.new, source, table);
             let source_id = arrival.source_id(source);
             rows.legacy_receipts
-                .extend(arrival.object_receipts(source_id));
+                .extend(arrival.legacy_receipts(source_id));
         }
         rows
     }
@@ -389,7 +389,7 @@ impl<'a> BatchRows<'a> {
 
 fn fail_all(batch: impl IntoIterator<Item = Pending>, error: NotDurable) {
     for pending in batch {
-        pending.answer(Err(error));
+        pending.complete(Err(error));
     }
 }
 

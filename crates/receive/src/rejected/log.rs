@@ -16,12 +16,12 @@ use hookgate_telemetry as telemetry;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-const KEPT: usize = 500;
+const MAX_RECENT: usize = 500;
 /// For how many endpoints the refusals outside the quarantine are remembered, and how many for each.
-const ENDPOINTS: usize = 5_000;
-const OF_AN_ENDPOINT: usize = 20;
-const NAMES: usize = 64;
-const NAME_BYTES: usize = 64;
+const MAX_ENDPOINTS: usize = 5_000;
+const MAX_PER_ENDPOINT: usize = 20;
+const MAX_HEADER_NAMES: usize = 64;
+const MAX_NAME_BYTES: usize = 64;
 
 /// The metric label of refusals whose path names no configured source.
 const NO_SOURCE: &str = "unknown";
@@ -52,7 +52,7 @@ pub struct Refusals {
 struct Inner {
     recent: VecDeque<Refusal>,
     /// The source or template, reason and time of the newest refusals that were not offered to the quarantine.
-    not_kept: VecDeque<(String, &'static str, DateTime<Utc>)>,
+    unquarantined: VecDeque<(String, &'static str, DateTime<Utc>)>,
     /// The same for each endpoint, unless the gateway was at fault. So one customer's flood hides nobody else's.
     at_endpoints: BTreeMap<String, VecDeque<(&'static str, DateTime<Utc>)>>,
     /// The keys of `at_endpoints`, oldest first.
@@ -61,15 +61,15 @@ struct Inner {
 }
 
 impl Inner {
-    fn not_kept_at_endpoint(&mut self, name: &str, reason: &'static str, at: DateTime<Utc>) {
+    fn record_at_endpoint(&mut self, name: &str, reason: &'static str, at: DateTime<Utc>) {
         let refusals = self.at_endpoints.entry(name.to_owned()).or_default();
         if refusals.is_empty() {
             self.endpoints.push_back(name.to_owned());
-        } else if refusals.len() == OF_AN_ENDPOINT {
+        } else if refusals.len() == MAX_PER_ENDPOINT {
             refusals.pop_front();
         }
         refusals.push_back((reason, at));
-        if self.endpoints.len() > ENDPOINTS
+        if self.endpoints.len() > MAX_ENDPOINTS
             && let Some(oldest) = self.endpoints.pop_front()
         {
             self.at_endpoints.remove(&oldest);
@@ -114,11 +114,11 @@ impl Refusals {
         size: u64,
         headers: impl IntoIterator<Item = &'a str>,
     ) {
-        self.note_as(source, (reason, false), peer, at, size, headers);
+        self.record(source, (reason, false), peer, at, size, headers);
     }
 
-    /// Like [`Self::note`]. `is_kept` says that the request was handed to the quarantine.
-    pub(crate) fn note_as<'a>(
+    /// Like [`Self::record`]. `is_kept` says that the request was handed to the quarantine.
+    pub(crate) fn record<'a>(
         &self,
         source: Option<&str>,
         (reason, is_kept): (&'static str, bool),
@@ -130,7 +130,11 @@ impl Refusals {
         let declared = source.map(declared_name);
         let label = declared.unwrap_or(NO_SOURCE).to_owned();
         metrics::counter!(telemetry::REFUSALS, "source" => label, "reason" => reason).increment(1);
-        let headers = headers.into_iter().take(NAMES).map(cut).collect();
+        let headers = headers
+            .into_iter()
+            .take(MAX_HEADER_NAMES)
+            .map(truncate_name)
+            .collect();
         let source = source.map(str::to_owned);
         let key = (declared.map(str::to_owned), reason);
         let at = Stamp(at);
@@ -148,31 +152,40 @@ impl Refusals {
 
         let mut inner = locked(&self.inner);
         *inner.counts.entry(key).or_default() += 1;
-        if inner.recent.len() == KEPT {
+        if inner.recent.len() == MAX_RECENT {
             inner.recent.pop_front();
         }
         inner.recent.push_back(refusal);
     }
 
     /// Remembers a refusal of a configured source that the database will not know of.
-    pub(crate) fn not_kept(&self, source: &str, reason: &'static str, at: DateTime<Utc>) {
+    pub(crate) fn record_unquarantined(
+        &self,
+        source: &str,
+        reason: &'static str,
+        at: DateTime<Utc>,
+    ) {
         let mut inner = locked(&self.inner);
         if is_endpoint(source) && !is_fault_of_gateway(reason) {
-            return inner.not_kept_at_endpoint(source, reason, at);
+            return inner.record_at_endpoint(source, reason, at);
         }
-        if inner.not_kept.len() == KEPT {
-            inner.not_kept.pop_front();
+        if inner.unquarantined.len() == MAX_RECENT {
+            inner.unquarantined.pop_front();
         }
         inner
-            .not_kept
+            .unquarantined
             .push_back((declared_name(source).to_owned(), reason, at));
     }
 
     /// The source and reason of each refusal since `since` that the database does not know of, each source's
     /// newest first.
-    pub(crate) fn not_kept_since(&self, since: DateTime<Utc>) -> Vec<(String, &'static str)> {
+    pub(crate) fn unquarantined_since(&self, since: DateTime<Utc>) -> Vec<(String, &'static str)> {
         let inner = locked(&self.inner);
-        let recent = inner.not_kept.iter().rev().filter(|(.., at)| *at >= since);
+        let recent = inner
+            .unquarantined
+            .iter()
+            .rev()
+            .filter(|(.., at)| *at >= since);
         let mut found: Vec<_> = recent
             .map(|(source, reason, _)| (source.clone(), *reason))
             .collect();
@@ -185,7 +198,7 @@ impl Refusals {
 
     /// Marks a refusal as released. Times are compared in microseconds, which is the precision that the quarantine
     /// stores.
-    pub(crate) fn released(&self, source: &str, at: DateTime<Utc>) {
+    pub(crate) fn mark_released(&self, source: &str, at: DateTime<Utc>) {
         let mut inner = locked(&self.inner);
         let is_it = |refusal: &&mut Refusal| {
             refusal.source.as_deref() == Some(source)
@@ -221,9 +234,9 @@ impl Refusals {
     }
 }
 
-fn cut(name: &str) -> String {
+fn truncate_name(name: &str) -> String {
     name.chars()
-        .take(NAME_BYTES)
+        .take(MAX_NAME_BYTES)
         .filter(|c| c.is_ascii_graphic())
         .collect()
 }
@@ -238,21 +251,23 @@ mod tests {
         let at = DateTime::from_timestamp(1_700_000_000, 0).unwrap();
         let of = |name: &str| {
             refusals
-                .not_kept_since(at)
+                .unquarantined_since(at)
                 .iter()
                 .filter(|(source, _)| source == name)
                 .count()
         };
-        refusals.not_kept("stripe", "too_large", at);
-        refusals.not_kept("shop.sealed", "endpoint_unreadable", at);
-        refusals.not_kept("shop.quiet", "too_large", at);
-        (0..=KEPT).for_each(|_| refusals.not_kept("shop.loud", "wrong_url_key", at));
+        refusals.record_unquarantined("stripe", "too_large", at);
+        refusals.record_unquarantined("shop.sealed", "endpoint_unreadable", at);
+        refusals.record_unquarantined("shop.quiet", "too_large", at);
+        (0..=MAX_RECENT)
+            .for_each(|_| refusals.record_unquarantined("shop.loud", "wrong_url_key", at));
         assert_eq!(
             ["stripe", "shop", "shop.quiet", "shop.loud"].map(of),
-            [1, 1, 1, OF_AN_ENDPOINT]
+            [1, 1, 1, MAX_PER_ENDPOINT]
         );
-        (0..ENDPOINTS).for_each(|n| refusals.not_kept(&format!("shop.{n}"), "too_large", at));
-        assert_eq!(refusals.not_kept_since(at).len(), ENDPOINTS + 2);
+        (0..MAX_ENDPOINTS)
+            .for_each(|n| refusals.record_unquarantined(&format!("shop.{n}"), "too_large", at));
+        assert_eq!(refusals.unquarantined_since(at).len(), MAX_ENDPOINTS + 2);
     }
 
     #[test]
@@ -272,12 +287,12 @@ mod tests {
         }
         refusals.note(None, "unknown_source", None, at, 0, []);
         let recent = refusals.recent(10_000);
-        assert_eq!(recent.len(), KEPT);
+        assert_eq!(recent.len(), MAX_RECENT);
         assert_eq!(recent[0].reason, "unknown_source", "newest first");
         assert_eq!(recent[1].size, 599);
         assert_eq!(
             (recent[1].headers.len(), recent[1].headers[0].len()),
-            (NAMES, NAME_BYTES)
+            (MAX_HEADER_NAMES, MAX_NAME_BYTES)
         );
         let counts: Vec<_> = refusals
             .counts()
@@ -294,7 +309,7 @@ mod tests {
         for (source, nanos) in [("stripe", 1_999), ("github", 1_999), ("stripe", 2_000)] {
             refusals.note(Some(source), "bad_signature", None, at(nanos), 0, []);
         }
-        refusals.released("stripe", at(1_000));
+        refusals.mark_released("stripe", at(1_000));
         let marked: Vec<_> = refusals
             .recent(3)
             .into_iter()

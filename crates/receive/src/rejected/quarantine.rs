@@ -38,17 +38,17 @@ use crate::sources::source::Source;
 
 /// The size limit for a quarantined request. Without it, a few large requests could push all of their source's other
 /// requests out of the quarantine.
-const LARGEST: usize = 1 << 20;
+const MAX_REQUEST_BYTES: usize = 1 << 20;
 /// The maximum number of requests and bytes that wait to be written.
-const QUEUE: usize = 1024;
-const QUEUE_BYTES: usize = 8 << 20;
+const MAX_QUEUED_REQUESTS: usize = 1024;
+const MAX_QUEUED_BYTES: usize = 8 << 20;
 /// The maximum number of requests in one transaction.
-const BATCH: usize = 64;
+const MAX_BATCH_SIZE: usize = 64;
 /// The timeout for one write transaction. On a timeout, the transaction's requests are discarded.
 const TIME_LIMIT: Duration = Duration::from_secs(5);
 
 /// A refused request of a known source. It has no `Debug`, since it may hold secrets.
-pub(crate) struct RefusedRequest {
+pub(crate) struct RejectedRequest {
     /// The request's id and arrival time.
     pub(crate) stamp: (Uuid, DateTime<Utc>),
     pub(crate) reason: &'static str,
@@ -56,14 +56,14 @@ pub(crate) struct RefusedRequest {
     pub(crate) peer: IpAddr,
     /// The scheme and host of the URL that the sender requested, if a trusted proxy reports them.
     pub(crate) base: Option<String>,
-    pub(crate) wire: RawRequest,
+    pub(crate) raw: RawRequest,
 }
 
 /// A refused request that waits to be written.
 struct QueuedRefusal {
     source: Arc<str>,
     provider: Provider,
-    refused: RefusedRequest,
+    refused: RejectedRequest,
     _room: OwnedSemaphorePermit,
 }
 
@@ -86,11 +86,11 @@ impl Quarantine {
     /// Creates the queue and its writer. Once the `Quarantine` value is dropped, the writer stores the queued requests
     /// and exits.
     pub fn new(pool: PgPool, keys: Arc<DataKeys>, limits: config::Quarantine) -> (Self, Writer) {
-        let (sender, queue) = batcher::queue(QUEUE, BATCH);
+        let (sender, queue) = batcher::queue(MAX_QUEUED_REQUESTS, MAX_BATCH_SIZE);
         (
             Self {
                 queue: sender,
-                room: Arc::new(Semaphore::new(QUEUE_BYTES)),
+                room: Arc::new(Semaphore::new(MAX_QUEUED_BYTES)),
             },
             Writer {
                 queue,
@@ -102,25 +102,27 @@ impl Quarantine {
     }
 
     /// Queues a refused request, if its source uses the quarantine and the size, rate and queue limits allow it.
-    pub(crate) fn keep(
+    pub(crate) fn enqueue(
         &self,
         source: &Source,
         headers: &Headers,
         body: usize,
-        refused: impl FnOnce() -> RefusedRequest,
+        refused: impl FnOnce() -> RejectedRequest,
     ) {
-        let Some(pace) = &source.quarantine else {
+        let Some(limiter) = &source.quarantine else {
             return;
         };
+
         let size = body
             + headers
                 .iter()
                 .map(|(name, value)| name.len() + value.len())
                 .sum::<usize>();
-        if size > LARGEST {
+        if size > MAX_REQUEST_BYTES {
             return count(&source.name, "too_large", 1);
         }
-        if pace.take(Instant::now()).is_err() {
+
+        if limiter.take(Instant::now()).is_err() {
             return count(&source.name, "rate", 1);
         }
         let waiting = |_room| QueuedRefusal {
@@ -129,6 +131,7 @@ impl Quarantine {
             refused: refused(),
             _room,
         };
+
         let room = Arc::clone(&self.room).try_acquire_many_owned(size as u32);
         if !room.is_ok_and(|room| self.queue.push(|| waiting(room)).is_ok()) {
             count(&source.name, "queue", 1);
@@ -155,6 +158,7 @@ impl Writer {
                     .or_default()
                     .push(waiting);
             }
+
             for (source, waiting) in sources {
                 let all = waiting.len() as u64;
                 let ids: Vec<Uuid> = waiting.iter().map(|one| one.refused.stamp.0).collect();
@@ -185,6 +189,7 @@ impl Writer {
         let Some(now) = waiting.last().map(|last| last.refused.stamp.1) else {
             return Ok(0);
         };
+
         let since = now
             .checked_sub_signed(TimeDelta::from_std(rate.per).unwrap_or_default())
             .unwrap_or(now);
@@ -210,14 +215,14 @@ impl Writer {
 }
 
 fn row(
-    RefusedRequest {
+    RejectedRequest {
         stamp: (id, received_at),
         reason,
         sender,
         peer,
         base,
-        wire,
-    }: RefusedRequest,
+        raw,
+    }: RejectedRequest,
     keys: &DataKeys,
 ) -> Result<NewRefusal, TooLarge> {
     let RawRequest {
@@ -226,7 +231,7 @@ fn row(
         headers,
         body,
         ..
-    } = wire;
+    } = raw;
     let mut target = storable(&target, usize::MAX);
     let (headers, body, data_key) = match keys.seal_request(id, &target, &headers, &body)? {
         None => (headers, body, None),
@@ -275,20 +280,20 @@ mod tests {
             .unwrap();
         let (quarantine, writer) = Quarantine::new(pool, Arc::default(), *config.quarantine);
         let keep = |size| {
-            quarantine.keep(&source, &Headers::new(), size, || RefusedRequest {
+            quarantine.enqueue(&source, &Headers::new(), size, || RejectedRequest {
                 stamp: (Uuid::nil(), DateTime::UNIX_EPOCH),
                 reason: "signature_mismatch",
                 sender: Sender::Provider,
                 peer: [127, 0, 0, 1].into(),
                 base: None,
-                wire: RawRequest::new("POST", "/in/github", &Headers::new(), bytes::Bytes::new()),
+                raw: RawRequest::new("POST", "/in/github", &Headers::new(), bytes::Bytes::new()),
             });
         };
-        keep(LARGEST + 1);
+        keep(MAX_REQUEST_BYTES + 1);
         assert_eq!(writer.queue.waiting(), 0);
         (0..20).for_each(|_| keep(1_000_000));
-        assert_eq!(writer.queue.waiting(), QUEUE_BYTES / 1_000_000);
-        (0..2 * QUEUE).for_each(|_| keep(1));
-        assert_eq!(writer.queue.waiting(), QUEUE);
+        assert_eq!(writer.queue.waiting(), MAX_QUEUED_BYTES / 1_000_000);
+        (0..2 * MAX_QUEUED_REQUESTS).for_each(|_| keep(1));
+        assert_eq!(writer.queue.waiting(), MAX_QUEUED_REQUESTS);
     }
 }

@@ -26,13 +26,13 @@ use crate::observe::request_spans::Spans;
 use crate::record::recorder::{NotDurable, Recorded};
 use crate::request::verify::Authentic;
 use crate::response::Status;
-use crate::sources::directory::Absent;
+use crate::sources::directory::LookupError;
 use crate::sources::path::PathRules;
 use crate::sources::source::Source;
 use crate::{Ingest, command};
 
 /// The time limit for one API call that releases quarantined requests.
-const TURN: Duration = Duration::from_secs(5);
+const TIME_LIMIT: Duration = Duration::from_secs(5);
 
 /// Why a request could not be verified again. These say nothing about the request, so it keeps its stored reason.
 const NO_SOURCE: &str = "unknown_source";
@@ -75,7 +75,7 @@ impl Receiving {
 
     /// Why this process must refuse the requests of all endpoints, if it must.
     pub fn obstacle_to_endpoints(&self) -> Option<&'static str> {
-        self.ingest.upgrade()?.directory.obstacle()
+        self.ingest.upgrade()?.directory.unavailable_reason()
     }
 
     /// Whether this process receives webhooks.
@@ -90,9 +90,10 @@ impl Receiving {
         let ingest = self.ingest.upgrade()?;
         let source = verifier(&ingest, refusal).await.ok()?.ok()?;
         let url = url(&ingest, &source, refusal).await;
+
         // A shutdown waits for the `Ingest` to be dropped.
         drop(ingest);
-        let live = source.secrets.now();
+        let live = source.secrets.current();
         let refusal = refusal.clone();
         let _alone = self.explaining.lock().await;
         let explaining = tokio::task::spawn_blocking(move || {
@@ -123,7 +124,7 @@ impl Receiving {
         let received_at = refusal.received_at;
         let released = Self::record(&ingest, refusal).await?;
         if !matches!(released, Released::Refused(_)) {
-            ingest.refusals.released(&source, received_at);
+            ingest.refusals.mark_released(&source, received_at);
         }
         Ok(released)
     }
@@ -137,6 +138,7 @@ impl Receiving {
             Ok(source) => source,
             Err(why) => return Ok(Released::Refused(why)),
         };
+
         let received = headers::decode(&refusal.headers);
         let url = url(ingest, &source, &refusal).await;
         let request = Request {
@@ -145,6 +147,7 @@ impl Receiving {
             headers: &received,
             body: &refusal.body,
         };
+
         let (verified, secret, unpacked) = match ingest
             .verify_with_secrets(&source, &request, refusal.received_at, Instant::now())
             .await
@@ -163,11 +166,12 @@ impl Receiving {
             Ok(Authentic::Handshake(_)) => return Ok(Released::Handshake),
             Err(why) => return Ok(Released::Refused(why.as_str())),
         };
+
         let memory = ingest
             .limits
-            .hold(&refusal.body)
+            .reserve_for(&refusal.body)
             .map_err(|_| NotDurable::Busy)?;
-        let wire = RawRequest::new(
+        let raw = RawRequest::new(
             &refusal.method,
             &refusal.target,
             &received,
@@ -178,8 +182,9 @@ impl Receiving {
             verified: &verified,
             secret,
         };
+
         let stamp = (refusal.id, refusal.received_at);
-        let mut arrival = Arrival::new(stamp, refusal.source.as_str().into(), wire, verification);
+        let mut arrival = Arrival::new(stamp, refusal.source.as_str().into(), raw, verification);
         arrival.mark_released();
         let is_command = arrival.is_command();
         let arrival = if is_command {
@@ -198,32 +203,37 @@ impl Receiving {
                     &arrival.body,
                 )
             };
+
             match hookgate_base::unpack::run_blocking_if(unpacked.is_some(), parse) {
-                Ok(command) => arrival.commanded(&command),
-                Err(problem) => return Ok(Released::Refused(command::word(&problem))),
+                Ok(command) => arrival.into_command(&command),
+                Err(problem) => return Ok(Released::Refused(command::problem_label(&problem))),
             }
         } else {
             arrival.guarded(source.guard)
         };
+
         let mut spans = Spans::begin(ingest.tracer.as_ref(), &arrival, None);
         // Not through the intake log: the quarantine keeps the request meanwhile, and the log does not store that a
         // request was released.
         let recorded = ingest
             .intake
-            .record_or_refuse(Box::new(arrival), memory)
+            .record_directly(Box::new(arrival), memory)
             .await;
         spans.recorded(&recorded);
         let recorded = recorded?;
+
         // A command is a request to a source with `provider = "api"`. If it reuses an idempotency key with a different
         // body, no delivery is stored. Report it as refused, so that it stays in the quarantine.
         if is_command && recorded.status == Status::Conflict {
-            return Ok(Released::Refused(command::word(&Problem::KeyReused)));
+            return Ok(Released::Refused(command::problem_label(
+                &Problem::KeyReused,
+            )));
         }
         Ok(Released::Recorded(recorded))
     }
 }
 
-/// Releases refused requests in the order of `ids`. Stops early when [`TURN`] has elapsed or recording fails, and
+/// Releases refused requests in the order of `ids`. Stops early when [`TIME_LIMIT`] has elapsed or recording fails, and
 /// returns the results so far.
 ///
 /// The audit entry is committed first, so that no release goes unaudited. Each request is then recorded like a new
@@ -245,6 +255,7 @@ pub async fn release(
     let mut ensured = None;
     for id in ids {
         let refusal = store::load(&mut *single(pool).await?, keys, *id).await?;
+
         // Another operator may have released the request meanwhile.
         let Some(refusal) = refusal else { continue };
         // The request's day may have been dropped, if a legal hold or a longer retention has kept the request.
@@ -252,15 +263,18 @@ pub async fn release(
         if ensured.replace(day) != Some(day) {
             partition_creation::ensure_day(pool, day).await?;
         }
+
         match receiving.release(refusal).await {
             Ok(released) => results.push((*id, released)),
             Err(_) if results.is_empty() => return Err(sqlx::Error::PoolTimedOut),
             Err(_) => break,
         }
-        if begun.elapsed() > TURN {
+
+        if begun.elapsed() > TIME_LIMIT {
             break;
         }
     }
+
     let mut tx = begin(pool).await?;
     let (mut gone, mut refused) = (Vec::new(), Vec::new());
     for (id, result) in &results {
@@ -284,12 +298,13 @@ async fn verifier(
 ) -> sqlx::Result<Result<Arc<Source>, &'static str>> {
     match ingest.directory.find(&refusal.source).await {
         Ok(source) => return Ok(Ok(source)),
-        Err(Absent::Unread) => return Err(sqlx::Error::PoolTimedOut),
-        Err(Absent::Sealed) => return Ok(Err(UNREADABLE)),
+        Err(LookupError::Unavailable) => return Err(sqlx::Error::PoolTimedOut),
+        Err(LookupError::Undecryptable) => return Ok(Err(UNREADABLE)),
         // Endpoints are never renamed.
-        Err(Absent::Unknown) if is_endpoint(&refusal.source) => return Ok(Err(NO_ENDPOINT)),
-        Err(Absent::Unknown) => {}
+        Err(LookupError::Unknown) if is_endpoint(&refusal.source) => return Ok(Err(NO_ENDPOINT)),
+        Err(LookupError::Unknown) => {}
     }
+
     let names = registry::new_names(&ingest.writer.pool, &refusal.source).await?;
     let mut sources = ingest.sources.all();
     sources.retain(|source| {
@@ -310,7 +325,7 @@ async fn url(ingest: &Ingest, source: &Source, refusal: &StoredRefusal) -> Strin
         .as_ref()
         .or(refusal.base.as_ref())
         .unwrap_or(&ingest.listens_at);
-    let keys = ingest.directory.url_keys_ever(&refusal.source);
+    let keys = ingest.directory.all_url_keys(&refusal.source);
     if keys.len() > 1 {
         let headers = headers::decode(&refusal.headers);
         let started = Instant::now();
@@ -328,7 +343,7 @@ async fn url(ingest: &Ingest, source: &Source, refusal: &StoredRefusal) -> Strin
             let verdict = ingest
                 .verify_with_secrets(source, &request, refusal.received_at, started)
                 .await;
-            if !verdict.is_err_and(|why| why.is_of_secret()) {
+            if !verdict.is_err_and(|why| why.may_need_new_secret()) {
                 return url;
             }
         }

@@ -24,7 +24,7 @@ pub(crate) enum Sender {
 
 impl Sender {
     /// `body` is `None` if the request was rejected before it was read, or is a handshake.
-    pub(crate) fn of(
+    pub(crate) fn classify(
         provider: &Provider,
         method: &str,
         headers: &Headers,
@@ -38,6 +38,7 @@ impl Sender {
         if is_signed || has_webhook_headers(provider, headers) || had_credentials(reason) {
             return Self::Provider;
         }
+
         if !provider.sends_events_by(method) {
             return Self::Visitor;
         }
@@ -142,7 +143,7 @@ mod tests {
         reason: &str,
     ) -> Sender {
         let headers: Headers = [(header, "value")].into_iter().collect();
-        Sender::of(
+        Sender::classify(
             find(provider).unwrap(),
             method,
             &headers,
@@ -170,7 +171,7 @@ mod tests {
                 let Err(reason) = verify(provider, &request, &secrets, 0) else {
                     continue;
                 };
-                if Sender::of(
+                if Sender::classify(
                     provider,
                     method,
                     &headers,

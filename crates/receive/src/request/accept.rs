@@ -28,21 +28,21 @@ impl Ingest {
     ) -> Handled {
         let source = call.source;
         if hops::hop_count(call.headers.iter()) >= hops::MAX_HOPS {
-            self.circles.raise(&source.name);
-            return self.refuse(call, response::loop_detected(), "circle", body.len());
+            self.loop_warning.raise(&source.name);
+            return self.reject(call, response::loop_detected(), "circle", body.len());
         }
 
         let now_ms = self.clock.now().timestamp_millis();
-        source.heard_ms.store(now_ms, Ordering::Relaxed);
+        source.last_event_ms.store(now_ms, Ordering::Relaxed);
 
         if let Some(limiter) = &source.deliveries
             && let Err(wait) = limiter.take(Instant::now())
         {
             // Released from the quarantine, a tool's call would run without the approval that the tool asks for.
-            if command::ForTool::called(call.parts).is_none() {
+            if command::ForTool::tool_name(call.parts).is_none() {
                 self.quarantine_request(call, &body, "rate");
             }
-            return self.refuse(call, response::too_many(wait), "rate", body.len());
+            return self.reject(call, response::too_many_requests(wait), "rate", body.len());
         }
 
         if source.provider.takes_commands() {
@@ -67,7 +67,7 @@ impl Ingest {
             return Handled::new(response, recorded.status.as_str());
         }
 
-        let response = match from_handler::await_answer(&self.answers, call, &recorded).await {
+        let response = match from_handler::await_response(&self.answers, call, &recorded).await {
             Some(answer) => response::handler_response(&recorded, &answer),
             None => response::recorded(&recorded, &source.acknowledgement),
         };
@@ -80,16 +80,16 @@ impl Ingest {
         body: Bytes,
         verification: Verification<'_>,
     ) -> Arrival {
-        let wire = RawRequest::new(
+        let raw = RawRequest::new(
             call.parts.method.as_str(),
-            &call.kept_target,
+            &call.stored_target,
             &call.headers,
             body,
         );
         let mut arrival = Arrival::new(
             self.clock.stamp(),
             Arc::clone(&call.source.name),
-            wire,
+            raw,
             verification,
         );
         arrival.tenant = call.source.tenant().map(Box::from);

@@ -15,14 +15,14 @@ impl Ingest {
 
         // A tool call was already counted when its caller was admitted.
         if let Some(limiter) = &source.peers
-            && command::ForTool::called(parts).is_none()
+            && command::ForTool::tool_name(parts).is_none()
             && let Err(wait) = limiter.take(call.origin.client.into(), Instant::now())
         {
-            return self.refuse(call, response::too_many(wait), "peer_rate", 0);
+            return self.reject(call, response::too_many_requests(wait), "peer_rate", 0);
         }
 
         if !source.methods.contains(&parts.method.as_str()) {
-            return self.refuse(
+            return self.reject(
                 call,
                 response::method_not_allowed(&source.allow),
                 "method_not_allowed",
@@ -35,12 +35,12 @@ impl Ingest {
         }
 
         if Coding::of(&call.headers).is_none() {
-            return self.refuse(call, response::unknown_coding(), "unknown_coding", 0);
+            return self.reject(call, response::unknown_coding(), "unknown_coding", 0);
         }
 
         match self.limits.read(parts, body, source.max_body).await {
             Ok((body, memory)) => self.verify(call, body, memory).await,
-            Err(why) => self.refuse(call, response::body_error(why), why.as_str(), 0),
+            Err(why) => self.reject(call, response::body_error(why), why.as_str(), 0),
         }
     }
 }

@@ -22,7 +22,7 @@ pub(crate) struct Origin {
 
 impl Origin {
     /// Takes the sender's address from the header `name` alone, if `peer` is a trusted proxy.
-    pub(crate) fn take_sender(
+    pub(crate) fn apply_sender_header(
         &mut self,
         name: &str,
         peer: SocketAddr,
@@ -77,7 +77,8 @@ pub(crate) fn origin(
             base: None,
         };
     }
-    let standard = list(headers, "forwarded", |line| unquoted(line, b',')).map(|hops| {
+
+    let standard = list(headers, "forwarded", |line| split_unquoted(line, b',')).map(|hops| {
         outermost_caller(
             &hops.iter().map(|h| forwarded(h)).collect::<Vec<_>>(),
             &is_trusted,
@@ -101,6 +102,7 @@ pub(crate) fn origin(
         (Some(reported), _) | (None, Some(reported)) => reported,
         (None, None) => ReportedOrigin::default(),
     };
+
     let scheme = reported.scheme.unwrap_or_else(|| "http".to_owned());
     let host = reported
         .host
@@ -129,6 +131,7 @@ fn outermost_caller(hops: &[Hop<'_>], is_trusted: &impl Fn(IpAddr) -> bool) -> R
             break;
         }
     }
+
     // If the header has only one entry, use it even without an address, because it may still name the scheme and host.
     let caller = caller.or(if hops.len() == 1 { hops.first() } else { None });
     caller.map_or_else(ReportedOrigin::default, |hop| ReportedOrigin {
@@ -148,15 +151,17 @@ fn x_forwarded(headers: &Headers, is_trusted: &impl Fn(IpAddr) -> bool) -> Optio
             line.split(|byte| *byte == b',').collect()
         })
     };
+
     let [addresses, schemes, hosts] =
         ["x-forwarded-for", "x-forwarded-proto", "x-forwarded-host"].map(listed);
     if addresses.is_none() && schemes.is_none() && hosts.is_none() {
         return None;
     }
+
     let addresses = addresses.unwrap_or_else(|| vec![""]);
     let (schemes, hosts) = (
-        one_each(schemes, addresses.len()),
-        one_each(hosts, addresses.len()),
+        value_per_hop(schemes, addresses.len()),
+        value_per_hop(hosts, addresses.len()),
     );
     let hops: Vec<_> = (addresses.iter().zip(schemes).zip(hosts))
         .map(|((text, scheme), host)| Hop {
@@ -171,7 +176,7 @@ fn x_forwarded(headers: &Headers, is_trusted: &impl Fn(IpAddr) -> bool) -> Optio
 /// Assigns each hop its value from `X-Forwarded-Proto` or `X-Forwarded-Host`. A single value comes from the outermost
 /// proxy and applies to all hops. If there are as many values as hops, each proxy added one. With any other count, the
 /// values are ignored.
-fn one_each(values: Option<Vec<&str>>, hops: usize) -> Vec<Option<&str>> {
+fn value_per_hop(values: Option<Vec<&str>>, hops: usize) -> Vec<Option<&str>> {
     match values.as_deref() {
         Some([one]) => vec![Some(*one); hops],
         Some(values) if values.len() == hops => values.iter().copied().map(Some).collect(),
@@ -200,7 +205,7 @@ fn list<'h>(
 
 /// An element of `Forwarded`, <https://www.rfc-editor.org/rfc/rfc7239#section-4>.
 fn forwarded(element: &str) -> Hop<'_> {
-    let pairs: Vec<_> = unquoted(element.as_bytes(), b';')
+    let pairs: Vec<_> = split_unquoted(element.as_bytes(), b';')
         .into_iter()
         .filter_map(|pair| std::str::from_utf8(pair).ok()?.trim().split_once('='))
         .collect();
@@ -209,6 +214,7 @@ fn forwarded(element: &str) -> Hop<'_> {
             .iter()
             .filter(|(name, _)| name.eq_ignore_ascii_case(wanted))
             .map(|(_, value)| *value);
+
         // Ignore a parameter that occurs twice. Some proxies copy the sender's `Host` into this header without quoting
         // it, so a sender can inject a second parameter with a host such as `x;for=6.6.6.6`.
         let value = values.next().filter(|_| values.next().is_none())?;
@@ -229,7 +235,7 @@ fn forwarded(element: &str) -> Hop<'_> {
 /// Splits `text` at each separator outside quoted strings. Proxies quote the host that the sender claims, and that host
 /// may contain separators. Proxies append their entries on the right, so this function reads from the right. A quote
 /// that the sender left open then can't swallow a proxy's entry.
-fn unquoted(text: &[u8], separator: u8) -> Vec<&[u8]> {
+fn split_unquoted(text: &[u8], separator: u8) -> Vec<&[u8]> {
     let mut parts = Vec::new();
     let mut end = text.len();
     let mut is_quoted = false;

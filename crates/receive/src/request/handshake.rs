@@ -11,14 +11,14 @@ use tokio::time::Instant;
 
 use crate::credentials::pairing_handshake::Pairing;
 use crate::credentials::public_keys::KeyStore;
-use crate::limits::rate::Pace;
+use crate::limits::rate::RateLimit;
 use crate::response;
 use crate::sources::source::Source;
 
 /// The rate limit for one source's handshakes. Anybody can send an unsigned handshake, and some replies require
 /// computing a MAC or making an outgoing request. The limit leaves room for real providers, which send a few handshakes
 /// a day, and a burst when many subscriptions are set up.
-pub(crate) const PACE: Pace = Pace::new(Duration::from_millis(100), 100);
+pub(crate) const RATE_LIMIT: RateLimit = RateLimit::new(Duration::from_millis(100), 100);
 
 /// The result of a handshake.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,7 +58,7 @@ impl HandshakeOutcome {
 }
 
 /// Answers a handshake that `hookgate-providers` accepted.
-pub(crate) async fn answer(
+pub(crate) async fn respond(
     source: &Source,
     keys: &KeyStore,
     pairing: &Pairing,
@@ -69,7 +69,7 @@ pub(crate) async fn answer(
         Err(wait) => {
             return counted(
                 &source.label,
-                response::too_many(wait),
+                response::too_many_requests(wait),
                 HandshakeOutcome::Limited,
             );
         }
@@ -78,6 +78,7 @@ pub(crate) async fn answer(
             refused => refused,
         },
     };
+
     let response = match outcome {
         HandshakeOutcome::Answered => response::handshake(reply),
         HandshakeOutcome::Limited
@@ -86,7 +87,7 @@ pub(crate) async fn answer(
         HandshakeOutcome::PairingClosed
         | HandshakeOutcome::PairingUsed
         | HandshakeOutcome::PairingNoKey
-        | HandshakeOutcome::PairingFull => response::refused(&source.refusal),
+        | HandshakeOutcome::PairingFull => response::rejected(&source.refusal),
     };
     counted(&source.label, response, outcome)
 }

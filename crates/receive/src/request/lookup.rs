@@ -9,23 +9,23 @@ use crate::Ingest;
 use crate::request::Handled;
 use crate::request::forwarded::Origin;
 use crate::response;
-use crate::sources::directory::Absent;
-use crate::sources::path::{Address, PathError};
-use crate::sources::source::{Declared, Source};
+use crate::sources::directory::LookupError;
+use crate::sources::path::{PathError, SourcePath};
+use crate::sources::source::{Source, SourceConfig};
 
 /// The source that a path names.
 pub(super) struct Found {
     pub(super) source: Arc<Source>,
     /// The request target without its URL key, or why the source does not accept this path.
-    pub(super) kept_target: Result<String, PathError>,
+    pub(super) stored_target: Result<String, PathError>,
 }
 
 impl Found {
-    fn new(source: Arc<Source>, address: Address<'_>, target: &str) -> Self {
-        let kept_target = source.path_rules.check(address, target);
+    fn new(source: Arc<Source>, address: SourcePath<'_>, target: &str) -> Self {
+        let stored_target = source.path_rules.check(address, target);
         Self {
             source,
-            kept_target,
+            stored_target,
         }
     }
 }
@@ -35,18 +35,18 @@ impl Ingest {
     /// this waits for a refresh from the database. The response time therefore doesn't reveal which endpoints exist.
     pub(super) async fn look_up(
         &self,
-        address: Address<'_>,
+        address: SourcePath<'_>,
         target: &str,
         origin: &Origin,
         started: Instant,
-    ) -> Result<Found, Absent> {
+    ) -> Result<Found, LookupError> {
         let cached = self
             .directory
             .get(address.name)
             .map(|source| Found::new(source, address, target));
 
         let may_be_outdated = match &cached {
-            Ok(found) => found.kept_target == Err(PathError::WrongKey),
+            Ok(found) => found.stored_target == Err(PathError::WrongKey),
             Err(_) => true,
         };
         if !may_be_outdated || !self.template_allows(address.name, origin) {
@@ -60,17 +60,17 @@ impl Ingest {
     /// Whether `name` could be an endpoint of a template whose `allow_from` permits this sender.
     fn template_allows(&self, name: &str, origin: &Origin) -> bool {
         self.directory
-            .template_of(name)
-            .is_some_and(|template| template.is_open_to(origin))
+            .find_template(name)
+            .is_some_and(|template| template.allows_sender(origin))
     }
 
     /// Rejects a request for which no source was found. Also returns the template that its path names, if any.
-    pub(crate) fn refuse_absent(
+    pub(crate) fn reject_unknown_source(
         &self,
         name: &str,
-        why: Absent,
+        why: LookupError,
         origin: &Origin,
-    ) -> (Option<Arc<Declared>>, Handled) {
+    ) -> (Option<Arc<SourceConfig>>, Handled) {
         let template = self.sources.template(declared_name(name));
         let now = self.clock.now();
 
@@ -78,14 +78,15 @@ impl Ingest {
         let mut source = template.as_ref().map(|template| &*template.label);
         let (response, reason) = match (&template, why) {
             (None, _) => (response::unknown_source(), "unknown_source"),
-            (Some(template), _) if !template.is_open_to(origin) => {
+            (Some(template), _) if !template.allows_sender(origin) => {
                 (response::unknown_source(), "address_not_allowed")
             }
-            (_, Absent::Unknown) => (response::unknown_source(), "unknown_endpoint"),
-            (_, Absent::Unread) => (response::retry_later(), "endpoints_unread"),
-            (_, Absent::Sealed) => {
+            (_, LookupError::Unknown) => (response::unknown_source(), "unknown_endpoint"),
+            (_, LookupError::Unavailable) => (response::retry_later(), "endpoints_unread"),
+            (_, LookupError::Undecryptable) => {
                 source = Some(name);
-                self.refusals.not_kept(name, "endpoint_unreadable", now);
+                self.refusals
+                    .record_unquarantined(name, "endpoint_unreadable", now);
                 (response::retry_later(), "endpoint_unreadable")
             }
         };

@@ -23,9 +23,9 @@ use tokio::time::Instant;
 use tracing::Instrument;
 
 use crate::observe::request_metrics;
-use crate::sources::directory::Absent;
-use crate::sources::path::Address;
-use crate::sources::source::{Declared, Source};
+use crate::sources::directory::LookupError;
+use crate::sources::path::SourcePath;
+use crate::sources::source::{Source, SourceConfig};
 use crate::{Ingest, command, response};
 use forwarded::Origin;
 use lookup::Found;
@@ -51,7 +51,7 @@ pub(crate) async fn receive(
     let metrics = declared
         .as_ref()
         .map_or(&*request_metrics::UNKNOWN, |declared| &declared.metrics);
-    metrics.note(handled.outcome, started.elapsed());
+    metrics.record(handled.outcome, started.elapsed());
     response
 }
 
@@ -77,11 +77,11 @@ pub(crate) struct SourceRequest<'r> {
     /// The request target as received.
     pub(crate) target: &'r str,
     /// The request target to store: as received, without the source's URL key.
-    pub(crate) kept_target: String,
+    pub(crate) stored_target: String,
     /// The time at which the request's headers were received.
     pub(crate) started: Instant,
     /// The request's timestamp in the quarantine. Set only if the request was queued for the quarantine.
-    pub(crate) kept_at: OnceLock<DateTime<Utc>>,
+    pub(crate) quarantined_at: OnceLock<DateTime<Utc>>,
 }
 
 impl Ingest {
@@ -104,7 +104,7 @@ impl Ingest {
 
         let mut origin = forwarded::origin(peer, &headers, host, &self.trusted_proxies);
         if let Some(name) = &self.sender_header {
-            origin.take_sender(name, peer, &headers, &self.trusted_proxies);
+            origin.apply_sender_header(name, peer, &headers, &self.trusted_proxies);
         }
         (headers, origin)
     }
@@ -117,7 +117,7 @@ impl Ingest {
         started: Instant,
         parts: &Parts,
         body: Body,
-    ) -> (Option<Arc<Declared>>, Handled) {
+    ) -> (Option<Arc<SourceConfig>>, Handled) {
         let (headers, origin) = self.headers_and_origin(peer, parts);
         let target = parts
             .uri
@@ -125,36 +125,38 @@ impl Ingest {
             .map_or("/", |target| target.as_str());
 
         // Check the path first, so that no source's limits are spent on a request to an unknown path.
-        let Some(address) = Address::of(parts.uri.path()) else {
-            return self.refuse_absent("", Absent::Unknown, &origin);
+        let Some(address) = SourcePath::parse(parts.uri.path()) else {
+            return self.reject_unknown_source("", LookupError::Unknown, &origin);
         };
+
         let Found {
             source,
-            kept_target,
+            stored_target,
         } = match self.look_up(address, target, &origin, started).await {
             Ok(found) => found,
             Err(why) => {
-                let (template, rejected) = self.refuse_absent(address.name, why, &origin);
-                Box::pin(self.look_at_stray(peer, parts, body, template.is_none())).await;
+                let (template, rejected) = self.reject_unknown_source(address.name, why, &origin);
+                Box::pin(self.check_misdirected(peer, parts, body, template.is_none())).await;
                 return (template, rejected);
             }
         };
 
-        let is_allowed = source.is_open_to(&origin);
-        let (kept_target, rejection) = match kept_target {
+        let is_allowed = source.allows_sender(&origin);
+        let (stored_target, rejection) = match stored_target {
             _ if !is_allowed => (String::new(), Some("address_not_allowed")),
             Err(error) => (String::new(), Some(error.as_str())),
-            Ok(kept_target) => (kept_target, None),
+            Ok(stored_target) => (stored_target, None),
         };
+
         let call = SourceRequest {
             source: &source,
             parts,
             headers,
             origin,
             target,
-            kept_target,
+            stored_target,
             started,
-            kept_at: OnceLock::new(),
+            quarantined_at: OnceLock::new(),
         };
 
         let mut handled = match rejection {
@@ -165,10 +167,10 @@ impl Ingest {
             Some(reason) => {
                 // A request to an endpoint's old URL is not misdirected, because that URL was revoked on purpose.
                 let may_be_misdirected = is_allowed && !source.is_endpoint();
-                Box::pin(self.look_at_stray(peer, parts, body, may_be_misdirected)).await;
+                Box::pin(self.check_misdirected(peer, parts, body, may_be_misdirected)).await;
 
                 // The sender gets the same 404 as for an unknown source. The operator sees the reason.
-                self.refuse(&call, response::unknown_source(), reason, 0)
+                self.reject(&call, response::unknown_source(), reason, 0)
             }
         };
 

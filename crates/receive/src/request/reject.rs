@@ -5,7 +5,7 @@ use bytes::Bytes;
 
 use crate::Ingest;
 use crate::arrival::RawRequest;
-use crate::rejected::quarantine::RefusedRequest;
+use crate::rejected::quarantine::RejectedRequest;
 use crate::rejected::sender::Sender;
 use crate::request::{Handled, SourceRequest};
 
@@ -23,15 +23,15 @@ impl Ingest {
             parts,
             headers,
             origin,
-            kept_target,
+            stored_target,
             ..
         } = call;
-        self.quarantine.keep(source, headers, body.len(), || {
+        self.quarantine.enqueue(source, headers, body.len(), || {
             let (id, now) = self.clock.stamp();
-            RefusedRequest {
-                stamp: (id, *call.kept_at.get_or_init(|| now)),
+            RejectedRequest {
+                stamp: (id, *call.quarantined_at.get_or_init(|| now)),
                 reason: why,
-                sender: Sender::of(
+                sender: Sender::classify(
                     &source.provider,
                     parts.method.as_str(),
                     headers,
@@ -40,14 +40,14 @@ impl Ingest {
                 ),
                 peer: origin.client,
                 base: origin.base.clone(),
-                wire: RawRequest::new(parts.method.as_str(), kept_target, headers, body.clone()),
+                raw: RawRequest::new(parts.method.as_str(), stored_target, headers, body.clone()),
             }
         });
     }
 
     /// Records for the operator why the request was refused, and returns `response`. `read` is the number of body bytes
     /// that were read.
-    pub(crate) fn refuse(
+    pub(crate) fn reject(
         &self,
         call: &SourceRequest<'_>,
         response: Response,
@@ -60,13 +60,13 @@ impl Ingest {
         // If the request was quarantined, log the refusal with the timestamp that the quarantine stores. When an
         // operator releases the request, `Refusals::released` finds the log entry by that timestamp.
         let at = call
-            .kept_at
+            .quarantined_at
             .get()
             .copied()
             .unwrap_or_else(|| self.clock.now());
-        let is_kept = call.kept_at.get().is_some();
+        let is_kept = call.quarantined_at.get().is_some();
 
-        self.refusals.note_as(
+        self.refusals.record(
             Some(&call.source.name),
             (why, is_kept),
             client,
@@ -76,7 +76,8 @@ impl Ingest {
         );
 
         if !is_kept && may_lose_event(call, why) {
-            self.refusals.not_kept(&call.source.name, why, at);
+            self.refusals
+                .record_unquarantined(&call.source.name, why, at);
         }
         Handled::new(response, why)
     }
@@ -91,7 +92,7 @@ fn may_lose_event(call: &SourceRequest<'_>, why: &str) -> bool {
     );
 
     !is_callers_mistake
-        && Sender::of(
+        && Sender::classify(
             &call.source.provider,
             call.parts.method.as_str(),
             &call.headers,

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use crate::Ingest;
 use crate::arrival::Verification;
 use crate::credentials::public_keys::{KeyStore, Unavailable};
-use crate::credentials::secrets::Live;
+use crate::credentials::secrets::SecretSet;
 use crate::limits::body::{BodyError, BodyLimits, Memory};
 use crate::request::handshake::{self, HandshakeOutcome};
 use crate::request::{Handled, SourceRequest};
@@ -22,7 +22,7 @@ use crate::sources::source::Source;
 
 /// The maximum number of key lookups for one request. Fetching an access token for a key server counts as a separate
 /// lookup.
-const ROUNDS: usize = 4;
+const MAX_KEY_LOOKUPS: usize = 4;
 
 /// An authentic request.
 #[derive(Debug)]
@@ -42,9 +42,9 @@ pub(crate) enum Authentic {
 
 /// Why a request was not accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum NotAccepted {
+pub(crate) enum VerifyError {
     /// The request is not authentic, or not in the form that the provider sends.
-    Refused(Reject),
+    Rejected(Reject),
     /// The request is authentic and is not a handshake, but it uses an HTTP method that the provider reserves for
     /// handshakes.
     ///
@@ -53,53 +53,53 @@ pub(crate) enum NotAccepted {
     /// The request could not be verified, because the provider's public key is temporarily unavailable.
     KeyUnavailable,
     /// The request could not be verified, because too many large bodies are waiting to be decompressed.
-    NotOpened,
+    DecompressionBusy,
     /// The request could not be verified, because `server.bytes_in_flight` has no room for its unpacked body.
     NoMemory,
     /// The request could not be verified, because the gateway has not read the database's clock and paired secrets yet.
     Starting,
 }
 
-impl NotAccepted {
+impl VerifyError {
     /// Returns the label that appears in metrics and in the operator API.
     pub(crate) fn as_str(self) -> &'static str {
         match self {
-            Self::Refused(reject) => reject.as_str(),
+            Self::Rejected(reject) => reject.as_str(),
             Self::NoEvent => "no_event",
             Self::KeyUnavailable => "key_unavailable",
-            Self::NotOpened => "not_opened",
+            Self::DecompressionBusy => "not_opened",
             Self::NoMemory => BodyError::NoMemory.as_str(),
             Self::Starting => "starting",
         }
     }
 
     /// Whether the refused request is a handshake. Handshakes may contain secrets, so they are not quarantined.
-    pub(crate) fn is_of_handshake(self) -> bool {
+    pub(crate) fn is_handshake(self) -> bool {
         matches!(
             self,
-            Self::Refused(Reject::HandshakeRefused | Reject::HandshakeIncomplete)
+            Self::Rejected(Reject::HandshakeRefused | Reject::HandshakeIncomplete)
         )
     }
 
     /// Whether the request might be accepted with a secret that this gateway does not have yet.
-    pub(crate) fn is_of_secret(self) -> bool {
+    pub(crate) fn may_need_new_secret(self) -> bool {
         matches!(
             self,
-            Self::Refused(Reject::NoSecret | Reject::SignatureMismatch)
+            Self::Rejected(Reject::NoSecret | Reject::SignatureMismatch)
         )
     }
 
     /// Whether the request might be accepted by another clock.
-    fn is_of_time(self) -> bool {
+    fn depends_on_clock(self) -> bool {
         use Reject::{KeyExpired, KeyNotFetched, TimestampInFuture, TimestampTooOld};
         matches!(
             self,
-            Self::Refused(TimestampTooOld | TimestampInFuture | KeyNotFetched | KeyExpired)
+            Self::Rejected(TimestampTooOld | TimestampInFuture | KeyNotFetched | KeyExpired)
         )
     }
 }
 
-impl From<Unavailable> for NotAccepted {
+impl From<Unavailable> for VerifyError {
     fn from(_: Unavailable) -> Self {
         Self::KeyUnavailable
     }
@@ -138,7 +138,7 @@ impl Ingest {
                 ref unpacked,
             }) => {
                 if let Some(usage_id) = usage_id {
-                    self.uses.note(&source.name, usage_id, self.clock.now());
+                    self.uses.record(&source.name, usage_id, self.clock.now());
                 }
 
                 let verification = Verification {
@@ -154,31 +154,31 @@ impl Ingest {
                 .await
             }
             Ok(Authentic::Handshake(reply)) => {
-                Box::pin(self.answer_handshake(call, &body, reply)).await
+                Box::pin(self.respond_to_handshake(call, &body, reply)).await
             }
-            Err(why) => self.refuse_unverified(call, &body, why),
+            Err(why) => self.reject_unverified(call, &body, why),
         }
     }
 
-    async fn answer_handshake(
+    async fn respond_to_handshake(
         &self,
         call: &SourceRequest<'_>,
         body: &Bytes,
         reply: Reply,
     ) -> Handled {
         if reply.offers.is_some() && !self.writer.startup.is_complete() {
-            return self.refuse(
+            return self.reject(
                 call,
                 response::retry_later(),
-                NotAccepted::Starting.as_str(),
+                VerifyError::Starting.as_str(),
                 body.len(),
             );
         }
 
         let (response, outcome) =
-            handshake::answer(call.source, &self.keys, &self.pairing, reply).await;
+            handshake::respond(call.source, &self.keys, &self.pairing, reply).await;
         if !matches!(outcome, HandshakeOutcome::Answered) {
-            return self.refuse(call, response, outcome.as_str(), body.len());
+            return self.reject(call, response, outcome.as_str(), body.len());
         }
 
         if call.source.provider.needs_handshakes_kept() {
@@ -187,29 +187,29 @@ impl Ingest {
         Handled::new(response, outcome.as_str())
     }
 
-    fn refuse_unverified(
+    fn reject_unverified(
         &self,
         call: &SourceRequest<'_>,
         body: &Bytes,
-        why: NotAccepted,
+        why: VerifyError,
     ) -> Handled {
-        if !why.is_of_handshake() {
+        if !why.is_handshake() {
             self.quarantine_request(call, body, why.as_str());
         }
 
         let reason = why.as_str();
         let (response, outcome) = match why {
-            NotAccepted::KeyUnavailable
-            | NotAccepted::NotOpened
-            | NotAccepted::NoMemory
-            | NotAccepted::Starting => (response::retry_later(), reason),
-            NotAccepted::Refused(Reject::TooManyEvents) => (response::too_many_events(), reason),
-            NotAccepted::Refused(_) | NotAccepted::NoEvent => {
-                (response::refused(&call.source.refusal), "refused")
+            VerifyError::KeyUnavailable
+            | VerifyError::DecompressionBusy
+            | VerifyError::NoMemory
+            | VerifyError::Starting => (response::retry_later(), reason),
+            VerifyError::Rejected(Reject::TooManyEvents) => (response::too_many_events(), reason),
+            VerifyError::Rejected(_) | VerifyError::NoEvent => {
+                (response::rejected(&call.source.refusal), "refused")
             }
         };
 
-        let rejected = self.refuse(call, response, reason, body.len());
+        let rejected = self.reject(call, response, reason, body.len());
         Handled::new(rejected.response, outcome)
     }
 
@@ -221,9 +221,9 @@ impl Ingest {
         request: &Request<'_>,
         at: DateTime<Utc>,
         started: Instant,
-    ) -> Result<Authentic, NotAccepted> {
+    ) -> Result<Authentic, VerifyError> {
         let is_starting = !self.writer.startup.is_complete();
-        let live = source.secrets.now();
+        let live = source.secrets.current();
         let verdict = source
             .verify_signature(request, at, &self.keys, &self.limits)
             .await;
@@ -232,15 +232,15 @@ impl Ingest {
         // failure, ask the sender to retry.
         if is_starting {
             return match verdict {
-                Err(why) if why.is_of_time() => Err(NotAccepted::Starting),
-                Err(why) if why.is_of_secret() && source.provider.offers_secrets() => {
-                    Err(NotAccepted::Starting)
+                Err(why) if why.depends_on_clock() => Err(VerifyError::Starting),
+                Err(why) if why.may_need_new_secret() && source.provider.offers_secrets() => {
+                    Err(VerifyError::Starting)
                 }
                 verdict => verdict,
             };
         }
 
-        if verdict.as_ref().is_err_and(|why| why.is_of_secret())
+        if verdict.as_ref().is_err_and(|why| why.may_need_new_secret())
             && Box::pin(self.secrets_changed(source, &live, started)).await
         {
             return source
@@ -255,7 +255,7 @@ impl Ingest {
     pub(crate) async fn secrets_changed(
         &self,
         source: &Source,
-        verified_with: &Arc<Live>,
+        verified_with: &Arc<SecretSet>,
         since: Instant,
     ) -> bool {
         if source.is_endpoint() {
@@ -264,7 +264,7 @@ impl Ingest {
         } else if source.provider.offers_secrets() {
             self.pairing.catch_up(since).await;
         }
-        !Arc::ptr_eq(&source.secrets.now(), verified_with)
+        !Arc::ptr_eq(&source.secrets.current(), verified_with)
     }
 }
 
@@ -276,9 +276,9 @@ impl Source {
         now: DateTime<Utc>,
         store: &Arc<KeyStore>,
         limits: &BodyLimits,
-    ) -> Result<Authentic, NotAccepted> {
+    ) -> Result<Authentic, VerifyError> {
         let mut public_keys = PublicKeys::new();
-        let live = self.secrets.now();
+        let live = self.secrets.current();
         let packed = Packed::new(request.headers, request.body);
 
         // Verification does no I/O. If it needs a public key, fetch the key and verify again.
@@ -299,14 +299,15 @@ impl Source {
                 self.provider
                     .decompresses(request, live.secrets(), keys, now.timestamp())
             };
+
             let (verdict, unpacked) =
                 match packed.filter(|_| unpack::run_blocking_if(true, decompresses)) {
                     None => (unpack::run_blocking_if(packed.is_some(), verify), None),
                     Some(packed) => {
                         match Box::pin(limits.unpacking(packed, &self.unpacking, verify)).await {
                             Ok((verdict, memory)) => (verdict, Some(memory)),
-                            Err(BodyError::TooSlow) => return Err(NotAccepted::NotOpened),
-                            Err(_) => return Err(NotAccepted::NoMemory),
+                            Err(BodyError::TooSlow) => return Err(VerifyError::DecompressionBusy),
+                            Err(_) => return Err(VerifyError::NoMemory),
                         }
                     }
                 };
@@ -324,13 +325,13 @@ impl Source {
                         unpacked,
                     });
                 }
-                Ok(Verdict::Delivery(_)) => return Err(NotAccepted::NoEvent),
+                Ok(Verdict::Delivery(_)) => return Err(VerifyError::NoEvent),
                 Ok(Verdict::NeedKey(wanted)) => Box::pin(public_keys.fetch(store, wanted)).await?,
                 Err(reject) => {
                     let has_newer_keys =
                         may_be_outdated(reject) && Box::pin(public_keys.renew(store)).await?;
                     if !has_newer_keys {
-                        return Err(NotAccepted::Refused(reject));
+                        return Err(VerifyError::Rejected(reject));
                     }
                 }
             }
@@ -370,7 +371,7 @@ impl PublicKeys {
         store: &Arc<KeyStore>,
         request: KeyRequest,
     ) -> Result<(), Unavailable> {
-        if self.lookups.len() >= ROUNDS {
+        if self.lookups.len() >= MAX_KEY_LOOKUPS {
             return Err(Unavailable);
         }
 

@@ -22,21 +22,21 @@ use crate::database::timeouts::confirmed_query;
 use crate::record::recorder::Recorded;
 use crate::request::SourceRequest;
 
-/// To allow for network latency, the gateway responds before the provider's timeout. The safety margin is `MARGIN` or
+/// To allow for network latency, the gateway responds before the provider's timeout. The safety margin is `MIN_MARGIN` or
 /// `timeout / PART`, whichever is longer.
-const MARGIN: Duration = Duration::from_millis(500);
-const PART: u32 = 6;
+const MIN_MARGIN: Duration = Duration::from_millis(500);
+const MARGIN_DIVISOR: u32 = 6;
 
 /// The interval at which the database is polled for handlers' responses while requests are waiting.
-const POLL: Duration = Duration::from_millis(50);
-/// The delay before the next poll when a new request starts waiting. It is shorter than [`POLL`], because the response
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The delay before the next poll when a new request starts waiting. It is shorter than [`POLL_INTERVAL`], because the response
 /// for that request may already be stored.
-const POLL_SOON: Duration = Duration::from_millis(10);
+const FIRST_POLL_DELAY: Duration = Duration::from_millis(10);
 
 /// Waits for the handler's answer to this event. Returns `None` if no handler answers in time. Waiting is cheap,
 /// because the request's body was freed after recording. The request holds only its HTTP connection, and counts towards
 /// the limit on waiting requests.
-pub(crate) async fn await_answer(
+pub(crate) async fn await_response(
     answers: &Answers,
     call: &SourceRequest<'_>,
     recorded: &Recorded,
@@ -58,7 +58,7 @@ pub(crate) fn answer_key(recorded: &Recorded) -> Option<AnswerKey> {
     })
 }
 
-/// Like [`await_answer`], but also says why there is no response.
+/// Like [`await_response`], but also says why there is no response.
 pub(crate) async fn wait(
     answers: &Answers,
     call: &SourceRequest<'_>,
@@ -76,7 +76,7 @@ pub(crate) async fn wait(
 /// Returns how long to wait for a handler's response, given the provider's timeout `deadline`. The time counts from
 /// when the request's headers arrived.
 pub(crate) fn wait_limit(deadline: Duration) -> Duration {
-    deadline.saturating_sub(MARGIN.max(deadline / PART))
+    deadline.saturating_sub(MIN_MARGIN.max(deadline / MARGIN_DIVISOR))
 }
 
 /// Polls the database for responses from handlers that ran in other processes. Polls only while a request in this
@@ -112,8 +112,8 @@ pub async fn poll_answers(
                 Err(error) => tracing::debug!(%error, "answers.look_failed"),
             }
             tokio::select! {
-                () = tokio::time::sleep(POLL) => {}
-                () = answers.wait_for_new_waiter() => tokio::time::sleep(POLL_SOON).await,
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
+                () = answers.wait_for_new_waiter() => tokio::time::sleep(FIRST_POLL_DELAY).await,
             }
         }
     }

@@ -55,7 +55,7 @@ pub(crate) struct Acknowledgement {
 
 impl Acknowledgement {
     /// The response that the provider requires.
-    pub(crate) fn of_provider(demanded: &hookgate_providers::Acknowledgement) -> Self {
+    pub(crate) fn for_provider(demanded: &hookgate_providers::Acknowledgement) -> Self {
         Self {
             status: StatusCode::from_u16(demanded.status)
                 .unwrap_or(StatusCode::INTERNAL_SERVER_ERROR),
@@ -164,7 +164,7 @@ fn bare(status: StatusCode, body: Bytes) -> Response {
 
 /// The response to a request that fails verification. It is identical for missing, malformed, wrong and stale
 /// signatures.
-pub(crate) fn refused(refusal: &Acknowledgement) -> Response {
+pub(crate) fn rejected(refusal: &Acknowledgement) -> Response {
     match (&refusal.body, refusal.status) {
         (Some((_, body)), status) => bare(status, body.clone()),
         (None, StatusCode::NOT_FOUND) => unknown_source(),
@@ -199,7 +199,7 @@ pub(crate) fn unknown_coding() -> Response {
 }
 
 /// Builds the 429 response for a request that exceeds a rate limit.
-pub(crate) fn too_many(wait: Duration) -> Response {
+pub(crate) fn too_many_requests(wait: Duration) -> Response {
     let mut response = plain(StatusCode::TOO_MANY_REQUESTS, "too many requests");
     let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
     response

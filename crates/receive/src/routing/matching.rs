@@ -1,5 +1,5 @@
 //! Decides which handlers' conditions filter an event out. This module does no I/O. The conditions are evaluated before
-//! the request is queued (see `Writer::prepare`), so searching a large body delays only its own sender.
+//! the request is queued (see `Arrival::prepare`), so searching a large body delays only its own sender.
 //!
 //! A condition may filter out most events. So these get no job or other row: their delivery lists the subscriptions
 //! that filtered them out.
@@ -34,8 +34,9 @@ pub fn filtered(
     if conditional.is_empty() {
         return Vec::new();
     }
+
     let filters = conditional.iter().map(|(_, filter)| *filter);
-    judge(
+    evaluate(
         provider,
         read,
         array,
@@ -73,6 +74,7 @@ pub fn misses(
         headers,
         body,
     };
+
     let array = request_events::nth(batch.as_ref(), 0)
         .and_then(|event| event.pointer.as_deref()?.rsplit_once('/'));
     let events = asked.iter().map(|(event, _)| {
@@ -82,7 +84,7 @@ pub fn misses(
         )
     });
     let mut filters = asked.iter().map(|(_, filter)| *filter);
-    judge(
+    evaluate(
         provider,
         read,
         array.map(|(array, _)| array),
@@ -100,7 +102,7 @@ pub fn type_of(stored: &Stored, event: i32) -> Option<&str> {
 }
 
 /// Calls `decide` with each of `events`, an index and a type, once it has read what `filters` test in it.
-fn judge<'f, T>(
+fn evaluate<'f, T>(
     provider: &Provider,
     read: RequestParts<'_>,
     array: Option<&str>,
@@ -124,6 +126,7 @@ fn judge<'f, T>(
             .map(|(index, event_type)| decide(index, Subject::literal(event_type, &fields, &[])))
             .collect();
     }
+
     let document = fields.document(provider);
     let texts: Vec<&[u8]> = match array {
         None => vec![&document],
@@ -133,6 +136,7 @@ fn judge<'f, T>(
             .map(str::as_bytes)
             .collect(),
     };
+
     let one = |(index, event_type): (usize, Option<&str>)| {
         let own = fields.with_json(texts.get(index).copied().unwrap_or_default());
         let json: Vec<_> = pointers

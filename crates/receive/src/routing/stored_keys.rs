@@ -28,13 +28,13 @@ use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
 /// The number of requests that one query examines.
-const EXAMINED: i64 = 5_000;
+const SCAN_PAGE_SIZE: i64 = 5_000;
 /// The number of deliveries whose keys one transaction stores.
-const BATCH: usize = 100;
+const MAX_BATCH_SIZE: usize = 100;
 /// The most bytes that a refused body is decompressed to. Anybody can send such a body, so the limit is low.
-const DECODED: usize = 4 << 20;
+const MAX_DECODED_BYTES: usize = 4 << 20;
 /// The most event types that are stored for a refused request.
-const TYPES: usize = 1_000;
+const MAX_EVENT_TYPES: usize = 1_000;
 
 /// Reads the missing keys of the deliveries in a range, of one source or of all. Returns `false` if the deadline passed
 /// first; the keys that were read until then stay. Transaction: one for each batch.
@@ -49,11 +49,11 @@ pub async fn read_range(
         loop {
             let mut tx = begin(pool).await?;
             store::without_jit(&mut tx).await?;
-            let end = scan::nth(&mut tx, range, Order::OldestFirst, EXAMINED).await?;
+            let end = scan::nth(&mut tx, range, Order::OldestFirst, SCAN_PAGE_SIZE).await?;
             let window = Window::whole(range.up_to(end, Order::OldestFirst), Order::OldestFirst);
             let unread = store::unread_in(&mut tx, &window, source).await?;
             tx.commit().await?;
-            for batch in unread.chunks(BATCH) {
+            for batch in unread.chunks(MAX_BATCH_SIZE) {
                 read_batch(pool, keys, batch).await?;
                 // Give up only after some progress, so that repeated calls come to an end.
                 if Instant::now() > deadline {
@@ -78,7 +78,7 @@ async fn unchecked(conn: &mut PgConnection, range: Range) -> sqlx::Result<Vec<Ra
 
 /// How far one step of a search by key may go, so that [`read_range`] has little to examine for it. `None` is the whole
 /// range.
-pub async fn reach(
+pub async fn scan_limit(
     conn: &mut PgConnection,
     range: Range,
     order: Order,
@@ -88,7 +88,7 @@ pub async fn reach(
         parts.reverse();
     }
     for part in parts {
-        if let Some(end) = scan::border(conn, part, order, EXAMINED).await? {
+        if let Some(end) = scan::border(conn, part, order, SCAN_PAGE_SIZE).await? {
             return Ok(Some(end));
         }
     }
@@ -104,7 +104,7 @@ pub async fn read(pool: &PgPool, keys: &DataKeys, ids: &[Uuid]) -> sqlx::Result<
     store::without_jit(&mut tx).await?;
     let unread = store::unread_among(&mut tx, ids).await?;
     tx.commit().await?;
-    for batch in unread.chunks(BATCH) {
+    for batch in unread.chunks(MAX_BATCH_SIZE) {
         read_batch(pool, keys, batch).await?;
     }
     Ok(!unread.is_empty())
@@ -157,6 +157,7 @@ async fn load_keys(
         let Some(stored) = deliveries::load(&mut *conn, keys, *id, Some(retention)).await? else {
             continue;
         };
+
         let pointers = match &stored.batch {
             Some(events) => events
                 .iter()
@@ -164,6 +165,7 @@ async fn load_keys(
                 .collect(),
             None => vec![None],
         };
+
         let Stored {
             method,
             target,
@@ -178,13 +180,18 @@ async fn load_keys(
             body,
         };
         ids.push(*id);
-        found.push(of_request(received, &stored.provider, &pointers, places));
+        found.push(keys_for_request(
+            received,
+            &stored.provider,
+            &pointers,
+            places,
+        ));
     }
     Ok((ids, found))
 }
 
 /// Returns the value of the column `handler_keys` for a delivery whose events are at `pointers`.
-pub fn of_request(
+pub fn keys_for_request(
     received: RequestParts<'_>,
     provider: &str,
     pointers: &[Option<&str>],
@@ -272,8 +279,8 @@ pub async fn read_refusals(
 ) -> sqlx::Result<()> {
     let mut after = Uuid::nil();
     loop {
-        let page = store::refusals(&mut *single(pool).await?, after, only, EXAMINED).await?;
-        let is_last = (page.len() as i64) < EXAMINED;
+        let page = store::refusals(&mut *single(pool).await?, after, only, SCAN_PAGE_SIZE).await?;
+        let is_last = (page.len() as i64) < SCAN_PAGE_SIZE;
         for reading in page {
             after = reading.id;
             let configured = provider_of(&reading.source);
@@ -301,6 +308,7 @@ pub async fn read_refusals(
             })
             .await?;
         }
+
         if is_last {
             return Ok(());
         }
@@ -324,8 +332,8 @@ pub(crate) fn claimed_events<'r>(
     provider: &Provider,
 ) -> (Vec<Event>, &'r [u8]) {
     let headers = headers::decode(&refusal.headers);
-    let is_readable =
-        Coding::of(&headers).is_none_or(|coding| coding.decode(&refusal.body, DECODED).is_some());
+    let is_readable = Coding::of(&headers)
+        .is_none_or(|coding| coding.decode(&refusal.body, MAX_DECODED_BYTES).is_some());
     let body = if is_readable { &refusal.body[..] } else { &[] };
     let request = Request {
         method: &refusal.method,
@@ -346,7 +354,7 @@ fn claims(refusal: &StoredRefusal, provider: &Provider, places: &[Vec<String>]) 
     let types: BTreeSet<String> = types
         .collect::<BTreeSet<_>>()
         .into_iter()
-        .take(TYPES)
+        .take(MAX_EVENT_TYPES)
         .collect();
     let keys: BTreeSet<String> = events
         .iter()

@@ -24,17 +24,17 @@ use tokio_util::task::TaskTracker;
 use tower::ServiceExt;
 
 use super::connection_limits::ConnectionSlot;
-use super::cut_off;
-use super::disconnect::{Line, Socket};
+use super::count_closed;
+use super::disconnect::{ClientConnection, Socket};
 use super::framing::Framing;
-use super::progress::{Begun, Phase, Progress};
+use super::progress::{ActiveRequest, Phase, Progress};
 use super::timed_stream::TimedStream;
 use super::tls::Certificates;
 
 /// The maximum number of headers in a request. Providers and proxies send a few dozen.
-const MOST_HEADERS: usize = 256;
+const MAX_HEADERS: usize = 256;
 /// The maximum number of concurrent requests on one HTTP/2 connection.
-const MOST_STREAMS: u32 = 100;
+const MAX_STREAMS: u32 = 100;
 
 /// The settings that all connections of a listener share.
 pub(super) struct Connections {
@@ -53,14 +53,16 @@ impl Connections {
         stop: CancellationToken,
     ) -> Self {
         let mut http = auto::Builder::new(TokioExecutor::new());
+
         // Disable hyper's timeout for reading headers, because it would also close idle connections.
         // `timeout_or_eviction` enforces separate timeouts for the two cases instead.
         http.http1()
             .timer(TokioTimer::new())
             .header_read_timeout(None);
         http.http1()
-            .max_headers(MOST_HEADERS)
+            .max_headers(MAX_HEADERS)
             .max_buf_size(settings.max_head);
+
         // Allow half-closed connections. Some senders close their sending side after the request, and still wait for
         // the response.
         http.http1().half_close(true);
@@ -68,7 +70,7 @@ impl Connections {
         http.http2()
             .timer(TokioTimer::new())
             .max_header_list_size(u32::try_from(settings.max_head).unwrap_or(u32::MAX))
-            .max_concurrent_streams(MOST_STREAMS)
+            .max_concurrent_streams(MAX_STREAMS)
             // Send pings, and close the connection if no reply comes. This catches clients that have disconnected, and
             // clients that never finish sending their headers. Neither kind replies to a ping.
             .keep_alive_interval(settings.header_timeout)
@@ -92,44 +94,44 @@ impl Connections {
         peer: SocketAddr,
         slot: ConnectionSlot,
     ) {
-        tasks.spawn(self.converse(stream, peer, slot));
+        tasks.spawn(self.run(stream, peer, slot));
     }
 
     /// Serves requests on one connection until either side closes the connection or the gateway stops.
-    async fn converse(self: Arc<Self>, stream: TcpStream, peer: SocketAddr, slot: ConnectionSlot) {
+    async fn run(self: Arc<Self>, stream: TcpStream, peer: SocketAddr, slot: ConnectionSlot) {
         let progress = Arc::new(Progress::default());
         let close = self.stop.child_token();
         tokio::select! {
             // Polled in this order, so that an answer that is ready is sent before the connection is closed, and so
             // that each change of the phase is seen.
             biased;
-            () = self.answer(stream, peer, &progress, &close) => {}
-            reason = self.timeout_or_eviction(&progress, &slot, &close) => cut_off(reason),
+            () = self.serve_http(stream, peer, &progress, &close) => {}
+            reason = self.timeout_or_eviction(&progress, &slot, &close) => count_closed(reason),
         }
     }
 
-    async fn answer(
+    async fn serve_http(
         &self,
         stream: TcpStream,
         peer: SocketAddr,
         progress: &Arc<Progress>,
         close: &CancellationToken,
     ) {
-        let (stream, line) = Socket::new(stream);
+        let (stream, client) = Socket::new(stream);
         let io = match &self.tls {
             None => Either::Left(stream),
             Some(tls) => match tls.accept(stream).await {
                 Ok(stream) => Either::Right(stream),
                 Err(error) => {
                     tracing::debug!(%error, "connection.no_tls");
-                    return cut_off("no_tls");
+                    return count_closed("no_tls");
                 }
             },
         };
 
         let wire = TimedStream::new(io, Arc::clone(progress), self.settings.stall_timeout);
         let service = hyper::service::service_fn(|request| {
-            self.respond(peer, &line, progress.begin(&request), request)
+            self.respond(peer, &client, progress.begin(&request), request)
         });
         let connection = self.http.serve_connection(TokioIo::new(wire), service);
         tokio::pin!(connection);
@@ -167,7 +169,7 @@ impl Connections {
                 }
             };
 
-            let _in_line = slot.wait();
+            let _idle = slot.wait();
             tokio::select! {
                 biased;
                 () = changed => {}
@@ -186,27 +188,27 @@ impl Connections {
     fn respond(
         &self,
         peer: SocketAddr,
-        line: &Line,
-        begun: Begun,
+        client: &ClientConnection,
+        active: ActiveRequest,
         request: Request<Incoming>,
     ) -> impl Future<Output = Result<Response, Infallible>> + Send + use<> {
         let version = request.version();
-        let refused = self.refuse(&begun.head, &request);
+        let rejection = self.reject(&active.head, &request);
 
-        let mut request = request.map(|body| Body::new(begun.follow(body)));
+        let mut request = request.map(|body| Body::new(active.follow(body)));
         request.extensions_mut().insert(ConnectInfo(peer));
-        request.extensions_mut().insert(line.clone());
-        let answered = self.router.clone().oneshot(request);
+        request.extensions_mut().insert(client.clone());
+        let routed = self.router.clone().oneshot(request);
 
         async move {
-            let mut response = match refused {
+            let mut response = match rejection {
                 Some(status) => status.into_response(),
-                None => answered.await?,
+                None => routed.await?,
             };
 
             // If part of an HTTP/1 request's body is unread, close the connection. Otherwise that part would be read as
             // the next request.
-            if version < Version::HTTP_2 && begun.leaves_unread() {
+            if version < Version::HTTP_2 && active.leaves_unread() {
                 response
                     .headers_mut()
                     .insert(header::CONNECTION, HeaderValue::from_static("close"));
@@ -215,11 +217,11 @@ impl Connections {
             if response.body().size_hint().exact().is_some() {
                 return Ok(response);
             }
-            // The request counts as running until `begun` is dropped. Move `begun` into the streamed body, so that it
+            // The request counts as running until `active` is dropped. Move `active` into the streamed body, so that it
             // lives as long as the body.
             Ok(response.map(|body| {
                 Body::new(body.map_frame(move |frame| {
-                    let _ = &begun;
+                    let _ = &active;
                     frame
                 }))
             }))
@@ -228,9 +230,9 @@ impl Connections {
 
     /// Returns an error status if the request's headers are too large, or if a proxy in front of hookgate could have
     /// parsed the request differently (request smuggling).
-    fn refuse(&self, head: &Framing, request: &Request<Incoming>) -> Option<StatusCode> {
+    fn reject(&self, head: &Framing, request: &Request<Incoming>) -> Option<StatusCode> {
         if is_ambiguous(head, request) {
-            cut_off("ambiguous");
+            count_closed("ambiguous");
             return Some(StatusCode::BAD_REQUEST);
         }
 
@@ -253,5 +255,5 @@ fn is_ambiguous(head: &Framing, request: &Request<Incoming>) -> bool {
         _ => return true,
     };
 
-    has_multiple_hosts || head.is_in_doubt(request.method().as_str(), is_chunked)
+    has_multiple_hosts || head.has_ambiguous_length(request.method().as_str(), is_chunked)
 }

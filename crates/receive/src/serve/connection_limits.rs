@@ -13,13 +13,13 @@ use tokio_util::sync::CancellationToken;
 use super::Peer;
 
 /// The number of file descriptors reserved for database connections, files and outgoing requests.
-const OTHERS: u64 = 256;
+const RESERVED_DESCRIPTORS: u64 = 256;
 
 /// The connection slots of one listener.
 #[derive(Debug)]
 pub(super) struct ConnectionSlots {
-    most: usize,
-    most_of_one: usize,
+    max_total: usize,
+    max_per_peer: usize,
     /// Trusted proxies are exempt from the limit for one peer, since they carry the requests of many senders.
     trusted: Vec<Network>,
     inner: Mutex<Inner>,
@@ -28,7 +28,7 @@ pub(super) struct ConnectionSlots {
 #[derive(Debug, Default)]
 struct Inner {
     taken: usize,
-    of_peer: HashMap<Peer, usize>,
+    per_peer: HashMap<Peer, usize>,
     /// The idle connections, with the longest idle first.
     waiting: BTreeMap<u64, WaitingConnection>,
     next: u64,
@@ -49,16 +49,16 @@ pub(super) struct ConnectionSlot {
 
 /// While this guard exists, the connection counts as idle and may be evicted.
 #[derive(Debug)]
-pub(super) struct InLine<'p> {
+pub(super) struct IdleGuard<'p> {
     slot: &'p ConnectionSlot,
     number: u64,
 }
 
 impl ConnectionSlots {
-    pub(super) fn new(most: usize, most_of_one: usize, trusted: Vec<Network>) -> Self {
+    pub(super) fn new(max_total: usize, max_per_peer: usize, trusted: Vec<Network>) -> Self {
         Self {
-            most,
-            most_of_one,
+            max_total,
+            max_per_peer,
             trusted,
             inner: Mutex::default(),
         }
@@ -69,19 +69,20 @@ impl ConnectionSlots {
         let trusted = self.trusted.iter().any(|network| network.contains(address));
         let peer = (!trusted).then(|| Peer::from(address));
         let mut inner = locked(&self.inner);
-        let of_peer = peer
-            .and_then(|peer| inner.of_peer.get(&peer))
+        let per_peer = peer
+            .and_then(|peer| inner.per_peer.get(&peer))
             .copied()
             .unwrap_or_default();
-        if of_peer >= self.most_of_one && !inner.evict_idle(|waiting| waiting.peer == peer) {
+        if per_peer >= self.max_per_peer && !inner.evict_idle(|waiting| waiting.peer == peer) {
             return Err("crowded_peer");
         }
-        if inner.taken >= self.most && !inner.evict_idle(|_| true) {
+
+        if inner.taken >= self.max_total && !inner.evict_idle(|_| true) {
             return Err("crowded");
         }
         inner.taken += 1;
         if let Some(peer) = peer {
-            *inner.of_peer.entry(peer).or_default() += 1;
+            *inner.per_peer.entry(peer).or_default() += 1;
         }
         Ok(ConnectionSlot {
             slots: Arc::clone(self),
@@ -107,11 +108,11 @@ impl Inner {
     fn free(&mut self, peer: Option<Peer>) {
         self.taken -= 1;
         if let Some(peer) = peer
-            && let Some(of_peer) = self.of_peer.get_mut(&peer)
+            && let Some(per_peer) = self.per_peer.get_mut(&peer)
         {
-            *of_peer -= 1;
-            if *of_peer == 0 {
-                self.of_peer.remove(&peer);
+            *per_peer -= 1;
+            if *per_peer == 0 {
+                self.per_peer.remove(&peer);
             }
         }
     }
@@ -120,7 +121,7 @@ impl Inner {
 impl ConnectionSlot {
     /// Marks this connection as idle until the guard is dropped. The connection that has been idle longest is evicted
     /// first.
-    pub(super) fn wait(&self) -> InLine<'_> {
+    pub(super) fn wait(&self) -> IdleGuard<'_> {
         let mut inner = locked(&self.slots.inner);
         let number = inner.next;
         inner.next += 1;
@@ -128,7 +129,7 @@ impl ConnectionSlot {
         if !self.held.eviction.is_cancelled() {
             inner.waiting.insert(number, self.held.clone());
         }
-        InLine { slot: self, number }
+        IdleGuard { slot: self, number }
     }
 
     /// Completes when this connection is evicted to make room for another.
@@ -137,7 +138,7 @@ impl ConnectionSlot {
     }
 }
 
-impl Drop for InLine<'_> {
+impl Drop for IdleGuard<'_> {
     fn drop(&mut self) {
         locked(&self.slot.slots.inner).waiting.remove(&self.number);
     }
@@ -154,7 +155,7 @@ impl Drop for ConnectionSlot {
 
 /// Caps `connections` to fit the process's file descriptor limit. First raises the soft limit to the hard limit,
 /// because many systems default to 1024 but allow far more.
-pub(super) fn enough_for(connections: usize) -> usize {
+pub(super) fn cap_to_descriptor_limit(connections: usize) -> usize {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let raised = current != maximum
         && setrlimit(
@@ -166,11 +167,14 @@ pub(super) fn enough_for(connections: usize) -> usize {
         )
         .is_ok();
     let limit = if raised { maximum } else { current };
+
     // An unlimited number of descriptors is reported as `None`.
     let Some(limit) = limit else {
         return connections;
     };
-    let possible = usize::try_from(limit.saturating_sub(OTHERS).max(1)).unwrap_or(usize::MAX);
+
+    let possible =
+        usize::try_from(limit.saturating_sub(RESERVED_DESCRIPTORS).max(1)).unwrap_or(usize::MAX);
     if possible < connections {
         tracing::warn!(
             possible,
@@ -189,10 +193,10 @@ mod tests {
     const OTHER: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 2));
     const PROXY: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1));
 
-    fn slots(most: usize, most_of_one: usize) -> Arc<ConnectionSlots> {
+    fn slots(max_total: usize, max_per_peer: usize) -> Arc<ConnectionSlots> {
         Arc::new(ConnectionSlots::new(
-            most,
-            most_of_one,
+            max_total,
+            max_per_peer,
             vec!["10.0.0.0/8".parse().unwrap()],
         ))
     }
@@ -241,6 +245,6 @@ mod tests {
         let slots = slots(2, 2);
         drop([ONE, OTHER].map(|address| slots.take(address).unwrap()));
         let inner = locked(&slots.inner);
-        assert!(inner.taken == 0 && inner.of_peer.is_empty() && inner.waiting.is_empty());
+        assert!(inner.taken == 0 && inner.per_peer.is_empty() && inner.waiting.is_empty());
     }
 }

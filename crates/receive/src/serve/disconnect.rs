@@ -13,26 +13,26 @@ use hookgate_base::locked;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-/// A connection's socket, which the connection's requests can inspect through a [`Line`].
+/// A connection's socket, which the connection's requests can inspect through a [`ClientConnection`].
 #[derive(Debug)]
 pub(super) struct Socket(Arc<Mutex<TcpStream>>);
 
 /// A request's view of its connection. The default is for a request that another server received: such a server drops
 /// the request when the client closes.
 #[derive(Debug, Clone, Default)]
-pub struct Line(Weak<Mutex<TcpStream>>);
+pub struct ClientConnection(Weak<Mutex<TcpStream>>);
 
 impl Socket {
-    pub(super) fn new(stream: TcpStream) -> (Self, Line) {
+    pub(super) fn new(stream: TcpStream) -> (Self, ClientConnection) {
         let shared = Arc::new(Mutex::new(stream));
-        let line = Line(Arc::downgrade(&shared));
-        (Self(shared), line)
+        let client = ClientConnection(Arc::downgrade(&shared));
+        (Self(shared), client)
     }
 }
 
-impl Line {
+impl ClientConnection {
     /// Whether the client has closed or reset the connection. Never waits, and consumes no data.
-    pub fn has_hung_up(&self) -> bool {
+    pub fn is_disconnected(&self) -> bool {
         let Some(shared) = self.0.upgrade() else {
             return false;
         };

@@ -25,6 +25,7 @@ impl Frames {
             } else {
                 HEAD - self.filled
             };
+
             let (part, rest) = bytes.split_at(wanted.min(bytes.len()));
             bytes = rest;
             if self.left > 0 {

@@ -5,16 +5,16 @@
 //! closes the connection. To refuse such requests instead, hookgate must inspect the raw headers before hyper does.
 
 /// The length of the longest header name that this parser looks for, including the colon.
-const LONGEST: usize = "transfer-encoding:".len();
+const MAX_NAME_LENGTH: usize = "transfer-encoding:".len();
 
 /// The parser state for an HTTP/1 request line and headers, which may arrive in several pieces.
 #[derive(Debug, Default)]
 pub(super) struct Framing {
     /// The beginning of the current line, in lower case.
-    line: [u8; LONGEST],
+    line: [u8; MAX_NAME_LENGTH],
     filled: usize,
     /// The first bytes of the request line, in lower case.
-    first: [u8; LONGEST],
+    first: [u8; MAX_NAME_LENGTH],
     begun: bool,
     ended: bool,
     http2: bool,
@@ -70,12 +70,12 @@ impl Framing {
     /// Whether the body's length is ambiguous, because a chunked request also has `Content-Length`. A chunked request
     /// also counts as ambiguous if this parser missed part of its headers. The parser misses headers only if the client
     /// sends a request before the previous one is answered (pipelining). Legitimate senders never pipeline a POST.
-    pub(super) fn is_in_doubt(&self, method: &str, chunked: bool) -> bool {
+    pub(super) fn has_ambiguous_length(&self, method: &str, chunked: bool) -> bool {
         chunked && (self.length || !self.ended || !self.begins_with(method))
     }
 
     fn begins_with(&self, method: &str) -> bool {
-        let (name, rest) = self.first.split_at(method.len().min(LONGEST));
+        let (name, rest) = self.first.split_at(method.len().min(MAX_NAME_LENGTH));
         name.eq_ignore_ascii_case(method.as_bytes()) && rest.first() == Some(&b' ')
     }
 }
@@ -92,11 +92,11 @@ mod tests {
         assert_eq!(format!("{whole:?}"), format!("{split:?}"), "{head}");
         let chunked = whole.encoding;
         assert_eq!(
-            whole.is_in_doubt("POST", chunked),
-            split.is_in_doubt("POST", chunked),
+            whole.has_ambiguous_length("POST", chunked),
+            split.has_ambiguous_length("POST", chunked),
             "{head}"
         );
-        whole.is_in_doubt("POST", chunked)
+        whole.has_ambiguous_length("POST", chunked)
     }
 
     #[test]
@@ -133,8 +133,8 @@ mod tests {
 
     #[test]
     fn a_chunked_request_that_was_not_seen_is_in_doubt() {
-        assert!(Framing::default().is_in_doubt("POST", true));
-        assert!(!Framing::default().is_in_doubt("POST", false));
+        assert!(Framing::default().has_ambiguous_length("POST", true));
+        assert!(!Framing::default().has_ambiguous_length("POST", false));
         for rest in [
             "transfer-encoding: chunked\r\n\r\n",
             " /in/x HTTP/1.1\r\ntransfer-encoding: chunked\r\n\r\n",

@@ -23,16 +23,16 @@ use tokio_util::task::TaskTracker;
 
 use connection::Connections;
 use connection_limits::ConnectionSlots;
-pub use disconnect::Line;
+pub use disconnect::ClientConnection;
 use hookgate_config as config;
 use hookgate_telemetry as telemetry;
 pub(crate) use peer::Peer;
 pub use tls::Certificates;
 
 /// The pause after `accept` fails. Most causes, such as running out of file descriptors, persist for a while.
-const BREATHER: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The minimum interval between log lines about `accept` errors.
-const SUMMARY: Duration = Duration::from_secs(60);
+const ERROR_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Serves until `stop` is cancelled, then waits at most `server.shutdown_grace` for the requests in flight.
 pub async fn serve(
@@ -43,9 +43,9 @@ pub async fn serve(
     stop: CancellationToken,
 ) {
     let listener: Arc<TcpListener> = listener.into();
-    let most = connection_limits::enough_for(settings.connections);
+    let max_total = connection_limits::cap_to_descriptor_limit(settings.connections);
     let slots = Arc::new(ConnectionSlots::new(
-        most,
+        max_total,
         settings.connections_per_peer,
         settings.trusted_proxies.clone(),
     ));
@@ -56,22 +56,23 @@ pub async fn serve(
         stop.clone(),
     ));
     let served = TaskTracker::new();
-    let mut told: Option<Instant> = None;
+    let mut logged_at: Option<Instant> = None;
     loop {
         let (stream, peer) = tokio::select! {
             () = stop.cancelled() => break,
             accepted = listener.accept() => match accepted {
                 Ok(accepted) => accepted,
                 Err(error) => {
-                    if told.is_none_or(|told| told.elapsed() >= SUMMARY) {
+                    if logged_at.is_none_or(|logged_at| logged_at.elapsed() >= ERROR_LOG_INTERVAL) {
                         tracing::warn!(%error, "listener.accept_failed: can't accept connections; retrying");
-                        told = Some(Instant::now());
+                        logged_at = Some(Instant::now());
                     }
-                    tokio::time::sleep(BREATHER).await;
+                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                     continue;
                 }
             },
         };
+
         match slots.take(peer.ip()) {
             Ok(slot) => {
                 // Turn off Nagle's algorithm, which would delay small responses.
@@ -80,7 +81,7 @@ pub async fn serve(
                 }
                 Arc::clone(&connections).start(&served, stream, peer, slot);
             }
-            Err(reason) => cut_off(reason),
+            Err(reason) => count_closed(reason),
         }
     }
     drop(listener);
@@ -96,6 +97,6 @@ pub async fn serve(
 }
 
 /// Counts a connection that the gateway closed or refused.
-fn cut_off(reason: &'static str) {
+fn count_closed(reason: &'static str) {
     metrics::counter!(telemetry::CONNECTIONS_CUT, "reason" => reason).increment(1);
 }

@@ -44,7 +44,7 @@ pub(super) struct Progress {
 
 /// A request that is being answered.
 #[derive(Debug)]
-pub(super) struct Begun {
+pub(super) struct ActiveRequest {
     progress: Arc<Progress>,
     /// The result of inspecting the raw HTTP/1 headers. Empty on HTTP/2, where the body's length is never ambiguous.
     pub(super) head: Framing,
@@ -79,7 +79,7 @@ impl Progress {
     }
 
     /// Updates the connection's state with bytes that were read from the client.
-    pub(super) fn heard(&self, bytes: &[u8]) {
+    pub(super) fn on_read(&self, bytes: &[u8]) {
         let phase = *locked(&self.phase);
         if matches!(phase, Phase::Busy(_)) {
             return;
@@ -93,7 +93,7 @@ impl Progress {
 
     /// Restarts the idle timeout when bytes are sent, because a long response may still be in transit after its handler
     /// has returned. On HTTP/2 only response bodies count. Otherwise our own pings would keep idle connections open.
-    pub(super) fn said(&self, bytes: &[u8]) {
+    pub(super) fn on_write(&self, bytes: &[u8]) {
         let is_http2 = locked(&self.framing).is_http2();
         if !is_http2 || locked(&self.frames).follow(bytes) {
             self.change(|phase| (phase == Phase::Idle).then_some(phase));
@@ -105,7 +105,7 @@ impl Progress {
         self.unread.load(Ordering::Relaxed) || *locked(&self.phase) == Phase::Head
     }
 
-    pub(super) fn begin(self: &Arc<Self>, request: &Request<Incoming>) -> Begun {
+    pub(super) fn begin(self: &Arc<Self>, request: &Request<Incoming>) -> ActiveRequest {
         self.change(|phase| {
             Some(Phase::Busy(if let Phase::Busy(others) = phase {
                 others + 1
@@ -120,7 +120,7 @@ impl Progress {
             self.unread
                 .store(!request.body().is_end_stream(), Ordering::Relaxed);
         }
-        Begun {
+        ActiveRequest {
             progress: Arc::clone(self),
             head,
             is_http2,
@@ -128,10 +128,10 @@ impl Progress {
     }
 }
 
-impl Begun {
+impl ActiveRequest {
     /// Wraps the request's body, to notice when it has been read to its end.
-    pub(super) fn follow(&self, body: Incoming) -> Followed {
-        Followed {
+    pub(super) fn follow(&self, body: Incoming) -> TrackedBody {
+        TrackedBody {
             body,
             progress: Arc::clone(&self.progress),
         }
@@ -143,7 +143,7 @@ impl Begun {
     }
 }
 
-impl Drop for Begun {
+impl Drop for ActiveRequest {
     fn drop(&mut self) {
         self.progress.change(|phase| match phase {
             Phase::Busy(requests) if requests > 1 => Some(Phase::Busy(requests - 1)),
@@ -157,12 +157,12 @@ impl Drop for Begun {
 
 /// A request's body that records when it has been read to its end.
 #[derive(Debug)]
-pub(super) struct Followed {
+pub(super) struct TrackedBody {
     body: Incoming,
     progress: Arc<Progress>,
 }
 
-impl Body for Followed {
+impl Body for TrackedBody {
     type Data = Bytes;
     type Error = hyper::Error;
 

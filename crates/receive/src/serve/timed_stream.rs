@@ -47,7 +47,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> TimedStream<S> {
             for part in parts {
                 let (said, _) = part.split_at(taken.min(part.len()));
                 taken -= said.len();
-                self.progress.said(said);
+                self.progress.on_write(said);
             }
         }
         self.check_write_timeout(cx, written)
@@ -84,7 +84,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for TimedStream<S> {
         ready!(Pin::new(&mut self.io).poll_read(cx, buffer))?;
         let read = &buffer.filled()[before..];
         if !read.is_empty() {
-            self.progress.heard(read);
+            self.progress.on_read(read);
         }
         Poll::Ready(Ok(()))
     }
@@ -129,6 +129,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for TimedStream<S> {
                 return Poll::Ready(Ok(()));
             }
         }
+
         let lingering = this
             .lingering
             .get_or_insert_with(|| Box::pin(sleep(this.time_limit)));
@@ -137,6 +138,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for TimedStream<S> {
             if lingering.as_mut().poll(cx).is_ready() {
                 return Poll::Ready(Ok(()));
             }
+
             let mut buffer = ReadBuf::new(&mut thrown_away);
             match ready!(Pin::new(&mut this.io).poll_read(cx, &mut buffer)) {
                 Ok(()) if !buffer.filled().is_empty() => {}

@@ -15,7 +15,7 @@ use tokio_rustls::TlsAcceptor;
 
 /// How often the certificate files are checked for changes. Reading them is cheap, and a short delay after a renewal is
 /// harmless.
-const POLL: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The certificate and TLS settings of a listener.
 #[derive(Debug)]
@@ -61,7 +61,7 @@ impl Certificates {
     pub async fn keep(self: Arc<Self>) {
         let mut said = None;
         loop {
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             let certificates = Arc::clone(&self);
             let wrong = tokio::task::spawn_blocking(move || certificates.reload_if_changed())
                 .await

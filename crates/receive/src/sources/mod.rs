@@ -13,7 +13,7 @@ use hookgate_config::{Settings, declared_name};
 use hookgate_providers::Provider;
 
 use crate::rejected::misdirected::Index;
-use crate::sources::source::{Declared, Source};
+use crate::sources::source::{Source, SourceConfig};
 
 /// The sources that currently accept requests.
 #[derive(Debug)]
@@ -22,7 +22,7 @@ pub struct Sources(ArcSwap<SourceTable>);
 #[derive(Debug, Default)]
 struct SourceTable {
     sources: HashMap<String, Arc<Source>>,
-    templates: HashMap<String, Arc<Declared>>,
+    templates: HashMap<String, Arc<SourceConfig>>,
     /// The provider of every source that was configured since the process started. Includes removed sources, because
     /// the intake log may still hold their requests, and recording a request needs its provider.
     providers: HashMap<String, Provider>,
@@ -32,7 +32,7 @@ struct SourceTable {
 impl Sources {
     pub fn new(config: &Settings) -> Self {
         Self(ArcSwap::from_pointee(
-            SourceTable::default().followed_by(config, |_| true),
+            SourceTable::default().reloaded(config, |_| true),
         ))
     }
 
@@ -41,7 +41,7 @@ impl Sources {
         let next = self
             .0
             .load()
-            .followed_by(config, |name| changed.contains(name));
+            .reloaded(config, |name| changed.contains(name));
         self.0.store(Arc::new(next));
     }
 
@@ -53,11 +53,11 @@ impl Sources {
         self.0.load().sources.values().cloned().collect()
     }
 
-    pub(crate) fn template(&self, name: &str) -> Option<Arc<Declared>> {
+    pub(crate) fn template(&self, name: &str) -> Option<Arc<SourceConfig>> {
         self.0.load().templates.get(name).cloned()
     }
 
-    pub(crate) fn templates(&self) -> Vec<Arc<Declared>> {
+    pub(crate) fn templates(&self) -> Vec<Arc<SourceConfig>> {
         self.0.load().templates.values().cloned().collect()
     }
 
@@ -70,7 +70,7 @@ impl Sources {
     }
 
     /// Returns every source whose provider sends the signing secret in a handshake.
-    pub(crate) fn all_offering(&self) -> Vec<Arc<Source>> {
+    pub(crate) fn all_with_pairing(&self) -> Vec<Arc<Source>> {
         self.0
             .load()
             .sources
@@ -88,7 +88,7 @@ impl Sources {
 
 impl SourceTable {
     /// Builds the table for a new configuration. Unchanged sources and templates are reused.
-    fn followed_by(&self, config: &Settings, is_changed: impl Fn(&str) -> bool) -> Self {
+    fn reloaded(&self, config: &Settings, is_changed: impl Fn(&str) -> bool) -> Self {
         let mut next = Self {
             providers: self.providers.clone(),
             index: Index::new(config).into(),
@@ -105,7 +105,7 @@ impl SourceTable {
             if settings.template {
                 let template = match self.templates.get(&name) {
                     Some(previous) if !is_changed(&name) => Arc::clone(previous),
-                    _ => Arc::new(Declared::new(settings, config)),
+                    _ => Arc::new(SourceConfig::new(settings, config)),
                 };
                 next.templates.insert(name, template);
                 continue;
@@ -119,7 +119,7 @@ impl SourceTable {
                     if let Some(previous) = previous
                         && source.provider.offers_secrets()
                     {
-                        source.secrets.pair(previous.secrets.now().paired());
+                        source.secrets.pair(previous.secrets.current().paired());
                     }
                     Arc::new(source)
                 }

@@ -10,10 +10,10 @@ pub(crate) use hookgate_base::headers::URL_KEY_REMOVED as KEY_REMOVED;
 
 /// A request path under `/in/`, split into the source's name and the remainder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Address<'p> {
+pub(crate) struct SourcePath<'p> {
     pub(crate) name: &'p str,
     /// The rest of the path after `/in/NAME/`, or `None` if no slash follows the name.
-    behind: Option<&'p str>,
+    remainder: Option<&'p str>,
 }
 
 /// The key and subpaths that a source expects after its name in the path.
@@ -47,18 +47,18 @@ impl PathError {
     }
 }
 
-impl<'p> Address<'p> {
+impl<'p> SourcePath<'p> {
     /// Reads a path; `None` if it is not below `/in/`.
-    pub(crate) fn of(path: &'p str) -> Option<Self> {
+    pub(crate) fn parse(path: &'p str) -> Option<Self> {
         let below = path.strip_prefix("/in/")?;
         match below.split_once('/') {
-            Some((name, behind)) => Some(Self {
+            Some((name, remainder)) => Some(Self {
                 name,
-                behind: Some(behind),
+                remainder: Some(remainder),
             }),
             None => Some(Self {
                 name: below,
-                behind: None,
+                remainder: None,
             }),
         }
     }
@@ -77,15 +77,16 @@ impl PathRules {
 
     /// Checks the address's URL key and subpath. Returns the request target to store, with a placeholder instead of the
     /// key.
-    pub(crate) fn check(&self, address: Address<'_>, target: &str) -> Result<String, PathError> {
+    pub(crate) fn check(&self, address: SourcePath<'_>, target: &str) -> Result<String, PathError> {
         if self.keys.is_empty() {
-            self.check_subpath(address.behind)?;
+            self.check_subpath(address.remainder)?;
             return Ok(target.to_owned());
         }
-        let behind = address.behind.unwrap_or_default();
-        let (key, rest) = match behind.split_once('/') {
+
+        let remainder = address.remainder.unwrap_or_default();
+        let (key, rest) = match remainder.split_once('/') {
             Some((key, rest)) => (key, Some(rest)),
-            None => (behind, None),
+            None => (remainder, None),
         };
         if !self.keys.iter().any(|expected| expected.is(key)) {
             return Err(PathError::WrongKey);
@@ -149,6 +150,7 @@ fn has_path_traversal(rest: &str) -> bool {
         {
             return true;
         }
+
         if !plain.contains("%25") {
             return false;
         }
@@ -165,12 +167,12 @@ mod tests {
 
     fn check(rules: &PathRules, target: &str) -> Result<String, PathError> {
         let path = target.split('?').next().unwrap_or_default();
-        rules.check(Address::of(path).expect("below /in/"), target)
+        rules.check(SourcePath::parse(path).expect("below /in/"), target)
     }
 
     #[test]
     fn a_path_is_read_as_it_is_written() {
-        let read = |path| Address::of(path).map(|address| (address.name, address.behind));
+        let read = |path| SourcePath::parse(path).map(|address| (address.name, address.remainder));
         assert_eq!(read("/in/a"), Some(("a", None)));
         assert_eq!(read("/in/a/"), Some(("a", Some(""))));
         assert_eq!(read("/in/a/b//c"), Some(("a", Some("b//c"))));

@@ -14,7 +14,7 @@ use hookgate_store::sql::requests::repeats::Guard;
 use http::HeaderValue;
 
 use crate::credentials::secrets::LiveSecrets;
-use crate::limits::rate::{PEERS, PEERS_OF_ENDPOINT, Paced, PacedPeers};
+use crate::limits::rate::{MAX_PEERS, MAX_PEERS_PER_ENDPOINT, PeerRateLimiter, RateLimiter};
 use crate::observe::request_metrics::RequestMetrics;
 use crate::request::forwarded::Origin;
 use crate::request::handshake;
@@ -24,7 +24,7 @@ use crate::sources::path::PathRules;
 
 /// What the file says about a source. The endpoints of a template share it.
 #[derive(Debug)]
-pub(crate) struct Declared {
+pub(crate) struct SourceConfig {
     /// The name in the file, which labels metrics.
     pub(crate) label: Arc<str>,
     pub(crate) metrics: RequestMetrics,
@@ -43,7 +43,7 @@ pub(crate) struct Declared {
     /// How to treat a possible replay attack: a request whose signed content was already received under another id.
     pub(crate) guard: Guard,
     /// When the last authentic event came, in Unix milliseconds; 0 if there was none.
-    pub(crate) heard_ms: AtomicI64,
+    pub(crate) last_event_ms: AtomicI64,
     allow_from: Vec<Network>,
     subpaths: bool,
     rate: Option<Rate>,
@@ -55,17 +55,17 @@ pub(crate) struct Declared {
 #[derive(Debug)]
 pub(crate) struct Source {
     pub(crate) name: Arc<str>,
-    pub(crate) declared: Arc<Declared>,
+    pub(crate) declared: Arc<SourceConfig>,
     pub(crate) secrets: LiveSecrets,
     pub(crate) path_rules: PathRules,
-    pub(crate) handshakes: Paced,
+    pub(crate) handshakes: RateLimiter,
     /// The rate limit for authentic requests. Forged requests don't count, so an attacker can't use up the limit.
-    pub(crate) deliveries: Option<Paced>,
+    pub(crate) deliveries: Option<RateLimiter>,
     /// The rate limit per client address. It counts all requests, including those that fail verification.
-    pub(crate) peers: Option<PacedPeers>,
+    pub(crate) peers: Option<PeerRateLimiter>,
     /// Limits the rate at which this process quarantines the source's refused requests. `None` if the source does not
     /// use the quarantine.
-    pub(crate) quarantine: Option<Paced>,
+    pub(crate) quarantine: Option<RateLimiter>,
     /// The secret parts of the source's URLs, newest first. Stored request targets contain a placeholder instead.
     pub(crate) url_keys: Vec<Hidden>,
     pub(crate) unpacking: hookgate_base::unpack::UnpackLimiter,
@@ -82,9 +82,9 @@ enum Callers {
 }
 
 impl Deref for Source {
-    type Target = Declared;
+    type Target = SourceConfig;
 
-    fn deref(&self) -> &Declared {
+    fn deref(&self) -> &SourceConfig {
         &self.declared
     }
 }
@@ -100,7 +100,7 @@ impl Source {
             .iter()
             .map(|key| key.expose().to_owned().into())
             .collect();
-        let declared = Arc::new(Declared::new(source, config));
+        let declared = Arc::new(SourceConfig::new(source, config));
         Self {
             secrets: LiveSecrets::new(source.keys.clone()),
             ..Self::without_secrets(
@@ -108,15 +108,15 @@ impl Source {
                 declared,
                 url_keys,
                 Callers::Named(names.collect()),
-                PEERS,
+                MAX_PEERS,
             )
         }
     }
 
     /// An endpoint, whose secrets are still to be set.
-    pub(crate) fn of_endpoint(
+    pub(crate) fn for_endpoint(
         name: &str,
-        template: Arc<Declared>,
+        template: Arc<SourceConfig>,
         url_keys: Vec<Hidden>,
         tenant: &str,
     ) -> Self {
@@ -125,13 +125,13 @@ impl Source {
             template,
             url_keys,
             Callers::Tenant(tenant.into()),
-            PEERS_OF_ENDPOINT,
+            MAX_PEERS_PER_ENDPOINT,
         )
     }
 
     fn without_secrets(
         name: &str,
-        declared: Arc<Declared>,
+        declared: Arc<SourceConfig>,
         url_keys: Vec<Hidden>,
         callers: Callers,
         peers: usize,
@@ -140,12 +140,14 @@ impl Source {
             name: name.into(),
             secrets: LiveSecrets::new(Vec::new()),
             path_rules: PathRules::new(url_keys.iter().map(Hidden::expose), declared.subpaths),
-            handshakes: Paced::new(handshake::PACE),
-            deliveries: declared.rate.map(|rate| Paced::new(rate.into())),
+            handshakes: RateLimiter::new(handshake::RATE_LIMIT),
+            deliveries: declared.rate.map(|rate| RateLimiter::new(rate.into())),
             peers: declared
                 .peer_rate
-                .map(|rate| PacedPeers::new(rate.into(), peers)),
-            quarantine: declared.quarantine_rate.map(|rate| Paced::new(rate.into())),
+                .map(|rate| PeerRateLimiter::new(rate.into(), peers)),
+            quarantine: declared
+                .quarantine_rate
+                .map(|rate| RateLimiter::new(rate.into())),
             url_keys,
             unpacking: hookgate_base::unpack::UnpackLimiter::single(),
             callers,
@@ -158,7 +160,7 @@ impl Source {
     }
 
     /// Whether this is an endpoint of the template as the file has it now.
-    pub(crate) fn is_of(&self, template: &Arc<Declared>) -> bool {
+    pub(crate) fn uses_template(&self, template: &Arc<SourceConfig>) -> bool {
         Arc::ptr_eq(&self.declared, template)
     }
 
@@ -187,7 +189,7 @@ impl Source {
     }
 }
 
-impl Declared {
+impl SourceConfig {
     pub(crate) fn new(source: &config::SourceSettings, config: &config::Settings) -> Self {
         let server = &config.server;
         let public_url = source.public_url.as_ref().or(server.public_url.as_ref());
@@ -195,13 +197,15 @@ impl Declared {
         let mut provider = source.provider;
         if provider.takes_commands() {
             methods.extend(["GET", "HEAD"]);
+
             // A command's event id is its idempotency key. Don't require it during verification. The key is validated
             // later, which gives the caller a more specific error.
             provider.delivery_id = &[];
         }
+
         let acknowledgement = match &source.reply {
             Some(own) => Acknowledgement::configured(own),
-            None => Acknowledgement::of_provider(&source.provider.reply),
+            None => Acknowledgement::for_provider(&source.provider.reply),
         };
         Self {
             label: source.name.as_str().into(),
@@ -217,9 +221,9 @@ impl Declared {
                 .unwrap_or(wait_limit(source.provider.ack_deadline)),
             acknowledgement,
             has_custom_reply: source.reply.is_some(),
-            refusal: Acknowledgement::of_provider(&source.provider.refusal),
+            refusal: Acknowledgement::for_provider(&source.provider.refusal),
             guard: guard(source),
-            heard_ms: AtomicI64::new(0),
+            last_event_ms: AtomicI64::new(0),
             allow_from: source.allow_from.clone(),
             subpaths: source.subpaths || provider.takes_commands(),
             rate: source.rate,
@@ -240,7 +244,7 @@ impl Declared {
     }
 
     /// Whether `allow_from` permits this sender's address. Other senders get the same 404 as for an unknown source.
-    pub(crate) fn is_open_to(
+    pub(crate) fn allows_sender(
         &self,
         Origin {
             client, is_sender, ..

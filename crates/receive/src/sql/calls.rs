@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 /// A request that a service or agent sent as part of a task.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Called {
+pub(crate) struct CallRecord {
     /// The call's id. If the call created a delivery, this is the delivery's id too.
     pub(crate) id: Uuid,
     pub(crate) at: DateTime<Utc>,
@@ -30,7 +30,7 @@ pub(crate) struct Called {
 }
 
 /// Stores calls, skipping any that are already stored.
-pub(crate) async fn insert(conn: &mut PgConnection, calls: &[Called]) -> sqlx::Result<()> {
+pub(crate) async fn insert(conn: &mut PgConnection, calls: &[CallRecord]) -> sqlx::Result<()> {
     let query = "\
          insert into hookgate.calls (id, called_at, task, step, source, tenant, operation, key, outcome, delivery,
                                      tool, proxy, status, hold)

@@ -45,7 +45,7 @@ struct ProgressRow {
 }
 
 /// Whether the source has the provider `api`.
-pub async fn come_from(conn: &mut PgConnection, source: i32) -> sqlx::Result<bool> {
+pub async fn is_command_source(conn: &mut PgConnection, source: i32) -> sqlx::Result<bool> {
     sql!(
         "select exists (select from hookgate.sources where id = $1 and provider = 'api')",
         source
@@ -76,7 +76,7 @@ pub(crate) async fn dismiss_rejected(conn: &mut PgConnection, delivery: Uuid) ->
 ///
 /// A job that has failed or awaits approval is `uncertain` if any of its attempts may have taken effect. A dead job is
 /// also `uncertain` if it reached a durable step, or if the record of an attempt is missing, or may be since a restore.
-pub(crate) async fn works(
+pub(crate) async fn handler_progress(
     conn: &mut PgConnection,
     keys: &DataKeys,
     delivery: Uuid,
@@ -149,7 +149,7 @@ pub(crate) async fn works(
           order by h.name",
     );
     let rows: Vec<ProgressRow> = sql!(AssertSqlSafe(query), delivery).all(conn).await?;
-    let mut works = Vec::with_capacity(rows.len());
+    let mut handlers = Vec::with_capacity(rows.len());
     for ProgressRow { mut work, answer } in rows {
         if work.state == "failed"
             && durable_steps::owners(&mut *conn, &[delivery])
@@ -166,7 +166,7 @@ pub(crate) async fn works(
             );
         }
         (_, work.result) = answer.into_answer(&mut *conn, keys).await?;
-        works.push(work);
+        handlers.push(work);
     }
-    Ok(works)
+    Ok(handlers)
 }

@@ -15,7 +15,7 @@ use uuid::Uuid;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum DuplicateAction {
     /// The duplicate was recorded, and no job was changed.
-    Noted,
+    Recorded,
     /// A dead job went back into the queue.
     Requeued,
     /// A waiting job's delay was cut short, so that it can run now.
@@ -26,7 +26,7 @@ impl DuplicateAction {
     /// The name used in the `act` column and in the metrics.
     pub(crate) fn as_str(self) -> &'static str {
         match self {
-            Self::Noted => "noted",
+            Self::Recorded => "noted",
             Self::Requeued => "requeued",
             Self::MadeDue => "hastened",
         }
@@ -52,7 +52,7 @@ pub(crate) async fn insert(
 
 /// A duplicate of an event that is already recorded.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Copy {
+pub(crate) struct Duplicate {
     /// The index of the request that contained the duplicate, within the batch that is being written.
     pub(crate) arrival: i32,
     /// The original event: its delivery id and its index within that delivery.
@@ -65,15 +65,17 @@ pub(crate) struct Copy {
 /// duplicates that came in the same request. Returns the `arrival` indexes of the skipped requests.
 ///
 /// Takes no locks. If a job fails concurrently, the duplicate is treated as having arrived before the failure.
-pub(crate) async fn note(
+pub(crate) async fn insert_if_jobs_unaffected(
     conn: &mut PgConnection,
-    came: &[Copy],
+    duplicates: &[Duplicate],
     gateway: Uuid,
 ) -> sqlx::Result<HashSet<i32>> {
-    if came.is_empty() {
+    if duplicates.is_empty() {
         return Ok(HashSet::new());
     }
-    let (deliveries, events): (Vec<Uuid>, Vec<i32>) = came.iter().map(|copy| copy.event).unzip();
+
+    let (deliveries, events): (Vec<Uuid>, Vec<i32>) =
+        duplicates.iter().map(|copy| copy.event).unzip();
     // Whether a dead job may be requeued is left to the next pass. Asking that here would plan for every day of `attempts`.
     let query = "\
          with came as materialized (
@@ -101,12 +103,12 @@ pub(crate) async fn note(
          )
          select arrival from unsettled";
     let unsettled: Vec<i32> = sql!(query)
-        .bind_column(came, |copy| copy.arrival)
+        .bind_column(duplicates, |copy| copy.arrival)
         .bind(&deliveries)
         .bind(&events)
         .bind(gateway)
         .bind(sorted_unique(&deliveries))
-        .bind_column(came, |copy| copy.received_at)
+        .bind_column(duplicates, |copy| copy.received_at)
         .values(conn)
         .await?;
     Ok(unsettled.into_iter().collect())
@@ -116,10 +118,11 @@ pub(crate) async fn note(
 /// purged.
 pub(crate) async fn insert_all(
     conn: &mut PgConnection,
-    came: &[Copy],
+    duplicates: &[Duplicate],
     gateway: Uuid,
 ) -> sqlx::Result<()> {
-    let (deliveries, events): (Vec<Uuid>, Vec<i32>) = came.iter().map(|copy| copy.event).unzip();
+    let (deliveries, events): (Vec<Uuid>, Vec<i32>) =
+        duplicates.iter().map(|copy| copy.event).unzip();
     let query = "\
          insert into hookgate.copies (retention, delivery, event, act, gateway, received_at)
          select d.retention, c.delivery, c.event, c.act, $4, c.received_at
@@ -127,17 +130,17 @@ pub(crate) async fn insert_all(
            join hookgate.deliveries d on d.id = c.delivery
           where d.id = any($5)";
     sql!(query, &deliveries, &events)
-        .bind_column(came, |copy| copy.act.as_str())
+        .bind_column(duplicates, |copy| copy.act.as_str())
         .bind(gateway)
         .bind(sorted_unique(&deliveries))
-        .bind_column(came, |copy| copy.received_at)
+        .bind_column(duplicates, |copy| copy.received_at)
         .run(conn)
         .await
 }
 
 /// A request that was taken for a duplicate. All but `received_at` describes the event that it repeated.
 #[derive(Debug, FromRow)]
-pub(crate) struct Mistaken {
+pub(crate) struct FalseDuplicate {
     pub(crate) delivery: Uuid,
     pub(crate) event: i32,
     pub(crate) fingerprint: [u8; 16],
@@ -147,12 +150,12 @@ pub(crate) struct Mistaken {
 
 /// Finds the first duplicate of the body before `late` that was received after `late`, and before the delivery `next`.
 /// Erased bodies are left out.
-pub(crate) async fn mistaken(
+pub(crate) async fn find_false_duplicate(
     conn: &mut PgConnection,
     late: &NewReceipt,
     received_at: DateTime<Utc>,
     next: Option<Uuid>,
-) -> sqlx::Result<Option<Mistaken>> {
+) -> sqlx::Result<Option<FalseDuplicate>> {
     let query = format!(
         "with earlier as (select delivery, event, substr(fingerprint, 1, 16) as fingerprint from {BODIES} where delivery < $3)
          select e.delivery, e.event, e.fingerprint, d.secret, c.received_at
@@ -179,7 +182,7 @@ pub(crate) async fn mistaken(
 }
 
 /// Returns which of these events have dead jobs that a redelivery may queue again.
-pub(crate) async fn with_dead_work(
+pub(crate) async fn with_dead_jobs(
     conn: &mut PgConnection,
     events: &[(Uuid, i32)],
 ) -> sqlx::Result<Vec<(Uuid, i32)>> {

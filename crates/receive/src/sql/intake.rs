@@ -9,18 +9,21 @@ use sqlx::PgConnection;
 /// Takes the lock until the transaction ends, unless another session has it. Returns whether it did.
 ///
 /// The lock belongs to the transaction, so it works behind a pooler. The holder soon leaves its session idle, and the
-/// server ends it after `longest`. A frozen holder therefore keeps nobody waiting for longer.
-pub(crate) async fn try_lock(conn: &mut PgConnection, longest: Duration) -> sqlx::Result<bool> {
+/// server ends it after `idle_timeout`. A frozen holder therefore keeps nobody waiting for longer.
+pub(crate) async fn try_lock(
+    conn: &mut PgConnection,
+    idle_timeout: Duration,
+) -> sqlx::Result<bool> {
     let query = "select pg_try_advisory_xact_lock(hashtext('hookgate.intake'))
                    from set_config('idle_in_transaction_session_timeout', $1, true)";
-    sql!(query, longest.as_millis().to_string())
+    sql!(query, idle_timeout.as_millis().to_string())
         .value(conn)
         .await
 }
 
 /// Notes objects whose entries are all committed, and forgets old notes. A missing note only costs a second recording.
 /// It locks no row that another session has.
-pub(crate) async fn note_recorded(conn: &mut PgConnection, names: &[String]) -> sqlx::Result<()> {
+pub(crate) async fn mark_recorded(conn: &mut PgConnection, names: &[String]) -> sqlx::Result<()> {
     let query = "\
          with old as (
              delete from hookgate.intake_recorded

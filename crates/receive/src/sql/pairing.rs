@@ -14,7 +14,7 @@ use sqlx::{FromRow, PgConnection};
 
 /// Secrets received in a pairing handshake are numbered from this value. Lower numbers identify secrets from the
 /// configuration.
-pub(crate) const FIRST: i16 = 100;
+pub(crate) const FIRST_SECRET_NUMBER: i16 = 100;
 
 /// The state of a pairing window when a handshake arrives.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow)]
@@ -68,11 +68,11 @@ pub(crate) async fn lock(conn: &mut PgConnection, source: &str) -> sqlx::Result<
 /// that two handshakes can't get the same number.
 pub(crate) async fn next_number(conn: &mut PgConnection, source: i32) -> sqlx::Result<i16> {
     let query = "select (coalesce(max(number), $2 - 1) + 1)::smallint from hookgate.paired_secrets where source = $1";
-    sql!(query, source, FIRST).value(conn).await
+    sql!(query, source, FIRST_SECRET_NUMBER).value(conn).await
 }
 
 /// Stores an accepted secret, and marks the locked window as used by writing the secret's number to the window's row.
-pub(crate) async fn take(
+pub(crate) async fn store_secret(
     conn: &mut PgConnection,
     window: &Window,
     number: i16,
@@ -116,7 +116,7 @@ pub async fn all(conn: &mut PgConnection, sources: Option<&[String]>) -> sqlx::R
 }
 
 /// Like [`all`], for the sources with these ids.
-pub(crate) async fn of_sources(conn: &mut PgConnection, ids: &[i32]) -> sqlx::Result<Vec<Row>> {
+pub(crate) async fn for_sources(conn: &mut PgConnection, ids: &[i32]) -> sqlx::Result<Vec<Row>> {
     let query = "\
          select (select name from hookgate.sources where id = p.source) as source, p.number, p.key_id, p.sealed
            from unnest($1::int[]) as w(id)

@@ -21,7 +21,7 @@ pub(crate) struct Use {
 }
 
 /// Updates each secret's last-use time, unless a later time is already stored. Locks the rows in key order.
-pub(crate) async fn note(conn: &mut PgConnection, uses: &[Use]) -> sqlx::Result<()> {
+pub(crate) async fn record(conn: &mut PgConnection, uses: &[Use]) -> sqlx::Result<()> {
     let query = "\
          insert into hookgate.secret_uses as u (source, mark, used_at)
          select s.id, w.mark, w.used_at
@@ -48,7 +48,7 @@ pub struct UseRow {
 /// Returns when each secret of these sources was last used. Deleted paired secrets are left out. The query tells configured secrets from
 /// paired ones by their usage id. A configured secret's id is at least 2^24. A paired secret's id is its secret number,
 /// which is always below 2^24.
-pub async fn of(conn: &mut PgConnection, sources: &[&str]) -> sqlx::Result<Vec<UseRow>> {
+pub async fn for_sources(conn: &mut PgConnection, sources: &[&str]) -> sqlx::Result<Vec<UseRow>> {
     let query = "\
          select s.name as source, w.mark as usage_id, w.used_at
            from hookgate.sources s

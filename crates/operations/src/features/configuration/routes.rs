@@ -1,6 +1,6 @@
 //! `/configuration`: shows which configuration is in force, and confirms a shorter retention.
 
-use hookgate_receive::ownership::NotTaken;
+use hookgate_receive::ownership::OwnershipError;
 use hookgate_store::database::begin;
 use hookgate_store::sql::admin::audit::audit;
 use hookgate_store::sql::config::{configuration as store, processes};
@@ -27,8 +27,8 @@ async fn take_over(
     let foreign: Vec<_> = operator.receiving.stores.foreign().collect();
     for (store, sentence) in foreign.iter().filter(|_| !asked.plan) {
         store.take_over().await.map_err(|why| match why {
-            NotTaken::Database(error) => error.into(),
-            NotTaken::Store(error) => {
+            OwnershipError::Database(error) => error.into(),
+            OwnershipError::Store(error) => {
                 ApiError::Conflict(format!("`{}` was not taken over: {error}", store.option))
             }
         })?;

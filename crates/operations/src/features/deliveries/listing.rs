@@ -211,7 +211,7 @@ async fn with_keys(
     let reach = match filter.provider_id {
         Some(_) => None,
         None => {
-            stored_keys::reach(
+            stored_keys::scan_limit(
                 &mut *operator.read().await?,
                 range.scanned(),
                 Order::NewestFirst,

@@ -156,7 +156,9 @@ impl BucketLog {
                 missing::note_erased_until(&mut tx, None, name.time).await?;
             }
             if let Content::Requests(requests) = &content {
-                inspector.spare(object, requests, &verdict.spared).await?;
+                inspector
+                    .copy_entries(object, requests, &verdict.spared)
+                    .await?;
             }
             inspector.delete(object).await?;
         }

@@ -211,7 +211,9 @@ async fn search(
     let by_key = scope.ordering_key.is_some()
         || scope.tenant.is_some() && tenants::are_read(&mut *single(pool).await?).await?;
     let reach = match by_key {
-        true => stored_keys::reach(&mut *single(pool).await?, range, Order::OldestFirst).await?,
+        true => {
+            stored_keys::scan_limit(&mut *single(pool).await?, range, Order::OldestFirst).await?
+        }
         false => None,
     };
     let range = range.up_to(reach, Order::OldestFirst);
@@ -393,7 +395,7 @@ async fn finish(pool: &PgPool, keys: &DataKeys, running: &RunningErasure) -> sql
         let covered = content::refusals(&mut tx, &running.scope, after, BATCH).await?;
         if let Some(last) = covered.last() {
             after = *last;
-            erased_requests::note(&mut tx, keys, &covered).await?;
+            erased_requests::record_event_ids(&mut tx, keys, &covered).await?;
             let gone = refusals::delete(&mut tx, &covered).await?;
             sql::tally_rest(&mut tx, running.id, gone, 0, None).await?;
             tx.commit().await?;

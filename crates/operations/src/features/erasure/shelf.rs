@@ -197,8 +197,12 @@ impl Reading<'_> {
             let pointers = events.map_or(vec![None], |all| {
                 all.iter().map(|event| event["pointer"].as_str()).collect()
             });
-            let found =
-                stored_keys::of_request(received, &record.provider, &pointers, &unread.places);
+            let found = stored_keys::keys_for_request(
+                received,
+                &record.provider,
+                &pointers,
+                &unread.places,
+            );
             for (place, keys) in found.as_object().into_iter().flatten() {
                 all[at]["handler_keys"][place] = keys.clone();
             }

@@ -15,7 +15,7 @@ use hookgate_deliver::handler::{Draft, Pulled, pull};
 use hookgate_deliver::internal::*;
 use hookgate_deliver::{AttemptResult, PullError, Ticket, Worker, remote};
 use hookgate_idempotency::contract::preferred_wait;
-use hookgate_receive::serve::Line;
+use hookgate_receive::serve::ClientConnection;
 use hookgate_store::envelope::Envelope;
 use hookgate_store::job::Outcome;
 use hookgate_store::sql::JobKey;
@@ -57,7 +57,7 @@ const MOST_MESSAGES: usize = 1000;
 const LARGEST_REPORT: usize = 8 << 20;
 
 /// How long a claim may wait for a job, and the connection on which it waits.
-pub(crate) struct Wait(Duration, Line);
+pub(crate) struct Wait(Duration, ClientConnection);
 
 impl<S: Sync> FromRequestParts<S> for Wait {
     type Rejection = ApiError;
@@ -209,7 +209,7 @@ async fn claim(
         )));
     }
     let given = worker(&operator)?
-        .lease_jobs(&name, &claim, max, wait, || line.has_hung_up())
+        .lease_jobs(&name, &claim, max, wait, || line.is_disconnected())
         .await?;
     let jobs = given
         .jobs

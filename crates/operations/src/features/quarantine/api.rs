@@ -3,7 +3,7 @@
 use hookgate_base::states;
 use hookgate_config::explain::Diagnosis;
 use hookgate_receive::rejected::log::{Count, Refusal};
-use hookgate_receive::rejected::misdirected::StrayPath;
+use hookgate_receive::rejected::misdirected::MisdirectedPath;
 use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -25,7 +25,7 @@ pub struct RecentRefusals {
     /// Paths that match no source, but received requests that look like webhooks. Paths with verified requests come
     /// first.
     #[serde(default)]
-    pub(crate) paths: Vec<StrayPath>,
+    pub(crate) paths: Vec<MisdirectedPath>,
 }
 
 /// The summary of a rejected request, as shown in lists.

@@ -1,7 +1,7 @@
 //! `refusals`: shows the requests that a gateway refused and what to do about them, and releases those that are kept.
 
 use hookgate_receive::rejected::log::Refusal;
-use hookgate_receive::rejected::misdirected::StrayPath;
+use hookgate_receive::rejected::misdirected::MisdirectedPath;
 use serde_json::json;
 use uuid::Uuid;
 
@@ -145,7 +145,7 @@ async fn recent(screen: Screen, client: &Client, limit: u32) -> Result<Exit, Fai
     Ok(screen.done(&recent))
 }
 
-fn paths_table(paths: &[StrayPath]) -> Table {
+fn paths_table(paths: &[MisdirectedPath]) -> Table {
     Columns::of(paths)
         .column("PATH", |one| text(&one.path))
         .column("MEANT FOR", |one| text(&one.sources.join(" or ")))

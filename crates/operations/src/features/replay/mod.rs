@@ -267,7 +267,7 @@ pub(super) async fn replay_in_transaction(
             && !jobs.is_empty()
             && parts.iter().any(|part| part.existing.is_none())
         {
-            let why = if commands::come_from(&mut *tx, locked.source).await? {
+            let why = if commands::is_command_source(&mut *tx, locked.source).await? {
                 Some(TAKEN)
             } else {
                 replays::has_orphaned_call(&mut *tx, locked.id)

@@ -65,7 +65,7 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
     )
     .await?;
     let names: Vec<&str> = rows.iter().map(|row| row.name.as_str()).collect();
-    let uses = secret_uses::of(&mut reading, &names).await?;
+    let uses = secret_uses::for_sources(&mut reading, &names).await?;
     let uses: HashMap<_, _> = uses
         .chunk_by(|a, b| a.source == b.source)
         .map(|of| (&of[0].source, of))
@@ -94,7 +94,7 @@ async fn show(operator: OperatorState, Path(name): Path<String>) -> JsonResult<S
     let row = find(&mut reading, &name).await?;
     let window = pairing::window(&mut reading, &name).await?;
     let rows = pairing::secrets(&mut reading, &name).await?;
-    let uses = secret_uses::of(&mut reading, &[name.as_str()]).await?;
+    let uses = secret_uses::for_sources(&mut reading, &[name.as_str()]).await?;
     let settings = operator.settings();
     let limits = configuration::limits(&mut reading).await?;
     let secrets = rows.into_iter().map(|row| {

@@ -13,11 +13,11 @@ use super::outbound::Fetched;
 
 /// The maximum number of cached keys. A fetched key has at most 256 kB, so the cache uses at most 32 MB. Entries
 /// without a key (pending or failed fetches) are counted separately, and are also limited to this number.
-const ROOM: usize = 128;
+const MAX_ENTRIES: usize = 128;
 /// Pause after a failure before the host is tried again.
-const FAILED: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// The shortest time between two fetches that are triggered by requests naming an unknown key.
-const RENEWED: Duration = Duration::from_secs(60);
+const MIN_RENEW_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A fetch under way, which any number of requests can await.
 pub(super) type KeyFetch = Shared<BoxFuture<'static, Result<Arc<[u8]>, Unavailable>>>;
@@ -30,7 +30,7 @@ pub(super) enum CacheLookup {
     /// The cached key is stale but usable. If `refresh` is set, the caller should refetch the key in the background.
     Stale { bytes: Arc<[u8]>, refresh: bool },
     /// The key is already being fetched, and the caller should await that fetch.
-    Awaited(KeyFetch),
+    InFlight(KeyFetch),
     /// A fetch failed recently, and it is too early to retry.
     Failed,
     /// Nothing usable is cached, so fetch the key.
@@ -39,11 +39,11 @@ pub(super) enum CacheLookup {
 
 /// The action to take when a request names a key that is not in the cached key set.
 #[derive(Debug)]
-pub(super) enum Newer {
+pub(super) enum Renewal {
     /// A newer key set is already in the cache.
-    There(Arc<[u8]>),
+    Cached(Arc<[u8]>),
     /// The keys are already being refetched, and the caller should await that fetch.
-    Awaited(KeyFetch),
+    InFlight(KeyFetch),
     /// Fetch the keys again.
     Due,
     /// The key may have been published since the last fetch, but the rate limit does not allow another fetch yet.
@@ -57,7 +57,7 @@ pub(super) struct KeyCache(HashMap<String, CacheEntry>);
 
 #[derive(Debug)]
 struct CacheEntry {
-    kept: Option<CachedKey>,
+    cached: Option<CachedKey>,
     fetch: Option<KeyFetch>,
     tried: Instant,
     failed: Option<Instant>,
@@ -67,7 +67,7 @@ struct CacheEntry {
 #[derive(Debug)]
 struct CachedKey {
     bytes: Arc<[u8]>,
-    asked: Instant,
+    requested_at: Instant,
     fresh_until: Instant,
     usable_until: Instant,
 }
@@ -86,56 +86,65 @@ impl KeyCache {
             return CacheLookup::Nothing;
         };
         entry.used = now;
-        let failed = entry.failed.is_some_and(|at| now < at + FAILED);
-        match &entry.kept {
-            Some(kept) if now < kept.fresh_until => {
-                return CacheLookup::Fresh(Arc::clone(&kept.bytes));
+        let failed = entry.failed.is_some_and(|at| now < at + RETRY_DELAY);
+        match &entry.cached {
+            Some(cached) if now < cached.fresh_until => {
+                return CacheLookup::Fresh(Arc::clone(&cached.bytes));
             }
-            Some(kept) if now < kept.usable_until => {
+            Some(cached) if now < cached.usable_until => {
                 let refresh = !failed && entry.running_fetch().is_none();
                 return CacheLookup::Stale {
-                    bytes: Arc::clone(&kept.bytes),
+                    bytes: Arc::clone(&cached.bytes),
                     refresh,
                 };
             }
             _ => {}
         }
+
         match entry.running_fetch() {
-            Some(fetch) => CacheLookup::Awaited(fetch.clone()),
+            Some(fetch) => CacheLookup::InFlight(fetch.clone()),
             None if failed => CacheLookup::Failed,
             None => CacheLookup::Nothing,
         }
     }
 
     /// Decides how to get a newer key set than `known`. `since` is the arrival time of the request that needs it.
-    pub(super) fn newer(&self, id: &str, known: &Arc<[u8]>, since: Instant, now: Instant) -> Newer {
+    pub(super) fn newer(
+        &self,
+        id: &str,
+        known: &Arc<[u8]>,
+        since: Instant,
+        now: Instant,
+    ) -> Renewal {
         let Some(entry) = self.0.get(id) else {
-            return Newer::Due;
+            return Renewal::Due;
         };
-        match &entry.kept {
-            Some(kept) if !Arc::ptr_eq(&kept.bytes, known) => {
-                return Newer::There(Arc::clone(&kept.bytes));
+
+        match &entry.cached {
+            Some(cached) if !Arc::ptr_eq(&cached.bytes, known) => {
+                return Renewal::Cached(Arc::clone(&cached.bytes));
             }
-            Some(kept) if kept.asked >= since => return Newer::Nothing,
+            Some(cached) if cached.requested_at >= since => return Renewal::Nothing,
             _ => {}
         }
+
         match entry.running_fetch() {
-            Some(fetch) => Newer::Awaited(fetch.clone()),
-            None if now < entry.tried + RENEWED => Newer::NotYet,
-            None => Newer::Due,
+            Some(fetch) => Renewal::InFlight(fetch.clone()),
+            None if now < entry.tried + MIN_RENEW_INTERVAL => Renewal::NotYet,
+            None => Renewal::Due,
         }
     }
 
     /// Makes room to register a fetch. Never evicts a cached key: if it did, any sender could empty the cache by
     /// triggering fetches that fail. Returns `false` if too many fetches are in progress.
     pub(super) fn make_room(&mut self, id: &str) -> bool {
-        self.0.contains_key(id) || self.evict_if_full(|entry| entry.kept.is_none())
+        self.0.contains_key(id) || self.evict_if_full(|entry| entry.cached.is_none())
     }
 
-    /// Makes room among the entries that `is_in_group` selects. If there are `ROOM` of them, evicts the least recently
+    /// Makes room among the entries that `is_in_group` selects. If there are `MAX_ENTRIES` of them, evicts the least recently
     /// used entry that has no fetch in progress. Returns whether there is room now.
     fn evict_if_full(&mut self, is_in_group: fn(&CacheEntry) -> bool) -> bool {
-        if self.0.values().filter(|entry| is_in_group(entry)).count() < ROOM {
+        if self.0.values().filter(|entry| is_in_group(entry)).count() < MAX_ENTRIES {
             return true;
         }
         let idle = self
@@ -154,7 +163,7 @@ impl KeyCache {
 
     pub(super) fn start_fetch(&mut self, id: String, fetch: KeyFetch, now: Instant) {
         let entry = self.0.entry(id).or_insert_with(|| CacheEntry {
-            kept: None,
+            cached: None,
             fetch: None,
             tried: now,
             failed: None,
@@ -171,22 +180,24 @@ impl KeyCache {
         fetched: Option<Fetched>,
         now: Instant,
     ) -> Result<Arc<[u8]>, Unavailable> {
-        if fetched.is_some() && self.0.get(id).is_some_and(|entry| entry.kept.is_none()) {
-            // `evict_if_full` always makes room here. It fails only if all `ROOM` cached keys are being refetched, and
+        if fetched.is_some() && self.0.get(id).is_some_and(|entry| entry.cached.is_none()) {
+            // `evict_if_full` always makes room here. It fails only if all `MAX_ENTRIES` cached keys are being refetched, and
             // far fewer fetches run at once.
-            self.evict_if_full(|entry| entry.kept.is_some());
+            self.evict_if_full(|entry| entry.cached.is_some());
         }
+
         let entry = self.0.get_mut(id).ok_or(Unavailable)?;
         entry.fetch = None;
         let Some(fetched) = fetched else {
             entry.failed = Some(now);
             return Err(Unavailable);
         };
+
         let bytes: Arc<[u8]> = fetched.bytes.into();
         entry.failed = None;
-        entry.kept = Some(CachedKey {
+        entry.cached = Some(CachedKey {
             bytes: Arc::clone(&bytes),
-            asked: entry.tried,
+            requested_at: entry.tried,
             fresh_until: now + fetched.fresh_for,
             usable_until: now + fetched.usable_for,
         });
@@ -230,7 +241,7 @@ mod tests {
                 bytes,
                 refresh: false,
             } => format!("stale {}", text(&bytes)),
-            CacheLookup::Awaited(_) => "awaited".to_owned(),
+            CacheLookup::InFlight(_) => "awaited".to_owned(),
             CacheLookup::Failed => "failed".to_owned(),
             CacheLookup::Nothing => "nothing".to_owned(),
         }
@@ -238,16 +249,16 @@ mod tests {
 
     fn newer(cache: &KeyCache, known: &Arc<[u8]>, since: Instant, now: Instant) -> &'static str {
         match cache.newer("k", known, since, now) {
-            Newer::There(_) => "there",
-            Newer::Awaited(_) => "awaited",
-            Newer::Due => "due",
-            Newer::NotYet => "not yet",
-            Newer::Nothing => "nothing",
+            Renewal::Cached(_) => "there",
+            Renewal::InFlight(_) => "awaited",
+            Renewal::Due => "due",
+            Renewal::NotYet => "not yet",
+            Renewal::Nothing => "nothing",
         }
     }
 
-    fn kept(cache: &KeyCache) -> Arc<[u8]> {
-        Arc::clone(&cache.0["k"].kept.as_ref().unwrap().bytes)
+    fn cached(cache: &KeyCache) -> Arc<[u8]> {
+        Arc::clone(&cache.0["k"].cached.as_ref().unwrap().bytes)
     }
 
     #[test]
@@ -300,7 +311,7 @@ mod tests {
     fn what_is_fresh_is_renewed_once_a_minute_at_most() {
         let (mut cache, t0) = (KeyCache::default(), Instant::now());
         fetch(&mut cache, "k", Some("v1"), t0);
-        let known = kept(&cache);
+        let known = cached(&cache);
         let at = |cache: &KeyCache, now| newer(cache, &known, now, now);
         assert_eq!(at(&cache, t0 + 59 * SECOND), "not yet");
         assert_eq!(at(&cache, t0 + 60 * SECOND), "due");
@@ -317,7 +328,7 @@ mod tests {
     fn a_key_is_unknown_only_to_an_answer_that_was_asked_for_after_its_request_came() {
         let (mut cache, t0) = (KeyCache::default(), Instant::now());
         fetch(&mut cache, "k", Some("v1"), t0);
-        let known = kept(&cache);
+        let known = cached(&cache);
         assert_eq!(newer(&cache, &known, t0, t0 + SECOND), "nothing");
         cache.start_fetch("k".to_owned(), under_way(), t0 + HOUR);
         assert_eq!(
@@ -329,7 +340,7 @@ mod tests {
             newer(&cache, &known, t0 + HOUR + SECOND, t0 + HOUR + SECOND),
             "there"
         );
-        let known = kept(&cache);
+        let known = cached(&cache);
         assert_eq!(
             newer(&cache, &known, t0 + HOUR + SECOND, t0 + HOUR + SECOND),
             "not yet"
@@ -346,12 +357,12 @@ mod tests {
     fn room_is_bounded_and_failures_push_nothing_out() {
         let (mut cache, t0) = (KeyCache::default(), Instant::now());
         fetch(&mut cache, "honest", Some("v"), t0);
-        for n in 0..10 * ROOM {
+        for n in 0..10 * MAX_ENTRIES {
             fetch(&mut cache, &format!("bogus {n}"), None, t0 + SECOND);
         }
-        assert_eq!(cache.0.len(), ROOM + 1);
+        assert_eq!(cache.0.len(), MAX_ENTRIES + 1);
         assert_eq!(lookup(&mut cache, "honest", t0 + SECOND), "fresh v");
-        for n in 0..ROOM {
+        for n in 0..MAX_ENTRIES {
             assert!(cache.make_room(&format!("slow {n}")));
             cache.start_fetch(format!("slow {n}"), under_way(), t0 + SECOND);
         }
@@ -365,7 +376,7 @@ mod tests {
     fn a_full_cache_evicts_a_key_only_after_a_successful_fetch() {
         let (mut cache, t0) = (KeyCache::default(), Instant::now());
         fetch(&mut cache, "oldest", Some("v"), t0);
-        for n in 1..ROOM {
+        for n in 1..MAX_ENTRIES {
             fetch(&mut cache, &format!("key {n}"), Some("v"), t0 + SECOND);
         }
         fetch(&mut cache, "bogus", None, t0 + SECOND);
@@ -378,9 +389,9 @@ mod tests {
             cache
                 .0
                 .values()
-                .filter(|entry| entry.kept.is_some())
+                .filter(|entry| entry.cached.is_some())
                 .count(),
-            ROOM
+            MAX_ENTRIES
         );
     }
 }

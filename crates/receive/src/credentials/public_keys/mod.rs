@@ -25,14 +25,14 @@ use hookgate_telemetry as telemetry;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use key_cache::{CacheLookup, KeyCache, KeyFetch, Newer};
+use key_cache::{CacheLookup, KeyCache, KeyFetch, Renewal};
 pub(crate) use outbound::FetchError;
 use outbound::KeyServerRequest;
 pub use outbound::{Outbound, TestServer};
 
 /// The maximum number of concurrent fetches. A limit is needed, because any sender can trigger a fetch by naming a key
 /// on a provider's host.
-const AT_ONCE: usize = 16;
+const MAX_CONCURRENT_FETCHES: usize = 16;
 
 /// The error for a public key that is temporarily unavailable. The request that needs the key may still be valid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,13 +51,13 @@ impl KeyStore {
         Arc::new(Self {
             outbound,
             cache: Mutex::default(),
-            slots: Arc::new(Semaphore::new(AT_ONCE)),
+            slots: Arc::new(Semaphore::new(MAX_CONCURRENT_FETCHES)),
         })
     }
 
     /// Returns the key server's response to `request`, from the cache if possible.
     pub async fn get(self: &Arc<Self>, request: &KeyRequest) -> Result<Arc<[u8]>, Unavailable> {
-        let wanted = KeyServerRequest::of(request);
+        let wanted = KeyServerRequest::new(request);
         let fetch = {
             let mut cache = locked(&self.cache);
             match cache.lookup(&wanted.id, Instant::now()) {
@@ -69,7 +69,7 @@ impl KeyStore {
                     }
                     return Ok(bytes);
                 }
-                CacheLookup::Awaited(fetch) => fetch,
+                CacheLookup::InFlight(fetch) => fetch,
                 CacheLookup::Failed => return Err(Unavailable),
                 CacheLookup::Nothing => self.spawn_fetch(&mut cache, wanted)?,
             }
@@ -87,15 +87,15 @@ impl KeyStore {
         known: &Arc<[u8]>,
         since: Instant,
     ) -> Result<Option<Arc<[u8]>>, Unavailable> {
-        let wanted = KeyServerRequest::of(request);
+        let wanted = KeyServerRequest::new(request);
         let fetch = {
             let mut cache = locked(&self.cache);
             match cache.newer(&wanted.id, known, since, Instant::now()) {
-                Newer::There(bytes) => return Ok(Some(bytes)),
-                Newer::Nothing => return Ok(None),
-                Newer::NotYet => return Err(Unavailable),
-                Newer::Awaited(fetch) => fetch,
-                Newer::Due => self.spawn_fetch(&mut cache, wanted)?,
+                Renewal::Cached(bytes) => return Ok(Some(bytes)),
+                Renewal::Nothing => return Ok(None),
+                Renewal::NotYet => return Err(Unavailable),
+                Renewal::InFlight(fetch) => fetch,
+                Renewal::Due => self.spawn_fetch(&mut cache, wanted)?,
             }
         };
         fetch.await.map(Some)
@@ -123,6 +123,7 @@ impl KeyStore {
         if !cache.make_room(&wanted.id) {
             return Err(Unavailable);
         }
+
         let store = Arc::clone(self);
         let id = wanted.id.clone();
         let task = tokio::spawn(async move {

@@ -17,12 +17,12 @@ use reqwest::Url;
 /// during the fetch.
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// The longest time for which a stale key is still used while the key server is failing.
-const STALE: Duration = Duration::from_secs(24 * 3600);
+const MAX_STALE_AGE: Duration = Duration::from_secs(24 * 3600);
 /// The maximum size of a response, in bytes. Published keys and certificates are a few kB.
-const LARGEST: usize = 256 * 1024;
+const MAX_RESPONSE_BYTES: usize = 256 * 1024;
 /// The bounds on how long a fetched key stays fresh. Within them, the host's `Cache-Control` header decides.
-const SHORTEST: Duration = Duration::from_secs(5 * 60);
-const LONGEST: Duration = Duration::from_secs(24 * 3600);
+const MIN_LIFETIME: Duration = Duration::from_secs(5 * 60);
+const MAX_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 const DEFAULT_LIFETIME: Duration = Duration::from_secs(3600);
 
 /// An HTTP request to a provider's key server.
@@ -97,11 +97,12 @@ impl Outbound {
     }
 
     pub(super) async fn fetch(&self, wanted: &KeyServerRequest) -> Result<Fetched, FetchError> {
-        let url = callable(&wanted.url)?;
+        let url = validate_url(&wanted.url)?;
         let limits = Limits {
-            bytes: LARGEST,
+            bytes: MAX_RESPONSE_BYTES,
             ..Limits::within(TIMEOUT)
         };
+
         // Keys are cached, so fetches are rare. With a connection for each, they follow a name that has moved.
         let caller = Caller::new(&url, self.tls.as_ref(), limits, &self.dialer)?;
         let request = request(wanted.method.clone(), &url).header(header::USER_AGENT, USER_AGENT);
@@ -111,6 +112,7 @@ impl Outbound {
         if answer.status() != StatusCode::OK {
             return Err(FetchError::Status(answer.status()));
         }
+
         let cache_control = answer
             .headers()
             .get(header::CACHE_CONTROL)
@@ -119,13 +121,13 @@ impl Outbound {
         Ok(Fetched {
             bytes: answer.body().to_vec(),
             fresh_for,
-            usable_for: (fresh_for + STALE).min(wanted.keep_for),
+            usable_for: (fresh_for + MAX_STALE_AGE).min(wanted.keep_for),
         })
     }
 }
 
 impl KeyServerRequest {
-    pub(super) fn of(request: &KeyRequest) -> Self {
+    pub(super) fn new(request: &KeyRequest) -> Self {
         let headers = request.headers().filter_map(|(name, value)| {
             let mut value = HeaderValue::from_str(value).ok()?;
             value.set_sensitive(true);
@@ -168,7 +170,7 @@ impl KeyServerRequest {
 /// Validates a URL before hookgate fetches it on behalf of an incoming request. `hookgate-providers` has already
 /// checked the URL, so this is a second line of defence. The host must be a name: an IP address would bypass hookgate's
 /// DNS resolver, which blocks private networks.
-fn callable(text: &str) -> Result<Url, FetchError> {
+fn validate_url(text: &str) -> Result<Url, FetchError> {
     let url = Url::parse(text).map_err(|_| FetchError::Url)?;
     let named = url
         .domain()
@@ -184,7 +186,7 @@ fn callable(text: &str) -> Result<Url, FetchError> {
     }
 }
 
-/// Derives the cache lifetime from `Cache-Control`. The lifetime is at least `SHORTEST`. Otherwise a host that forbids
+/// Derives the cache lifetime from `Cache-Control`. The lifetime is at least `MIN_LIFETIME`. Otherwise a host that forbids
 /// caching would cause one fetch per webhook.
 pub(super) fn fresh_for(cache_control: Option<&str>) -> Duration {
     let Some(header) = cache_control else {
@@ -197,12 +199,12 @@ pub(super) fn fresh_for(cache_control: Option<&str>) -> Duration {
     {
         match directive.split_once('=') {
             Some(("max-age", seconds)) => age = seconds.trim_matches('"').parse().ok().or(age),
-            None if matches!(&*directive, "no-store" | "no-cache") => return SHORTEST,
+            None if matches!(&*directive, "no-store" | "no-cache") => return MIN_LIFETIME,
             _ => {}
         }
     }
     age.map_or(DEFAULT_LIFETIME, Duration::from_secs)
-        .clamp(SHORTEST, LONGEST)
+        .clamp(MIN_LIFETIME, MAX_LIFETIME)
 }
 
 #[cfg(test)]
@@ -211,7 +213,7 @@ mod tests {
 
     #[test]
     fn only_plain_https_urls_of_named_hosts_are_called() {
-        assert!(callable("https://sns.eu-west-1.amazonaws.com/key.pem?a=b").is_ok());
+        assert!(validate_url("https://sns.eu-west-1.amazonaws.com/key.pem?a=b").is_ok());
         let refused = [
             "http://sns.eu-west-1.amazonaws.com/",
             "https://sns.eu-west-1.amazonaws.com:8443/",
@@ -227,7 +229,7 @@ mod tests {
             "/key.pem",
         ];
         for url in refused {
-            assert!(matches!(callable(url), Err(FetchError::Url)), "{url}");
+            assert!(matches!(validate_url(url), Err(FetchError::Url)), "{url}");
         }
     }
 

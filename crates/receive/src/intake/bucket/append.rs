@@ -14,13 +14,13 @@ use super::state::{BucketLog, Reservation};
 use super::store::{Fault, Store};
 use crate::database::clock::DatabaseClock;
 use crate::intake::log::LogEntry;
-use crate::intake::transfer::fitting;
+use crate::intake::transfer::count_that_fit;
 use crate::limits::body::Memory;
 use crate::record::pending::NotDurable;
 
 /// The shortest time between two rounds of writes. A fast bucket would otherwise get an object for each request, and a
 /// long outage would leave too many to list.
-const PACE: Duration = Duration::from_millis(100);
+const WRITE_INTERVAL: Duration = Duration::from_millis(100);
 /// The interval once [`BACKLOG_OBJECTS`] objects are waiting. Each has to be read before direct writes resume.
 const BACKLOG_WRITE_INTERVAL: Duration = Duration::from_millis(250);
 const BACKLOG_OBJECTS: usize = 64;
@@ -28,7 +28,7 @@ const BACKLOG_OBJECTS: usize = 64;
 const MAX_OBJECT_ENTRIES: usize = 256;
 const MAX_OBJECT_BYTES: usize = 1 << 20;
 /// How long a write may go unanswered before it is sent again.
-const SECOND_TRY: Duration = Duration::from_secs(1);
+const HEDGE_DELAY: Duration = Duration::from_secs(1);
 
 /// The queue of entries that wait to be appended.
 #[derive(Debug)]
@@ -91,13 +91,14 @@ async fn run(
 ) {
     let gateway = rand::random();
     let mut counter = 0_u32;
+
     // Writes overlap, so that a slow or large one holds up no other.
     let mut writes = JoinSet::new();
     while let Some(mut batch) = batches.next().await {
         // The time is read after the requests began and before their object exists. The order rules need both.
         let time = clock.now();
         while !batch.is_empty() {
-            let count = fitting(
+            let count = count_that_fit(
                 batch.iter().map(|((entry, ..), _)| entry),
                 (MAX_OBJECT_ENTRIES, MAX_OBJECT_BYTES),
             );
@@ -110,15 +111,17 @@ async fn run(
                 timeout,
             ));
         }
-        let is_backlog = log.look(|known| known.sight.count()) >= BACKLOG_OBJECTS;
+
+        let is_backlog = log.read(|known| known.backlog.count()) >= BACKLOG_OBJECTS;
         tokio::time::sleep(if is_backlog {
             BACKLOG_WRITE_INTERVAL
         } else {
-            PACE
+            WRITE_INTERVAL
         })
         .await;
         while writes.try_join_next().is_some() {}
     }
+
     while writes.join_next().await.is_some() {}
 }
 
@@ -134,11 +137,12 @@ async fn write(log: Arc<BucketLog>, name: Name, queued: Vec<Queued>, timeout: Du
             .await
             .map(|()| size)
     };
+
     let written = written.await;
-    log.note_fault(written.as_ref().err());
+    log.record_append_result(written.as_ref().err());
     let Ok(size) = written else { return };
     let now = Instant::now();
-    log.learn(|known| known.sight.stored(name, size, now));
+    log.update(|known| known.backlog.stored(name, size, now));
     log.wake_lister.notify_one();
     for (_held, stored) in queued {
         // Sending fails if the sender has disconnected. Its entry stays in the log anyway.
@@ -150,7 +154,7 @@ async fn write(log: Arc<BucketLog>, name: Name, queued: Vec<Queued>, timeout: Du
 /// requests. The first write goes on meanwhile.
 async fn put(store: &Store, place: &str, object: Bytes, timeout: Duration) -> Result<(), Fault> {
     let second = async {
-        tokio::time::sleep(SECOND_TRY).await;
+        tokio::time::sleep(HEDGE_DELAY).await;
         store.put(place, object.clone(), timeout).await
     };
     tokio::select! {

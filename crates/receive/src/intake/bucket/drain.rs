@@ -14,8 +14,8 @@ use tokio::time::Instant;
 
 use super::name::Name;
 use super::object::Unreadable;
-use super::prefetch::Fetches;
-use super::settle::{Halt, Settler};
+use super::prefetch::Prefetcher;
+use super::settle::{Interruption, Settler};
 use super::state::BucketLog;
 use super::store::Fetched;
 use crate::database::timeouts::ingest_query;
@@ -23,22 +23,22 @@ use crate::intake::log::StoredEntry;
 use crate::sql::intake;
 
 /// The pause after the bucket failed, or after an object was left to others.
-const PAUSE: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// A turn takes no further objects after this time.
-const TURN: Duration = Duration::from_secs(1);
+const TURN_DURATION: Duration = Duration::from_secs(1);
 /// How often a gateway asks how far another has come, and about how many objects.
 const PROGRESS_POLL_INTERVAL: Duration = Duration::from_millis(50);
 const MAX_POLLED_OBJECTS: usize = 1000;
 /// How long a gateway can keep the others from draining, if it freezes or loses its network during its turn.
-const LONGEST_TURN: Duration = Duration::from_secs(3);
+const LOCK_IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time limit for taking or returning the lock.
-const LOCKING: Duration = Duration::from_millis(500);
+const LOCK_QUERY_TIMEOUT: Duration = Duration::from_millis(500);
 /// With no more objects due than this, each gateway reads them before it asks for a turn. Requests wait for these last
 /// ones, and the gateway that has them first should record them.
-const FEW: usize = 32;
+const SMALL_BACKLOG: usize = 32;
 /// How long an object that this gateway can't record holds up the log, so that a gateway with another key, release or
 /// file can record it in its place. Nothing tells such an object from a forged one, so the wait must end.
-const PATIENCE: Duration = Duration::from_secs(10);
+const GRACE_PERIOD: Duration = Duration::from_secs(10);
 
 /// The task that empties the log.
 #[derive(Debug)]
@@ -47,26 +47,26 @@ pub(super) struct Drain {
     settler: Settler,
     /// The pool for the lock's session. It is not the writer's, since the lock is held while writes wait for theirs.
     locks: PgPool,
-    fetches: Fetches,
-    patience: Patience,
+    prefetcher: Prefetcher,
+    grace_period: GracePeriod,
 }
 
 /// How a try to take a turn ended.
 #[derive(Debug)]
 enum Turn {
     Taken,
-    OfAnother,
+    HeldByOther,
     NothingDue,
 }
 
 impl Drain {
     pub(super) fn new(log: Arc<BucketLog>, settler: Settler, locks: PgPool) -> Self {
         Self {
-            fetches: Fetches::new(Arc::clone(&log)),
+            prefetcher: Prefetcher::new(Arc::clone(&log)),
             log,
             settler,
             locks,
-            patience: Patience::default(),
+            grace_period: GracePeriod::default(),
         }
     }
 
@@ -74,90 +74,100 @@ impl Drain {
     pub(super) async fn run(mut self) {
         let mut is_failing = false;
         loop {
-            let was_away = self.log.is_database_away();
+            let was_away = self.log.is_database_unavailable();
             if was_away {
                 self.settler.transfer.wait_for_database(|| ()).await;
-                self.patience = Patience::default();
+                self.grace_period = GracePeriod::default();
             }
+
             let turn = self.take_turn().await;
             // With nothing to record, or another gateway at work, an answer from the database has to do.
-            if was_away && !matches!(turn, Err(Halt::Database)) {
-                self.log.set_database_away(false);
+            if was_away && !matches!(turn, Err(Interruption::Database)) {
+                self.log.set_database_unavailable(false);
             }
+
             let fault = match &turn {
-                Err(Halt::Bucket(fault)) if !fault.is_outage() => Some(fault.to_string()),
+                Err(Interruption::Bucket(fault)) if !fault.is_outage() => Some(fault.to_string()),
                 _ => None,
             };
             if fault.is_some() || is_failing {
-                self.log.learn(|known| known.read_fault = fault);
+                self.log.update(|known| known.read_fault = fault);
             }
+
             if turn.is_err() {
-                self.fetches.clear();
+                self.prefetcher.clear();
             }
-            let was_failing =
-                std::mem::replace(&mut is_failing, matches!(turn, Err(Halt::Bucket(_))));
+            let was_failing = std::mem::replace(
+                &mut is_failing,
+                matches!(turn, Err(Interruption::Bucket(_))),
+            );
             match turn {
                 Ok(Turn::Taken) => self.log.wake_lister.notify_one(),
-                Ok(Turn::OfAnother) => tokio::time::sleep(PROGRESS_POLL_INTERVAL).await,
+                Ok(Turn::HeldByOther) => tokio::time::sleep(PROGRESS_POLL_INTERVAL).await,
                 Ok(Turn::NothingDue) => self.log.wake_drain.notified().await,
-                Err(Halt::Database) => self.log.set_database_away(true),
-                Err(Halt::Bucket(error)) if !was_failing => {
+                Err(Interruption::Database) => self.log.set_database_unavailable(true),
+                Err(Interruption::Bucket(error)) if !was_failing => {
                     tracing::error!(%error, "intake.read_failed: the intake log can't be emptied; retrying");
                 }
-                Err(Halt::Bucket(_) | Halt::LeftToOthers) => tokio::time::sleep(PAUSE).await,
+                Err(Interruption::Bucket(_) | Interruption::LeftToOthers) => {
+                    tokio::time::sleep(RETRY_DELAY).await
+                }
             }
         }
     }
 
     /// Learns what other gateways have recorded, and records the next objects unless one of them is at work.
-    async fn take_turn(&mut self) -> Result<Turn, Halt> {
-        let due: Vec<_> = self.log.look(|known| {
+    async fn take_turn(&mut self) -> Result<Turn, Interruption> {
+        let due: Vec<_> = self.log.read(|known| {
             known
-                .sight
+                .backlog
                 .due()
                 .take(MAX_POLLED_OBJECTS)
                 .map(|(name, _)| name)
                 .collect()
         });
         if due.is_empty() || !self.log.store.bucket.is_own() {
-            self.fetches.clear();
+            self.prefetcher.clear();
             return Ok(Turn::NothingDue);
         }
+
         if self.are_few_due() {
-            self.fetches.wait_for_first().await;
+            self.prefetcher.wait_for_first().await;
         }
-        let lock = match with_timeout(LOCKING, lock(&self.locks, &due)).await {
+        let lock = match with_timeout(LOCK_QUERY_TIMEOUT, lock(&self.locks, &due)).await {
             Ok((lock, recorded)) => {
                 self.log
-                    .learn(|known| known.sight.recorded(&recorded, Instant::now()));
+                    .update(|known| known.backlog.recorded(&recorded, Instant::now()));
                 let Some(lock) = lock else {
-                    return Ok(Turn::OfAnother);
+                    return Ok(Turn::HeldByOther);
                 };
                 Some(lock)
             }
             // If the database is away, recording will tell.
             Err(_) => None,
         };
+
         let recorded = self.record().await;
         if let Some(lock) = lock {
             // If this fails, the session has ended or is closed now, and the lock with it.
-            let _ = with_timeout(LOCKING, lock.rollback()).await;
+            let _ = with_timeout(LOCK_QUERY_TIMEOUT, lock.rollback()).await;
         }
         recorded.map(|()| Turn::Taken)
     }
 
     fn are_few_due(&self) -> bool {
-        self.log.look(|known| known.sight.due().nth(FEW).is_none())
+        self.log
+            .read(|known| known.backlog.due().nth(SMALL_BACKLOG).is_none())
     }
 
     /// Records objects in groups, as they are read.
-    async fn record(&mut self) -> Result<(), Halt> {
-        let end = Instant::now() + TURN;
+    async fn record(&mut self) -> Result<(), Interruption> {
+        let end = Instant::now() + TURN_DURATION;
         while Instant::now() < end {
             if !self.are_few_due() {
-                self.fetches.wait_for_first().await;
+                self.prefetcher.wait_for_first().await;
             }
-            let group = self.fetches.take()?;
+            let group = self.prefetcher.take()?;
             if group.is_empty() {
                 break;
             }
@@ -166,15 +176,16 @@ impl Drain {
         Ok(())
     }
 
-    async fn record_group(&mut self, group: Vec<(Name, Fetched)>) -> Result<(), Halt> {
+    async fn record_group(&mut self, group: Vec<(Name, Fetched)>) -> Result<(), Interruption> {
         let mut readable = Vec::new();
         let mut gone = Vec::new();
         let mut end = Ok(());
         for (name, fetched) in group {
             if self.is_for_others(name, &fetched).await? {
-                end = Err(Halt::LeftToOthers);
+                end = Err(Interruption::LeftToOthers);
                 break;
             }
+
             match fetched {
                 Fetched::Gone => gone.push(name),
                 Fetched::Entries(entries) => readable.push((name, entries)),
@@ -185,11 +196,12 @@ impl Drain {
                         .relocate(name.waiting(), &object, bytes)
                         .await?;
                     tracing::error!(object, %why, "intake.set_aside: an object in the bucket can't be read");
-                    self.log.wake_keeper.notify_one();
+                    self.log.wake_maintenance.notify_one();
                     gone.push(name);
                 }
             }
         }
+
         let settled = self.settler.settle(readable).await;
         // An object that was set aside under its own name may be put back, and must then be recorded.
         let (moved, recorded): (Vec<_>, Vec<_>) = settled
@@ -197,32 +209,34 @@ impl Drain {
             .iter()
             .copied()
             .partition(|name| settled.set_aside.contains(name));
-        self.log.learn(|known| {
-            known.sight.gone(&gone);
-            known.sight.recorded(&recorded, Instant::now());
-            known.leftovers.delete_from(&recorded, Instant::now());
+        self.log.update(|known| {
+            known.backlog.gone(&gone);
+            known.backlog.recorded(&recorded, Instant::now());
+            known.pending_deletes.delete_from(&recorded, Instant::now());
         });
         self.log.wake_sweeper.notify_one();
+
         // If the database has just failed, this would only wait for it again.
-        if !recorded.is_empty() && !matches!(settled.end, Err(Halt::Database)) {
+        if !recorded.is_empty() && !matches!(settled.end, Err(Interruption::Database)) {
             let pool = &self.settler.transfer.writer.pool;
             let names = texts(&recorded);
             let noted =
-                ingest_query(pool, async |conn| intake::note_recorded(conn, &names).await).await;
+                ingest_query(pool, async |conn| intake::mark_recorded(conn, &names).await).await;
             outage::noted("intake_recorded", &noted);
         }
+
         if !moved.is_empty() {
             let places: Vec<_> = moved.iter().map(|name| name.waiting()).collect();
             self.log.store.delete(&places).await?;
-            self.log.learn(|known| known.sight.gone(&moved));
+            self.log.update(|known| known.backlog.gone(&moved));
         }
         settled.end.and(end)
     }
 
     /// Whether to leave an object to other gateways for now, because one of them may be able to record it.
-    async fn is_for_others(&mut self, name: Name, fetched: &Fetched) -> Result<bool, Halt> {
-        let is_beyond_us = match fetched {
-            _ if self.patience.is_over(name) => false,
+    async fn is_for_others(&mut self, name: Name, fetched: &Fetched) -> Result<bool, Interruption> {
+        let is_unrecordable_here = match fetched {
+            _ if self.grace_period.is_over(name) => false,
             Fetched::Gone | Fetched::Unreadable(Unreadable::Damaged, _) => false,
             Fetched::Unreadable(Unreadable::UnknownKey(_) | Unreadable::UnknownFormat(_), _) => {
                 true
@@ -231,15 +245,15 @@ impl Drain {
         };
         let newest = || {
             self.log
-                .look(|known| known.sight.due().last())
+                .read(|known| known.backlog.due().last())
                 .map_or(name, |(newest, _)| newest)
         };
-        Ok(is_beyond_us && self.patience.waits_for(name, newest(), Instant::now()))
+        Ok(is_unrecordable_here && self.grace_period.waits_for(name, newest(), Instant::now()))
     }
 
     /// Whether the database knows the entries' sources. A gateway that started during the outage may not have declared
     /// its own yet.
-    async fn knows_sources(&self, entries: &[StoredEntry]) -> Result<bool, Halt> {
+    async fn knows_sources(&self, entries: &[StoredEntry]) -> Result<bool, Interruption> {
         let writer = &self.settler.transfer.writer;
         let knows = || {
             let table = writer.routing_table();
@@ -251,7 +265,7 @@ impl Drain {
             writer
                 .reload_routing_table()
                 .await
-                .map_err(|_| Halt::Database)?;
+                .map_err(|_| Interruption::Database)?;
         }
         Ok(knows())
     }
@@ -264,7 +278,7 @@ async fn lock(
     due: &[Name],
 ) -> sqlx::Result<(Option<Transaction<'static, Postgres>>, Vec<Name>)> {
     let mut tx = begin(pool).await?;
-    let is_ours = intake::try_lock(&mut tx, LONGEST_TURN).await?;
+    let is_ours = intake::try_lock(&mut tx, LOCK_IDLE_TIMEOUT).await?;
     let recorded = intake::recorded_among(&mut tx, &texts(due)).await?;
     let recorded = recorded
         .iter()
@@ -282,14 +296,14 @@ fn texts(names: &[Name]) -> Vec<String> {
 
 /// Decides how long to wait for other gateways to record what this one can't.
 #[derive(Debug, Default)]
-struct Patience {
+struct GracePeriod {
     /// The object that holds up the log, and since when.
     waiting: Option<(Name, Instant)>,
     /// Nobody came for an object while those up to this name were due. Waiting for each of them would add up.
     over_through: Option<Name>,
 }
 
-impl Patience {
+impl GracePeriod {
     fn is_over(&self, name: Name) -> bool {
         Some(name) <= self.over_through
     }
@@ -301,7 +315,7 @@ impl Patience {
             .filter(|(waiting, _)| *waiting == name)
             .map_or(now, |(_, since)| since);
         self.waiting = Some((name, since));
-        if since + PATIENCE <= now {
+        if since + GRACE_PERIOD <= now {
             self.over_through = Some(newest.max(name));
         }
         !self.is_over(name)
@@ -317,15 +331,15 @@ mod tests {
     #[test]
     fn patience_lasts_while_others_make_progress_and_ends_once_for_all_that_is_due() {
         let name = |counter| Name::new(DateTime::default(), 1, counter, 1);
-        let (mut patience, zero) = (Patience::default(), Instant::now());
-        assert!(patience.waits_for(name(1), name(5), zero));
+        let (mut grace_period, zero) = (GracePeriod::default(), Instant::now());
+        assert!(grace_period.waits_for(name(1), name(5), zero));
         assert!(
-            patience.waits_for(name(2), name(5), zero + PATIENCE),
+            grace_period.waits_for(name(2), name(5), zero + GRACE_PERIOD),
             "another gateway took the first"
         );
-        assert!(!patience.waits_for(name(2), name(5), zero + 2 * PATIENCE));
+        assert!(!grace_period.waits_for(name(2), name(5), zero + 2 * GRACE_PERIOD));
         assert_eq!(
-            [5, 6].map(|counter| patience.is_over(name(counter))),
+            [5, 6].map(|counter| grace_period.is_over(name(counter))),
             [true, false]
         );
     }

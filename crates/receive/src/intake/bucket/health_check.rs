@@ -14,12 +14,12 @@ pub(super) async fn run(log: Arc<BucketLog>, mut is_examined: bool) {
     let mut probe = Probe::new(log.store.bucket.clone());
     loop {
         // A failed append ends the pause. It would otherwise keep the gateway unready after the bucket has recovered.
-        let _ = timeout(probe.pause(), log.wake_examiner.notified()).await;
+        let _ = timeout(probe.pause(), log.wake_health_check.notified()).await;
         let checked = probe.check(!is_examined).await;
         is_examined |= checked.is_ok();
-        let before = log.learn(|known| {
+        let before = log.update(|known| {
             std::mem::replace(
-                &mut known.unfit,
+                &mut known.health_fault,
                 checked.as_ref().err().map(ToString::to_string),
             )
         });
@@ -36,6 +36,6 @@ pub(super) async fn run(log: Arc<BucketLog>, mut is_examined: bool) {
         } else {
             probe.write().await
         };
-        log.note_fault(written.err().map(Fault::from).as_ref());
+        log.record_append_result(written.err().map(Fault::from).as_ref());
     }
 }

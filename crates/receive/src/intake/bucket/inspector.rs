@@ -19,9 +19,9 @@ use crate::intake::Occupancy;
 use crate::sources::Sources;
 
 /// The time between two surveys that nobody has asked for.
-const EVERY: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_secs(15);
 /// How long an operator's request waits for a new survey before it makes do with the last one.
-const PATIENCE: Duration = Duration::from_secs(2);
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A process's view of the bucket log from outside.
 #[derive(Debug)]
@@ -31,7 +31,7 @@ pub struct Inspector {
     pub(super) sources: Arc<Sources>,
     /// `intake.size`.
     pub limit: u64,
-    latest: watch::Sender<Sighting>,
+    latest: watch::Sender<SurveyResult>,
     wanted: Notify,
 }
 
@@ -50,7 +50,7 @@ pub struct Survey {
 
 /// The last survey that succeeded, and why a later one failed.
 #[derive(Debug, Clone, Default)]
-pub struct Sighting {
+pub struct SurveyResult {
     pub survey: Arc<Survey>,
     pub fault: Option<String>,
     began: Option<Instant>,
@@ -87,6 +87,7 @@ impl Inspector {
             at: Some(Utc::now()),
             ..Survey::default()
         };
+
         let waiting = self.store.list(WAITING, |listed| {
             match within(WAITING, &listed.name).and_then(Name::parse) {
                 Some(name) => {
@@ -99,12 +100,14 @@ impl Inspector {
                             .map_or(name.time, |oldest| oldest.min(name.time)),
                     );
                 }
-                None => found.aside.push(SetAside::of(listed)),
+                None => found.aside.push(SetAside::from_listing(listed)),
             }
         });
         waiting.await?;
         self.store
-            .list(ASIDE, |listed| found.aside.push(SetAside::of(listed)))
+            .list(ASIDE, |listed| {
+                found.aside.push(SetAside::from_listing(listed))
+            })
             .await?;
         found
             .aside
@@ -112,7 +115,7 @@ impl Inspector {
         Ok(found)
     }
 
-    pub fn latest(&self) -> Sighting {
+    pub fn latest(&self) -> SurveyResult {
         self.latest.borrow().clone()
     }
 
@@ -126,7 +129,7 @@ impl Inspector {
         let asked = Some(Instant::now());
         self.look_again();
         let _ = timeout(
-            PATIENCE,
+            REFRESH_TIMEOUT,
             self.latest
                 .subscribe()
                 .wait_for(|latest| latest.began >= asked),
@@ -139,29 +142,29 @@ impl Inspector {
     pub async fn watch(self: Arc<Self>, own: Option<Arc<Occupancy>>) {
         loop {
             let began = Some(Instant::now());
-            let sighting = match self.survey().await {
-                Ok(survey) => Sighting {
+            let result = match self.survey().await {
+                Ok(survey) => SurveyResult {
                     survey: Arc::new(survey),
                     fault: None,
                     began,
                 },
-                Err(fault) => Sighting {
+                Err(fault) => SurveyResult {
                     survey: self.latest().survey,
                     fault: Some(fault.to_string()),
                     began,
                 },
             };
-            show(
-                &sighting,
+            update_gauges(
+                &result,
                 own.as_ref().is_some_and(|own| own.fault().is_some()),
             );
-            self.latest.send_replace(sighting);
-            let _ = timeout(EVERY, self.wanted.notified()).await;
+            self.latest.send_replace(result);
+            let _ = timeout(POLL_INTERVAL, self.wanted.notified()).await;
         }
     }
 }
 
-fn show(Sighting { survey, fault, .. }: &Sighting, is_unfit: bool) {
+fn update_gauges(SurveyResult { survey, fault, .. }: &SurveyResult, is_unfit: bool) {
     let age = survey
         .oldest
         .and_then(|oldest| (Utc::now() - oldest).to_std().ok())

@@ -15,17 +15,17 @@ use super::store::Fault;
 use crate::database::clock::DatabaseClock;
 
 /// The time between listings while the log is being emptied.
-const DRAINING: Duration = Duration::from_millis(100);
+const DRAINING_INTERVAL: Duration = Duration::from_millis(100);
 /// The time between listings if a request has come since the last one began, so each request causes at most one. The
 /// rest of the margin is for the bucket's answer.
-const IN_USE: Duration = Duration::from_millis(MARGIN.as_millis() as u64 / 2);
+const ACTIVE_INTERVAL: Duration = Duration::from_millis(MARGIN.as_millis() as u64 / 2);
 /// The time between listings otherwise.
-const IDLE: Duration = Duration::from_secs(2);
+const IDLE_INTERVAL: Duration = Duration::from_secs(2);
 /// The number of names in one answer of S3. A longer listing is dear, and the drain has enough to do without it.
 /// <https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListObjectsV2.html>
-pub(super) const PAGE: usize = 1000;
+pub(super) const LIST_PAGE_SIZE: usize = 1000;
 /// Objects are read into memory. One that is larger than this and than the whole log is left where it is.
-pub(super) const LARGEST: u64 = 64 << 20;
+pub(super) const MAX_OBJECT_BYTES: u64 = 64 << 20;
 
 /// Lists until the future is dropped.
 pub(super) async fn run(log: Arc<BucketLog>, clock: Arc<DatabaseClock>) {
@@ -45,15 +45,16 @@ pub(super) async fn run(log: Arc<BucketLog>, clock: Arc<DatabaseClock>) {
         is_failing = listed.is_err();
         let ended = Instant::now();
         if is_failing {
-            log.learn(|known| known.sight.listing_failed(ended));
+            log.update(|known| known.backlog.listing_failed(ended));
         }
+
         loop {
-            let next = match log.look(|known| known.sight.count()) {
+            let next = match log.read(|known| known.backlog.count()) {
                 _ if is_failing => ended + MARGIN,
-                objects if objects > PAGE => ended + IDLE,
-                1.. if !log.is_database_away() => began + DRAINING,
-                _ if log.is_listing_wanted() => began + IN_USE,
-                _ => began + IDLE,
+                objects if objects > LIST_PAGE_SIZE => ended + IDLE_INTERVAL,
+                1.. if !log.is_database_unavailable() => began + DRAINING_INTERVAL,
+                _ if log.is_listing_wanted() => began + ACTIVE_INTERVAL,
+                _ => began + IDLE_INTERVAL,
             };
             if tokio::time::timeout_at(next, log.wake_lister.notified())
                 .await
@@ -67,16 +68,17 @@ pub(super) async fn run(log: Arc<BucketLog>, clock: Arc<DatabaseClock>) {
 }
 
 async fn list(log: &BucketLog, began: (Instant, DateTime<Utc>)) -> Result<(), Fault> {
-    log.learn(|known| known.sight.listing_begins(began.0));
+    log.update(|known| known.backlog.listing_begins(began.0));
     let (mut objects, mut foreign) = (BTreeMap::new(), Vec::new());
     let listing = log.store.list(WAITING, |listed| {
         let Some(name) = within(WAITING, &listed.name) else {
             return;
         };
-        match Name::parse(name).filter(|_| listed.size <= LARGEST.max(2 * log.limit)) {
+
+        match Name::parse(name).filter(|_| listed.size <= MAX_OBJECT_BYTES.max(2 * log.limit)) {
             Some(name) => {
                 if objects.is_empty() {
-                    log.learn(|known| known.sight.listing_shows_objects());
+                    log.update(|known| known.backlog.listing_shows_objects());
                 }
                 objects.insert(name, listed.size);
             }
@@ -85,17 +87,18 @@ async fn list(log: &BucketLog, began: (Instant, DateTime<Utc>)) -> Result<(), Fa
     });
     listing.await?;
     let has_objects = !objects.is_empty();
-    let is_more_foreign = log.learn(|known| {
-        let recorded = known.sight.listed(began, Instant::now(), objects);
-        known.leftovers.listed(&recorded, Instant::now());
+    let is_more_foreign = log.update(|known| {
+        let recorded = known.backlog.listed(began, Instant::now(), objects);
+        known.pending_deletes.listed(&recorded, Instant::now());
         std::mem::replace(&mut known.foreign, foreign).len() < known.foreign.len()
     });
     if has_objects {
         log.wake_drain.notify_one();
         log.wake_sweeper.notify_one();
     }
+
     if is_more_foreign {
-        log.wake_keeper.notify_one();
+        log.wake_maintenance.notify_one();
     }
     Ok(())
 }

@@ -10,20 +10,20 @@ use std::time::Duration;
 
 use hookgate_net::bucket::Listed;
 
-use super::lister::LARGEST;
+use super::lister::MAX_OBJECT_BYTES;
 use super::name::{ASIDE, Name, Reason, WAITING, within};
-use super::settle::{Halt, Settler};
+use super::settle::{Interruption, Settler};
 use super::state::BucketLog;
 use super::store::{Fault, Fetched};
 use crate::intake::transfer::EntryOutcome;
 
 /// The time between two rounds.
-const ROUND: Duration = Duration::from_secs(10);
+const INTERVAL: Duration = Duration::from_secs(10);
 /// The time between two rounds while the bucket or the database is away.
-const SOON: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
-pub(super) struct Keeper {
+pub(super) struct Maintenance {
     log: Arc<BucketLog>,
     settler: Settler,
     /// The foreign objects that can't be moved.
@@ -32,7 +32,7 @@ pub(super) struct Keeper {
     tried: HashMap<String, Option<i64>>,
 }
 
-impl Keeper {
+impl Maintenance {
     pub(super) fn new(log: Arc<BucketLog>, settler: Settler) -> Self {
         Self {
             log,
@@ -46,20 +46,24 @@ impl Keeper {
     pub(super) async fn run(mut self) {
         loop {
             let pause = match self.round().await {
-                Ok(()) => ROUND,
-                Err(Halt::Bucket(error)) => {
+                Ok(()) => INTERVAL,
+                Err(Interruption::Bucket(error)) => {
                     tracing::debug!(%error, "intake.keeping_failed");
-                    if error.is_outage() { SOON } else { ROUND }
+                    if error.is_outage() {
+                        RETRY_DELAY
+                    } else {
+                        INTERVAL
+                    }
                 }
-                Err(Halt::Database | Halt::LeftToOthers) => SOON,
+                Err(Interruption::Database | Interruption::LeftToOthers) => RETRY_DELAY,
             };
-            let _ = tokio::time::timeout(pause, self.log.wake_keeper.notified()).await;
+            let _ = tokio::time::timeout(pause, self.log.wake_maintenance.notified()).await;
         }
     }
 
-    async fn round(&mut self) -> Result<(), Halt> {
+    async fn round(&mut self) -> Result<(), Interruption> {
         if !self.log.store.bucket.is_own() {
-            return Err(Halt::LeftToOthers);
+            return Err(Interruption::LeftToOthers);
         }
         self.move_foreign().await?;
         let mut aside = Vec::new();
@@ -69,15 +73,15 @@ impl Keeper {
             .await?;
         let requests: u64 = aside
             .iter()
-            .map(|listed| retried(listed).map_or(1, |(name, _)| name.entries.into()))
+            .map(|listed| parse_retriable(listed).map_or(1, |(name, _)| name.entries.into()))
             .sum();
         self.log
-            .learn(|known| known.set_aside = requests + self.immovable.len() as u64);
+            .update(|known| known.set_aside = requests + self.immovable.len() as u64);
         self.retry(&aside).await
     }
 
     async fn move_foreign(&mut self) -> Result<(), Fault> {
-        let foreign: Vec<_> = self.log.look(|known| {
+        let foreign: Vec<_> = self.log.read(|known| {
             known
                 .foreign
                 .iter()
@@ -90,8 +94,9 @@ impl Keeper {
             if self.immovable.contains(&place) {
                 continue;
             }
+
             let why = match size {
-                ..=LARGEST => match self.set_aside(&place, size).await {
+                ..=MAX_OBJECT_BYTES => match self.set_aside(&place, size).await {
                     Ok(()) => continue,
                     Err(error) if error.is_outage() => return Err(error),
                     Err(error) => error.to_string(),
@@ -120,7 +125,7 @@ impl Keeper {
         Ok(())
     }
 
-    async fn retry(&mut self, aside: &[Listed]) -> Result<(), Halt> {
+    async fn retry(&mut self, aside: &[Listed]) -> Result<(), Interruption> {
         let places: HashSet<_> = aside.iter().map(|listed| &listed.name).collect();
         self.tried.retain(|place, _| places.contains(place));
         let generation = self.settler.transfer.writer.routing_table().generation;
@@ -129,10 +134,11 @@ impl Keeper {
                 .get(&listed.name)
                 .is_none_or(|tried| tried.is_some_and(|tried| tried != generation))
         };
+
         let mut untried: Vec<_> = aside
             .iter()
             .filter(is_untried)
-            .filter_map(|listed| Some((retried(listed)?, listed)))
+            .filter_map(|listed| Some((parse_retriable(listed)?, listed)))
             .collect();
         untried.sort_by_key(|((name, _), _)| *name);
         for (
@@ -142,9 +148,12 @@ impl Keeper {
             },
         ) in untried
         {
-            if self.log.is_database_away() || !self.settler.transfer.writer.startup.is_complete() {
-                return Err(Halt::Database);
+            if self.log.is_database_unavailable()
+                || !self.settler.transfer.writer.startup.is_complete()
+            {
+                return Err(Interruption::Database);
             }
+
             let entries = match self.log.store.fetch(place.clone(), name, *size).await? {
                 Fetched::Entries(entries) => entries,
                 Fetched::Gone | Fetched::Unreadable(..) => {
@@ -154,8 +163,8 @@ impl Keeper {
             };
             if reason == Reason::Refused {
                 let outcomes = self.settler.transfer.write(&entries).await;
-                if outcomes.contains(&EntryOutcome::NotNow) {
-                    return Err(Halt::Database);
+                if outcomes.contains(&EntryOutcome::RetryLater) {
+                    return Err(Interruption::Database);
                 }
                 if outcomes
                     .iter()
@@ -172,16 +181,17 @@ impl Keeper {
                 object = place,
                 "intake.taken_back: an object that was set aside is dealt with now"
             );
+
             // Count again.
-            self.log.wake_keeper.notify_one();
+            self.log.wake_maintenance.notify_one();
         }
         Ok(())
     }
 }
 
 /// The name of an object that was set aside and the reason, if another try can help.
-fn retried(listed: &Listed) -> Option<(Name, Reason)> {
-    let (reason, name) = Reason::of_place(&listed.name)?;
+fn parse_retriable(listed: &Listed) -> Option<(Name, Reason)> {
+    let (reason, name) = Reason::parse_path(&listed.name)?;
     Name::parse(name)
         .filter(|_| !matches!(reason, Reason::Damaged | Reason::Foreign))
         .map(|name| (name, reason))

@@ -38,7 +38,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::counts::SpoolReason;
 use super::transfer::Transfer;
-use super::{LogError, Needs, Settings, spooled};
+use super::{HandlerNeeds, LogError, Settings, spooled};
 use crate::arrival::Arrival;
 use crate::limits::body::Memory;
 use crate::record::recorder::{NotDurable, Recorded, Recorder};
@@ -47,8 +47,8 @@ use append::Appender;
 use drain::Drain;
 use hookgate_net::bucket::Bucket;
 pub use inspector::{Inspector, Survey};
-use maintenance::Keeper;
-use order::Way;
+use maintenance::Maintenance;
+use order::Route;
 pub use set_aside::{Content, Resealed, SetAside, reseal};
 use settle::Settler;
 pub(super) use state::BucketLog;
@@ -56,16 +56,16 @@ pub use store::Fault;
 use store::Store;
 
 /// How long the database has to confirm a request before the request goes to the bucket too.
-const CONFIRMATION: Duration = Duration::from_secs(1);
+const DIRECT_WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The same, from the request's beginning, for one that first waited for its turn. The append and the wait after it
 /// must still fit into three seconds.
-const LATEST_CONFIRMATION: Duration = Duration::from_millis(1500);
+const DIRECT_WRITE_DEADLINE: Duration = Duration::from_millis(1500);
 /// The minimum time for a direct write. With less, a request that waited long would add an object to the log after all.
-const SHORTEST_CONFIRMATION: Duration = Duration::from_millis(500);
+const MIN_DIRECT_WRITE_TIMEOUT: Duration = Duration::from_millis(500);
 /// If the bucket is still silent this long after a request began, the database is tried too.
-const LATEST_APPEND: Duration = Duration::from_secs(2);
+const APPEND_DEADLINE: Duration = Duration::from_secs(2);
 /// How long a start waits for the bucket.
-const EXAMINATION: Duration = Duration::from_secs(5);
+const STARTUP_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 type AppendResult = Result<Recorded, NotDurable>;
 
@@ -112,12 +112,14 @@ impl BucketSpool {
             bucket,
             keys: Arc::clone(&writer.data_keys),
         };
-        let fault = match store.examine(EXAMINATION).await {
+
+        let fault = match store.examine(STARTUP_CHECK_TIMEOUT).await {
             Err(fault) if !fault.is_outage() => return Err(LogError(fault.into())),
             examined => examined.err(),
         };
+
         let log = Arc::new(BucketLog::new(store, settings.size));
-        log.note_fault(fault.as_ref());
+        log.record_append_result(fault.as_ref());
         let appender = Appender::start(
             Arc::clone(&log),
             Arc::clone(&writer.clock),
@@ -149,7 +151,7 @@ impl BucketSpool {
             &state,
             move |(log, transfer)| {
                 let settler = Settler::new(Arc::clone(&log), transfer, batch);
-                Keeper::new(log, settler).run()
+                Maintenance::new(log, settler).run()
             },
         );
 
@@ -170,45 +172,52 @@ impl BucketSpool {
         memory: Memory,
     ) -> AppendResult {
         let began = Instant::now();
-        arrival.answered_within(self.settings.timeout);
-        let Needs { answer, order } = Needs::of(&mut arrival, &self.writer);
+        arrival.set_response_deadline(self.settings.timeout);
+        let HandlerNeeds { response, order } = HandlerNeeds::new(&mut arrival, &self.writer);
+
         // The request may have waited for the start already, and must not also wait for a turn that can't come.
         if !self.writer.startup.is_complete() {
-            self.log.set_database_away(true);
+            self.log.set_database_unavailable(true);
         }
-        let way = match order {
-            _ if self.log.is_database_away() && !answer => Way::Bucket,
-            true => self.log.way(began).await,
-            false => Way::Direct,
+
+        let route = match order {
+            _ if self.log.is_database_unavailable() && !response => Route::Bucket,
+            true => self.log.route(began).await,
+            false => Route::Direct,
         };
+
         // If a handler must produce the response, the request can't wait in the log.
-        if answer && way == Way::Bucket {
+        if response && route == Route::Bucket {
             return Err(NotDurable::Busy);
         }
+
         let is_large = recorder.is_large(&arrival);
         let now = Instant::now();
-        let due = now + CONFIRMATION;
-        let latest = (began + LATEST_CONFIRMATION).max(now + SHORTEST_CONFIRMATION);
+        let due = now + DIRECT_WRITE_TIMEOUT;
+        let latest = (began + DIRECT_WRITE_DEADLINE).max(now + MIN_DIRECT_WRITE_TIMEOUT);
+
         // If the direct write is given up, the bucket answers. Should it still commit, it needs the place of that copy.
-        if way != Way::Bucket && !answer && !is_large {
-            arrival.answered_within(
+        if route != Route::Bucket && !response && !is_large {
+            arrival.set_response_deadline(
                 self.settings
                     .timeout
                     .min(due.min(latest) - began + order::MARGIN),
             );
         }
-        let kept = (!answer).then(|| (arrival.clone(), Arc::clone(&memory)));
+
+        let copy = (!response).then(|| (arrival.clone(), Arc::clone(&memory)));
         // The direct write starts only when this future is first polled.
         let mut direct = pin!(async {
             // Counted beforehand, because the write may commit even if nobody waits for its outcome.
-            if order && way != Way::Direct {
+            if order && route != Route::Direct {
                 self.log.count_unchecked(self.writer.clock.now());
             }
             recorder.record(arrival, memory).await
         });
-        let Some((arrival, memory)) = kept else {
+        let Some((arrival, memory)) = copy else {
             return direct.await;
         };
+
         let request = Request {
             arrival,
             memory,
@@ -216,13 +225,15 @@ impl BucketSpool {
             is_ordered: order,
             is_large,
         };
-        if way == Way::Bucket {
-            return Box::pin(self.keep(request, direct, Direct::NotBegun)).await;
+        if route == Route::Bucket {
+            return Box::pin(self.append(request, direct, Direct::NotBegun)).await;
         }
+
         let confirmed = match is_large {
             true => Ok((&mut direct).await),
             false => timeout_at(due.min(latest), &mut direct).await,
         };
+
         let (why, state) = match confirmed {
             Ok(outcome) => match self.settings.reason_to_spool(&outcome, is_large) {
                 Some(why) => (why, Direct::Failed),
@@ -230,17 +241,17 @@ impl BucketSpool {
             },
             // The timeout was shortened, so it does not indicate an outage. Assuming one would refill the log.
             Err(_) if latest < due => (SpoolReason::Order, Direct::Unconfirmed),
-            Err(_) => (SpoolReason::Away, Direct::Unconfirmed),
+            Err(_) => (SpoolReason::DatabaseUnavailable, Direct::Unconfirmed),
         };
-        if why == SpoolReason::Away {
-            self.log.set_database_away(true);
+        if why == SpoolReason::DatabaseUnavailable {
+            self.log.set_database_unavailable(true);
         }
-        Box::pin(self.keep(request, direct, state)).await
+        Box::pin(self.append(request, direct, state)).await
     }
 
     /// Appends a request to the log. The direct write remains as a second chance, so that a request is refused only if
     /// neither store takes it.
-    async fn keep(
+    async fn append(
         &self,
         request: Request,
         direct: impl Future<Output = AppendResult> + Unpin,
@@ -253,14 +264,15 @@ impl BucketSpool {
             is_ordered,
             is_large,
         } = request;
-        arrival.answered_at(self.writer.clock.reserve(arrival.events()) + order::MARGIN);
+        arrival.set_response_time(self.writer.clock.reserve(arrival.events()) + order::MARGIN);
         let mut append = pin!(self.appender.append(arrival.to_plain_entry(), memory));
+
         // First wait for the append alone. `None` means that it must now race with the direct write.
         let append_result = match state {
             Direct::NotBegun if !is_large => {
-                match timeout_at(began + LATEST_APPEND, &mut append).await {
+                match timeout_at(began + APPEND_DEADLINE, &mut append).await {
                     // A bucket that is merely slow is no reason to pass the requests in it.
-                    Err(_) if is_ordered && !self.log.was_mute_throughout(began) => {
+                    Err(_) if is_ordered && !self.log.was_unresponsive_since(began) => {
                         Some((&mut append).await)
                     }
                     in_time => in_time.ok(),
@@ -269,6 +281,7 @@ impl BucketSpool {
             Direct::NotBegun | Direct::Failed => Some((&mut append).await),
             Direct::Unconfirmed => None,
         };
+
         let stored = match (append_result, state) {
             (Some(Ok(stored)), _) => stored,
             (Some(Err(why)), Direct::Failed) => return Err(why),

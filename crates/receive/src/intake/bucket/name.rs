@@ -10,7 +10,7 @@ pub(crate) const WAITING: &str = "waiting";
 /// The folder of the objects that were set aside, each as `{reason}/{name}`.
 pub(crate) const ASIDE: &str = "aside";
 
-const TIME: &str = "%Y%m%dT%H%M%S%.6fZ";
+const TIME_FORMAT: &str = "%Y%m%dT%H%M%S%.6fZ";
 
 /// An object's name within its folder: `{time}-{gateway}-{counter}-{entries}`. Names compare as their texts do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -41,7 +41,7 @@ impl Name {
     pub fn parse(text: &str) -> Option<Self> {
         let mut fields = text.split('-');
         let name = Self {
-            time: NaiveDateTime::parse_from_str(fields.next()?, TIME)
+            time: NaiveDateTime::parse_from_str(fields.next()?, TIME_FORMAT)
                 .ok()?
                 .and_utc(),
             gateway: u64::from_str_radix(fields.next()?, 16).ok()?,
@@ -53,7 +53,7 @@ impl Name {
     }
 
     /// The name of an object that holds only this object's entry number `index`.
-    pub(crate) fn of_entry(self, index: u16) -> Self {
+    pub(crate) fn for_entry(self, index: u16) -> Self {
         if self.entries == 1 {
             self
         } else {
@@ -83,7 +83,7 @@ impl fmt::Display for Name {
         write!(
             f,
             "{}-{gateway:016x}-{counter:010}-{entries:03}",
-            time.format(TIME)
+            time.format(TIME_FORMAT)
         )?;
         part.map_or(Ok(()), |part| write!(f, "-{part:03}"))
     }
@@ -129,7 +129,7 @@ impl Reason {
     }
 
     /// The inverse of [`Reason::place`].
-    pub(crate) fn of_place(place: &str) -> Option<(Self, &str)> {
+    pub(crate) fn parse_path(place: &str) -> Option<(Self, &str)> {
         let (reason, name) = within(ASIDE, place)?.split_once('/')?;
         Some((
             Self::ALL
@@ -164,8 +164,8 @@ mod tests {
         let names = [
             name(0, 0xf, 99),
             name(0, 0xff, 9),
-            whole.of_entry(2),
-            whole.of_entry(10),
+            whole.for_entry(2),
+            whole.for_entry(10),
             whole,
             name(1, 0, 0),
         ];

@@ -67,7 +67,8 @@ pub(crate) fn seal(name: Name, entries: &[LogEntry], keys: &DataKeys) -> Option<
             plain.put_slice(part);
         }
     }
-    let Sealed { key, bytes } = keys.seal_directly(&plain, &bound_to(name))?;
+
+    let Sealed { key, bytes } = keys.seal_directly(&plain, &associated_data(name))?;
     drop(plain);
     Some([MAGIC, &[VERSION], &key, &bytes].concat().into())
 }
@@ -85,11 +86,12 @@ pub(crate) fn open(
     if version != VERSION {
         return Err(Unreadable::UnknownFormat(version));
     }
+
     let (key, sealed) = rest
         .split_first_chunk::<{ size_of::<KeyId>() }>()
         .ok_or(Unreadable::Damaged)?;
     let plain = keys
-        .open_on_disk(key, sealed, &bound_to(name))
+        .open_on_disk(key, sealed, &associated_data(name))
         .map_err(|why| match why {
             UnsealError::KeyUnknown(key) => Unreadable::UnknownKey(key),
             UnsealError::Forgotten(_) | UnsealError::Altered => Unreadable::Damaged,
@@ -107,7 +109,7 @@ pub(crate) fn open(
 }
 
 /// The associated data. No source's name has spaces, so no other sealed value has the same.
-fn bound_to(name: Name) -> String {
+fn associated_data(name: Name) -> String {
     format!("intake object {VERSION} {name}")
 }
 

@@ -4,9 +4,9 @@
 //!
 //! 1. *Wait.* A request is acknowledged *L* after its object was stored: [`acknowledge_at`].
 //! 2. *Check.* A request that began at *t* goes directly to the database only if some listing began after *t − L*, and
-//!    all objects of that listing are gone: [`View::way`].
+//!    all objects of that listing are gone: [`View::route`].
 //! 3. *List again.* The drain takes only names that are older than the listing that shows them, or not beyond the last
-//!    name of an earlier one: [`Sight::due`].
+//!    name of an earlier one: [`Backlog::due`].
 //!
 //! If A was acknowledged before B began, A's object existed at least *L* earlier. So either B's listing showed it and B
 //! waited for it, or B has an object too, which sorts after A's. `simulation.rs` shows that each rule is needed.
@@ -28,12 +28,12 @@ use super::name::Name;
 pub(super) const MARGIN: Duration = Duration::from_millis(500);
 /// How long a request waits for earlier objects to go. Meanwhile it adds no object, so the drain catches up under
 /// steady traffic too.
-const CHECK: Duration = Duration::from_secs(1);
-/// The same while the drain is so close behind that the wait will succeed. A slow bucket takes longer than [`CHECK`] to
+const DRAIN_WAIT: Duration = Duration::from_secs(1);
+/// The same while the drain is so close behind that the wait will succeed. A slow bucket takes longer than [`DRAIN_WAIT`] to
 /// list and read. Each request would then add an object that holds up the next ones, for ever.
-const LONGEST_CHECK: Duration = Duration::from_secs(2);
+const MAX_DRAIN_WAIT: Duration = Duration::from_secs(2);
 /// For this long after the bucket held objects, another gateway may well be adding more.
-const AFTERMATH: Duration = Duration::from_secs(5);
+const COOLDOWN: Duration = Duration::from_secs(5);
 
 /// Rule 1: when a request whose object was stored at `stored` may be acknowledged.
 pub(super) fn acknowledge_at(stored: Instant) -> Instant {
@@ -42,7 +42,7 @@ pub(super) fn acknowledge_at(stored: Instant) -> Instant {
 
 /// Where a request of a source with ordered handlers goes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Way {
+pub(super) enum Route {
     /// To the database: whatever was acknowledged before the request began is recorded.
     Direct,
     /// To the database, because the bucket does not answer.
@@ -51,48 +51,53 @@ pub(super) enum Way {
     Bucket,
 }
 
-/// What requests need of a [`Sight`].
+/// What requests need of a [`Backlog`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct View {
     /// When the newest listing began whose objects are all gone.
     cleared: Option<Instant>,
     /// From when the bucket counts as not answering, unless it answers first.
-    mute_from: Option<Instant>,
+    unresponsive_from: Option<Instant>,
     /// From when there is no reason to expect objects in the bucket. `None` while it is known to hold some.
-    calm_from: Option<Instant>,
-    refuses_objects: bool,
+    presumed_empty_from: Option<Instant>,
+    rejects_writes: bool,
     /// When objects were last found to be recorded.
     progress: Option<Instant>,
 }
 
 impl View {
-    /// Whether the bucket has answered no listing since about `began`, which must be more than [`CHECK`] ago.
-    pub(super) fn was_mute_throughout(&self, began: Instant) -> bool {
-        self.mute_from.is_some_and(|from| from <= began + CHECK)
+    /// Whether the bucket has answered no listing since about `began`, which must be more than [`DRAIN_WAIT`] ago.
+    pub(super) fn was_unresponsive_since(&self, began: Instant) -> bool {
+        self.unresponsive_from
+            .is_some_and(|from| from <= began + DRAIN_WAIT)
     }
 
     /// Rule 2: the route of a request that began at `began`. The error says that it must wait, and when to ask again if
     /// the view does not change before.
-    pub(super) fn way(&self, began: Instant, now: Instant) -> Result<Way, Instant> {
+    pub(super) fn route(&self, began: Instant, now: Instant) -> Result<Route, Instant> {
         if self.cleared.is_some_and(|listing| listing + MARGIN > began) {
-            return Ok(Way::Direct);
+            return Ok(Route::Direct);
         }
+
         let has_come = |time: Option<Instant>| time.is_some_and(|time| time <= now);
         // A bucket that holds objects is worth a try even if it lists slowly, because a direct write would pass them.
-        if has_come(self.mute_from) && (has_come(self.calm_from) || self.refuses_objects) {
-            return Ok(Way::Unchecked);
+        if has_come(self.unresponsive_from)
+            && (has_come(self.presumed_empty_from) || self.rejects_writes)
+        {
+            return Ok(Route::Unchecked);
         }
-        let is_draining = self.progress.is_some_and(|at| at + LONGEST_CHECK > began);
+
+        let is_draining = self.progress.is_some_and(|at| at + MAX_DRAIN_WAIT > began);
         let within_reach = self
             .cleared
             .filter(|_| is_draining)
-            .map(|listing| listing + MARGIN + LONGEST_CHECK);
-        let limit = within_reach.unwrap_or(began).max(began + CHECK);
+            .map(|listing| listing + MARGIN + MAX_DRAIN_WAIT);
+        let limit = within_reach.unwrap_or(began).max(began + DRAIN_WAIT);
         if limit <= now {
-            return Ok(Way::Bucket);
+            return Ok(Route::Bucket);
         }
         Err(self
-            .mute_from
+            .unresponsive_from
             .filter(|from| *from > now)
             .map_or(limit, |from| from.min(limit)))
     }
@@ -100,7 +105,7 @@ impl View {
 
 /// What one gateway knows of the objects that wait in the bucket. Its listings must not overlap in time.
 #[derive(Debug)]
-pub(super) struct Sight {
+pub(super) struct Backlog {
     view: View,
     /// The objects of the last listing that are not known to be gone.
     present: BTreeMap<Name, Present>,
@@ -123,20 +128,20 @@ struct Present {
     absent_from: Option<Instant>,
 }
 
-impl Default for Sight {
+impl Default for Backlog {
     fn default() -> Self {
         Self::new(Instant::now())
     }
 }
 
-impl Sight {
+impl Backlog {
     pub(super) fn new(now: Instant) -> Self {
         Self {
             view: View {
                 cleared: None,
-                mute_from: None,
-                calm_from: Some(now),
-                refuses_objects: false,
+                unresponsive_from: None,
+                presumed_empty_from: Some(now),
+                rejects_writes: false,
                 progress: None,
             },
             present: BTreeMap::new(),
@@ -153,16 +158,20 @@ impl Sight {
     }
 
     pub(super) fn listing_begins(&mut self, now: Instant) {
-        self.view.mute_from.get_or_insert(now + MARGIN);
+        self.view.unresponsive_from.get_or_insert(now + MARGIN);
     }
 
     /// Notes that the listing in progress has shown an object. A long listing is thus not taken for silence.
     pub(super) fn listing_shows_objects(&mut self) {
-        (self.view.mute_from, self.view.calm_from) = (None, None);
+        (self.view.unresponsive_from, self.view.presumed_empty_from) = (None, None);
     }
 
     pub(super) fn listing_failed(&mut self, now: Instant) {
-        self.view.mute_from = Some(self.view.mute_from.map_or(now, |from| from.min(now)));
+        self.view.unresponsive_from = Some(
+            self.view
+                .unresponsive_from
+                .map_or(now, |from| from.min(now)),
+        );
     }
 
     /// Takes in a complete listing with the objects' sizes. Its beginning is given by both clocks. Returns those of its
@@ -181,9 +190,10 @@ impl Sight {
         self.recorded.retain(|name| objects.contains_key(name));
         self.unlisted
             .retain(|(name, _, stored)| *stored >= began && !objects.contains_key(name));
-        self.view.mute_from = None;
+        self.view.unresponsive_from = None;
         let is_empty = objects.is_empty() && self.unlisted.is_empty();
-        self.view.calm_from = is_empty.then(|| self.view.calm_from.unwrap_or(now + AFTERMATH));
+        self.view.presumed_empty_from =
+            is_empty.then(|| self.view.presumed_empty_from.unwrap_or(now + COOLDOWN));
         let waiting = objects
             .into_iter()
             .filter(|(name, _)| !self.recorded.contains(name))
@@ -195,7 +205,7 @@ impl Sight {
                 (name, self.present.get(&name).copied().unwrap_or(new))
             });
         self.present = waiting.collect();
-        self.note_cleared();
+        self.update_cleared();
         self.recorded.iter().copied().collect()
     }
 
@@ -204,11 +214,11 @@ impl Sight {
         if !self.present.contains_key(&name) && !self.recorded.contains(&name) {
             self.unlisted.push((name, size, now));
         }
-        self.view.calm_from = None;
+        self.view.presumed_empty_from = None;
     }
 
-    pub(super) fn set_refuses_objects(&mut self, refuses: bool) {
-        self.view.refuses_objects = refuses;
+    pub(super) fn set_rejects_writes(&mut self, refuses: bool) {
+        self.view.rejects_writes = refuses;
     }
 
     /// Notes objects whose entries are all committed. They count as gone even before they are deleted.
@@ -225,10 +235,10 @@ impl Sight {
         for name in names {
             self.present.remove(name);
         }
-        self.note_cleared();
+        self.update_cleared();
     }
 
-    fn note_cleared(&mut self) {
+    fn update_cleared(&mut self) {
         let before_all = self.present.values().map(|object| object.absent_from).min();
         let cleared = before_all.unwrap_or(self.listing.map(|(began, _)| began));
         self.view.cleared = self.view.cleared.max(cleared);
@@ -269,9 +279,11 @@ mod tests {
     const EPOCH: DateTime<Utc> = DateTime::UNIX_EPOCH;
 
     /// A sight, and a function from milliseconds to its time.
-    fn sight() -> (Sight, impl Fn(u64) -> Instant) {
+    fn backlog() -> (Backlog, impl Fn(u64) -> Instant) {
         let zero = Instant::now();
-        (Sight::new(zero), move |ms| zero + Duration::from_millis(ms))
+        (Backlog::new(zero), move |ms| {
+            zero + Duration::from_millis(ms)
+        })
     }
 
     fn name(counter: u32) -> Name {
@@ -284,35 +296,35 @@ mod tests {
 
     #[test]
     fn a_request_waits_for_the_objects_before_it_and_not_for_an_empty_bucket() {
-        let (mut sight, at) = sight();
-        sight.listed((at(0), EPOCH), at(10), objects(&[1]));
-        sight.listed((at(200), EPOCH), at(210), objects(&[1, 2]));
-        assert_eq!(sight.view().way(at(300), at(300)), Err(at(1300)));
-        assert_eq!(sight.view().way(at(300), at(1300)), Ok(Way::Bucket));
-        sight.recorded(&[name(1)], at(600));
-        assert_eq!(sight.view().way(at(499), at(600)), Ok(Way::Direct));
+        let (mut backlog, at) = backlog();
+        backlog.listed((at(0), EPOCH), at(10), objects(&[1]));
+        backlog.listed((at(200), EPOCH), at(210), objects(&[1, 2]));
+        assert_eq!(backlog.view().route(at(300), at(300)), Err(at(1300)));
+        assert_eq!(backlog.view().route(at(300), at(1300)), Ok(Route::Bucket));
+        backlog.recorded(&[name(1)], at(600));
+        assert_eq!(backlog.view().route(at(499), at(600)), Ok(Route::Direct));
         assert!(
-            sight.view().way(at(500), at(600)).is_err(),
+            backlog.view().route(at(500), at(600)).is_err(),
             "the cleared listing is too old for this one"
         );
     }
 
     #[test]
     fn a_request_waits_longer_only_for_a_drain_that_works_and_is_close_behind() {
-        let (mut sight, at) = sight();
-        sight.listed((at(0), EPOCH), at(700), objects(&[1]));
-        sight.listed((at(700), EPOCH), at(1400), objects(&[1, 2]));
-        sight.recorded(&[name(1)], at(1400));
-        assert_eq!(sight.view().way(at(600), at(1400)), Err(at(2500)));
+        let (mut backlog, at) = backlog();
+        backlog.listed((at(0), EPOCH), at(700), objects(&[1]));
+        backlog.listed((at(700), EPOCH), at(1400), objects(&[1, 2]));
+        backlog.recorded(&[name(1)], at(1400));
+        assert_eq!(backlog.view().route(at(600), at(1400)), Err(at(2500)));
         assert_eq!(
-            sight.view().way(at(2000), at(2000)),
+            backlog.view().route(at(2000), at(2000)),
             Err(at(3000)),
             "too far behind for this one"
         );
-        sight.recorded(&[name(2)], at(2100));
-        sight.listed((at(9000), EPOCH), at(9010), objects(&[]));
+        backlog.recorded(&[name(2)], at(2100));
+        backlog.listed((at(9000), EPOCH), at(9010), objects(&[]));
         assert_eq!(
-            sight.view().way(at(9600), at(9600)),
+            backlog.view().route(at(9600), at(9600)),
             Err(at(10_600)),
             "the database may be away"
         );
@@ -320,43 +332,55 @@ mod tests {
 
     #[test]
     fn a_silent_bucket_holds_up_only_the_first_requests() {
-        let (mut sight, at) = sight();
-        sight.listing_begins(at(1000));
-        assert_eq!(sight.view().way(at(1000), at(1000)), Err(at(1500)));
-        assert_eq!(sight.view().way(at(1000), at(1500)), Ok(Way::Unchecked));
-        sight.listing_failed(at(6000));
-        sight.listing_begins(at(6100));
-        assert_eq!(sight.view().way(at(6100), at(6100)), Ok(Way::Unchecked));
+        let (mut backlog, at) = backlog();
+        backlog.listing_begins(at(1000));
+        assert_eq!(backlog.view().route(at(1000), at(1000)), Err(at(1500)));
+        assert_eq!(
+            backlog.view().route(at(1000), at(1500)),
+            Ok(Route::Unchecked)
+        );
+        backlog.listing_failed(at(6000));
+        backlog.listing_begins(at(6100));
+        assert_eq!(
+            backlog.view().route(at(6100), at(6100)),
+            Ok(Route::Unchecked)
+        );
     }
 
     #[test]
     fn a_bucket_with_objects_is_passed_by_only_if_it_takes_none_either() {
-        let (mut sight, at) = sight();
-        sight.listing_begins(at(0));
-        sight.listing_shows_objects();
+        let (mut backlog, at) = backlog();
+        backlog.listing_begins(at(0));
+        backlog.listing_shows_objects();
         assert_eq!(
-            sight.view().way(at(2000), at(3000)),
-            Ok(Way::Bucket),
+            backlog.view().route(at(2000), at(3000)),
+            Ok(Route::Bucket),
             "a long listing"
         );
-        sight.listing_failed(at(3000));
-        assert_eq!(sight.view().way(at(3000), at(4000)), Ok(Way::Bucket));
-        sight.set_refuses_objects(true);
-        assert_eq!(sight.view().way(at(4000), at(4000)), Ok(Way::Unchecked));
+        backlog.listing_failed(at(3000));
+        assert_eq!(backlog.view().route(at(3000), at(4000)), Ok(Route::Bucket));
+        backlog.set_rejects_writes(true);
+        assert_eq!(
+            backlog.view().route(at(4000), at(4000)),
+            Ok(Route::Unchecked)
+        );
     }
 
     #[test]
     fn what_was_recorded_and_is_listed_again_is_only_deleted_again() {
-        let (mut sight, at) = sight();
-        sight.listed((at(0), EPOCH), at(10), objects(&[1]));
-        sight.recorded(&[name(1)], at(20));
+        let (mut backlog, at) = backlog();
+        backlog.listed((at(0), EPOCH), at(10), objects(&[1]));
+        backlog.recorded(&[name(1)], at(20));
         assert_eq!(
-            sight.listed((at(100), EPOCH), at(110), objects(&[1])),
+            backlog.listed((at(100), EPOCH), at(110), objects(&[1])),
             [name(1)]
         );
         assert_eq!(
-            (sight.due().count(), sight.view().way(at(550), at(550))),
-            (0, Ok(Way::Direct))
+            (
+                backlog.due().count(),
+                backlog.view().route(at(550), at(550))
+            ),
+            (0, Ok(Route::Direct))
         );
     }
 }

@@ -22,12 +22,12 @@ type FetchResult = Result<Fetched, Fault>;
 
 /// The reads of the first objects that are due. It has no gaps.
 #[derive(Debug)]
-pub(super) struct Fetches {
+pub(super) struct Prefetcher {
     log: Arc<BucketLog>,
     started: BTreeMap<Name, MaybeDone<AbortOnDropHandle<FetchResult>>>,
 }
 
-impl Fetches {
+impl Prefetcher {
     pub(super) fn new(log: Arc<BucketLog>) -> Self {
         Self {
             log,
@@ -74,9 +74,9 @@ impl Fetches {
 
     /// Reads the first objects that are due after `after`, and no others.
     fn start(&mut self, after: Option<Name>) {
-        let due: Vec<_> = self.log.look(|known| {
+        let due: Vec<_> = self.log.read(|known| {
             known
-                .sight
+                .backlog
                 .due()
                 .skip_while(|(name, _)| Some(*name) <= after)
                 .take(MAX_OBJECTS)
@@ -89,6 +89,7 @@ impl Fetches {
             if bytes > MAX_BYTES && !self.started.is_empty() {
                 break;
             }
+
             let read = earlier.remove(&name).unwrap_or_else(|| {
                 let log = Arc::clone(&self.log);
                 let read = async move { log.store.fetch(name.waiting(), name, size).await };

@@ -11,7 +11,7 @@ use uuid::Uuid;
 use super::inspector::Inspector;
 use super::name::{ASIDE, Name, Reason, WAITING, within};
 use super::object::Unreadable;
-use super::store::{CALL, Fault, Fetched, Store};
+use super::store::{CALL_TIMEOUT, Fault, Fetched, Store};
 use crate::arrival::Arrival;
 use crate::intake::log::StoredEntry;
 
@@ -44,14 +44,14 @@ pub struct Requests {
 }
 
 impl SetAside {
-    pub(super) fn of(
+    pub(super) fn from_listing(
         Listed {
             name: place,
             size,
             modified,
         }: Listed,
     ) -> Self {
-        let known = Reason::of_place(&place).filter(|(reason, _)| *reason != Reason::Foreign);
+        let known = Reason::parse_path(&place).filter(|(reason, _)| *reason != Reason::Foreign);
         let (reason, name) = known.map_or((Reason::Foreign, None), |(reason, name)| {
             (reason, Name::parse(name))
         });
@@ -133,7 +133,7 @@ impl Inspector {
     }
 
     /// Copies the requests with these indices to objects of their own, so that they outlast the object.
-    pub async fn spare(
+    pub async fn copy_entries(
         &self,
         object: &SetAside,
         requests: &Requests,
@@ -143,10 +143,10 @@ impl Inspector {
             let Some(kept) = requests.entries.get(index) else {
                 continue;
             };
-            let name = requests.name.of_entry(index as u16);
+            let name = requests.name.for_entry(index as u16);
             let bytes = self.store.seal(name, vec![kept.entry.clone()]).await?;
             self.store
-                .put(&object.reason.place(name), bytes, CALL)
+                .put(&object.reason.place(name), bytes, CALL_TIMEOUT)
                 .await?;
         }
         Ok(())
@@ -172,6 +172,7 @@ pub async fn reseal(bucket: Bucket, keys: DataKeys) -> Result<Resealed, Fault> {
         bucket,
         keys: keys.into(),
     };
+
     let mut done = Resealed::default();
     // In this order, because objects move from the first folder to the second.
     for folder in [WAITING, ASIDE] {
@@ -185,7 +186,7 @@ pub async fn reseal(bucket: Bucket, keys: DataKeys) -> Result<Resealed, Fault> {
                 name,
                 size,
                 ..
-            } = SetAside::of(listed);
+            } = SetAside::from_listing(listed);
             let Some(name) = waiting.or(name).filter(|_| reason != Reason::Damaged) else {
                 continue;
             };
@@ -196,7 +197,7 @@ pub async fn reseal(bucket: Bucket, keys: DataKeys) -> Result<Resealed, Fault> {
                     let bytes = store
                         .seal(name, entries.into_iter().map(|kept| kept.entry).collect())
                         .await?;
-                    store.put(&place, bytes, CALL).await?;
+                    store.put(&place, bytes, CALL_TIMEOUT).await?;
                     done.objects += 1;
                 }
             }

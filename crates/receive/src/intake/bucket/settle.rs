@@ -5,20 +5,20 @@ use std::sync::Arc;
 
 use super::name::{Name, Reason};
 use super::state::BucketLog;
-use super::store::{CALL, Fault};
+use super::store::{CALL_TIMEOUT, Fault};
 use crate::intake::log::{LogEntry, StoredEntry};
-use crate::intake::transfer::{EntryOutcome, Transfer, TransferLimit, fitting};
+use crate::intake::transfer::{EntryOutcome, Transfer, TransferLimit, count_that_fit};
 
 /// Why work on the log stopped before its end.
 #[derive(Debug)]
-pub(super) enum Halt {
+pub(super) enum Interruption {
     Database,
     Bucket(Fault),
     /// The next object is left to a gateway that can read it.
     LeftToOthers,
 }
 
-impl From<Fault> for Halt {
+impl From<Fault> for Interruption {
     fn from(fault: Fault) -> Self {
         Self::Bucket(fault)
     }
@@ -31,7 +31,7 @@ pub(super) struct Settled {
     pub(super) objects: Vec<Name>,
     /// The objects that were written for refused entries.
     pub(super) set_aside: Vec<Name>,
-    pub(super) end: Result<(), Halt>,
+    pub(super) end: Result<(), Interruption>,
 }
 
 #[derive(Debug)]
@@ -61,20 +61,22 @@ impl Settler {
             set_aside: Vec::new(),
             end: Ok(()),
         };
-        let (mut homes, mut entries) = (Vec::new(), Vec::new());
+
+        let (mut object_names, mut entries) = (Vec::new(), Vec::new());
         for (name, mut of_object) in objects {
             let first = self
                 .halted_at
                 .filter(|(at, _)| *at == name)
                 .map_or(0, |(_, first)| first);
-            of_object.retain(|kept| kept.position.0 >= first);
+            of_object.retain(|stored| stored.position.0 >= first);
             settled.objects.push(name);
-            homes.resize(homes.len() + of_object.len(), name);
+            object_names.resize(object_names.len() + of_object.len(), name);
             entries.extend(of_object);
         }
+
         let mut done = 0;
         while done < entries.len() && settled.end.is_ok() {
-            let count = fitting(
+            let count = count_that_fit(
                 entries[done..].iter().map(StoredEntry::entry),
                 self.limit.now(),
             );
@@ -82,15 +84,17 @@ impl Settler {
             for outcome in self.transfer.write(&entries[done..done + count]).await {
                 settled.end = match outcome {
                     EntryOutcome::Recorded => {
-                        self.log.set_database_away(false);
+                        self.log.set_database_unavailable(false);
                         Ok(())
                     }
-                    EntryOutcome::Never(why) => {
-                        let name = self.set_aside(homes[done], &entries[done], &why).await;
+                    EntryOutcome::Unrecordable(why) => {
+                        let name = self
+                            .set_aside(object_names[done], &entries[done], &why)
+                            .await;
                         name.map(|name| settled.set_aside.push(name))
-                            .map_err(Halt::Bucket)
+                            .map_err(Interruption::Bucket)
                     }
-                    EntryOutcome::NotNow => Err(Halt::Database),
+                    EntryOutcome::RetryLater => Err(Interruption::Database),
                 };
                 if settled.end.is_err() {
                     break;
@@ -99,34 +103,41 @@ impl Settler {
             }
             self.limit.adapt(count, done - before);
         }
-        self.halted_at = entries.get(done).map(|kept| (homes[done], kept.position.0));
+        self.halted_at = entries
+            .get(done)
+            .map(|stored| (object_names[done], stored.position.0));
         if let Some((halted_at, _)) = self.halted_at {
             settled.objects.retain(|name| *name < halted_at);
         }
         settled
     }
 
-    async fn set_aside(&self, home: Name, kept: &StoredEntry, why: &str) -> Result<Name, Fault> {
-        let name = home.of_entry(kept.position.0 as u16);
+    async fn set_aside(
+        &self,
+        object_name: Name,
+        stored: &StoredEntry,
+        why: &str,
+    ) -> Result<Name, Fault> {
+        let name = object_name.for_entry(stored.position.0 as u16);
         let store = &self.log.store;
         let object = Reason::Refused.place(name);
         store
             .put(
                 &object,
-                store.seal(name, vec![kept.entry.clone()]).await?,
-                CALL,
+                store.seal(name, vec![stored.entry.clone()]).await?,
+                CALL_TIMEOUT,
             )
             .await?;
         let LogEntry {
             source,
             received_at,
             ..
-        } = &kept.entry;
+        } = &stored.entry;
         tracing::error!(
             %source, %received_at, why, object,
             "intake.set_aside: an entry can't be recorded; it is retried at the next start"
         );
-        self.log.wake_keeper.notify_one();
+        self.log.wake_maintenance.notify_one();
         Ok(name)
     }
 }

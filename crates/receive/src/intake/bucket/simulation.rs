@@ -18,7 +18,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::name::Name;
-use super::order::{MARGIN, Sight, Way, acknowledge_at};
+use super::order::{Backlog, MARGIN, Route, acknowledge_at};
 
 const HISTORIES: u64 = 60;
 const GATEWAYS: usize = 3;
@@ -26,7 +26,7 @@ const KEYS: usize = 6;
 /// How long faults occur, and how long requests do.
 const FAULTS: Duration = Duration::from_secs(10);
 const REQUESTS: Duration = Duration::from_secs(17);
-const PAGE: usize = 20;
+const LIST_PAGE_SIZE: usize = 20;
 /// With a slow bucket: enough keys that requests never pause, and when the database is away.
 const BUSY_KEYS: usize = 40;
 const OUTAGE: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(7));
@@ -42,7 +42,7 @@ enum Rule {
 type Event = (usize, u32);
 
 struct Gateway {
-    sight: RefCell<Sight>,
+    backlog: RefCell<Backlog>,
     has_listed: Notify,
     ahead: Duration,
     /// When the gateway can't reach the database.
@@ -84,7 +84,7 @@ impl World {
         };
         let of_all = outage(&mut random);
         let gateways = (0..GATEWAYS).map(|n| Gateway {
-            sight: RefCell::new(Sight::new(zero)),
+            backlog: RefCell::new(Backlog::new(zero)),
             has_listed: Notify::new(),
             ahead: MARGIN.mul_f64(random.random_range(0.0..0.99)),
             cut_off: match (n, seed % 2) {
@@ -165,26 +165,26 @@ impl World {
     }
 
     /// Handles a request. Returns how it was acknowledged, if it was.
-    async fn request(&self, event: Event) -> Option<Way> {
+    async fn request(&self, event: Event) -> Option<Route> {
         let number = self.below(GATEWAYS as u64);
         let gateway = &self.gateways[number as usize];
         let began = Instant::now();
-        let way = loop {
-            let way = gateway.sight.borrow().view().way(began, Instant::now());
-            match way {
-                _ if gateway.is_cut_off() => break Way::Bucket,
-                _ if self.skipped == Some(Rule::Check) => break Way::Direct,
-                Ok(way) => break way,
+        let route = loop {
+            let route = gateway.backlog.borrow().view().route(began, Instant::now());
+            match route {
+                _ if gateway.is_cut_off() => break Route::Bucket,
+                _ if self.skipped == Some(Rule::Check) => break Route::Direct,
+                Ok(route) => break route,
                 Err(again) => {
                     sleep_until(again.min(Instant::now() + Duration::from_millis(100))).await
                 }
             }
         };
-        if way == Way::Unchecked {
+        if route == Route::Unchecked {
             self.unchecked.borrow_mut().insert(event);
         }
-        if way != Way::Bucket && self.record(gateway, &[event]).await {
-            return Some(way);
+        if route != Route::Bucket && self.record(gateway, &[event]).await {
+            return Some(route);
         }
         self.last_spooled
             .set(self.last_spooled.get().max(began - self.zero));
@@ -206,22 +206,22 @@ impl World {
         self.half_a_call().await;
         self.bucket.borrow_mut().insert(name, event);
         self.half_a_call().await;
-        gateway.sight.borrow_mut().stored(name, 1, Instant::now());
+        gateway.backlog.borrow_mut().stored(name, 1, Instant::now());
         if self.skipped != Some(Rule::Wait) {
             sleep_until(acknowledge_at(Instant::now())).await;
         }
-        Some(Way::Bucket)
+        Some(Route::Bucket)
     }
 
     /// Sends a key's events, each once the one before it is acknowledged. Returns their number, and the last one's way.
-    async fn send(&self, key: usize) -> (u32, Way) {
+    async fn send(&self, key: usize) -> (u32, Route) {
         let mut sent = 0;
-        let mut last = Way::Bucket;
+        let mut last = Route::Bucket;
         while self.zero.elapsed() < REQUESTS {
-            if let Some(way) = self.request((key, sent)).await {
-                (sent, last) = (sent + 1, way);
+            if let Some(route) = self.request((key, sent)).await {
+                (sent, last) = (sent + 1, route);
             }
-            if last != Way::Bucket {
+            if last != Route::Bucket {
                 sleep(Duration::from_millis(self.below(400))).await;
             }
         }
@@ -233,7 +233,7 @@ impl World {
             let began = Instant::now();
             let mut objects = BTreeMap::new();
             let both = (began, self.time(gateway));
-            gateway.sight.borrow_mut().listing_begins(began);
+            gateway.backlog.borrow_mut().listing_begins(began);
             self.half_a_call().await;
             for (_, name, event) in self
                 .late
@@ -248,42 +248,45 @@ impl World {
                     .next_back()
                     .copied()
                     .map_or(Bound::Unbounded, Bound::Excluded);
-                let most = if self.slow.is_some() {
+                let max_entries = if self.slow.is_some() {
                     usize::MAX
                 } else {
-                    PAGE
+                    LIST_PAGE_SIZE
                 };
                 let page: Vec<Name> = self
                     .bucket
                     .borrow()
                     .range((after, Bound::Unbounded))
                     .map(|(name, _)| *name)
-                    .take(most)
+                    .take(max_entries)
                     .collect();
                 self.travel().await;
                 objects.extend(page.iter().map(|name| (*name, 1)));
                 // A page that is not the last may be short too.
-                if self.slow.is_some() || page.is_empty() || page.len() < PAGE && self.below(3) == 0
+                if self.slow.is_some()
+                    || page.is_empty()
+                    || page.len() < LIST_PAGE_SIZE && self.below(3) == 0
                 {
                     break;
                 }
-                gateway.sight.borrow_mut().listing_shows_objects();
+                gateway.backlog.borrow_mut().listing_shows_objects();
             }
             self.half_a_call().await;
             if self.skipped == Some(Rule::ListAgain) {
                 // One listing counts as two.
                 gateway
-                    .sight
+                    .backlog
                     .borrow_mut()
                     .listed(both, Instant::now(), objects.clone());
             }
-            let leftovers = gateway
-                .sight
-                .borrow_mut()
-                .listed(both, Instant::now(), objects);
+            let pending_deletes =
+                gateway
+                    .backlog
+                    .borrow_mut()
+                    .listed(both, Instant::now(), objects);
             self.bucket
                 .borrow_mut()
-                .retain(|name, _| !leftovers.contains(name));
+                .retain(|name, _| !pending_deletes.contains(name));
             gateway.has_listed.notify_one();
             sleep_until(began + MARGIN / 2).await;
         }
@@ -292,7 +295,12 @@ impl World {
     async fn drain(&self, gateway: &Gateway) {
         loop {
             gateway.has_listed.notified().await;
-            let due: Vec<Name> = gateway.sight.borrow().due().map(|(name, _)| name).collect();
+            let due: Vec<Name> = gateway
+                .backlog
+                .borrow()
+                .due()
+                .map(|(name, _)| name)
+                .collect();
             if due.is_empty() || gateway.is_cut_off() {
                 continue;
             }
@@ -304,7 +312,7 @@ impl World {
                 .collect();
             self.half_a_call().await;
             if self.record(gateway, &events).await {
-                gateway.sight.borrow_mut().recorded(&due, Instant::now());
+                gateway.backlog.borrow_mut().recorded(&due, Instant::now());
                 self.travel().await;
                 self.bucket
                     .borrow_mut()
@@ -328,9 +336,9 @@ impl World {
                 .into_iter()
                 .enumerate()
             {
-                let is_mute = last == Way::Unchecked && self.slow > Some(MARGIN);
+                let is_mute = last == Route::Unchecked && self.slow > Some(MARGIN);
                 assert!(
-                    last == Way::Direct || is_mute,
+                    last == Route::Direct || is_mute,
                     "direct writes resume under traffic"
                 );
                 assert!(

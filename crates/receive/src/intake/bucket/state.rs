@@ -14,9 +14,9 @@ use hookgate_telemetry as telemetry;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::order::{Sight, View, Way};
+use super::order::{Backlog, Route, View};
 use super::store::{Fault, Store};
-use super::sweeper::Leftovers;
+use super::sweeper::PendingDeletes;
 use crate::intake::LogStatus;
 
 /// One gateway's side of the bucket log.
@@ -25,8 +25,8 @@ pub(in crate::intake) struct BucketLog {
     pub(super) store: Store,
     /// `intake.size`.
     pub(super) limit: u64,
-    known: Mutex<Known>,
-    /// A copy of `Sight::view`, which requests read without a lock.
+    known: Mutex<LogState>,
+    /// A copy of `Backlog::view`, which requests read without a lock.
     view: ArcSwap<View>,
     view_changed: Notify,
     database_away: AtomicBool,
@@ -34,20 +34,20 @@ pub(in crate::intake) struct BucketLog {
     listing_wanted: AtomicBool,
     pub(super) wake_lister: Notify,
     pub(super) wake_drain: Notify,
-    pub(super) wake_keeper: Notify,
+    pub(super) wake_maintenance: Notify,
     pub(super) wake_sweeper: Notify,
-    pub(super) wake_examiner: Notify,
+    pub(super) wake_health_check: Notify,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Known {
-    pub(super) sight: Sight,
-    pub(super) leftovers: Leftovers,
+pub(super) struct LogState {
+    pub(super) backlog: Backlog,
+    pub(super) pending_deletes: PendingDeletes,
     /// What the last listing showed that is no object of the log.
     pub(super) foreign: Vec<Listed>,
     /// The number of requests that are set aside. What can't be read counts as one.
     pub(super) set_aside: u64,
-    /// The size of the objects in `sight`.
+    /// The size of the objects in `backlog`.
     bytes: u64,
     /// The size of the entries on their way to the bucket.
     reserved: u64,
@@ -57,7 +57,7 @@ pub(super) struct Known {
     database_back: Option<Instant>,
     append_fault: Option<String>,
     /// Why the last examination failed.
-    pub(super) unfit: Option<String>,
+    pub(super) health_fault: Option<String>,
     /// The lasting faults that the drain and the sweeper have met. A policy may treat a probe differently.
     pub(super) read_fault: Option<String>,
     pub(super) delete_fault: Option<String>,
@@ -76,8 +76,8 @@ impl Drop for Reservation {
 
 impl BucketLog {
     pub(super) fn new(store: Store, limit: u64) -> Self {
-        let known = Known::default();
-        let view = ArcSwap::from_pointee(known.sight.view());
+        let known = LogState::default();
+        let view = ArcSwap::from_pointee(known.backlog.view());
         // A counter that starts with its first increment has no rate for it.
         metrics::counter!(telemetry::ORDER_UNCHECKED).increment(0);
         Self {
@@ -90,22 +90,22 @@ impl BucketLog {
             listing_wanted: AtomicBool::new(false),
             wake_lister: Notify::new(),
             wake_drain: Notify::new(),
-            wake_keeper: Notify::new(),
+            wake_maintenance: Notify::new(),
             wake_sweeper: Notify::new(),
-            wake_examiner: Notify::new(),
+            wake_health_check: Notify::new(),
         }
     }
 
-    pub(super) fn look<T>(&self, look: impl FnOnce(&Known) -> T) -> T {
-        look(&locked(&self.known))
+    pub(super) fn read<T>(&self, read: impl FnOnce(&LogState) -> T) -> T {
+        read(&locked(&self.known))
     }
 
     /// Changes what is known, and tells the requests that wait for it.
-    pub(super) fn learn<T>(&self, change: impl FnOnce(&mut Known) -> T) -> T {
+    pub(super) fn update<T>(&self, change: impl FnOnce(&mut LogState) -> T) -> T {
         let mut known = locked(&self.known);
         let result = change(&mut known);
-        known.bytes = known.sight.waiting().map(|(_, size)| size).sum();
-        match (known.since, known.sight.count()) {
+        known.bytes = known.backlog.waiting().map(|(_, size)| size).sum();
+        match (known.since, known.backlog.count()) {
             (None, 1..) => {
                 known.since = Some(Instant::now());
                 tracing::warn!(
@@ -121,41 +121,42 @@ impl BucketLog {
             }
             _ => {}
         }
-        if **self.view.load() != known.sight.view() {
-            self.view.store(Arc::new(known.sight.view()));
+
+        if **self.view.load() != known.backlog.view() {
+            self.view.store(Arc::new(known.backlog.view()));
             self.view_changed.notify_waiters();
         }
         result
     }
 
     /// Decides where a request with ordered handlers is written. May wait for a listing or for earlier requests.
-    pub(super) async fn way(&self, began: Instant) -> Way {
+    pub(super) async fn route(&self, began: Instant) -> Route {
         // Writing only once keeps the flag in every core's cache.
         if !self.listing_wanted.load(Ordering::Relaxed) {
             self.listing_wanted.store(true, Ordering::Relaxed);
             self.wake_lister.notify_one();
         }
-        let at_once = self.view.load().way(began, began);
+        let at_once = self.view.load().route(began, began);
         match at_once {
-            Ok(way) => way,
-            Err(_) => Box::pin(self.wait_for_way(began)).await,
+            Ok(route) => route,
+            Err(_) => Box::pin(self.wait_for_route(began)).await,
         }
     }
 
-    async fn wait_for_way(&self, began: Instant) -> Way {
+    async fn wait_for_route(&self, began: Instant) -> Route {
         loop {
             let changed = self.view_changed.notified();
-            let way = self.view.load().way(began, Instant::now());
-            match way {
-                Ok(way) => return way,
+            let route = self.view.load().route(began, Instant::now());
+            match route {
+                Ok(route) => return route,
                 Err(again) => drop(tokio::time::timeout_at(again, changed).await),
             }
         }
     }
 
-    /// See [`View::was_mute_throughout`].
-    pub(super) fn was_mute_throughout(&self, began: Instant) -> bool {
-        self.view.load().was_mute_throughout(began)
+    /// See [`View::was_unresponsive_since`].
+    pub(super) fn was_unresponsive_since(&self, began: Instant) -> bool {
+        self.view.load().was_unresponsive_since(began)
     }
 
     pub(super) fn is_listing_wanted(&self) -> bool {
@@ -166,11 +167,11 @@ impl BucketLog {
         self.listing_wanted.store(false, Ordering::Relaxed);
     }
 
-    pub(super) fn is_database_away(&self) -> bool {
+    pub(super) fn is_database_unavailable(&self) -> bool {
         self.database_away.load(Ordering::Relaxed)
     }
 
-    pub(super) fn set_database_away(&self, is_away: bool) {
+    pub(super) fn set_database_unavailable(&self, is_away: bool) {
         if self.database_away.swap(is_away, Ordering::Relaxed) != is_away {
             locked(&self.known).database_back = (!is_away).then(Instant::now);
             self.wake_lister.notify_one();
@@ -190,15 +191,15 @@ impl BucketLog {
     }
 
     /// Notes whether the bucket takes objects, and logs a change.
-    pub(super) fn note_fault(&self, fault: Option<&Fault>) {
-        let before = self.learn(|known| {
-            known.sight.set_refuses_objects(fault.is_some());
+    pub(super) fn record_append_result(&self, fault: Option<&Fault>) {
+        let before = self.update(|known| {
+            known.backlog.set_rejects_writes(fault.is_some());
             std::mem::replace(&mut known.append_fault, fault.map(Fault::to_string))
         });
         match (before, fault) {
             (None, Some(error)) => {
                 tracing::error!(%error, "intake.append_failed: requests that the database can't store get 503");
-                self.wake_examiner.notify_one();
+                self.wake_health_check.notify_one();
             }
             (Some(_), None) => {
                 tracing::info!("intake.appends_again: the bucket takes requests again")
@@ -216,20 +217,20 @@ impl BucketLog {
 
     /// How many requests were recorded unchecked, and when the last one was.
     pub(in crate::intake) fn unchecked(&self) -> (u64, Option<DateTime<Utc>>) {
-        self.look(|known| known.unchecked)
+        self.read(|known| known.unchecked)
     }
 
     /// Why the bucket takes no objects, if that is known.
     pub(in crate::intake) fn append_fault(&self) -> Option<String> {
-        self.look(|known| known.append_fault.clone())
+        self.read(|known| known.append_fault.clone())
     }
 
     /// Why the bucket fails in any way, if that is known.
     pub(in crate::intake) fn fault(&self) -> Option<String> {
-        self.look(|known| {
+        self.read(|known| {
             [
                 &known.append_fault,
-                &known.unfit,
+                &known.health_fault,
                 &known.read_fault,
                 &known.delete_fault,
             ]
@@ -240,23 +241,23 @@ impl BucketLog {
 
     /// For how long the log has not run empty, although the database was there.
     pub(in crate::intake) fn behind_for(&self) -> Option<Duration> {
-        let since = self.look(|known| known.since.and(known.since.max(known.database_back)))?;
-        (!self.is_database_away()).then(|| since.elapsed())
+        let since = self.read(|known| known.since.and(known.since.max(known.database_back)))?;
+        (!self.is_database_unavailable()).then(|| since.elapsed())
     }
 
     /// The log's state as of the last listing. Names do not tell sources.
     pub(in crate::intake) fn status(&self) -> LogStatus {
-        self.look(|known| LogStatus {
-            database_away: self.is_database_away(),
+        self.read(|known| LogStatus {
+            database_away: self.is_database_unavailable(),
             deliveries: known
-                .sight
+                .backlog
                 .waiting()
                 .map(|(name, _)| u64::from(name.entries))
                 .sum(),
             bytes: known.bytes,
             limit: self.limit,
             oldest: known
-                .sight
+                .backlog
                 .waiting()
                 .map(|(name, _)| name.time)
                 .min()

@@ -13,9 +13,9 @@ use super::object::{self, Unreadable};
 use crate::intake::log::{LogEntry, StoredEntry};
 
 /// The time limit of a call that no sender waits for.
-pub(super) const CALL: Duration = Duration::from_secs(5);
+pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// A time limit grows by a second for this many bytes.
-const BYTES_A_SECOND: u64 = 2_000_000;
+const MIN_BYTES_PER_SECOND: u64 = 2_000_000;
 
 /// Why the bucket did not do what it was asked.
 #[derive(Debug, thiserror::Error)]
@@ -23,7 +23,7 @@ pub enum Fault {
     #[error(transparent)]
     Bucket(#[from] BucketError),
     #[error("the bucket did not answer in time: check the store and the network")]
-    Silent,
+    TimedOut,
     #[error("an object can't be sealed: set `secrets.sealing_key`")]
     Unsealed,
     #[error("the gateway is stopping")]
@@ -35,7 +35,7 @@ impl Fault {
     pub(super) fn is_outage(&self) -> bool {
         match self {
             Self::Bucket(error) => error.is_outage(),
-            Self::Silent | Self::Stopping => true,
+            Self::TimedOut | Self::Stopping => true,
             Self::Unsealed => false,
         }
     }
@@ -59,7 +59,7 @@ pub(super) struct Store {
 
 impl Store {
     pub(super) async fn examine(&self, limit: Duration) -> Result<(), Fault> {
-        within(limit, 0, self.bucket.examine()).await
+        with_timeout(limit, 0, self.bucket.examine()).await
     }
 
     /// Passes each object of a folder to `seen`. The time limit applies to each page.
@@ -69,7 +69,8 @@ impl Store {
         mut seen: impl FnMut(Listed),
     ) -> Result<(), Fault> {
         let mut listing = self.bucket.list(folder, None);
-        while let Some(listed) = within(CALL, 0, async { listing.next().await.transpose() }).await?
+        while let Some(listed) =
+            with_timeout(CALL_TIMEOUT, 0, async { listing.next().await.transpose() }).await?
         {
             seen(listed);
         }
@@ -78,7 +79,7 @@ impl Store {
 
     pub(super) async fn seal(&self, name: Name, entries: Vec<LogEntry>) -> Result<Bytes, Fault> {
         let keys = Arc::clone(&self.keys);
-        computed(move || object::seal(name, &entries, &keys))
+        run_blocking(move || object::seal(name, &entries, &keys))
             .await?
             .ok_or(Fault::Unsealed)
     }
@@ -90,11 +91,11 @@ impl Store {
         bytes: Bytes,
         limit: Duration,
     ) -> Result<(), Fault> {
-        within(limit, bytes.len() as u64, self.bucket.put(place, bytes)).await
+        with_timeout(limit, bytes.len() as u64, self.bucket.put(place, bytes)).await
     }
 
     pub(super) async fn get(&self, place: &str, size: u64) -> Result<Option<Bytes>, Fault> {
-        within(CALL, size, self.bucket.get(place)).await
+        with_timeout(CALL_TIMEOUT, size, self.bucket.get(place)).await
     }
 
     /// Reads and opens the object `name`, which is at `place`.
@@ -108,7 +109,7 @@ impl Store {
             return Ok(Fetched::Gone);
         };
         let keys = Arc::clone(&self.keys);
-        computed(move || match object::open(name, &bytes, &keys) {
+        run_blocking(move || match object::open(name, &bytes, &keys) {
             Ok(entries) => Fetched::Entries(entries),
             Err(why) => Fetched::Unreadable(why, bytes),
         })
@@ -119,30 +120,30 @@ impl Store {
         if places.is_empty() {
             Ok(())
         } else {
-            within(CALL, 0, self.bucket.delete(places)).await
+            with_timeout(CALL_TIMEOUT, 0, self.bucket.delete(places)).await
         }
     }
 
     /// Moves an object whose content is `bytes`. It is deleted only once its copy is stored.
     pub(super) async fn relocate(&self, from: String, to: &str, bytes: Bytes) -> Result<(), Fault> {
-        self.put(to, bytes, CALL).await?;
+        self.put(to, bytes, CALL_TIMEOUT).await?;
         self.delete(&[from]).await
     }
 }
 
-async fn within<T>(
+async fn with_timeout<T>(
     limit: Duration,
     size: u64,
     call: impl Future<Output = Result<T, BucketError>>,
 ) -> Result<T, Fault> {
-    let limit = limit + Duration::from_secs(size / BYTES_A_SECOND);
+    let limit = limit + Duration::from_secs(size / MIN_BYTES_PER_SECOND);
     Ok(tokio::time::timeout(limit, call)
         .await
-        .map_err(|_| Fault::Silent)??)
+        .map_err(|_| Fault::TimedOut)??)
 }
 
 /// Runs the cipher on a thread of its own, so that a large body holds up no other request.
-async fn computed<T: Send + 'static>(
+async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Fault> {
     tokio::task::spawn_blocking(work)

@@ -7,7 +7,7 @@ use super::{FILE, Store};
 
 const PROBE: &str = "intake.probe";
 /// With fewer free bytes, the disk counts as full.
-const ROOM: u64 = 1 << 20;
+const MIN_FREE_BYTES: u64 = 1 << 20;
 
 impl Store {
     /// The error names the folder and the cause.
@@ -41,7 +41,10 @@ impl Store {
         written.and(fs::remove_file(path))?;
         // Some file systems report no size at all.
         match rustix::fs::statvfs(&self.folder) {
-            Ok(disk) if disk.f_blocks > 0 && disk.f_bavail.saturating_mul(disk.f_frsize) < ROOM => {
+            Ok(disk)
+                if disk.f_blocks > 0
+                    && disk.f_bavail.saturating_mul(disk.f_frsize) < MIN_FREE_BYTES =>
+            {
                 Err(io::Error::other("less than 1 MB is free on its disk"))
             }
             _ => Ok(()),

@@ -19,28 +19,28 @@ use sqlx::pool::PoolConnection;
 use sqlx::{PgConnection, Postgres};
 use uuid::Uuid;
 
-use super::known::{DedupResult, EventId, Known, is_past};
+use super::known::{Comparison, DedupResult, EventId, is_expired};
 use crate::database::timeouts::on_connection;
 use crate::record::pending::{NotDurable, Pending, Recorded};
 use crate::record::write::Writer;
-use crate::sql::copies::{self, Copy, DuplicateAction};
+use crate::sql::copies::{self, Duplicate, DuplicateAction};
 
 /// The work that a transaction does for a batch of duplicates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Pass {
     /// Records duplicates whose jobs need no change. Never waits for a lock.
-    Note,
+    Record,
     /// Requeues the duplicated events' dead jobs, and cuts short the retry delays of their waiting jobs.
-    Revive,
+    Requeue,
 }
 
 /// The outcome for one request after its batch of duplicates was processed.
 enum PassResult {
     Recorded(Recorded),
-    /// The request duplicates events whose jobs are dead or waiting for a retry, so it needs `Pass::Revive`.
-    ToRevive,
+    /// The request duplicates events whose jobs are dead or waiting for a retry, so it needs `Pass::Requeue`.
+    NeedsRequeue,
     /// The arrival needs its own transaction, for example because of a conflict or an expired receipt.
-    Alone,
+    Individual,
 }
 
 /// Runs `pass` for a batch of duplicate requests. Responds to those that need no further work, and queues the rest for
@@ -49,24 +49,28 @@ pub(super) async fn process(writer: &Writer, mut arrivals: Vec<Pending>, pass: P
     if arrivals.is_empty() {
         return;
     }
+
     let table = writer.routing_table();
     for pending in &mut arrivals {
         pending.arrival.apply_conditions(&table);
     }
+
     let batch = Duplicates {
         writer,
         table: &table,
         pass,
     };
+
     let mut outcome = batch.look_up(acquire(&writer.pool).await, &arrivals).await;
-    if outcome.is_err() && pass == Pass::Revive {
+    if outcome.is_err() && pass == Pass::Requeue {
         // If another transaction holds the lock on one lane for too long, the whole batch fails. Retry the arrivals one
         // by one, so that each waits only for its own lanes.
-        return locked(&writer.duplicates.queue).alone.extend(arrivals);
+        return locked(&writer.duplicates.queue).individual.extend(arrivals);
     }
+
     if outcome.is_err() {
         // Retry once after any error. This is safe, because a failed transaction is rolled back.
-        arrivals.retain(|pending| !pending.is_given_up());
+        arrivals.retain(|pending| !pending.is_abandoned());
         outcome = batch
             .look_up(writer.writable_connection().await, &arrivals)
             .await;
@@ -75,14 +79,15 @@ pub(super) async fn process(writer: &Writer, mut arrivals: Vec<Pending>, pass: P
     let Ok(handled) = outcome else {
         return arrivals
             .into_iter()
-            .for_each(|pending| pending.answer(Err(NotDurable::Failed)));
+            .for_each(|pending| pending.complete(Err(NotDurable::Failed)));
     };
+
     let mut queue = locked(&writer.duplicates.queue);
     for (pending, handled) in arrivals.into_iter().zip(handled) {
         match handled {
-            PassResult::Recorded(recorded) => pending.answer(Ok(recorded)),
-            PassResult::ToRevive => queue.reviving.push_back(pending),
-            PassResult::Alone => queue.alone.push_back(pending),
+            PassResult::Recorded(recorded) => pending.complete(Ok(recorded)),
+            PassResult::NeedsRequeue => queue.to_requeue.push_back(pending),
+            PassResult::Individual => queue.individual.push_back(pending),
         }
     }
 }
@@ -115,11 +120,12 @@ impl Duplicates<'_> {
             pass,
         } = *self;
         let events = |pending: &Pending| -> Vec<NewReceipt> {
-            let source = pending.arrival.routed_by(table);
+            let source = pending.arrival.routed_source(table);
             source
                 .map(|source| pending.arrival.receipts(source).collect())
                 .unwrap_or_default()
         };
+
         let wanted: Vec<_> = arrivals.iter().map(events).collect();
         let mut tx = begin_on(&writer.pool, conn).await?;
         let examined = writer.replication.examine(&mut tx).await?;
@@ -127,39 +133,48 @@ impl Duplicates<'_> {
         let known: Vec<_> = wanted
             .iter()
             .map(|wanted| {
-                Known::of(wanted, &existing, |delivery| is_past(delivery, writer))
-                    .filter(Known::is_plain)
+                Comparison::new(wanted, &existing, |delivery| is_expired(delivery, writer))
+                    .filter(Comparison::is_plain)
             })
             .collect();
-        let mut came = Vec::new();
+        let mut duplicates = Vec::new();
         for ((arrival, known), pending) in (0..).zip(&known).zip(arrivals) {
             let copies = known.iter().flat_map(|known| &known.copies);
             let received_at = pending.arrival.received_at;
-            came.extend(copies.map(|receipt| Copy {
+            duplicates.extend(copies.map(|receipt| Duplicate {
                 arrival,
                 event: receipt.id(),
                 received_at,
-                act: DuplicateAction::Noted,
+                act: DuplicateAction::Recorded,
             }));
         }
+
         let unfinished = match pass {
-            Pass::Note => copies::note(&mut tx, &came, writer.gateway).await?,
-            Pass::Revive => {
+            Pass::Record => {
+                copies::insert_if_jobs_unaffected(&mut tx, &duplicates, writer.gateway).await?
+            }
+            Pass::Requeue => {
                 // Unlike a resent webhook, a resent command does not requeue dead jobs. The jobs stay dead until an
                 // operator retries them.
-                let revives = |copy: &Copy| !arrivals[copy.arrival as usize].arrival.is_command();
-                revive(
+                let requeues =
+                    |copy: &Duplicate| !arrivals[copy.arrival as usize].arrival.is_command();
+                requeue(
                     &mut tx,
-                    came.iter_mut().filter(|copy| revives(copy)).collect(),
+                    duplicates
+                        .iter_mut()
+                        .filter(|copy| requeues(copy))
+                        .collect(),
                 )
                 .await?;
-                copies::insert_all(&mut tx, &came, writer.gateway).await?;
+                copies::insert_all(&mut tx, &duplicates, writer.gateway).await?;
                 HashSet::new()
             }
         };
+
         // A request that found only its own receipts has written nothing.
-        let is_repeated =
-            |known: &Option<Known<'_>>| known.as_ref().is_some_and(|known| known.copies.is_empty());
+        let is_repeated = |known: &Option<Comparison<'_>>| {
+            known.as_ref().is_some_and(|known| known.copies.is_empty())
+        };
         if let Some(event) = wanted
             .iter()
             .zip(&known)
@@ -169,27 +184,31 @@ impl Duplicates<'_> {
         }
         tx.commit().await?;
 
-        if came.iter().any(|copy| copy.act != DuplicateAction::Noted) {
+        if duplicates
+            .iter()
+            .any(|copy| copy.act != DuplicateAction::Recorded)
+        {
             writer.wake.notify();
         }
         writer
             .replication
             .confirm(&writer.pool, conn, examined)
             .await?;
-        let mut came = came.iter().peekable();
+        let mut duplicates = duplicates.iter().peekable();
         let handled = (0..).zip(known).zip(arrivals).map(|((n, known), Pending { arrival, .. })| {
-            let copies: Vec<_> = std::iter::from_fn(|| came.next_if(|copy| copy.arrival == n)).collect();
-            let (Some(known), Some(source)) = (known, arrival.routed_by(table)) else {
-                return PassResult::Alone;
+            let copies: Vec<_> = std::iter::from_fn(|| duplicates.next_if(|copy| copy.arrival == n)).collect();
+            let (Some(known), Some(source)) = (known, arrival.routed_source(table)) else {
+                return PassResult::Individual;
             };
             if unfinished.contains(&n) {
-                return PassResult::ToRevive;
+                return PassResult::NeedsRequeue;
             }
+
             let mut found = known.own(arrival);
-            for Copy { event, act, .. } in copies {
+            for Duplicate { event, act, .. } in copies {
                 let source = declared_name(&arrival.source).to_owned();
                 metrics::counter!(telemetry::DUPLICATES, "source" => source, "act" => act.as_str()).increment(1);
-                found = found.max(Some(DedupResult::copy(*event, *act)));
+                found = found.max(Some(DedupResult::duplicate(*event, *act)));
             }
             PassResult::Recorded(DedupResult::recorded(found, arrival, source, table))
         });
@@ -199,16 +218,17 @@ impl Duplicates<'_> {
 
 /// Requeues dead jobs, makes waiting jobs due, and sets each duplicate's `act` accordingly. If one event has several
 /// duplicates, only the first is marked `Requeued`.
-async fn revive(conn: &mut PgConnection, came: Vec<&mut Copy>) -> sqlx::Result<()> {
-    let mut events: Vec<EventId> = came.iter().map(|copy| copy.event).collect();
+async fn requeue(conn: &mut PgConnection, duplicates: Vec<&mut Duplicate>) -> sqlx::Result<()> {
+    let mut events: Vec<EventId> = duplicates.iter().map(|copy| copy.event).collect();
     events.sort_unstable();
     events.dedup();
     lanes::lock(&mut *conn, &events, &[]).await?;
     let mut requeued = HashSet::new();
     let mut dead: BTreeMap<Uuid, Vec<i32>> = BTreeMap::new();
-    for (delivery, event) in copies::with_dead_work(&mut *conn, &events).await? {
+    for (delivery, event) in copies::with_dead_jobs(&mut *conn, &events).await? {
         dead.entry(delivery).or_default().push(event);
     }
+
     for (delivery, events) in dead {
         let redriven = dead::redrive(
             &mut *conn,
@@ -218,6 +238,7 @@ async fn revive(conn: &mut PgConnection, came: Vec<&mut Copy>) -> sqlx::Result<(
             Requester::Sender,
         )
         .await?;
+
         // A single job may cover several events of one delivery. Only the first of these events is marked as requeued.
         let events: HashSet<i32> = events.into_iter().collect();
         requeued.extend(
@@ -227,6 +248,7 @@ async fn revive(conn: &mut PgConnection, came: Vec<&mut Copy>) -> sqlx::Result<(
                 .map(|event| (delivery, event)),
         );
     }
+
     let made_due = waiting::run_now(
         conn,
         &events,
@@ -239,11 +261,11 @@ async fn revive(conn: &mut PgConnection, came: Vec<&mut Copy>) -> sqlx::Result<(
         .into_iter()
         .map(|(delivery, event, _)| (delivery, event))
         .collect();
-    for copy in came {
+    for copy in duplicates {
         copy.act = match (requeued.remove(&copy.event), made_due.contains(&copy.event)) {
             (true, _) => DuplicateAction::Requeued,
             (false, true) => DuplicateAction::MadeDue,
-            (false, false) => DuplicateAction::Noted,
+            (false, false) => DuplicateAction::Recorded,
         };
     }
     Ok(())

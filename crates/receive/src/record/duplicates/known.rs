@@ -19,7 +19,7 @@ pub(super) type EventId = (Uuid, i32);
 /// events reports the highest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum DedupResult {
-    Copy(EventId),
+    Duplicate(EventId),
     Requeued(EventId),
     Conflict(EventId),
     New(EventId),
@@ -27,11 +27,11 @@ pub(super) enum DedupResult {
 
 impl DedupResult {
     /// Returns the result for a duplicate event. `act` says what the duplicate did to the original event's jobs.
-    pub(super) fn copy(event: EventId, act: DuplicateAction) -> Self {
+    pub(super) fn duplicate(event: EventId, act: DuplicateAction) -> Self {
         if act == DuplicateAction::Requeued {
             Self::Requeued(event)
         } else {
-            Self::Copy(event)
+            Self::Duplicate(event)
         }
     }
 
@@ -47,7 +47,7 @@ impl DedupResult {
             Self::New(id) => (id, arrival.status(source, table)),
             Self::Conflict(id) => (id, Status::Conflict),
             Self::Requeued(id) => (id, Status::Requeued),
-            Self::Copy(id) => (id, Status::Duplicate),
+            Self::Duplicate(id) => (id, Status::Duplicate),
         };
         Recorded {
             delivery,
@@ -60,7 +60,7 @@ impl DedupResult {
 
 /// How the events of an arrival compare with the stored receipts.
 #[derive(Debug, Default)]
-pub(super) struct Known<'a> {
+pub(super) struct Comparison<'a> {
     /// Whether this arrival itself created any of the stored receipts. That happens if the request contains new events
     /// as well as known ones. It also happens if the write is retried after a commit that succeeded but was not
     /// confirmed.
@@ -70,17 +70,17 @@ pub(super) struct Known<'a> {
     pub(super) copies: Vec<&'a Receipt>,
     pub(super) conflicts: Vec<(&'a NewReceipt, &'a Receipt)>,
     /// A receipt that has expired.
-    pub(super) past: Option<&'a Receipt>,
+    pub(super) expired: Option<&'a Receipt>,
     /// Whether what looks like a duplicate may be a body that has returned (see `recurring.rs`).
     may_recur: bool,
 }
 
-impl<'a> Known<'a> {
+impl<'a> Comparison<'a> {
     /// Compares the `wanted` receipts with the stored ones. Returns `None` if an event's receipt has been deleted.
-    pub(super) fn of(
+    pub(super) fn new(
         wanted: &'a [NewReceipt],
         existing: &'a Receipts,
-        is_past: impl Fn(Uuid) -> bool,
+        is_expired: impl Fn(Uuid) -> bool,
     ) -> Option<Self> {
         let mut known = Self::default();
         for event in wanted {
@@ -88,8 +88,8 @@ impl<'a> Known<'a> {
             let is_ours = receipt.delivery == event.delivery;
             let is_same = receipt.fingerprint == event.fingerprint || receipt.by_id || event.by_id;
             known.may_recur |= event.may_recur && receipt.has_conflicts;
-            if !is_ours && is_past(receipt.delivery) {
-                known.past = Some(receipt);
+            if !is_ours && is_expired(receipt.delivery) {
+                known.expired = Some(receipt);
             } else if event.turn.is_some() {
                 known.conflicts.push((event, receipt));
             } else if is_ours && (is_same || receipt.event == event.event) {
@@ -108,7 +108,7 @@ impl<'a> Known<'a> {
 
     /// Whether the arrival has only duplicates and events of its own.
     pub(super) fn is_plain(&self) -> bool {
-        self.past.is_none() && self.conflicts.is_empty() && !self.may_recur
+        self.expired.is_none() && self.conflicts.is_empty() && !self.may_recur
     }
 
     /// `DedupResult::New` if this arrival itself created any of the stored receipts.
@@ -119,7 +119,7 @@ impl<'a> Known<'a> {
 
 /// Whether the receipt of this delivery has expired. An expired receipt counts as absent, even if maintenance has not
 /// deleted it yet.
-pub(crate) fn is_past(delivery: Uuid, writer: &Writer) -> bool {
+pub(crate) fn is_expired(delivery: Uuid, writer: &Writer) -> bool {
     stamped_at(delivery)
         .zip(writer.oldest_receipt())
         .is_some_and(|(stamped, oldest)| stamped < oldest)

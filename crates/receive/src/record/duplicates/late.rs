@@ -26,8 +26,9 @@ pub(super) async fn returned(
     if !event.may_recur {
         return Ok(None);
     }
+
     let next = receipts::next_delivery(tx, event).await?;
-    if let Some(copy) = copies::mistaken(tx, event, arrival.received_at, next).await?
+    if let Some(copy) = copies::find_false_duplicate(tx, event, arrival.received_at, next).await?
         && let Some(stored) = deliveries::load(tx, keys, copy.delivery, None).await?
     {
         let mut returned = arrival.returned(event.key, &copy, stored);

@@ -25,20 +25,20 @@ use tokio::sync::Semaphore;
 use crate::record::pending::Pending;
 use crate::record::write::Writer;
 use batch::Pass;
-pub(crate) use known::is_past;
+pub(crate) use known::is_expired;
 
 /// The limit on events per transaction. It keeps a transaction to about 50 ms, so that the requests queued behind it
 /// don't wait long.
-const TOGETHER: usize = 1000;
+const MAX_BATCH_EVENTS: usize = 1000;
 /// The maximum number of concurrent transactions that check duplicates. The remaining connections are left for
 /// recording new requests.
-const AT_ONCE: usize = 2;
+const MAX_CONCURRENT_TRANSACTIONS: usize = 2;
 
 /// The queues of requests that may be duplicates, and must be compared with the stored receipts.
 #[derive(Debug)]
 pub(crate) struct Duplicates {
     queue: Mutex<LookupQueue>,
-    places: Semaphore,
+    permits: Semaphore,
 }
 
 #[derive(Debug, Default)]
@@ -46,17 +46,17 @@ struct LookupQueue {
     /// Arrivals whose receipts have not been looked up yet.
     fresh: VecDeque<Pending>,
     /// Duplicates of events whose jobs are dead or waiting.
-    reviving: VecDeque<Pending>,
+    to_requeue: VecDeque<Pending>,
     /// Arrivals that each need their own transaction: conflicts, expired receipts, and duplicates whose jobs could not
     /// be requeued in a batch.
-    alone: VecDeque<Pending>,
+    individual: VecDeque<Pending>,
 }
 
 impl Default for Duplicates {
     fn default() -> Self {
         Self {
             queue: Mutex::default(),
-            places: Semaphore::new(AT_ONCE),
+            permits: Semaphore::new(MAX_CONCURRENT_TRANSACTIONS),
         }
     }
 }
@@ -72,33 +72,33 @@ pub(crate) fn look_up(writer: &Arc<Writer>, arrivals: Vec<Pending>) {
 
 /// Processes queued requests until all three queues are empty.
 async fn drain_queues(writer: Arc<Writer>) {
-    let Ok(_place) = writer.duplicates.places.acquire().await else {
+    let Ok(_permit) = writer.duplicates.permits.acquire().await else {
         return;
     };
 
     // Each iteration runs one transaction per queue, so that no queue starves the others. The queues may already be
     // empty, because other tasks drain them too.
     loop {
-        let fresh = next_together(&mut locked(&writer.duplicates.queue).fresh);
-        let reviving = next_together(&mut locked(&writer.duplicates.queue).reviving);
-        let alone = next(&mut locked(&writer.duplicates.queue).alone);
-        if fresh.is_empty() && reviving.is_empty() && alone.is_none() {
+        let fresh = next_batch(&mut locked(&writer.duplicates.queue).fresh);
+        let to_requeue = next_batch(&mut locked(&writer.duplicates.queue).to_requeue);
+        let individual = next(&mut locked(&writer.duplicates.queue).individual);
+        if fresh.is_empty() && to_requeue.is_empty() && individual.is_none() {
             return;
         }
 
-        batch::process(&writer, fresh, Pass::Note).await;
-        batch::process(&writer, reviving, Pass::Revive).await;
-        if let Some(pending) = alone {
+        batch::process(&writer, fresh, Pass::Record).await;
+        batch::process(&writer, to_requeue, Pass::Requeue).await;
+        if let Some(pending) = individual {
             single::process(&writer, pending).await;
         }
     }
 }
 
 /// Takes as many requests from the queue as fit in one transaction.
-fn next_together(queue: &mut VecDeque<Pending>) -> Vec<Pending> {
+fn next_batch(queue: &mut VecDeque<Pending>) -> Vec<Pending> {
     let mut taken = Vec::new();
     let mut events = 0;
-    while events < TOGETHER
+    while events < MAX_BATCH_EVENTS
         && let Some(pending) = next(queue)
     {
         events += pending.arrival.events();
@@ -111,5 +111,5 @@ fn next_together(queue: &mut VecDeque<Pending>) -> Vec<Pending> {
 /// handling the abandoned requests would delay the others until they timed out too. No request would then be
 /// acknowledged.
 fn next(queue: &mut VecDeque<Pending>) -> Option<Pending> {
-    std::iter::from_fn(|| queue.pop_front()).find(|pending| !pending.is_given_up())
+    std::iter::from_fn(|| queue.pop_front()).find(|pending| !pending.is_abandoned())
 }

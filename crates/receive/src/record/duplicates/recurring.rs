@@ -18,6 +18,7 @@ pub(super) fn bodies(mut history: Vec<ReceiptBody>, fingerprints: &[[u8; 16]]) -
             .zip(&runs)
             .all(|(body, run)| body.fingerprint == run[0])
     };
+
     let retries = (1..=runs.len().min(history.len()))
         .rev()
         .find(is_retry)

@@ -21,11 +21,11 @@ use hookgate_telemetry as telemetry;
 use sqlx::PgConnection;
 use uuid::Uuid;
 
-use super::known::{DedupResult, EventId, Known, is_past};
+use super::known::{Comparison, DedupResult, EventId, is_expired};
 use super::{late, recurring};
 use crate::arrival::Arrival;
 use crate::command::same_form;
-use crate::database::timeouts::{give_back, on_connection, with_ingest_timeout};
+use crate::database::timeouts::{on_connection, return_connection, with_ingest_timeout};
 use crate::record::pending::{NotDurable, Pending, Recorded};
 use crate::record::write::Writer;
 use crate::sql::copies;
@@ -33,7 +33,7 @@ use crate::sql::copies::DuplicateAction;
 
 /// If one deduplication key arrives with more than this many different bodies, the key probably does not identify a
 /// single event. The warnings about its conflicts are then logged less often.
-const BODIES_ALARMING: i64 = 3;
+const MAX_EXPECTED_BODIES: i64 = 3;
 
 /// Compares one request's events with the stored receipts, and responds to the sender.
 pub(super) async fn process(writer: &Arc<Writer>, mut pending: Pending) {
@@ -44,20 +44,22 @@ pub(super) async fn process(writer: &Arc<Writer>, mut pending: Pending) {
         let identified = identify(writer, &mut pending.arrival, &table).await;
         outage::noted("duplicate", &identified);
         if identified.is_err() {
-            return pending.answer(Err(NotDurable::Failed));
+            return pending.complete(Err(NotDurable::Failed));
         }
     }
-    let Some(source) = pending.arrival.routed_by(&table) else {
-        return pending.answer(Err(NotDurable::Unstorable));
+
+    let Some(source) = pending.arrival.routed_source(&table) else {
+        return pending.complete(Err(NotDurable::Unstorable));
     };
-    let parts = Parts {
+    let cx = Context {
         writer,
         table: &table,
         source,
         arrival: &pending.arrival,
     };
+
     let look_up = async |conn: sqlx::Result<_>| {
-        on_connection(conn?, async |conn| transact(conn, &parts).await).await
+        on_connection(conn?, async |conn| transact(conn, &cx).await).await
     };
     // Retry once after any error. This is safe, because a failed transaction is rolled back.
     let mut outcome = look_up(acquire(&writer.pool).await).await;
@@ -70,10 +72,10 @@ pub(super) async fn process(writer: &Arc<Writer>, mut pending: Pending) {
             if is_due {
                 writer.wake.notify();
             }
-            pending.answer(Ok(recorded));
+            pending.complete(Ok(recorded));
         }
         Ok(RequestOutcome::Expired) => Box::pin(writer.write(vec![pending])).await,
-        Err(_) => pending.answer(Err(NotDurable::Failed)),
+        Err(_) => pending.complete(Err(NotDurable::Failed)),
     }
 }
 
@@ -83,27 +85,27 @@ async fn identify(
     table: &RoutingTable,
 ) -> sqlx::Result<()> {
     let mut conn = acquire(&writer.pool).await?;
-    let identified = with_ingest_timeout(writer.endpoint_ids.identify(
+    let identified = with_ingest_timeout(writer.endpoint_ids.assign(
         &writer.pool,
         &mut conn,
         &mut [arrival],
         table,
     ))
     .await;
-    give_back(conn, &identified);
+    return_connection(conn, &identified);
     identified
 }
 
 #[derive(Clone, Copy)]
-struct Parts<'a> {
+struct Context<'a> {
     writer: &'a Writer,
     table: &'a RoutingTable,
     source: &'a RoutedSource,
     arrival: &'a Arrival,
 }
 
-impl Parts<'_> {
-    async fn note_copy(
+impl Context<'_> {
+    async fn insert_duplicate(
         &self,
         tx: &mut PgConnection,
         id: EventId,
@@ -126,94 +128,105 @@ enum RequestOutcome {
 }
 
 /// Records the duplicate or conflict, and requeues the affected dead jobs, in one transaction.
-async fn transact(conn: &mut PgConnection, parts: &Parts<'_>) -> sqlx::Result<RequestOutcome> {
-    let mut wanted: Vec<NewReceipt> = parts.arrival.receipts(parts.source).collect();
+async fn transact(conn: &mut PgConnection, cx: &Context<'_>) -> sqlx::Result<RequestOutcome> {
+    let mut wanted: Vec<NewReceipt> = cx.arrival.receipts(cx.source).collect();
     // Sort by key, so that two transactions that record the same conflicts lock rows in the same order and can't
     // deadlock.
     wanted.sort_by_key(|event| event.key);
-    let mut tx = begin_on(&parts.writer.pool, conn).await?;
-    let examined = parts.writer.replication.examine(&mut tx).await?;
+    let mut tx = begin_on(&cx.writer.pool, conn).await?;
+    let examined = cx.writer.replication.examine(&mut tx).await?;
     let existing = receipts::find(&mut tx, wanted.iter()).await?;
-    mark_returns(&mut tx, parts.arrival, &mut wanted, &existing).await?;
-    let Some(known) = Known::of(&wanted, &existing, |delivery| {
-        is_past(delivery, parts.writer)
+    mark_returns(&mut tx, cx.arrival, &mut wanted, &existing).await?;
+    let Some(known) = Comparison::new(&wanted, &existing, |delivery| {
+        is_expired(delivery, cx.writer)
     }) else {
         return Ok(RequestOutcome::Expired);
     };
-    if let Some(past) = known.past {
+    if let Some(expired) = known.expired {
         let former_key = wanted
             .iter()
-            .find(|event| event.key == past.key)
+            .find(|event| event.key == expired.key)
             .and_then(|event| event.former_key);
-        receipts::expire(&mut tx, past, former_key).await?;
+        receipts::expire(&mut tx, expired, former_key).await?;
         tx.commit().await?;
         return Ok(RequestOutcome::Expired);
     }
-    let mut found = known.own(parts.arrival);
-    let Classified { copied, conflicts } = classify(&mut tx, known, parts).await?;
+
+    let mut found = known.own(cx.arrival);
+    let Classified {
+        duplicated,
+        conflicts,
+    } = classify(&mut tx, known, cx).await?;
 
     // A late conflict may reveal that a later request was wrongly treated as a duplicate (see `late.rs`).
     let mut by_id = Vec::new();
-    for of_id in conflicts.chunk_by(|(one, _), (next, _)| one.key == next.key) {
-        let Parts {
+    for same_id in conflicts.chunk_by(|(one, _), (next, _)| one.key == next.key) {
+        let Context {
             writer,
             table,
             source,
             arrival,
-        } = *parts;
-        let returned = match of_id.last() {
-            Some((last, _)) if arrival.is_late && parts.runs_conflicts() => {
+        } = *cx;
+        let returned = match same_id.last() {
+            Some((last, _)) if arrival.is_late && cx.runs_conflicts() => {
                 late::returned(&mut tx, arrival, last, source, table, &writer.data_keys).await?
             }
             _ => None,
         };
-        by_id.push((of_id, returned));
+        by_id.push((same_id, returned));
     }
+
     let mut to_record = Vec::new();
-    for (of_id, returned) in &by_id {
+    for (same_id, returned) in &by_id {
         to_record.extend(
-            of_id
+            same_id
                 .iter()
-                .map(|&(event, receipt)| (*parts, event, receipt)),
+                .map(|&(event, receipt)| (*cx, event, receipt)),
         );
         if let Some((arrival, event)) = returned {
-            to_record.push((Parts { arrival, ..*parts }, event, of_id[0].1));
+            to_record.push((Context { arrival, ..*cx }, event, same_id[0].1));
         }
     }
-    let released: Vec<NewJob> = to_record
-        .iter()
-        .flat_map(|(parts, event, ..)| released(parts, event))
-        .collect();
-    lanes::lock(&mut tx, &copied, &released.iter().collect::<Vec<_>>()).await?;
 
-    // `released` holds the new jobs for the conflicting events. Wake the workers if there are any. The jobs are not
+    let conflict_jobs: Vec<NewJob> = to_record
+        .iter()
+        .flat_map(|(cx, event, ..)| conflict_jobs(cx, event))
+        .collect();
+    lanes::lock(
+        &mut tx,
+        &duplicated,
+        &conflict_jobs.iter().collect::<Vec<_>>(),
+    )
+    .await?;
+
+    // `conflict_jobs` holds the new jobs for the conflicting events. Wake the workers if there are any. The jobs are not
     // queued if the same conflicting body was received before, but a needless wake-up is harmless.
-    let mut is_due = !released.is_empty();
-    for (of_event, event, receipt) in to_record {
-        let result = conflict(&mut tx, event, receipt, &of_event).await?;
-        if event.delivery == parts.arrival.id {
+    let mut is_due = !conflict_jobs.is_empty();
+    for (event_cx, event, receipt) in to_record {
+        let result = record_conflict(&mut tx, event, receipt, &event_cx).await?;
+        if event.delivery == cx.arrival.id {
             found = found.max(Some(result));
         }
     }
-    for id in copied {
-        let act = copy(&mut tx, id, parts).await?;
-        found = found.max(Some(DedupResult::copy(id, act)));
-        is_due |= act != DuplicateAction::Noted;
+
+    for id in duplicated {
+        let act = record_duplicate(&mut tx, id, cx).await?;
+        found = found.max(Some(DedupResult::duplicate(id, act)));
+        is_due |= act != DuplicateAction::Recorded;
     }
     tx.commit().await?;
-    parts
-        .writer
+    cx.writer
         .replication
-        .confirm(&parts.writer.pool, conn, examined)
+        .confirm(&cx.writer.pool, conn, examined)
         .await?;
-    let recorded = DedupResult::recorded(found, parts.arrival, parts.source, parts.table);
+    let recorded = DedupResult::recorded(found, cx.arrival, cx.source, cx.table);
     Ok(RequestOutcome::Recorded { recorded, is_due })
 }
 
 /// The known events of a request.
 struct Classified<'a> {
     /// The stored events that the request duplicates, in lock order.
-    copied: Vec<EventId>,
+    duplicated: Vec<EventId>,
     /// Each event that has a different body, with the receipt that it conflicts with.
     conflicts: Vec<(&'a NewReceipt, &'a Receipt)>,
 }
@@ -222,25 +235,29 @@ struct Classified<'a> {
 /// is a duplicate of that earlier conflict.
 async fn classify<'a>(
     tx: &mut PgConnection,
-    known: Known<'a>,
-    parts: &Parts<'_>,
+    known: Comparison<'a>,
+    cx: &Context<'_>,
 ) -> sqlx::Result<Classified<'a>> {
-    let mut copied: Vec<_> = known.copies.iter().map(|receipt| receipt.id()).collect();
+    let mut duplicated: Vec<_> = known.copies.iter().map(|receipt| receipt.id()).collect();
     let mut conflicts = Vec::new();
     for (event, receipt) in known.conflicts {
-        let stored = if parts.runs_conflicts() {
+        let stored = if cx.runs_conflicts() {
             receipts::find_conflict(&mut *tx, event).await?
         } else {
             None
         };
+
         match stored {
-            Some(id) if id.0 != event.delivery => copied.push(id),
+            Some(id) if id.0 != event.delivery => duplicated.push(id),
             _ => conflicts.push((event, receipt)),
         }
     }
-    copied.sort_unstable();
-    copied.dedup();
-    Ok(Classified { copied, conflicts })
+    duplicated.sort_unstable();
+    duplicated.dedup();
+    Ok(Classified {
+        duplicated,
+        conflicts,
+    })
 }
 
 /// Marks each event in which an object returns to an earlier state, so that it counts as a new event (see
@@ -257,6 +274,7 @@ async fn mark_returns(
     } else {
         Uuid::max()
     };
+
     for events in events.chunk_by_mut(|one, next| one.key == next.key) {
         let NewReceipt {
             source,
@@ -283,16 +301,18 @@ async fn mark_returns(
 
 /// Handles a duplicate of a known event. Requeues the event's dead jobs, unless they are cancelled or uncertain, and makes
 /// its waiting jobs due. The duplicate is always recorded.
-async fn copy(
+async fn record_duplicate(
     tx: &mut PgConnection,
     id: EventId,
-    parts: &Parts<'_>,
+    cx: &Context<'_>,
 ) -> sqlx::Result<DuplicateAction> {
     let (delivery, event) = id;
-    if parts.arrival.is_command() {
-        parts.note_copy(tx, id, DuplicateAction::Noted).await?;
-        return Ok(DuplicateAction::Noted);
+    if cx.arrival.is_command() {
+        cx.insert_duplicate(tx, id, DuplicateAction::Recorded)
+            .await?;
+        return Ok(DuplicateAction::Recorded);
     }
+
     let redriven = dead::redrive(
         &mut *tx,
         &[delivery],
@@ -313,10 +333,10 @@ async fn copy(
     let act = match (redriven.is_empty(), made_due) {
         (false, _) => DuplicateAction::Requeued,
         (true, 1..) => DuplicateAction::MadeDue,
-        (true, 0) => DuplicateAction::Noted,
+        (true, 0) => DuplicateAction::Recorded,
     };
-    parts.note_copy(tx, id, act).await?;
-    let source = declared_name(&parts.arrival.source).to_owned();
+    cx.insert_duplicate(tx, id, act).await?;
+    let source = declared_name(&cx.arrival.source).to_owned();
     metrics::counter!(telemetry::DUPLICATES, "source" => source, "act" => act.as_str())
         .increment(1);
     Ok(act)
@@ -325,58 +345,51 @@ async fn copy(
 /// Stores a conflict (a known id with a different body) as a separate delivery. The delivery gets jobs only if the
 /// source sets `on_conflict = "process"` or an operator releases it. A conflicting command is not stored, since its
 /// caller gets an error.
-async fn conflict(
+async fn record_conflict(
     tx: &mut PgConnection,
     event: &NewReceipt,
     receipt: &Receipt,
-    parts: &Parts<'_>,
+    cx: &Context<'_>,
 ) -> sqlx::Result<DedupResult> {
-    if parts.arrival.is_command() {
-        if same_form::is_same(
-            &mut *tx,
-            &parts.writer.data_keys,
-            receipt.delivery,
-            parts.arrival,
-        )
-        .await?
-        {
-            return Ok(DedupResult::copy(
+    if cx.arrival.is_command() {
+        if same_form::is_same(&mut *tx, &cx.writer.data_keys, receipt.delivery, cx.arrival).await? {
+            return Ok(DedupResult::duplicate(
                 receipt.id(),
-                copy(tx, receipt.id(), parts).await?,
+                record_duplicate(tx, receipt.id(), cx).await?,
             ));
         }
         return Ok(DedupResult::Conflict(receipt.id()));
     }
+
     match receipts::note_conflict(&mut *tx, event).await? {
-        ConflictNote::Known {
+        ConflictNote::Comparison {
             delivery,
             event: noted,
         } if delivery == event.delivery => {
             receipts::touch(tx, event).await?;
             Ok(DedupResult::Conflict((delivery, noted)))
         }
-        ConflictNote::Known { delivery, event } => {
-            parts
-                .note_copy(tx, (delivery, event), DuplicateAction::Noted)
+        ConflictNote::Comparison { delivery, event } => {
+            cx.insert_duplicate(tx, (delivery, event), DuplicateAction::Recorded)
                 .await?;
             Ok(DedupResult::Conflict((delivery, event)))
         }
         ConflictNote::First { bodies } => {
-            raise_alarm(
-                parts.source.parks_conflicts,
-                &parts.arrival.source,
+            report_conflict(
+                cx.source.parks_conflicts,
+                &cx.arrival.source,
                 event,
                 receipt,
                 bodies,
             );
             // The id's first body may have the origin of the id alone.
             let row = NewDelivery {
-                origins: parts.arrival.origins(false),
-                ..parts.arrival.row(parts.source)
+                origins: cx.arrival.origins(false),
+                ..cx.arrival.row(cx.source)
             };
             deliveries::insert_conflict(&mut *tx, &row, event, receipt.delivery).await?;
-            let place = parts.arrival.place;
-            for job in released(parts, event) {
+            let place = cx.arrival.place;
+            for job in conflict_jobs(cx, event) {
                 replays::queue(
                     &mut *tx,
                     &[replays::Queued {
@@ -393,23 +406,23 @@ async fn conflict(
 
 /// The jobs of a conflicting event, if its source processes conflicts. Excludes the request's other events, whose jobs
 /// were already created.
-fn released(parts: &Parts<'_>, event: &NewReceipt) -> impl Iterator<Item = NewJob> {
-    let processes = parts.runs_conflicts();
+fn conflict_jobs(cx: &Context<'_>, event: &NewReceipt) -> impl Iterator<Item = NewJob> {
+    let processes = cx.runs_conflicts();
     let number = event.event;
-    parts
-        .arrival
-        .jobs(parts.source, parts.table)
+    cx.arrival
+        .jobs(cx.source, cx.table)
         .filter(move |job| processes && job.event == number)
 }
 
-fn raise_alarm(parks: bool, source: &str, event: &NewReceipt, receipt: &Receipt, bodies: i64) {
+fn report_conflict(parks: bool, source: &str, event: &NewReceipt, receipt: &Receipt, bodies: i64) {
     metrics::counter!(telemetry::CONFLICTS, "source" => declared_name(source).to_owned())
         .increment(1);
-    // A sender that uses one id for all events would flood the log. Above `BODIES_ALARMING`, warn only when the number
+    // A sender that uses one id for all events would flood the log. Above `MAX_EXPECTED_BODIES`, warn only when the number
     // of bodies reaches a power of two.
-    if bodies > BODIES_ALARMING && !bodies.unsigned_abs().is_power_of_two() {
+    if bodies > MAX_EXPECTED_BODIES && !bodies.unsigned_abs().is_power_of_two() {
         return;
     }
+
     let (delivery, original) = (event.delivery, receipt.delivery);
     if parks {
         tracing::warn!(
@@ -424,7 +437,8 @@ fn raise_alarm(parks: bool, source: &str, event: &NewReceipt, receipt: &Receipt,
             "delivery.conflict: the same id came with another body, which is handled as an event of its own"
         );
     }
-    if parks && bodies > BODIES_ALARMING {
+
+    if parks && bodies > MAX_EXPECTED_BODIES {
         tracing::error!(
             %source, bodies,
             "delivery.id_reused: this is probably not a delivery id; check the source's `delivery_id`, or set `on_conflict` to \

@@ -188,9 +188,9 @@ impl Candidates<'_> {
         let all_sources = self.groups().flat_map(Group::round_robin);
 
         // 4. Some endpoints of each template.
-        let other_endpoints = self
-            .templates()
-            .flat_map(move |template| directory.some_of(template, MAX_ENDPOINTS_PER_TEMPLATE));
+        let other_endpoints = self.templates().flat_map(move |template| {
+            directory.sample_endpoints(template, MAX_ENDPOINTS_PER_TEMPLATE)
+        });
 
         named
             .chain(endpoints_in_path)

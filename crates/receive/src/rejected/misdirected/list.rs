@@ -18,15 +18,15 @@ use crate::database::timeouts::with_ingest_timeout;
 use crate::sql::misdirected::{self, Misdirected};
 
 /// The limits are separate, so that unverified requests, which anybody can send, never evict a verified path.
-const PROVED: usize = 50;
-const UNPROVED: usize = 5;
+const MAX_VERIFIED_PATHS: usize = 50;
+const MAX_UNVERIFIED_PATHS: usize = 5;
 /// The shortest time between two writes.
-const EVERY: Duration = Duration::from_secs(2);
+const WRITE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A path that matches no source, but received requests that look like webhooks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "StrayPath")]
-pub struct StrayPath {
+pub struct MisdirectedPath {
     /// The path without its query, and with `***` for each part that may be a secret.
     pub path: String,
     /// The source whose secret verified the requests. If `verified` is false, this lists up to three sources whose
@@ -44,12 +44,12 @@ pub struct StrayPath {
 
 #[derive(Debug, Default)]
 pub struct List {
-    paths: Mutex<Vec<StrayPath>>,
-    news: Notify,
+    paths: Mutex<Vec<MisdirectedPath>>,
+    changed: Notify,
 }
 
 impl List {
-    pub(super) fn note(
+    pub(super) fn record(
         &self,
         path: String,
         sources: Vec<String>,
@@ -58,9 +58,10 @@ impl List {
     ) {
         let mut paths = locked(&self.paths);
         if verified {
-            self.news.notify_one();
+            self.changed.notify_one();
         }
-        let is_same = |one: &&mut StrayPath| {
+
+        let is_same = |one: &&mut MisdirectedPath| {
             one.verified == verified && one.path == path && one.sources == sources
         };
         if let Some(known) = paths.iter_mut().find(is_same) {
@@ -79,7 +80,7 @@ impl List {
                 "source.misdirected: its webhooks go to a wrong path; correct the URL at the provider"
             );
         }
-        paths.push(StrayPath {
+        paths.push(MisdirectedPath {
             path,
             sources,
             verified,
@@ -90,13 +91,13 @@ impl List {
     }
 
     /// Returns the verified paths and then the others, each newest first.
-    pub fn all(&self) -> Vec<StrayPath> {
+    pub fn all(&self) -> Vec<MisdirectedPath> {
         let mut paths = locked(&self.paths).clone();
         paths.sort_by_key(|one| std::cmp::Reverse((one.verified, one.at.0)));
         paths
     }
 
-    pub(super) fn proved_sources(&self) -> Vec<String> {
+    pub(super) fn verified_sources(&self) -> Vec<String> {
         let mut sources: Vec<String> = self
             .all()
             .into_iter()
@@ -110,11 +111,12 @@ impl List {
     async fn store(&self, pool: &PgPool) -> sqlx::Result<()> {
         let mut new = self.all();
         new.retain(|one| one.verified && one.requests > one.stored);
-        let row = |one: &StrayPath| Misdirected {
+        let row = |one: &MisdirectedPath| Misdirected {
             source: one.sources.concat(),
             path: one.path.clone(),
             requests: (one.requests - one.stored).cast_signed(),
         };
+
         let rows: Vec<_> = new.iter().map(row).collect();
         with_ingest_timeout(query(pool, async |conn| {
             misdirected::add(conn, &rows).await
@@ -133,12 +135,16 @@ impl List {
 }
 
 /// If the verified (or unverified) paths have reached their limit, returns the index of the one to remove.
-fn path_to_evict(paths: &[StrayPath], verified: bool) -> Option<usize> {
+fn path_to_evict(paths: &[MisdirectedPath], verified: bool) -> Option<usize> {
     let same_kind = paths
         .iter()
         .enumerate()
         .filter(|(_, path)| path.verified == verified);
-    let limit = if verified { PROVED } else { UNPROVED };
+    let limit = if verified {
+        MAX_VERIFIED_PATHS
+    } else {
+        MAX_UNVERIFIED_PATHS
+    };
     if same_kind.clone().count() < limit {
         return None;
     }
@@ -153,12 +159,12 @@ fn path_to_evict(paths: &[StrayPath], verified: bool) -> Option<usize> {
 /// Stores the verified paths until the future is dropped.
 pub async fn store_forever(list: Arc<List>, pool: PgPool) {
     loop {
-        list.news.notified().await;
+        list.changed.notified().await;
         let stored = list.store(&pool).await;
         outage::noted("misdirected", &stored);
         if stored.is_err() {
-            list.news.notify_one();
+            list.changed.notify_one();
         }
-        tokio::time::sleep(EVERY).await;
+        tokio::time::sleep(WRITE_INTERVAL).await;
     }
 }

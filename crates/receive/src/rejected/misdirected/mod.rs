@@ -34,19 +34,19 @@ pub(crate) use candidates::Index;
 use candidates::Suggestion;
 use hookgate_base::locked;
 pub(crate) use list::List;
-pub use list::{StrayPath, store_forever};
+pub use list::{MisdirectedPath, store_forever};
 
 /// The largest body that is verified, how long it may take to arrive, and how many are read at once.
-const LARGEST: usize = 1 << 20;
-const READ_WITHIN: Duration = Duration::from_secs(2);
-const READERS: usize = 16;
+const MAX_BODY_BYTES: usize = 1 << 20;
+const READ_TIMEOUT: Duration = Duration::from_secs(2);
+const MAX_CONCURRENT_READS: usize = 16;
 /// The time that verifying may take in each second.
-const SHARE: Duration = Duration::from_millis(50);
+const TIME_BUDGET_PER_SECOND: Duration = Duration::from_millis(50);
 /// A request is tried with this many sources even if that uses up the budget.
-const AT_LEAST: usize = 4;
+const MIN_SOURCES_TRIED: usize = 4;
 
 #[derive(Debug)]
-pub struct Strays {
+pub struct MisdirectedRequests {
     pub list: Arc<List>,
     readers: Semaphore,
     budget: Mutex<TimeBudget>,
@@ -68,17 +68,17 @@ impl TimeBudget {
     }
 }
 
-impl Default for Strays {
+impl Default for MisdirectedRequests {
     fn default() -> Self {
         Self {
             list: Arc::default(),
-            readers: Semaphore::new(READERS),
+            readers: Semaphore::new(MAX_CONCURRENT_READS),
             budget: Mutex::new(TimeBudget::new()),
         }
     }
 }
 
-impl Strays {
+impl MisdirectedRequests {
     /// Adds to the time spent, and returns whether any is left.
     fn spend(&self, time: Duration) -> bool {
         let mut budget = locked(&self.budget);
@@ -86,7 +86,7 @@ impl Strays {
             *budget = TimeBudget::new();
         }
         budget.spent += time;
-        budget.spent < SHARE
+        budget.spent < TIME_BUDGET_PER_SECOND
     }
 
     /// A body of unknown length is read only if the headers are a provider's.
@@ -99,14 +99,16 @@ impl Strays {
         let is_small = body
             .size_hint()
             .exact()
-            .map_or(has_provider_headers, |length| length <= LARGEST as u64);
+            .map_or(has_provider_headers, |length| {
+                length <= MAX_BODY_BYTES as u64
+            });
         if !is_small || parts.headers.contains_key(EXPECT) || !self.spend(Duration::ZERO) {
             return None;
         }
 
         let permit = self.readers.try_acquire().ok()?;
-        let reading = axum::body::to_bytes(body, LARGEST);
-        match tokio::time::timeout(READ_WITHIN, reading).await {
+        let reading = axum::body::to_bytes(body, MAX_BODY_BYTES);
+        match tokio::time::timeout(READ_TIMEOUT, reading).await {
             Ok(Ok(body)) => Some((body, permit)),
             _ => None,
         }
@@ -134,13 +136,14 @@ pub async fn around_fallback(
     } else {
         Body::from_stream(lent)
     };
+
     let response = next.run(Request::from_parts(parts.clone(), lent)).await;
 
     let body = locked(&unread).take();
     if matches!(response.status().as_u16(), 401 | 403 | 404 | 405)
         && let (Some(ingest), Some(body)) = (ingest.upgrade(), body)
         && let Some(&ConnectInfo(peer)) = parts.extensions.get::<ConnectInfo<SocketAddr>>()
-        && let Some(source) = ingest.look_at_stray(peer, &parts, body, true).await
+        && let Some(source) = ingest.check_misdirected(peer, &parts, body, true).await
     {
         let client = ingest.headers_and_origin(peer, &parts).1.client;
         ingest.refusals.note(
@@ -161,7 +164,7 @@ impl Ingest {
     ///
     /// The body is read even if `may_be_misdirected` is false. Otherwise a sender could delay its body, and learn from
     /// the response time which sources exist.
-    pub(crate) async fn look_at_stray(
+    pub(crate) async fn check_misdirected(
         &self,
         peer: SocketAddr,
         parts: &Parts,
@@ -171,7 +174,7 @@ impl Ingest {
         let index = self.sources.index();
         let candidates = index.candidates(&parts.headers)?;
         let read = self
-            .strays
+            .misdirected
             .read(parts, body, candidates.has_provider_headers())
             .await;
 
@@ -191,7 +194,7 @@ impl Ingest {
                 body,
                 now,
             };
-            let seen_before = self.strays.list.proved_sources();
+            let seen_before = self.misdirected.list.verified_sources();
             let names = candidates.names_to_try(&segments, seen_before, &self.directory);
             verified_by = self.find_verifying_source(&request, names);
         }
@@ -211,9 +214,9 @@ impl Ingest {
         let is_url_key = |segment: &str| url_keys.iter().any(|key| key.expose() == segment);
         let path = path::redact(parts.uri.path(), &sources, provider, is_url_key);
 
-        self.strays
+        self.misdirected
             .list
-            .note(path, sources, verified_by.is_some(), now);
+            .record(path, sources, verified_by.is_some(), now);
         verified_by.map(|source| Arc::clone(&source.name))
     }
 
@@ -229,13 +232,13 @@ impl Ingest {
             let verified_by =
                 source.filter(|source| request.is_verified_by(source, &self.listens_at));
 
-            let has_time = self.strays.spend(started.elapsed());
+            let has_time = self.misdirected.spend(started.elapsed());
             started = Instant::now();
 
             if verified_by.is_some() {
                 return verified_by;
             }
-            if !has_time && index + 1 >= AT_LEAST {
+            if !has_time && index + 1 >= MIN_SOURCES_TRIED {
                 break;
             }
         }
@@ -258,7 +261,7 @@ impl UnroutedRequest<'_> {
     fn is_verified_by(&self, source: &Source, listener_url: &str) -> bool {
         let needs_decompression = source.provider.signed != SignedForm::Received
             && Coding::of(&self.headers) != Some(Coding::Identity);
-        if needs_decompression || !source.is_open_to(&self.origin) {
+        if needs_decompression || !source.allows_sender(&self.origin) {
             return false;
         }
 
@@ -280,7 +283,7 @@ impl UnroutedRequest<'_> {
             body: self.body,
         };
 
-        let live = source.secrets.now();
+        let live = source.secrets.current();
         authenticate(
             &source.provider,
             &request,

@@ -6,12 +6,12 @@
 use hookgate_config::is_near;
 
 /// How many parts of a path are read, and how long one that is shown may be, in bytes and in words.
-const PARTS: usize = 8;
-const LONGEST: usize = 64;
-const WORDS: usize = 3;
+const MAX_SEGMENTS: usize = 8;
+const MAX_SEGMENT_BYTES: usize = 64;
+const MAX_SEGMENT_WORDS: usize = 3;
 const SEPARATORS: [char; 3] = ['-', '_', '.'];
 
-const USUAL: &str = "\
+const COMMON_WORDS: &str = "\
     account accounts admin api app apps backend billing bot call callback callbacks chat checkout ci connect deploy dev email \
     endpoint endpoints event events external functions gateway git handle handler handlers hook hookgate hooks in inbound \
     incoming index ingest integration integrations internal ipn legacy listener live mail mcp message messages new \
@@ -22,8 +22,8 @@ const USUAL: &str = "\
 /// The first parts of a path that could be names.
 pub(super) fn segments(path: &str) -> Vec<&str> {
     path.split('/')
-        .take(PARTS + 1)
-        .filter(|part| (1..=4 * LONGEST).contains(&part.len()))
+        .take(MAX_SEGMENTS + 1)
+        .filter(|part| (1..=4 * MAX_SEGMENT_BYTES).contains(&part.len()))
         .collect()
 }
 
@@ -39,7 +39,7 @@ pub(super) fn redact(
 
     let mut segments = path.split('/');
     let mut redacted = Vec::new();
-    for segment in segments.by_ref().take(PARTS + 1) {
+    for segment in segments.by_ref().take(MAX_SEGMENTS + 1) {
         let is_safe = segment.is_empty() || (!is_url_key(segment) && is_known(segment, &names));
         redacted.push(if is_safe { segment } else { "***" });
     }
@@ -52,7 +52,7 @@ pub(super) fn redact(
 
 /// Whether the segment consists of a few known words, or is one of `names` with a typo.
 fn is_known(segment: &str, names: &[&str]) -> bool {
-    let is_plain = segment.len() <= LONGEST
+    let is_plain = segment.len() <= MAX_SEGMENT_BYTES
         && segment
             .chars()
             .all(|c| c.is_ascii_alphanumeric() || SEPARATORS.contains(&c));
@@ -61,7 +61,7 @@ fn is_known(segment: &str, names: &[&str]) -> bool {
     }
 
     let segment = segment.to_ascii_lowercase();
-    let has_only_known_words = segment.split(SEPARATORS).count() <= WORDS
+    let has_only_known_words = segment.split(SEPARATORS).count() <= MAX_SEGMENT_WORDS
         && segment
             .split(SEPARATORS)
             .all(|word| is_known_word(word, names));
@@ -70,7 +70,7 @@ fn is_known(segment: &str, names: &[&str]) -> bool {
 
 fn is_known_word(word: &str, names: &[&str]) -> bool {
     let words_in_names = names.iter().flat_map(|name| name.split(SEPARATORS));
-    USUAL
+    COMMON_WORDS
         .split(' ')
         .chain(words_in_names)
         .any(|known| known == word)

@@ -17,20 +17,20 @@ use super::Directory;
 use crate::database::timeouts::ingest_query;
 use crate::sql::pairing;
 
-/// The pause between two readings, and the shortest one if a request waits.
-const PAUSE: Duration = Duration::from_millis(250);
-const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
-/// The pause between two looks while no endpoint gets requests. Even so, a change is served within a second.
-const AT_REST: Duration = Duration::from_millis(700);
-/// How long a request waits for a reading.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// The pause between two refreshes, and the shortest one if a request waits.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The pause between two polls while no endpoint gets requests. Even so, a change is served within a second.
+const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(700);
+/// How long a request waits for a refresh.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
 /// The most rows that one statement reads.
-const PAGE: usize = 2000;
+const PAGE_SIZE: usize = 2000;
 
 #[derive(Debug, Default)]
 pub(super) struct Follower {
     cursor: Mutex<Cursor>,
-    last: watch::Sender<Reading>,
+    last: watch::Sender<Refresh>,
     is_wanted: Notify,
     /// Whether an endpoint was looked up since the last pause began.
     is_used: AtomicBool,
@@ -39,14 +39,14 @@ pub(super) struct Follower {
 }
 
 impl Follower {
-    pub(super) fn note_use(&self) {
+    pub(super) fn record_use(&self) {
         self.is_used.store(true, Ordering::Relaxed);
     }
 }
 
-/// How the last reading ended.
+/// How the last refresh ended.
 #[derive(Debug, Clone, Copy, Default)]
-enum Reading {
+enum Refresh {
     #[default]
     None,
     Failed,
@@ -62,11 +62,11 @@ struct Cursor {
     version: i64,
     pass: u32,
     /// Whether this pass has reached the last row once.
-    is_through: bool,
+    is_complete: bool,
 }
 
 impl Cursor {
-    fn begin_again(&mut self) {
+    fn restart(&mut self) {
         *self = Self {
             pass: self.pass.wrapping_add(1),
             ..Self::default()
@@ -75,32 +75,32 @@ impl Cursor {
 }
 
 impl Directory {
-    /// Waits for a reading that began at `since` or later. Returns `false` if there is none soon, and at once during an
+    /// Waits for a refresh that began at `since` or later. Returns `false` if there is none soon, and at once during an
     /// outage.
     pub(super) async fn catch_up(&self, since: Instant) -> bool {
         if !self.writer.startup.is_complete() {
             return false;
         }
-        let mut readings = self.follower.last.subscribe();
+        let mut refreshes = self.follower.last.subscribe();
         let is_recent =
-            |reading: &Reading| matches!(reading, Reading::UpTo(began) if *began >= since);
-        let ended = readings.wait_for(|reading| {
-            let has_ended = is_recent(reading) || matches!(reading, Reading::Failed);
+            |refresh: &Refresh| matches!(refresh, Refresh::UpTo(began) if *began >= since);
+        let ended = refreshes.wait_for(|refresh| {
+            let has_ended = is_recent(refresh) || matches!(refresh, Refresh::Failed);
             if !has_ended {
                 self.follower.is_wanted.notify_one();
             }
             has_ended
         });
-        timeout(PATIENCE, ended)
+        timeout(REFRESH_TIMEOUT, ended)
             .await
-            .is_ok_and(|reading| reading.is_ok_and(|reading| is_recent(&reading)))
+            .is_ok_and(|refresh| refresh.is_ok_and(|refresh| is_recent(&refresh)))
     }
 
     /// Whether the endpoints were never read, and a request could not wait for that.
     pub(super) fn is_unread(&self) -> bool {
         !self.follower.is_filled.load(Ordering::Relaxed)
             && (!self.writer.startup.is_complete()
-                || matches!(*self.follower.last.borrow(), Reading::Failed))
+                || matches!(*self.follower.last.borrow(), Refresh::Failed))
     }
 
     /// Reads what has changed since the last call, and everything at the first. Without a template, it reads nothing.
@@ -108,34 +108,35 @@ impl Directory {
         let mut cursor = self.follower.cursor.lock().await;
         if !self.sources.has_templates() {
             if cursor.history.is_some() {
-                cursor.begin_again();
+                cursor.restart();
                 self.keep_only(cursor.pass);
                 self.follower.is_filled.store(false, Ordering::Relaxed);
-                self.follower.last.send_replace(Reading::None);
+                self.follower.last.send_replace(Refresh::None);
             }
             return Ok(());
         }
+
         let began = Instant::now();
         let read = self.read_changes(&mut cursor).await;
         outage::noted("endpoints", &read);
         self.follower.last.send_replace(if read.is_ok() {
-            Reading::UpTo(began)
+            Refresh::UpTo(began)
         } else {
-            Reading::Failed
+            Refresh::Failed
         });
         read
     }
 
-    /// Waits until it is time for the next reading.
-    async fn rest(&self, lookout: &Lookout) {
-        let has_failed = matches!(*self.follower.last.borrow(), Reading::Failed);
+    /// Waits until it is time for the next refresh.
+    async fn wait_until_due(&self, lookout: &Lookout) {
+        let has_failed = matches!(*self.follower.last.borrow(), Refresh::Failed);
         let is_used = || self.follower.is_used.swap(false, Ordering::Relaxed);
         if has_failed || lookout.is_blind() || is_used() || !self.sources.has_templates() {
-            return sleep(PAUSE).await;
+            return sleep(POLL_INTERVAL).await;
         }
-        while let Some(seen) = lookout.look(&[Sign::Endpoints], AT_REST).await {
+        while let Some(seen) = lookout.look(&[Sign::Endpoints], IDLE_POLL_INTERVAL).await {
             let cursor = self.follower.cursor.lock().await;
-            let is_current = cursor.is_through
+            let is_current = cursor.is_complete
                 && seen.sight.endpoints() == cursor.history.as_deref().zip(Some(cursor.version));
             if !is_current || is_used() || !self.sources.has_templates() {
                 return;
@@ -153,28 +154,30 @@ impl Directory {
         if cursor.history.as_ref() != Some(&history)
             || !(forgotten..=version).contains(&cursor.version)
         {
-            cursor.begin_again();
+            cursor.restart();
             cursor.history = Some(history);
         }
-        let mut has_more = cursor.version < version || !cursor.is_through;
+
+        let mut has_more = cursor.version < version || !cursor.is_complete;
         while has_more {
             let after = cursor.version;
             let rows = ingest_query(pool, async |conn| {
-                endpoints::changes(conn, after, PAGE as i64).await
+                endpoints::changes(conn, after, PAGE_SIZE as i64).await
             })
             .await?;
             let Some(last) = rows.last().map(|row| row.version) else {
                 break;
             };
+
             // A pairing that commits between the two statements raises its endpoint's version again.
             let ids: Vec<i32> = rows.iter().map(|row| row.source).collect();
             let paired =
-                ingest_query(pool, async |conn| pairing::of_sources(conn, &ids).await).await?;
-            (has_more, cursor.version) = (rows.len() == PAGE, last);
+                ingest_query(pool, async |conn| pairing::for_sources(conn, &ids).await).await?;
+            (has_more, cursor.version) = (rows.len() == PAGE_SIZE, last);
             self.apply(rows, paired, cursor.pass);
         }
         cursor.version = cursor.version.max(version);
-        if !std::mem::replace(&mut cursor.is_through, true) {
+        if !std::mem::replace(&mut cursor.is_complete, true) {
             self.keep_only(cursor.pass);
             self.follower.is_filled.store(true, Ordering::Relaxed);
         }
@@ -186,8 +189,8 @@ impl Directory {
 pub async fn follow_forever(directory: Arc<Directory>, lookout: Lookout) {
     loop {
         tokio::select! {
-            () = directory.rest(&lookout) => {}
-            _ = async { tokio::join!(sleep(SHORTEST_PAUSE), directory.follower.is_wanted.notified()) } => {}
+            () = directory.wait_until_due(&lookout) => {}
+            _ = async { tokio::join!(sleep(MIN_POLL_INTERVAL), directory.follower.is_wanted.notified()) } => {}
         }
         // `read` has logged the error.
         let _ = directory.read().await;

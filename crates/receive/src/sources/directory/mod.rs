@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::record::write::Writer;
 use crate::sources::Sources;
-use crate::sources::source::{Declared, Source};
+use crate::sources::source::{Source, SourceConfig};
 use crate::sql::pairing;
 use follower::Follower;
 pub use follower::follow_forever;
@@ -36,13 +36,13 @@ pub struct Directory {
 
 /// Why a name has no source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Absent {
+pub(crate) enum LookupError {
     /// There is no such source or endpoint, or it is disabled.
     Unknown,
     /// The endpoint may exist, but the database can't be asked.
-    Unread,
+    Unavailable,
     /// This process has no key that opens the endpoint's credentials.
-    Sealed,
+    Undecryptable,
 }
 
 #[derive(Debug)]
@@ -86,15 +86,15 @@ impl Directory {
     }
 
     /// Finds a source of the file, or an endpoint as it was last read. Does no I/O.
-    pub(crate) fn get(&self, name: &str) -> Result<Arc<Source>, Absent> {
+    pub(crate) fn get(&self, name: &str) -> Result<Arc<Source>, LookupError> {
         let Some(template) = self.sources.template(declared_name(name)) else {
-            return self.sources.get(name).ok_or(Absent::Unknown);
+            return self.sources.get(name).ok_or(LookupError::Unknown);
         };
-        self.follower.note_use();
+        self.follower.record_use();
         let now = self.writer.clock.now();
         locked(&self.entries)
             .get_mut(name)
-            .ok_or(Absent::Unknown)?
+            .ok_or(LookupError::Unknown)?
             .source(name, &template, &self.keys, now)
     }
 
@@ -103,23 +103,23 @@ impl Directory {
         &self,
         name: &str,
         since: Instant,
-    ) -> Result<Arc<Source>, Absent> {
-        if self.template_of(name).is_some() && !self.catch_up(since).await {
-            return Err(Absent::Unread);
+    ) -> Result<Arc<Source>, LookupError> {
+        if self.find_template(name).is_some() && !self.catch_up(since).await {
+            return Err(LookupError::Unavailable);
         }
         self.get(name)
     }
 
     /// Like [`Self::get`], but asks the database before it calls an endpoint unknown.
-    pub(crate) async fn find(&self, name: &str) -> Result<Arc<Source>, Absent> {
+    pub(crate) async fn find(&self, name: &str) -> Result<Arc<Source>, LookupError> {
         match self.get(name) {
-            Err(Absent::Unknown) => self.get_as_of(name, Instant::now()).await,
+            Err(LookupError::Unknown) => self.get_as_of(name, Instant::now()).await,
             found => found,
         }
     }
 
     /// Why the requests of all endpoints get 503, if they do.
-    pub(crate) fn obstacle(&self) -> Option<&'static str> {
+    pub(crate) fn unavailable_reason(&self) -> Option<&'static str> {
         if !self.sources.has_templates() {
             return None;
         }
@@ -137,7 +137,7 @@ impl Directory {
     }
 
     /// The keys of an enabled endpoint's present and former URLs, newest first. Empty for any other name.
-    pub(crate) fn url_keys_ever(&self, name: &str) -> Vec<Hidden> {
+    pub(crate) fn all_url_keys(&self, name: &str) -> Vec<Hidden> {
         let entries = locked(&self.entries);
         let Some(entry) = entries.get(name) else {
             return Vec::new();
@@ -149,18 +149,18 @@ impl Directory {
             .unwrap_or_default()
     }
 
-    /// Up to `most` of a template's endpoints. Among very many, it looks only at the first.
-    pub(crate) fn some_of(&self, template: &str, most: usize) -> Vec<String> {
+    /// Up to `limit` of a template's endpoints. Among very many, it looks only at the first.
+    pub(crate) fn sample_endpoints(&self, template: &str, limit: usize) -> Vec<String> {
         let entries = locked(&self.entries);
         let names = entries
             .keys()
-            .take(32 * most)
+            .take(32 * limit)
             .filter(|name| template_of(name) == Some(template));
-        names.take(most).map(ToString::to_string).collect()
+        names.take(limit).map(ToString::to_string).collect()
     }
 
     /// The template that has an endpoint of this name, or could have one.
-    pub(crate) fn template_of(&self, name: &str) -> Option<Arc<Declared>> {
+    pub(crate) fn find_template(&self, name: &str) -> Option<Arc<SourceConfig>> {
         self.sources.template(template_of(name)?)
     }
 
@@ -173,8 +173,9 @@ impl Directory {
                 .or_default()
                 .push(secret);
         }
+
         for row in rows {
-            self.writer.endpoint_ids.learn(&row);
+            self.writer.endpoint_ids.update(&row);
             let mut entries = locked(&self.entries);
             let (EndpointState::Enabled, Some(key_id), Some(sealed)) =
                 (row.state, row.key_id, row.sealed)
@@ -182,6 +183,7 @@ impl Directory {
                 entries.remove(row.name.as_str());
                 continue;
             };
+
             let paired = paired_by_name.remove(&row.name).unwrap_or_default().into();
             let stored = Stored {
                 tenant: row.tenant.into(),
@@ -189,6 +191,7 @@ impl Directory {
                 sealed: sealed.into(),
                 paired,
             };
+
             match entries.get_mut(row.name.as_str()) {
                 Some(entry) if entry.stored == stored => entry.pass = pass,
                 Some(entry) => {
@@ -221,14 +224,14 @@ impl CachedEndpoint {
     fn source(
         &mut self,
         name: &str,
-        template: &Arc<Declared>,
+        template: &Arc<SourceConfig>,
         keys: &SealingKeys,
         now: DateTime<Utc>,
-    ) -> Result<Arc<Source>, Absent> {
+    ) -> Result<Arc<Source>, LookupError> {
         match (&self.source, self.state) {
-            (_, State::Unreadable) => return Err(Absent::Sealed),
+            (_, State::Unreadable) => return Err(LookupError::Undecryptable),
             (Some(source), State::Open { until })
-                if source.is_of(template) && until.is_none_or(|end| now < end) =>
+                if source.uses_template(template) && until.is_none_or(|end| now < end) =>
             {
                 return Ok(Arc::clone(source));
             }
@@ -240,7 +243,7 @@ impl CachedEndpoint {
                 "endpoint.unreadable: its requests get 503, because {why}"
             );
             (self.source, self.state) = (None, State::Unreadable);
-            Absent::Sealed
+            LookupError::Undecryptable
         })
     }
 
@@ -248,7 +251,7 @@ impl CachedEndpoint {
     fn open(
         &mut self,
         name: &str,
-        template: &Arc<Declared>,
+        template: &Arc<SourceConfig>,
         keys: &SealingKeys,
         now: DateTime<Utc>,
     ) -> Result<Arc<Source>, UnsealError> {
@@ -271,14 +274,15 @@ impl CachedEndpoint {
             .chain(former_url_keys.into_iter().map(|it| it.key))
             .collect();
         let source = match self.source.take() {
-            Some(source) if source.is_of(template) && source.url_keys == url_keys => source,
-            _ => Arc::new(Source::of_endpoint(
+            Some(source) if source.uses_template(template) && source.url_keys == url_keys => source,
+            _ => Arc::new(Source::for_endpoint(
                 name,
                 Arc::clone(template),
                 url_keys,
                 &self.stored.tenant,
             )),
         };
+
         let own = secrets
             .iter()
             .filter_map(|secret| Some((secret.number, Secret::new(secret.value.expose()).ok()?)));
