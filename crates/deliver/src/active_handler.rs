@@ -224,6 +224,7 @@ impl Worker {
                 }
             }
         });
+
         let all: Vec<_> = all.collect();
         let by_name = all
             .iter()

@@ -93,10 +93,12 @@ impl Worker {
                 left = self.running.len(),
                 "worker.grace_over: handlers that still run are stopped"
             );
+
             // Stop the handlers: an open transaction would hold its connection and keep the process from exiting.
             self.abort.cancel();
             self.with_programs.close();
             self.with_programs.wait().await;
+
             // A handler that blocks its thread can't be cancelled. Crash recovery requeues its job after this worker's
             // heartbeats have stopped.
             if tokio::time::timeout(self.timeout(), self.running.wait())
@@ -109,6 +111,7 @@ impl Worker {
                 );
             }
         }
+
         // Only this process knows that such a job has not run. Crash recovery would have to assume that it may have.
         if self.own_claims.has_unstarted() {
             outage::noted(
@@ -138,6 +141,7 @@ impl Worker {
                 () = self.stop.cancelled() => return,
                 () = &mut sleep => return,
             }
+
             // Every finished job wakes this loop, but nothing can be claimed while all handlers are full. So such
             // wake-ups are ignored until `SEARCH_INTERVAL_WHEN_FULL` has passed. After that, the worker searches even if it is still
             // full, because a search also notices changes that operators have made.
@@ -177,6 +181,7 @@ impl Worker {
             // the next regular poll may be much later.
             return Ok((Vec::new(), Some(FAILURE_BACKOFF)));
         }
+
         let is_trusted = std::mem::take(&mut cache.is_confirmed);
         let cached = &mut cache.table;
         let prepare = async move {
@@ -193,6 +198,7 @@ impl Worker {
             let probe_in = with_timeout(self.timeout(), self.expedite_probes(table)).await?;
             Ok::<_, sqlx::Error>((table, sooner(step_in, probe_in)))
         };
+
         // During a database outage, this is where a search waits. Unlike a claim, it can be cancelled at any point.
         let Some((table, step_in)) = self.stop.run_until_cancelled(prepare).await.transpose()?
         else {
@@ -207,6 +213,7 @@ impl Worker {
                 sooner(blocked_for, is_trusted.then_some(Duration::ZERO)),
             ));
         }
+
         // Rotate the order of handlers, so that they take turns at being first. The first handler has priority for
         // shared resources, such as the only permit to run a job that is suspected of crashing workers.
         let first = round % requests.len();
@@ -261,6 +268,7 @@ impl Worker {
                     tokio::time::sleep(overtime).await;
                 }
             };
+
             let is_emptied = tokio::select! {
                 is_emptied = attempt::run_claim(&worker, &mut claim) => is_emptied,
                 () = aborted => {
@@ -275,6 +283,7 @@ impl Worker {
             if is_eager && is_emptied {
                 return worker.free_slot(claim);
             }
+
             // Drop the claim before waking the worker, so that the next search sees the free slot.
             drop(claim);
             // The lane may have further jobs.

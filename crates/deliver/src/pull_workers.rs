@@ -120,6 +120,7 @@ impl Worker {
             handler: handler.to_owned(),
             length: active.handler.timeout,
         };
+
         let mut turn = None;
         loop {
             *locked(&active.pulled_at) = Some(Instant::now());
@@ -141,6 +142,7 @@ impl Worker {
                     return Ok(loaded);
                 }
             }
+
             // A request that has not waited is served in any case, because a client may close only its sending side.
             if turn.is_some() && is_disconnected() {
                 return Ok(LeasedJobs::default());
@@ -150,6 +152,7 @@ impl Worker {
             if again_in == Some(Duration::ZERO) {
                 continue;
             }
+
             // A search may have read only some queues, or met another gateway's. An empty answer must mean that nothing is due.
             if let Some(moment) = again_in.filter(|soon| {
                 *soon <= LOCKED_RETRY_DELAY && began.elapsed() < SKIP_EMPTY_QUEUES_FOR
@@ -157,6 +160,7 @@ impl Worker {
                 tokio::time::sleep(moment).await;
                 continue;
             }
+
             let left = wait.saturating_sub(began.elapsed());
             if left.is_zero()
                 || self.stop.is_cancelled()
@@ -193,6 +197,7 @@ impl Worker {
         let mut table = self.pulling.lock().await;
         let table = self.routing_table(&mut table).await?;
         self.breakers.refresh().await;
+
         // A delay of zero would mean that jobs were claimed.
         let step_in = self
             .discover_queues(table.generation, Instant::now())
@@ -208,6 +213,7 @@ impl Worker {
                 ));
             }
         };
+
         let (claims, again_in) = claim_jobs(self, &mut [request], Some(lease)).await?;
         Ok(if claims.is_empty() {
             sooner(step_in, again_in)
@@ -233,6 +239,7 @@ impl Worker {
         if leased.is_empty() {
             return Err(PullError::Over);
         }
+
         let mut jobs = Vec::with_capacity(leased.len());
         let mut bytes = 0;
         let mut has_held = false;
@@ -251,6 +258,7 @@ impl Worker {
                 self.requeue_unsent(job, token, Duration::ZERO).await;
                 continue;
             }
+
             let (payload, _memory) =
                 match payload::open_or_load(self, job, handler, small.get(&job.delivery)).await {
                     Ok(loaded) => loaded,
@@ -268,6 +276,7 @@ impl Worker {
                         continue;
                     }
                 };
+
             let is_packed = payload::packed(&payload).is_some();
             let event = event::for_handler(payload, job, handler).and_then(|event| {
                 run_blocking_if(is_packed, || {
@@ -289,6 +298,7 @@ impl Worker {
                 // The worker uses the approval, which a failover must not revive unnoticed.
                 with_timeout(self.timeout(), self.continuity.raise(&self.pool)).await?;
             }
+
             match event {
                 Ok(mut event) if jobs.is_empty() || bytes + event.body.len() <= MAX_LEASE_BYTES => {
                     if remote::has_history(job, handler) {
@@ -351,6 +361,7 @@ impl Worker {
                     )
                 }
             };
+
             let token = Token {
                 worker,
                 n: ticket.n,

@@ -1,4 +1,7 @@
-//! What a handler in another process is told about its job, and what it can say back. Forwards and pull workers share this.
+//! The protocol with handlers in other processes, shared by forwards and pull workers.
+//!
+//! It builds the `hookgate-…` headers, with which an application recognises repeated and outdated events. It also turns
+//! the outcome that an application reports, such as "retry later", into the error that ends the attempt.
 
 use hookgate_base::handler_protocol::Stated;
 use hookgate_base::percent::{IN_HEADER, percent_encoded};
@@ -41,42 +44,9 @@ impl GuardInfo {
         let is_latest = handler.order == Order::Latest;
         // An application skips what is older than the last event with the same id, so a job that must run gets none.
         let is_compared = !is_latest || job.is_replaceable();
-        let lane = job
-            .seq
-            .filter(|_| is_remote(handler) && is_compared)
-            .map(|_| {
-                let order = if is_latest { "latest" } else { "lane" };
-                let (tenant, key) = (
-                    delivery.tenant().unwrap_or_default(),
-                    delivery.ordering_key().unwrap_or_default(),
-                );
-                let versions = handler
-                    .options
-                    .version
-                    .as_deref()
-                    .unwrap_or_default()
-                    .join("\n");
-                let mut parts = [
-                    delivery.source(),
-                    &handler.name,
-                    tenant,
-                    key,
-                    order,
-                    &versions,
-                ]
-                .map(str::as_bytes)
-                .to_vec();
+        let has_lane_id = job.seq.is_some() && is_remote(handler) && is_compared;
+        let lane = has_lane_id.then(|| lane_id(delivery, job, handler));
 
-                // A whole lane keeps the id that earlier releases sent, unless they sent this version in another unit.
-                let needs_own_id =
-                    job.object != Some(WHOLE_LANE) || job.version != delivery.version();
-                let object = job
-                    .object
-                    .filter(|_| is_latest && needs_own_id)
-                    .map(i64::to_be_bytes);
-                parts.extend(object.as_ref().map(|object| object.as_slice()));
-                (derived("hookgate lane 1", &parts), order)
-            });
         Self {
             run: job.run.into(),
             lane,
@@ -84,6 +54,41 @@ impl GuardInfo {
             discarded_steps: None,
         }
     }
+}
+
+/// Returns the id under which an application compares versions and sequences, and the name of the handler's order.
+fn lane_id(delivery: &Delivery, job: &Job, handler: &Handler) -> (Uuid, &'static str) {
+    let is_latest = handler.order == Order::Latest;
+    let order = if is_latest { "latest" } else { "lane" };
+    let (tenant, key) = (
+        delivery.tenant().unwrap_or_default(),
+        delivery.ordering_key().unwrap_or_default(),
+    );
+    let versions = handler
+        .options
+        .version
+        .as_deref()
+        .unwrap_or_default()
+        .join("\n");
+    let mut parts = [
+        delivery.source(),
+        &handler.name,
+        tenant,
+        key,
+        order,
+        &versions,
+    ]
+    .map(str::as_bytes)
+    .to_vec();
+
+    // A whole lane keeps the id that earlier releases sent, unless they sent this version in another unit.
+    let needs_own_id = job.object != Some(WHOLE_LANE) || job.version != delivery.version();
+    let object = job
+        .object
+        .filter(|_| is_latest && needs_own_id)
+        .map(i64::to_be_bytes);
+    parts.extend(object.as_ref().map(|object| object.as_slice()));
+    (derived("hookgate lane 1", &parts), order)
 }
 
 fn is_remote(handler: &Handler) -> bool {
@@ -109,6 +114,7 @@ pub(crate) async fn add_history(
         {
             guarding.run = asked_at.timestamp_micros();
         }
+
         // An attempt that asks for a review counts no failure.
         if job.attempt > job.failures + 1 {
             let decisions =

@@ -110,6 +110,7 @@ impl Packer {
             headers: &codings,
             body: &message.body,
         });
+
         let json = match (one_line(&body), self.settings.envelope) {
             (Some(body), false) => body,
             (None, false) => {
@@ -169,6 +170,7 @@ impl Packer {
             // <https://github.com/ndjson/ndjson-spec>
             BatchFormat::Ndjson => ("application/x-ndjson", texts.join("\n") + "\n"),
         };
+
         // A destination that drops requests by their key must never take other events for a repeat.
         let key = match items {
             [only] => only.key.clone(),
@@ -194,6 +196,7 @@ impl Packer {
                     .then(|| "true".to_owned()),
             )
         };
+
         let own = [
             mark(0),
             mark(1),
@@ -231,6 +234,7 @@ impl Packer {
                 headers.insert(name, value);
             }
         }
+
         if self.settings.envelope && items.iter().any(|item| item.run.is_some()) {
             headers.insert(
                 "hookgate-runs",

@@ -58,6 +58,7 @@ pub fn configured(
     if forward.respond {
         named = named.respond();
     }
+
     if forward.repeats.hold {
         named = named.hold_but_commands();
     }
@@ -81,6 +82,7 @@ pub fn configured(
         }
         _ => None,
     };
+
     let handler = named
         .complete(HandlerKind::Forward, forwarder)
         .forwarding(breaker, per_event, script, batching);
@@ -153,6 +155,7 @@ impl Forwarder {
         if self.with_deadline(end, checks).await?? {
             return Ok(None);
         }
+
         let (outgoing, digest) = match self.compose(cx).await {
             Ok(Some(composed)) => composed,
             Ok(None) => return Err(unsent(None, cx).await),
@@ -176,6 +179,7 @@ impl Forwarder {
                 "not sent: this process was frozen or cut off, so another may have the job by now";
             return Err(HandlerError::deferred(BUSY_DELAY, why.to_owned()));
         }
+
         let sending = self.destination.send(self.message(cx, outgoing));
         let sent = if self.holds_repeats(cx) {
             let late = |_| Err(Failure::TimedOut("no answer came in time".to_owned()));
@@ -266,6 +270,7 @@ impl Forwarder {
         for line in lines {
             cx.notes().printed.push((line + "\n").as_bytes());
         }
+
         let traceparent = cx.traceparent();
         let at = AttemptInfo {
             key,
@@ -278,6 +283,7 @@ impl Forwarder {
         if self.script.is_some() && cx.left() < quarter {
             return Err(self.script_is_late());
         }
+
         let digest = self
             .script
             .as_ref()
@@ -305,6 +311,7 @@ impl Forwarder {
             route,
         } = outgoing;
         let (delivery, key) = (cx.delivery(), cx.idempotency_key());
+
         // The caller of a command fetches the answer as the command's result.
         let wants_answer = self.settings.respond || delivery.facts().provider.takes_commands();
         let deadline = Instant::now() + self.time_limit(cx);
@@ -459,6 +466,7 @@ async fn unsent(error: Option<ComposeError>, cx: &mut Context) -> HandlerError {
     } else {
         "; an earlier attempt may have been delivered"
     };
+
     let Some(ComposeError { why, cause }) = error else {
         return HandlerError::skipped(format!("the script returned null{caveat}"));
     };
@@ -538,6 +546,7 @@ impl RunMany for BatchForwarder {
             let request =
                 request.map_err(|why| self.forwarder.record(Failure::Unsendable(why), cx))?;
             self.forwarder.send(cx, request, end).await?;
+
             // A rule takes "exists already" for done. That may be true of one event, while the others were rolled back.
             if parts.len() > 1 && matches!(cx.notes().status, Some(400 | 409 | 422)) {
                 cx.notes_mut().sent = Some(false);

@@ -103,6 +103,7 @@ pub(super) fn outgoing(
             "false"
         },
     );
+
     let is_http = facts.forward.is_http();
     if is_http && !delivery.facts().indexes.is_empty() {
         set_header(
@@ -110,6 +111,7 @@ pub(super) fn outgoing(
             &delivery.facts().indexes.len().to_string(),
         );
     }
+
     let of_job =
         remote::job_headers(delivery).filter(|(_, text)| text.len() <= MAX_HEADER_VALUE_BYTES);
     let for_guards = remote::guard_headers(delivery).filter(|_| is_http);
@@ -121,6 +123,7 @@ pub(super) fn outgoing(
             out.insert(HeaderName::from_static(name), value);
         }
     }
+
     // hyper sends no length for an empty body, and some servers refuse a POST without one: RFC 9110 section 8.6.
     if delivery.body().is_empty() {
         out.insert(header::CONTENT_LENGTH, HeaderValue::from_static("0"));

@@ -10,6 +10,7 @@ pub(super) fn ranges(indexes: &[i32]) -> String {
             _ => runs.push((index, index)),
         }
     }
+
     let text = |(first, last)| {
         if first == last {
             format!("{first}")

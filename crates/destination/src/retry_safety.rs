@@ -35,6 +35,7 @@ impl Forwarder {
         {
             return Ok(false);
         }
+
         // A 404 from the lookup is trusted only if `lookup_wait` has passed since the last attempt with an unknown
         // effect. Read that attempt's age before sending the lookup. The 404 may already be outdated when it arrives,
         // so the lookup's own duration must not count as waiting time.
@@ -47,6 +48,7 @@ impl Forwarder {
             None if !is_retry_or_replay(cx) => return Ok(false),
             None => {}
         }
+
         match self.key_ttl {
             Some(key_ttl) if !is_forgotten(cx, earlier, key_ttl) => return Ok(false),
             Some(key_ttl) if repeats.lookup.is_none() => {
@@ -58,6 +60,7 @@ impl Forwarder {
             }
             _ => {}
         }
+
         let had_no_effect =
             earlier.doubtful_ago.is_none() && (earlier.is_approved || !cx.delivery().is_replay());
         // If this request has certainly done nothing, whatever a lookup by its fields finds belongs to another.
@@ -69,6 +72,7 @@ impl Forwarder {
         {
             return Ok(false);
         }
+
         let url = match self
             .composer
             .lookup_url(cx.delivery(), cx.idempotency_key())
@@ -83,6 +87,7 @@ impl Forwarder {
             }
             Ok(None) | Err(_) => return Ok(false),
         };
+
         let found = self
             .destination
             .look_up(cx.idempotency_key(), url, Instant::now() + cx.left())
@@ -139,6 +144,7 @@ impl Forwarder {
         if !cx.delivery().is_command() && cx.attempt() == 1 {
             return Ok(());
         }
+
         // Hold the job if an attempt's record shows that it may have taken effect (`is_unclear`). Also hold it if an
         // attempt left no record (`has_gaps`), because that attempt may have sent its request. A failure that is
         // recorded without an HTTP status is safe to retry: its request was never sent. (A request that was sent but
@@ -156,6 +162,7 @@ impl Forwarder {
                 cx,
             ));
         }
+
         // A forced replay repeats a finished job, and this destination does not recognise a repeat.
         if cx.delivery().is_command() && cx.delivery().is_replay() && !earlier.is_approved {
             return Err(held("this is a forced replay of a finished job", cx));

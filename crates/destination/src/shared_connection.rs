@@ -103,6 +103,7 @@ impl<T: Shared> ConnectionCache<T> {
                 })?
             }
         };
+
         let late = |_| {
             Err(Failure::TimedOut(format!(
                 "{} did not confirm the event in time",
@@ -154,6 +155,7 @@ impl<T: Shared> ConnectionCache<T> {
         if let Some((_, why)) = failure.as_ref().filter(|(at, _)| *at > asked) {
             return Err(why.clone());
         }
+
         let opened = open.await.map_err(|error| with_causes(&*error));
         *failure = opened
             .as_ref()

@@ -83,6 +83,7 @@ impl Signer {
             headers.extend(own.filter_map(|(name, value)| header(name, value.as_bytes())));
             return Ok(headers);
         };
+
         // Don't set `webhook-id` and `webhook-timestamp` here. The provider's signature may cover headers of the same
         // names, and overwriting them would make the signature invalid.
         let headers: Headers = headers

@@ -1,4 +1,5 @@
-//! What a script gets of an event. It has none of the source's credentials, and is the same in every attempt and replay.
+//! Builds a script's input from a delivery. The input contains none of the source's credentials, and is the same in
+//! every attempt and replay.
 
 use bytes::Bytes;
 use hookgate_base::headers::{is_credential, is_login};
@@ -38,6 +39,7 @@ pub fn from_delivery(
         content_type = Some(JSON.to_owned());
         headers.insert(CONTENT_TYPE, HeaderValue::from_static(JSON));
     }
+
     let body = without_token(
         bytes(delivery)?,
         content_type.as_deref().unwrap_or_default(),
@@ -106,6 +108,7 @@ fn refuse_unreadable_batch(
                 && form().is_some_and(|form| form.is_damaged())
         }
     };
+
     let why = "the batch is not UTF-8, so a script can't get its events: forward it without `transform`, or correct the sender";
     if is_unreadable {
         Err(HandlerError::permanently(why))

@@ -1,5 +1,7 @@
-//! What an attempt records of its forward's script, so that what it sent can be shown although only the original
-//! request is stored. Neither the definition nor the digest depends on a secret's value.
+//! Lets operators see what a forward with a script has sent, although only the original request is stored.
+//!
+//! An attempt records the script's definition and a digest of its output. The script can then be run again, and the
+//! digest shows whether the output is the same. Neither value depends on a secret.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -51,6 +53,7 @@ impl Definition {
                     (*reference == Reference::Literal).then(|| value.to_owned()),
                 )
             });
+
         let definition = Self {
             name,
             text,
@@ -122,6 +125,7 @@ pub fn digest(output: &Output, env: &ScriptEnv) -> Uuid {
         spellings: _,
         is_null: _,
     } = output;
+
     let mut all = Vec::with_capacity(body.as_ref().map_or(0, |body| body.len()) + 256);
     // Lengths would change when a secret is hidden, so each part follows a mark.
     let mut add = |mark: u8, part: Option<&[u8]>| {
@@ -141,6 +145,7 @@ pub fn digest(output: &Output, env: &ScriptEnv) -> Uuid {
     for arg in args.iter().flatten() {
         add(b'a', Some(arg.as_bytes()));
     }
+
     for (name, value) in headers {
         add(b'h', Some(name.as_str().as_bytes()));
         add(b'v', value.as_ref().map(|value| value.as_bytes()));

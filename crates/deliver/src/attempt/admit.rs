@@ -103,6 +103,7 @@ pub(super) async fn requeue(worker: &Worker, claim: &Claim, job: &Job, wait: Dur
             .report(name, claim.caller(), HealthReport::Unclear)
             .await;
     }
+
     let reason = UnclaimReason::NotStarted(wait);
     let update = reason.update(claim.target, claim.token, Some(job.key()));
     if !matches!(worker.update_queues.store(update).await, Ok(Some(_))) {

@@ -54,6 +54,7 @@ pub fn placed_delivery(stored: Stored, job: &Job, placement: Option<&Placement>)
         out_of_order: job.out_of_order,
         ..Envelope::of(&stored)
     };
+
     // If the request was a batch, the delivery's columns describe only its first event. In that case, the id, type,
     // ordering key and version of this job's event are taken from `stored.batch` below.
     let (mut event_id, mut event_type, mut ordering_key) =
@@ -69,6 +70,7 @@ pub fn placed_delivery(stored: Stored, job: &Job, placement: Option<&Placement>)
         element = event.pointer;
         indexes = job.elements.clone().unwrap_or_else(|| vec![job.event]);
     }
+
     if let Some(placement) = placement {
         let received = RequestParts {
             method: &stored.method,
@@ -82,6 +84,7 @@ pub fn placed_delivery(stored: Stored, job: &Job, placement: Option<&Placement>)
             placed.version.or(version),
         );
     }
+
     let type_of = |index: &i32| {
         request_events::nth(stored.batch.as_ref(), *index)?
             .event_type

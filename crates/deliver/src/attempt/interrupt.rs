@@ -76,6 +76,7 @@ impl Attempt<'_> {
             });
             outage::noted("hand_back", &with_timeout(worker.timeout(), keeping).await);
         }
+
         if let Some(name) = &handler.breaker {
             worker
                 .breakers

@@ -137,6 +137,7 @@ impl Attempt<'_> {
         }
         self.report_pulled_to_breaker(&result).await;
         self.record_metrics(&result, transition);
+
         // The next job in the lane may be ready now.
         self.worker.wake.hint(self.job.queue_of_lane());
         self.worker.wake.notify();

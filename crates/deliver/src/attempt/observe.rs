@@ -17,12 +17,14 @@ impl Attempt<'_> {
         let Some(name) = &claim.active.handler.breaker else {
             return;
         };
+
         // An application that reports its handler's error is up.
         let report = if result.is_handler_failure {
             HealthReport::Succeeded
         } else {
             breaker::judge(&result.outcome, result.status)
         };
+
         // A made-up body may be the cause of a failure, and real events must not wait for that.
         let counts = !result.is_test || matches!(report, HealthReport::Succeeded);
         let report = if counts {

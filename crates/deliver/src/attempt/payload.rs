@@ -209,6 +209,7 @@ async fn with_room_to_unpack(
             worker.memory.reserve(MAX_SMALL_PAYLOAD_BYTES + size).await,
         ));
     }
+
     // Nothing waits for memory while it holds some.
     drop((payload, reserved));
     decrypt_or_load(worker, job, None::<PayloadRow>, size).await
@@ -286,6 +287,7 @@ async fn load(worker: &Worker, job: &Job, unpacked: usize) -> sqlx::Result<Loade
     } else {
         None
     };
+
     let loading = async {
         let mut conn = single(&worker.pool).await?;
         deliveries::load(

@@ -200,6 +200,7 @@ impl<'a> Attempt<'a> {
             worker, claim, job, ..
         } = *self;
         let handler = &claim.active.handler;
+
         // The handler's log lines carry this span. Its level is `error`, so that no `log.level` filters it out.
         let log_span = tracing::error_span!(
             "attempt", source = %delivery.facts.source, delivery = %delivery.facts.id, handler = %handler.name,
@@ -218,6 +219,7 @@ impl<'a> Attempt<'a> {
         let overtime = handler.runner.overtime();
         let interruption = (!overtime.is_zero()).then(Arc::<Interruption>::default);
         cx.notes.interruption.clone_from(&interruption);
+
         // The panic guard also covers the handler's destructors after a timeout, and the formatting of its error. An
         // uncaught panic would end this task without recording a failure. The job would then never reach its retry
         // limit, and would be retried for ever.
@@ -230,6 +232,7 @@ impl<'a> Attempt<'a> {
                     None => handling.await,
                 }
             };
+
             let time_limit = timeout + overtime + handler.runner.time_for_script();
             match tokio::time::timeout(time_limit, running).await {
                 Ok(Ok(())) => (Outcome::Ok, None),

@@ -48,6 +48,7 @@ impl<'w> AttemptSpan<'w> {
                 | Outcome::Snoozed { .. }
                 | Outcome::Deferred { .. }
         );
+
         let mut attributes = vec![
             attribute("hookgate.source", &delivery.facts.source),
             attribute("hookgate.delivery", delivery.facts.id),

@@ -1,7 +1,7 @@
-//! Splits a job for a whole batch into a job for each event, for a forward that sends events one by one.
+//! Splits a job for a request with many events into one job per event, for a forward that sends events one by one.
 //!
-//! Such a forward meets a whole batch if that was queued before the forward got its script, or by a gateway with another
-//! file or of a former release. The running job becomes that of the first event, and the attempt goes on with it.
+//! This is needed if the job was queued before the forward got its script, or by a gateway with another configuration
+//! or an earlier release. The running job becomes the job of the first event, and the attempt continues with it.
 
 use std::time::Duration;
 
@@ -102,6 +102,7 @@ impl Attempt<'_> {
             tx.rollback().await?;
             return Ok(Split::Overtaken);
         }
+
         // Sequence numbers are times, so each event takes the place in its own lane that the batch had.
         let queued = others
             .iter()

@@ -89,12 +89,14 @@ impl Attempt<'_> {
                 Err(NotStored::Database(error)) => error,
             };
             outage::failed("settle", &error);
+
             // Count errors that a retry is unlikely to fix. Never give up if the handler committed or rolled back its
             // transaction itself: its writes may be committed, and another run would repeat them.
             let may_give_up = result.outcome != Outcome::Escaped;
             rejections += u32::from(
                 may_give_up && ErrorClass::from_error(&error).is_some_and(ErrorClass::is_final),
             );
+
             // The handler's transaction is gone, and it is unknown whether it committed. So try to record a failure. If
             // the transaction rolled back, a failure is the correct result. If it committed, the job is already
             // finished and recording the failure changes nothing.
@@ -107,6 +109,7 @@ impl Attempt<'_> {
                 transition = self.decide(&result);
                 pause = FIRST_PAUSE;
             }
+
             if rejections == 2 * MAX_STORE_REJECTIONS {
                 metrics::counter!(telemetry::SETTLES_REFUSED, "handler" => handler.name.to_string()).increment(1);
                 tracing::error!(
@@ -168,6 +171,7 @@ impl Attempt<'_> {
         {
             Box::pin(self.store_script(script)).await?;
         }
+
         let update = self.update(result, transition, next);
         let has_more_writes = match transition {
             Transition::Done => {
@@ -184,6 +188,7 @@ impl Attempt<'_> {
         } else {
             None
         };
+
         let (applied, has_answer) = match batched {
             Some(applied) => (applied, false),
             None => {
@@ -197,6 +202,7 @@ impl Attempt<'_> {
         if applied.is_stored() {
             self.record_streak(&result.outcome, transition);
         }
+
         if transition == Transition::Done && applied.is_stored() {
             self.notify_waiting_requests(result.answer.as_ref().filter(|_| has_answer));
         }
@@ -277,6 +283,7 @@ impl Attempt<'_> {
             }
             other => other,
         };
+
         let mut tx = match transaction {
             Some(mut tx) => handler_tx::take_back(&mut tx, claim.token, MAX_IDLE_IN_TRANSACTION)
                 .await?
@@ -284,6 +291,7 @@ impl Attempt<'_> {
                 .ok_or(NotStored::Escaped)?,
             None => begin(&worker.pool).await?,
         };
+
         // Before the lane is locked, as in a handler's own transaction. A lost claim rolls them back.
         for message in &result.messages {
             outbox::add(&mut tx, &worker.data_keys, job.delivery, message).await?;
@@ -415,6 +423,7 @@ impl Attempt<'_> {
         };
         let is_done = transition == Transition::Done;
         let is_applied = is_done && result.outcome != Outcome::Unhandled;
+
         // A job that is retried outside its lane can't raise the lane's watermark later, so it does that now.
         let leaves_lane = claim.sequence == Sequence::Sorted
             && matches!(transition, Transition::RetryOutside { .. });

@@ -48,6 +48,7 @@ impl UpdateQueues {
         } else {
             0
         };
+
         // Sending and receiving fail only if the task has exited, or has panicked during this batch.
         let applied = self.0[writer]
             .submit(update)
@@ -74,6 +75,7 @@ async fn write_batches(
             batch = first;
             batches.top_up(&mut batch).await;
         }
+
         let updates: Vec<&JobUpdate> = batch.iter().map(|(update, _)| update).collect();
         let mut written = with_timeout(timeout, async {
             let mut single = kept.single().await?;

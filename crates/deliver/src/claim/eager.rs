@@ -140,6 +140,7 @@ impl Worker {
         if *caught_up != Some(generation) {
             return None;
         }
+
         let job = job.first_attempt();
         let mut claim = Claim::new(
             self,
@@ -148,7 +149,8 @@ impl Worker {
             token,
             Sequence::Received,
         );
-        (claim.jobs, claim.is_eager) = ([job].into(), true);
+        claim.jobs = [job].into();
+        claim.is_eager = true;
         attempt::may_start(self, &claim).then_some(claim)
     }
 

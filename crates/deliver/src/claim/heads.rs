@@ -79,6 +79,7 @@ pub(super) async fn load(
     if !tied.is_empty() {
         ties::settle(tx, data_keys, &tied).await?;
     }
+
     let mut heads = in_order(tx, claimed, max_jobs).await?;
     // `debounce` may have been removed while jobs waited.
     let stalled = keys(claimed, |lane| {
@@ -135,6 +136,7 @@ async fn in_order(
             );
         }
     }
+
     let others = claimed
         .iter()
         .filter(|lane| lane.sequence != Sequence::Newest);
@@ -147,6 +149,7 @@ async fn in_order(
             .jobs
             .push(job);
     }
+
     // A job that has failed keeps its place before older ones, and the messages of a batch are made before it has ended.
     for lane in &sorted {
         let mut newest = None;

@@ -82,6 +82,7 @@ impl Claim {
             Arc::clone(&active.slots.claims),
             counted,
         );
+
         let active = Arc::clone(active);
         let made_at = Instant::now();
         let jobs = VecDeque::new();

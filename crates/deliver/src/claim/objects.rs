@@ -1,8 +1,10 @@
 //! Works out which *object* (such as one invoice) an event describes, where that was not stored when it arrived.
 //!
 //! Lanes that compare versions do so for each object, and keep a watermark with the newest version handled. Jobs and
-//! watermarks from earlier releases have no object yet (they are *unread*), nor do jobs with several objects. The claim
-//! transaction parses their stored requests here, before it chooses the lane's next job.
+//! watermarks from replays, restores and earlier releases have no object yet (they are *unread*), nor do jobs with
+//! several objects.
+//!
+//! The claim transaction parses their stored requests here, before it chooses the lane's next job.
 
 use hookgate_base::sealing::DataKeys;
 use hookgate_providers::{Provider, find};
@@ -233,6 +235,7 @@ fn states_of(
                 object = EventObject::of(defined.as_ref());
             }
         }
+
         if unread.source_sets_version {
             object.version = event.version;
         }

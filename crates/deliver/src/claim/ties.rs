@@ -54,6 +54,7 @@ pub(crate) async fn settle(
             }));
         }
     }
+
     if placed.is_empty() {
         Ok(())
     } else {
@@ -92,6 +93,7 @@ fn place(tie: &Tie, facts: impl Fn(Uuid) -> Option<OrderingFacts>) -> Vec<Placed
             verdict: None,
             passes_mark: false,
         };
+
         let Some(own) = index(delivery) else {
             return unknown;
         };
@@ -105,6 +107,7 @@ fn place(tie: &Tie, facts: impl Fn(Uuid) -> Option<OrderingFacts>) -> Vec<Placed
             .filter(|other| chains.is_older(own, *other))
             .collect();
         let is_overtaken = newer.iter().any(|other| !tie.queued.contains(&ids[*other]));
+
         // The order of two events with the same state does not matter.
         let is_settled = |other: usize| {
             other == own
@@ -114,6 +117,7 @@ fn place(tie: &Tie, facts: impl Fn(Uuid) -> Option<OrderingFacts>) -> Vec<Placed
                     .as_ref()
                     .is_some_and(|other| own_facts.is_identical(other))
         };
+
         // Only an event that was handled makes another stale.
         let verdict =
             if is_overtaken && (!tie.is_latest || mark.is_some_and(|mark| newer.contains(&mark))) {
@@ -149,6 +153,7 @@ impl Successors {
                 .map(|(n, other)| u64::from(follows(other)) << n)
                 .sum()
         };
+
         let mut all: Vec<u64> = events.iter().map(followers).collect();
         for via in 0..all.len() {
             let further = all[via];

@@ -59,6 +59,7 @@ pub async fn claim_jobs(
         },
         |lease| lease.token,
     );
+
     // A pull worker is a separate process. So its claim gets a permit of its own for a suspect, instead of this
     // process's only permit.
     let suspect_slot = match lease {
@@ -146,6 +147,7 @@ pub async fn claim_jobs(
     for claim in &mut claims {
         allowances.join_batches(claim);
     }
+
     let started = claims.iter().map(|claim| &claim.jobs[0]).collect();
     allowances.consume(&mut tx, started).await?;
 
@@ -218,6 +220,7 @@ fn record_results(
         request.is_confirmed = true;
         let next = request.record(picked, took);
         again_in = sooner(again_in, next.again_in);
+
         // A search may skip the front of a handler's queues (see `schedule/low_water.rs`). Keep the longest delay, so
         // that one search can read the fronts for all handlers.
         front_in = front_in.max(next.front_in);
@@ -274,8 +277,10 @@ impl<'a> ClaimBuilder<'a> {
             self.token,
             sequence,
         );
-        (claim.made_at, claim.jobs, claim.is_probe, claim.suspect) =
-            (self.began, jobs.into(), probes.is_some(), suspect);
+        claim.made_at = self.began;
+        claim.jobs = jobs.into();
+        claim.is_probe = probes.is_some();
+        claim.suspect = suspect;
         Some(claim)
     }
 

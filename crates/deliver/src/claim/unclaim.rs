@@ -104,6 +104,7 @@ pub(crate) async fn unclaim_stopped(
         reason,
         Some(stopped),
     );
+
     let ended = with_timeout(worker.timeout(), ending).await;
     ended
         .inspect_err(|error| outage::failed("hand_back", error))
@@ -118,6 +119,7 @@ pub(crate) async fn unclaim_lane_batch(worker: &Worker, claim: &Claim) {
     };
     let requeuing = async {
         let mut tx = begin(&worker.pool).await?;
+
         // The jobs have their own claims, so they return even if the lane's is lost.
         let is_held = lanes::lock_held(&mut tx, &lane, token).await?;
         let mut running = lane_batches::running(&mut tx, &lane, token).await?;
@@ -133,6 +135,7 @@ pub(crate) async fn unclaim_lane_batch(worker: &Worker, claim: &Claim) {
             let first = running.remove(0);
             jobs_to_give_up.retain(|key| *key != first);
         }
+
         if !jobs_to_give_up.is_empty() {
             lane_batches::leave(&mut tx, &lane, &jobs_to_give_up, true).await?;
         }
@@ -150,6 +153,7 @@ pub(crate) async fn unclaim_lane_batch(worker: &Worker, claim: &Claim) {
         }
         tx.commit().await
     };
+
     let requeued: sqlx::Result<()> = with_timeout(worker.timeout(), requeuing).await;
     if let Err(error) = requeued {
         outage::failed("hand_back", &error);
@@ -197,6 +201,7 @@ async fn try_unclaim(
         if let Some(attempt) = &mut update.attempt {
             attempt.output = output;
         }
+
         if !jobs_to_give_up(&mut tx, running.as_slice(), token, policy)
             .await?
             .is_empty()
@@ -204,6 +209,7 @@ async fn try_unclaim(
             cut_off::give_up(&mut update, policy.on_failure == OnFailure::Halt);
         }
     }
+
     // Without the claim, no compensation may be published either.
     if rescue::requeue(&mut tx, &[&update]).await? == 0 {
         return tx.rollback().await.map(|()| false);
@@ -227,6 +233,7 @@ pub async fn sweep(worker: &Worker, pool: &PgPool) -> sqlx::Result<()> {
     if ended.is_empty() {
         return Ok(());
     }
+
     // In a busy worker, hundreds of claims end during the query. Asking again is cheaper than a transaction for each.
     for (target, n) in held()
         .await?
@@ -237,6 +244,7 @@ pub async fn sweep(worker: &Worker, pool: &PgPool) -> sqlx::Result<()> {
             worker: worker.id,
             n,
         };
+
         // During a shutdown, this may come between the end of a batch and `unclaim_lane_batch`.
         let is_stopped = worker.abort.is_cancelled();
         let reason = match worker.own_claims.is_unstarted(n, target) {

@@ -193,6 +193,7 @@ pub impl Handler {
         if needs_approval && !Box::pin(cx.is_approved()).await? {
             return Err(HandlerError::unapproved());
         }
+
         match call {
             Call::One => self.runner.run(cx).await,
             Call::Prepare(batching, part) => batching

@@ -76,6 +76,7 @@ impl Dependency {
                 format!("a dependency's name has 1 to {longest} bytes, and this one has {len}");
             return Err(HandlerError::permanently(why));
         }
+
         let begun = |is_probe| DependencyCall {
             name: self.name.clone(),
             by: Caller {

@@ -87,6 +87,7 @@ fn decode<E: DeserializeOwned>(delivery: &Delivery) -> Result<E, String> {
             "the request has no JSON body; a handler that takes `Raw` gets any body".to_owned(),
         );
     }
+
     match &delivery.facts.element {
         None => from_json(&document, ""),
         Some(pointer) => from_json(element(&document, pointer)?.as_bytes(), pointer),
@@ -189,6 +190,7 @@ fn pointer<E: DeserializeOwned>(json: &[u8]) -> String {
         }
         Segment::Unknown => String::new(),
     });
+
     let mut pointer: String = steps
         .collect::<String>()
         .replace(char::is_control, "\u{fffd}");
@@ -220,6 +222,7 @@ fn describe_mismatch<E: DeserializeOwned>(
                     || "wrong type or value".to_owned(),
                     |field| format!("missing field `{field}"),
                 );
+
             let path = format!("{root}{}", pointer::<E>(json));
             let path = if path.is_empty() { "the top" } else { &path };
             format!("{what} at {path} ({position})")

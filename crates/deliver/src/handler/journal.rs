@@ -93,6 +93,7 @@ impl Journal {
             })
             .await;
         };
+
         let mut tx = begin(pool).await?;
         let state = match store_result(&mut tx, data_keys, wanted, result).await? {
             StepState::Ended(result) => {

@@ -50,16 +50,19 @@ struct Positions {
 }
 
 /// Returns the id of the message that the handler is publishing.
-pub(super) async fn next(cx: &mut Context, said: MessageContent<'_>) -> Result<Uuid, HandlerError> {
+pub(super) async fn next(
+    cx: &mut Context,
+    message: MessageContent<'_>,
+) -> Result<Uuid, HandlerError> {
     let job = cx.downstream_key;
     let has_positions = cx.delivery().facts.origin.is_none();
-    if has_positions && !cx.published.positions.contains_key(said.topic) {
-        let positions = positions(cx, said.topic).await?;
+    if has_positions && !cx.published.positions.contains_key(message.topic) {
+        let positions = positions(cx, message.topic).await?;
         cx.published
             .positions
-            .insert(said.topic.to_owned(), positions);
+            .insert(message.topic.to_owned(), positions);
     }
-    Ok(cx.published.next(job, said))
+    Ok(cx.published.next(job, message))
 }
 
 impl MessageIds {
@@ -67,10 +70,10 @@ impl MessageIds {
         self.times.is_empty()
     }
 
-    pub(super) fn next(&mut self, job: Uuid, said: MessageContent<'_>) -> Uuid {
-        let topic = said.topic.as_bytes();
-        let payload = canonical(said.payload.as_bytes());
-        let identity = match (said.name, said.key) {
+    pub(super) fn next(&mut self, job: Uuid, message: MessageContent<'_>) -> Uuid {
+        let topic = message.topic.as_bytes();
+        let payload = canonical(message.payload.as_bytes());
+        let identity = match (message.name, message.key) {
             (Some(name), _) => derived(
                 "hookgate named message 1",
                 &[job.as_bytes(), topic, name.as_bytes()],
@@ -81,21 +84,22 @@ impl MessageIds {
             ),
             (None, None) => derived("hookgate message 2", &[job.as_bytes(), topic, &payload]),
         };
+
         let times = self.times.entry(identity).or_default();
         *times += 1;
         if let Some(id) = self.named.get(&identity) {
             return *id;
         }
-        let mut positions = self.positions.get_mut(said.topic);
+        let mut positions = self.positions.get_mut(message.topic);
         let earlier = positions
             .as_mut()
-            .and_then(|positions| positions.take_equal(said, &payload));
-        let id = match (earlier, said.name, positions) {
-            (Some(position), _, _) => at(job, said.topic, position),
+            .and_then(|positions| positions.take_equal(message, &payload));
+        let id = match (earlier, message.name, positions) {
+            (Some(position), _, _) => at(job, message.topic, position),
             (None, Some(_), _) => identity,
             (None, None, Some(positions)) => {
                 positions.free += 1;
-                at(job, said.topic, positions.free - 1)
+                at(job, message.topic, positions.free - 1)
             }
             // A run may publish equal messages on purpose, such as one for each of three equal items.
             (None, None, None) => derived(
@@ -103,7 +107,7 @@ impl MessageIds {
                 &[identity.as_bytes(), &times.to_be_bytes()],
             ),
         };
-        if said.name.is_some() {
+        if message.name.is_some() {
             self.named.insert(identity, id);
         }
         id
@@ -112,9 +116,9 @@ impl MessageIds {
 
 impl Positions {
     /// Removes the first earlier message that equals this one, and returns its position.
-    fn take_equal(&mut self, said: MessageContent<'_>, canonical_payload: &[u8]) -> Option<u32> {
-        let hash = Sha256::digest(said.payload);
-        let key = said.key.map(|key| storable(key, READABLE));
+    fn take_equal(&mut self, message: MessageContent<'_>, canonical_payload: &[u8]) -> Option<u32> {
+        let hash = Sha256::digest(message.payload);
+        let key = message.key.map(|key| storable(key, READABLE));
         let is_equal = |earlier: &EarlierMessage| match earlier {
             EarlierMessage::Whole {
                 ordering_key,
@@ -126,6 +130,7 @@ impl Positions {
             }
             EarlierMessage::Fingerprint(fingerprint) => hash.starts_with(fingerprint),
         };
+
         let position = *self
             .earlier
             .iter()
@@ -146,6 +151,7 @@ async fn positions(cx: &mut Context, topic: &str) -> Result<Positions, HandlerEr
     if cx.attempt() == 1 && !cx.delivery().is_replay() {
         return Ok(positions);
     }
+
     loop {
         let first = positions.free;
         let ids: Vec<Uuid> = (first..first + PAGE_SIZE)
@@ -155,6 +161,7 @@ async fn positions(cx: &mut Context, topic: &str) -> Result<Positions, HandlerEr
         if found.is_empty() {
             return Ok(positions);
         }
+
         for (position, id) in (first..).zip(&ids) {
             let Some(mut earlier) = found.remove(id) else {
                 continue;

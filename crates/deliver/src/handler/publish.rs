@@ -88,6 +88,7 @@ impl Publish<'_> {
                 "the message on `{topic}` can't be written as JSON ({kind:?})"
             ))
         })?;
+
         let draft = Draft::new(topic, payload, key, name)
             .map_err(|why| HandlerError::permanently(why.to_string()))?;
         let id = message_ids::next(cx, draft.content()).await?;

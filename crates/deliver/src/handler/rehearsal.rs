@@ -112,6 +112,7 @@ impl Rehearsal {
         if let Some(result) = locked(&self.records).steps.get(&wanted.key) {
             return StepState::Ended(result.clone());
         }
+
         let is_uncertain = locked(&self.records).made.contains_key(&wanted.key);
         self.reach(format!("before the call of step `{}`", wanted.name))
             .await;

@@ -60,6 +60,7 @@ impl Handler {
                 },
             });
         }
+
         if self.per_tenant.allow_nothing() {
             return Err(E::Zero {
                 handler,
@@ -73,6 +74,7 @@ impl Handler {
                 why: why.to_owned(),
             });
         }
+
         let block_for = if self.says_block_for {
             Duration::MAX
         } else {
@@ -105,6 +107,7 @@ pub impl Handler {
         if self.name.parse::<Name>().is_err() {
             return Err(E::Name(name()));
         }
+
         // `from` may contain wildcards. Replace each `*` with a letter, so that the rest can be validated as a name.
         let is_name = |one: &Pattern| {
             one.as_str() == OUTBOX || one.as_str().replace('*', "x").parse::<Name>().is_ok()
@@ -118,6 +121,7 @@ pub impl Handler {
         if self.patterns.is_empty() {
             return Err(E::NoPattern(name()));
         }
+
         for pattern in &self.patterns {
             pattern.parse::<Pattern>().map_err(|why| E::Pattern {
                 handler: name(),
@@ -130,6 +134,7 @@ pub impl Handler {
                 why: why.to_string(),
             })?;
         }
+
         if self.responds && self.order != Order::None {
             return Err(E::RespondsInOrder(name()));
         }
@@ -153,6 +158,7 @@ pub impl Handler {
                     why: why.to_owned(),
                 });
             }
+
             if self.policy.attempts == 1 {
                 let why = "can't be 1 with batches, because the events of a batch that fails are handled again to find \
                            the bad one: raise it, or use `run`";
@@ -182,6 +188,7 @@ pub fn refuse_two_answers(handlers: &[Handler]) -> Result<(), DefinitionError> {
             events,
         ))
     };
+
     let responders: Vec<_> = handlers
         .iter()
         .filter(|handler| handler.responds)

@@ -123,6 +123,7 @@ impl Allowances {
             if !handler.per_tenant.are_set() || group.slots == 0 {
                 continue;
             }
+
             // Each scan costs a lookup here, whether the claim gets to it or not.
             let reached = 4 * group.slots as usize + 8;
             *is_trimmed = group.scans.len() > reached;
@@ -153,6 +154,7 @@ impl Allowances {
                 *left -= scan.at_most;
                 scan.at_most > 0
             });
+
             let mut schedule = locked(&active.schedule);
             // A claim that has ended since the count would not end the wait.
             let is_current = active.slots.claimed() == claimed;

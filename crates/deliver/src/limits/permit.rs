@@ -57,6 +57,7 @@ impl Permits {
                 locked.buckets.insert(row.handler, (bucket, row.now));
             }
         }
+
         let names: Vec<&str> = requests
             .iter()
             .filter_map(|request| request.probes.as_deref())
@@ -67,6 +68,7 @@ impl Permits {
                 rows.filter(|named| named.breaker.probed(token, named.now, named.now).is_some());
             locked.probes = due.map(|named| (named.name.clone(), named)).collect();
         }
+
         for ClaimRequest {
             active,
             group,
@@ -115,6 +117,7 @@ impl Permits {
                     *at,
                 )));
             }
+
             if let Some(named) = probes
                 .as_deref()
                 .filter(|_| *started > 0)
@@ -131,6 +134,7 @@ impl Permits {
                 }
             }
         }
+
         if left.is_empty() {
             Ok(())
         } else {

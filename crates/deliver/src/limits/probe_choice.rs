@@ -136,6 +136,7 @@ impl Worker {
                 .owners()
                 .map(|(subscription, _)| subscription),
         );
+
         // Each set has its own random order, so repeated searches cover all subscriptions.
         let searched: Vec<i32> = all.into_iter().take(MAX_SUBSCRIPTIONS).collect();
         let mut candidates = sql::candidates(conn, &searched).await?;

@@ -140,6 +140,7 @@ impl Slots {
             let surplus = Arc::clone(&permits).acquire_many_owned(fewer);
             tokio::spawn(async { surplus.await.map(OwnedSemaphorePermit::forget) });
         }
+
         let (claims, endpoints) = (Arc::default(), Mutex::default());
         let (runs, run_time) = (AtomicU64::new(0), AtomicU64::new(0));
         Self {
@@ -308,6 +309,7 @@ impl Slots {
             let kept = health.len();
             health.reserve(kept);
         }
+
         let is_slow = *outcome == Outcome::Timeout || took >= SLOW_RUN;
         let has_failed = matches!(outcome, Outcome::Failed { .. } | Outcome::Timeout);
         health.insert(
@@ -410,6 +412,7 @@ impl Slots {
                 // These jobs may hang, so the last slot is left for an endpoint that has nothing running.
                 (most, self.claims_for(self.concurrency.saturating_sub(1)))
             };
+
             let room = own_limit
                 .saturating_sub(held)
                 .min(total_limit.saturating_sub(all.total + planned));
@@ -425,6 +428,7 @@ impl Slots {
                 + most
                     .saturating_sub(first + all.extra.max(self.extra_in_use(key, held)) + planned);
         }
+
         let room = (most + prefetch / 2).saturating_sub(held);
         if room <= prefetch / 4 { 0 } else { room }
     }

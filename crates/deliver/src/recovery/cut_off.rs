@@ -1,7 +1,7 @@
-//! Ends jobs whose every run is cut off by a stop or a crash of the gateway.
+//! Gives up on a job whose runs keep being interrupted by a shutdown or crash of the gateway.
 //!
-//! A run that is cut off is no failure, so `attempts` does not end such a job. But its handler may be the cause, as a
-//! deploy script is that restarts the gateway. The job dies as `poison`, which says that it may have had its effect.
+//! An interrupted run does not count as a failure, so the retry limit never ends such a job. But its handler may be the
+//! cause, for example a deploy script that restarts the gateway. The job is marked dead as `poison`.
 
 use hookgate_store::job::{Death, LaneTransition, Transition};
 use hookgate_store::sql::job_updates::JobUpdate;

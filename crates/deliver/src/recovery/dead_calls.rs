@@ -60,6 +60,7 @@ pub async fn follow(worker: Arc<Worker>, pool: PgPool) {
         if worker.stop.is_cancelled() {
             return;
         }
+
         if has_none {
             continue;
         }
@@ -81,6 +82,7 @@ pub async fn follow(worker: Arc<Worker>, pool: PgPool) {
                 .find(|handler| *handler.name == *call.handler && !call.is_paused);
             checks.push(check(&worker, handler, call));
         }
+
         for (call, found) in calls.iter().zip(join_all(checks).await) {
             outage::noted(
                 "open_calls",
@@ -108,6 +110,7 @@ async fn check(
     if call.is_erased {
         return impossible("the event was erased");
     }
+
     // A check that ends its process reports nothing. A job that has ended processes before gets one chance.
     if call.tries > if call.is_poison { 1 } else { MAX_CHECKS } {
         return impossible("the process ended while it checked the call");
@@ -123,6 +126,7 @@ async fn check(
         &call.job,
         handler,
     ));
+
     let token = Token {
         worker: worker.id,
         n: 0,
@@ -134,6 +138,7 @@ async fn check(
         delivery,
         handler.timeout.min(MAX_CHECK_TIMEOUT),
     );
+
     // The job has ended, so its handler must not write.
     let cx = Context::new(ContextParts {
         pool: None,
@@ -163,6 +168,7 @@ async fn conclude(
     if !store::lock(&mut tx, call).await? {
         return tx.rollback().await;
     }
+
     let the_call = format!(
         "the call of step `{}` with the idempotency key {}",
         call.name, call.step
@@ -177,6 +183,7 @@ async fn conclude(
             if let Some(message) = &undo {
                 compensations::insert(&mut tx, keys, job, call.step, message).await?;
             }
+
             if call.undoes && compensations::publish(&mut tx, &[job]).await? > 0 {
                 let note = format!("{the_call} took effect, and its compensation is published");
                 store::annotate(&mut tx, keys, call, &note)

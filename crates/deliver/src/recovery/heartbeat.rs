@@ -131,6 +131,7 @@ async fn send_forever(worker: &Worker, pool: &PgPool, sweep_due: &Notify) {
             }
             continue;
         }
+
         let result = send(worker, pool).await;
         outage::noted("heartbeat", &result);
         if result.is_ok() {

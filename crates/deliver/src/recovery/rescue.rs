@@ -101,6 +101,7 @@ pub async fn rescue(
     if let Err(error) = with_timeout(query_timeout(lease), free_locks(pool)).await {
         outage::failed("rescue", &error);
     }
+
     if !contact.may_presume_crash(now, lease) {
         return Ok(0);
     }
@@ -159,6 +160,7 @@ async fn rescue_all_from(
         }
         taken += now;
     }
+
     let removed = query(pool, async |conn| {
         workers::remove_silent(conn, worker, lease).await
     });
@@ -183,6 +185,7 @@ async fn rescue_from(
     if updates.is_empty() || workers::has_valid_lease(&mut tx, worker, lease).await? {
         return tx.rollback().await.map(|()| 0);
     }
+
     let mut savepoint = tx.begin().await?;
     let all = requeue(&mut savepoint, &updates.iter().collect::<Vec<_>>()).await;
     let mut taken = updates.len();
@@ -249,6 +252,7 @@ async fn revocations(
         jobs::running_in(&mut *tx, &keys).await?
     };
     let singles = jobs::lock_orphans(&mut *tx, worker, BATCH_SIZE).await?;
+
     // `rescues` limits the crashes of all other jobs. This process may not know the forwards' `attempts`.
     let forwarded: Vec<JobKey> = running
         .iter()
@@ -269,6 +273,7 @@ async fn revocations(
             worker,
             n: orphan.claim,
         };
+
         let mut update = rescued(
             ClaimTarget::Lane(orphan.lane),
             token,
@@ -281,6 +286,7 @@ async fn revocations(
         }
         update
     });
+
     let mut updates: Vec<JobUpdate> = lanes.collect();
     for lost in singles {
         // A job in a lane batch (`store/sql/queue/lane_batches.rs`) has a claim besides its lane's, and is requeued only once.
@@ -295,6 +301,7 @@ async fn revocations(
                 rescues,
                 false,
             );
+
             // A job leaves its lane only while that is locked.
             if endless.contains(&lost.key) && lost.lane.is_none_or(|lane| keys.contains(&lane)) {
                 if let Some(lane) = &lost.lane {
@@ -321,6 +328,7 @@ fn rescued(
     let Some(lost) = lost else {
         return JobUpdate::unclaim(target, token, LaneTransition::KeepsPosition);
     };
+
     // A forward runs only hookgate's own code, so its job is not blamed for the worker's crash.
     let transition = if lost.forwarded {
         Transition::Interrupted

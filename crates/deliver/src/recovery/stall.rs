@@ -119,6 +119,7 @@ pub async fn watch(worker: Arc<Worker>, pool: PgPool) {
         if !has_no_jobs {
             limited.sample(&worker, &pool).await;
         }
+
         let moves = worker.progress.load(Ordering::Relaxed);
         if moves != last_progress.0 {
             last_progress = (moves, Instant::now());
@@ -192,12 +193,14 @@ async fn waits(
         .map(|(active, _)| &*active.handler.name)
         .collect();
     let due = async || unserved::overdue(&mut *single(pool).await?, &names, long).await;
+
     // Database errors are reported elsewhere.
     let due = if has_no_jobs {
         Vec::new()
     } else {
         with_timeout(worker.timeout(), due()).await.ok()?
     };
+
     // `due` lists only the handlers with overdue jobs that no worker has claimed. A handler is also stalled if one of
     // its claimed jobs is still waiting to store its result.
     let late = stuck.iter().zip(names).filter(|((active, _), name)| {

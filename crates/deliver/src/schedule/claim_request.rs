@@ -103,6 +103,7 @@ impl Schedule {
         if self.scheduler.is_empty() && !tests_destination {
             return Err(None);
         }
+
         let held = active.slots.held();
         let prefetch = active.prefetch_limit(worker.handlers.load().all.len());
         let paused = handler
@@ -114,6 +115,7 @@ impl Schedule {
             if self.waits.has(owner) {
                 return 0;
             }
+
             let Some(customer) = worker.discovery.customer(&handler.name, owner) else {
                 return i64::MAX;
             };
@@ -128,6 +130,7 @@ impl Schedule {
                     .room(&held, customer, (slots - free) as usize, prefetch) as i64
             }
         };
+
         // A customer whose own events fail would keep the breaker open for all.
         let has_failed = |owner| {
             worker
@@ -145,6 +148,7 @@ impl Schedule {
         if probes && plan.queues.is_empty() {
             plan = self.scheduler.plan_discovered(slots, capacity);
         }
+
         if plan.queues.is_empty() && !tests_destination {
             let grows_in = (active.slots.claimed() > 0).then_some(SLOW_START_INTERVAL);
             return Err(paused
@@ -153,6 +157,7 @@ impl Schedule {
                 .chain(grows_in)
                 .min());
         }
+
         // Scans for fresh jobs may find nothing in a queue that has older ones.
         plan.is_partial |= self.favours_fresh;
         Ok(plan)
@@ -179,6 +184,7 @@ impl Schedule {
                 at_most: fresh_limit,
                 from: None,
             }));
+
             // A queue without a low-water mark is scanned from its front.
             let from = self.low_water.scan_start(queue, now).or(Some(FRONT));
             oldest.extend((at_most > 0).then_some(Scan {
@@ -245,6 +251,7 @@ impl ClaimRequest {
         if let Some(until) = schedule.blocked_until.filter(|until| *until > now) {
             return Err(Some(until - now));
         }
+
         // Claim a probe only if a slot is free, so that it starts at once. A breaker allows one probe at a time, so a
         // probe that waited for a slot would keep other gateways from testing the destination.
         let slots = if probes.is_some() {
@@ -266,6 +273,7 @@ impl ClaimRequest {
                 .iter()
                 .map(|(queue, _)| (queue.subscription, 0.0))
                 .collect();
+
             // The two scans of a queue share its limit, which may be all that its endpoint is allowed.
             scans = schedule.scans(&plan.queues, |limit| (limit - limit / 2, limit / 2), now);
             discovered = Some(plan);
@@ -277,6 +285,7 @@ impl ClaimRequest {
             if sources.is_empty() {
                 return Err(None);
             }
+
             let queues = schedule.scheduler.plan_polling(&sources, slots);
             scans = schedule.scans(&queues, |limit| ((slots + 1) / 2, limit), now);
         }
@@ -397,6 +406,7 @@ impl ClaimRequest {
                     .record_polling(&self.sources, &results, was_throttled);
             }
         }
+
         let is_partial = self.plan.as_ref().is_some_and(|plan| plan.is_partial) || self.is_trimmed;
         let more_in = if is_partial && self.group.slots > 0 {
             Some(PARTIAL_SEARCH_DELAY)

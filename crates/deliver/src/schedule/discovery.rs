@@ -78,6 +78,7 @@ impl Catalog {
         {
             served.entry(row.handler.clone()).or_default();
         }
+
         for row in &declared {
             if let Some(ids) = served.get_mut(&row.handler) {
                 ids.push(row.id);
@@ -152,6 +153,7 @@ impl Round {
         if self.at == [None; 4] {
             self.at = FRONT;
         }
+
         // A step that found much new work was worth its time.
         let rest = if new >= STEP_SIZE / 2 {
             Duration::ZERO
@@ -178,6 +180,7 @@ impl QueueDiscovery {
             let catalog = self.catalog.load();
             let is_endpoint = catalog.served.contains_key(handler)
                 && !catalog.subscriptions.contains_key(&subscription);
+
             // Among tenants, the events without one count as a further tenant.
             let is_among_tenants = catalog
                 .subscriptions
@@ -211,6 +214,7 @@ impl QueueDiscovery {
         {
             return Ok(ids.clone());
         }
+
         let mut next = due::next_waiting(&mut *conn, ids, after).await?;
         if next.is_none() && after > 0 {
             next = due::next_waiting(conn, ids, 0).await?;
@@ -273,6 +277,7 @@ impl Worker {
                 round.advance(&found, new, took);
             }
         }
+
         let has_more_steps = round.at != FRONT || needs_another_round.load(Ordering::Relaxed);
         let left = |until: Instant| until.saturating_duration_since(Instant::now());
         Ok(has_more_steps.then(|| round.paused_until.map_or(Duration::ZERO, left)))
@@ -314,6 +319,7 @@ impl Worker {
                     .push((queue, declared));
             }
         }
+
         let mut new = 0;
         for active in &self.handlers.load().all {
             let Some(queues) = by_handler.get(&*active.handler.name) else {
@@ -326,6 +332,7 @@ impl Worker {
                 has_new |= is_new;
                 new += usize::from(is_new && !queue.is_hinted);
             }
+
             if has_new && active.is_pulled() {
                 self.changed.notify_waiters();
             }

@@ -1,7 +1,8 @@
-//! Reads the fronts of the queues that the claims skip (`schedule/low_water.rs`), so that no new event waits for that slow scan.
+//! A background task that scans the fronts of the queues that claims skip (see `low_water.rs`). That scan is slow while
+//! the index has many dead entries, and no new event should wait for it.
 //!
-//! The head scan locks nothing. If it finds work before a mark, it lowers the mark and wakes the worker. It keeps a mark
-//! alive only by reporting on it. So if the head scan fails or falls behind, the claims begin at the front again.
+//! It locks nothing. If it finds work before a queue's low-water mark, it lowers the mark and wakes the worker. Marks
+//! expire unless this task renews them, so if it fails or falls behind, claims start at the front again.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -44,6 +45,7 @@ async fn read_fronts(worker: &Worker) -> sqlx::Result<Duration> {
         );
         owners.resize(marks.len(), active);
     }
+
     if marks.is_empty() {
         return Ok(Duration::ZERO);
     }

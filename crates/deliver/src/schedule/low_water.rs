@@ -92,6 +92,7 @@ impl LowWater {
         } else {
             took + pause_after(took)
         };
+
         let found = first
             .map(|first| (first, now))
             .or(known.map(|mark| (mark.first, mark.found_at)));

@@ -1,6 +1,7 @@
-//! Waits for the programs that a killed gateway has left on this machine, so that no run begins beside one of them.
+//! Waits for the programs that a killed gateway has left running, so that a retry does not overlap with one of them.
 //!
-//! Their watchdogs are ending them, and are found in Linux's `/proc`. Elsewhere nothing is found.
+//! Each program has a watchdog process (`process.rs`), which stops it when the gateway dies. This module looks in Linux's
+//! `/proc` for watchdogs whose gateway is gone. On other systems it finds none.
 
 use std::fs;
 use std::path::Path;
@@ -21,7 +22,7 @@ pub(super) fn watchdog_tag(forward: &str, folder: &Path) -> String {
     )
 }
 
-/// Returns when no watchdog with this mark has lost its gateway.
+/// Returns when no watchdog with this tag has lost its gateway.
 pub(super) async fn wait_until_gone(watchdog_tag: &str) {
     loop {
         let watchdog_tag = watchdog_tag.to_owned();
@@ -40,17 +41,18 @@ fn any(watchdog_tag: &str) -> bool {
     processes.any(|process| is_orphan(&process.path(), watchdog_tag) == Some(true))
 }
 
-/// A watchdog's last arguments are its name, the grace, the mark and its gateway's id.
+/// A watchdog's last arguments are its name, the grace, the tag and its gateway's id.
 /// <https://man7.org/linux/man-pages/man5/proc_pid_status.5.html>
 fn is_orphan(process: &Path, watchdog_tag: &str) -> Option<bool> {
     let arguments = fs::read_to_string(process.join("cmdline")).ok()?;
     let arguments: Vec<&str> = arguments.split_terminator('\0').collect();
-    let [.., name, _, its_mark, gateway] = arguments[..] else {
+    let [.., name, _, its_tag, gateway] = arguments[..] else {
         return None;
     };
-    if name != WATCHDOG_NAME || its_mark != watchdog_tag {
+    if name != WATCHDOG_NAME || its_tag != watchdog_tag {
         return None;
     }
+
     let status = fs::read_to_string(process.join("status")).ok()?;
     Some(
         status

@@ -51,10 +51,12 @@ impl<'a> Stream<'a> {
             {
                 return;
             }
+
             let (masked, rest) = self.secrets.mask_partial(&self.unmasked);
             let settled = self.unmasked.len() - rest.len();
             self.unmasked.drain(..settled);
             self.keep(&masked);
+
             // A program that prints without a pause must not hold this thread.
             tokio::task::yield_now().await;
         }
@@ -112,6 +114,7 @@ pub(super) fn answer(output: Vec<u8>) -> Option<Answer> {
         );
         return None;
     }
+
     let is_json = serde_json::from_slice::<IgnoredAny>(&output).is_ok();
     let content_type = if is_json {
         "application/json"

@@ -84,6 +84,7 @@ impl Process {
             .stdout(stdout)
             .stderr(stderr)
             .spawn()?;
+
         // It holds the ends that the program writes to, and would keep the pipes open.
         drop(command);
         let id = leader

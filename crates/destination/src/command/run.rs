@@ -47,6 +47,7 @@ pub(crate) fn open(
         .command_env
         .entries()
         .filter(|(.., reference)| **reference != Reference::Literal);
+
     // A key of several lines may be printed line by line.
     let secrets = secrets.flat_map(|(_, secret, _)| secret.lines().map(str::trim).chain([secret]));
     Ok(Box::new(Runner {
@@ -76,12 +77,14 @@ impl Destination for Runner {
         } else {
             0
         };
+
         let mut stdout = Stream::new(&self.secrets, message.printed, for_answer);
         let mut stderr = Stream::new(&self.secrets, message.printed, output::STDERR_TAIL_BYTES);
         let mut left_processes = false;
         let ended = {
             let reading = async { tokio::join!(stdout.read(output), stderr.read(errors)) };
             let mut reading = pin!(futures_util::future::maybe_done(reading));
+
             // The input stays open until the group has ended, so that no program takes a part of the body for the whole.
             let mut feeding = pin!(feed(input, &message.body));
             let waiting = with_background(unless_cut_short(&message, process.wait()), &mut feeding);
@@ -97,6 +100,7 @@ impl Destination for Runner {
             }
             ended
         };
+
         let (stdout, stderr) = (stdout.finish(), stderr.finish());
         if left_processes {
             message.printed.push(
@@ -104,6 +108,7 @@ impl Destination for Runner {
                   its output.]\n",
             );
         }
+
         // By this, `store/sql/queue/dead.rs` knows that it was a program which was cut off, also if it printed nothing.
         match &ended {
             _ if message.printed.text().is_some() => {}
@@ -115,6 +120,7 @@ impl Destination for Runner {
             }
             _ => {}
         }
+
         match ended {
             Ok(Ok(status)) if status.success() => Ok(Accepted {
                 answer: message
@@ -159,6 +165,7 @@ impl Runner {
             let why = "the script's `args` hold a NUL character, which no program can be given: remove it in the script";
             return Err(Failure::Unsendable(why.to_owned()));
         }
+
         let program = &self.program;
         let place = program.place(&self.forward);
         let watchdog_tag = orphans::watchdog_tag(self.forward.name.as_str(), &place.folder);

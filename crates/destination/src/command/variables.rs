@@ -60,6 +60,7 @@ pub(super) fn from_message(message: &Message<'_>) -> Result<BTreeMap<String, Str
         ("hookgate-tenant", delivery.tenant()),
         ("hookgate-metadata", metadata.as_deref()),
     ];
+
     // A fact that the event lacks is empty, so that a script with `set -u` can read it.
     let facts = facts
         .into_iter()

@@ -245,6 +245,7 @@ impl Composer {
             } else {
                 (Route::default(), None)
             };
+
         let mut route = Route {
             fields: self.fields(delivery)?,
             ..route
@@ -265,6 +266,7 @@ impl Composer {
             provider,
             route: &route,
         };
+
         let mut headers = headers::outgoing(delivery, facts)
             .map_err(|error| format!("it cannot be signed as its provider would: {error}"))?;
         // RFC 9110 section 8.6: no length if there is no content, and the method expects none.

@@ -121,6 +121,7 @@ impl Composer {
             } else {
                 hide(&String::from_utf8_lossy(value.as_bytes()))
             };
+
             let is_broker =
                 !forward.is_http() && forward.command.is_none() && forward.table.is_none();
             let spelled = route

@@ -67,6 +67,7 @@ pub(super) fn apply(
         ),
         None => (Body::Received, received.body().clone(), None),
     };
+
     // A script that writes its own body decides what leaves the gateway.
     let object = received
         .object()
@@ -81,6 +82,7 @@ pub(super) fn apply(
     });
     if kind == Body::New {
         delivery.facts_mut().ordering_key = None;
+
         // They are part of a command, which must not run without its `dry_run`.
         if !received.is_command() {
             (
@@ -106,6 +108,7 @@ pub(super) fn apply(
         refuse_reserved(&name, configured)?;
         removed.push(name);
     }
+
     for (name, value) in chosen.headers {
         match (name.as_str(), value) {
             ("hookgate-lane", None) => {
@@ -159,6 +162,7 @@ pub(super) fn apply(
         }
         text => kind == Body::Element || listed.contains(name) || is_asked_for(text),
     };
+
     let staying = received.headers().iter().filter(|(name, _)| stays(name));
     delivery.facts_mut().headers = staying
         .map(|(name, value)| (name.clone(), value.clone()))

@@ -36,6 +36,7 @@ pub(super) fn confined(route: Route, forward: &ForwardSettings) -> Result<Route,
         }
         _ => {}
     }
+
     let path = route
         .path
         .as_deref()
@@ -109,6 +110,7 @@ fn path(text: &str) -> Result<String, &'static str> {
                     encodeURIComponent",
         );
     }
+
     // Servers and proxies decode once or twice before they resolve a path, take `\` for `/`, and ignore what follows `;`.
     let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
     let is_dots = |segment: &str| {
@@ -120,6 +122,7 @@ fn path(text: &str) -> Result<String, &'static str> {
     if decode(&decode(text)).split(['/', '\\']).any(is_dots) {
         return Err("has the segment `.` or `..`, but it must stay below the path of `to`");
     }
+
     let mut parts = text.strip_prefix('/').unwrap_or(text).split('%');
     let first = format!(
         "/{}",

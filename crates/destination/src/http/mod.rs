@@ -85,6 +85,7 @@ impl Destination for Http {
                 path: url.path(),
                 is_json,
             });
+
         let response = self
             .request(method, url, &mut headers, body, deadline)
             .await?;
@@ -124,6 +125,7 @@ impl Destination for Http {
         if let Ok(value) = HeaderValue::from_str(key) {
             headers.insert("idempotency-key", value);
         }
+
         // A cache in between must not answer with an earlier 404.
         headers.insert(
             http::header::CACHE_CONTROL,
@@ -139,6 +141,7 @@ impl Destination for Http {
             self.credentials.accepted();
             return Ok(LookupResult::Found(read.accepted(true)));
         }
+
         if verdict.meaning == Meaning::Refused {
             return Ok(LookupResult::Missing(status.as_u16()));
         }
@@ -231,6 +234,7 @@ impl Http {
         let advice = self.credentials.refused(status, &excerpt.text(), sent);
         // `permanent = [404]` is about the event. It must not end a job whose lookup only reached a router.
         let is_unclear_lookup = asked == RequestKind::Lookup && status == StatusCode::NOT_FOUND;
+
         // A 401 is about the forward's credentials. A command's caller could not send it again once they are fixed.
         let is_unauthorized_command = status == StatusCode::UNAUTHORIZED
             && matches!(asked, RequestKind::Call { .. } | RequestKind::Lookup)
@@ -247,6 +251,7 @@ impl Http {
         } else {
             &self.forward.permanent
         };
+
         let mut refusal = refusal(
             status,
             headers,
@@ -261,6 +266,7 @@ impl Http {
                 .why
                 .extend(verdict.why.map(|why| format!(" ({why})"))),
         }
+
         if verdict.is_by_rule && verdict.meaning == Meaning::Refused && advice.is_none() {
             refusal.retry = Retry::Never;
         }

@@ -1,4 +1,5 @@
-//! Reads as much of a destination's response as its judgement and its sender need.
+//! Reads a destination's response body, within limits on time and size. How much is read depends on whether the body
+//! decides between success and failure, is quoted in an error, or is relayed to the webhook's sender.
 
 use std::time::Duration;
 
@@ -67,6 +68,7 @@ impl ResponseBody {
             _ if is_telling => (MAX_READ_BYTES, INSPECTED_BODY_TIMEOUT),
             _ => (MAX_READ_BYTES, UNUSED_BODY_TIMEOUT),
         };
+
         let mut body = Vec::new();
         let extent = gather(
             &mut rest,
@@ -129,6 +131,7 @@ impl ResponseBody {
                 "answer.not_relayed: the destination's answer can't be passed on"
             );
         }
+
         let answer = (is_wanted && is_whole).then(|| {
             let passed_on = |name: HeaderName| Some((name.clone(), headers.get(&name)?.clone()));
             Answer {

@@ -46,7 +46,7 @@ pub(super) struct EncodedBatch {
     pub(super) partition: usize,
     pub(super) batch: Bytes,
     /// How long the broker may wait for its replicas. `None` if it is not numbered, and so has only this one try.
-    pub(super) for_replicas: Option<Duration>,
+    pub(super) replica_timeout: Option<Duration>,
     /// The only [`Broker::session`] in which its number counts.
     pub(super) session: Option<u64>,
     pub(super) is_retry: bool,
@@ -70,6 +70,7 @@ pub(super) async fn any_abandoned<T>(replies: &mut [oneshot::Sender<T>]) {
             .iter_mut()
             .any(|reply| reply.poll_closed(cx).is_ready())
     };
+
     // However many there are, looking at them must leave the task its turn.
     unconstrained(poll_fn(|cx| {
         if each(cx) {
@@ -143,11 +144,11 @@ impl Broker {
     /// If this future is dropped before the batch's turn, it is not sent. If later, its connection is reset.
     pub(super) async fn produce(
         &self,
-        parcel: EncodedBatch,
+        encoded: EncodedBatch,
     ) -> Result<PartitionResponse, RequestError> {
         let receipt = self
             .queue
-            .submit(parcel)
+            .submit(encoded)
             .map_err(|_| RequestError::Unsent("its connection has ended".to_owned()))?;
         receipt.await.unwrap_or_else(|_| {
             Err(RequestError::Unanswered(
@@ -182,6 +183,7 @@ impl Link {
         {
             return Ok(open);
         }
+
         let limit = self.forward.connection.connect_timeout;
         let late = |_| {
             Err(format!(
@@ -234,8 +236,8 @@ impl Link {
             }
         };
         let session = self.session.load(Ordering::Relaxed);
-        for (_, reply) in waiting.extract_if(.., |(parcel, _)| {
-            parcel.session.is_some_and(|own| own != session)
+        for (_, reply) in waiting.extract_if(.., |(encoded, _)| {
+            encoded.session.is_some_and(|own| own != session)
         }) {
             reply
                 .send(Ok(PartitionResponse {
@@ -244,32 +246,38 @@ impl Link {
                 }))
                 .ok();
         }
+
         let (parcels, mut replies): (Vec<_>, Vec<_>) =
             choose(waiting, room(&self.forward)).into_iter().unzip();
-        let Some(mut patience) = parcels.iter().map(|parcel| left(parcel.deadline)).min() else {
+        let Some(mut patience) = parcels.iter().map(|encoded| left(encoded.deadline)).min() else {
             *kept = Some(open);
             return None;
         };
+
         // The broker gives up first, so that it tells which partitions have their batches.
         let mut request = Produce {
             batches: BTreeMap::new(),
             timeout: patience.mul_f64(0.8),
         };
         let half = self.forward.policy.timeout / 2;
-        if parcels.iter().all(|parcel| parcel.for_replicas.is_some()) {
+        if parcels
+            .iter()
+            .all(|encoded| encoded.replica_timeout.is_some())
+        {
             // The rest of the attempt is for another connection, but a retry may need all of it for this one.
-            patience = if parcels.iter().any(|parcel| parcel.is_retry) {
+            patience = if parcels.iter().any(|encoded| encoded.is_retry) {
                 patience
             } else {
                 patience.min(half)
             };
             request.timeout = parcels
                 .iter()
-                .filter_map(|parcel| parcel.for_replicas)
+                .filter_map(|encoded| encoded.replica_timeout)
                 .max()
                 .unwrap_or(half)
                 .min(patience / 2);
         }
+
         for EncodedBatch {
             topic,
             partition,
@@ -283,6 +291,7 @@ impl Link {
                 .or_default()
                 .push((*partition, batch.clone()));
         }
+
         let answered = tokio::select! {
             biased;
             () = any_abandoned(&mut replies) => None,
@@ -344,10 +353,10 @@ fn fail(
 
 /// Takes the batches for one request: at least one, unless nobody waits for any. A partition awaits one at a time.
 fn choose(waiting: &mut Vec<Waiting>, room: usize) -> Vec<Waiting> {
-    waiting.retain(|(parcel, reply)| !reply.is_closed() && !left(parcel.deadline).is_zero());
+    waiting.retain(|(encoded, reply)| !reply.is_closed() && !left(encoded.deadline).is_zero());
     let mut size = 0;
-    let fitting = waiting.iter().take_while(|(parcel, _)| {
-        size += FRAMING + parcel.batch.len();
+    let fitting = waiting.iter().take_while(|(encoded, _)| {
+        size += FRAMING + encoded.batch.len();
         size <= room
     });
     let count = fitting.count().max(1).min(waiting.len());

@@ -97,6 +97,7 @@ impl Cluster {
         if let Some((_, why)) = failure.as_ref().filter(|(failed, _)| *failed > began) {
             return Err(why.clone());
         }
+
         match self.call_any(name).await {
             Ok((answered, topic)) => Ok(self.remember(name, answered, topic)),
             Err(why) => Err(failure.insert((Instant::now(), why)).1.clone()),

@@ -129,6 +129,7 @@ impl Connection {
         if length > MAX_RESPONSE_BYTES {
             return Err(io::Error::other("it does not answer in Kafka's protocol"));
         }
+
         let mut response = vec![0; length as usize];
         self.stream.read_exact(&mut response).await?;
         Ok(response)

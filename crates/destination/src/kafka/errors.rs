@@ -128,6 +128,7 @@ pub(super) fn failure(topic: &str, verdict: &PartitionResponse, permanent: &Perm
     } else {
         format!(": {words}")
     };
+
     let why = format!(
         "the topic `{topic}` did not confirm the event: {why} (Kafka's error {}{words})",
         error.code()

@@ -42,6 +42,7 @@ pub(super) async fn log_in(
             .await?
             .ok_or("`auth` is missing")?,
     };
+
     // <https://www.rfc-editor.org/rfc/rfc7628#section-3.1>. A reply that is not empty is a refusal.
     let extensions = forward
         .sasl_extensions
@@ -85,10 +86,12 @@ async fn log_in_with_password(
             .map(drop)
             .ok_or_else(wrong);
     };
+
     let scram = Scram::new(hash, Binding::Unable, user, rand::random());
     let challenge = sasl_step(connection, &scram.first())
         .await?
         .ok_or_else(wrong)?;
+
     // Kafka does not normalise passwords: see `ScramFormatter` in its source.
     // Thousands of hashes would hold up other tasks.
     let hashed = tokio::task::spawn_blocking(move || scram.answer(&password, &challenge)).await;

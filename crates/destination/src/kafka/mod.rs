@@ -155,6 +155,7 @@ impl Producer {
             mut outcome,
             was_shared,
         } = writer.append(entry(false)).await;
+
         let is_record_error = match &outcome {
             WriteOutcome::Answered(verdict) => {
                 !verdict.is_appended && verdict.error.is_some_and(errors::is_record_error)
@@ -226,6 +227,7 @@ impl Producer {
                 .iter()
                 .find(|(address, _)| address == leader)
         };
+
         let (up, down): (Vec<_>, Vec<_>) = led
             .filter_map(|(partition, leader)| Some((partition, leader.as_ref()?)))
             .partition(|(_, leader)| failed(leader).is_none());

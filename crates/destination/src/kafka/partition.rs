@@ -1,6 +1,8 @@
-//! Writes to one partition, one numbered batch at a time. A batch whose fate is unknown is sent again under its number,
-//! by which a broker recognises it, for as long as all its attempts last and no longer: another process may have sent
-//! a key's next event by then.
+//! The idempotent producer for one partition. It sends one batch at a time, each with a sequence number.
+//!
+//! If it is unknown whether a batch was stored, it is sent again with the same number, so that the broker discards a
+//! duplicate. Resending stops as soon as the attempt of one of its records ends, because another process may then send
+//! that key's next event.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,7 +68,7 @@ impl WriteOutcome {
 
     fn is_unknown(&self) -> bool {
         match self {
-            Self::Answered(verdict) => errors::may_be_stored(verdict),
+            Self::Answered(response) => errors::may_be_stored(response),
             other => matches!(other, Self::RequestError(RequestError::Unanswered(_))),
         }
     }
@@ -176,7 +178,7 @@ impl Writer {
     /// Takes the records of the next batch. The rest keep their order.
     fn choose(&self, waiting: &mut Vec<Waiting>) -> Vec<Waiting> {
         let forward = &self.cluster.forward;
-        // One that is about to be given up would leave the fate of its whole batch unknown.
+        // One that is about to be given up would leave the outcome of its whole batch unknown.
         let is_late = |(entry, reply): &mut Waiting| {
             reply.is_closed() || left(entry.deadline) < forward.policy.timeout / 10
         };
@@ -191,6 +193,7 @@ impl Writer {
                 })
                 .ok();
         }
+
         let sequencer = self
             .producer
             .as_ref()
@@ -204,6 +207,7 @@ impl Writer {
                 return waiting.extract_if(.., |one| is_open(one)).collect();
             }
         }
+
         let mut size = 0;
         let sharing = waiting.iter().take_while(|(entry, _)| {
             size += entry.record.size();
@@ -213,10 +217,10 @@ impl Writer {
         waiting.drain(..count).collect()
     }
 
-    /// Keeps `outcome` true at every wait, because this is dropped when an attempt ends.
+    /// Keeps `outcome` up to date at every await, because this future is dropped when an attempt ends.
     async fn write(&mut self, entries: &[Entry], deadline: Instant, outcome: &mut WriteOutcome) {
         let Some(newest) = entries.last() else { return };
-        if let Err(refused) = self.identify(newest).await {
+        if let Err(refused) = self.ensure_producer_id(newest).await {
             *outcome = refused;
             return;
         }
@@ -231,12 +235,12 @@ impl Writer {
         });
         *outcome = match self.encode(entries, number, &newest.leader, deadline).await {
             Ok(batch) => {
-                let parcel = EncodedBatch {
+                let encoded = EncodedBatch {
                     topic: self.topic.clone(),
                     partition: self.index,
                     batch,
                     is_retry: entries.iter().any(|entry| entry.record.is_retry),
-                    for_replicas: number.map(|_| REPLICA_TIMEOUTS.0),
+                    replica_timeout: number.map(|_| REPLICA_TIMEOUTS.0),
                     session: self.producer.as_ref().map(|it| it.session).filter(|_| {
                         before
                             .as_ref()
@@ -244,11 +248,17 @@ impl Writer {
                     }),
                     deadline,
                 };
-                self.send(parcel, &newest.leader, outcome).await
+                self.send(encoded, &newest.leader, outcome).await
             }
             Err(unsent) => unsent,
         };
-        match (&*outcome, self.sequencer().zip(before)) {
+
+        self.update_producer(outcome, before);
+    }
+
+    /// Advances, rolls back or discards the sequence numbers after a write. `before` is their state before that write.
+    fn update_producer(&mut self, outcome: &WriteOutcome, before: Option<Sequencer>) {
+        match (outcome, self.sequencer().zip(before)) {
             (_, Some((sequencer, _))) if outcome.is_stored() => sequencer.confirm(),
             (_, None) if outcome.is_stored() => {}
             (WriteOutcome::RequestError(RequestError::Unsent(_)), Some((sequencer, before))) => {
@@ -271,7 +281,7 @@ impl Writer {
                 }),
                 _,
             ) if errors::is_producer_error(*error) => self.producer = None,
-            // What mends this failure may also permit an id.
+            // Ask for a producer id again: whatever fixes this failure may also make one available.
             (_, None) => self.producer = None,
             _ => {}
         }
@@ -282,7 +292,7 @@ impl Writer {
     }
 
     /// Asks for a producer id, unless there is a usable one.
-    async fn identify(
+    async fn ensure_producer_id(
         &mut self,
         Entry {
             leader, topic_id, ..
@@ -302,6 +312,7 @@ impl Writer {
         if self.producer.is_some() {
             return Ok(());
         }
+
         let given = broker.call_if_supported(&InitProducer).await;
         let given =
             given.map_err(|lost| WriteOutcome::RequestError(RequestError::Unsent(lost.why())))?;
@@ -350,6 +361,7 @@ impl Writer {
         } else {
             encode()
         };
+
         let batch = batch.ok_or(WriteOutcome::TooLarge(size, None))?;
         // A broker hangs up on a request that is far too large.
         let limit = match batch.len() {
@@ -370,7 +382,7 @@ impl Writer {
     /// `so_far` is the result if this is dropped.
     async fn send(
         &self,
-        parcel: EncodedBatch,
+        encoded: EncodedBatch,
         leader: &Address,
         so_far: &mut WriteOutcome,
     ) -> WriteOutcome {
@@ -380,30 +392,32 @@ impl Writer {
         *so_far = self
             .cluster
             .broker(leader)
-            .produce(parcel.clone())
+            .produce(encoded.clone())
             .await
             .map_or_else(WriteOutcome::RequestError, WriteOutcome::Answered);
-        let size = parcel.batch.len();
+        let size = encoded.batch.len();
         match so_far {
             WriteOutcome::Answered(PartitionResponse {
                 error: Some(error), ..
             }) if errors::is_too_large(*error) => {
-                WriteOutcome::TooLarge(size, self.limit_below(size, leader, parcel.deadline).await)
+                WriteOutcome::TooLarge(size, self.limit_below(size, leader, encoded.deadline).await)
             }
-            _ if so_far.is_unknown() && parcel.for_replicas.is_some() => WriteOutcome::Answered(
-                self.resend_until_final(&EncodedBatch {
-                    for_replicas: Some(REPLICA_TIMEOUTS.1),
-                    session: None,
-                    ..parcel
-                })
-                .await,
-            ),
+            _ if so_far.is_unknown() && encoded.replica_timeout.is_some() => {
+                WriteOutcome::Answered(
+                    self.resend_until_final(&EncodedBatch {
+                        replica_timeout: Some(REPLICA_TIMEOUTS.1),
+                        session: None,
+                        ..encoded
+                    })
+                    .await,
+                )
+            }
             _ => so_far.clone(),
         }
     }
 
     /// Sends a batch that may be stored to whichever broker leads the partition, until one gives a final answer.
-    async fn resend_until_final(&self, parcel: &EncodedBatch) -> PartitionResponse {
+    async fn resend_until_final(&self, encoded: &EncodedBatch) -> PartitionResponse {
         let mut pause = PAUSES.0;
         loop {
             tokio::time::sleep(pause).await;
@@ -426,12 +440,13 @@ impl Writer {
                     ..Code::UnknownProducerId.into()
                 };
             }
-            if let Ok(verdict) = self.cluster.broker(leader).produce(parcel.clone()).await
-                && verdict.error.is_none_or(|error| !error.is_retriable())
+
+            if let Ok(response) = self.cluster.broker(leader).produce(encoded.clone()).await
+                && response.error.is_none_or(|error| !error.is_retriable())
             {
                 return PartitionResponse {
                     is_appended: true,
-                    ..verdict
+                    ..response
                 };
             }
         }
@@ -446,14 +461,14 @@ impl Writer {
     ) -> Option<(usize, String)> {
         let halfway = Instant::now() + left(deadline) / 2;
         let broker = self.cluster.broker(leader);
-        let told = timeout_at(
+        let response = timeout_at(
             halfway,
             broker.call_if_supported(&DescribeLimit(&self.topic)),
         )
         .await
         .ok()?
         .ok()?;
-        let limit = told
+        let limit = response
             .unwrap_or(Some(DEFAULT_MAX_MESSAGE_BYTES))
             .filter(|limit| size > *limit)?;
         Some((

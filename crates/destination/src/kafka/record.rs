@@ -96,6 +96,7 @@ pub(super) fn batch(
                 .map(|(name, value)| (name.clone(), Some(value.clone())))
                 .collect(),
         });
+
     let codec = match compression {
         Compression::None => records::Compression::None,
         Compression::Gzip => records::Compression::Gzip,
@@ -109,6 +110,7 @@ pub(super) fn batch(
             )?);
             return Ok(());
         }
+
         let mut encoder = GzEncoder::new(out.writer(), flate2::Compression::default());
         encoder.write_all(plain)?;
         Ok(encoder.try_finish()?)

@@ -65,6 +65,7 @@ impl Servers {
             .failover
             .connect(&self.forward, |server| self.connect_to(server))
             .await?;
+
         // If this connection fails, its server may still accept clients although it has lost its cluster.
         self.failover.move_on();
         Ok(connection)
@@ -124,6 +125,7 @@ impl Servers {
                 .tls_server_name(name),
             None => options.tls_optional().tls_server_name(peer.ip()),
         };
+
         let violations = broadcast::Sender::new(64);
         let told = violations.clone();
         let options = options.event_callback(move |event| {

@@ -93,6 +93,7 @@ impl Nats {
         } = &*connection;
         let permanent = &self.forward.permanent;
         let (headers, size) = self.headers(&message);
+
         // The caller enforces the timeout.
         let request = Request::new()
             .headers(headers)
@@ -107,6 +108,7 @@ impl Nats {
                 return Err(Failure::maybe_accepted(status, why + "; a plain subscriber has got the event, or a slow stream of another domain"));
             }
         };
+
         let reply = reply.map_err(|error| match error.kind() {
             RequestErrorKind::NoResponders => {
                 let (status, why) = self.no_stream(&subject);
@@ -313,6 +315,7 @@ impl Reply {
             err_code: u32,
             description: String,
         }
+
         match serde_json::from_slice(reply) {
             Ok(Acknowledgement {
                 error: Some(error),

@@ -1,5 +1,7 @@
-//! Lets the NATS client use a connection that hookgate can reset. The client takes no stream, so it gets a port of
-//! loopback. TLS and the login pass through unread.
+//! A TCP relay on loopback between the NATS client and its server.
+//!
+//! hookgate opens the connection to the server itself, so that it can reset it. The client library accepts only an
+//! address, so it connects to this relay. TLS and the login pass through unchanged.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};

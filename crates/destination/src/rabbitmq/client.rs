@@ -83,6 +83,7 @@ impl RabbitMq {
             vhost: vhost.as_deref().unwrap_or("/"),
             heartbeat: settings::heartbeat(broker).unwrap_or_default(),
         };
+
         let mut socket = Socket::new(dialed.stream);
         let tuning = socket.shake_hands(&options).await?;
         Ok(Connection::over(socket, tuning, dialed.reset))
@@ -98,6 +99,7 @@ impl RabbitMq {
         {
             return Ok(chosen.clone());
         }
+
         match &self.forward.routing_key {
             Some(template) => message.place(template),
             // The sender must not choose among all queues by the type that it writes.
@@ -201,6 +203,7 @@ async fn publish(
             "its headers have {size} bytes, and `frame_max` is {limit} bytes"
         )));
     }
+
     let mut blocked = connection.blocked.clone();
     let alarm = blocked.borrow().as_deref().map(blocked_by);
     if let Some(why) = alarm {
@@ -213,6 +216,7 @@ async fn publish(
             is_handler_failure: false,
         }));
     }
+
     let alarm = async {
         tokio::time::sleep(left(deadline) / 2).await;
         blocked

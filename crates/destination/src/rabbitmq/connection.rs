@@ -151,6 +151,7 @@ async fn run(
         }
     };
     inbox.close();
+
     // During an alarm, a message stays on its way after its attempt has ended.
     if !channels.sent.is_empty() {
         reset.now();
@@ -164,6 +165,7 @@ async fn run(
         writer.flush().await?;
         reader.read_buf(&mut input).await
     };
+
     // The socket closes in any case. This only spares the broker's log a warning.
     let _ = tokio::time::timeout(CLOSE_TIMEOUT, farewell).await;
 }
@@ -236,6 +238,7 @@ impl Channels {
                 },
             );
         }
+
         while self.opening < self.waiting.len()
             && let Some(channel) = self.unused()
         {

@@ -53,6 +53,7 @@ impl Socket {
                 &response,
             ),
         );
+
         let tuning = match self.answer().await? {
             Incoming::Tune(proposed) => agreed(proposed, options.heartbeat),
             // The broker's text is left out, because it may quote a token.

@@ -47,6 +47,7 @@ pub(super) fn from_message<'a>(
             .any(|value| received.iter().any(|received| received == value))
             && !configured.iter().any(|header| header.name == name)
     };
+
     // The broker and its plugins know their own headers only in lower case.
     let both = message.attributes().zip(message.spelled_attributes());
     let mut headers = joined(both.map(|(plain, spelled)| {

@@ -184,6 +184,7 @@ impl Publication {
             timestamp,
             kind,
         } = properties;
+
         // One bit for each property that is present. Always there: headers, delivery mode, timestamp and app id.
         let optional = [
             (15, content_type),
@@ -303,6 +304,7 @@ pub(super) fn take(input: &mut BytesMut) -> Result<Option<(u16, Incoming)>, NotA
     if ![METHOD, HEADER, BODY, HEARTBEAT].contains(&kind) || length > MAX_FRAME_BYTES {
         return Err(NotAmqp);
     }
+
     let frame = match rest.get(..=length).and_then(<[u8]>::split_last) {
         None => return Ok(None),
         Some((&END, payload)) if kind == METHOD => method(payload)?,

@@ -63,6 +63,7 @@ impl Destination for Redis {
                 "the stream's name is empty: correct `stream` or `transform`".to_owned(),
             ));
         }
+
         let entry = &StreamEntry::new(&message, stream, forward.stream_max_length);
         let deadline = message.deadline;
         let add = |link: Arc<Link>| async move { self.add_or_retire(&link, entry, deadline).await };
@@ -84,6 +85,7 @@ impl Destination for Redis {
                     self.link.using(deadline, connect, add).await
                 }
             };
+
             let may_go_on = other_tries > 0 && left(deadline) > forward.policy.timeout / 4;
             other_tries = other_tries.saturating_sub(1);
             let is_doubted = match &added {
@@ -204,6 +206,7 @@ impl Redis {
                 ));
             }
         }
+
         let link = Link::connect(&shared.server, &self.forward, &shared.dialer)
             .await
             .map_err(|error| {
@@ -303,6 +306,7 @@ impl Redis {
             "LOADING" | "BUSY" | "ASK" | "TRYAGAIN" => (503, "this passes by itself"),
             _ => (503, "see the server's log"),
         };
+
         let why = format!(
             "the server did not add to the stream `{}` ({text}): {remedy}",
             entry.stream.escape_debug()

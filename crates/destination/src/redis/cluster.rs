@@ -71,6 +71,7 @@ impl StreamNodes {
         if seen.len() > MAX_NODES {
             seen.pop_front();
         }
+
         let mut stream_nodes = locked(&self.streams);
         let node = stream_nodes
             .values()

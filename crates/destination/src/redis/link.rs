@@ -125,6 +125,7 @@ impl Link {
             Value::ServerError(error) => error,
             value => return Ok(Ok(value)),
         };
+
         // Of an unknown command, the server quotes the arguments, which may be a password or a payload.
         let details = error
             .details()
@@ -217,6 +218,7 @@ pub(super) async fn refuses_size(
         stream.flush().await?;
         Ok::<_, BoxError>(stream.take(1024).read_to_end(&mut answer).await?)
     };
+
     // A server that takes the size waits for the argument.
     let _ = tokio::time::timeout(forward.connection.connect_timeout, asking).await;
     String::from_utf8_lossy(&answer).contains(TOO_LONG)

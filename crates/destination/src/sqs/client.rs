@@ -90,6 +90,7 @@ impl Destination for Sqs {
             response::confirmation(&answered, &request.message_body)?;
             return Ok(Accepted::PLAIN);
         }
+
         let error = response::Error::read(status, &answered);
         let said = error.description();
         let why = format!(

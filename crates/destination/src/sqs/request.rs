@@ -151,6 +151,7 @@ fn attributes<'a>(
             rest.insert(name, value.into());
         }
     }
+
     // A later value of a repeated header may have spoiled the first.
     rest.extend(own.extract_if(.., |_, value| !is_taken(value)));
     if !rest.is_empty() {

@@ -79,6 +79,7 @@ impl Error {
         if let Some(limit) = limit.and_then(|limit| limit.parse().ok()) {
             return Failure::too_large(size, limit, "the queue's `MaximumMessageSize`");
         }
+
         let refusal = |status, why, retry, proves_no_effect| {
             Failure::Refused(Refusal {
                 status,

@@ -1,5 +1,5 @@
-//! Hands a forward's rows to a few writers. Rows that wait at the same time share a transaction, and none waits for
-//! company.
+//! Queues a forward's rows for a few writer tasks. Rows that are queued at the same time share a transaction, but a
+//! writer never waits for more rows.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -80,6 +80,7 @@ impl Destination for Table {
             .await?;
         let (reply, result) = oneshot::channel();
         let deadline = shortly_before(message.deadline);
+
         // If there are no writers, `reply` is dropped.
         let _ = queue.push(|| Waiting {
             row: Row::new(&message),
@@ -116,6 +117,7 @@ impl Table {
                 self.place.forward.shown_servers()
             ))
         })?;
+
         let (queue, batches) = batcher::queue(UNLIMITED, MAX_BATCH_ROWS);
         let shared = Arc::new((Mutex::new(batches), route));
         for _ in 0..MAX_WRITERS.min(self.place.forward.policy.concurrency) {

@@ -139,6 +139,7 @@ impl Layout {
                 "has no column for the event: run `alter table {table} add body bytea, add payload jsonb`"
             ));
         }
+
         let (mut names, mut values) = (Vec::new(), Vec::new());
         for Column {
             name, types, value, ..
@@ -154,6 +155,7 @@ impl Layout {
             names.push(*name);
             values.push(format!("{value}::{kind}"));
         }
+
         let changes: Vec<_> = names
             .iter()
             .skip(1)

@@ -130,6 +130,7 @@ impl Writer {
             layout
                 .write(&mut session.conn, rows, rows.iter().any(|row| row.replaces))
                 .await?;
+
             // Only now, because the insert's lock keeps `alter table` out until the commit:
             // <https://www.postgresql.org/docs/current/explicit-locking.html#LOCKING-TABLES>
             if sql::columns(&mut session.conn, &self.table).await? != self.columns {
@@ -162,6 +163,7 @@ impl Writer {
         if !row.is_json || !written.as_ref().is_err_and(WriteError::may_be_json_error) {
             return written;
         }
+
         // The cause may as well be a constraint or a trigger of the table.
         let mut session = self.begin(deadline).await?;
         let tried = timeout_at(deadline, sql::try_as_json(&mut session.conn, row))
@@ -205,6 +207,7 @@ impl Writer {
                 return Ok(session);
             }
         }
+
         let opening = async {
             let mut conn = self.options.connect().await?;
             run(&mut conn, beginning(deadline)).await?;
@@ -253,6 +256,7 @@ impl Writer {
                 "{table} does not exist, but {other} does: write table = '{other}', or choose another name"
             )));
         }
+
         let definition = sql::definition(table, sql::has_schema(conn, table).await?);
         match run(conn, definition.clone()).await {
             Err(error)

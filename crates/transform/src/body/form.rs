@@ -1,4 +1,5 @@
-//! A URL-encoded or multipart form, or a query. A field that does not change keeps its bytes and its place.
+//! Parses a URL-encoded form, a multipart form or a query string for a script, and writes the script's edits back. An
+//! unchanged field keeps its bytes and its position.
 
 use std::borrow::Cow;
 use std::collections::{HashMap, VecDeque};
@@ -7,7 +8,7 @@ use hookgate_base::percent::RESERVED;
 use hookgate_providers::fields::layout::{Layout, Slot};
 use percent_encoding::{AsciiSet, percent_encode};
 
-use super::text::{Check, Escape, Text, damaged, named};
+use super::text::{Check, Escape, Text, damaged, encoding_for};
 use super::{EncodeError, FORM};
 
 /// What `encodeURIComponent` escapes.
@@ -43,7 +44,7 @@ impl<'b> Form<'b> {
         // <https://developer.paypal.com/api/nvp-soap/ipn/IPNandPDTVariables/>
         let label = layout.slots.iter().find(|slot| {
             slot.name == b"charset"
-                && named(Some(&slot.value)).is_some_and(|it| it.is_ascii_compatible())
+                && encoding_for(Some(&slot.value)).is_some_and(|it| it.is_ascii_compatible())
         });
         if let Some(label) = label
             .map(|slot| slot.value.clone())
@@ -55,6 +56,7 @@ impl<'b> Form<'b> {
                 .for_each(|slot| _ = slot.charset.get_or_insert_with(|| label.clone()));
             layout.charset = Some(label);
         }
+
         let values = || layout.slots.iter().map(|slot| &slot.value);
         // The label is wrong, so new values are written like the others.
         if layout.boundary.is_none()
@@ -210,6 +212,7 @@ impl<'b> Form<'b> {
             });
             order.extend(waiting.pop_front());
         }
+
         if is_same {
             return Ok(self.bytes.to_vec());
         }
@@ -222,6 +225,7 @@ impl<'b> Form<'b> {
         for at in &added {
             entries.push(self.added(&fields[*at], check)?);
         }
+
         let bytes = self.joined(&entries);
         self.read_back(&bytes, order.iter().chain(&added).map(|at| &fields[*at]))?;
         Ok(bytes)
@@ -242,6 +246,7 @@ impl<'b> Form<'b> {
                 .filter(|(name, _)| name.contains("[]["))
                 .count()
         };
+
         let has_lost_items = places(new) < places(old);
         for ((name, value), (all, _)) in alike
             .iter()
@@ -299,13 +304,11 @@ impl<'b> Form<'b> {
         {
             return Ok(self.kept(own));
         }
+
         match (&field.1, self.value(slot)) {
             (Value::Text(new), Value::Text(_)) => {
                 let old = self.text(slot);
-                self.refilled(
-                    slot,
-                    &old.rewritten(&old.compared(new), Escape::None, check)?,
-                )
+                self.refilled(slot, &old.rewritten(&old.diff(new), Escape::None, check)?)
             }
             (
                 Value::File {

@@ -1,4 +1,5 @@
-//! Reads JSON as it is written, which a parser would not tell.
+//! Helpers that inspect JSON as text. They preserve what a parser discards: the spelling of numbers and strings,
+//! duplicate keys, and each value's position. `merge.rs` needs these to leave unedited values unchanged.
 
 use std::borrow::Cow;
 use std::cell::LazyCell;
@@ -80,23 +81,25 @@ pub(super) fn well_formed<'r>(json: String, received: impl FnOnce() -> Cow<'r, s
             .filter_map(broken)
             .collect::<HashSet<_>>()
     });
-    let (mut mended, mut done) = (String::with_capacity(json.len()), 0);
+
+    let (mut fixed, mut done) = (String::with_capacity(json.len()), 0);
     for place in places(&json) {
         let Some(content) =
             broken(json[place.clone()].as_bytes()).filter(|it| !received.contains(it))
         else {
             continue;
         };
-        mended.push_str(&json[done..=place.start]);
+        fixed.push_str(&json[done..=place.start]);
         for chunk in content.utf8_chunks() {
             let quoted = serde_json::Value::from(chunk.valid()).to_string();
-            mended.push_str(&quoted[1..quoted.len() - 1]);
+            fixed.push_str(&quoted[1..quoted.len() - 1]);
+
             // A half is three invalid bytes, of which this is the first.
-            mended.extend(chunk.invalid().starts_with(&[0xed]).then_some("\\ufffd"));
+            fixed.extend(chunk.invalid().starts_with(&[0xed]).then_some("\\ufffd"));
         }
         done = place.end - 1;
     }
-    mended + &json[done..]
+    fixed + &json[done..]
 }
 
 /// An item of a list, which has no name, or a member of an object. Both parts are as they are written.
@@ -171,6 +174,7 @@ impl<'j> Iterator for Tokens<'j> {
                 .take_while(|byte| matches!(byte, b'0'..=b'9' | b'-' | b'+' | b'.' | b'e' | b'E'))
                 .count();
         }
+
         let (token, rest) = rest.split_at(end.min(rest.len()));
         self.0 = rest;
         Some(token)

@@ -1,5 +1,7 @@
-//! Gives edited JSON back what JavaScript loses: the order of names that are numbers, repeated names, and how a string
-//! was written.
+//! Merges the JSON that a script returned with the received JSON, so that unchanged values keep their original text.
+//!
+//! A round trip through JavaScript reorders numeric keys, drops duplicate keys and changes string escapes. This module
+//! walks both documents together, and builds the result from slices of the received text wherever the values are equal.
 
 use std::collections::HashMap;
 
@@ -64,6 +66,7 @@ fn object<'j>(
             .or_default()
             .push(at);
     }
+
     let mut members = Vec::new();
     for member in new {
         match places
@@ -80,6 +83,7 @@ fn object<'j>(
             None => members.push((usize::MAX, member.name, added(member.value))),
         }
     }
+
     // Otherwise the order is the script's own.
     let is_number = |name: &str| name.trim_matches('"').parse::<u32>().is_ok();
     if places.len() < old.len() || new.iter().any(|member| is_number(member.name)) {
@@ -107,6 +111,7 @@ fn list<'j>(old: &[Member<'j>], new: &[Member<'j>], whole: &Text<'_>, depth: usi
                 rest = others;
                 return merged;
             }
+
             if rest.len() < left {
                 break;
             }

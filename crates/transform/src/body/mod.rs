@@ -81,6 +81,7 @@ impl Input {
         {
             return (text, Wrapping::Field(form, index));
         }
+
         match &self.document {
             Some(claims) => (Text::from_document(claims, None), Wrapping::Token),
             // A multipart form is no JSON, and its files may be large.

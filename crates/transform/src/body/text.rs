@@ -1,4 +1,8 @@
-//! Received text that can be written again in its character set, with the bytes that are no text in that.
+//! Decodes a received body for a script, and encodes the edited text in the same character set again.
+//!
+//! A script sees U+FFFD in place of bytes that are invalid in that character set. `Text` remembers the position and
+//! bytes of each such *gap*, and restores them in the parts that the script left unchanged. If that is not possible,
+//! encoding fails, so that the event is never corrupted silently.
 
 use std::borrow::Cow;
 use std::cell::LazyCell;
@@ -27,9 +31,17 @@ pub(crate) struct Text<'b> {
     /// The highest character that the label allows. `encoding` can have more, because ASCII and Latin-1 are read as
     /// windows-1252: <https://encoding.spec.whatwg.org/#names-and-labels>
     highest: char,
-    has_mark: bool,
-    /// Where a replacement character stands for bytes, and those. No character is longer than four.
-    gaps: Vec<(usize, [u8; 4], u8)>,
+    has_bom: bool,
+    gaps: Vec<Gap>,
+}
+
+/// Invalid bytes that a replacement character stands for.
+struct Gap {
+    /// The position of the replacement character in the decoded text.
+    offset: usize,
+    /// Only the first `length` bytes count.
+    bytes: [u8; 4],
+    length: u8,
 }
 
 pub(super) fn damaged() -> EncodeError {
@@ -52,7 +64,7 @@ pub(super) fn declared_in_xml(bytes: &[u8]) -> Option<&[u8]> {
     rest.split(|byte| matches!(byte, b'"' | b'\'')).nth(1)
 }
 
-pub(super) fn named(label: Option<&[u8]>) -> Option<&'static Encoding> {
+pub(super) fn encoding_for(label: Option<&[u8]>) -> Option<&'static Encoding> {
     label.and_then(Encoding::for_label_no_replacement)
 }
 
@@ -60,7 +72,7 @@ fn is_between_words(c: char) -> bool {
     !c.is_alphabetic() && c != char::REPLACEMENT_CHARACTER
 }
 
-fn is_wide(encoding: &'static Encoding) -> bool {
+fn is_utf16(encoding: &'static Encoding) -> bool {
     encoding == UTF_16LE || encoding == UTF_16BE
 }
 
@@ -72,7 +84,7 @@ fn highest(label: Option<&[u8]>) -> char {
                 .contains(part)
         })
     };
-    match named(label) {
+    match encoding_for(label) {
         None if label.is_some() && !has("utf8") && !has("utf-8") => '\x7f',
         Some(encoding) if encoding == WINDOWS_1252 && has("ascii") => '\x7f',
         Some(encoding) if encoding == WINDOWS_1252 && !has("1252") => '\u{ff}',
@@ -84,7 +96,7 @@ impl<'b> Text<'b> {
     /// The start of a new text in the character set `label`.
     pub(super) fn empty(label: Option<&[u8]>) -> Self {
         Self {
-            has_mark: label.is_some_and(|it| it.eq_ignore_ascii_case(b"utf-16")),
+            has_bom: label.is_some_and(|it| it.eq_ignore_ascii_case(b"utf-16")),
             ..Self::labelled(b"", label)
         }
     }
@@ -94,7 +106,7 @@ impl<'b> Text<'b> {
     pub(crate) fn from_document(bytes: &'b [u8], label: Option<&[u8]>) -> Self {
         if let Some((encoding, length)) = Encoding::for_bom(bytes) {
             return Self {
-                has_mark: true,
+                has_bom: true,
                 ..Self::decoded(&bytes[length..], encoding)
             };
         }
@@ -103,13 +115,13 @@ impl<'b> Text<'b> {
 
     /// Reads bytes whose label may be only the default of the sender's library.
     pub(super) fn from_value(bytes: &'b [u8], label: Option<&[u8]>) -> Self {
-        let is_called_wide = named(label).is_some_and(is_wide);
+        let is_labelled_utf16 = encoding_for(label).is_some_and(is_utf16);
         let begins_document = || bytes.iter().take(2).any(|byte| b"{[< \r\n".contains(byte));
         match charset_of_document(bytes, label) {
-            Some(found) if is_wide(found) && (is_called_wide || begins_document()) => {
+            Some(found) if is_utf16(found) && (is_labelled_utf16 || begins_document()) => {
                 Self::decoded(bytes, found)
             }
-            None if is_called_wide || !bytes.is_ascii() => Self::decoded(bytes, UTF_8),
+            None if is_labelled_utf16 || !bytes.is_ascii() => Self::decoded(bytes, UTF_8),
             _ => Self::labelled(bytes, label),
         }
     }
@@ -117,7 +129,7 @@ impl<'b> Text<'b> {
     pub(super) fn labelled(bytes: &'b [u8], label: Option<&[u8]>) -> Self {
         Self {
             highest: highest(label),
-            ..Self::decoded(bytes, named(label).unwrap_or(UTF_8))
+            ..Self::decoded(bytes, encoding_for(label).unwrap_or(UTF_8))
         }
     }
 
@@ -145,7 +157,11 @@ impl<'b> Text<'b> {
                             let lost = std::array::from_fn(|n| {
                                 bytes.get(start + n).copied().unwrap_or_default()
                             });
-                            gaps.push((text.len(), lost, length));
+                            gaps.push(Gap {
+                                offset: text.len(),
+                                bytes: lost,
+                                length,
+                            });
                             text.push_str(REPLACEMENT);
                         }
                     }
@@ -155,7 +171,7 @@ impl<'b> Text<'b> {
             text,
             encoding,
             highest: char::MAX,
-            has_mark: false,
+            has_bom: false,
             gaps,
         }
     }
@@ -165,14 +181,14 @@ impl<'b> Text<'b> {
             text,
             encoding,
             highest,
-            has_mark,
+            has_bom,
             gaps,
         } = self;
         Text {
             text: text.into_owned().into(),
             encoding,
             highest,
-            has_mark,
+            has_bom,
             gaps,
         }
     }
@@ -185,8 +201,9 @@ impl<'b> Text<'b> {
         self.encoding == UTF_8
     }
 
-    /// `new` as the start of this text, what differs, and the end of this text.
-    pub(super) fn compared<'t>(&'t self, new: &'t str) -> [&'t str; 3] {
+    /// Splits `new` into the prefix that it shares with this text, the changed middle, and the shared suffix. The prefix
+    /// and suffix are slices of this text, so that their gaps can be restored.
+    pub(super) fn diff<'t>(&'t self, new: &'t str) -> [&'t str; 3] {
         fn shared(pairs: impl Iterator<Item = (char, char)>) -> usize {
             pairs
                 .take_while(|(old, new)| old == new)
@@ -198,6 +215,7 @@ impl<'b> Text<'b> {
             .split_at(shared(self.text.chars().zip(new.chars())));
         let rest = &new[start.len()..];
         let end = shared(old.chars().rev().zip(rest.chars().rev()));
+
         // A word that is shared only in part may be another, which begins or ends with other undecodable bytes.
         let cuts = |shared: Option<&str>, next: [Option<char>; 2]| {
             shared.is_some_and(|word| word.contains(REPLACEMENT))
@@ -206,17 +224,23 @@ impl<'b> Text<'b> {
         let middle = &rest[..rest.len() - end];
         let [before_old, before_new] =
             [&self.text[..self.text.len() - end], middle].map(|text| text.chars().next_back());
-        if cuts(
+        let (removed, suffix) = old.split_at(old.len() - end);
+
+        let prefix_cuts_word = cuts(
             start.rsplit(is_between_words).next(),
             [old.chars().next(), middle.chars().next()],
-        ) || cuts(
-            old[old.len() - end..].split(is_between_words).next(),
+        );
+        let suffix_cuts_word = cuts(
+            suffix.split(is_between_words).next(),
             [before_old, before_new],
-        ) || old[..old.len() - end].contains(REPLACEMENT) && self.has_lookalikes()
+        );
+        if prefix_cuts_word
+            || suffix_cuts_word
+            || (removed.contains(REPLACEMENT) && self.has_lookalikes())
         {
             return ["", new, ""];
         }
-        [start, middle, &old[old.len() - end..]]
+        [start, middle, suffix]
     }
 
     /// Whether two words differ only in undecodable bytes, so that nothing tells which of them a script has kept.
@@ -237,12 +261,12 @@ impl<'b> Text<'b> {
             .addr()
             .checked_sub(self.text.as_ptr().addr())
             .filter(|at| *at < self.text.len())?;
-        let [from, to] =
-            [start, start + piece.len()].map(|end| self.gaps.partition_point(|(at, ..)| *at < end));
+        let [from, to] = [start, start + piece.len()]
+            .map(|end| self.gaps.partition_point(|gap| gap.offset < end));
         Some(
             self.gaps[from..to]
                 .iter()
-                .map(move |(at, lost, length)| (at - start, &lost[..usize::from(*length)])),
+                .map(move |gap| (gap.offset - start, &gap.bytes[..usize::from(gap.length)])),
         )
     }
 
@@ -254,7 +278,7 @@ impl<'b> Text<'b> {
         escape: Escape,
         check: Check<'_>,
     ) -> Result<Vec<u8>, EncodeError> {
-        let mut text = String::from(if self.has_mark { "\u{feff}" } else { "" });
+        let mut text = String::from(if self.has_bom { "\u{feff}" } else { "" });
         let mut gaps = Vec::new();
         for piece in pieces {
             if let Some(within) = self.gaps_in(piece) {
@@ -286,15 +310,17 @@ impl<'b> Text<'b> {
         let mut has = |c: char| {
             c.is_ascii()
                 || *known.entry(c).or_insert_with(|| {
-                    (c <= self.highest || received.contains(&c)) && self.keeps(c)
+                    (c <= self.highest || received.contains(&c)) && self.round_trips(c)
                 })
         };
+
         let (mut bytes, mut start, mut is_in_cdata) = (Vec::with_capacity(text.len()), 0, false);
         for (end, lost) in gaps.iter().copied().chain([(text.len(), &[][..])]) {
             let mut run = Cow::Borrowed(&text[start..end]);
             if !has_all {
                 run = escaped(&run, escape, &mut has, &mut is_in_cdata)?.into();
             }
+
             match self.encoding {
                 wide if wide == UTF_16LE => {
                     bytes.extend(run.encode_utf16().flat_map(u16::to_le_bytes))
@@ -311,7 +337,7 @@ impl<'b> Text<'b> {
     }
 
     /// Whether a character is read as it was written. Shift_JIS, for one, would make a backslash of `¥`.
-    fn keeps(&self, c: char) -> bool {
+    fn round_trips(&self, c: char) -> bool {
         let text = c.to_string();
         self.encoding
             .decode_without_bom_handling(&self.encoding.encode(&text).0)
@@ -320,7 +346,7 @@ impl<'b> Text<'b> {
     }
 }
 
-/// Looks at a text that a script has made.
+/// Validates text that a script has produced.
 pub(crate) type Check<'c> = &'c dyn Fn(&str) -> Result<(), EncodeError>;
 
 fn escaped(

@@ -7,7 +7,7 @@ use std::collections::HashSet;
 
 use super::form::{Field, Form, Value};
 use super::merge::merged;
-use super::text::{Escape, Text, damaged, declared_in_xml, named};
+use super::text::{Escape, Text, damaged, declared_in_xml, encoding_for};
 use super::{EncodeError, FORM, InvalidTextCheck, MULTIPART, Wrapping, charset, json, media_type};
 use crate::Input;
 use crate::input::JSON;
@@ -39,6 +39,7 @@ impl<'i> Writer<'i> {
                     .into(),
             ));
         }
+
         let new = json::well_formed(new, || self.input.json().0.text);
         let received = self
             .is_derived
@@ -65,6 +66,7 @@ impl<'i> Writer<'i> {
             };
             return self.form(form.fields().enumerate().map(field).collect());
         }
+
         let only_renames = |chosen| {
             matches!(wrapping, Wrapping::None)
                 && old.is_utf8()
@@ -78,6 +80,7 @@ impl<'i> Writer<'i> {
         if merged.is_same {
             return Ok(None);
         }
+
         let bytes = self.encode_like(&old, &merged.pieces, Escape::Json)?;
         match wrapping {
             Wrapping::None => Ok(Some((bytes, self.received().or(Some(JSON))))),
@@ -100,17 +103,19 @@ impl<'i> Writer<'i> {
                 .form()
                 .is_some_and(|form| form.fields().any(|it| it == *field))
         };
+
         // A script can put JSON into a field by itself.
         for field in &mut fields {
             if let Value::Text(text) = &field.1
                 && json::is_document(text)
             {
-                let mended = json::well_formed(text.to_string(), Default::default);
-                if mended != *text && !is_received(field) {
-                    field.1 = Value::Text(mended.into());
+                let fixed = json::well_formed(text.to_string(), Default::default);
+                if fixed != *text && !is_received(field) {
+                    field.1 = Value::Text(fixed.into());
                 }
             }
         }
+
         let check = |text: &str| self.damage.refuse(text);
         if self.is_edit
             && self
@@ -121,17 +126,21 @@ impl<'i> Writer<'i> {
             let bytes = form.edited(&fields, &check)?;
             return Ok((bytes != self.input.body).then_some((bytes, self.received())));
         }
+
         // A received field that names the character set must name the new one.
         let label = String::from_utf8_lossy(self.chosen.and_then(charset).unwrap_or(b"UTF-8"));
         for field in fields
             .iter_mut()
             .filter(|field| matches!(&*field.0, "charset" | "_charset_") && is_received(field))
         {
-            if matches!(&field.1, Value::Text(old) if named(Some(old.as_bytes())).is_some_and(|old| Some(old) != named(Some(label.as_bytes()))))
+            if let Value::Text(old) = &field.1
+                && let Some(old_encoding) = encoding_for(Some(old.as_bytes()))
+                && Some(old_encoding) != encoding_for(Some(label.as_bytes()))
             {
                 field.1 = Value::Text(label.to_string().into());
             }
         }
+
         let empty = self
             .chosen
             .and_then(|chosen| Form::parse(chosen, b""))
@@ -152,8 +161,9 @@ impl<'i> Writer<'i> {
             ),
             false => (Escape::None, new),
         };
+
         let old = self.input.text();
-        let pieces = old.compared(&new);
+        let pieces = old.diff(&new);
         let is_alike = (new.len() - pieces[1].len()) * 2 > new.len().max(old.text.len());
         let keeps_type = match self.input.media_type().as_str() {
             _ if self.other_type().is_some() => false,
@@ -190,6 +200,7 @@ impl<'i> Writer<'i> {
                 },
             );
         }
+
         let declared = declared_in_xml(new.as_bytes());
         let is_redeclared = charset(self.input.declared()).is_none()
             && declared != declared_in_xml(old.text.as_bytes());
@@ -203,7 +214,7 @@ impl<'i> Writer<'i> {
 
     /// For a script that returns no body. Another label may correct the sender's, but that of UTF-8 must be true.
     pub(crate) fn relabelled(&self) -> Result<Option<Written<'i>>, EncodeError> {
-        if named(self.other_type().and_then(charset)) != Some(encoding_rs::UTF_8) {
+        if encoding_for(self.other_type().and_then(charset)) != Some(encoding_rs::UTF_8) {
             return Ok(None);
         }
         match (self.input.form(), self.input.text()) {
@@ -226,7 +237,7 @@ impl<'i> Writer<'i> {
         let is_utf8 = |bytes: &[u8]| !bytes.is_ascii() && str::from_utf8(bytes).is_ok();
         if keeps_type
             && self.chosen.is_none()
-            && named(charset(self.input.declared())).is_some()
+            && encoding_for(charset(self.input.declared())).is_some()
             && is_utf8(&new)
             && !self.input.text().is_utf8()
         {
@@ -275,7 +286,7 @@ impl<'i> Writer<'i> {
             .and_then(|chosen| charset(chosen).or_else(|| declared_in_xml(text.as_bytes())));
         let written = label.unwrap_or(b"UTF-8");
         let outdated = declared_in_xml(text.as_bytes())
-            .filter(|declared| named(Some(declared)) != named(Some(written)));
+            .filter(|declared| encoding_for(Some(declared)) != encoding_for(Some(written)));
         let renamed = outdated.map(|old| {
             text.replacen(
                 &*String::from_utf8_lossy(old),

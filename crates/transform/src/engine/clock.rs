@@ -12,7 +12,7 @@ pub(super) struct Clock {
     deadline: Cell<Option<Duration>>,
     is_over: Cell<bool>,
     ticks: Cell<u64>,
-    most_ticks: Cell<u64>,
+    max_ticks: Cell<u64>,
 }
 
 impl Clock {
@@ -22,7 +22,7 @@ impl Clock {
             deadline: None.into(),
             is_over: false.into(),
             ticks: 0.into(),
-            most_ticks: u64::MAX.into(),
+            max_ticks: u64::MAX.into(),
         }
     }
 
@@ -43,7 +43,7 @@ impl Clock {
         {
             self.is_over.set(true);
         }
-        self.is_over() || self.ticks.get() > self.most_ticks.get()
+        self.is_over() || self.ticks.get() > self.max_ticks.get()
     }
 
     pub(super) fn is_over(&self) -> bool {
@@ -52,10 +52,10 @@ impl Clock {
 
     /// Runs `again`, and stops it once it has taken many times the steps that were taken so far. Unlike time, steps are
     /// the same in every attempt.
-    pub(super) fn in_proportion<T>(&self, again: impl FnOnce() -> T) -> T {
-        self.most_ticks.set(self.ticks.get() * 10 + 10);
+    pub(super) fn with_step_limit<T>(&self, again: impl FnOnce() -> T) -> T {
+        self.max_ticks.set(self.ticks.get() * 10 + 10);
         let result = again();
-        self.most_ticks.set(u64::MAX);
+        self.max_ticks.set(u64::MAX);
         result
     }
 }

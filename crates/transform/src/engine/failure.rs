@@ -58,6 +58,7 @@ impl Failure {
                 other => Self::Misfit(format!("the result can't be read: {other}")),
             };
         }
+
         let thrown = ctx.catch();
         let text = |value: Value<'_>| {
             value
@@ -78,6 +79,7 @@ impl Failure {
         let message = json
             .filter(|json| json != "{}")
             .or_else(|| text(thrown.clone()));
+
         // Reading the exception can throw another.
         ctx.catch();
         match message.as_deref() {
@@ -183,6 +185,7 @@ impl Failure {
             // The engine also reads a line that follows the script.
             _ => self.line().map(|line| line.clamp(1, last)),
         };
+
         // Secrets are hidden first, because a part of one would not be recognised.
         let short = |message: &str| one_line(&env.hide(message), MAX_MESSAGE_LENGTH);
         let advised = |message: &str, advice: Option<&str>| match advice {
@@ -225,6 +228,7 @@ impl Failure {
             Self::NoFunction => format!("this is no function: {FUNCTION}"),
             Self::Misfit(message) => short(message),
         };
+
         let line = line
             .map(|line| format!(", line {line}"))
             .unwrap_or_default();

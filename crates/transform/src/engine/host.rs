@@ -1,4 +1,5 @@
-//! All that JavaScript can ask for, which is the event and nothing else. `js/host.d.ts` has the types.
+//! The Rust functions that JavaScript can call. They give access to the current event and nothing else.
+//! `js/host.d.ts` has their types.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -41,6 +42,7 @@ impl Host {
                 object.set($name, Function::new(ctx.clone(), $function)?)?;
             };
         }
+
         let string = rquickjs::String::from_str;
         register!("text", host, move |ctx: Ctx<'js>| string(
             ctx,
@@ -176,6 +178,7 @@ pub(super) fn facts(input: &Input) -> String {
         out_of_order: bool,
         received_at: String,
     }
+
     let facts = Facts {
         method: &input.method,
         path: input.path.as_deref(),
@@ -199,11 +202,13 @@ pub(super) fn facts(input: &Input) -> String {
             .received_at
             .to_rfc3339_opts(SecondsFormat::Millis, true),
     };
+
     let env: std::collections::BTreeMap<_, _> = input
         .env
         .entries()
         .map(|(name, value, _)| (name, value))
         .collect();
+
     // Strings and maps with string keys always serialize.
     serde_json::to_string(&(facts, env)).unwrap_or_default()
 }

@@ -29,6 +29,7 @@ impl Literals {
             return Ok(());
         }
         let (json, _) = input.json();
+
         // A script may parse JSON out of a field, too.
         let (form, query) = (input.form(), input.query_form());
         let fields = form.iter().chain([&query]).flat_map(Form::fields);

@@ -18,12 +18,14 @@ pub(super) fn line(script: &str, stopped: Option<usize>) -> Option<usize> {
             .filter(|_| loops.next().is_none())
             .map(|(number, _)| number);
     };
+
     // The lines of the braces that are open.
     let mut open = Vec::new();
     for (number, code) in lines {
         if number >= stopped && has_loop(code) {
             return Some(number);
         }
+
         for brace in code.matches(['{', '}']) {
             if brace == "{" {
                 open.push((number, code));

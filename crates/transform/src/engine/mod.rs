@@ -1,8 +1,8 @@
-//! Scripts in QuickJS.
+//! Runs scripts in the JavaScript engine QuickJS.
 //!
-//! A new instance of the engine costs many times what a forward does. So each thread keeps one, in which all built-in
-//! objects are frozen and the script's top level runs anew for each event. A run has no effects and always takes the
-//! same course, so it can be repeated in another way if it fails in this one.
+//! Creating an instance of the engine (a *realm*) costs much more than forwarding an event. So each thread reuses one,
+//! whose built-in objects are frozen so that no event can affect the next. Scripts are deterministic and have no side
+//! effects. So a run that fails because of this reuse is repeated in a new realm, unfrozen if necessary.
 
 mod clock;
 mod failure;
@@ -59,6 +59,7 @@ impl Compiled {
         if let Some(lines) = lines.as_mut().filter(|_| input.has_unreadable_value()) {
             lines.push(UNREADABLE.to_owned());
         }
+
         let is_overdue = matches!(result, Err(Failure::Time { .. }));
         let result =
             result.map_err(|failure| failure.explained(&self.source, self.limits, &input.env));
@@ -85,6 +86,7 @@ impl Compiled {
             {
                 *shared = Some(realm);
             }
+
             match result {
                 // The garbage of earlier events may have taken the memory.
                 Err(Failure::Memory { .. }) if is_used => {}

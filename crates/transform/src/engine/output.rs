@@ -38,6 +38,7 @@ pub(super) fn read(written: &Object<'_>, input: &Input, limit: usize) -> Result<
                 .as_ref()
                 .is_some_and(|text| HeaderValue::try_from(text).is_err())
     };
+
     let variables = headers.extract_if(.., is_variable);
     let variables = variables
         .map(|List((name, text))| (name.to_ascii_lowercase(), text.unwrap_or_default()))
@@ -67,6 +68,7 @@ pub(super) fn read(written: &Object<'_>, input: &Input, limit: usize) -> Result<
             is_derived: is(written, "isDerived")?,
             is_edit: is(written, "isEdit")?,
         };
+
         let body = match format.as_str() {
             "" => writer.relabelled()?,
             "json" => writer.json(get(written, "body")?)?,
@@ -81,6 +83,7 @@ pub(super) fn read(written: &Object<'_>, input: &Input, limit: usize) -> Result<
         }
         output.is_null = format == "null";
     }
+
     match size(&output) {
         size if size > limit => Err(Failure::Output(size)),
         _ => Ok(output),
@@ -157,6 +160,7 @@ fn header(
     if (!text.is_ascii() || text.contains('%')) && text != host::header(&input.headers, &name) {
         damage.refuse(&text)?;
     }
+
     // A received value keeps the bytes that are not UTF-8.
     let received = input
         .headers

@@ -33,11 +33,13 @@ pub(super) fn compile(text: &str, limits: Limits) -> Result<String, Failure> {
             _ => return Err(failure),
         }
     };
+
     let alone = function_starts(&code)
         .rev()
         .take(MAX_START_CANDIDATES)
         .chain(function_starts(&code).take(MAX_START_CANDIDATES));
     let alone = alone.map(|at| format!("{};exports.default = {}", &code[..at], &code[at..]));
+
     // The last finds a single function with a name of its own.
     for code in alone.chain([format!("exports.default = ({code}\n)")]) {
         match checked(&code, &declared, limits) {
@@ -73,6 +75,7 @@ fn remove_export(code: &mut String, (line, column): (usize, usize), declared: &m
         .take(line.saturating_sub(1))
         .map(str::len)
         .sum();
+
     // The first line is longer in the program, and columns count bytes.
     let column = if line == 1 {
         column.saturating_sub(OPENING.len())
@@ -87,6 +90,7 @@ fn remove_export(code: &mut String, (line, column): (usize, usize), declared: &m
     else {
         return false;
     };
+
     let (kept, replacement) = if let Some(value) = after("default", rest) {
         let function = after("function", after("async", value).unwrap_or(value));
         match function
@@ -115,6 +119,7 @@ fn remove_export(code: &mut String, (line, column): (usize, usize), declared: &m
     } else {
         (rest, "")
     };
+
     let removed = at..code.len() - kept.len();
     let replacement =
         replacement.to_owned() + &"\n".repeat(code[removed.clone()].matches('\n').count());

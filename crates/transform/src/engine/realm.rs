@@ -43,6 +43,7 @@ impl Realm {
                 .map_err(|error| Failure::caught(&ctx, &error))?;
             Ok::<_, Failure>(Persistent::save(&ctx, main))
         })?;
+
         let clock = Rc::new(Clock::new(limits.time));
         let ticking = clock.clone();
         runtime.set_interrupt_handler(Some(Box::new(move || ticking.tick())));
@@ -98,18 +99,20 @@ impl Realm {
             if result.is_null() {
                 return Ok(None);
             }
+
             // Markers can make a script fail or loop that works with numbers. Then there is no twin: see js/numbers.js.
             let needs_twin: bool = call(main, "needsTwin", ())?;
-            let twin = match needs_twin.then(|| self.clock.in_proportion(|| settled(main, &facts)))
-            {
-                // How soon these happen can differ between attempts, so they must not decide the bytes.
-                Some(Err(failure))
-                    if self.clock.is_over() || matches!(failure, Failure::Memory { .. }) =>
-                {
-                    return Err(failure);
-                }
-                twin => twin.and_then(Result::ok),
-            };
+            let twin =
+                match needs_twin.then(|| self.clock.with_step_limit(|| settled(main, &facts))) {
+                    // How soon these happen can differ between attempts, so they must not decide the bytes.
+                    Some(Err(failure))
+                        if self.clock.is_over() || matches!(failure, Failure::Memory { .. }) =>
+                    {
+                        return Err(failure);
+                    }
+                    twin => twin.and_then(Result::ok),
+                };
+
             let written: Value<'_> = call(main, "finish", (result.clone(), twin))?;
             let output = match written.as_object() {
                 Some(written) => output::read(written, input, self.limits.output)?,

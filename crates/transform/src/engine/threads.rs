@@ -167,6 +167,7 @@ impl Shared {
         else {
             return Turn::Last;
         };
+
         // After a panic, the dropped `answer` tells the caller.
         let Ok((outcome, is_overdue)) = catch_unwind(AssertUnwindSafe(|| {
             self.compiled.run(realm, input, is_logged)

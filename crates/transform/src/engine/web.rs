@@ -1,4 +1,5 @@
-//! What `js/url.js` and `js/encoding.js` leave to libraries. `js/host.d.ts` has the types.
+//! Rust functions for parsing URLs and decoding text, on which `js/url.js` and `js/encoding.js` build the web APIs that
+//! QuickJS lacks. `js/host.d.ts` has their types.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

@@ -33,6 +33,7 @@ impl Attempt<'_> {
         {
             (row.started_at, row.called) = (Some(ran.started_at), ran.called);
         }
+
         let largest_payload = Some(payload::largest(worker, members.len()));
         for next in members
             .iter_mut()
@@ -40,6 +41,7 @@ impl Attempt<'_> {
         {
             next.largest_payload = largest_payload;
         }
+
         let updates: Vec<&JobUpdate> = members.iter().map(|member| &member.done).collect();
         let keys: Vec<LaneKey> = members
             .iter()
@@ -49,6 +51,7 @@ impl Attempt<'_> {
             if !handler_tx::take_back(&mut tx, claim.token, MAX_IDLE_IN_TRANSACTION).await? {
                 return Err(NotStored::Escaped);
             }
+
             let held = if keys.is_empty() {
                 Vec::new()
             } else {

@@ -94,6 +94,7 @@ impl<M> BatchCollector<M> {
             if state.is_full || deadline < state.deadline {
                 open_batch.changed.notify_one();
             }
+
             if fits {
                 state.members.push(member);
                 state.bytes += bytes;
@@ -101,6 +102,7 @@ impl<M> BatchCollector<M> {
                 return None;
             }
         }
+
         let state = Mutex::new(State {
             members: vec![member],
             bytes,
@@ -127,6 +129,7 @@ impl<M> BatchCollector<M> {
         {
             open.remove(&open_batch.group);
         }
+
         let mut state = locked(&open_batch.state);
         (std::mem::take(&mut state.members), state.is_full)
     }
@@ -148,6 +151,7 @@ impl<M> OpenBatch<M> {
                 Some((members, _)) if members > before && members < claimed() => before = members,
                 _ => return,
             }
+
             let _elapsed = timeout(EXTENSION, self.changed.notified()).await;
         }
     }
@@ -167,6 +171,7 @@ impl<M> OpenBatch<M> {
             {
                 return;
             }
+
             let _elapsed = timeout(EXTENSION, self.changed.notified()).await;
         }
     }

@@ -51,6 +51,7 @@ impl<'w> Attempt<'w> {
         let policy = &claim.active.handler.policy;
         let tried = self.next_job_attempts();
         let is_burst = self.is_debounced_burst();
+
         // Crash recovery would mark a following job as dead without counting it in its lane.
         if claim.sequence != Sequence::Received && !is_burst
             || policy.rescues < 2
@@ -58,6 +59,7 @@ impl<'w> Attempt<'w> {
         {
             return (0, batching.limits);
         }
+
         // Only the first job of a lane batch counts a failure. The others remember it by their attempts.
         let failures = if tried == 0 {
             0
@@ -107,6 +109,7 @@ impl<'w> Attempt<'w> {
         } else {
             None
         };
+
         let keys: Vec<JobKey> = batch.jobs.iter().map(|one| one.job.key()).collect();
         let own = |key: &JobKey| {
             worker
@@ -160,6 +163,7 @@ impl<'w> Attempt<'w> {
             )
             .await
         };
+
         let rows = with_timeout(worker.timeout(), reading).await.ok()?;
         let mut bytes: usize = batch.parts.iter().map(|part| part.bytes).sum();
         for job in jobs {
@@ -176,6 +180,7 @@ impl<'w> Attempt<'w> {
             }) {
                 break;
             }
+
             if (job.run, job.attempt) != (0, 1)
                 && preserve_downstream_key(worker, &job, &mut stored)
                     .await
@@ -183,6 +188,7 @@ impl<'w> Attempt<'w> {
             {
                 break;
             }
+
             let mut delivery = claim
                 .active
                 .apply_hold_condition(event::delivery(stored, &job, handler));
@@ -193,6 +199,7 @@ impl<'w> Attempt<'w> {
             {
                 break;
             }
+
             let attempt = Attempt {
                 worker,
                 claim,
@@ -202,6 +209,7 @@ impl<'w> Attempt<'w> {
             if attempt.runs_alone(&delivery) || began.elapsed() > handler.timeout {
                 break;
             }
+
             let (ready, part) = prepare(
                 worker.tracer.as_ref(),
                 &attempt,
@@ -253,6 +261,7 @@ impl<'w> Attempt<'w> {
                 parts: &batch.parts[..size],
                 is_half: max_size <= following && size > 1,
             };
+
             let mut result = self
                 .call_batch(&first.job, &first.delivery, first.span(), call)
                 .await;
@@ -308,6 +317,7 @@ impl<'w> Attempt<'w> {
                 max_size = size / 2;
                 continue;
             }
+
             // Events that were only turned away can be taken along again.
             let tried =
                 if matches!(ran.outcome, Outcome::Deferred { .. }) || ran.called == Some(false) {

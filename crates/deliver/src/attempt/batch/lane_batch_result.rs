@@ -141,6 +141,7 @@ impl<'w> Attempt<'w> {
                     (applied, _) => tx.rollback().await.map(|()| applied),
                 }
             };
+
             let stored: sqlx::Result<Applied> = with_timeout(self.worker.timeout(), storing).await;
             outage::noted("settle", &stored);
             match stored {
@@ -178,6 +179,7 @@ impl<'w> Attempt<'w> {
         if removes_jobs && !is_held {
             return Ok((Applied::Fenced, 0));
         }
+
         let own = |update: &JobUpdate| {
             if let ClaimTarget::Job(key) = update.target {
                 Some(key)
@@ -192,6 +194,7 @@ impl<'w> Attempt<'w> {
                     .as_ref()
                     .is_some_and(|attempt| attempt.outcome == Outcome::Unhandled.as_str())
             });
+
         let unhandled = unhandled.into_iter().filter_map(own).count();
         if unhandled > 0 {
             lane_batches::leave_unhandled(tx, lane, unhandled as i64).await?;
@@ -203,6 +206,7 @@ impl<'w> Attempt<'w> {
                 .any(|update| matches!(update.job, Some((_, Transition::Dead(_)))));
             lane_batches::leave(tx, lane, &leaving, has_dead_job).await?;
         }
+
         let mut applied = savepoints::apply(tx, &updates.iter().collect::<Vec<_>>()).await?;
         let count = applied.iter().flatten().count();
         if removes_jobs && count < updates.len() {

@@ -46,6 +46,7 @@ impl Attempt<'_> {
             () = worker.memory.is_wanted() => {}
             () = worker.stop.cancelled() => {}
         }
+
         let has_waited = opened.elapsed() > RECHECK_AFTER;
         let slot = active
             .slots
@@ -59,6 +60,7 @@ impl Attempt<'_> {
                 .slots
                 .record_requeued_batch(claim.endpoint_slots.as_deref(), members.len());
         }
+
         let keys = members
             .iter()
             .map(|member| member.job.key())
@@ -66,6 +68,7 @@ impl Attempt<'_> {
         if slot.is_none() || (has_waited && !self.are_still_wanted(keys).await.unwrap_or(false)) {
             return send_results(members, None, || StoreAction::Own);
         }
+
         let began = Instant::now();
         let mut untried = vec![(members, None::<CallResult>)];
         while let Some((members, failure)) = untried.pop() {
@@ -134,6 +137,7 @@ impl Attempt<'_> {
             parts: &parts,
             is_half: before.is_some() && count > 1,
         };
+
         let mut result = self
             .call_batch(&first.job, &first.delivery, first.span, call)
             .await;
@@ -150,6 +154,7 @@ impl Attempt<'_> {
             if has_published {
                 self.worker.wake.notify_outbox();
             }
+
             match committed {
                 Ok(applied) => return send_commit_results(members, applied, ran),
                 Err(error) => may_split = ran.did_not_commit(error, count),
@@ -239,6 +244,7 @@ fn send_commit_results(
     if rolled_back.is_empty() {
         return Vec::new();
     }
+
     let error = Some(
         "its batch was rolled back, because another of its jobs was cancelled or taken over"
             .to_owned(),

@@ -115,6 +115,7 @@ impl CallResult {
         };
         self.outcome = Outcome::Failed { retry_after: None };
         self.error = Some(format!("the job's transaction did not commit: {why}"));
+
         // Without an answer it may have committed. Storing the failure then changes nothing.
         error.as_database_error().is_some()
     }
@@ -169,6 +170,7 @@ pub(super) async fn run_claim(worker: &Worker, claim: &mut Claim, batching: &Bat
         let Some(Applied::Next(started, row)) = applied else {
             return;
         };
+
         // Where lane batches end early, as with large events, most payloads would be read in vain.
         max_following = taken.map_or(max_following, |taken| 2 * taken + 2);
         claim.jobs.drain(..taken.unwrap_or(0));
@@ -203,6 +205,7 @@ async fn run_attempt(
         job,
         started_at: Utc::now(),
     };
+
     let delivery = match attempt.delivery(payload).await {
         Ok(delivery) => delivery,
         Err(error) => {
@@ -218,6 +221,7 @@ async fn run_attempt(
         let applied = Box::pin(attempt.conclude(ready.result, turn_began)).await;
         return Progress::single(applied);
     };
+
     let memory = worker
         .memory
         .keep(memory, ready.delivery.facts.body.len() + part.bytes)
@@ -238,6 +242,7 @@ async fn run_attempt(
             jobs: vec![ready],
             parts: vec![part],
         };
+
         let (applied, taken) =
             Box::pin(attempt.run_lane_batch(batch, following, turn_began, batching)).await;
         return Progress {
@@ -260,6 +265,7 @@ async fn run_attempt(
         Transition::Done,
         next_in_turn(worker, claim, turn_began),
     );
+
     let (reply, verdict) = oneshot::channel();
     let delivery = Arc::clone(&ready.delivery);
     let span = ready.span();
@@ -273,6 +279,7 @@ async fn run_attempt(
         done,
         reply,
     };
+
     let limits = limits_after(
         job.failures,
         job,
@@ -285,6 +292,7 @@ async fn run_attempt(
             Box::pin(attempt.lead(open_batch, batching)).await;
         }
     };
+
     let ((), applied) = tokio::join!(leading, attempt.follow(ready, verdict, memory, turn_began));
     Progress::single(applied)
 }

@@ -19,6 +19,7 @@ pub(super) fn limits_after(failures: i32, job: &Job, limits: Batch, policy: &Pol
     if failures == 0 {
         return limits;
     }
+
     // A failure of this batch must leave half of the attempts, rounded down, and half of the time.
     let failing = Duration::from_millis(job.failing_ms.unwrap_or(0).unsigned_abs());
     let then = failing.saturating_add(job::scheduled(failures + 1, policy, 1.0));
@@ -28,6 +29,7 @@ pub(super) fn limits_after(failures: i32, job: &Job, limits: Batch, policy: &Pol
     {
         return limits.events(1);
     }
+
     let by = SHRINK_FACTOR.saturating_pow(failures);
     limits
         .events(limits.events.div_ceil(by))

@@ -65,6 +65,7 @@ impl Context {
                 "step `{name}` comes after `cx.tx()`: call other systems before you write, because a transaction can't undo a call"
             ));
         }
+
         if !locked(&self.steps).insert(name.to_owned()) {
             return refused(format!(
                 "two steps of one run are named `{name}`: give each its own name, such as `{name}-1` and `{name}-2`"

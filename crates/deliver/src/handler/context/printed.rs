@@ -53,6 +53,7 @@ impl Printed {
         if *left_out == 0 {
             return (!bytes.is_empty()).then(|| text(bytes));
         }
+
         // The cut may have split a character.
         let split = bytes
             .iter()

@@ -69,6 +69,7 @@ fn answer(status: u16, content_type: &str, body: Bytes) -> Result<Answer, String
             MAX_ANSWER_BYTES / 1024
         ));
     }
+
     let content_type = HeaderValue::from_str(content_type)
         .ok()
         .filter(|text| text.as_bytes().contains(&b'/'))

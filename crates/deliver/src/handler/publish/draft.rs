@@ -115,6 +115,7 @@ impl Draft {
                 .iter()
                 .map(|(name, value)| (name.as_str(), value.as_bytes()))
         };
+
         // Handling a message can publish another message, and so on. To detect endless loops, a header counts the
         // messages in such a chain. Trust the header only on outbox messages, where hookgate wrote it. On a webhook,
         // the sender could forge the header.
@@ -132,6 +133,7 @@ impl Draft {
             );
             return Err(HandlerError::permanently(why));
         }
+
         let key = key.or_else(|| cause.ordering_key().map(str::to_owned));
         Ok(Message {
             id,

@@ -120,12 +120,14 @@ impl Check {
                 }
             }
         }
+
         let answer = match verify {
             Some(verify) => verify(wanted.key.to_string()).await,
             None => Err(HandlerError::permanently(
                 "the step no longer has `.verify(…)`",
             )),
         };
+
         // The receiver is gone only if this run is being dropped.
         let _ = self
             .findings

@@ -48,6 +48,7 @@ impl<T: Serialize + DeserializeOwned + Send> Step<'_, T> {
             }
             None => None,
         };
+
         let key = first_key(cx, &name, intent.as_ref());
         let input = input
             .transpose()
@@ -72,6 +73,7 @@ impl<T: Serialize + DeserializeOwned + Send> Step<'_, T> {
                 .step(cx, wanted, undo.as_ref(), verify, verify_wait)
                 .await;
         }
+
         let begun = loop {
             match cx
                 .wait_or_postpone(cx.journal().begin(wanted, cx.left()))
@@ -94,6 +96,7 @@ impl<T: Serialize + DeserializeOwned + Send> Step<'_, T> {
                 other => return ended(wanted, other),
             }
         };
+
         let key = wanted.key;
         // Repeating the call is unsafe if an earlier attempt may have made it, and its key may have expired since.
         let is_forgotten = begun.starts > 1 && begun.age >= key_ttl.as_secs_f64();
@@ -112,6 +115,7 @@ impl<T: Serialize + DeserializeOwned + Send> Step<'_, T> {
                 found => found,
             },
         };
+
         let is_called = known.is_none();
         let made = match known {
             Some(known) => known,

@@ -1,4 +1,5 @@
-//! Reads what tenants use of a handler, and writes the table `tenant_buckets`. A full bucket needs no row.
+//! Queries for `per_tenant` limits: counts each tenant's claims, and reads and writes its token bucket in the table
+//! `tenant_buckets`. A full bucket needs no row.
 
 use hookgate_store::sql::claim::Owner;
 use hookgate_store::sql::sql;
@@ -32,6 +33,7 @@ pub(super) async fn lock(
     if !sql!(query, handler).value::<bool>(tx).await? {
         return Ok(None);
     }
+
     let query = "\
          with named as materialized (
              select w.*, coalesce(nullif(w.tenant_key, 0),

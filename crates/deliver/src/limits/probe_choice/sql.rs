@@ -52,6 +52,7 @@ pub(super) async fn candidates(
           where hookgate.is_paused(w.tenant_key) is not true
           order by s.id, w.tenant_key, d.event_type, w.due"
     );
+
     let limit = SAMPLE_SIZE.div_ceil(subscriptions.len().max(1)) as i64;
     sql!(AssertSqlSafe(query), subscriptions, limit)
         .all(conn)

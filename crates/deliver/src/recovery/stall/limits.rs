@@ -44,6 +44,7 @@ impl Limited {
             if active.stages.count(Stage::Running) >= active.handler.concurrency {
                 continue;
             }
+
             let has_limited_tenant = has_limited_tenant(worker, active);
             if has_limited_tenant {
                 self.tenant_limited_at

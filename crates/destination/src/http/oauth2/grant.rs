@@ -69,6 +69,7 @@ impl Grant {
         if connection.http2 == Http2::PriorKnowledge && url.origin() != forward.to.origin() {
             connection.http2 = Http2::Auto;
         }
+
         let mut headers = HeaderMap::from_iter([
             (ACCEPT, HeaderValue::from_static("application/json")),
             (
@@ -114,6 +115,7 @@ impl Grant {
                 ]);
             }
         }
+
         let pairs = form
             .iter()
             .map(|(name, value)| format!("{}={}", form_encoded(name), form_encoded(value)));
@@ -157,6 +159,7 @@ impl Grant {
             form.clone(),
             || self.masked(),
         );
+
         let response = sent.await.map_err(|failure| match failure {
             // The broken answer, which is quoted after these words, may hold a token.
             Failure::Unanswered(why) => why
@@ -169,6 +172,7 @@ impl Grant {
             | Failure::TimedOut(why)
             | Failure::Refused(Refusal { why, .. }) => why,
         })?;
+
         let (head, body) = response.into_parts();
         let body = short_body(body).await;
         let json: Value =
@@ -188,6 +192,7 @@ impl Grant {
                 retry_after: retry_after(&head.headers, Utc::now()),
             });
         };
+
         let header = sensitive(&format!("Bearer {token}")).ok_or_else(|| {
             "`oauth2.token_url` answered with a token that no header can hold".to_owned()
         })?;
@@ -215,6 +220,7 @@ impl Grant {
                     .unwrap_or_default()
             };
         };
+
         let description = json["error_description"]
             .as_str()
             .map(|text| format!(" ({text})"))
