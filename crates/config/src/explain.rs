@@ -137,9 +137,9 @@ pub fn evaluate(captured: &CapturedRequest<'_>) -> RequestOutcome {
 /// For provider "hmac": reports that the fault may be in the `[source.NAME.hmac]` settings rather than in the secret.
 /// If the signature verifies with different settings, the reason lists those settings.
 fn description(captured: &CapturedRequest<'_>) -> Diagnosis {
-    let find_matching = layouts::find_matching(captured);
-    let is_certain = find_matching.is_some();
-    let sentence = match find_matching {
+    let layout = layouts::find_matching(captured);
+    let is_certain = layout.is_some();
+    let sentence = match layout {
         Some(lines) => format!("the secret is right, and the source's [source.NAME.hmac] is not: write {lines}"),
         None => "the secret may be right, and the source's [source.NAME.hmac] wrong: compare `header`, `encoding`, `prefix` and \
                  `signs` with the sender's documentation (`hookgate providers show hmac`)"

@@ -1,4 +1,5 @@
-//! What `server.platform` takes from the environment, and the defaults that it changes.
+//! Applies `server.platform`, the option for hosting platforms. It reads the port and the database from the
+//! platform's environment variables, and changes some defaults.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,8 @@
-//! [`Settings`], the configuration that a gateway runs on, and its conversions from and to [`Config`].
+//! [`Settings`], the whole configuration that a gateway runs on, and its conversions from and to [`Config`].
+//!
+//! `Config` and its sections are public structs, so they are *frozen*: they can't get new fields. Each
+//! section of `Settings` wraps the frozen struct and adds the newer options. The sections are listed
+//! once, in the call of `sections!`, which generates the struct and all code that visits every section.
 
 #[cfg(test)]
 mod tests;

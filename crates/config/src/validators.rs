@@ -1,4 +1,5 @@
-//! Checks that several options name in `#[option(check = …)]`. An error continues a sentence after the option's name.
+//! Validators that several options share through `#[option(check = …)]`. Each returns its error as the end
+//! of a sentence that begins with the option's name.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Checks that `[intake]`, `[archive]` and `[s3]` fit together. Nothing here asks the store.
+//! Checks that `[intake]`, `[archive]` and `[s3]` fit together. It makes no network requests.
 
 use super::Findings;
 use super::destinations::refuse_forbidden;

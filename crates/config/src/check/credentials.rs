@@ -1,4 +1,4 @@
-//! Checks how forwards get their credentials from AWS or an OAuth2 server. Nothing here asks either.
+//! Checks how forwards get their credentials from AWS or an OAuth2 server. It makes no network requests.
 
 use super::Findings;
 use crate::aws::{Credentials, hosts};

@@ -1,4 +1,4 @@
-//! Checks that each proxy can listen, reaches its API, and keeps what its routes promise.
+//! Checks each proxy's listen address, upstream URL and routes for settings that contradict each other.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

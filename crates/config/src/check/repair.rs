@@ -1,4 +1,4 @@
-//! Checks each source's `repair` against its provider. Nothing here asks the provider.
+//! Checks each source's `repair` against its provider. It makes no network requests.
 
 use hookgate_providers::find;
 

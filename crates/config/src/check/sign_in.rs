@@ -1,4 +1,4 @@
-//! Checks that the ways to sign in have what they need. Nothing here asks the provider.
+//! Checks that the ways to sign in have what they need. It makes no network requests.
 
 use reqwest::Url;
 

@@ -38,19 +38,19 @@ fn check_patterns<'p>(
 ) -> Vec<Problem> {
     let sources = from.among(&config.sources);
     let told = |pattern: &str| {
-        let check_patterns: Option<Vec<PatternProblem>> = sources
+        let problems: Option<Vec<PatternProblem>> = sources
             .iter()
             .map(|source| pattern_problem(source, pattern))
             .collect();
-        let pattern_problem = check_patterns?.into_iter().next()?;
+        let problem = problems?.into_iter().next()?;
         let source = sources.first()?;
         let title = source.provider.title;
-        let severity = if pattern_problem == PatternProblem::Unknown {
+        let severity = if problem == PatternProblem::Unknown {
             Severity::Note
         } else {
             Severity::Warning
         };
-        let why = match pattern_problem {
+        let why = match problem {
             PatternProblem::Misspelt(meant) => {
                 format!("{title} does not send: did you mean \"{meant}\"?")
             }

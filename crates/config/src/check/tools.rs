@@ -1,4 +1,5 @@
-//! Checks that each `[[tool]]` leads somewhere, and that its calls can have a key.
+//! Checks that each `[[tool]]` refers to an existing source or proxy route, and that an idempotency key can be
+//! derived from its arguments.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! Says what to write instead of a `to` that no kind of destination takes.
+//! Builds the error message for a forward whose `to` has an unknown or missing URL scheme, and suggests
+//! what the user probably meant.
 
 use super::{Form, Rules};
 

@@ -1,5 +1,7 @@
-//! What is special about the layers of a forward with a `command`. Whoever may set a variable must not thereby run a
-//! program, so only the file counts. And a deploy script needs other defaults than a request.
+//! Special rules for merging the settings of a forward that runs a local `command`.
+//!
+//! Only the file may say what runs, so that setting an environment variable is not enough to execute a
+//! program. Commands also get other defaults than HTTP forwards.
 
 use std::borrow::Cow;
 

@@ -1,5 +1,8 @@
-//! Finds the typo behind a value that is refused, and values that are accepted but probably not meant as written. No
-//! sentence quotes a value.
+//! Adds hints about common mistakes to the messages of the configuration loader.
+//!
+//! [`Layers::with_suggested_fix`] says what to write instead of a rejected value, such as a number in
+//! quotes. [`Layers::typos`] finds values that are valid but probably not intended, such as a `${NAME}`
+//! that nothing expands. No message quotes a value, because it may be a secret.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -160,16 +163,13 @@ impl<'t> Layers<'t> {
                 referred.insert(text);
             }
             // An inherited value is in the table several times.
-            if let Some(describe_odd_string) = describe_odd_string(path, text, self.is_in_file(at))
+            if let Some(description) = describe_odd_string(path, text, self.is_in_file(at))
                 && seen.insert(at)
             {
                 let option =
                     path[..declared(path).map_or(path.len(), |(_, length)| length)].join(".");
                 let sentence = self
-                    .error(
-                        Some(at),
-                        format!("`{}` {describe_odd_string}", path.join(".")),
-                    )
+                    .error(Some(at), format!("`{}` {description}", path.join(".")))
                     .to_string();
                 typos.push(Typo { option, sentence });
             }
@@ -220,9 +220,7 @@ impl<'t> Layers<'t> {
                     .as_str()
                     .and_then(|text| describe_odd_string(path, text, in_file))
                 {
-                    Some(describe_odd_string) => {
-                        Some(format!("`{}` {describe_odd_string}", path.join(".")))
-                    }
+                    Some(description) => Some(format!("`{}` {description}", path.join("."))),
                     None => suggest_fix(path, value.get_ref(), message, in_file)
                         .map(|it| format!("{sentence}: {it}")),
                 };

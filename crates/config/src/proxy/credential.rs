@@ -1,4 +1,7 @@
-//! Which parts of a proxied request say who its caller is.
+//! Decides which headers, cookies and query parameters of a proxied request identify its caller.
+//!
+//! Idempotency keys are scoped to the caller, so that nobody gets another caller's stored response. The
+//! option `credentials` can list these parts. Without it, they are recognised by their names.
 
 use hookgate_base::headers::is_sensitive;
 use http::HeaderName;
@@ -66,7 +69,7 @@ pub struct Credentials<'a> {
     proxy: &'a ApiProxySettings,
     listed: Option<&'a [Credential]>,
     /// Whether every cookie counts, as it did for the keys of earlier releases.
-    is_former: bool,
+    counts_all_cookies: bool,
 }
 
 impl ApiProxySettings {
@@ -74,7 +77,7 @@ impl ApiProxySettings {
         Credentials {
             proxy: self,
             listed: self.credentials.as_deref(),
-            is_former: false,
+            counts_all_cookies: false,
         }
     }
 }
@@ -89,7 +92,7 @@ impl Credentials<'_> {
 
     pub fn with_all_cookies(self) -> Self {
         Self {
-            is_former: true,
+            counts_all_cookies: true,
             ..self
         }
     }
@@ -115,7 +118,7 @@ impl Credentials<'_> {
     }
 
     pub fn has_cookie(self, name: &[u8]) -> bool {
-        let counts = self.is_former
+        let counts = self.counts_all_cookies
             || !is_infrastructure_cookie(&String::from_utf8_lossy(name).to_ascii_lowercase());
         let Some(listed) = self.listed else {
             return counts;

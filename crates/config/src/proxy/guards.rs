@@ -1,5 +1,12 @@
-//! The parts of a proxy that decide which key a request has, and whether it waits for a person. The database holds them
-//! as JSON, so that gateways with different files can compare them.
+//! A proxy's *guards*: the settings that decide which idempotency key a request gets, and whether it
+//! waits for an approval.
+//!
+//! If these change, the retry of an earlier request may get another key (it is *rekeyed*) and take effect
+//! twice. So the database stores the active guards as JSON, and this module compares two versions:
+//!
+//! - During a rollout, a gateway rejects the requests for which its own guards are less safe than the
+//!   active ones: [`Guards::conflict_for_request`].
+//! - A start or reload warns about the options that rekey requests: [`Guards::rekeyed_by`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -56,76 +63,94 @@ pub fn tools_of(source: &str) -> String {
 }
 
 impl Settings {
-    /// Those of each proxy, and of each source's tools.
+    /// The guards of each proxy, and of each source's tools.
     pub fn guards(&self) -> BTreeMap<String, Guards> {
-        let of_proxies = self
-            .proxies
-            .iter()
-            .map(|(name, proxy)| (name.to_string(), self.guards_of(name, proxy)));
-        let mut all: BTreeMap<String, Guards> = of_proxies.collect();
-        for (tool, source) in self
-            .tools
-            .iter()
-            .filter_map(|tool| Some((tool, tool.source.as_ref()?)))
-        {
-            let alike = || {
-                self.tools
-                    .iter()
-                    .filter(|it| it.source == tool.source && it.operation() == tool.operation())
+        let mut all = BTreeMap::new();
+        for (name, proxy) in &self.proxies {
+            all.insert(name.to_string(), self.guards_of(name, proxy));
+        }
+
+        for tool in &self.tools {
+            let Some(source) = &tool.source else {
+                continue;
             };
             let name = tools_of(source.as_str());
-            all.entry(name.clone())
-                .or_insert_with(|| Guards {
-                    api: name,
-                    ..Guards::default()
-                })
-                .routes
-                .push(RouteGuard {
-                    name: tool.name.to_string(),
-                    method: Some(tool.operation().to_owned()),
-                    tool_keys: alike().map(|it| it.key.iter().cloned().collect()).collect(),
-                    holds: tool.hold_when.iter().map(|when| json!(when)).collect(),
-                    ..RouteGuard::default()
-                });
+            let guards = all.entry(name.clone()).or_insert_with(|| Guards {
+                api: name,
+                ..Guards::default()
+            });
+            guards.routes.push(self.tool_guard(tool));
         }
         all
     }
 
-    pub fn guards_of(&self, name: &Name, proxy: &ApiProxySettings) -> Guards {
-        let guard = |route: Option<&RouteSettings>| {
-            let applied = proxy.applied(route);
-            let is_its = |tool: &&ToolSettings| {
-                tool.proxy.as_ref() == Some(name)
-                    && route.is_some_and(|it| it.name.as_str() == tool.operation())
-            };
-            let tools = || self.tools.iter().filter(is_its);
-            let holds = route
-                .map(|it| &it.hold_when)
-                .into_iter()
-                .chain(tools().map(|tool| &tool.hold_when));
-            RouteGuard {
-                name: route.map(|it| it.name.to_string()).unwrap_or_default(),
-                method: route.and_then(|it| Some(it.method.as_ref()?.0.to_string())),
-                path: route.map(|it| it.path.clone()),
-                key: route
-                    .and_then(|it| Some(it.key.clone()?.into_iter().map(String::from).collect())),
-                put: route.and_then(|it| it.put.clone()),
-                pass_key: applied.pass_key.map(ToString::to_string),
-                is_resent: applied.key_ttl.is_some()
-                    || route
-                        .and_then(|it| it.lookup.as_ref())
-                        .is_some_and(|it| it.contains("{key}")),
-                lookup: route
-                    .and_then(|it| Some((it.lookup.clone()?, applied.lookup_wait.as_secs()))),
-                answers: json!(applied.answers),
-                keep_keys: applied.keep_keys.map(|time| time.as_secs()),
-                require_key: applied.require_key,
-                tool_keys: tools()
-                    .map(|tool| tool.key.iter().cloned().collect())
-                    .collect(),
-                holds: holds.flatten().map(|when| json!(when)).collect(),
-            }
+    /// A source's tool is stored like a route, with its operation as the method.
+    fn tool_guard(&self, tool: &ToolSettings) -> RouteGuard {
+        let same_operation = self
+            .tools
+            .iter()
+            .filter(|other| other.source == tool.source && other.operation() == tool.operation());
+
+        RouteGuard {
+            name: tool.name.to_string(),
+            method: Some(tool.operation().to_owned()),
+            tool_keys: same_operation
+                .map(|other| other.key.iter().cloned().collect())
+                .collect(),
+            holds: tool.hold_when.iter().map(|when| json!(when)).collect(),
+            ..RouteGuard::default()
+        }
+    }
+
+    /// The guard of a route, or with `None` that of the requests which match no route.
+    fn route_guard(
+        &self,
+        proxy_name: &Name,
+        proxy: &ApiProxySettings,
+        route: Option<&RouteSettings>,
+    ) -> RouteGuard {
+        let applied = proxy.applied(route);
+        let mut guard = RouteGuard {
+            pass_key: applied.pass_key.map(ToString::to_string),
+            is_resent: applied.key_ttl.is_some(),
+            answers: json!(applied.answers),
+            keep_keys: applied.keep_keys.map(|time| time.as_secs()),
+            require_key: applied.require_key,
+            ..RouteGuard::default()
         };
+        let Some(route) = route else {
+            return guard;
+        };
+
+        guard.name = route.name.to_string();
+        guard.method = route.method.as_ref().map(|method| method.0.to_string());
+        guard.path = Some(route.path.clone());
+        guard.key = route
+            .key
+            .clone()
+            .map(|fields| fields.into_iter().map(String::from).collect());
+        guard.put.clone_from(&route.put);
+        guard
+            .holds
+            .extend(route.hold_when.iter().map(|when| json!(when)));
+
+        if let Some(lookup) = &route.lookup {
+            guard.is_resent |= lookup.contains("{key}");
+            guard.lookup = Some((lookup.clone(), applied.lookup_wait.as_secs()));
+        }
+
+        for tool in &self.tools {
+            if tool.proxy.as_ref() == Some(proxy_name) && tool.operation() == route.name.as_str() {
+                guard.tool_keys.insert(tool.key.iter().cloned().collect());
+                guard
+                    .holds
+                    .extend(tool.hold_when.iter().map(|when| json!(when)));
+            }
+        }
+        guard
+    }
+
+    pub fn guards_of(&self, name: &Name, proxy: &ApiProxySettings) -> Guards {
         Guards {
             api: hex::encode(&Sha256::digest(proxy.to.as_str())[..8]),
             key_header: proxy.key_header.0.to_string(),
@@ -133,14 +158,18 @@ impl Settings {
                 .unwrap_or_default(),
             credentials_rotate: proxy.credentials_rotate,
             pass_host: proxy.pass_host,
-            others: guard(None),
-            routes: proxy.route.iter().map(|route| guard(Some(route))).collect(),
+            others: self.route_guard(name, proxy, None),
+            routes: proxy
+                .route
+                .iter()
+                .map(|route| self.route_guard(name, proxy, Some(route)))
+                .collect(),
         }
     }
 }
 
 impl Guards {
-    /// The API's address may suit each machine.
+    /// Leaves out the API's address, which may differ between machines.
     pub fn without_api(&self) -> Self {
         Self {
             api: String::new(),
@@ -168,62 +197,59 @@ impl Guards {
     }
 
     /// Whether a gateway with these guards would skip an approval for this request, or give it another key, than one
-    /// with those `in_force`.
-    pub fn conflict_for_request(&self, in_force: &Self, method: &str, path: &str) -> bool {
+    /// with the `active` ones.
+    pub fn conflict_for_request(&self, active: &Self, method: &str, path: &str) -> bool {
         let own = self.route(method, path);
-        let wanted = in_force.route(method, path);
-        // A route may have moved to another path, and its tools with it.
-        let is_successor = |it: &&RouteGuard| {
+        let wanted = active.route(method, path);
+
+        self.rekeyed_options(active).next().is_some()
+            || own.derives_other_keys(wanted)
+            || own.is_less_safe_than(wanted)
+            || self.conflicts_with_moved_route(active, own, wanted)
+    }
+
+    /// Whether `active` has moved the route `own` to another path, which rekeys its tools, or has added
+    /// an approval there. `wanted` is the active route for the old path.
+    fn conflicts_with_moved_route(
+        &self,
+        active: &Self,
+        own: &RouteGuard,
+        wanted: &RouteGuard,
+    ) -> bool {
+        active.routes.iter().any(|route| {
+            let is_new_path = self.equivalent_route(route).path.is_none();
             let has_its_tools =
-                wanted.tool_keys.is_empty() && !it.tool_keys.is_disjoint(&own.tool_keys);
-            self.alike(it).path.is_none() && (it.name == own.name || has_its_tools)
-        };
-        let is_outdone = |it: &RouteGuard| {
-            !own.tool_keys.is_empty() || it.holds.iter().any(|hold| !own.holds.contains(hold))
-        };
-        self.rekeyed_options(in_force).next().is_some()
-            || own
-                .rekeyed_options(wanted)
-                .chain(wanted.rekeyed_options(own))
-                .next()
-                .is_some()
-            || wanted.key.is_some() && own.shape() != wanted.shape()
-            || own.rekeys_tools(wanted)
-            || in_force.routes.iter().filter(is_successor).any(is_outdone)
-            || own.lookup.is_some() && own.lookup != wanted.lookup
-            || own.answers != wanted.answers
-            || own.is_resent && !wanted.is_resent
-            || own
-                .keep_keys
-                .is_some_and(|own| wanted.keep_keys.is_none_or(|wanted| own < wanted))
-            || wanted.require_key && !own.require_key && own.key.is_none()
-            || wanted.holds.iter().any(|hold| !own.holds.contains(hold))
+                wanted.tool_keys.is_empty() && !route.tool_keys.is_disjoint(&own.tool_keys);
+            let is_successor = is_new_path && (route.name == own.name || has_its_tools);
+
+            is_successor && (!own.tool_keys.is_empty() || own.lacks_approval_of(route))
+        })
     }
 
     /// Like [`Self::conflict_for_request`], for a call of a source's tool.
-    pub fn conflict_for_tool(&self, in_force: &Self, tool: &str) -> bool {
+    pub fn conflict_for_tool(&self, active: &Self, tool: &str) -> bool {
         let Some(own) = self.routes.iter().find(|it| it.name == tool) else {
             return false;
         };
-        let wanted = in_force
+        let wanted = active
             .routes
             .iter()
             .find(|it| it.name == tool)
-            .unwrap_or_else(|| in_force.alike(own));
+            .unwrap_or_else(|| active.equivalent_route(own));
         wanted.method.is_some() && wanted.method != own.method
             || own.rekeys_tools(wanted)
-            || wanted.holds.iter().any(|hold| !own.holds.contains(hold))
+            || own.lacks_approval_of(wanted)
     }
 
     fn rekeyed_options(&self, next: &Self) -> impl Iterator<Item = &'static str> {
-        let guards_twins = self.credentials_rotate && next.credentials_rotate;
+        let both_allow_rotation = self.credentials_rotate && next.credentials_rotate;
         differing([
             ("key_header", self.key_header != next.key_header),
             (
                 "credentials",
-                self.credentials != next.credentials && !guards_twins,
+                self.credentials != next.credentials && !both_allow_rotation,
             ),
-            // Only the guard stops the repeat of a request whose credentials have changed, or were counted otherwise.
+            // Only this option stops the retry of a request whose credentials have changed.
             (
                 "credentials_rotate",
                 self.credentials_rotate && !next.credentials_rotate,
@@ -238,18 +264,24 @@ impl Guards {
         if next.others.is_resent && self.others.pass_key != next.others.pass_key {
             options.insert("pass_key".to_owned());
         }
-        for (one, other) in [(self, next), (next, self)] {
+
+        for (one, other, is_next) in [(self, next, false), (next, self, true)] {
             for route in &one.routes {
-                let changed = route.rekeyed_options(other.alike(route));
-                // A route that comes or goes takes requests from a wider one, or leaves them to it.
-                let changed = changed.chain(other.wider(route).into_iter().flat_map(|wider| {
-                    let is_unheld = std::ptr::eq(one, next)
-                        && wider.holds.iter().any(|it| !route.holds.contains(it));
-                    wider
-                        .rekeyed_options(route)
-                        .chain(is_unheld.then_some("hold_when"))
-                }));
-                options.extend(changed.map(|option| format!("route.{}.{option}", route.name)));
+                let mut changed: Vec<&str> = route
+                    .rekeyed_options(other.equivalent_route(route))
+                    .collect();
+
+                // A route that is added or removed takes requests from a wider one, or leaves them to it.
+                if let Some(wider) = other.wider(route) {
+                    changed.extend(wider.rekeyed_options(route));
+                    if is_next && route.lacks_approval_of(wider) {
+                        changed.push("hold_when");
+                    }
+                }
+
+                for option in changed {
+                    options.insert(format!("route.{}.{option}", route.name));
+                }
             }
         }
         options
@@ -259,7 +291,7 @@ impl Guards {
     pub fn tools_rekeyed_by<'a>(&'a self, next: &'a Self) -> impl Iterator<Item = &'a str> {
         let is_rekeyed = |route: &&RouteGuard| {
             let is_moved = |it: &RouteGuard| it.name == route.name && it.shape() != route.shape();
-            route.rekeys_tools(next.alike(route))
+            route.rekeys_tools(next.equivalent_route(route))
                 || !route.tool_keys.is_empty() && next.routes.iter().any(is_moved)
         };
         self.routes
@@ -270,7 +302,7 @@ impl Guards {
 
     /// The routes with an approval that `next` lacks.
     pub fn approvals_removed_by<'a>(&'a self, next: &'a Self) -> impl Iterator<Item = &'a str> {
-        let is_unheld = |route: &&RouteGuard| {
+        let loses_approval = |route: &&RouteGuard| {
             let kept = next
                 .routes
                 .iter()
@@ -283,7 +315,7 @@ impl Guards {
         };
         self.routes
             .iter()
-            .filter(is_unheld)
+            .filter(loses_approval)
             .map(|route| route.name.as_str())
     }
 
@@ -292,7 +324,7 @@ impl Guards {
         let path = route
             .path
             .as_ref()
-            .filter(|_| self.alike(route).path.is_none())?;
+            .filter(|_| self.equivalent_route(route).path.is_none())?;
         let has_method = |it: &&RouteGuard| {
             it.method.is_none() || route.method.is_none() || it.method == route.method
         };
@@ -302,7 +334,8 @@ impl Guards {
             .find(|it| it.path.as_ref().is_some_and(|own| own.covers(path)))
     }
 
-    fn alike(&self, route: &RouteGuard) -> &RouteGuard {
+    /// The route with the same method and path pattern, or else the guard for requests without a route.
+    fn equivalent_route(&self, route: &RouteGuard) -> &RouteGuard {
         self.routes
             .iter()
             .find(|it| it.shape() == route.shape())
@@ -311,6 +344,35 @@ impl Guards {
 }
 
 impl RouteGuard {
+    fn derives_other_keys(&self, wanted: &Self) -> bool {
+        self.rekeyed_options(wanted).next().is_some()
+            || wanted.rekeyed_options(self).next().is_some()
+            || wanted.key.is_some() && self.shape() != wanted.shape()
+            || self.rekeys_tools(wanted)
+    }
+
+    /// Whether this route could send a request that `wanted` would not send.
+    fn is_less_safe_than(&self, wanted: &Self) -> bool {
+        let has_other_lookup = self.lookup.is_some() && self.lookup != wanted.lookup;
+        let resends_more = self.is_resent && !wanted.is_resent;
+        let forgets_keys_sooner = self
+            .keep_keys
+            .is_some_and(|own| wanted.keep_keys.is_none_or(|wanted| own < wanted));
+        let accepts_missing_key = wanted.require_key && !self.require_key && self.key.is_none();
+
+        has_other_lookup
+            || self.answers != wanted.answers
+            || resends_more
+            || forgets_keys_sooner
+            || accepts_missing_key
+            || self.lacks_approval_of(wanted)
+    }
+
+    fn lacks_approval_of(&self, other: &Self) -> bool {
+        other.holds.iter().any(|hold| !self.holds.contains(hold))
+    }
+
+    /// What identifies a route across versions: its method and path pattern.
     fn shape(&self) -> (Option<&String>, Option<String>) {
         (
             self.method.as_ref(),

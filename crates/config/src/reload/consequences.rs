@@ -1,4 +1,5 @@
-//! Finds the changes of a reload that turn senders away, open the operator API, or keep less than they seem to.
+//! Finds the risky changes of a reload, so that the operator can be told: those that reject existing
+//! senders, leave the operator API unprotected, or keep data for less time than the file suggests.
 
 use crate::{Name, ProcessRole, Secret, Settings, SourceSettings};
 

@@ -1,7 +1,7 @@
 //! Matches a provider's endpoints against a source's URL and handlers, and says what is wrong. This module does no I/O.
 
 use hookgate_base::condition::Pattern;
-use hookgate_config::events::{doubt, widened};
+use hookgate_config::events::{pattern_problem, widened};
 use hookgate_config::{Server, Source};
 use reqwest::Url;
 
@@ -152,7 +152,7 @@ pub fn lacking(handled: &[String], taken: &[String], source: &Source) -> Vec<Str
     let taken = patterns(taken, source);
     let is_lacking = |text: &&String| {
         let own = patterns(std::slice::from_ref(*text), source);
-        doubt(source, text).is_none()
+        pattern_problem(source, text).is_none()
             && !own
                 .iter()
                 .any(|own| taken.iter().any(|taken| own.overlaps(taken)))

@@ -44,7 +44,7 @@ pub(super) fn wanted(
             match pattern_problem(source, pattern.as_str()) {
                 // It is probably meant for another of the handler's sources.
                 Some(PatternProblem::Unknown) if !from.is_exact() => {}
-                pattern_problem => match pattern_problem.as_ref().and_then(correction) {
+                problem => match problem.as_ref().and_then(correction) {
                     Some(advice) => notes.push(format!(
                         "\"{pattern}\" of the handler {handler} is left out, since {title} does not send it: {advice}"
                     )),
@@ -59,8 +59,8 @@ pub(super) fn wanted(
 }
 
 /// What to write instead of a pattern that is certainly wrong. An unknown type may be new, so the provider judges it.
-fn correction(pattern_problem: &PatternProblem) -> Option<String> {
-    match pattern_problem {
+fn correction(problem: &PatternProblem) -> Option<String> {
+    match problem {
         PatternProblem::Misspelt(meant) | PatternProblem::TooShort(meant) => {
             Some(format!("did you mean \"{meant}\"?"))
         }
