@@ -1,4 +1,8 @@
-//! Sends a request whose key is claimed, and ends the claim by what the API's answer proves.
+//! Sends a request whose key is claimed, and ends the claim according to the API's response.
+//!
+//! - A success or a definite rejection is stored, and repeats get it too (`finish`).
+//! - If the request certainly had no effect, the key returns to its earlier state (`release`).
+//! - Otherwise the request may have taken effect, and the key becomes uncertain (`mark_uncertain`).
 
 mod admission;
 mod listening;
@@ -140,6 +144,7 @@ impl Attempt<'_> {
             claimed.release().await;
             return outcome::too_long();
         };
+
         let deadline = Instant::now() + self.applied.timeout;
         let sent = {
             let mut sending = pin!(self.follow(method, url, headers, &claimed));
@@ -151,6 +156,7 @@ impl Attempt<'_> {
         let Some(sent) = sent else {
             return self.no_answer();
         };
+
         match sent {
             Ok(response) => {
                 self.conclude(claimed, earlier, response, deadline, reply)
@@ -202,6 +208,7 @@ impl Attempt<'_> {
                     silence
                 }
             })?;
+
             match message::moved(
                 &response,
                 &url,
@@ -256,29 +263,30 @@ impl Attempt<'_> {
         if is_login_path(path) && !is_login_path(self.parts.uri.path()) {
             return false;
         }
-        let there = self.proxy.route(self.proxy.matching(method, path).as_ref());
-        there.is_none_or(|there| {
-            self.route.is_some_and(|here| here.name == there.name)
-                || there.key.is_none() && there.hold_when.is_none()
+        let target_route = self.proxy.route(self.proxy.matching(method, path).as_ref());
+        target_route.is_none_or(|target_route| {
+            self.route
+                .is_some_and(|own_route| own_route.name == target_route.name)
+                || target_route.key.is_none() && target_route.hold_when.is_none()
         })
     }
 
     fn judge(
         &self,
-        asked: RequestKind<'_>,
+        kind: RequestKind<'_>,
         head: &http::response::Parts,
         body: &[u8],
         extent: Extent,
     ) -> Verdict {
         let may_be_from_proxy = self.proxy.upstream.may_be_from_proxy(head.status);
-        let heard = ObservedResponse {
+        let observed = ObservedResponse {
             status: head.status.as_u16(),
             headers: &head.headers,
             body,
             extent,
             may_be_from_proxy,
         };
-        let verdict = judge(asked, &heard, self.applied.answers);
+        let verdict = judge(kind, &observed, self.applied.answers);
         if !verdict.is_by_rule && head.extensions.get::<message::Elsewhere>().is_some() {
             let why = Some("a redirect out of the API, which the caller may have followed");
             return Verdict {
@@ -289,7 +297,7 @@ impl Attempt<'_> {
         }
         head.extensions
             .get::<message::Diverted>()
-            .map_or(verdict, |it| verdict.after_307(&heard, it.is_namesake))
+            .map_or(verdict, |it| verdict.after_307(&observed, it.is_namesake))
     }
 
     fn judge_call(&self, head: &http::response::Parts, body: &[u8], extent: Extent) -> Verdict {
@@ -333,6 +341,7 @@ impl Attempt<'_> {
             response.extensions_mut().insert(judged.clone());
             response
         };
+
         // The caller would take the refusal of a repeat for the order's failure.
         let is_shown = earlier == Earlier::NoEffect || !head.status.is_client_error();
         let read = self.read(&claimed, &head, body, deadline, |body| {
@@ -345,8 +354,9 @@ impl Attempt<'_> {
             extent,
             caller,
         } = read.await;
+
         let verdict = self.judge_call(&head, &start, extent);
-        let said = format!(
+        let description = format!(
             "the API answered {}",
             verdict.with_status(head.status.as_u16())
         );
@@ -358,7 +368,63 @@ impl Attempt<'_> {
         if verdict.meaning != Meaning::Unknown {
             self.proxy.health.breaker.close();
         }
-        let is_last_word = match (verdict.meaning, earlier) {
+
+        let is_final = self
+            .is_final_response(&claimed, earlier, &head, &verdict)
+            .await;
+        let answer = if is_final {
+            judged.set(verdict.meaning);
+            let is_done = verdict.meaning == Meaning::Done;
+            (
+                RequestOutcome::Sent,
+                claimed
+                    .finish(response, is_done, self.proxy.settings.max_response.0)
+                    .await,
+            )
+        } else if verdict.meaning == Meaning::Unknown {
+            self.doubt(claimed, Failure::of(head.status), &description)
+                .await;
+            (RequestOutcome::Uncertain, response)
+        } else {
+            claimed.release().await;
+            // A client needs these to sign in again. It would take any other refusal for the order's failure.
+            let is_login_challenge =
+                head.status.is_redirection() || head.status == StatusCode::UNAUTHORIZED;
+            if earlier == Earlier::NoEffect {
+                judged.set(Meaning::NotNow);
+                // An agent can't follow a redirect.
+                let is_tool_call = self.parts.extensions.get::<crate::DerivedKey>().is_some();
+                if head.status == StatusCode::NOT_FOUND && verdict.is_from_router()
+                    || is_tool_call && head.status == StatusCode::PERMANENT_REDIRECT
+                {
+                    response.extensions_mut().insert(message::Astray);
+                }
+                (RequestOutcome::Declined, response)
+            } else if is_login_challenge {
+                (RequestOutcome::Uncertain, response)
+            } else {
+                let wait = hookgate_base::retry_after(&head.headers, chrono::Utc::now());
+                outcome::unsettled(&format!("to a repeat, {description}"), wait)
+            }
+        };
+
+        caller.end(extent).await;
+        if extent == Extent::Cut {
+            (answer.0, self.no_answer().1)
+        } else {
+            answer
+        }
+    }
+
+    /// Whether the response settles the request. The rejection of a repeat does not show that the first attempt failed.
+    async fn is_final_response(
+        &self,
+        claimed: &Claimed,
+        earlier: Earlier,
+        head: &http::response::Parts,
+        verdict: &Verdict,
+    ) -> bool {
+        match (verdict.meaning, earlier) {
             (Meaning::Done, _) | (Meaning::Refused, Earlier::NoEffect) => true,
             // This is what an idempotent API has stored for the earlier attempt.
             (Meaning::Refused, _) if head.headers.get(REPLAYED).is_some_and(|it| it == "true") => {
@@ -372,48 +438,9 @@ impl Attempt<'_> {
             }
             // The API itself has just spoken, so what it does not find now was never made.
             (Meaning::Refused, Earlier::NotFound) => {
-                claimed.renew().await && self.finds_nothing(&claimed).await
+                claimed.renew().await && self.finds_nothing(claimed).await
             }
             _ => false,
-        };
-        let answer = if is_last_word {
-            judged.set(verdict.meaning);
-            let is_done = verdict.meaning == Meaning::Done;
-            (
-                RequestOutcome::Sent,
-                claimed
-                    .finish(response, is_done, self.proxy.settings.max_response.0)
-                    .await,
-            )
-        } else if verdict.meaning == Meaning::Unknown {
-            self.doubt(claimed, Failure::of(head.status), &said).await;
-            (RequestOutcome::Uncertain, response)
-        } else {
-            claimed.release().await;
-            // A client needs these to sign in again. It would take any other refusal for the order's failure.
-            let leads_on = head.status.is_redirection() || head.status == StatusCode::UNAUTHORIZED;
-            if earlier == Earlier::NoEffect {
-                judged.set(Meaning::NotNow);
-                // An agent can't follow a redirect.
-                let is_called = self.parts.extensions.get::<crate::DerivedKey>().is_some();
-                if head.status == StatusCode::NOT_FOUND && verdict.is_from_router()
-                    || is_called && head.status == StatusCode::PERMANENT_REDIRECT
-                {
-                    response.extensions_mut().insert(message::Astray);
-                }
-                (RequestOutcome::Declined, response)
-            } else if leads_on {
-                (RequestOutcome::Uncertain, response)
-            } else {
-                let wait = hookgate_base::retry_after(&head.headers, chrono::Utc::now());
-                outcome::unsettled(&format!("to a repeat, {said}"), wait)
-            }
-        };
-        caller.end(extent).await;
-        if extent == Extent::Cut {
-            (answer.0, self.no_answer().1)
-        } else {
-            answer
         }
     }
 

@@ -1,4 +1,7 @@
-//! Tells callers apart by their credentials. This module does no I/O.
+//! Identifies who sent a request, so that one caller never gets another's stored response. This module does no I/O.
+//!
+//! The proxy can't verify credentials. It finds them in headers, cookies and the query, and hashes them. It also collects
+//! their values, so that they can be removed from everything that is stored.
 
 mod description;
 pub(crate) mod unknown;
@@ -17,7 +20,7 @@ use sha2::{Digest, Sha256};
 pub(super) use description::context;
 
 /// A credential: its place (`h`eader, `c`ookie or `q`uery), its name and its value.
-type Part<'a> = (u8, &'a [u8], &'a [u8]);
+type Credential<'a> = (u8, &'a [u8], &'a [u8]);
 
 /// Who sent a request. There is no `Debug`, because this holds credentials.
 pub(super) struct Caller {
@@ -49,18 +52,18 @@ pub(super) struct Caller {
 }
 
 impl Caller {
-    /// After a slip in `credentials`, or with another way to log in, all callers would count as one. So a request that
+    /// After a typo in `credentials`, or with another way to log in, all callers would count as one. So a request that
     /// has none of the listed ones is read as if there were no list.
     pub(super) fn of(proxy: &ApiProxySettings, parts: &Parts) -> Self {
-        Self::or_guessed(proxy, proxy.credentials(), parts)
+        Self::with_fallback(proxy, proxy.credentials(), parts)
     }
 
-    /// The caller as earlier releases saw it, if that differs.
+    /// The caller with every cookie counted as a credential, as in earlier releases. `None` if there are no cookies.
     pub(super) fn with_all_cookies(proxy: &ApiProxySettings, parts: &Parts) -> Option<Self> {
         parts
             .headers
             .contains_key(COOKIE)
-            .then(|| Self::or_guessed(proxy, proxy.credentials().with_all_cookies(), parts))
+            .then(|| Self::with_fallback(proxy, proxy.credentials().with_all_cookies(), parts))
     }
 
     /// Identifies the caller like `hash`, but stays the same when a JWT is renewed.
@@ -70,9 +73,9 @@ impl Caller {
 
     /// For a person. Four digits of a hash tell two callers apart, and are too few to confirm a guessed password.
     pub(super) fn description(&self, parts: &Parts, proxy: &str) -> String {
-        let mark = &hex::encode(Sha256::digest(format!("{proxy} {}", self.hash)))[..4];
-        let credentials =
-            (!self.names.is_empty()).then(|| format!("credentials #{mark} in {}", self.names));
+        let short_hash = &hex::encode(Sha256::digest(format!("{proxy} {}", self.hash)))[..4];
+        let credentials = (!self.names.is_empty())
+            .then(|| format!("credentials #{short_hash} in {}", self.names));
         let host = (!self.host.is_empty()).then(|| format!("host: {}", self.host));
         let address = description::address(parts).map(|address| format!("from {address}"));
         self.account
@@ -85,8 +88,12 @@ impl Caller {
             .join("; ")
     }
 
-    fn or_guessed(proxy: &ApiProxySettings, credentials: Credentials<'_>, parts: &Parts) -> Self {
-        let caller = Self::by(credentials, parts);
+    fn with_fallback(
+        proxy: &ApiProxySettings,
+        credentials: Credentials<'_>,
+        parts: &Parts,
+    ) -> Self {
+        let caller = Self::from_credentials(credentials, parts);
         if caller.credential_values.is_empty()
             && proxy
                 .credentials
@@ -95,16 +102,17 @@ impl Caller {
         {
             return Self {
                 uses_default_credentials: true,
-                ..Self::by(credentials.by_default(), parts)
+                ..Self::from_credentials(credentials.by_default(), parts)
             };
         }
         caller
     }
 
-    fn by(credentials: Credentials<'_>, parts: &Parts) -> Self {
-        let mut found: Vec<Part<'_>> = Vec::new();
+    fn from_credentials(credentials: Credentials<'_>, parts: &Parts) -> Self {
+        let mut found: Vec<Credential<'_>> = Vec::new();
         let mut credential_values = Vec::new();
-        let mut accounts = Vec::new();
+        let mut account_values = Vec::new();
+
         let claims = description::lasting_claims(parts);
         let subject = claims.as_ref().map(|claims| &claims["sub"]);
         let subject = subject.map(|subject| {
@@ -113,6 +121,8 @@ impl Caller {
                 .map_or_else(|| subject.to_string(), str::to_owned)
         });
         let mut account = Vec::from_iter(subject.map(|subject| format!("subject: {subject}")));
+
+        // Find the credentials in headers and cookies.
         for (name, value) in parts
             .headers
             .iter()
@@ -128,7 +138,7 @@ impl Caller {
                         .then(|| format!("{name}: {}", String::from_utf8_lossy(value.as_bytes()))),
                 );
                 let kind = if is_account {
-                    &mut accounts
+                    &mut account_values
                 } else {
                     &mut credential_values
                 };
@@ -141,32 +151,35 @@ impl Caller {
                 .split(|byte| *byte == b';')
                 .map(<[u8]>::trim_ascii)
             {
-                let mut halves = cookie.splitn(2, |byte| *byte == b'=');
-                let name = halves.next().unwrap_or_default().trim_ascii();
-                let value = halves.next().unwrap_or_default();
+                let mut name_and_value = cookie.splitn(2, |byte| *byte == b'=');
+                let name = name_and_value.next().unwrap_or_default().trim_ascii();
+                let value = name_and_value.next().unwrap_or_default();
                 if credentials.has_cookie(name) {
                     found.push((b'c', name, value));
                     credential_values.push(value.to_vec());
                 }
             }
         }
+
+        // Find those in the query.
         let parameters: Vec<&str> = pairs(parts)
             .filter(|pair| is_credential(credentials, pair))
             .collect();
-        for (name, value) in parameters.iter().copied().map(halves) {
+        for (name, value) in parameters.iter().copied().map(name_and_value) {
             found.push((b'q', name.as_bytes(), value.as_bytes()));
             let is_secret = credentials.is_secret(&percent_decode_str(name).decode_utf8_lossy());
             account.extend((!is_secret).then(|| format!("{name}={value}")));
             let kind = if is_secret {
                 &mut credential_values
             } else {
-                &mut accounts
+                &mut account_values
             };
             kind.extend([
                 value.as_bytes().to_vec(),
                 percent_decode_str(value).collect(),
             ]);
         }
+
         // Repeated names keep their order, because servers take the first or the last.
         found.sort_by_key(|(place, name, _)| (*place, *name));
         let secrets = credential_values
@@ -174,11 +187,12 @@ impl Caller {
             .filter(|form| !may_be_an_amount(form))
             .cloned()
             .collect();
-        accounts.retain(|account| !credential_values.contains(account));
-        credential_values.extend_from_slice(&accounts);
+        account_values.retain(|account| !credential_values.contains(account));
+        credential_values.extend_from_slice(&account_values);
         account.sort();
         credential_values.sort();
         credential_values.dedup();
+
         let names = found.iter().map(listed_as).collect::<Vec<_>>().join(", ");
         let stable_hash = stable_hash(&found, claims.as_ref());
         let token_holder = claims.map(|claims| {
@@ -188,13 +202,14 @@ impl Caller {
                 .filter(|(_, name, _)| *name != AUTHORIZATION.as_str().as_bytes());
             format!("{} {claims}", hash(others))
         });
+
         let parameters = parameters.into_iter().map(str::to_owned).collect();
         Self {
             stable_hash,
             removed_from_response: credential_values
                 .iter()
                 .map(|form| {
-                    if accounts.contains(form) {
+                    if account_values.contains(form) {
                         Vec::new()
                     } else {
                         form.clone()
@@ -216,17 +231,17 @@ impl Caller {
 }
 
 /// A bearer token does not count, because nothing shows whether it is an API key or will expire.
-fn is_api_key((place, name, value): &Part<'_>) -> bool {
+fn is_api_key((place, name, value): &Credential<'_>) -> bool {
     *place != b'c' && (name.to_ascii_lowercase().ends_with(b"key") || value.starts_with(b"Basic "))
 }
 
 /// A hash of the credentials that last, or else of the cookies that look like a login.
-fn stable_hash(found: &[Part<'_>], claims: Option<&serde_json::Value>) -> Option<String> {
+fn stable_hash(found: &[Credential<'_>], claims: Option<&serde_json::Value>) -> Option<String> {
     let has = |text: &[u8], words: &[&str]| {
         let text = String::from_utf8_lossy(text).to_ascii_lowercase();
         words.iter().any(|word| text.contains(word))
     };
-    let lasts = |(place, name, _): &Part<'_>| {
+    let is_stable = |(place, name, _): &Credential<'_>| {
         let is_renewed = claims.is_some() && *name == AUTHORIZATION.as_str().as_bytes();
         *place != b'c'
             && !is_renewed
@@ -235,10 +250,11 @@ fn stable_hash(found: &[Part<'_>], claims: Option<&serde_json::Value>) -> Option
                 &["session", "srf", "signature", "jwt", "sec-", "request"],
             )
     };
-    let is_login = |(_, name, _): &Part<'_>| {
+    let is_login = |(_, name, _): &Credential<'_>| {
         has(name, &["sess", "sid", "auth", "token", "jwt"]) && !has(name, &["srf"])
     };
-    let mut counted: Vec<_> = found.iter().copied().filter(lasts).collect();
+
+    let mut counted: Vec<_> = found.iter().copied().filter(is_stable).collect();
     if let Some(claims) = claims {
         return Some(format!("{} {claims}", hash(counted.into_iter())));
     }
@@ -248,7 +264,7 @@ fn stable_hash(found: &[Part<'_>], claims: Option<&serde_json::Value>) -> Option
     (!counted.is_empty()).then(|| hash(counted.into_iter()))
 }
 
-fn hash<'a>(credentials: impl Iterator<Item = Part<'a>>) -> String {
+fn hash<'a>(credentials: impl Iterator<Item = Credential<'a>>) -> String {
     let mut hasher = Sha256::new();
     for (place, name, value) in credentials {
         hasher.update([place]);
@@ -261,7 +277,7 @@ fn hash<'a>(credentials: impl Iterator<Item = Part<'a>>) -> String {
 }
 
 /// A cookie or a parameter without a value may be all secret, so its name is left out.
-fn listed_as((place, name, value): &Part<'_>) -> String {
+fn listed_as((place, name, value): &Credential<'_>) -> String {
     let place = match place {
         b'h' => "header",
         b'c' => "cookie",
@@ -319,12 +335,12 @@ fn pairs(parts: &Parts) -> impl Iterator<Item = &str> {
         .filter(|pair| !pair.is_empty())
 }
 
-fn halves(pair: &str) -> (&str, &str) {
+fn name_and_value(pair: &str) -> (&str, &str) {
     pair.split_once('=').unwrap_or((pair, ""))
 }
 
 fn is_credential(credentials: Credentials<'_>, pair: &str) -> bool {
-    credentials.has_parameter(&percent_decode_str(halves(pair).0).decode_utf8_lossy())
+    credentials.has_parameter(&percent_decode_str(name_and_value(pair).0).decode_utf8_lossy())
 }
 
 /// Stripe and others take the API key as the user's name in `Basic`: <https://docs.stripe.com/api/authentication>

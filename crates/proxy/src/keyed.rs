@@ -1,4 +1,5 @@
-//! A changing request with a key: reads it, finds its key, and claims that.
+//! Handles a request that has an idempotency key: reads its body, determines its key and its caller, and claims the key.
+//! Depending on the claim, the request is sent (`attempt.rs`), gets the stored response, or is declined.
 
 use std::borrow::Cow;
 use std::pin::pin;
@@ -45,6 +46,7 @@ pub(super) async fn answer(
         Ok(read) => read,
         Err(why) => return outcome::unread(why, proxy.max_body),
     };
+
     let proxy = Arc::clone(proxy);
     let in_task = Arc::clone(shared);
     let (mut reply, answer) = Reply::new();
@@ -52,6 +54,7 @@ pub(super) async fn answer(
         let _memory = memory;
         let route = proxy.route(matched.as_ref());
         let values = matched.map(|(_, values)| values).unwrap_or_default();
+
         let preparing = || prepare(&proxy, &in_task, route, &values, &parts, body.clone());
         let (prepared, unpacked) = match Packed::from_header_map(&parts.headers, &body) {
             None => (preparing(), None),
@@ -64,6 +67,7 @@ pub(super) async fn answer(
                 Err(_) => return reply.send(outcome::unread(BodyError::NoMemory, proxy.max_body)),
             },
         };
+
         let answer = match prepared {
             Ok((request, attempt)) => {
                 poll_blocking_if(
@@ -76,6 +80,7 @@ pub(super) async fn answer(
         };
         reply.send(answer);
     });
+
     answer.await.unwrap_or_else(|_| {
         (
             RequestOutcome::Uncertain,
@@ -97,6 +102,7 @@ async fn claim(request: &Request, attempt: Attempt<'_>, reply: &mut Reply) -> An
             .claim(request, proxy.agreed_guards(attempt.parts), &shared.stop)
             .await;
     }
+
     let (outcome, problem) = match found {
         Found::Stale(_) => return outcome::outdated(),
         Found::Send(claimed) if claimed.is_uncertain() => {
@@ -119,24 +125,7 @@ async fn claim(request: &Request, attempt: Attempt<'_>, reply: &mut Reply) -> An
         Found::Doubt(claimed, ago) => return attempt.look_up(claimed, ago, reply).await,
         Found::Open => return outcome::still_open(),
         Found::ApprovedOtherwise(hold) => return outcome::approved_otherwise(hold),
-        Found::Replay(mut response, is_done) => {
-            // Earlier releases stored redirects and conflicts without knowing what they meant.
-            let by_status = match response.status().as_u16() {
-                // A tool judges its body.
-                200..=299 if is_done.is_none() => return (RequestOutcome::Replayed, response),
-                300..=399 | 409 | 410 => Meaning::Unknown,
-                _ => Meaning::Refused,
-            };
-            let meaning = is_done.map_or(by_status, |is_done| {
-                if is_done {
-                    Meaning::Done
-                } else {
-                    Meaning::Refused
-                }
-            });
-            response.extensions_mut().insert(Judged::as_(meaning));
-            return (RequestOutcome::Replayed, response);
-        }
+        Found::Replay(response, is_done) => return replayed(response, is_done),
         Found::Taken(taken) => {
             let outcome = match taken {
                 Taken::Replay(_) => RequestOutcome::Replayed,
@@ -150,20 +139,7 @@ async fn claim(request: &Request, attempt: Attempt<'_>, reply: &mut Reply) -> An
         Found::Held(hold) => (RequestOutcome::Held(hold), Problem::Held { hold }),
         Found::Rejected => (RequestOutcome::Rejected, Problem::Rejected),
         Found::OtherCaller => {
-            if proxy.other_caller.take_turn() {
-                tracing::warn!(
-                    proxy = request.proxy,
-                    counted = hookgate_store::sql::storable(&request.caller.names, 500),
-                    "proxy.other_caller: a request came again under its key with other credentials, and got 409. If one \
-                     of those that counted changes between tries, list the others in `credentials`. If callers choose \
-                     equal keys, and their credentials never change, set `credentials_rotate = false`"
-                );
-                let route = request.route.as_deref().unwrap_or("none");
-                shared
-                    .keys
-                    .notice(notices::OTHER_CALLER, &request.proxy, route)
-                    .await;
-            }
+            report_other_caller(proxy, shared, request).await;
             (RequestOutcome::OtherCaller, Problem::OtherCaller)
         }
         Found::Unavailable => (RequestOutcome::Unavailable, Problem::Unavailable),
@@ -171,7 +147,39 @@ async fn claim(request: &Request, attempt: Attempt<'_>, reply: &mut Reply) -> An
     (outcome, problem.into_response())
 }
 
-/// Does all that can refuse a request before anything is claimed.
+/// Attaches the meaning of a stored response, which tools need.
+fn replayed(mut response: axum::response::Response, is_done: Option<bool>) -> Answer {
+    let meaning = match (is_done, response.status().as_u16()) {
+        (Some(true), _) => Meaning::Done,
+        (Some(false), _) => Meaning::Refused,
+        // Earlier releases did not store the meaning. For a 2xx, the tool examines the body itself.
+        (None, 200..=299) => return (RequestOutcome::Replayed, response),
+        (None, 300..=399 | 409 | 410) => Meaning::Unknown,
+        (None, _) => Meaning::Refused,
+    };
+
+    response.extensions_mut().insert(Judged::as_(meaning));
+    (RequestOutcome::Replayed, response)
+}
+
+async fn report_other_caller(proxy: &Proxy, shared: &Shared, request: &Request) {
+    if proxy.other_caller.take_turn() {
+        tracing::warn!(
+            proxy = request.proxy,
+            counted = hookgate_store::sql::storable(&request.caller.names, 500),
+            "proxy.other_caller: a request came again under its key with other credentials, and got 409. If one \
+             of those that counted changes between tries, list the others in `credentials`. If callers choose \
+             equal keys, and their credentials never change, set `credentials_rotate = false`"
+        );
+        let route = request.route.as_deref().unwrap_or("none");
+        shared
+            .keys
+            .notice(notices::OTHER_CALLER, &request.proxy, route)
+            .await;
+    }
+}
+
+/// Makes every check that can reject the request, so that none fails after its key is claimed.
 fn prepare<'a>(
     proxy: &'a Proxy,
     shared: &'a Shared,
@@ -188,31 +196,23 @@ fn prepare<'a>(
         .zip(values))
     .map(|(name, value)| (format!("path:{name}"), value.clone()))
     .collect();
-    let is_read = |route: &&RouteSettings| route.key.is_some() || route.hold_when.is_some();
     let content = message::content(&parts.headers, &body);
-    let (derived, is_held) = match route.filter(is_read) {
-        Some(route) => {
-            let fields = fields::from_request(&parts.headers, parts.uri.query(), &body);
-            let key = route
-                .key
-                .as_deref()
-                .map(|key| derived_key(route, key, &named, parts, &fields))
-                .transpose();
-            let is_held = route
-                .hold_when
-                .as_ref()
-                .is_some_and(|when| when.applies(Some(route.name.as_str()), &fields));
-            (
-                key.map_err(|why| {
-                    Box::new(outcome::key_missing(&format!(
-                        "the key can't be made: {why}"
-                    )))
-                })?,
-                is_held,
-            )
+
+    // The body is parsed only if the route takes its key or its approval rule from it.
+    let mut derived = None;
+    let mut is_held = false;
+    if let Some(route) = route.filter(|route| route.key.is_some() || route.hold_when.is_some()) {
+        let fields = fields::from_request(&parts.headers, parts.uri.query(), &body);
+        if let Some(condition) = &route.hold_when {
+            is_held = condition.applies(Some(route.name.as_str()), &fields);
         }
-        None => (None, false),
-    };
+        if let Some(key_fields) = route.key.as_deref() {
+            let key = derived_key(route, key_fields, &named, parts, &fields)
+                .map_err(|why| outcome::key_missing(&format!("the key can't be made: {why}")))?;
+            derived = Some(key);
+        }
+    }
+
     let is_of_tool = derived.is_none() && parts.extensions.get::<DerivedKey>().is_some();
     let is_derived = derived.is_some() || is_of_tool;
     let key = match derived {
@@ -221,7 +221,8 @@ fn prepare<'a>(
             .and_then(|key| key.ok_or(Problem::KeyMissing))
             .map_err(|problem| Box::new((RequestOutcome::Invalid, problem.into_response())))?,
     };
-    let asked = parts.extensions.get::<AskApproval>();
+
+    let tool_approval = parts.extensions.get::<AskApproval>();
     let caller = Caller::of(settings, parts);
     let parameters = caller.parameters.clone();
     let has_listed_credentials = settings.credentials.is_some();
@@ -234,16 +235,18 @@ fn prepare<'a>(
     } else {
         message::operation(&method, parts.uri.path())
     };
-    let (has_lookup, has_put) = route.map_or((false, false), |route| {
-        (route.lookup.is_some(), route.put.is_some())
-    });
+
+    let has_lookup = route.is_some_and(|route| route.lookup.is_some());
+    let put = route.and_then(|route| route.put.as_deref());
+    let has_put = put.is_some();
+    let key_header = applied.pass_key.map(|name| name.as_str());
+    let passes_key =
+        is_of_tool || key_header.is_some() || put.is_some_and(|url| url.contains("{key}"));
+
+    let max_calls = if has_lookup { 2 } else { 1 };
+    let time_for_calls = applied.timeout.saturating_mul(max_calls);
     let preferred = preferred_wait(&parts.headers).min(applied.timeout);
-    let names_wait = |value: &http::HeaderValue| {
-        value
-            .as_bytes()
-            .windows(4)
-            .any(|it| it.eq_ignore_ascii_case(b"wait"))
-    };
+
     let request = Request {
         proxy: proxy.name.to_string(),
         route: route.map(|route| route.name.to_string()),
@@ -267,30 +270,18 @@ fn prepare<'a>(
             .path_and_query()
             .map_or("/", |target| target.as_str())
             .to_owned(),
-        passes_key: is_of_tool
-            || applied.pass_key.is_some()
-            || route
-                .and_then(|it| it.put.as_ref())
-                .is_some_and(|it| it.contains("{key}")),
-        passed_as: applied
-            .pass_key
-            .map(|name| name.as_str())
-            .into_iter()
-            .chain(route.and_then(|it| it.put.as_deref()))
-            .collect(),
-        lease: applied
-            .timeout
-            .saturating_mul(if has_lookup { 2 } else { 1 })
-            .saturating_add(TO_STORE),
-        wait: if parts.headers.get_all("prefer").iter().any(names_wait) {
+        passes_key,
+        passed_as: key_header.into_iter().chain(put).collect(),
+        lease: time_for_calls.saturating_add(TO_STORE),
+        wait: if has_wait_preference(&parts.headers) {
             preferred
         } else {
             applied.timeout
         },
         wait_for_approval: preferred,
-        needs_approval: is_held || asked.is_some(),
-        hold_for: asked
-            .and_then(|asked| asked.hold_for)
+        needs_approval: is_held || tool_approval.is_some(),
+        hold_for: tool_approval
+            .and_then(|tool_approval| tool_approval.hold_for)
             .or(route.and_then(|route| route.hold_for)),
         resend: if has_put {
             Resend::Always
@@ -299,6 +290,7 @@ fn prepare<'a>(
         },
         has_lookup,
     };
+
     let own_key = (applied.pass_key.is_none() && !has_put).then_some(key);
     let attempt = Attempt {
         proxy,
@@ -316,6 +308,14 @@ fn prepare<'a>(
         .check()
         .map_err(|why| Box::new(outcome::invalid(&why)))?;
     Ok((request, attempt))
+}
+
+/// Whether the request has a header such as `Prefer: wait=5`.
+fn has_wait_preference(headers: &http::HeaderMap) -> bool {
+    headers.get_all("prefer").iter().any(|value| {
+        let mut windows = value.as_bytes().windows(4);
+        windows.any(|window| window.eq_ignore_ascii_case(b"wait"))
+    })
 }
 
 /// The key from a route's fields, such as `POST /orders/{}/refunds 17 shoes`. It lacks the route's name, so that a

@@ -7,6 +7,12 @@
 //! - A request that may have taken effect is sent again only if the API drops repeats, or on proof, or a person's word.
 //! - Nothing is sent after the claim's lease has ended, or against the guards that are in force.
 //! - A stored response goes only to the credentials that got it first.
+//!
+//! This file routes each request. One with a key goes to `keyed`, which identifies its `caller`, claims its key in
+//! `keys` and sends it in `attempt`. `outcome` has the proxy's own responses, and `mcp` offers routes as tools.
+//!
+//! A proxy's *guards* are the options that affect keys and approvals. They are stored in the database, so that a gateway
+//! with an outdated configuration can't skip an approval.
 
 #![allow(
     missing_docs,
@@ -161,38 +167,57 @@ pub fn router(current: Arc<ArcSwap<Proxy>>, shared: Arc<Shared>) -> Router {
     Router::new().fallback_service(tower::service_fn(move |request: Request| {
         let proxy = current.load_full();
         let shared = Arc::clone(&shared);
-        async move {
-            let line = request.extensions().get::<ClientConnection>().cloned().unwrap_or_default();
-            let origin = outcome::admitted_origin(request.headers(), &proxy.settings.key_header.0);
-            let method = request.method().clone();
-            let task = task::Task::of(&proxy, &request);
-            let (outcome, mut response) = proxy.answer(&shared, request).await;
-            if let Some(task) = task {
-                task.keep(&proxy, &shared, outcome, response.status()).await;
-            }
-            if let Some(origin) = origin {
-                outcome::show_error_to(origin, &mut response);
-            }
-            proxy.count(outcome);
-            if let Some(is_reached) = outcome.has_reached_api(response.status()) {
-                let is_reached = is_reached && response.extensions().get::<message::Astray>().is_none();
-                if !is_reached && outcome.is_of_api() {
-                    proxy
-                        .health
-                        .explain(&format!("it, or a router in front of it, answered {}", response.status().as_u16()));
-                }
-                shared.keys.note_health(&proxy.health, proxy.name.as_str(), is_reached);
-            }
-            response.extensions_mut().insert(outcome);
-            if !method.is_safe() {
-                let status = response.status().as_u16();
-                let outcome = outcome.as_str();
-                tracing::debug!(proxy = proxy.name.as_str(), %method, status, outcome, "proxy.answered");
-            }
-            // A read can be made again. The events that answer a change come only once, so they get the grace.
-            Ok::<_, Infallible>(stream::watched(response, line, method.is_safe().then_some(&shared.stop)))
-        }
+        async move { Ok::<_, Infallible>(serve(&proxy, &shared, request).await) }
     }))
+}
+
+async fn serve(proxy: &Arc<Proxy>, shared: &Arc<Shared>, request: Request) -> Response {
+    let line = request
+        .extensions()
+        .get::<ClientConnection>()
+        .cloned()
+        .unwrap_or_default();
+    let origin = outcome::admitted_origin(request.headers(), &proxy.settings.key_header.0);
+    let method = request.method().clone();
+    let task = task::Task::of(proxy, &request);
+
+    let (outcome, mut response) = proxy.answer(shared, request).await;
+    if let Some(task) = task {
+        task.keep(proxy, shared, outcome, response.status()).await;
+    }
+    if let Some(origin) = origin {
+        outcome::show_error_to(origin, &mut response);
+    }
+
+    proxy.count(outcome);
+    report_health(proxy, shared, outcome, &response);
+    response.extensions_mut().insert(outcome);
+    if !method.is_safe() {
+        let status = response.status().as_u16();
+        let outcome = outcome.as_str();
+        tracing::debug!(proxy = proxy.name.as_str(), %method, status, outcome, "proxy.answered");
+    }
+
+    // A read can be made again. The events that answer a change come only once, so they get the grace.
+    stream::watched(response, line, method.is_safe().then_some(&shared.stop))
+}
+
+/// Records for `hookgate status` whether the API was reachable, if this request shows that.
+fn report_health(proxy: &Proxy, shared: &Shared, outcome: RequestOutcome, response: &Response) {
+    let Some(is_reached) = outcome.has_reached_api(response.status()) else {
+        return;
+    };
+
+    let is_reached = is_reached && response.extensions().get::<message::Astray>().is_none();
+    if !is_reached && outcome.is_of_api() {
+        proxy.health.explain(&format!(
+            "it, or a router in front of it, answered {}",
+            response.status().as_u16()
+        ));
+    }
+    shared
+        .keys
+        .note_health(&proxy.health, proxy.name.as_str(), is_reached);
 }
 
 type Answer = (RequestOutcome, Response);
@@ -217,6 +242,7 @@ impl Proxy {
         if message::prepare(&mut parts, self.settings.pass_host) >= hops::MAX_HOPS {
             return outcome::circle();
         }
+
         let matched = self.matched(&parts);
         let route = self.route(matched.as_ref());
         let changes = message::methods(&parts).any(|method| !method.is_safe());
@@ -232,6 +258,8 @@ impl Proxy {
                 Err(refused) => return *refused,
             }
         }
+
+        // Without a key, the request is passed on unchanged.
         let timeout = self.settings.applied(route).timeout;
         let Some(request) =
             message::outgoing(parts.method, &self.url(&parts.uri), parts.headers, body)
@@ -262,6 +290,7 @@ impl Proxy {
             .map(|(version, _)| *version)
     }
 
+    /// Whether this gateway's configuration protects the request less than the active one does.
     fn falls_short(&self, in_force: &Guards, parts: &Parts) -> bool {
         message::methods(parts).any(|it| {
             self.guards

@@ -1,5 +1,5 @@
-//! Goes on with an attempt after its caller has been answered: waits for an answer that is late, or for the end of a
-//! stream. Only that end is proof, and the caller may have left long before.
+//! Keeps reading the API's response after the caller has timed out or left. A late response, or the end of a stream, still
+//! shows whether the request took effect, and saves an operator from having to find out.
 
 use std::time::Duration;
 
@@ -81,6 +81,7 @@ impl Attempt<'_> {
         );
         claimed.keep_open(&why, UNATTENDED).await;
         reply.send(self.no_answer());
+
         let _place = self.shared.listeners.try_acquire().ok()?;
         let sent = self
             .shared
@@ -88,6 +89,7 @@ impl Attempt<'_> {
             .run_until_cancelled(timeout(UNATTENDED, sending))
             .await?;
         let sent = sent.unwrap_or(Err(Silence::TimedOut));
+
         let taking_back = async {
             loop {
                 match claimed.take_back().await {
@@ -166,6 +168,7 @@ impl Attempt<'_> {
                 caller: Streamed(None),
             };
         }
+
         let (caller, streamed) = stream::channel();
         stream_to(streamed);
         let passing = async {
@@ -199,6 +202,7 @@ impl Attempt<'_> {
                 }
             }
         };
+
         let renewing = async {
             loop {
                 claimed.renew().await;
@@ -209,6 +213,7 @@ impl Attempt<'_> {
             caller.closed().await;
             sleep(UNATTENDED).await;
         };
+
         let extent = tokio::select! {
             biased;
             extent = passing => extent,

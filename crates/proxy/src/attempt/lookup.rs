@@ -1,4 +1,7 @@
-//! Asks a route's `lookup` whether an uncertain request took effect.
+//! Resolves an uncertain request by asking the API, with a GET of the route's `lookup`, whether it took effect.
+//!
+//! If the result exists, it becomes the key's response. If it is still missing after `lookup_wait`, the request is sent
+//! again. In every other case the key stays uncertain.
 
 use std::time::Duration;
 
@@ -47,19 +50,12 @@ impl Attempt<'_> {
             (Looked::Missing, None) => outcome::still_open(),
             (Looked::Missing, Some(ago)) => {
                 match lookup_wait::left(self.applied.lookup_wait, ago.as_secs_f64()) {
-                    None => match claimed.renewed().await
-                        && self
-                            .shared
-                            .keys
-                            .note_resent(self.proxy.name.as_str(), claimed.downstream)
-                            .await
-                    {
-                        true => return self.send(claimed, Earlier::NotFound, reply).await,
-                        false => outcome::unsettled(
-                            "this gateway was held up while it asked `lookup`",
-                            None,
-                        ),
-                    },
+                    None => {
+                        if self.prepare_resend(&mut claimed).await {
+                            return self.send(claimed, Earlier::NotFound, reply).await;
+                        }
+                        outcome::unsettled("this gateway was held up while it asked `lookup`", None)
+                    }
                     wait => outcome::unsettled(
                         "`lookup` finds nothing, but the API may still be working on it",
                         wait,
@@ -86,15 +82,24 @@ impl Attempt<'_> {
                 answer
             }
         };
+
         claimed.release().await;
         answer
+    }
+
+    /// Renews the lease and records the resend for operators. Returns whether both succeeded.
+    async fn prepare_resend(&self, claimed: &mut Claimed) -> bool {
+        let keys = &self.shared.keys;
+        let proxy = self.proxy.name.as_str();
+        claimed.renewed().await && keys.note_resent(proxy, claimed.downstream).await
     }
 
     pub(super) async fn finds_nothing(&self, claimed: &Claimed) -> bool {
         matches!(self.ask(claimed).await, Looked::Missing)
     }
 
-    /// Such as `/plans/7`, for a POST to `/plans/7/cancel` or a DELETE of it.
+    /// Whether the lookup reads the resource that the request changes, which exists either way. An example is
+    /// `/plans/7` for a POST to `/plans/7/cancel`.
     fn is_of_what_is_changed(&self, lookup: &str) -> bool {
         let url = self.proxy.url(&self.parts.uri);
         let rest = url.split('?').next().and_then(|url| {
@@ -127,6 +132,7 @@ impl Attempt<'_> {
                 .map(|it| it.0.clone())
                 .unwrap_or_default(),
         };
+
         let asked =
             percent_decode_str(url.splitn(4, '/').last().unwrap_or(url)).decode_utf8_lossy();
         let text = format!("{asked} {}", String::from_utf8_lossy(found));
@@ -153,6 +159,7 @@ impl Attempt<'_> {
             .ok_or("the route has no `lookup`")?;
         let parameters: Vec<&str> = self.parameters.iter().map(String::as_str).collect();
         let url = self.place(written, &self.key(claimed), &parameters)?;
+
         let mut headers = self.headers(claimed);
         // These describe the request's body or method, or would change the form of the result.
         let is_unfit = |name: &str| {
@@ -171,6 +178,7 @@ impl Attempt<'_> {
         }
         // A cache in between must not answer with an earlier 404.
         headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
+
         let request = message::outgoing(Method::GET, &url, headers, Body::empty())
             .ok_or("`lookup` is too long")?;
         let deadline = Instant::now() + self.applied.timeout;
@@ -188,6 +196,8 @@ impl Attempt<'_> {
         .await;
         let extent = extent.unwrap_or(Extent::Cut);
         let verdict = self.judge(RequestKind::Lookup, &head, &body, extent);
+
+        // What was found counts only if it must be the result of this request.
         let is_by_downstream_key =
             written.contains("{key}") && self.key(claimed) == claimed.downstream.to_string();
         if verdict.meaning == Meaning::Done && claimed.follows_other_work && !is_by_downstream_key {
@@ -215,6 +225,7 @@ impl Attempt<'_> {
                     .into(),
             );
         }
+
         Ok(match verdict.meaning {
             Meaning::Done if extent == Extent::Whole => {
                 Looked::Found(Response::from_parts(head, Body::from(body)))

@@ -1,4 +1,5 @@
-//! Takes `repair.endpoint` and `repair.events` at their word, where the credentials may not list the endpoints.
+//! Builds the source's endpoint from `repair.endpoint` and `repair.events`, for credentials that are not allowed to list
+//! the provider's endpoints.
 
 use hookgate_config::RepairSettings;
 

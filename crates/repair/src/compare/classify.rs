@@ -1,4 +1,7 @@
-//! Sorts the events of one page into those that have arrived, are missing, are in doubt or were never the source's.
+//! Classifies the events on one page of a provider's list, and stores the result.
+//!
+//! An event with a receipt has arrived. For the others, `webhooks/attribution.rs` decides: they are missing and will be
+//! recovered, or uncertain and reported in a gap for an operator, or were never addressed to the source.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -51,7 +54,7 @@ pub(crate) async fn unknown_to(
     Ok(events.into_iter().map(|(key, _)| key).collect())
 }
 
-fn places(events: &Events) -> Vec<(Key, DateTime<Utc>)> {
+fn keys_and_times(events: &Events) -> Vec<(Key, DateTime<Utc>)> {
     events.iter().map(|(key, (_, at))| (*key, *at)).collect()
 }
 
@@ -75,13 +78,21 @@ impl Turn<'_> {
         let has_whole_seconds = events
             .values()
             .all(|(event, _)| event.at.timestamp_subsec_nanos() == 0);
-        let mut listed = places(&events);
+        let mut listed = keys_and_times(&events);
+
+        // Keep the events that neither this source nor another owner of the webhook has received.
         let (mut tx, _) = self.begin().await?;
         let absent = unknown_to(&mut tx, &[source], listed.clone()).await?;
         events.retain(|key, _| absent.contains(key));
-        let unreceived =
-            unknown_to(&mut tx, &survey.receivers(&endpoint.id), places(&events)).await?;
+        let unreceived = unknown_to(
+            &mut tx,
+            &survey.receivers(&endpoint.id),
+            keys_and_times(&events),
+        )
+        .await?;
         events.retain(|key, _| unreceived.contains(key));
+
+        // Get the provider's delivery records where they matter, outside the transaction.
         let is_unclear = |event: &&mut Listed| {
             survey
                 .case(&endpoint.id, event)
@@ -100,30 +111,37 @@ impl Turn<'_> {
                 .await?;
             (tx, _) = self.begin().await?;
         }
+
         let mut sifted = self.sift(&mut tx, reading, events).await?;
         sifted.foreign.extend(absent.difference(&unreceived));
         listed.retain(|(key, _)| !sifted.foreign.contains(key));
         if !passes::count(&mut tx, pass.id, listed.len()).await? {
             return Ok(Shown::Cancelled);
         }
-        let lacks = !sifted.missing.is_empty() || !sifted.doubted.is_empty();
+
+        let has_missing = !sifted.missing.is_empty() || !sifted.doubted.is_empty();
         if !pass.is_plan {
             self.store_sifted(&mut tx, reading, &sifted).await?;
-            if has_whole_seconds && (lacks || !is_only_page) {
+            if has_whole_seconds && (has_missing || !is_only_page) {
                 listed_order::note(
                     &mut tx,
                     source,
-                    &if lacks { listed } else { at_edges(listed) },
+                    &if has_missing {
+                        listed
+                    } else {
+                        at_edges(listed)
+                    },
                 )
                 .await?;
             }
         }
-        if pass.is_command && lacks {
+        if pass.is_command && has_missing {
             passes::note(&mut tx, pass.id, &sifted.missing, None).await?;
             for (doubt, found) in &sifted.doubted {
                 passes::note(&mut tx, pass.id, found, Some(&storable(&doubt.why, TEXT))).await?;
             }
         }
+
         // The last page's own token stays stored until the list has ended.
         if list.page.is_some() {
             passes::turn_page(&mut tx, pass.id, list).await?;
@@ -133,7 +151,7 @@ impl Turn<'_> {
             self.failures = 0;
         }
         tx.commit().await?;
-        Ok(if lacks {
+        Ok(if has_missing {
             Shown::SomeMissing
         } else {
             Shown::AllThere
@@ -188,6 +206,7 @@ impl Turn<'_> {
                     .collect(),
             )
             .await?;
+
         let mut sifted = Sifted::default();
         for (key, (event, happened_at)) in events {
             let sent_to = event
@@ -213,6 +232,7 @@ impl Turn<'_> {
                 }
                 None => continue,
             };
+
             let found = Found {
                 key,
                 event_id: storable(&event.key, TEXT),
@@ -259,10 +279,12 @@ impl Turn<'_> {
             has_left_gap |=
                 missing::disown(tx, source, &reading.endpoint.id, &sifted.foreign).await?;
         }
+
         for (doubt, found) in &sifted.doubted {
             let new = missing::add(tx, source, found).await?;
             self.put_in_doubt(tx, &new, doubt).await?;
         }
+
         for (assumption, times) in &sifted.assumed {
             let source = &self.claim.name;
             let [since, until] =
@@ -282,6 +304,7 @@ impl Turn<'_> {
             )
             .await?;
         }
+
         if has_left_gap {
             gaps::recount(tx, source).await
         } else {

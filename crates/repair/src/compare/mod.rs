@@ -1,6 +1,8 @@
-//! Compares a provider's lists with the receipts, page by page, and stores what is missing.
+//! Finds missing events: compares a provider's lists of events with the receipts, page by page.
 //!
-//! Promise: a list's cursor moves only after every page of its window has been read, and its missing events are rows.
+//! One comparison is a *pass*. It polls the webhooks, chooses a *window* of time for each list, and reads the pages, whose
+//! missing events `classify.rs` stores. A list's *cursor* is the time up to which it has been compared. It moves only after
+//! every page of the window has been read and stored, so a crash skips nothing.
 
 pub(crate) mod classify;
 pub(crate) mod ties;
@@ -28,7 +30,7 @@ use crate::webhooks::history::Hook;
 use crate::webhooks::snapshot::Survey;
 
 /// A list that may be turned off is believed for a time this short.
-const MOMENT: Duration = Duration::from_secs(60);
+const MAX_UNWATCHED_TIME: Duration = Duration::from_secs(60);
 
 /// What a page has shown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -81,14 +83,13 @@ impl Turn<'_> {
         let Err(trouble) = self.read(pass).await else {
             return Ok(true);
         };
-        if trouble.is_final(
-            if self.has_turned_page {
-                0
-            } else {
-                self.failures
-            },
-            pass.is_command,
-        ) {
+
+        let failures = if self.has_turned_page {
+            0
+        } else {
+            self.failures
+        };
+        if trouble.is_final(failures, pass.is_command) {
             let (mut tx, _) = self.begin().await?;
             if pass.is_command {
                 passes::enter(&mut tx, pass.id, PassState::Failed, Some(&trouble.text())).await?;
@@ -118,7 +119,6 @@ impl Turn<'_> {
     }
 
     async fn read(&mut self, pass: Pass) -> Result<(), Trouble> {
-        let source = self.claim.source;
         let began = Instant::now();
         self.survey = None;
         let survey = self.survey().await?;
@@ -132,28 +132,25 @@ impl Turn<'_> {
         if survey.endpoints.is_empty() && !is_edited {
             return absence.map_or(Ok(()), Err);
         }
+
         if !pass.has_lists {
             self.choose_windows(pass, &survey).await?;
         }
         let (mut tx, _) = self.begin().await?;
         let lists = passes::lists(&mut tx, pass.id).await?;
         tx.commit().await?;
+
         let mut failed = None;
         for list in lists {
             let Some(endpoint) = survey.endpoint(&list.endpoint) else {
                 continue;
             };
-            match self
-                .read_list(
-                    Reading {
-                        pass,
-                        survey: &survey,
-                        endpoint,
-                    },
-                    list,
-                )
-                .await
-            {
+            let reading = Reading {
+                pass,
+                survey: &survey,
+                endpoint,
+            };
+            match self.read_list(reading, list).await {
                 Ok(Shown::Cancelled) => return Ok(()),
                 Ok(_) => {}
                 // The credentials need not reach a stranger's list. `status` has told of its edit.
@@ -166,15 +163,27 @@ impl Turn<'_> {
                 Err(trouble) => return Err(trouble),
             }
         }
+
         if let Some(absence) = absence {
             return Err(absence);
         }
-        // Transaction: the comparison ends together with what it says of the source.
+        self.finish_pass(pass, began, failed).await
+    }
+
+    /// Ends the comparison and updates the source's state in one transaction. `failed` is the first error of a list.
+    async fn finish_pass(
+        &self,
+        pass: Pass,
+        began: Instant,
+        failed: Option<ApiError>,
+    ) -> Result<(), Trouble> {
+        let source = self.claim.source;
         let (mut tx, standing) = self.begin().await?;
         self.note_remarks(&mut tx, &standing).await?;
         if !pass.is_plan {
             passes::sum_cursors(&mut tx, source, standing.now).await?;
         }
+
         match (&failed, pass.is_plan, pass.is_command) {
             (Some(_), ..) => {}
             (None, true, _) => {
@@ -270,17 +279,9 @@ impl Turn<'_> {
         let repair = &self.target.repair;
         let names = self.lists(pass, survey).await?;
         let (mut tx, standing) = self.begin().await?;
-        for (id, account, compared_to) in passes::of_accounts(&mut tx, source).await? {
-            if survey.history.hook(&id).is_some_and(Hook::is_own)
-                && names.iter().all(|(_, list)| *list != account)
-            {
-                let why = format!(
-                    "the account {account} has disconnected or is no longer named, so its events can't be listed"
-                );
-                self.report_gap(&mut tx, (compared_to, standing.now), &why)
-                    .await?;
-            }
-        }
+        self.report_removed_accounts(&mut tx, survey, &names, standing.now)
+            .await?;
+
         // After an outage, a start compares up to now. If a gateway was already receiving, the newest webhooks are in
         // flight rather than lost, so they are left to a second comparison.
         let is_regular = pass.is_regular && !standing.is_start_due;
@@ -295,6 +296,7 @@ impl Turn<'_> {
             None => (standing.now, repair.every),
         };
         let latest = survey.skew.latest(end);
+
         // Without a webhook, only the time up to the last edit of a former one is read, and no cursor moves.
         let last_edit = |hook: &Hook| {
             hook.left_at()
@@ -312,6 +314,8 @@ impl Turn<'_> {
             .into_iter()
             .chain(left_at)
             .fold(latest, DateTime::min);
+
+        // A list without a cursor is compared for the first time.
         let cursors = passes::cursors(&mut tx, source, &names).await?;
         let mut first = first_look(standing.enrolled_at);
         if cursors.contains(&None) {
@@ -328,21 +332,18 @@ impl Turn<'_> {
             skew: survey.skew,
             first,
         };
+
+        // No window begins before the source existed, or before events and receipts are retained.
         let mut lists = Vec::new();
         let mut cut = None;
         for endpoint in &survey.endpoints {
-            let (creation, memory) = self
-                .bounds(
-                    &mut tx,
-                    Reading {
-                        pass,
-                        survey,
-                        endpoint,
-                    },
-                    standing.now,
-                )
-                .await?;
-            let floor = creation.max(memory);
+            let reading = Reading {
+                pass,
+                survey,
+                endpoint,
+            };
+            let (creation, retention) = self.bounds(&mut tx, reading, standing.now).await?;
+            let floor = creation.max(retention);
             for ((_, list), cursor) in names
                 .iter()
                 .zip(&cursors)
@@ -352,17 +353,18 @@ impl Turn<'_> {
                 let endpoint = endpoint.id.clone();
                 let mut window = Window::of(asked, cursor, floor);
                 window.moves_cursor &= survey.absence.is_none();
+
                 // A command says where it begins, and why only if that is later than was asked.
-                let is_told = !pass.is_command
+                let reports_limit = !pass.is_command
                     || asked.since.is_some()
-                    || cursor.lost(creation, memory).is_some();
-                if is_told && window.since == floor.at {
+                    || cursor.lost(creation, retention).is_some();
+                if reports_limit && window.since == floor.at {
                     cut = Some(cut.map_or(floor, |cut: Bound| cut.min(floor)));
                 }
                 if matches!(cursor, Cursor::Enrolled(_)) && window.since == creation.at {
-                    window.since = survey
-                        .early_start(&endpoint)
-                        .map_or(window.since, |start| start.max(memory.at).min(window.since));
+                    window.since = survey.early_start(&endpoint).map_or(window.since, |start| {
+                        start.max(retention.at).min(window.since)
+                    });
                 }
                 lists.push(List {
                     endpoint,
@@ -373,9 +375,10 @@ impl Turn<'_> {
                 });
             }
         }
+
         let until = pass.asked_until.map_or(latest, |asked| asked.min(latest));
         lists.extend(
-            self.visits(
+            self.lists_during_edits(
                 &mut tx,
                 (pass, survey),
                 &names,
@@ -384,6 +387,7 @@ impl Turn<'_> {
             )
             .await?,
         );
+
         lists.retain(|list| !list.window.is_empty());
         passes::set_lists(&mut tx, pass.id, &lists, cut.map(|cut| cut.why)).await?;
         if !pass.is_command {
@@ -395,9 +399,31 @@ impl Turn<'_> {
         Ok(tx.commit().await?)
     }
 
-    /// The lists of webhooks other than `read`, for the times of their edits, in which they may have come and left. The
-    /// account's own list shows that anyway, while the source has a webhook.
-    async fn visits(
+    /// Reports a gap for each connected account that was compared before, but is not among the lists `names`.
+    async fn report_removed_accounts(
+        &self,
+        tx: &mut PgConnection,
+        survey: &Survey,
+        names: &[(String, String)],
+        now: DateTime<Utc>,
+    ) -> sqlx::Result<()> {
+        let source = self.claim.source;
+        for (id, account, compared_to) in passes::of_accounts(tx, source).await? {
+            if survey.history.hook(&id).is_some_and(Hook::is_own)
+                && names.iter().all(|(_, list)| *list != account)
+            {
+                let why = format!(
+                    "the account {account} has disconnected or is no longer named, so its events can't be listed"
+                );
+                self.report_gap(tx, (compared_to, now), &why).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The lists of the webhooks that are not in `read`, for the periods of their edits, in which they may have pointed
+    /// here. While the source has a webhook, the account's shared list already covers that.
+    async fn lists_during_edits(
         &self,
         tx: &mut PgConnection,
         (pass, survey): (Pass, &Survey),
@@ -418,19 +444,14 @@ impl Turn<'_> {
             let Some(endpoint) = survey.endpoint(&hook.id) else {
                 continue;
             };
-            let (creation, memory) = self
-                .bounds(
-                    tx,
-                    Reading {
-                        pass,
-                        survey,
-                        endpoint,
-                    },
-                    standing.now,
-                )
-                .await?;
+            let reading = Reading {
+                pass,
+                survey,
+                endpoint,
+            };
+            let (creation, retention) = self.bounds(tx, reading, standing.now).await?;
             if let Some(window) =
-                Window::of(asked, cursor, creation.max(memory)).around(hook.edits())
+                Window::of(asked, cursor, creation.max(retention)).around(hook.edits())
             {
                 let ties = Json(Ties::default());
                 lists.push(List {
@@ -454,18 +475,19 @@ impl Turn<'_> {
         let mut may_have_paused = is_resumed || reading.endpoint.disabled.is_some();
         let mut tokens: HashSet<String> = list.page.iter().cloned().collect();
         loop {
-            let answer = api.provider.page(reading.listing(&list)).await;
+            let response = api.provider.page(reading.listing(&list)).await;
             let is_refused =
                 |error: &ApiError| matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Refused);
             // Tokens expire.
-            if may_restart && list.page.is_some() && answer.as_ref().is_err_and(is_refused) {
+            if may_restart && list.page.is_some() && response.as_ref().is_err_and(is_refused) {
                 (list.page, list.ties, is_resumed, may_restart) =
                     (None, Json(Ties::default()), false, false);
                 tokens.clear();
                 self.has_turned_page = false;
                 continue;
             }
-            let page = answer?;
+
+            let page = response?;
             if page
                 .next
                 .as_ref()
@@ -475,10 +497,11 @@ impl Turn<'_> {
                     "the provider's pages go round in a circle: check `repair.api_url`".into(),
                 ));
             }
+
             let is_last = page.next.is_none();
             is_empty &= page.events.is_empty();
             list.page = page.next;
-            let shown = self
+            let outcome = self
                 .store_page(
                     reading,
                     &mut list,
@@ -487,9 +510,10 @@ impl Turn<'_> {
                 )
                 .await?;
             self.has_turned_page |= may_restart && !is_last;
-            may_have_paused |= shown == Shown::SomeMissing;
-            if shown == Shown::Cancelled {
-                return Ok(shown);
+            may_have_paused |= outcome == Shown::SomeMissing;
+
+            if outcome == Shown::Cancelled {
+                return Ok(outcome);
             }
             if is_last {
                 let asks = may_have_paused && !reading.pass.is_plan;
@@ -501,21 +525,21 @@ impl Turn<'_> {
                 return self
                     .end_list(reading, &list, &pauses, is_empty)
                     .await
-                    .map(|()| shown);
+                    .map(|()| outcome);
             }
         }
     }
 
     /// Reports the time of an empty list that may have been turned off: if repair did not watch it, or if webhooks came.
-    async fn doubt_silence(
+    async fn report_suspicious_empty_list(
         &self,
         tx: &mut PgConnection,
         window: Window,
         cursor: Cursor,
     ) -> sqlx::Result<()> {
         let (since, watched) = match cursor {
-            Cursor::At(time) => (time, 2 * self.target.repair.every + MOMENT),
-            Cursor::Enrolled(_) => (window.since, MOMENT),
+            Cursor::At(time) => (time, 2 * self.target.repair.every + MAX_UNWATCHED_TIME),
+            Cursor::Enrolled(_) => (window.since, MAX_UNWATCHED_TIME),
         };
         if since < before(window.until, watched)
             || sources::has_received(tx, self.claim.source, since, window.until).await?
@@ -540,18 +564,19 @@ impl Turn<'_> {
         if list.window.moves_cursor && !reading.pass.is_plan {
             let cursor = passes::move_cursor(&mut tx, self.claim.source, list).await?;
             // These are today's bounds, because the comparison may have been interrupted for long.
-            let (creation, memory) = self.bounds(&mut tx, reading, standing.now).await?;
+            let (creation, retention) = self.bounds(&mut tx, reading, standing.now).await?;
             let cursor = cursor.map_or(Cursor::Enrolled(standing.enrolled_at), Cursor::At);
-            if let Some(lost) = cursor.lost(creation, memory) {
+            if let Some(lost) = cursor.lost(creation, retention) {
                 self.report_gap(
                     &mut tx,
                     lost,
-                    &format!("it was not compared in time, and {}", memory.why),
+                    &format!("it was not compared in time, and {}", retention.why),
                 )
                 .await?;
             }
             if is_empty && self.api()?.provider.may_list_nothing() {
-                self.doubt_silence(&mut tx, list.window, cursor).await?;
+                self.report_suspicious_empty_list(&mut tx, list.window, cursor)
+                    .await?;
             }
         }
         for pause in pauses {

@@ -1,4 +1,5 @@
-//! Orders events that their provider lists with the same time. This module does no I/O.
+//! Orders events that their provider lists with the same time. Many providers give only whole seconds, but recovered
+//! events must run in order. So each gets a small offset from its position in the list. This module does no I/O.
 
 use chrono::{DateTime, SubsecRound, TimeDelta, Utc};
 use serde::{Deserialize, Serialize};

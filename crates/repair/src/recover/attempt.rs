@@ -68,6 +68,8 @@ impl Turn<'_> {
         if let Some(pause) = pause.filter(|_| !situation.fetches()) {
             return Ok(Tried::Paced(pause));
         }
+
+        // Make sure that the webhook's settings are recent enough.
         let mut survey = self.surveyed(RECENT).await?;
         let url = &self.target.url;
         let is_reachable = |it: &Endpoint| it.disabled.is_none() && url.matches(&it.url);
@@ -89,6 +91,7 @@ impl Turn<'_> {
                 )
                 .await?;
         }
+
         // If its own is gone, one that reads the same list will do.
         let other = || {
             survey
@@ -103,6 +106,8 @@ impl Turn<'_> {
         if let Some(doubt) = second_thought(&survey, due) {
             return Ok(Tried::Doubted(doubt));
         }
+
+        // Try each method in turn. The event is given up only if none can ever succeed.
         situation.is_reachable = is_reachable(endpoint);
         let mut later = situation.obstacle().map(str::to_owned);
         let mut never = None;
@@ -134,6 +139,7 @@ impl Turn<'_> {
                 done => return done,
             }
         }
+
         match outage {
             Some(error) => Err(error.into()),
             None => Ok(later.map_or(Tried::Never(never.unwrap_or_default()), Tried::Later)),
@@ -205,6 +211,7 @@ fn second_thought(survey: &Survey, due: &Due) -> Option<Doubt> {
         );
         return Some(Doubt { why, lasts: false });
     }
+
     if due.is_chosen || survey.history.noticed_at <= Some(due.found_at) {
         return None;
     }

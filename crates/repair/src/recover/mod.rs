@@ -26,8 +26,9 @@ use crate::sql::{gaps, passes, sources};
 use crate::turn::{TEXT, Trouble, Turn};
 use crate::webhooks::attribution::Doubt;
 
-/// The most events, and the longest time, between two commits of the progress.
-const BATCH: (i64, Duration) = (250, Duration::from_secs(1));
+/// Progress is committed after this many events, or after this time.
+const MAX_BATCH_SIZE: i64 = 250;
+const MAX_BATCH_TIME: Duration = Duration::from_secs(1);
 /// The most bytes of listed payloads that a turn holds, to save a request for each.
 const KEPT_BYTES: usize = 32 << 20;
 /// Fetched events are recorded together, once they have this many bytes or the batch ends.
@@ -91,6 +92,7 @@ impl Progress {
             }
             _ => self.postpone(due, Duration::ZERO, false, None),
         })?;
+
         match tried {
             Tried::Resent(unfetched) => {
                 let also = unfetched
@@ -155,7 +157,7 @@ impl Turn<'_> {
         let source = self.claim.source;
         let (mut tx, _) = self.begin().await?;
         self.settle(&mut tx, false, &[]).await?;
-        let batch = missing::take(&mut tx, source, BATCH.0).await?;
+        let batch = missing::take(&mut tx, source, MAX_BATCH_SIZE).await?;
         if batch.is_empty() {
             passes::end_recovering(&mut tx, source, None).await?;
             let wait = missing::wait(&mut tx, source).await?;
@@ -164,6 +166,7 @@ impl Turn<'_> {
             return Ok(wait);
         }
         tx.commit().await?;
+
         let absent = self.absent(&batch).await?;
         let mut progress = Progress::default();
         let (batch, known): (Vec<Due>, Vec<Due>) = batch
@@ -172,6 +175,7 @@ impl Turn<'_> {
         progress
             .needless
             .extend(known.iter().map(|due| (due.event.key, due.resends > 0)));
+
         let tried = self.try_batch(&batch, &mut progress).await;
         self.store(progress).await?;
         tried.map(Some)
@@ -222,7 +226,7 @@ impl Turn<'_> {
             }
             if !matches!(outcome, Ok(Duration::ZERO))
                 || bytes >= RECORDED_BYTES
-                || began.elapsed() >= BATCH.1
+                || began.elapsed() >= MAX_BATCH_TIME
             {
                 break;
             }
@@ -249,6 +253,7 @@ impl Turn<'_> {
                 body: body.clone(),
             });
         }
+
         let outcomes = self
             .tools
             .receiving
@@ -314,6 +319,7 @@ impl Turn<'_> {
         if keys.is_empty() {
             return Ok(());
         }
+
         missing::forget(tx, source, &keys).await?;
         stop_awaiting(tx, source, &keys).await?;
         for key in &keys {
@@ -323,6 +329,7 @@ impl Turn<'_> {
         if arrived.iter().any(|event| event.was_lost) {
             gaps::recount(tx, source).await?;
         }
+
         let recovered: Vec<_> = arrived
             .iter()
             .filter(|event| event.was_tried && !needless.contains(&(event.key, false)))

@@ -1,4 +1,5 @@
-//! Queries for the sources that have had the same webhook as another, or are another name of it.
+//! Queries for a source's *siblings*: its other names, and the sources that have had the same webhook. An event that a
+//! sibling has received must not be recovered a second time.
 
 use chrono::{DateTime, Utc};
 use hookgate_store::sql::sql;

@@ -1,10 +1,15 @@
-//! Decides whether an event without a receipt was meant for the source. This module does no I/O.
+//! Decides whether an event without a receipt was addressed to this source. This module does no I/O.
 //!
-//! Repair recovers by itself only what was surely meant for the source, and surely not delivered elsewhere. What may have
-//! been is left to a person, and the rest is left alone.
+//! Many providers list all events of an account, including those that went to staging or to a webhook's former URL.
+//! Recovering such an event would handle it twice. So [`Case::judge`] takes three steps:
 //!
-//! One thing is assumed: if two looks differ, what they agree on also held in between, unless the provider's record of the
-//! event says otherwise. `status` tells of each such edit, and of each [`Case::assumption`].
+//! 1. `by_history` finds the webhook's settings at the event's time. That time lies `within_span` a span of known settings,
+//!    between two spans (`across_edit`), or before the first one (`before_history`).
+//! 2. The provider's record of the delivery, if there is one, confirms or overrules that result.
+//! 3. `objection` looks for a reason why another receiver may have got the event too.
+//!
+//! One thing is assumed: a setting that is the same in two consecutive polls also applied between them, unless the
+//! delivery record says otherwise. `status` reports each such edit, and each [`Case::assumption`].
 
 #[cfg(test)]
 mod tests;
@@ -16,16 +21,19 @@ use crate::compare::window::{end_of, is_from};
 use crate::webhooks::history::{DISABLED, History, Hook, Owner, Span, State};
 
 /// An edit may reach the provider's senders late. For this long, a delivery without a receipt may have used the former URL.
-const SETTLED: TimeDelta = TimeDelta::minutes(1);
+const EDIT_PROPAGATION: TimeDelta = TimeDelta::minutes(1);
 /// The same for an event with an exact time whose delivery the provider keeps no record of.
-const UNDER_WAY: TimeDelta = TimeDelta::milliseconds(500);
+const UNTRACED_EDIT_PROPAGATION: TimeDelta = TimeDelta::milliseconds(500);
 /// Where the provider does not retry, a person may do so for this long.
-const BY_HAND: TimeDelta = TimeDelta::days(1);
+const MANUAL_RETRY_PERIOD: TimeDelta = TimeDelta::days(1);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Meant {
+    /// It was addressed to the source and delivered nowhere else. Repair recovers it.
     Surely,
+    /// An operator decides.
     Perhaps(Doubt),
+    /// It was not addressed to the source, and is ignored.
     Not,
 }
 
@@ -36,7 +44,7 @@ pub(crate) struct Doubt {
     pub(crate) lasts: bool,
 }
 
-fn perhaps(why: String) -> Meant {
+fn uncertain(why: String) -> Meant {
     Meant::Perhaps(Doubt { why, lasts: false })
 }
 
@@ -76,12 +84,16 @@ impl Case<'_> {
         if self.outcome == Outcome::NoFailure && self.is_restored() {
             self.outcome = Outcome::Unknown;
         }
+
         let is_early =
             !is_from(self.at, self.source.created_at) && self.history.inherited.is_none();
         if is_early && !matches!(self.outcome, Outcome::Failed | Outcome::FailedSomewhere) {
             return Meant::Not;
         }
-        let visit = self.visit();
+
+        let failed_during_edit = self.failed_during_edit();
+
+        // If no other webhook subscribes to the type, the failure was this one's.
         if self.outcome == Outcome::FailedSomewhere
             && !self
                 .others()
@@ -90,16 +102,20 @@ impl Case<'_> {
         {
             self.outcome = Outcome::Failed;
         }
+
         let id = &self.hook.id;
         let known = Some(self.by_history()).filter(|verdict| *verdict != Meant::Not);
-        match (known.or(visit).unwrap_or(Meant::Not), self.sent_to) {
+        match (
+            known.or(failed_during_edit).unwrap_or(Meant::Not),
+            self.sent_to,
+        ) {
             (Meant::Not, _) | (_, Some(Owner::Source(_))) => Meant::Not,
             (_, Some(Owner::Stranger)) if self.outcome == Outcome::NoFailure => Meant::Not,
-            (_, Some(Owner::Stranger)) => perhaps(format!(
+            (_, Some(Owner::Stranger)) => uncertain(format!(
                 "the endpoint {id} had another URL when they were sent"
             )),
             (Meant::Surely, _) | (_, Some(Owner::Here)) => {
-                self.objection().map_or(Meant::Surely, perhaps)
+                self.objection().map_or(Meant::Surely, uncertain)
             }
             (doubt, _) => doubt,
         }
@@ -127,8 +143,8 @@ impl Case<'_> {
             .is_some_and(|(since, until)| is_from(self.at, since) && self.at < until)
     }
 
-    /// The doubt about an event that failed while a webhook was edited, which may have come here and left between two looks.
-    fn visit(&self) -> Option<Meant> {
+    /// Uncertain if the event failed during an edit, because the webhook may have pointed here between two polls.
+    fn failed_during_edit(&self) -> Option<Meant> {
         let may_have_failed_here = |hook: &&Hook| match self.outcome {
             Outcome::Failed => {
                 hook.id == self.hook.id
@@ -151,7 +167,7 @@ impl Case<'_> {
             .filter(is_edited)
             .find(may_have_failed_here)?
             .id;
-        Some(perhaps(format!(
+        Some(uncertain(format!(
             "they failed while the endpoint {id} was edited, which may have pointed here for a while"
         )))
     }
@@ -159,19 +175,27 @@ impl Case<'_> {
     /// Whether the provider's record of its delivery could change the verdict.
     pub(crate) fn needs_trace(self) -> bool {
         let verdict = self.judge();
-        let differs = |outcome| Self { outcome, ..self }.judge() != verdict;
-        self.hook.has_own_list && matches!(verdict, Meant::Perhaps(_))
-            || self.outcome == Outcome::Unknown
-                && !(verdict == Meant::Surely
-                    && self.is_unedited_since()
-                    && (self.is_pending || self.was_reached()))
-                && [
-                    Outcome::Failed,
-                    Outcome::FailedSomewhere,
-                    Outcome::NoFailure,
-                ]
-                .into_iter()
-                .any(differs)
+        if self.hook.has_own_list && matches!(verdict, Meant::Perhaps(_)) {
+            return true;
+        }
+        if self.outcome != Outcome::Unknown {
+            return false;
+        }
+
+        let is_clear = verdict == Meant::Surely
+            && self.is_unedited_since()
+            && (self.is_pending || self.was_reached());
+        if is_clear {
+            return false;
+        }
+
+        [
+            Outcome::Failed,
+            Outcome::FailedSomewhere,
+            Outcome::NoFailure,
+        ]
+        .into_iter()
+        .any(|outcome| Self { outcome, ..self }.judge() != verdict)
     }
 
     /// Whether it is from before the source had a webhook, and of a type that this one then took.
@@ -190,17 +214,20 @@ impl Case<'_> {
         let then = self.hook.spans.iter().rfind(|span| span.since <= self.at);
         first.is_none_or(|first| self.at < first)
             && !then.is_some_and(|span| matches!(span.state.owner, Owner::Source(_)))
-            && self.hook.own_spans().any(|span| self.is_taken(&span.state))
+            && self
+                .hook
+                .own_spans()
+                .any(|span| self.is_subscribed(&span.state))
     }
 
     /// Whether the provider says that the webhook has been the source's, and unchanged, since the event.
     fn is_unedited_since(&self) -> bool {
         let holds = |span: &Span| {
-            let is_settled =
-                Some(span.since) == self.hook.created_at || span.since + SETTLED <= self.at;
+            let is_settled = Some(span.since) == self.hook.created_at
+                || span.since + EDIT_PROPAGATION <= self.at;
             span.state.owner == Owner::Here
                 && is_settled
-                && (span.since <= self.at || self.is_of_first_second())
+                && (span.since <= self.at || self.is_in_first_second())
         };
         self.hook
             .changed_at
@@ -247,7 +274,7 @@ impl Case<'_> {
             .is_some_and(|first| first <= end_of(self.at))
     }
 
-    fn is_taken(&self, state: &State) -> bool {
+    fn is_subscribed(&self, state: &State) -> bool {
         self.hook.has_own_list || state.takes(self.event_type)
     }
 
@@ -260,28 +287,31 @@ impl Case<'_> {
         {
             return Meant::Not;
         }
+
+        // Find the first and the last span that the event may belong to. Its time may be rounded to seconds.
         let ended = spans.iter().position(|span| end_of(self.at) <= span.until);
         let last = ended.unwrap_or(spans.len().saturating_sub(1));
         let is_untraced =
             self.outcome == Outcome::Unknown && end_of(self.at) == self.at && spans.len() > 1;
         let earliest = if is_untraced {
-            self.at - UNDER_WAY
+            self.at - UNTRACED_EDIT_PROPAGATION
         } else {
             self.at
         };
+
         match spans
             .iter()
             .rposition(|span| span.since <= earliest)
-            .or(self.is_of_first_second().then_some(0))
+            .or(self.is_in_first_second().then_some(0))
         {
-            Some(first) if first >= last => self.within(first),
+            Some(first) if first >= last => self.within_span(first),
             Some(first) => self.across_edit(first, last),
             None => self.before_history(last),
         }
     }
 
     /// Whether it is from the second in which the webhook's history begins, and no other webhook can have got it instead.
-    fn is_of_first_second(&self) -> bool {
+    fn is_in_first_second(&self) -> bool {
         let is_unedited = self.hook.changed_at <= self.hook.created_at;
         let is_new = self
             .hook
@@ -299,11 +329,13 @@ impl Case<'_> {
     }
 
     /// The verdict if the event happened in this span.
-    fn within(&self, at: usize) -> Meant {
+    fn within_span(&self, at: usize) -> Meant {
         let Some(Span { state, .. }) = self.hook.spans.get(at) else {
             return Meant::Not;
         };
         let id = &self.hook.id;
+
+        // Whether the webhook pointed here earlier, and to no other source since.
         let was_own = self.hook.spans[..at]
             .iter()
             .rev()
@@ -311,15 +343,16 @@ impl Case<'_> {
         let was_own = was_own
             .take_while(|owner| !matches!(owner, Owner::Source(_)))
             .any(Owner::is_own_by_any_name);
+
         let is_retried_in = |span: &Span| {
-            (self.at..self.at + self.source.retries.max(BY_HAND)).contains(&span.since)
+            (self.at..self.at + self.source.retries.max(MANUAL_RETRY_PERIOD)).contains(&span.since)
         };
         let has_own_path = self
             .hook
             .own_spans()
             .any(|span| span.state.path == state.path);
         let is_added = |span: &Span| {
-            state.path.is_empty() && state.owner.is_own() && self.is_taken(&span.state)
+            state.path.is_empty() && state.owner.is_own() && self.is_subscribed(&span.state)
         };
         let was_sent = self.hook.has_own_list || self.outcome == Outcome::Failed;
         let lasting = |what: &str, so: &str| {
@@ -328,16 +361,17 @@ impl Case<'_> {
                 lasts: true,
             })
         };
+
         match state.owner {
-            _ if !self.is_taken(state)
+            _ if !self.is_subscribed(state)
                 && self.outcome != Outcome::NoFailure
                 && self.hook.spans[at..].iter().any(is_added) =>
             {
-                perhaps(format!(
+                uncertain(format!(
                     "the endpoint {id} may have taken their type before `repair.events` did"
                 ))
             }
-            _ if !self.is_taken(state) => Meant::Not,
+            _ if !self.is_subscribed(state) => Meant::Not,
             Owner::Here | Owner::Unclear | Owner::Renamed if !state.is_enabled && !was_sent => {
                 if self.is_covered() {
                     Meant::Not
@@ -349,13 +383,13 @@ impl Case<'_> {
             Owner::Unclear if self.outcome == Outcome::Failed && self.source.retries.is_zero() => {
                 Meant::Surely
             }
-            Owner::Unclear => perhaps(format!(
+            Owner::Unclear => uncertain(format!(
                 "the endpoint {id} pointed to {}, which may have handled them (if that is this gateway, set `public_url`)",
                 state.origin
             )),
             Owner::Renamed if self.hook.is_own() => Meant::Surely,
             _ if self.at >= self.source.created_at && self.is_covered() => Meant::Not,
-            Owner::Renamed => perhaps(format!(
+            Owner::Renamed => uncertain(format!(
                 "the endpoint {id} pointed to another name of the source"
             )),
             Owner::Stranger if was_own && self.outcome != Outcome::NoFailure => lasting(
@@ -365,12 +399,12 @@ impl Case<'_> {
             Owner::Stranger
                 if self.outcome == Outcome::Failed && self.hook.own_spans().any(is_retried_in) =>
             {
-                perhaps(format!(
+                uncertain(format!(
                     "they failed at the former URL of the endpoint {id}, and no retry has arrived here yet"
                 ))
             }
             Owner::Stranger if has_own_path && self.outcome != Outcome::NoFailure => {
-                perhaps(format!(
+                uncertain(format!(
                     "the endpoint {id} had the source's path, but at {}",
                     state.origin
                 ))
@@ -380,9 +414,11 @@ impl Case<'_> {
         }
     }
 
+    /// The verdict if the event happened during an edit, so that any of the spans `first..=last` may apply.
     fn across_edit(&self, first: usize, last: usize) -> Meant {
         let spans = &self.hook.spans[first..=last];
-        let verdicts: Vec<Meant> = (first..=last).map(|at| self.within(at)).collect();
+        let verdicts: Vec<Meant> = (first..=last).map(|at| self.within_span(at)).collect();
+
         // The edit was undone, or was of something that repair does not see, such as the secret.
         let is_hidden = spans.windows(2).any(|pair| pair[0].state == pair[1].state);
         if verdicts.iter().all(|verdict| *verdict == Meant::Surely) {
@@ -396,35 +432,37 @@ impl Case<'_> {
             // The URL and the types may have changed one after the other.
             return self.unless_unrelated(
                 spans,
-                is_hidden || spans.iter().any(|span| self.is_taken(&span.state)),
+                is_hidden || spans.iter().any(|span| self.is_subscribed(&span.state)),
             );
         }
+
         if self.went_elsewhere(spans) {
             return Meant::Not;
         }
-        if self.is_of_arrival(spans) {
-            return self.within(last);
+        if self.failed_while_moving_here(spans) {
+            return self.within_span(last);
         }
         // A dismissal does not cover what may have come after its cause had ended.
-        Some(self.within(last))
+        Some(self.within_span(last))
             .filter(|verdict| matches!(verdict, Meant::Perhaps(_)))
             .unwrap_or_else(|| self.edited())
     }
 
     /// Whether it is from the second in which the webhook was first seen here, and has failed.
     /// Whichever URL it failed at, the provider's next try comes here.
-    fn is_of_arrival(&self, spans: &[Span]) -> bool {
+    fn failed_while_moving_here(&self, spans: &[Span]) -> bool {
         let [former, own] = spans else { return false };
         (&former.state.owner, &own.state.owner) == (&Owner::Stranger, &Owner::Here)
             && spans
                 .iter()
-                .all(|span| span.state.is_enabled && self.is_taken(&span.state))
+                .all(|span| span.state.is_enabled && self.is_subscribed(&span.state))
             && self.hook.spans.len() == 2
             && own.since < end_of(self.at)
             && self.outcome == Outcome::Failed
             && !self.source.retries.is_zero()
     }
 
+    /// The verdict if the event is older than the first known settings of the webhook.
     fn before_history(&self, last: usize) -> Meant {
         let spans = self.hook.spans.get(..=last).unwrap_or_default();
         let is_dated = self.hook.changed_at.is_some();
@@ -434,8 +472,9 @@ impl Case<'_> {
             .any(|hook| hook.first_seen_at < self.hook.first_seen_at);
         let is_unknown = self.source.is_endpoint
             && (is_newcomer || self.hook.created_at.is_none() && !self.was_reached());
+
         let id = &self.hook.id;
-        if (0..=last).all(|at| self.within(at) == Meant::Not) {
+        if (0..=last).all(|at| self.within_span(at) == Meant::Not) {
             self.unless_unrelated(
                 spans,
                 is_dated && self.hook.changed_at > self.hook.created_at,
@@ -443,9 +482,9 @@ impl Case<'_> {
         } else if is_dated && !self.was_reached() && self.went_elsewhere(spans) {
             Meant::Not
         } else if !is_dated && !self.is_shared && !is_unknown && self.outcome == Outcome::Failed {
-            self.within(0)
+            self.within_span(0)
         } else {
-            perhaps(format!(
+            uncertain(format!(
                 "they are from before repair knew the endpoint {id}, which may have had another URL or other types"
             ))
         }
@@ -473,7 +512,7 @@ impl Case<'_> {
 
     fn edited(&self) -> Meant {
         let id = &self.hook.id;
-        perhaps(format!(
+        uncertain(format!(
             "the endpoint {id} was edited around then, so they may have gone elsewhere or not been subscribed to"
         ))
     }
@@ -493,9 +532,10 @@ impl Case<'_> {
                 && at < pair[1].since
                 && pair[0].until < at + source.retries
         };
-        let is_vouched = self.was_reached()
+        let is_confirmed = self.was_reached()
             && is_from(at, hook.first_seen_at)
             && (self.is_unedited_since() || self.sent_to.is_some());
+
         if !is_from(at, source.created_at) && self.history.inherited.is_none() {
             Some("they failed before the source existed".to_owned())
         } else if !is_from(at, source.created_at) {
@@ -514,7 +554,7 @@ impl Case<'_> {
             Some(format!(
                 "no webhook had arrived yet, and the credentials may not see where the endpoint {id} points"
             ))
-        } else if self.outcome == Outcome::NoFailure && !is_vouched {
+        } else if self.outcome == Outcome::NoFailure && !is_confirmed {
             Some(format!(
                 "the provider shows no failure to deliver them, so another receiver may have got them from the endpoint {id}"
             ))

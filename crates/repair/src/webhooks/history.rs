@@ -1,7 +1,11 @@
-//! What repair has seen of an account's webhooks, and when. This module does no I/O.
+//! Remembers how an account's webhooks were configured over time. This module does no I/O.
 //!
-//! A webhook's history is a row of spans in which its state is known. Between two spans it was edited, once or more.
-//! Times are by the provider's clock. All of this is stored as JSON, in `repair_sources.history`.
+//! A provider shows only a webhook's current URL and event types, but `attribution.rs` needs those at the time of a past
+//! event. So each poll extends the webhook's latest *span*, a period with known settings, or begins a new one. Between two
+//! spans the webhook was edited at least once, and its settings are unknown.
+//!
+//! Times are by the provider's clock. The history is stored as JSON in `repair_sources.history`, so the names of fields and
+//! variants must not change.
 
 pub(crate) mod legacy;
 pub mod view;
@@ -31,6 +35,7 @@ pub(crate) enum Owner {
     Renamed,
     /// Another source or endpoint of this gateway.
     Source(String),
+    /// A URL outside this gateway.
     Stranger,
     /// The webhook is deleted, or the credentials no longer see it.
     Nobody,
@@ -74,6 +79,7 @@ pub(crate) struct Span {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Hook {
     pub(crate) id: String,
+    /// Whether the provider lists this webhook's deliveries separately, instead of all events of the account.
     pub(crate) has_own_list: bool,
     /// [`Endpoint::scope`].
     pub(crate) scope: u8,
@@ -136,6 +142,8 @@ impl History {
             .credentials
             .replace(credentials.to_owned())
             .is_some_and(|before| before != credentials);
+
+        // Mark the webhooks that are no longer listed.
         let mut is_new = false;
         for hook in self
             .hooks
@@ -154,6 +162,8 @@ impl History {
                 );
             }
         }
+
+        // Add or update the listed ones.
         for (endpoint, state) in seen {
             let Some(hook) = self.hooks.iter_mut().find(|hook| hook.id == endpoint.id) else {
                 self.hooks.push(Hook::new(
@@ -172,6 +182,8 @@ impl History {
             hook.scope = endpoint.scope;
             hook.created_at = endpoint.created_at.or(hook.created_at);
         }
+
+        // Forget old spans, and webhooks that were deleted long ago.
         for hook in &mut self.hooks {
             hook.spans
                 .retain(|span| look.asked_at - span.until < REMEMBERED);
@@ -183,6 +195,7 @@ impl History {
                 .iter()
                 .any(|span| span.state.owner != Owner::Nobody)
         });
+
         self.looked_at = Some(look.asked_at);
         is_new
     }
@@ -303,7 +316,7 @@ impl Hook {
         }
     }
 
-    /// Returns whether the webhook was edited. A time of change that has not moved with the state dates nothing.
+    /// Returns whether the webhook was edited. `changed_at` gives the time of the edit only if it has advanced.
     fn note(&mut self, state: State, changed_at: Option<DateTime<Utc>>, look: Look) -> bool {
         let before = std::mem::replace(&mut self.changed_at, changed_at);
         // The options were corrected, and the URL is the same.
@@ -318,17 +331,20 @@ impl Hook {
                 earlier.owner = state.owner.clone();
             }
         }
+
         let Some(last) = self.spans.last_mut() else {
             return false;
         };
         if last.state.path.is_empty() {
             (last.state.origin, last.state.path) = (state.origin.clone(), state.path.clone());
         }
+
         let dated = changed_at.filter(|at| before.map_or(*at > last.until, |before| *at > before));
         if last.state == state && dated.is_none() && !(look.was_woken && state.owner.is_own()) {
             last.until = look.asked_at;
             return false;
         }
+
         let since = dated
             .map_or(look.answered_at, end_of)
             .min(look.answered_at)
@@ -429,12 +445,14 @@ impl Hook {
             ..Endpoint::default()
         };
         let mut endpoint = present.cloned().unwrap_or_else(deleted);
+
         let settled = self.spans.last().map(|span| span.since);
         endpoint.other_types_until = if is_alone {
             settled.filter(|_| settled != self.created_at).max(edited)
         } else {
             Some(DateTime::<Utc>::MAX_UTC)
         };
+
         let types = endpoint.events.get_or_insert_default();
         for name in self
             .own_spans()

@@ -1,4 +1,5 @@
-//! Decides whose a webhook's URL is. This module does no I/O.
+//! Decides where a webhook's URL leads: to this source, to another source of the gateway, or elsewhere. Repair recovers
+//! only the events of the source's own webhooks. This module does no I/O.
 
 use std::collections::HashSet;
 
@@ -20,7 +21,7 @@ pub(crate) struct Owners<'a> {
 }
 
 /// The origin of a URL, and enough of a hash of its path to notice a change.
-fn place(url: &str) -> (String, String) {
+fn origin_and_path_hash(url: &str) -> (String, String) {
     let parsed = Url::parse(url.trim());
     let path = parsed.as_ref().map_or(url, Url::path).trim_end_matches('/');
     (
@@ -31,8 +32,8 @@ fn place(url: &str) -> (String, String) {
 
 impl Owners<'_> {
     /// The owner of a URL that the webhook `id` has or had.
-    pub(crate) fn of(&self, url: &str, id: &str, history: &History) -> Owner {
-        let (origin, path) = place(url);
+    pub(crate) fn owner_of_url(&self, url: &str, id: &str, history: &History) -> Owner {
+        let (origin, path) = origin_and_path_hash(url);
         let states = || {
             history
                 .hook(id)
@@ -41,6 +42,7 @@ impl Owners<'_> {
                 .map(|span| &span.state)
         };
         let here = || states().filter(|state| state.owner == Owner::Here && !state.path.is_empty());
+
         let other =
             name_in(url).and_then(|name| self.sources.iter().find(|source| source.name == name));
         match other {
@@ -72,7 +74,7 @@ impl Owners<'_> {
 
     /// The owner of a delivery's URL. A look has seen all webhooks, and so knows another deployment with the same path.
     pub(crate) fn of_delivery(&self, url: &str, id: &str, history: &History) -> Owner {
-        let (origin, path) = place(url);
+        let (origin, path) = origin_and_path_hash(url);
         let mut states = history
             .hook(id)
             .into_iter()
@@ -80,12 +82,13 @@ impl Owners<'_> {
             .map(|span| &span.state);
         let is_strangers =
             states.any(|it| it.owner == Owner::Stranger && it.origin == origin && it.path == path);
-        match self.of(url, id, history) {
+        match self.owner_of_url(url, id, history) {
             Owner::Here if is_strangers => Owner::Stranger,
             owner => owner,
         }
     }
 
+    /// The current settings of each webhook, as the history stores them.
     pub(crate) fn states<'e>(
         &self,
         all: &'e [Endpoint],
@@ -97,12 +100,13 @@ impl Owners<'_> {
             .filter(|endpoint| self.url.matches(&endpoint.url));
         let origins: HashSet<_> = matching.map(|endpoint| origin(&endpoint.url)).collect();
         let is_ambiguous = origins.len() > 1 && self.url.whole().is_none() && self.named.is_none();
+
         let state = |endpoint: &Endpoint| {
             let is_known = history.hook(&endpoint.id).is_some_and(Hook::is_own);
             let last = history.hook(&endpoint.id).and_then(Hook::state);
             let had_left =
                 last.is_some_and(|state| !matches!(state.owner, Owner::Here | Owner::Renamed));
-            let owner = match self.of(&endpoint.url, &endpoint.id, history) {
+            let owner = match self.owner_of_url(&endpoint.url, &endpoint.id, history) {
                 _ if endpoint.is_described && had_left => Owner::Unclear,
                 _ if endpoint.is_described => Owner::Here,
                 Owner::Here if is_ambiguous && !is_known => Owner::Stranger,
@@ -115,10 +119,11 @@ impl Owners<'_> {
                 }
                 owner => owner,
             };
+
             let (origin, path) = if endpoint.is_described {
                 Default::default()
             } else {
-                place(&endpoint.url)
+                origin_and_path_hash(&endpoint.url)
             };
             let mut types = patterns(
                 endpoint.events.as_deref().unwrap_or(&["*".to_owned()]),
@@ -134,6 +139,7 @@ impl Owners<'_> {
                 types,
             }
         };
+
         all.iter()
             .map(|endpoint| (endpoint, state(endpoint)))
             .collect()

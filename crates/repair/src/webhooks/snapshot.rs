@@ -1,4 +1,8 @@
-//! Asks the provider for its webhooks, adds them to the source's history, and stores what is wrong with them.
+//! Polls the provider for its webhooks, and builds the [`Survey`] against which listed events are judged.
+//!
+//! Each poll extends the source's history, and stores problems for `status`, such as a webhook that is disabled or points
+//! elsewhere. A *gap* is a period whose events repair can't recover by itself. A *sibling* is another source of this
+//! gateway that has had the same webhook.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -25,13 +29,13 @@ use crate::webhooks::history::{History, Hook, Look, Owner};
 use crate::webhooks::owners::Owners;
 
 /// How many receipts tell since when a source has been reached.
-const SAMPLE: i64 = 20;
+const RECEIPT_SAMPLE_SIZE: i64 = 20;
 
 /// The webhooks that are or were the source's, and what is needed to judge their events.
 pub(crate) struct Survey {
     pub(crate) endpoints: Vec<Endpoint>,
-    /// The others whose lists would show a visit between two looks.
-    strangers: Vec<Endpoint>,
+    /// Other webhooks, whose lists would show if they pointed here between two polls.
+    foreign_endpoints: Vec<Endpoint>,
     pub(crate) history: History,
     pub(crate) circumstances: Circumstances,
     pub(crate) skew: Skew,
@@ -40,7 +44,7 @@ pub(crate) struct Survey {
     /// Set if no webhook is the source's now.
     pub(crate) absence: Option<String>,
     /// For each webhook, the other sources that have had it.
-    kin: HashMap<String, Vec<siblings::Kin>>,
+    siblings: HashMap<String, Vec<siblings::Kin>>,
     /// `repair.events`.
     only: Vec<Pattern>,
     handled: Vec<Pattern>,
@@ -50,7 +54,7 @@ impl Survey {
     pub(crate) fn endpoint(&self, id: &str) -> Option<&Endpoint> {
         self.endpoints
             .iter()
-            .chain(&self.strangers)
+            .chain(&self.foreign_endpoints)
             .find(|endpoint| endpoint.id == id)
     }
 
@@ -64,9 +68,10 @@ impl Survey {
 
     /// The sources whose receipt shows that an event of this webhook went to them.
     pub(crate) fn receivers(&self, id: &str) -> Vec<i32> {
-        let kin = self.kin.get(id).into_iter().flatten();
-        kin.filter(|kin| has_no_other(kin, id, &self.history))
-            .map(|kin| kin.id)
+        let siblings = self.siblings.get(id).into_iter().flatten();
+        siblings
+            .filter(|sibling| is_only_webhook_of(sibling, id, &self.history))
+            .map(|sibling| sibling.id)
             .collect()
     }
 
@@ -80,9 +85,9 @@ impl Survey {
                 .filter(|_| self.only.is_empty() || has_type(event, &self.only))?,
             source: &self.circumstances,
             is_shared: self
-                .kin
+                .siblings
                 .get(id)
-                .is_some_and(|kin| kin.iter().any(|kin| !kin.is_alias)),
+                .is_some_and(|siblings| siblings.iter().any(|sibling| !sibling.is_alias)),
             at: event.at,
             event_type: event.event_type.as_deref().unwrap_or_default(),
             is_handled: self.is_handled(event),
@@ -104,13 +109,13 @@ fn has_type(event: &Listed, patterns: &[Pattern]) -> bool {
 }
 
 /// Whether `id` is the only webhook that has led to a source. Another may have brought it its own copy of an event.
-fn has_no_other(kin: &siblings::Kin, id: &str, history: &History) -> bool {
+fn is_only_webhook_of(sibling: &siblings::Kin, id: &str, history: &History) -> bool {
     history
         .hooks
         .iter()
         .filter(|hook| hook.id != id)
         .flat_map(owners)
-        .all(|name| name != kin.name)
+        .all(|name| name != sibling.name)
 }
 
 /// The other sources that a webhook has led to.
@@ -124,6 +129,28 @@ fn owners(hook: &Hook) -> impl Iterator<Item = &str> {
     })
 }
 
+/// The webhooks that are or were the source's, and whose events can still be listed.
+fn own_endpoints(history: &History, current: &[Endpoint]) -> Vec<Endpoint> {
+    let mut endpoints = Vec::new();
+    for hook in &history.hooks {
+        if hook.own_spans().next().is_some() && !hook.has_lost_its_list() {
+            let present = current.iter().find(|endpoint| endpoint.id == hook.id);
+            endpoints.push(hook.for_listing(present, history));
+        }
+    }
+    endpoints
+}
+
+fn foreign_endpoints(history: &History) -> Vec<Endpoint> {
+    history
+        .hooks
+        .iter()
+        .filter(|hook| hook.changed_at.is_some() && !hook.has_lost_its_list())
+        .filter(|hook| hook.own_spans().next().is_none())
+        .map(|hook| hook.for_listing(None, history))
+        .collect()
+}
+
 impl<'a> Turn<'a> {
     /// Transaction: the history commits together with the problems and the gaps that it shows.
     pub(crate) async fn survey(&mut self) -> Result<Arc<Survey>, Trouble> {
@@ -131,6 +158,8 @@ impl<'a> Turn<'a> {
         let all = self.webhooks().await?;
         let id = self.claim.source;
         let source = &self.target.source;
+
+        // Measure the provider's clock against the database's.
         let early = self.api()?.client.clock();
         let (mut tx, standing) = self.begin().await?;
         let clock = early
@@ -140,21 +169,15 @@ impl<'a> Turn<'a> {
             .map(|clock| Skew::of(clock, standing.now))
             .unwrap_or_default();
         let asked_at = skew.earliest(before(standing.now, began.elapsed()));
-        let told = sources::problems(&mut tx, id).await?;
-        let mut history = self.history(&mut tx, &standing, &told).await?;
+
+        // Add this poll to the history.
+        let reported = sources::problems(&mut tx, id).await?;
+        let mut history = self.history(&mut tx, &standing, &reported).await?;
         let owners = self
             .owners(&mut tx, all.iter().map(|endpoint| &*endpoint.url).collect())
             .await?;
         let seen = owners.states(&all, &history, source);
         let has_own_lists = self.api()?.provider.has_own_lists();
-        let secrets: Vec<u8> = self
-            .target
-            .repair
-            .secret_values()
-            .into_values()
-            .flatten()
-            .flatten()
-            .collect();
         let last_look = history.looked_at;
         let was_woken = match last_look.filter(|_| history.is_asleep()) {
             Some(since) => sources::has_received(&mut tx, id, since, standing.now).await?,
@@ -166,16 +189,13 @@ impl<'a> Turn<'a> {
             has_own_lists,
             was_woken,
         };
-        let returned = all
+        let reappeared = all
             .iter()
             .filter_map(|it| history.hook(&it.id))
             .filter(|hook| hook.is_deleted());
-        let returned: Vec<String> = returned.map(Hook::out_of_sight).collect();
-        let is_new = history.note(
-            &seen,
-            look,
-            &hex::encode(&receipt_key(&hex::encode(secrets))[..2]),
-        );
+        let reappeared: Vec<String> = reappeared.map(Hook::out_of_sight).collect();
+        let is_new = history.note(&seen, look, &self.credentials_hash());
+
         let compared_to = skew.earliest(
             standing
                 .compared_to
@@ -192,21 +212,25 @@ impl<'a> Turn<'a> {
         if let Some(since) = last_look.filter(|_| is_new) {
             self.note_edits(&mut tx, &history, since).await?;
         }
-        if !returned.is_empty() {
+
+        // Update the gaps. A webhook that is visible again has its events back.
+        if !reappeared.is_empty() {
             gaps::withdraw(
                 &mut tx,
                 id,
-                &returned,
+                &reappeared,
                 before(compared_to, self.target.repair.overlap),
             )
             .await?;
         }
-        let kin = self.kin(&mut tx, &mut history).await?;
+        let siblings = self.siblings(&mut tx, &mut history).await?;
         for (since, until, why) in history.unlisted(compared_to) {
             self.report_gap(&mut tx, (since, until), &why).await?;
         }
+
+        // Update the problems. If one was fixed, postponed events are retried at once.
         let handled = sources::handled(&mut tx, id).await?;
-        let mut problems = self.problems(&all, &history, &handled, &told);
+        let mut problems = self.problems(&all, &history, &handled, &reported);
         if standing.has_recovered && self.api()?.provider.retries() {
             for moved in problems
                 .iter_mut()
@@ -215,21 +239,14 @@ impl<'a> Turn<'a> {
                 moved.text += "; the provider may retry events there that repair has recovered here in the last three days";
             }
         }
-        if told.iter().any(|problem| !problems.contains(problem)) {
+        if reported.iter().any(|problem| !problems.contains(problem)) {
             missing::hurry(&mut tx, id).await?;
         }
         sources::set_history(&mut tx, id, &history, &problems).await?;
+
         let absence = problems
             .first()
             .filter(|_| !history.hooks.iter().any(Hook::is_own));
-        let has_list =
-            |hook: &&Hook| hook.own_spans().next().is_some() && !hook.has_lost_its_list();
-        let is_stranger = |hook: &&Hook| {
-            hook.changed_at.is_some() && !hook.has_lost_its_list() && !has_list(hook)
-        };
-        let listed = |hook: &Hook| {
-            hook.for_listing(all.iter().find(|endpoint| endpoint.id == hook.id), &history)
-        };
         let only: Vec<String> = self
             .target
             .repair
@@ -238,16 +255,11 @@ impl<'a> Turn<'a> {
             .map(ToString::to_string)
             .collect();
         let survey = Survey {
-            endpoints: history.hooks.iter().filter(has_list).map(listed).collect(),
-            strangers: history
-                .hooks
-                .iter()
-                .filter(is_stranger)
-                .map(|hook| hook.for_listing(None, &history))
-                .collect(),
+            endpoints: own_endpoints(&history, &all),
+            foreign_endpoints: foreign_endpoints(&history),
             circumstances,
             absence: absence.map(|problem| format!("{}: {}", problem.text, problem.advice)),
-            kin,
+            siblings,
             only: endpoint::patterns(&only, source),
             handled: endpoint::patterns(&handled, source),
             history,
@@ -255,9 +267,23 @@ impl<'a> Turn<'a> {
             made_at: Instant::now(),
             compared_to: standing.compared_to,
         };
+
         tx.commit().await?;
-        self.log_new(&problems, &told);
+        self.log_new(&problems, &reported);
         Ok(Arc::clone(self.survey.insert(Arc::new(survey))))
+    }
+
+    /// Enough of a hash to notice that the API credentials have changed.
+    fn credentials_hash(&self) -> String {
+        let secrets: Vec<u8> = self
+            .target
+            .repair
+            .secret_values()
+            .into_values()
+            .flatten()
+            .flatten()
+            .collect();
+        hex::encode(&receipt_key(&hex::encode(secrets))[..2])
     }
 
     async fn webhooks(&self) -> Result<Vec<Endpoint>, Trouble> {
@@ -283,13 +309,13 @@ impl<'a> Turn<'a> {
         &self,
         tx: &mut PgConnection,
         standing: &Standing,
-        told: &[EndpointProblem],
+        reported: &[EndpointProblem],
     ) -> Result<History, Trouble> {
         let (stored, known) = sources::history(tx, self.claim.source).await?;
         if let Some(history) = stored {
             return Ok(history);
         }
-        let had_left = told
+        let had_left = reported
             .iter()
             .any(|problem| problem.kind == ProblemKind::Elsewhere);
         let owner = if had_left {
@@ -333,7 +359,7 @@ impl<'a> Turn<'a> {
     }
 
     /// Finds the other sources that have had each webhook, and takes over what they have recovered or left undone.
-    async fn kin(
+    async fn siblings(
         &self,
         tx: &mut PgConnection,
         history: &mut History,
@@ -346,8 +372,8 @@ impl<'a> Turn<'a> {
             .collect();
         for hook in &own {
             let names: Vec<String> = owners(hook).map(str::to_owned).collect();
-            let kin = siblings::of(tx, self.claim.source, &names, Some(&hook.id)).await?;
-            for former in &kin {
+            let siblings = siblings::of(tx, self.claim.source, &names, Some(&hook.id)).await?;
+            for former in &siblings {
                 // Any other webhook may bring either source a copy of its own.
                 let was_formers =
                     |it: &Hook| it.id == hook.id || owners(it).any(|name| name == former.name);
@@ -364,6 +390,7 @@ impl<'a> Turn<'a> {
                     history.adopted.retain(|id| *id != former.id);
                     history.adopted.push(former.id);
                 }
+
                 let since = former.abandoned_at.filter(|_| !former.is_alias);
                 let until = hook
                     .own_spans()
@@ -377,7 +404,7 @@ impl<'a> Turn<'a> {
                     self.report_gap(tx, range, &why).await?;
                 }
             }
-            all.insert(hook.id.clone(), kin);
+            all.insert(hook.id.clone(), siblings);
         }
         Ok(all)
     }
@@ -400,10 +427,12 @@ impl<'a> Turn<'a> {
             });
         }
         if history.reached_at.is_none() {
-            history.reached_at = sources::reached_at(tx, self.claim.source, SAMPLE)
+            history.reached_at = sources::reached_at(tx, self.claim.source, RECEIPT_SAMPLE_SIZE)
                 .await?
                 .map(|time| skew.latest(time));
         }
+
+        // The times alternate between disabled and enabled. Clock skew widens each disabled period.
         let widened = |(at, time)| {
             if at % 2 == 0 {
                 skew.earliest(time)
@@ -430,7 +459,7 @@ impl<'a> Turn<'a> {
         all: &[Endpoint],
         history: &History,
         handled: &[String],
-        told: &[EndpointProblem],
+        reported: &[EndpointProblem],
     ) -> Vec<EndpointProblem> {
         let target = self.target;
         let own: Vec<Endpoint> = all
@@ -448,7 +477,8 @@ impl<'a> Turn<'a> {
             false => endpoint::problems(&own, &target.url, handled, &target.source),
         };
         problems.extend(
-            told.iter()
+            reported
+                .iter()
                 .filter(|problem| problem.kind == ProblemKind::Remark)
                 .cloned(),
         );
@@ -464,12 +494,13 @@ impl<'a> Turn<'a> {
         tx: &mut PgConnection,
         standing: &Standing,
     ) -> Result<(), Trouble> {
-        let told = sources::problems(tx, self.claim.source).await?;
-        let mut problems: Vec<_> = told
+        let reported = sources::problems(tx, self.claim.source).await?;
+        let mut problems: Vec<_> = reported
             .iter()
             .filter(|problem| problem.kind != ProblemKind::Remark)
             .cloned()
             .collect();
+
         let mut remarks = self.api()?.provider.remarks();
         let is_described = self
             .survey
@@ -488,6 +519,7 @@ impl<'a> Turn<'a> {
                     .to_owned(),
             });
         }
+
         for Remark { text, advice } in remarks {
             problems.push(EndpointProblem {
                 kind: ProblemKind::Remark,
@@ -495,15 +527,18 @@ impl<'a> Turn<'a> {
                 advice,
             });
         }
-        if problems != told {
+        if problems != reported {
             sources::set_problems(tx, self.claim.source, &problems).await?;
-            self.log_new(&problems, &told);
+            self.log_new(&problems, &reported);
         }
         Ok(())
     }
 
-    fn log_new(&self, problems: &[EndpointProblem], told: &[EndpointProblem]) {
-        for problem in problems.iter().filter(|problem| !told.contains(problem)) {
+    fn log_new(&self, problems: &[EndpointProblem], reported: &[EndpointProblem]) {
+        for problem in problems
+            .iter()
+            .filter(|problem| !reported.contains(problem))
+        {
             tracing::warn!(
                 source = self.claim.name,
                 "repair.endpoint: {}: {}",
