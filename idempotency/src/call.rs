@@ -13,7 +13,7 @@ use uuid::Uuid;
 use crate::answer::Kept;
 use crate::effect::{self, Effect};
 use crate::key::Scope;
-use crate::running::Mark;
+use crate::running::RunningGuard;
 use crate::store::{self, Found, Lease};
 use crate::taken::Taken;
 use crate::wait::{Patience, preferred};
@@ -52,12 +52,12 @@ enum Held {
 }
 
 /// An open transaction that has claimed an idempotency key. Field order matters: `transaction` must be dropped before
-/// `_mark`, because dropping `_mark` removes the key from this process's list of keys in use.
+/// `_guard`, because dropping `_guard` removes the key from this process's list of keys in use.
 #[derive(Debug)]
 struct Open {
     transaction: Arc<AsyncMutex<Transaction<'static, Postgres>>>,
     id: Uuid,
-    _mark: Mark,
+    _guard: RunningGuard,
 }
 
 /// A successful claim of an idempotency key. `uncertain` is set if an earlier attempt with this key may have taken
@@ -92,7 +92,7 @@ impl Call {
     }
 
     /// Returns the `Call` from the request's extensions. Fails if the route has no `Idempotency` layer.
-    pub(crate) fn of(parts: &Parts) -> Result<Self, Problem> {
+    pub(crate) fn from_parts(parts: &Parts) -> Result<Self, Problem> {
         parts
             .extensions
             .get()
@@ -109,11 +109,11 @@ impl Call {
         } = self.claim(parts, None).await?;
         let transaction = Arc::new(AsyncMutex::new(transaction));
         let lent = transaction.clone().lock_owned().await;
-        let mark = self.0.settings.running.mark(id);
+        let guard = self.0.settings.running.register(id);
         *self.held() = Some(Held::Transaction(Open {
             transaction,
             id,
-            _mark: mark,
+            _guard: guard,
         }));
         Ok(lent)
     }
@@ -148,7 +148,7 @@ impl Call {
     }
 
     async fn claim(&self, parts: &Parts, lease: Option<Lease>) -> Result<Claimed, Box<Response>> {
-        let scope = Scope::of(parts, self.0.settings.optional).map_err(refused)?;
+        let scope = Scope::from_parts(parts, self.0.settings.optional).map_err(refused)?;
         if self.held().is_some() {
             return Err(refused(Problem::Misused(
                 "the handler claims its key twice: use only one extractor",
@@ -235,7 +235,7 @@ impl Call {
         let Open {
             transaction,
             id,
-            _mark,
+            _guard,
         } = open;
         let Ok(transaction) = Arc::try_unwrap(transaction).map(AsyncMutex::into_inner) else {
             return Problem::Misused(
@@ -267,7 +267,7 @@ impl Call {
             .map_err(|_| {
                 Problem::Misused("the handler's answer can't be read: nothing was committed")
             })?;
-        if !store::finish(&mut transaction, id, None, &kept, settings.lives)
+        if !store::finish(&mut transaction, id, None, &kept, settings.lifetimes)
             .await
             .map_err(not_committed)?
         {

@@ -34,7 +34,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Claim {
     type Rejection = Response;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Response> {
-        let call = Call::of(parts).map_err(Problem::into_response)?;
+        let call = Call::from_parts(parts).map_err(Problem::into_response)?;
         call.transaction(parts)
             .await
             .map(Self)

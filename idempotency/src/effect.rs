@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use crate::answer::Kept;
 use crate::call::Call;
-use crate::running::Mark;
+use crate::running::RunningGuard;
 use crate::store;
 use crate::{Idempotency, Problem};
 
@@ -74,7 +74,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Effect {
     type Rejection = Response;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Response> {
-        let call = Call::of(parts).map_err(Problem::into_response)?;
+        let call = Call::from_parts(parts).map_err(Problem::into_response)?;
         call.effect(parts).await.map_err(|response| *response)
     }
 }
@@ -85,7 +85,7 @@ pub(crate) struct Running {
     id: Uuid,
     downstream: Uuid,
     owner: Uuid,
-    _mark: Mark,
+    _guard: RunningGuard,
 }
 
 /// Creates the `Effect` for the handler and the matching `Running` state for the layer.
@@ -111,7 +111,7 @@ pub(crate) fn claimed(
             id,
             downstream,
             owner,
-            _mark: settings.running.mark(id),
+            _guard: settings.running.register(id),
         },
     )
 }
@@ -128,7 +128,7 @@ impl Running {
             id,
             downstream,
             owner,
-            _mark,
+            _guard,
         } = self;
         let status = response.status();
         if status.is_server_error() || (status.is_client_error() && !begun) {
@@ -149,7 +149,7 @@ impl Running {
                 id,
                 Some(owner),
                 &kept,
-                settings.lives,
+                settings.lifetimes,
             )
             .await
         };

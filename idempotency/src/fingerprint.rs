@@ -18,7 +18,7 @@ use sha2::{Digest, Sha256};
 use crate::key::half;
 
 /// The maximum JSON nesting depth. Deeper documents are hashed as raw bytes, so that parsing can't overflow the stack.
-const DEEPEST: usize = 128;
+const MAX_DEPTH: usize = 128;
 
 /// Selects the headers and body fields that go into a request's fingerprint. The method, path and query are always
 /// included.
@@ -134,7 +134,7 @@ fn find<'a>(document: &'a RawValue, pointer: &str) -> Option<&'a RawValue> {
 
 /// Hashes valid JSON, ignoring whitespace and the order of object keys.
 fn value(text: &str) -> Option<[u8; 32]> {
-    Reader { text, at: 0 }.value(DEEPEST)
+    Reader { text, at: 0 }.value(MAX_DEPTH)
 }
 
 /// A parser for JSON that is known to be valid. `serde_json::Value` is not used, because it does not preserve numbers

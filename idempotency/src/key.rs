@@ -11,7 +11,7 @@ use crate::Problem;
 /// The header that holds the key.
 pub(crate) const IDEMPOTENCY_KEY: &str = "idempotency-key";
 /// The maximum length of an idempotency key, in characters.
-const LONGEST: usize = 255;
+const MAX_KEY_LENGTH: usize = 255;
 
 /// The authenticated caller. Each tenant has a separate namespace of keys.
 ///
@@ -41,7 +41,7 @@ impl Scope {
     /// both is refused as key reuse.
     ///
     /// If the key is `optional` and missing, a random key is generated.
-    pub(crate) fn of(parts: &Parts, optional: bool) -> Result<Self, Problem> {
+    pub(crate) fn from_parts(parts: &Parts, optional: bool) -> Result<Self, Problem> {
         let key =
             read_optional(&parts.headers)?.or_else(|| optional.then(|| Uuid::new_v4().to_string()));
         let key = key.ok_or(Problem::KeyMissing)?;
@@ -119,7 +119,7 @@ pub fn read_named(headers: &HeaderMap, name: &str) -> Result<Option<String>, Pro
     };
     match key.len() {
         0 => Err(Problem::KeyInvalid("the key is empty")),
-        1..=LONGEST => Ok(Some(key)),
+        1..=MAX_KEY_LENGTH => Ok(Some(key)),
         _ => Err(Problem::KeyInvalid("the key is longer than 255 characters")),
     }
 }

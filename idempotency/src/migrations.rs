@@ -26,7 +26,7 @@ const WRITTEN_WAIT: &str = "set local lock_timeout = '2s'";
 /// The time in which others have a table to themselves before a step tries again.
 const TABLE_PAUSE: Duration = Duration::from_secs(1);
 /// How long a step tries to get a table's lock.
-const TABLE_PATIENCE: Duration = Duration::from_secs(30 * 60);
+const MAX_TABLE_LOCK_WAIT: Duration = Duration::from_secs(30 * 60);
 const TURN_PAUSE: Duration = Duration::from_millis(200);
 /// The time between two log lines about waiting.
 const REMINDER: Duration = Duration::from_secs(30);
@@ -81,7 +81,9 @@ impl<'p> Turns<'p> {
                 return Ok(tx);
             }
             tx.rollback().await?;
-            self.tell("another process is migrating this database; waiting for it to finish");
+            self.report_wait(
+                "another process is migrating this database; waiting for it to finish",
+            );
             tokio::time::sleep(TURN_PAUSE).await;
         }
     }
@@ -106,11 +108,11 @@ impl<'p> Turns<'p> {
                 .blocked_since
                 .get_or_insert_with(Instant::now)
                 .elapsed()
-                > TABLE_PATIENCE
+                > MAX_TABLE_LOCK_WAIT
         {
             return Err(error);
         }
-        self.tell(
+        self.report_wait(
             "waiting for a table that another session uses, such as a backup or an open transaction; \
              pg_stat_activity lists them",
         );
@@ -154,7 +156,7 @@ impl<'p> Turns<'p> {
         }
     }
 
-    fn tell(&mut self, why: &'static str) {
+    fn report_wait(&mut self, why: &'static str) {
         if self
             .told
             .is_none_or(|(told, at)| told != why || at.elapsed() > REMINDER)

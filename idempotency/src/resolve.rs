@@ -52,7 +52,7 @@ impl Idempotency {
         store::effect::free(
             &self.pool,
             downstream_key,
-            self.lives.record.max(self.lives.answer),
+            self.lifetimes.record.max(self.lifetimes.answer),
         )
         .await
     }
@@ -72,7 +72,8 @@ impl Idempotency {
         let Some(id) = store::effect::take(&mut transaction, downstream_key, owner).await? else {
             return Ok(false);
         };
-        let settled = store::finish(&mut transaction, id, Some(owner), &kept, self.lives).await?;
+        let settled =
+            store::finish(&mut transaction, id, Some(owner), &kept, self.lifetimes).await?;
         transaction.commit().await?;
         Ok(settled)
     }

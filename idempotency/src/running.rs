@@ -20,12 +20,12 @@ impl Running {
     }
 
     /// Lists the key `id` as in use until the returned guard is dropped.
-    pub(crate) fn mark(self: &Arc<Self>, id: Uuid) -> Mark {
+    pub(crate) fn register(self: &Arc<Self>, id: Uuid) -> RunningGuard {
         self.0
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .insert(id);
-        Mark {
+        RunningGuard {
             running: self.clone(),
             id,
         }
@@ -33,12 +33,12 @@ impl Running {
 }
 
 #[derive(Debug)]
-pub(crate) struct Mark {
+pub(crate) struct RunningGuard {
     running: Arc<Running>,
     id: Uuid,
 }
 
-impl Drop for Mark {
+impl Drop for RunningGuard {
     fn drop(&mut self) {
         self.running
             .0

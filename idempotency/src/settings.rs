@@ -10,10 +10,10 @@ use tokio::sync::Semaphore;
 use crate::Horizons;
 use crate::fingerprint::Covers;
 use crate::running::Running;
-use crate::store::Lives;
+use crate::store::Lifetimes;
 
 /// The default limit on retries that are waiting for their original request to finish.
-const WAITERS: usize = 32;
+const DEFAULT_MAX_WAITERS: usize = 32;
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Adds support for idempotency keys to the handlers of a `Router`. Add it as a layer, and take a
@@ -25,7 +25,7 @@ pub struct Idempotency {
     pub(crate) pool: PgPool,
     pub(crate) optional: bool,
     pub(crate) covers: Covers,
-    pub(crate) lives: Lives,
+    pub(crate) lifetimes: Lifetimes,
     pub(crate) lease: Duration,
     pub(crate) downstream_memory: Duration,
     pub(crate) longest_request: usize,
@@ -43,7 +43,7 @@ impl Idempotency {
             pool,
             optional: false,
             covers: Covers::default(),
-            lives: Lives {
+            lifetimes: Lifetimes {
                 answer: DAY,
                 record: DAY,
             },
@@ -52,7 +52,7 @@ impl Idempotency {
             longest_request: 1 << 20,
             longest_answer: 64 << 10,
             longest_wait: Duration::from_secs(10),
-            waiters: Arc::new(Semaphore::new(WAITERS)),
+            waiters: Arc::new(Semaphore::new(DEFAULT_MAX_WAITERS)),
             running: Arc::default(),
         }
     }
@@ -108,7 +108,7 @@ impl Idempotency {
     /// Sets how long retries get the stored response. The default is 24 hours.
     #[must_use]
     pub fn keep_answers(mut self, time: Duration) -> Self {
-        self.lives.answer = time;
+        self.lifetimes.answer = time;
         self
     }
 
@@ -117,7 +117,7 @@ impl Idempotency {
     /// the response's `Location`.
     #[must_use]
     pub fn keep_records(mut self, horizons: Horizons) -> Self {
-        self.lives.record = horizons.longest();
+        self.lifetimes.record = horizons.longest();
         self
     }
 

@@ -42,7 +42,7 @@ pub(crate) struct Lease {
 
 /// Retention periods for a finished request: `answer` for its response, and `record` for its idempotency key.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Lives {
+pub(crate) struct Lifetimes {
     pub(crate) answer: Duration,
     pub(crate) record: Duration,
 }
@@ -99,7 +99,7 @@ pub(crate) async fn finish(
     id: Uuid,
     owner: Option<Uuid>,
     kept: &Kept,
-    lives: Lives,
+    lifetimes: Lifetimes,
 ) -> sqlx::Result<bool> {
     let row = "(values ($1::uuid, $2::uuid, $3::int2, $4::bytea, $5::text))";
     let done = sqlx::query(AssertSqlSafe(statements::finish(TABLE, row)))
@@ -108,8 +108,8 @@ pub(crate) async fn finish(
         .bind(kept.status)
         .bind(kept.answer.as_deref())
         .bind(kept.location.as_deref())
-        .bind(lives.answer.as_secs_f64())
-        .bind(lives.record.as_secs_f64())
+        .bind(lifetimes.answer.as_secs_f64())
+        .bind(lifetimes.record.as_secs_f64())
         .execute(connection)
         .await?;
     Ok(done.rows_affected() == 1)

@@ -125,13 +125,13 @@ pub fn without_repeated_keys(document: &[u8]) -> Option<Vec<u8>> {
 /// The events of an authentic request: one, unless the provider sends batches.
 pub(crate) fn events(provider: &Provider, view: &View<'_>) -> Result<Vec<Event>, Reject> {
     let batch = batch(provider, view)?;
-    let Prepared { pointers, objects } = Pointers::of_events(provider, batch.is_some());
+    let Prepared { pointers, objects } = Pointers::for_events(provider, batch.is_some());
     let plan = Plan::new(view, pointers);
     match batch {
         Some((array, elements)) => {
             let elements = elements.into_iter().enumerate();
             let event = |(index, text)| {
-                let fingerprint = fingerprint::of(str::as_bytes(text), provider.volatile);
+                let fingerprint = fingerprint::compute(str::as_bytes(text), provider.volatile);
                 Ok(event(
                     provider,
                     objects,
@@ -147,8 +147,8 @@ pub(crate) fn events(provider: &Provider, view: &View<'_>) -> Result<Vec<Event>,
             let is_wrapped =
                 view.is_multipart_field || matches!(provider.scheme, scheme::Scheme::AppStore);
             let fingerprint = match is_wrapped {
-                true => fingerprint::of(&view.document, provider.volatile),
-                false => fingerprint::of(
+                true => fingerprint::compute(&view.document, provider.volatile),
+                false => fingerprint::compute(
                     view.request.body,
                     if view.is_form { &[] } else { provider.volatile },
                 ),
@@ -168,7 +168,7 @@ pub(crate) fn objects_at(
     view: &View<'_>,
     pointers: &[Option<&str>],
 ) -> Vec<Option<Object>> {
-    let prepared = Pointers::of_events(provider, pointers.iter().any(Option::is_some));
+    let prepared = Pointers::for_events(provider, pointers.iter().any(Option::is_some));
     let plan = Plan::new(view, &prepared.pointers);
     let object = |text| {
         let element = Option::map(text, |text| Element {
@@ -195,7 +195,7 @@ fn completed(provider: &Provider, view: &View<'_>, known: Event) -> Event {
     let Some(view) = view.widened(provider) else {
         return known;
     };
-    let Prepared { pointers, objects } = Pointers::of_events(provider, false);
+    let Prepared { pointers, objects } = Pointers::for_events(provider, false);
     let plan = Plan::new(&view, pointers);
     let Ok(wider) = event(provider, objects, &plan, None, known.fingerprint) else {
         return known;
@@ -273,7 +273,7 @@ fn event<'v>(
         delivery_id,
         dedup_key,
         former_key,
-    } = identity::of(provider, &values)?;
+    } = identity::extract(provider, &values)?;
     let event_type = values.first(provider.event_type)?;
     let type_contradicted = match &event_type {
         Some(event_type) => contradicts(provider, &values, event_type)?,

@@ -13,14 +13,14 @@ use crate::sha256::Sha256;
 /// are hashed if `volatile` is empty, or if the text is not JSON or exceeds four gigabytes.
 ///
 /// Memory use is at most a few times the size of the text, even if it is deeply nested.
-pub(crate) fn of(text: &[u8], volatile: &[&str]) -> [u8; 32] {
+pub(crate) fn compute(text: &[u8], volatile: &[&str]) -> [u8; 32] {
     if volatile.is_empty() {
-        return Sha256::of(text);
+        return Sha256::digest(text);
     }
     let document = std::str::from_utf8(json::without_bom(text)).ok();
     match document.and_then(|text| Document::read(text, Keys::Sorted, volatile)) {
         Some(document) => hash(&document),
-        None => Sha256::of(text),
+        None => Sha256::digest(text),
     }
 }
 
@@ -47,26 +47,26 @@ fn hash(document: &Document<'_>) -> [u8; 32] {
 
 #[cfg(test)]
 mod tests {
-    use super::of;
+    use super::compute;
 
     const ATTEMPT: &[&str] = &["/attempt"];
 
     fn same(one: &str, other: &str) -> bool {
-        of(one.as_bytes(), ATTEMPT) == of(other.as_bytes(), ATTEMPT)
+        compute(one.as_bytes(), ATTEMPT) == compute(other.as_bytes(), ATTEMPT)
     }
 
     #[test]
     fn fingerprints_never_change_because_they_are_stored() {
         let body = br#"{"b":[1,"x"],"attempt":2,"a":null}"#;
         assert_eq!(
-            hex::encode(of(body, &[])),
+            hex::encode(compute(body, &[])),
             "e8f60c132fc34cb6ce18be3a180f6ede6d2228bbb14842d32f1131c5fcb3740e"
         );
         assert_eq!(
-            hex::encode(of(body, ATTEMPT)),
+            hex::encode(compute(body, ATTEMPT)),
             "67a2382cfd7bafa43f906cb6b1fced64ae0fb03602383d3de3836e4a1f92eaae"
         );
-        let long = of(&[b'x'; 10_000], &[]);
+        let long = compute(&[b'x'; 10_000], &[]);
         assert_eq!(
             hex::encode(long),
             "e4ee97ec252749d2096447e849628d0d7734f51700416eefbb33574bf0b3ee75"
@@ -78,7 +78,10 @@ mod tests {
         let first = r#"{"id":"1","attempt":1,"data":{"a":[1,2]}}"#;
         let retry = r#"{"attempt": 2, "data":{"a":[1,2]}, "id":"1"}"#;
         assert!(same(first, retry));
-        assert_ne!(of(first.as_bytes(), &[]), of(retry.as_bytes(), &[]));
+        assert_ne!(
+            compute(first.as_bytes(), &[]),
+            compute(retry.as_bytes(), &[])
+        );
     }
 
     #[test]
@@ -86,8 +89,8 @@ mod tests {
         let deep = &["/a/0/b~1c", "/x"][..];
         let one = br#"{"a":[{"b/c":{"n":[1,{}]},"k":1}],"x":null}"#;
         let other = br#"{"a":[{"b\/c":"gone","k":1}]}"#;
-        assert_eq!(of(one, deep), of(other, deep));
-        assert_ne!(of(one, deep), of(br#"{"a":[{"k":2}]}"#, deep));
+        assert_eq!(compute(one, deep), compute(other, deep));
+        assert_ne!(compute(one, deep), compute(br#"{"a":[{"k":2}]}"#, deep));
     }
 
     #[test]
@@ -168,12 +171,12 @@ mod tests {
     fn what_is_not_json_counts_byte_for_byte() {
         for text in ["", "{", "{\"attempt\":1", "[1,]", "a=1", "{\"a\":1} x"] {
             assert_eq!(
-                of(text.as_bytes(), ATTEMPT),
-                of(text.as_bytes(), &[]),
+                compute(text.as_bytes(), ATTEMPT),
+                compute(text.as_bytes(), &[]),
                 "{text}"
             );
         }
-        assert_ne!(of(b"\"\xff\"", ATTEMPT), of(b"\"\xfe\"", ATTEMPT));
+        assert_ne!(compute(b"\"\xff\"", ATTEMPT), compute(b"\"\xfe\"", ATTEMPT));
     }
 
     #[test]
@@ -186,13 +189,13 @@ mod tests {
             nested("[{\"z\":0,\"a\":", "}]"),
         ] {
             let of = |attempt: u8, deep: &str| {
-                of(
+                compute(
                     format!("{{\"attempt\":{attempt},\"x\":{deep}}}").as_bytes(),
                     ATTEMPT,
                 )
             };
-            assert_eq!(of(1, &deep), of(2, &deep));
-            assert_ne!(of(1, &deep), of(1, &deep.replace('1', "2")));
+            assert_eq!(compute(1, &deep), compute(2, &deep));
+            assert_ne!(compute(1, &deep), compute(1, &deep.replace('1', "2")));
         }
     }
 }

@@ -423,7 +423,7 @@ fn named_mac(challenge: &str, secrets: &[Secret]) -> Result<String, Reject> {
     }
     let secret = secrets.first().ok_or(Reject::NoSecret)?;
     let key = KeyForm::NamedSha1
-        .of(secret)
+        .derive_key(secret)
         .map_err(|_| Reject::SecretUnusable)?;
     let mac = Hash::Sha1.hmac(&key.bytes, &[challenge.as_bytes().into()]);
     Ok(format!(

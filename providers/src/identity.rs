@@ -38,7 +38,7 @@ pub(crate) struct Identity {
 }
 
 /// Identifies an event by the first of the provider's `delivery_id` locations that has a value.
-pub(crate) fn of(provider: &Provider, values: &Values<'_>) -> Result<Identity, Repeated> {
+pub(crate) fn extract(provider: &Provider, values: &Values<'_>) -> Result<Identity, Repeated> {
     for locate in provider.delivery_id {
         let Some(id) = values.text(locate)? else {
             continue;

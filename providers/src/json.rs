@@ -5,7 +5,7 @@
 //! returned.
 
 pub(crate) mod document;
-mod namesakes;
+mod duplicate_keys;
 
 use std::borrow::Cow;
 
@@ -15,7 +15,7 @@ use serde::de::{
 use serde_json::value::RawValue;
 
 use crate::fields::Cause;
-use namesakes::Namesakes;
+use duplicate_keys::DuplicateKeys;
 
 /// Removes a leading byte order mark, which some senders add and JSON parsers refuse.
 pub(crate) fn without_bom(document: &[u8]) -> &[u8] {
@@ -109,7 +109,7 @@ impl<'p> Wanted<'p> {
         &self,
         document: &'de [u8],
         pass: Pass,
-        namesakes: Option<&mut Namesakes<'de>>,
+        duplicate_keys: Option<&mut DuplicateKeys<'de>>,
     ) -> Option<Vec<Option<&'de str>>> {
         let mut found = vec![None; self.pointers];
         let mut deserializer = serde_json::Deserializer::from_slice(without_bom(document));
@@ -117,7 +117,7 @@ impl<'p> Wanted<'p> {
             node: &self.root,
             found: &mut found,
             pass,
-            namesakes,
+            duplicate_keys,
         }
         .deserialize(&mut deserializer);
         walked
@@ -128,15 +128,15 @@ impl<'p> Wanted<'p> {
 }
 
 /// The JSON text at a pointer, with the members that could be taken for those on its way.
-fn with_namesakes<'de>(
+fn with_duplicate_keys<'de>(
     document: &'de [u8],
     pointer: &str,
-) -> Option<(Option<&'de str>, Namesakes<'de>)> {
-    let mut namesakes = Namesakes::default();
+) -> Option<(Option<&'de str>, DuplicateKeys<'de>)> {
+    let mut duplicate_keys = DuplicateKeys::default();
     let found = Wanted::texts(&[pointer])
-        .walk(document, Pass::Careful, Some(&mut namesakes))?
+        .walk(document, Pass::Careful, Some(&mut duplicate_keys))?
         .pop()?;
-    Some((found, namesakes))
+    Some((found, duplicate_keys))
 }
 
 /// The JSON text at a pointer, if all parsers agree on it. `None` if the document is not JSON.
@@ -144,15 +144,16 @@ pub(crate) fn alone<'de>(
     document: &'de [u8],
     pointer: &str,
 ) -> Option<Result<Option<&'de str>, Cause>> {
-    let (found, namesakes) = with_namesakes(document, pointer)?;
-    Some(namesakes.doubt().map_or(Ok(found), Err))
+    let (found, duplicate_keys) = with_duplicate_keys(document, pointer)?;
+    Some(duplicate_keys.doubt().map_or(Ok(found), Err))
 }
 
 /// Whether any key on the JSON pointer's path occurs twice in its object. Parsers disagree on which occurrence of a
 /// repeated key they use. So a value that authenticates a request is refused if this function returns true for it.
 pub(crate) fn repeats(document: &[u8], pointer: &str) -> bool {
     let text = String::from_utf8_lossy(document);
-    with_namesakes(text.as_bytes(), pointer).is_some_and(|(_, namesakes)| namesakes.has_repeat())
+    with_duplicate_keys(text.as_bytes(), pointer)
+        .is_some_and(|(_, duplicate_keys)| duplicate_keys.has_repeat())
 }
 
 /// An object key, read as bytes. This way, a key with invalid Unicode, such as the lone surrogate `"\ud83d"`, does not
@@ -271,7 +272,7 @@ struct Walk<'w, 'de> {
     found: &'w mut [Option<&'de str>],
     pass: Pass,
     /// If set, the walk follows one pointer, and notes the members that could be taken for those on its way.
-    namesakes: Option<&'w mut Namesakes<'de>>,
+    duplicate_keys: Option<&'w mut DuplicateKeys<'de>>,
 }
 
 impl<'w, 'de> Walk<'w, 'de> {
@@ -280,7 +281,7 @@ impl<'w, 'de> Walk<'w, 'de> {
             node,
             found: self.found,
             pass: self.pass,
-            namesakes: self.namesakes.as_deref_mut(),
+            duplicate_keys: self.duplicate_keys.as_deref_mut(),
         }
     }
 
@@ -300,7 +301,7 @@ impl<'w, 'de> Walk<'w, 'de> {
             .map_err(E::custom)
     }
 
-    fn visit_namesakes<A: MapAccess<'de>>(
+    fn visit_duplicate_keys<A: MapAccess<'de>>(
         mut self,
         mut map: A,
         name: &str,
@@ -308,9 +309,9 @@ impl<'w, 'de> Walk<'w, 'de> {
     ) -> Result<(), A::Error> {
         while let Some((key, value)) = map.next_entry::<Key<'de>, &RawValue>()? {
             let is_it = self
-                .namesakes
+                .duplicate_keys
                 .as_mut()
-                .is_some_and(|all| all.note(node.depth, name, &key.0, value.get()));
+                .is_some_and(|all| all.record(node.depth, name, &key.0, value.get()));
             if is_it {
                 node.forget(self.found);
                 self.to(node).enter(value.get())?;
@@ -357,8 +358,8 @@ impl<'de> Visitor<'de> for Walk<'_, 'de> {
 
     fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<(), A::Error> {
         let parent = self.node;
-        if let (Some(_), [(name, node)]) = (&self.namesakes, &parent.children[..]) {
-            return self.visit_namesakes(map, name, node);
+        if let (Some(_), [(name, node)]) = (&self.duplicate_keys, &parent.children[..]) {
+            return self.visit_duplicate_keys(map, name, node);
         }
         while let Some(key) = map.next_key::<Key<'de>>()? {
             match parent.child(&key.0) {

@@ -76,7 +76,7 @@ impl Locate {
                 locate.spots(visit);
             }
             Self::Digest(locate) | Self::Before(_, locate) => locate.spots(visit),
-            _ => Spot::of(self).into_iter().for_each(visit),
+            _ => Spot::from_locate(self).into_iter().for_each(visit),
         }
     }
 }

@@ -5,7 +5,7 @@
 //! URL, but compares the host literally. The providers' own URLs use none of those features, so they pass this check.
 
 /// The longest URL that is accepted.
-const LONGEST: usize = 2_048;
+const MAX_URL_LENGTH: usize = 2_048;
 
 /// The hosts on which a provider's URLs may be.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,7 +35,7 @@ impl Hosts {
     pub(crate) fn target(self, url: &str) -> Option<&str> {
         let rest = url
             .strip_prefix("https://")
-            .filter(|_| url.len() <= LONGEST)?;
+            .filter(|_| url.len() <= MAX_URL_LENGTH)?;
         let (host, target) = rest.split_at(rest.find('/')?);
         let plain = |byte: u8| {
             byte.is_ascii_graphic() && !matches!(byte, b'\\' | b'#' | b'@' | b'"' | b'<' | b'>')
@@ -143,7 +143,7 @@ mod tests {
         assert_eq!(
             target(&format!(
                 "https://sns.us-east-1.amazonaws.com/{}",
-                "a".repeat(LONGEST)
+                "a".repeat(MAX_URL_LENGTH)
             )),
             None
         );

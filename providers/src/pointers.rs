@@ -18,7 +18,7 @@ pub(crate) struct Spot {
 
 impl Spot {
     /// `None` unless the location itself is a JSON pointer.
-    pub(crate) fn of(locate: &Locate) -> Option<Self> {
+    pub(crate) fn from_locate(locate: &Locate) -> Option<Self> {
         match *locate {
             Locate::Json(pointer) => Some(Self {
                 is_root: false,
@@ -103,7 +103,7 @@ impl Pointers {
     ///
     /// A provider's lists are `'static` and immutable, so their addresses and lengths identify their contents. Lists
     /// from a configuration are interned, so a reload adds nothing here.
-    pub(crate) fn of_events(provider: &Provider, is_batch: bool) -> &'static Prepared {
+    pub(crate) fn for_events(provider: &Provider, is_batch: bool) -> &'static Prepared {
         type Lists = ([(usize, usize); 5], (usize, usize), bool, &'static str);
         static PREPARED: RwLock<BTreeMap<Lists, &'static Prepared>> = RwLock::new(BTreeMap::new());
 
@@ -159,7 +159,9 @@ mod tests {
             ..Provider::DEFAULT
         };
         let found = |provider: &Provider, is_batch| {
-            let spots = &Pointers::of_events(provider, is_batch).pointers.in_document;
+            let spots = &Pointers::for_events(provider, is_batch)
+                .pointers
+                .in_document;
             spots
                 .found(br#"{"a":1,"b":2}"#)
                 .map(|(_, json)| json)
@@ -202,8 +204,8 @@ mod tests {
             ..base
         };
         assert!(std::ptr::eq(
-            Pointers::of_events(&base, false),
-            Pointers::of_events(&renamed, false)
+            Pointers::for_events(&base, false),
+            Pointers::for_events(&renamed, false)
         ));
     }
 }

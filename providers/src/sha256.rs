@@ -16,7 +16,7 @@ pub(crate) struct Sha256(
 );
 
 impl Sha256 {
-    pub(crate) fn of(bytes: &[u8]) -> [u8; 32] {
+    pub(crate) fn digest(bytes: &[u8]) -> [u8; 32] {
         let mut hash = Self::new();
         hash.update(bytes);
         hash.finish()
@@ -89,7 +89,7 @@ mod tests {
         for length in 0..bytes.len() {
             let (message, key) = (&bytes[..length], &bytes[..length % 131]);
             assert_eq!(
-                Sha256::of(message)[..],
+                Sha256::digest(message)[..],
                 sha2::Sha256::digest(message)[..],
                 "{length}"
             );

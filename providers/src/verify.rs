@@ -116,7 +116,7 @@ pub fn verify_with_keys(
     }
     // A signature of a URL-encoded form does not cover a multipart body, which can hide in a field that it leaves out.
     let is_multipart =
-        Form::of(request.headers, request.body).is_some_and(|form| form.is_multipart());
+        Form::from_body(request.headers, request.body).is_some_and(|form| form.is_multipart());
     if is_multipart
         && (provider.covers.body || provider.form_payload.is_some())
         && provider.scheme.reads_form()

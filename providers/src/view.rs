@@ -57,7 +57,7 @@ impl<'a> View<'a> {
     /// neither. Keys are stored, and earlier releases read neither. So this view only supplies what `self` lacks.
     pub(crate) fn widened(&self, provider: &Provider) -> Option<View<'_>> {
         let Request { headers, body, .. } = *self.request;
-        let (form, document) = match Form::of(headers, body).filter(Form::is_multipart) {
+        let (form, document) = match Form::from_body(headers, body).filter(Form::is_multipart) {
             Some(form) => (
                 Some(form),
                 in_part(provider, form).unwrap_or(Cow::Borrowed(&*self.document)),
@@ -80,7 +80,7 @@ impl<'a> View<'a> {
 
 /// The JSON document of a request whose body is not compressed.
 pub(crate) fn document<'r>(provider: &Provider, request: &Request<'r>) -> Cow<'r, [u8]> {
-    let (parts, encoded) = match Form::of(request.headers, request.body) {
+    let (parts, encoded) = match Form::from_body(request.headers, request.body) {
         Some(form) if form.is_multipart() => (Some(form), None),
         form => (None, form),
     };
@@ -216,7 +216,7 @@ impl<'v> Values<'v> {
             }
             Locate::Digest(locate) => self
                 .borrowed(locate)?
-                .map(|text| hex::encode(Sha256::of(text.as_bytes())).into()),
+                .map(|text| hex::encode(Sha256::digest(text.as_bytes())).into()),
         };
         Ok(text.filter(|text| !text.trim().is_empty()))
     }
@@ -233,7 +233,7 @@ impl<'v> Values<'v> {
     }
 
     fn json(&self, locate: &Locate) -> Option<&'v str> {
-        let spot = Spot::of(locate)?;
+        let spot = Spot::from_locate(locate)?;
         self.json
             .iter()
             .find(|(known, _)| *known == spot)

@@ -40,7 +40,7 @@ pub(super) fn start(
         stop: running.stop_ingest.clone(),
         in_force: Arc::clone(&process.own.other_guards),
         ingest: ingest.clone(),
-        listeners: tokio::sync::Semaphore::new(proxy::LISTENERS),
+        listeners: tokio::sync::Semaphore::new(proxy::MAX_LATE_RESPONSES),
     });
     for (name, listener) in listeners {
         let Some((settings, current)) = process

@@ -27,14 +27,14 @@ use hyper::body::Incoming;
 use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
-use super::{Answer, Proxy, RequestOutcome, Shared, Silence, message, outcome, stream};
+use super::{Proxy, ProxyResponse, RequestOutcome, SendError, Shared, message, outcome, stream};
 use crate::breaker::Failure;
 use crate::keys::Claimed;
-use crate::outcome::Judged;
+use crate::outcome::ResponseMeaning;
 pub(super) use listening::Reply;
 
 /// How many redirects within the API are followed.
-const MOST_REDIRECTS: usize = 5;
+const MAX_REDIRECTS: usize = 5;
 
 pub(super) struct Attempt<'a> {
     pub(super) proxy: &'a Proxy,
@@ -44,13 +44,13 @@ pub(super) struct Attempt<'a> {
     pub(super) parts: &'a Parts,
     pub(super) body: Bytes,
     /// The values in the path, by names such as `path:id`.
-    pub(super) named: Vec<(String, String)>,
+    pub(super) path_values: Vec<(String, String)>,
     /// The query's parameters that are credentials.
     pub(super) parameters: Vec<String>,
     /// The client's key, if that is the only one that the API gets.
     pub(super) own_key: Option<String>,
     /// Whether the key in the request's header is a tool's, which stays the same when the arguments are corrected.
-    pub(super) is_of_tool: bool,
+    pub(super) is_tool_key: bool,
 }
 
 /// What is known of the attempts before this one.
@@ -65,18 +65,19 @@ pub(super) enum Earlier {
 impl Attempt<'_> {
     /// Fails if the request lacks a field of `lookup` or `put`. Once it is uncertain, that would be too late.
     pub(super) fn check(&self) -> Result<(), String> {
-        let written = self
+        let template = self
             .route
             .into_iter()
             .flat_map(|route| route.lookup.iter().chain(&route.put));
-        written
-            .into_iter()
-            .try_for_each(|written| self.place(written, &Uuid::nil().to_string(), &[]).map(drop))
+        template.into_iter().try_for_each(|template| {
+            self.fill_url(template, &Uuid::nil().to_string(), &[])
+                .map(drop)
+        })
     }
 
     /// Whether the API gets hookgate's key in place of the tool's, so that other content has another key there.
     fn replaces_key(&self, claimed: &Claimed) -> bool {
-        self.is_of_tool && !claimed.is_former
+        self.is_tool_key && !claimed.is_legacy
     }
 
     /// The value of `{key}`.
@@ -86,14 +87,14 @@ impl Attempt<'_> {
     }
 
     /// The URL of a `lookup` or a `put`, with more parameters.
-    fn place(&self, written: &str, key: &str, parameters: &[&str]) -> Result<String, String> {
-        let named = self
-            .named
+    fn fill_url(&self, template: &str, key: &str, parameters: &[&str]) -> Result<String, String> {
+        let path_values = self
+            .path_values
             .iter()
             .map(|(name, value)| (name.as_str(), value.as_str()));
-        let own: Vec<(&str, &str)> = named.chain([("key", key)]).collect();
+        let own: Vec<(&str, &str)> = path_values.chain([("key", key)]).collect();
         let fields = fields::from_request(&self.parts.headers, self.parts.uri.query(), &self.body);
-        let mut url = fields::url::fill(&self.proxy.settings.url_of(written)?, &fields, &own)
+        let mut url = fields::url::fill(&self.proxy.settings.url_of(template)?, &fields, &own)
             .map_err(|error| error.to_string())?;
         for parameter in parameters {
             url.push(if url.contains('?') { '&' } else { '?' });
@@ -123,7 +124,7 @@ impl Attempt<'_> {
         Some(match self.route.and_then(|route| route.put.as_ref()) {
             Some(put) => (
                 Method::PUT,
-                self.place(put, &self.key(claimed), self.parts.uri.query().as_slice())
+                self.fill_url(put, &self.key(claimed), self.parts.uri.query().as_slice())
                     .ok()?,
             ),
             None => (self.parts.method.clone(), self.proxy.url(&self.parts.uri)),
@@ -135,7 +136,7 @@ impl Attempt<'_> {
         claimed: Claimed,
         earlier: Earlier,
         reply: &mut Reply,
-    ) -> Answer {
+    ) -> ProxyResponse {
         let headers = self.headers(&claimed);
         let target = self
             .target(&claimed)
@@ -154,7 +155,7 @@ impl Attempt<'_> {
             }
         };
         let Some(sent) = sent else {
-            return self.no_answer();
+            return self.no_response();
         };
 
         match sent {
@@ -162,21 +163,21 @@ impl Attempt<'_> {
                 self.conclude(claimed, earlier, response, deadline, reply)
                     .await
             }
-            Err(Silence::Unreachable) => {
+            Err(SendError::Unreachable) => {
                 claimed.release().await;
                 match earlier {
                     Earlier::NoEffect => outcome::unreachable(),
-                    _ => outcome::unsettled(Silence::Unreachable.why(), None),
+                    _ => outcome::unsettled(SendError::Unreachable.why(), None),
                 }
             }
-            Err(Silence::Late) => {
+            Err(SendError::Late) => {
                 claimed.release().await;
-                outcome::not_now(RequestOutcome::Unavailable, Silence::Late.why())
+                outcome::not_now(RequestOutcome::Unavailable, SendError::Late.why())
             }
-            Err(silence) => {
-                self.doubt(claimed, Failure::Unavailable, silence.why())
+            Err(error) => {
+                self.mark_uncertain(claimed, Failure::Unavailable, error.why())
                     .await;
-                self.no_answer()
+                self.no_response()
             }
         }
     }
@@ -189,23 +190,23 @@ impl Attempt<'_> {
         mut url: String,
         headers: HeaderMap,
         claimed: &Claimed,
-    ) -> Result<http::Response<Incoming>, Silence> {
-        let mut diverted: Option<message::Diverted> = None;
+    ) -> Result<http::Response<Incoming>, SendError> {
+        let mut redirected: Option<message::Redirected> = None;
         for hop in 0.. {
             let mut headers = headers.clone();
             let sending = async {
                 let body = stream::fenced(self.body.clone(), &mut headers, claimed.fence)
-                    .ok_or(Silence::Late)?;
+                    .ok_or(SendError::Late)?;
                 let request = message::outgoing(method.clone(), &url, headers, body)
-                    .ok_or(Silence::Unreachable)?;
+                    .ok_or(SendError::Unreachable)?;
                 self.proxy.exchange(request).await
             };
             let sent = sending.await;
-            let mut response = sent.map_err(|silence| {
-                if diverted.is_some() {
-                    Silence::Broken
+            let mut response = sent.map_err(|error| {
+                if redirected.is_some() {
+                    SendError::Broken
                 } else {
-                    silence
+                    error
                 }
             })?;
 
@@ -217,44 +218,47 @@ impl Attempt<'_> {
             ) {
                 // The same path again is the list that shows the work, and would do it once more.
                 Some(Ok((next, _))) if next.split('?').next() == url.split('?').next() => {
-                    if response.status() == StatusCode::TEMPORARY_REDIRECT || diverted.is_some() {
-                        response
-                            .extensions_mut()
-                            .insert(message::Diverted { is_namesake: false });
+                    if response.status() == StatusCode::TEMPORARY_REDIRECT || redirected.is_some() {
+                        response.extensions_mut().insert(message::Redirected {
+                            has_same_last_segment: false,
+                        });
                     }
                     return Ok(response);
                 }
                 Some(Ok((next, path)))
-                    if hop < MOST_REDIRECTS && self.may_follow(&method, &path) =>
+                    if hop < MAX_REDIRECTS && self.may_follow(&method, &path) =>
                 {
                     let operation = message::operation(&method, &path);
                     if operation != message::operation(&method, self.parts.uri.path()) {
                         if response.status() == StatusCode::TEMPORARY_REDIRECT
-                            && diverted.is_none_or(|it| it.is_namesake)
+                            && redirected.is_none_or(|it| it.has_same_last_segment)
                         {
-                            diverted = Some(message::Diverted {
-                                is_namesake: have_same_last_segment(self.parts.uri.path(), &path),
+                            redirected = Some(message::Redirected {
+                                has_same_last_segment: have_same_last_segment(
+                                    self.parts.uri.path(),
+                                    &path,
+                                ),
                             });
                         }
                         claimed
-                            .note_move(&operation)
+                            .record_redirect(&operation)
                             .await
-                            .map_err(|_| Silence::Broken)?;
+                            .map_err(|_| SendError::Broken)?;
                     }
                     url = next;
                 }
                 moved => {
-                    if let Some(diverted) = diverted {
-                        response.extensions_mut().insert(diverted);
+                    if let Some(redirected) = redirected {
+                        response.extensions_mut().insert(redirected);
                     }
                     if matches!(moved, Some(Err(_))) {
-                        response.extensions_mut().insert(message::Elsewhere);
+                        response.extensions_mut().insert(message::ExternalRedirect);
                     }
                     return Ok(response);
                 }
             }
         }
-        Err(Silence::Broken)
+        Err(SendError::Broken)
     }
 
     /// Another route with a key or an approval of its own must see the request, so the client has to go there. And what
@@ -287,7 +291,7 @@ impl Attempt<'_> {
             may_be_from_proxy,
         };
         let verdict = judge(kind, &observed, self.applied.answers);
-        if !verdict.is_by_rule && head.extensions.get::<message::Elsewhere>().is_some() {
+        if !verdict.is_by_rule && head.extensions.get::<message::ExternalRedirect>().is_some() {
             let why = Some("a redirect out of the API, which the caller may have followed");
             return Verdict {
                 meaning: Meaning::Unknown,
@@ -296,8 +300,10 @@ impl Attempt<'_> {
             };
         }
         head.extensions
-            .get::<message::Diverted>()
-            .map_or(verdict, |it| verdict.after_307(&observed, it.is_namesake))
+            .get::<message::Redirected>()
+            .map_or(verdict, |it| {
+                verdict.after_307(&observed, it.has_same_last_segment)
+            })
     }
 
     fn judge_call(&self, head: &http::response::Parts, body: &[u8], extent: Extent) -> Verdict {
@@ -330,9 +336,9 @@ impl Attempt<'_> {
         response: http::Response<Incoming>,
         deadline: Instant,
         reply: &mut Reply,
-    ) -> Answer {
+    ) -> ProxyResponse {
         let (head, body) = response.into_parts();
-        let judged = Judged::default();
+        let judged = ResponseMeaning::default();
         let relayed = |body: Body| {
             let mut response = message::relayed(
                 Response::from_parts(head.clone(), body),
@@ -372,7 +378,7 @@ impl Attempt<'_> {
         let is_final = self
             .is_final_response(&claimed, earlier, &head, &verdict)
             .await;
-        let answer = if is_final {
+        let result = if is_final {
             judged.set(verdict.meaning);
             let is_done = verdict.meaning == Meaning::Done;
             (
@@ -382,7 +388,7 @@ impl Attempt<'_> {
                     .await,
             )
         } else if verdict.meaning == Meaning::Unknown {
-            self.doubt(claimed, Failure::of(head.status), &description)
+            self.mark_uncertain(claimed, Failure::from_status(head.status), &description)
                 .await;
             (RequestOutcome::Uncertain, response)
         } else {
@@ -397,7 +403,7 @@ impl Attempt<'_> {
                 if head.status == StatusCode::NOT_FOUND && verdict.is_from_router()
                     || is_tool_call && head.status == StatusCode::PERMANENT_REDIRECT
                 {
-                    response.extensions_mut().insert(message::Astray);
+                    response.extensions_mut().insert(message::WrongPath);
                 }
                 (RequestOutcome::Declined, response)
             } else if is_login_challenge {
@@ -410,9 +416,9 @@ impl Attempt<'_> {
 
         caller.end(extent).await;
         if extent == Extent::Cut {
-            (answer.0, self.no_answer().1)
+            (result.0, self.no_response().1)
         } else {
-            answer
+            result
         }
     }
 
@@ -445,18 +451,18 @@ impl Attempt<'_> {
     }
 
     /// Whether a retry can resolve the request if it becomes uncertain.
-    fn settles_itself(&self) -> bool {
+    fn is_resolvable_by_retry(&self) -> bool {
         self.applied.key_ttl.is_some()
             || self
                 .route
                 .is_some_and(|route| route.lookup.is_some() || route.put.is_some())
     }
 
-    fn no_answer(&self) -> Answer {
-        outcome::no_answer(RequestOutcome::Uncertain, self.settles_itself())
+    fn no_response(&self) -> ProxyResponse {
+        outcome::no_response(RequestOutcome::Uncertain, self.is_resolvable_by_retry())
     }
 
-    fn log_doubt(&self, claimed: &Claimed, failure: Failure, why: &str) {
+    fn log_uncertain(&self, claimed: &Claimed, failure: Failure, why: &str) {
         let proxy = self.proxy.name.as_str();
         let route = self.route.map(|route| route.name.as_str());
         let downstream_key = claimed.downstream;
@@ -467,8 +473,8 @@ impl Attempt<'_> {
         }
     }
 
-    async fn doubt(&self, claimed: Claimed, failure: Failure, why: &str) {
-        self.log_doubt(&claimed, failure, why);
-        claimed.doubt(why).await;
+    async fn mark_uncertain(&self, claimed: Claimed, failure: Failure, why: &str) {
+        self.log_uncertain(&claimed, failure, why);
+        claimed.mark_uncertain(why).await;
     }
 }

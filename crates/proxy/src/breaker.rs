@@ -24,7 +24,7 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
-    pub(crate) fn of(status: StatusCode) -> Self {
+    pub(crate) fn from_status(status: StatusCode) -> Self {
         // Cloudflare reports an unavailable origin with 520 to 524.
         if matches!(status.as_u16(), 502..=504 | 520..=524) {
             Self::Unavailable

@@ -54,7 +54,7 @@ pub(super) struct Caller {
 impl Caller {
     /// After a typo in `credentials`, or with another way to log in, all callers would count as one. So a request that
     /// has none of the listed ones is read as if there were no list.
-    pub(super) fn of(proxy: &ApiProxySettings, parts: &Parts) -> Self {
+    pub(super) fn from_request(proxy: &ApiProxySettings, parts: &Parts) -> Self {
         Self::with_fallback(proxy, proxy.credentials(), parts)
     }
 
@@ -113,7 +113,7 @@ impl Caller {
         let mut credential_values = Vec::new();
         let mut account_values = Vec::new();
 
-        let claims = description::lasting_claims(parts);
+        let claims = description::stable_claims(parts);
         let subject = claims.as_ref().map(|claims| &claims["sub"]);
         let subject = subject.map(|subject| {
             subject
@@ -299,7 +299,7 @@ pub(super) fn fingerprint(proxy: &ApiProxySettings, parts: &Parts, body: &[u8]) 
         .filter(|pair| !is_credential(proxy.credentials(), pair))
         .collect();
     let (mut bare, ()) = http::Request::new(()).into_parts();
-    bare.method = super::message::meant_method(parts);
+    bare.method = super::message::effective_method(parts);
     // Flask and FastAPI redirect to add or remove a last slash. The client follows under the same key, on each try.
     let path = parts
         .uri

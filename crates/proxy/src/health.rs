@@ -12,7 +12,7 @@ use crate::breaker::Breaker;
 use crate::sql::proxies;
 
 /// The least time between two notes in the database that say the same.
-const BETWEEN_NOTES: Duration = Duration::from_secs(5);
+const MIN_RECORD_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(crate) struct Health {
@@ -25,7 +25,7 @@ pub(crate) struct Health {
 #[derive(Default)]
 struct Fault {
     why: String,
-    noted_at: Option<Instant>,
+    recorded_at: Option<Instant>,
 }
 
 impl Health {
@@ -34,30 +34,30 @@ impl Health {
     }
 
     /// Tells the database, in the background, if that is news.
-    pub(crate) fn note(&self, pool: &PgPool, proxy: &str, is_reached: bool) {
+    pub(crate) fn record(&self, pool: &PgPool, proxy: &str, is_reached: bool) {
         let now = chrono::Utc::now().timestamp();
         if is_reached
-            && now.abs_diff(self.cleared_at.load(Ordering::Relaxed)) < BETWEEN_NOTES.as_secs()
+            && now.abs_diff(self.cleared_at.load(Ordering::Relaxed)) < MIN_RECORD_INTERVAL.as_secs()
         {
             return;
         }
         let mut fault = locked(&self.fault);
         if !is_reached
             && fault
-                .noted_at
-                .is_some_and(|at| at.elapsed() < BETWEEN_NOTES)
+                .recorded_at
+                .is_some_and(|at| at.elapsed() < MIN_RECORD_INTERVAL)
         {
             return;
         }
         self.cleared_at
             .store(if is_reached { now } else { 0 }, Ordering::Relaxed);
-        fault.noted_at = (!is_reached).then(Instant::now);
+        fault.recorded_at = (!is_reached).then(Instant::now);
         let why = (!is_reached).then(|| fault.why.clone());
         let pool = pool.clone();
         let proxy = proxy.to_owned();
         tokio::spawn(async move {
             let noted = query(&pool, async |conn| {
-                proxies::note_fault(conn, &proxy, why.as_deref()).await
+                proxies::record_fault(conn, &proxy, why.as_deref()).await
             })
             .await;
             hookgate_store::outage::noted("proxy_faults", &noted);

@@ -25,23 +25,23 @@ use sha2::{Digest, Sha256};
 use super::attempt::{Attempt, Earlier, Reply};
 use super::caller::unknown::UnknownHeaders;
 use super::caller::{self, Caller};
-use super::{Answer, DerivedKey, Matched, Proxy, RequestOutcome, Shared, message, outcome};
-use crate::keys::{Found, Request, Resend, TO_STORE};
-use crate::outcome::Judged;
+use super::{DerivedKey, Matched, Proxy, ProxyResponse, RequestOutcome, Shared, message, outcome};
+use crate::keys::{ClaimResult, Request, Resend, STORE_MARGIN};
+use crate::outcome::ResponseMeaning;
 
 /// A longer derived key is replaced with its hash.
-const LONGEST_KEY: usize = 255;
+const MAX_KEY_LENGTH: usize = 255;
 /// What is escaped in the values of a derived key, so that they don't run into each other.
 const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
 
 /// Goes on in a task of its own once the request is read, so that a caller who leaves finds the response later.
-pub(super) async fn answer(
+pub(super) async fn handle(
     proxy: &Arc<Proxy>,
     shared: &Arc<Shared>,
     matched: Option<Matched>,
     parts: Parts,
     body: Body,
-) -> Answer {
+) -> ProxyResponse {
     let (body, memory) = match shared.limits.read(&parts, body, proxy.max_body).await {
         Ok(read) => read,
         Err(why) => return outcome::unread(why, proxy.max_body),
@@ -49,7 +49,7 @@ pub(super) async fn answer(
 
     let proxy = Arc::clone(proxy);
     let in_task = Arc::clone(shared);
-    let (mut reply, answer) = Reply::new();
+    let (mut reply, response) = Reply::new();
     shared.keyed.spawn(async move {
         let _memory = memory;
         let route = proxy.route(matched.as_ref());
@@ -68,7 +68,7 @@ pub(super) async fn answer(
             },
         };
 
-        let answer = match prepared {
+        let response = match prepared {
             Ok((request, attempt)) => {
                 poll_blocking_if(
                     unpacked.is_some(),
@@ -78,10 +78,10 @@ pub(super) async fn answer(
             }
             Err(refused) => *refused,
         };
-        reply.send(answer);
+        reply.send(response);
     });
 
-    answer.await.unwrap_or_else(|_| {
+    response.await.unwrap_or_else(|_| {
         (
             RequestOutcome::Uncertain,
             Problem::Uncertain.into_response(),
@@ -89,13 +89,13 @@ pub(super) async fn answer(
     })
 }
 
-async fn claim(request: &Request, attempt: Attempt<'_>, reply: &mut Reply) -> Answer {
+async fn claim(request: &Request, attempt: Attempt<'_>, reply: &mut Reply) -> ProxyResponse {
     let Attempt { proxy, shared, .. } = attempt;
     let mut found = shared
         .keys
         .claim(request, proxy.agreed_guards(attempt.parts), &shared.stop)
         .await;
-    if let Found::Stale(in_force) = found {
+    if let ClaimResult::Stale(in_force) = found {
         proxy.guards_seen.store(Some(in_force));
         found = shared
             .keys
@@ -104,11 +104,11 @@ async fn claim(request: &Request, attempt: Attempt<'_>, reply: &mut Reply) -> An
     }
 
     let (outcome, problem) = match found {
-        Found::Stale(_) => return outcome::outdated(),
-        Found::Send(claimed) if claimed.is_uncertain() => {
+        ClaimResult::Stale(_) => return outcome::outdated(),
+        ClaimResult::Send(claimed) if claimed.is_uncertain() => {
             return attempt.send(claimed, Earlier::MayHaveActed, reply).await;
         }
-        Found::Send(claimed) => {
+        ClaimResult::Send(claimed) => {
             if attempt.is_admitted().await {
                 return attempt.send(claimed, Earlier::NoEffect, reply).await;
             }
@@ -119,14 +119,14 @@ async fn claim(request: &Request, attempt: Attempt<'_>, reply: &mut Reply) -> An
                 .explain(&format!("its circuit breaker is open, because {why}"));
             shared
                 .keys
-                .note_health(&proxy.health, proxy.name.as_str(), false);
+                .record_health(&proxy.health, proxy.name.as_str(), false);
             return outcome::not_now(RequestOutcome::Unavailable, why);
         }
-        Found::Doubt(claimed, ago) => return attempt.look_up(claimed, ago, reply).await,
-        Found::Open => return outcome::still_open(),
-        Found::ApprovedOtherwise(hold) => return outcome::approved_otherwise(hold),
-        Found::Replay(response, is_done) => return replayed(response, is_done),
-        Found::Taken(taken) => {
+        ClaimResult::LookUp(claimed, ago) => return attempt.look_up(claimed, ago, reply).await,
+        ClaimResult::Open => return outcome::still_open(),
+        ClaimResult::OtherRequestApproved(hold) => return outcome::other_request_approved(hold),
+        ClaimResult::Replay(response, is_done) => return replayed(response, is_done),
+        ClaimResult::Taken(taken) => {
             let outcome = match taken {
                 Taken::Replay(_) => RequestOutcome::Replayed,
                 Taken::Running => RequestOutcome::Running,
@@ -136,19 +136,19 @@ async fn claim(request: &Request, attempt: Attempt<'_>, reply: &mut Reply) -> An
             };
             return (outcome, taken.into_response());
         }
-        Found::Held(hold) => (RequestOutcome::Held(hold), Problem::Held { hold }),
-        Found::Rejected => (RequestOutcome::Rejected, Problem::Rejected),
-        Found::OtherCaller => {
+        ClaimResult::Held(hold) => (RequestOutcome::Held(hold), Problem::Held { hold }),
+        ClaimResult::Rejected => (RequestOutcome::Rejected, Problem::Rejected),
+        ClaimResult::OtherCaller => {
             report_other_caller(proxy, shared, request).await;
             (RequestOutcome::OtherCaller, Problem::OtherCaller)
         }
-        Found::Unavailable => (RequestOutcome::Unavailable, Problem::Unavailable),
+        ClaimResult::Unavailable => (RequestOutcome::Unavailable, Problem::Unavailable),
     };
     (outcome, problem.into_response())
 }
 
 /// Attaches the meaning of a stored response, which tools need.
-fn replayed(mut response: axum::response::Response, is_done: Option<bool>) -> Answer {
+fn replayed(mut response: axum::response::Response, is_done: Option<bool>) -> ProxyResponse {
     let meaning = match (is_done, response.status().as_u16()) {
         (Some(true), _) => Meaning::Done,
         (Some(false), _) => Meaning::Refused,
@@ -158,12 +158,14 @@ fn replayed(mut response: axum::response::Response, is_done: Option<bool>) -> An
         (None, _) => Meaning::Refused,
     };
 
-    response.extensions_mut().insert(Judged::as_(meaning));
+    response
+        .extensions_mut()
+        .insert(ResponseMeaning::known(meaning));
     (RequestOutcome::Replayed, response)
 }
 
 async fn report_other_caller(proxy: &Proxy, shared: &Shared, request: &Request) {
-    if proxy.other_caller.take_turn() {
+    if proxy.other_caller.should_log() {
         tracing::warn!(
             proxy = request.proxy,
             counted = hookgate_store::sql::storable(&request.caller.names, 500),
@@ -187,10 +189,10 @@ fn prepare<'a>(
     values: &[String],
     parts: &'a Parts,
     body: Bytes,
-) -> Result<(Request, Attempt<'a>), Box<Answer>> {
+) -> Result<(Request, Attempt<'a>), Box<ProxyResponse>> {
     let settings = &proxy.settings;
     let applied = proxy.settings.applied(route);
-    let named: Vec<(String, String)> = (route
+    let path_values: Vec<(String, String)> = (route
         .into_iter()
         .flat_map(|route| route.path.names())
         .zip(values))
@@ -207,14 +209,14 @@ fn prepare<'a>(
             is_held = condition.applies(Some(route.name.as_str()), &fields);
         }
         if let Some(key_fields) = route.key.as_deref() {
-            let key = derived_key(route, key_fields, &named, parts, &fields)
+            let key = derived_key(route, key_fields, &path_values, parts, &fields)
                 .map_err(|why| outcome::key_missing(&format!("the key can't be made: {why}")))?;
             derived = Some(key);
         }
     }
 
-    let is_of_tool = derived.is_none() && parts.extensions.get::<DerivedKey>().is_some();
-    let is_derived = derived.is_some() || is_of_tool;
+    let is_tool_key = derived.is_none() && parts.extensions.get::<DerivedKey>().is_some();
+    let is_derived = derived.is_some() || is_tool_key;
     let key = match derived {
         Some(key) => key,
         None => named_key(&parts.headers, settings.key_header.0.as_str())
@@ -223,12 +225,12 @@ fn prepare<'a>(
     };
 
     let tool_approval = parts.extensions.get::<AskApproval>();
-    let caller = Caller::of(settings, parts);
+    let caller = Caller::from_request(settings, parts);
     let parameters = caller.parameters.clone();
     let has_listed_credentials = settings.credentials.is_some();
     let compares_headers = !has_listed_credentials || caller.uses_default_credentials;
 
-    let method = message::meant_method(parts);
+    let method = message::effective_method(parts);
     // A derived key has its operation in it.
     let operation = if is_derived {
         String::new()
@@ -241,7 +243,7 @@ fn prepare<'a>(
     let has_put = put.is_some();
     let key_header = applied.pass_key.map(|name| name.as_str());
     let passes_key =
-        is_of_tool || key_header.is_some() || put.is_some_and(|url| url.contains("{key}"));
+        is_tool_key || key_header.is_some() || put.is_some_and(|url| url.contains("{key}"));
 
     let max_calls = if has_lookup { 2 } else { 1 };
     let time_for_calls = applied.timeout.saturating_mul(max_calls);
@@ -258,7 +260,7 @@ fn prepare<'a>(
         operation,
         context: caller::context(parts),
         unknown_headers: compares_headers
-            .then(|| UnknownHeaders::of(settings, &parts.headers, &key)),
+            .then(|| UnknownHeaders::new(settings, &parts.headers, &key)),
         content: content.clone(),
         keep_for: applied.keep_keys,
         key: key.clone(),
@@ -272,7 +274,7 @@ fn prepare<'a>(
             .to_owned(),
         passes_key,
         passed_as: key_header.into_iter().chain(put).collect(),
-        lease: time_for_calls.saturating_add(TO_STORE),
+        lease: time_for_calls.saturating_add(STORE_MARGIN),
         wait: if has_wait_preference(&parts.headers) {
             preferred
         } else {
@@ -299,10 +301,10 @@ fn prepare<'a>(
         applied,
         parts,
         body,
-        named,
+        path_values,
         parameters,
         own_key,
-        is_of_tool,
+        is_tool_key,
     };
     attempt
         .check()
@@ -323,7 +325,7 @@ fn has_wait_preference(headers: &http::HeaderMap) -> bool {
 fn derived_key(
     route: &RouteSettings,
     key: &[KeyField],
-    named: &[(String, String)],
+    path_values: &[(String, String)],
     parts: &Parts,
     fields: &Fields<'_>,
 ) -> Result<String, String> {
@@ -341,7 +343,7 @@ fn derived_key(
                 fields::text(fields, field).map_err(|error| error.to_string())?
             }
             KeyField::Path(name) => {
-                let found = named
+                let found = path_values
                     .iter()
                     .find(|(known, _)| known.strip_prefix("path:") == Some(name.as_str()));
                 Cow::Borrowed(found.ok_or("the path lacks a part of it")?.1.as_str())
@@ -350,7 +352,7 @@ fn derived_key(
         text.push(' ');
         text.extend(utf8_percent_encode(&value, ESCAPED));
     }
-    Ok(if text.len() > LONGEST_KEY {
+    Ok(if text.len() > MAX_KEY_LENGTH {
         hex::encode(Sha256::digest(text.as_bytes()))
     } else {
         text

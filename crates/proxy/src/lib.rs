@@ -73,7 +73,7 @@ use crate::keys::ProxyKeys;
 pub(crate) use outcome::RequestOutcome;
 
 /// The least time between two log lines of one kind about one proxy.
-const BETWEEN_WARNINGS: Duration = Duration::from_secs(60);
+const MIN_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A request's extension: the key in its header was derived from its content, and its caller can't choose another.
 /// It has the values of the arguments that make the key.
@@ -90,21 +90,21 @@ pub struct Proxy {
     max_body: usize,
     upstream: Upstream,
     unpacking: UnpackLimiter,
-    no_answer: Warning,
-    other_caller: Warning,
+    no_response: LogThrottle,
+    other_caller: LogThrottle,
     /// The counter of the most frequent outcome, so that a read need not look it up.
     passed: OnceLock<metrics::Counter>,
 }
 
 /// When a kind of log line was last written.
 #[derive(Debug, Default)]
-struct Warning(Mutex<Option<Instant>>);
+struct LogThrottle(Mutex<Option<Instant>>);
 
-impl Warning {
+impl LogThrottle {
     /// Whether to write the line now.
-    fn take_turn(&self) -> bool {
+    fn should_log(&self) -> bool {
         let mut last = locked(&self.0);
-        let is_due = last.is_none_or(|at| at.elapsed() >= BETWEEN_WARNINGS);
+        let is_due = last.is_none_or(|at| at.elapsed() >= MIN_WARNING_INTERVAL);
         if is_due {
             *last = Some(Instant::now());
         }
@@ -134,8 +134,8 @@ pub fn configured(config: &Settings, dialer: &Dialer) -> Result<BTreeMap<Name, A
             max_body: config.server.max_body,
             upstream,
             unpacking: UnpackLimiter::single(),
-            no_answer: Warning::default(),
-            other_caller: Warning::default(),
+            no_response: LogThrottle::default(),
+            other_caller: LogThrottle::default(),
             passed: OnceLock::new(),
         };
         Ok((name.clone(), Arc::new(proxy)))
@@ -160,7 +160,7 @@ pub struct Shared {
 }
 
 /// How many connections a process keeps open for late answers.
-pub const LISTENERS: usize = 512;
+pub const MAX_LATE_RESPONSES: usize = 512;
 
 /// Takes every request. Each response has its [`RequestOutcome`] as an extension.
 pub fn router(current: Arc<ArcSwap<Proxy>>, shared: Arc<Shared>) -> Router {
@@ -179,9 +179,9 @@ async fn serve(proxy: &Arc<Proxy>, shared: &Arc<Shared>, request: Request) -> Re
         .unwrap_or_default();
     let origin = outcome::admitted_origin(request.headers(), &proxy.settings.key_header.0);
     let method = request.method().clone();
-    let task = task::Task::of(proxy, &request);
+    let task = task::Task::from_request(proxy, &request);
 
-    let (outcome, mut response) = proxy.answer(shared, request).await;
+    let (outcome, mut response) = proxy.handle(shared, request).await;
     if let Some(task) = task {
         task.keep(proxy, shared, outcome, response.status()).await;
     }
@@ -208,8 +208,8 @@ fn report_health(proxy: &Proxy, shared: &Shared, outcome: RequestOutcome, respon
         return;
     };
 
-    let is_reached = is_reached && response.extensions().get::<message::Astray>().is_none();
-    if !is_reached && outcome.is_of_api() {
+    let is_reached = is_reached && response.extensions().get::<message::WrongPath>().is_none();
+    if !is_reached && outcome.is_from_api() {
         proxy.health.explain(&format!(
             "it, or a router in front of it, answered {}",
             response.status().as_u16()
@@ -217,16 +217,16 @@ fn report_health(proxy: &Proxy, shared: &Shared, outcome: RequestOutcome, respon
     }
     shared
         .keys
-        .note_health(&proxy.health, proxy.name.as_str(), is_reached);
+        .record_health(&proxy.health, proxy.name.as_str(), is_reached);
 }
 
-type Answer = (RequestOutcome, Response);
+type ProxyResponse = (RequestOutcome, Response);
 
 /// A request's route: its place in the proxy's list, and the values of the names in its path.
 type Matched = (usize, Vec<String>);
 
 impl Proxy {
-    async fn answer(self: &Arc<Self>, shared: &Arc<Shared>, request: Request) -> Answer {
+    async fn handle(self: &Arc<Self>, shared: &Arc<Shared>, request: Request) -> ProxyResponse {
         let (mut parts, body) = request.into_parts();
         let path = parts.uri.path();
         if !path.starts_with('/') || parts.method == http::Method::CONNECT {
@@ -240,7 +240,7 @@ impl Proxy {
             );
         }
         if message::prepare(&mut parts, self.settings.pass_host) >= hops::MAX_HOPS {
-            return outcome::circle();
+            return outcome::loop_detected();
         }
 
         let matched = self.matched(&parts);
@@ -252,7 +252,7 @@ impl Proxy {
             }
             match self.has_key(&parts, route) {
                 Ok(true) => {
-                    return Box::pin(keyed::answer(self, shared, matched, parts, body)).await;
+                    return Box::pin(keyed::handle(self, shared, matched, parts, body)).await;
                 }
                 Ok(false) => {}
                 Err(refused) => return *refused,
@@ -268,8 +268,8 @@ impl Proxy {
         };
         match self.send(request, timeout).await {
             Ok(response) => (RequestOutcome::Passed, response.map(Body::new)),
-            Err(Silence::Unreachable) => outcome::unreachable(),
-            Err(_) if changes => outcome::no_answer(RequestOutcome::Unanswered, false),
+            Err(SendError::Unreachable) => outcome::unreachable(),
+            Err(_) if changes => outcome::no_response(RequestOutcome::Unanswered, false),
             Err(_) => outcome::read_unanswered(),
         }
     }
@@ -279,19 +279,19 @@ impl Proxy {
             .in_force
             .load()
             .get(self.name.as_str())
-            .is_some_and(|in_force| self.falls_short(in_force, parts))
+            .is_some_and(|in_force| self.is_weaker_than(in_force, parts))
     }
 
     /// The version of the guards that a claim last found in force, if this gateway keeps them for this request.
     fn agreed_guards(&self, parts: &Parts) -> Option<Uuid> {
         let seen = self.guards_seen.load();
         seen.as_deref()
-            .filter(|(_, in_force)| !self.falls_short(in_force, parts))
+            .filter(|(_, in_force)| !self.is_weaker_than(in_force, parts))
             .map(|(version, _)| *version)
     }
 
     /// Whether this gateway's configuration protects the request less than the active one does.
-    fn falls_short(&self, in_force: &Guards, parts: &Parts) -> bool {
+    fn is_weaker_than(&self, in_force: &Guards, parts: &Parts) -> bool {
         message::methods(parts).any(|it| {
             self.guards
                 .conflict_for_request(in_force, it.as_str(), parts.uri.path())
@@ -329,7 +329,7 @@ impl Proxy {
             .iter()
             .enumerate()
             .filter(|(_, route)| takes_it(route));
-        routes.find_map(|(place, route)| Some((place, route.path.matches(path)?)))
+        routes.find_map(|(index, route)| Some((index, route.path.matches(path)?)))
     }
 
     fn route(&self, matched: Option<&Matched>) -> Option<&RouteSettings> {
@@ -337,7 +337,11 @@ impl Proxy {
     }
 
     /// Whether a changing request brings a key, or gets one from its route. Refuses it if it needs one and has none.
-    fn has_key(&self, parts: &Parts, route: Option<&RouteSettings>) -> Result<bool, Box<Answer>> {
+    fn has_key(
+        &self,
+        parts: &Parts,
+        route: Option<&RouteSettings>,
+    ) -> Result<bool, Box<ProxyResponse>> {
         let header = &self.settings.key_header.0;
         let has_key =
             route.is_some_and(|route| route.key.is_some()) || parts.headers.contains_key(header);
@@ -352,8 +356,8 @@ impl Proxy {
         Ok(has_key)
     }
 
-    fn url(&self, asked: &http::Uri) -> String {
-        let target = asked.path_and_query().map_or("/", |target| target.as_str());
+    fn url(&self, uri: &http::Uri) -> String {
+        let target = uri.path_and_query().map_or("/", |target| target.as_str());
         [self.settings.to.as_str().trim_end_matches('/'), target].concat()
     }
 
@@ -362,48 +366,48 @@ impl Proxy {
         &self,
         request: Request,
         timeout: Duration,
-    ) -> Result<http::Response<Incoming>, Silence> {
+    ) -> Result<http::Response<Incoming>, SendError> {
         match tokio::time::timeout(timeout, self.exchange(request)).await {
             Ok(sent) => Ok(message::relayed(sent?, &self.settings.to)),
-            Err(_) => Err(self.note_silence(Silence::TimedOut, Silence::TimedOut.why())),
+            Err(_) => Err(self.record_send_error(SendError::TimedOut, SendError::TimedOut.why())),
         }
     }
 
     /// Like [`Self::send`], without a time limit, and returns the response as the API gave it.
-    async fn exchange(&self, request: Request) -> Result<http::Response<Incoming>, Silence> {
+    async fn exchange(&self, request: Request) -> Result<http::Response<Incoming>, SendError> {
         self.upstream
             .send(request)
             .await
             .map_err(|NoAnswer { why, was_sent }| {
-                self.note_silence(
+                self.record_send_error(
                     if was_sent {
-                        Silence::Broken
+                        SendError::Broken
                     } else {
-                        Silence::Unreachable
+                        SendError::Unreachable
                     },
                     &why,
                 )
             })
     }
 
-    fn note_silence(&self, silence: Silence, why: &str) -> Silence {
-        if silence == Silence::Unreachable {
+    fn record_send_error(&self, error: SendError, why: &str) -> SendError {
+        if error == SendError::Unreachable {
             self.health.explain(why);
         }
-        if self.no_answer.take_turn() {
+        if self.no_response.should_log() {
             tracing::warn!(
                 proxy = self.name.as_str(),
                 why,
                 "proxy.no_answer: this is logged at most once a minute"
             );
         }
-        silence
+        error
     }
 }
 
 /// Why the API gave no response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Silence {
+enum SendError {
     /// Nothing was sent.
     Unreachable,
     Broken,
@@ -412,7 +416,7 @@ enum Silence {
     Late,
 }
 
-impl Silence {
+impl SendError {
     fn why(self) -> &'static str {
         match self {
             Self::Unreachable => "the API can't be reached",

@@ -29,7 +29,7 @@ pub(super) fn prepare(parts: &mut Parts, passes_host: bool) -> u32 {
             .iter()
             .map(|value| (hops::HEADER, value.as_bytes())),
     );
-    remove_those_of_the_hop(headers);
+    remove_hop_by_hop_headers(headers);
     headers.insert(HOPS, HeaderValue::from(passed.saturating_add(1)));
     // <https://www.rfc-editor.org/rfc/rfc9110#section-7.6.3>
     let via = if parts.version == Version::HTTP_2 {
@@ -86,7 +86,7 @@ pub(super) fn methods(parts: &Parts) -> impl Iterator<Item = Method> + '_ {
 }
 
 /// The method to compare and to show. An API may ignore an override, so one that only reads does not count.
-pub(super) fn meant_method(parts: &Parts) -> Method {
+pub(super) fn effective_method(parts: &Parts) -> Method {
     methods(parts)
         .filter(|method| !method.is_safe())
         .last()
@@ -136,7 +136,7 @@ pub(super) fn outgoing(
 /// The API's response as the caller gets it.
 pub(super) fn relayed<B>(response: Response<B>, to: &Url) -> Response<B> {
     let (mut parts, body) = response.into_parts();
-    remove_those_of_the_hop(&mut parts.headers);
+    remove_hop_by_hop_headers(&mut parts.headers);
     if let Some(location) = parts
         .headers
         .get(LOCATION)
@@ -151,7 +151,7 @@ pub(super) fn relayed<B>(response: Response<B>, to: &Url) -> Response<B> {
 
 /// A response's extension: it sends its client out of the API with the same request.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Elsewhere;
+pub(super) struct ExternalRedirect;
 
 /// Where a 307 or 308 to a request for `url` leads: the URL within the API, and its path at the proxy.
 pub(super) fn moved<B>(
@@ -159,7 +159,7 @@ pub(super) fn moved<B>(
     url: &str,
     to: &Url,
     sent: &HeaderMap,
-) -> Option<Result<(String, String), Elsewhere>> {
+) -> Option<Result<(String, String), ExternalRedirect>> {
     if !matches!(
         response.status(),
         StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT
@@ -195,7 +195,7 @@ pub(super) fn moved<B>(
     Some(
         inside
             .map(|path| (next.to_string(), path.to_owned()))
-            .ok_or(Elsewhere),
+            .ok_or(ExternalRedirect),
     )
 }
 
@@ -223,7 +223,7 @@ fn through_proxy(location: &HeaderValue, to: &Url) -> Option<HeaderValue> {
 }
 
 /// Keeps `Content-Length` if it is the body's. An empty POST and the response to a HEAD would otherwise have none.
-fn remove_those_of_the_hop(headers: &mut HeaderMap) {
+fn remove_hop_by_hop_headers(headers: &mut HeaderMap) {
     let keeps_length = !headers.contains_key(TRANSFER_ENCODING);
     let listed = headers
         .get_all(CONNECTION)
@@ -245,9 +245,9 @@ fn remove_those_of_the_hop(headers: &mut HeaderMap) {
 
 /// A response's extension: it came after a 307 to another path. Some frameworks redirect so to what they have made.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Diverted {
+pub(super) struct Redirected {
     /// Whether each such path ended as the first one.
-    pub(super) is_namesake: bool,
+    pub(super) has_same_last_segment: bool,
 }
 
 /// What a key is for. Flask redirects to add a last slash, many servers ignore case, and Java's ignore `;parameters`.
@@ -264,4 +264,4 @@ pub(super) fn operation(method: &Method, path: &str) -> String {
 
 /// A response's extension: no repeat will find the API at this path, as things are.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Astray;
+pub(super) struct WrongPath;

@@ -13,7 +13,7 @@ use http::header::{
 };
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 
-use super::Answer;
+use super::ProxyResponse;
 
 /// What became of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,7 +37,7 @@ pub(crate) enum RequestOutcome {
     Uncertain,
     Reused,
     /// A person has approved another request under the key, with this number.
-    ApprovedOtherwise(i64),
+    OtherRequestApproved(i64),
     Gone,
     OtherCaller,
     Unavailable,
@@ -49,7 +49,7 @@ pub(crate) enum RequestOutcome {
 
 impl RequestOutcome {
     /// Whether the response's status is the API's answer to this request.
-    pub(crate) fn is_of_api(self) -> bool {
+    pub(crate) fn is_from_api(self) -> bool {
         matches!(
             self,
             Self::Passed | Self::Sent | Self::Streamed | Self::Declined | Self::Replayed
@@ -87,7 +87,7 @@ impl RequestOutcome {
             Self::Rejected => "rejected",
             Self::Running => "running",
             Self::Uncertain => "uncertain",
-            Self::Reused | Self::ApprovedOtherwise(_) => "reused",
+            Self::Reused | Self::OtherRequestApproved(_) => "reused",
             Self::Gone => "gone",
             Self::OtherCaller => "other_caller",
             Self::Unavailable => "unavailable",
@@ -100,10 +100,10 @@ impl RequestOutcome {
 
 /// A response's extension: what it proves. For a stream, that is known only at its end.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Judged(Arc<OnceLock<Meaning>>);
+pub(crate) struct ResponseMeaning(Arc<OnceLock<Meaning>>);
 
-impl Judged {
-    pub(crate) fn as_(meaning: Meaning) -> Self {
+impl ResponseMeaning {
+    pub(crate) fn known(meaning: Meaning) -> Self {
         Self(Arc::new(meaning.into()))
     }
 
@@ -126,7 +126,7 @@ impl Judged {
 pub(crate) struct Challenge(pub(crate) Vec<HeaderValue>);
 
 /// For a request that was not sent, because of this gateway.
-pub(super) fn not_now(outcome: RequestOutcome, why: &str) -> Answer {
+pub(super) fn not_now(outcome: RequestOutcome, why: &str) -> ProxyResponse {
     let why = format!("{why}, so nothing was sent: send the same request again");
     let mut response = refusal(
         StatusCode::SERVICE_UNAVAILABLE,
@@ -144,11 +144,11 @@ pub(super) fn not_now(outcome: RequestOutcome, why: &str) -> Answer {
 pub(super) const OUTDATED: &str =
     "this gateway's file has other keys or approvals for this request than those in force";
 
-pub(super) fn outdated() -> Answer {
+pub(super) fn outdated() -> ProxyResponse {
     not_now(RequestOutcome::Unavailable, OUTDATED)
 }
 
-pub(super) fn still_open() -> Answer {
+pub(super) fn still_open() -> ProxyResponse {
     unsettled(
         "its connection is open, so the API may still be working on it",
         None,
@@ -156,14 +156,14 @@ pub(super) fn still_open() -> Answer {
 }
 
 /// For a request that differs from the one which a person has approved under its key.
-pub(super) fn approved_otherwise(hold: i64) -> Answer {
+pub(super) fn other_request_approved(hold: i64) -> ProxyResponse {
     let why = format!(
         "a person has approved another request under this key, as hold {hold}, and it was never sent: send exactly \
          that one, or have the approval withdrawn with `hookgate held withdraw {hold}`"
     );
     let title = "Idempotency-Key was used before";
     (
-        RequestOutcome::ApprovedOtherwise(hold),
+        RequestOutcome::OtherRequestApproved(hold),
         refusal(
             StatusCode::UNPROCESSABLE_ENTITY,
             "key-reused",
@@ -174,7 +174,7 @@ pub(super) fn approved_otherwise(hold: i64) -> Answer {
     )
 }
 
-pub(super) fn invalid(why: &str) -> Answer {
+pub(super) fn invalid(why: &str) -> ProxyResponse {
     (
         RequestOutcome::Invalid,
         refusal(
@@ -187,11 +187,11 @@ pub(super) fn invalid(why: &str) -> Answer {
     )
 }
 
-pub(super) fn too_long() -> Answer {
+pub(super) fn too_long() -> ProxyResponse {
     invalid("the path and the query are too long")
 }
 
-pub(super) fn key_missing(why: &str) -> Answer {
+pub(super) fn key_missing(why: &str) -> ProxyResponse {
     (
         RequestOutcome::Invalid,
         refusal(
@@ -204,7 +204,7 @@ pub(super) fn key_missing(why: &str) -> Answer {
     )
 }
 
-pub(super) fn unread(why: BodyError, limit: usize) -> Answer {
+pub(super) fn unread(why: BodyError, limit: usize) -> ProxyResponse {
     let (outcome, status, why) = match why {
         BodyError::TooLarge => {
             let why = format!(
@@ -245,7 +245,7 @@ pub(super) fn unread(why: BodyError, limit: usize) -> Answer {
     )
 }
 
-pub(super) fn circle() -> Answer {
+pub(super) fn loop_detected() -> ProxyResponse {
     let why = "the request has passed too many gateways: check that the proxy's `to` does not lead back to it";
     (
         RequestOutcome::Invalid,
@@ -259,7 +259,7 @@ pub(super) fn circle() -> Answer {
     )
 }
 
-pub(super) fn unreachable() -> Answer {
+pub(super) fn unreachable() -> ProxyResponse {
     (
         RequestOutcome::Unreachable,
         Refusal::unreachable().into_response(),
@@ -267,24 +267,24 @@ pub(super) fn unreachable() -> Answer {
 }
 
 /// `can_settle` says whether a repeat is safe, and finds out what happened.
-pub(super) fn no_answer(outcome: RequestOutcome, can_settle: bool) -> Answer {
-    (outcome, Refusal::no_answer(can_settle).into_response())
+pub(super) fn no_response(outcome: RequestOutcome, can_settle: bool) -> ProxyResponse {
+    (outcome, Refusal::no_response(can_settle).into_response())
 }
 
-pub(super) fn read_unanswered() -> Answer {
+pub(super) fn read_unanswered() -> ProxyResponse {
     let detail = Some("the API did not answer: send the request again".to_owned());
     (
         RequestOutcome::Unanswered,
         Refusal {
             detail,
-            ..Refusal::no_answer(true)
+            ..Refusal::no_response(true)
         }
         .into_response(),
     )
 }
 
 /// For a repeat that could not find out what happened, although a later one may.
-pub(super) fn unsettled(why: &str, wait: Option<Duration>) -> Answer {
+pub(super) fn unsettled(why: &str, wait: Option<Duration>) -> ProxyResponse {
     let why = format!(
         "an earlier attempt may have taken effect ({why}): send the same request again later"
     );

@@ -20,9 +20,9 @@ use tokio_util::sync::CancellationToken;
 use crate::keys::Fence;
 
 /// How often a silent stream checks that it is still wanted.
-const CHECK: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(super) fn is_of_events(headers: &HeaderMap) -> bool {
+pub(super) fn is_event_stream(headers: &HeaderMap) -> bool {
     let kind = headers
         .get(CONTENT_TYPE)
         .and_then(|kind| kind.as_bytes().split(|byte| *byte == b';').next());
@@ -108,7 +108,9 @@ pub(super) fn watched(
     if response.body().is_end_stream() {
         return response;
     }
-    let stop = stop.filter(|_| is_of_events(response.headers())).cloned();
+    let stop = stop
+        .filter(|_| is_event_stream(response.headers()))
+        .cloned();
     response.map(|body| {
         Body::new(Watched {
             body,
@@ -149,7 +151,7 @@ impl HttpBody for Watched {
             }
             ready!(
                 self.check
-                    .get_or_insert_with(|| Box::pin(sleep(CHECK)))
+                    .get_or_insert_with(|| Box::pin(sleep(CHECK_INTERVAL)))
                     .as_mut()
                     .poll(cx)
             );

@@ -22,7 +22,7 @@ pub(crate) struct Task {
 }
 
 impl Task {
-    pub(crate) fn of(proxy: &Proxy, request: &Request) -> Option<Self> {
+    pub(crate) fn from_request(proxy: &Proxy, request: &Request) -> Option<Self> {
         let text = |name: &str| {
             let value = request
                 .headers()
@@ -68,7 +68,7 @@ impl Task {
             step: self.step.as_deref(),
             key: self.key,
             outcome: outcome.as_str(),
-            status: outcome.is_of_api().then_some(status),
+            status: outcome.is_from_api().then_some(status),
             hold: outcome.hold(),
         };
         call.keep(&ingest).await;

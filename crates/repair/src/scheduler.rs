@@ -37,7 +37,7 @@ const ORPHANS_EVERY: Duration = Duration::from_secs(30);
 const ORPHANS: i64 = 1000;
 
 /// What every turn uses.
-pub(crate) struct Tools {
+pub(crate) struct TurnResources {
     pub(crate) pool: PgPool,
     pub(crate) receiving: Receiving,
     pub(crate) lease: Duration,
@@ -109,7 +109,7 @@ pub async fn enrol(
         .map(|source| (source.name.as_str(), source.enabled))
         .collect();
     if !states.is_empty() {
-        sources::note_enabled(conn, &states).await?;
+        sources::record_enabled(conn, &states).await?;
     }
     Ok(())
 }
@@ -180,7 +180,7 @@ impl Scheduler {
 
     /// Runs turns until the future is dropped, which ends them.
     pub async fn run(self: Arc<Self>, receiving: Receiving, lookout: Lookout) {
-        let tools = Arc::new(Tools {
+        let resources = Arc::new(TurnResources {
             pool: self.pool.clone(),
             receiving,
             lease: self.lease,
@@ -211,7 +211,7 @@ impl Scheduler {
                     };
             }
             if !has_none_due && turns.len() < TURNS && !self.targets.load().is_empty() {
-                outage::noted("repair", &self.begin_turns(&tools, &mut turns).await);
+                outage::noted("repair", &self.begin_turns(&resources, &mut turns).await);
             }
             has_none_due = false;
             let rests = turns.is_empty() && !self.targets.load().is_empty() && !lookout.is_blind();
@@ -239,7 +239,11 @@ impl Scheduler {
         .await
     }
 
-    async fn begin_turns(&self, tools: &Arc<Tools>, turns: &mut JoinSet<()>) -> sqlx::Result<()> {
+    async fn begin_turns(
+        &self,
+        resources: &Arc<TurnResources>,
+        turns: &mut JoinSet<()>,
+    ) -> sqlx::Result<()> {
         let names = self.names();
         let lease = (self.id, self.lease);
         let free = (TURNS - turns.len()) as i64;
@@ -253,8 +257,8 @@ impl Scheduler {
             let Some(target) = self.targets.load().get(declared_name(&claim.name)).cloned() else {
                 continue;
             };
-            let tools = Arc::clone(tools);
-            turns.spawn(async move { take_turn(&tools, &target, &claim).await });
+            let resources = Arc::clone(resources);
+            turns.spawn(async move { take_turn(&resources, &target, &claim).await });
         }
         Ok(())
     }
@@ -269,19 +273,19 @@ impl Scheduler {
 }
 
 /// `declared` is what the file has for the claimed source: the source itself, or its template.
-async fn take_turn(tools: &Tools, declared: &Target, claim: &Claim) {
+async fn take_turn(resources: &TurnResources, declared: &Target, claim: &Claim) {
     if !declared.source.template {
-        return turn::run(tools, declared, claim).await;
+        return turn::run(resources, declared, claim).await;
     }
     let taken = async {
         if declared.source.name == claim.name.as_str() {
-            return query(&tools.pool, async |conn| {
+            return query(&resources.pool, async |conn| {
                 sources::set_aside(conn, claim).await
             })
             .await;
         }
-        if let Some(target) = declared.of_endpoint(&tools.pool, &claim.name).await? {
-            turn::run(tools, &target, claim).await;
+        if let Some(target) = declared.for_endpoint(&resources.pool, &claim.name).await? {
+            turn::run(resources, &target, claim).await;
         }
         Ok(())
     };

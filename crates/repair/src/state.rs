@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use sqlx::PgConnection;
 
 use crate::sql::{gaps, missing, siblings};
-use crate::webhooks::attribution::Doubt;
+use crate::webhooks::attribution::Uncertainty;
 
 /// SQL for the time up to which the source of `repair_sources r` lacks no event, apart from those that are lost or
 /// dismissed. It is null before the first comparison.
@@ -119,14 +119,14 @@ pub async fn take_gap(conn: &mut PgConnection, pass: i64, gap: i64) -> sqlx::Res
         .optional(&mut *conn)
         .await?;
     if let Some((source, false, keys)) = &taken {
-        missing::choose(conn, *source, keys).await?;
+        missing::approve(conn, *source, keys).await?;
         if !shared.is_empty() {
             gaps::add_events(
                 conn,
                 *source,
                 &shared,
                 SHARED,
-                Some(&Doubt {
+                Some(&Uncertainty {
                     why: SHARED.into(),
                     lasts: false,
                 }),

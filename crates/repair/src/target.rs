@@ -34,7 +34,7 @@ impl Target {
         settings: Arc<Settings>,
         resolver: Resolver,
     ) -> Self {
-        let url = SourceUrl::of(&source, &settings.server);
+        let url = SourceUrl::new(&source, &settings.server);
         Self {
             source,
             repair,
@@ -55,7 +55,7 @@ impl Target {
 
     /// Reads an endpoint of this template, for one turn: keeping a client for each would take too much memory. Returns
     /// `None` if it has lost its repair meanwhile. If its options can't be used, [`Self::api`] says why.
-    pub(crate) async fn of_endpoint(
+    pub(crate) async fn for_endpoint(
         &self,
         pool: &PgPool,
         name: &str,

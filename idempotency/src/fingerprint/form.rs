@@ -7,17 +7,17 @@ use form_urlencoded::byte_serialize;
 use percent_encoding::percent_decode;
 
 /// The maximum nesting depth of multipart bodies. Deeper parts are taken as they are.
-const DEEPEST: usize = 4;
+const MAX_DEPTH: usize = 4;
 /// Limits the time that the search for boundaries takes. The standard allows 70 bytes.
-const LONGEST_BOUNDARY: usize = 200;
+const MAX_BOUNDARY_LENGTH: usize = 200;
 
 /// Rewrites a body that is a form. Returns `None` if it is of another type, or malformed.
 pub(super) fn body(content_type: &[u8], body: &[u8]) -> Option<Vec<u8>> {
-    let content_type = Header::of(content_type);
+    let content_type = Header::parse(content_type);
     if content_type.is(b"application/x-www-form-urlencoded") {
         return Some(fields(body));
     }
-    multipart(&content_type, body, DEEPEST)
+    multipart(&content_type, body, MAX_DEPTH)
 }
 
 /// Rewrites a query or URL-encoded form (<https://url.spec.whatwg.org/#application/x-www-form-urlencoded>).
@@ -66,7 +66,7 @@ fn multipart(content_type: &Header, body: &[u8], depth: usize) -> Option<Vec<u8>
     let boundary = content_type
         .parameter(b"boundary")
         .filter(|_| kind.starts_with(b"multipart/"))?;
-    if !(1..=LONGEST_BOUNDARY).contains(&boundary.len()) {
+    if !(1..=MAX_BOUNDARY_LENGTH).contains(&boundary.len()) {
         return None;
     }
     let delimiter = [b"\r\n--".as_slice(), boundary].concat();
@@ -106,7 +106,7 @@ fn part(text: &[u8], depth: usize) -> Option<(Vec<u8>, Vec<u8>)> {
     for line in lines {
         let (name, value) = split(line, b":")?;
         let name = name.to_ascii_lowercase();
-        let mut header = Header::of(value);
+        let mut header = Header::parse(value);
         if name == b"content-disposition" {
             field = header.parameter(b"name").unwrap_or_default().to_vec();
         } else if name == b"content-type"
@@ -141,7 +141,7 @@ struct Header {
 }
 
 impl Header {
-    fn of(text: &[u8]) -> Self {
+    fn parse(text: &[u8]) -> Self {
         let mut is_quoted = false;
         let mut pieces = text.split(|byte| {
             is_quoted ^= *byte == b'"';

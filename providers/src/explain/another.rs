@@ -6,7 +6,7 @@ use super::{Refused, signature_fields};
 use crate::Provider;
 
 /// The maximum number of providers named in a finding.
-const MOST: usize = 5;
+const MAX_PROVIDERS: usize = 5;
 /// Header names that are too common to identify a provider.
 pub(super) const COMMON: [&str; 6] = [
     "authorization",
@@ -30,10 +30,10 @@ pub(super) fn signed(trial: &Trial<'_>) -> Option<Finding> {
 /// Finds other providers whose signature headers are all present in the request.
 pub(super) fn carried(refused: &Refused<'_>) -> Option<Finding> {
     let request = &refused.request;
-    let own = signature_fields::of(refused.provider, request);
+    let own = signature_fields::for_provider(refused.provider, request);
     let is_own = |name: &String| own.iter().any(|places| places.headers.contains(name));
     let is_carried = |provider: &Provider| {
-        signature_fields::of(provider, request)
+        signature_fields::for_provider(provider, request)
             .iter()
             .any(|places| {
                 let is_distinctive = |name: &String| {
@@ -58,6 +58,6 @@ fn named(refused: &Refused<'_>, is_it: impl Fn(&Provider) -> bool) -> Vec<&'stat
     others
         .filter(|other| is_it(other))
         .map(|other| other.name)
-        .take(MOST)
+        .take(MAX_PROVIDERS)
         .collect()
 }

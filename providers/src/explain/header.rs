@@ -7,9 +7,9 @@ use super::{Refused, signature_fields};
 use crate::{ALL, Headers, Reject, Request};
 
 /// The longest header name that findings may show.
-const LONGEST_NAME: usize = 64;
+const MAX_NAME_LENGTH: usize = 64;
 /// The maximum number of header names in one finding.
-const MOST_NAMES: usize = 12;
+const MAX_NAMES: usize = 12;
 
 /// Tries undoing common changes to the headers, and reports the first change that explains the refusal.
 pub(super) fn changed(trial: &Trial<'_>) -> Option<Finding> {
@@ -52,7 +52,7 @@ fn family(trial: &Trial<'_>) -> Option<Finding> {
 /// Detects a header that a proxy or a framework has renamed.
 fn renamed(trial: &Trial<'_>) -> Option<Finding> {
     let request = trial.refused.request;
-    signature_fields::of(trial.refused.provider, &request)
+    signature_fields::for_provider(trial.refused.provider, &request)
         .into_iter()
         .find_map(|places| {
             let rename = |name: &str| {
@@ -119,7 +119,7 @@ fn repeated(trial: &Trial<'_>) -> Option<Finding> {
 
 fn several(refused: &Refused<'_>) -> Option<String> {
     let request = &refused.request;
-    let places = signature_fields::of(refused.provider, request);
+    let places = signature_fields::for_provider(refused.provider, request);
     let mut names = places.iter().flat_map(|places| &places.headers);
     names
         .find(|name| {
@@ -145,7 +145,7 @@ pub(super) fn facts(refused: &Refused<'_>, reject: Reject) -> Option<Finding> {
         | Reject::SignedHeaderMissing
         | Reject::TimestampMissing
         | Reject::IdMissing => {
-            let ways = signature_fields::of(refused.provider, request);
+            let ways = signature_fields::for_provider(refused.provider, request);
             let names = |places: &Places| -> Vec<String> {
                 places
                     .missing(request)
@@ -165,7 +165,7 @@ pub(super) fn facts(refused: &Refused<'_>, reject: Reject) -> Option<Finding> {
         | Reject::TimestampMalformed
         | Reject::IdMalformed
         | Reject::TooManySignatures => {
-            let places = signature_fields::of(refused.provider, request)
+            let places = signature_fields::for_provider(refused.provider, request)
                 .into_iter()
                 .next()
                 .unwrap_or_default();
@@ -196,12 +196,12 @@ fn carried(request: &Request<'_>) -> Vec<String> {
         .map(str::to_owned)
         .collect();
     names.dedup();
-    names.truncate(MOST_NAMES);
+    names.truncate(MAX_NAMES);
     names
 }
 
 fn is_printable(name: &str) -> bool {
-    name.len() <= LONGEST_NAME
+    name.len() <= MAX_NAME_LENGTH
         && name
             .bytes()
             .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.'))

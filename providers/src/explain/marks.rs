@@ -18,7 +18,7 @@ impl Marks {
             body: &[],
         };
         Self(
-            signature_fields::of(provider, &request)
+            signature_fields::for_provider(provider, &request)
                 .into_iter()
                 .map(|places| places.headers)
                 .collect(),

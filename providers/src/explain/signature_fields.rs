@@ -28,7 +28,7 @@ pub(super) fn carries(request: &Request<'_>, name: &str) -> bool {
 
 /// Returns the required headers and fields for each of the provider's signature schemes. Schemes with the fewest
 /// headers missing from `request` come first.
-pub(super) fn of(provider: &Provider, request: &Request<'_>) -> Vec<Places> {
+pub(super) fn for_provider(provider: &Provider, request: &Request<'_>) -> Vec<Places> {
     let families = if provider.families.is_empty() {
         &[""][..]
     } else {
@@ -36,13 +36,13 @@ pub(super) fn of(provider: &Provider, request: &Request<'_>) -> Vec<Places> {
     };
     let mut places: Vec<_> = families
         .iter()
-        .flat_map(|family| of_scheme(&provider.scheme, family))
+        .flat_map(|family| for_scheme(&provider.scheme, family))
         .collect();
     places.sort_by_key(|places| places.missing(request).count());
     places
 }
 
-fn of_scheme(scheme: &Scheme, family: &str) -> Vec<Places> {
+fn for_scheme(scheme: &Scheme, family: &str) -> Vec<Places> {
     let header = |name: &str| {
         vec![Places {
             headers: vec![name.to_owned()],
@@ -50,7 +50,7 @@ fn of_scheme(scheme: &Scheme, family: &str) -> Vec<Places> {
         }]
     };
     match scheme {
-        Scheme::Signed(signed) => vec![of_signed(signed, family)],
+        Scheme::Signed(signed) => vec![for_signed(signed, family)],
         Scheme::StandardWebhooks(_) => {
             let headers = ["id", "timestamp", "signature"].map(|name| format!("{family}{name}"));
             vec![Places {
@@ -81,13 +81,13 @@ fn of_scheme(scheme: &Scheme, family: &str) -> Vec<Places> {
         }
         Scheme::FirstCarried(schemes) | Scheme::OnlyCarried(schemes) => schemes
             .iter()
-            .flat_map(|scheme| of_scheme(scheme, family))
+            .flat_map(|scheme| for_scheme(scheme, family))
             .collect(),
         _ => Vec::new(),
     }
 }
 
-fn of_signed(signed: &Signed, family: &str) -> Places {
+fn for_signed(signed: &Signed, family: &str) -> Places {
     let mut places = match (signed.signature, signed.listing) {
         (Locate::Header(name), Listing::Numbered) => {
             Places::default().with_header(&format!("{name}1"))

@@ -6,9 +6,9 @@ use super::Refused;
 use crate::{Headers, Provider, Reject, Request, Secret, authenticate};
 
 /// The maximum number of verifications for one explanation. Each one hashes the body.
-const MOST: u32 = 4_000;
+const MAX_VERIFICATIONS: u32 = 4_000;
 /// The maximum number of bytes that all verifications together may hash.
-const MOST_BYTES: usize = 1 << 30;
+const MAX_HASHED_BYTES: usize = 1 << 30;
 
 /// A refused request that is changed and verified repeatedly.
 pub(super) struct Trial<'a> {
@@ -21,8 +21,8 @@ impl<'a> Trial<'a> {
     pub(super) fn new(refused: &'a Refused<'a>) -> Self {
         Self {
             refused,
-            left: Cell::new(MOST),
-            left_bytes: Cell::new(MOST_BYTES),
+            left: Cell::new(MAX_VERIFICATIONS),
+            left_bytes: Cell::new(MAX_HASHED_BYTES),
         }
     }
 

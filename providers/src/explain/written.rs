@@ -11,13 +11,13 @@ use crate::{Headers, Secret, Unsigned, sign};
 
 /// The minimum length of a truncated signature, in bytes. A shorter value could match the start of the correct
 /// signature by chance.
-const SHORTEST: usize = 12;
+const MIN_SIGNATURE_LENGTH: usize = 12;
 
 /// Detects a truncated or differently encoded signature by comparing it with the correct signature. The finding never
 /// includes the correct signature.
 pub(super) fn otherwise(trial: &Trial<'_>) -> Option<Finding> {
     let request = trial.refused.request;
-    let names: Vec<String> = signature_fields::of(trial.refused.provider, &request)
+    let names: Vec<String> = signature_fields::for_provider(trial.refused.provider, &request)
         .into_iter()
         .flat_map(|places| places.headers)
         .collect();
@@ -48,8 +48,9 @@ pub(super) fn otherwise(trial: &Trial<'_>) -> Option<Finding> {
             let right = right(trial, line, id, secret, now)?;
             let right = right.single(name).ok().flatten()?;
             let header = name.to_owned();
-            let is_start =
-                value.len() >= SHORTEST && value.len() < right.len() && right.starts_with(value);
+            let is_start = value.len() >= MIN_SIGNATURE_LENGTH
+                && value.len() < right.len()
+                && right.starts_with(value);
             if is_start {
                 Some(Finding::Truncated { header })
             } else if value != right && is_same(value, right) {
@@ -124,5 +125,7 @@ fn decoded(text: &str) -> Vec<Vec<u8>> {
             .map(|alphabet| GeneralPurpose::new(alphabet, config).decode(text).ok());
         base64.into_iter().chain([hex::decode(text).ok()]).flatten()
     });
-    decoded.filter(|bytes| bytes.len() >= SHORTEST).collect()
+    decoded
+        .filter(|bytes| bytes.len() >= MIN_SIGNATURE_LENGTH)
+        .collect()
 }

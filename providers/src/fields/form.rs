@@ -83,7 +83,7 @@ impl<'a> Form<'a> {
     }
 
     /// The body, if the request says that it is a form.
-    pub(crate) fn of(headers: &'a Headers, body: &'a [u8]) -> Option<Self> {
+    pub(crate) fn from_body(headers: &'a Headers, body: &'a [u8]) -> Option<Self> {
         if is_form(headers) {
             return Some(Self {
                 charset: media::charset(headers),

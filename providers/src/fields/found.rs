@@ -7,7 +7,7 @@ use super::charset::Text;
 use crate::json;
 
 /// The most readings that a [`Doubt`] lists. [`Reading::Unreadable`] stands for the others.
-const MOST_READINGS: usize = 64;
+const MAX_READINGS: usize = 64;
 
 /// What a request has at a field.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -124,7 +124,7 @@ impl<'a> Occurrences<'a> {
     /// `is_exact` says that the name is spelt exactly as wanted.
     pub(super) fn add(&mut self, is_exact: bool, reading: Reading<'a>) {
         self.has_exact |= is_exact;
-        let reading = if self.readings.len() < MOST_READINGS {
+        let reading = if self.readings.len() < MAX_READINGS {
             reading
         } else {
             Reading::Unreadable

@@ -45,7 +45,7 @@ impl Layout {
     /// `None` if the body is no form, or a damaged one.
     pub fn of(content_type: &str, body: &[u8]) -> Option<Self> {
         let headers: Headers = [("content-type", content_type)].into_iter().collect();
-        let form = Form::of(&headers, body)?;
+        let form = Form::from_body(&headers, body)?;
         let charset_of = form.charsets();
         let mut slots = Vec::new();
         let read = form.each(|entry| {

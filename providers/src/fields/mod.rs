@@ -245,7 +245,7 @@ impl<'a> Fields<'a> {
         if self.is_get {
             Some(Form::encoded(self.query.as_bytes()))
         } else {
-            Form::of(&self.headers, self.body())
+            Form::from_body(&self.headers, self.body())
         }
     }
 

@@ -8,7 +8,7 @@ use memchr::memmem;
 use super::media;
 
 /// Limits the time that the search for boundaries takes. The standard allows 70 bytes.
-const LONGEST_BOUNDARY: usize = 200;
+const MAX_BOUNDARY_LENGTH: usize = 200;
 
 /// The body is incomplete, or parsers would divide it differently.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub(super) fn parts<'a>(
     boundary: &'a [u8],
     body: &'a [u8],
 ) -> impl Iterator<Item = Result<Part<'a>, Malformed>> {
-    let is_usable = (1..=LONGEST_BOUNDARY).contains(&boundary.len());
+    let is_usable = (1..=MAX_BOUNDARY_LENGTH).contains(&boundary.len());
     let first = is_usable.then(|| divide(body, boundary)).flatten();
     let mut next = Some(first.map(|(_preamble, rest)| rest).ok_or(Malformed));
     std::iter::from_fn(move || match next.take()? {
@@ -40,7 +40,7 @@ pub(super) fn parts<'a>(
             divide(rest, boundary)
                 .ok_or(Malformed)
                 .and_then(|(text, rest)| {
-                    let part = Part::of(text)?;
+                    let part = Part::parse(text)?;
                     next = Some(Ok(rest));
                     Ok(part)
                 }),
@@ -71,7 +71,7 @@ fn divide<'a>(text: &'a [u8], boundary: &[u8]) -> Option<(&'a [u8], &'a [u8])> {
 
 impl<'a> Part<'a> {
     /// `text` begins with the line break after the boundary.
-    fn of(text: &'a [u8]) -> Result<Self, Malformed> {
+    fn parse(text: &'a [u8]) -> Result<Self, Malformed> {
         let (head, content) = match memmem::find(text, b"\r\n\r\n") {
             Some(end) => (&text[..end], &text[end + 4..]),
             // A part without content needs no empty line.

@@ -133,7 +133,7 @@ impl Provider {
         request: &Request<'_>,
         pointers: &[Option<&str>],
     ) -> Vec<Option<Object>> {
-        if Pointers::of_events(self, false).objects.objects() == Objects::Unknown {
+        if Pointers::for_events(self, false).objects.objects() == Objects::Unknown {
             return vec![None; pointers.len()];
         }
 

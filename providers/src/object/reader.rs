@@ -79,7 +79,7 @@ impl Reader {
         values: &Values<'_>,
     ) -> Result<Option<Object>, Repeated> {
         if self.has_own_key {
-            Ok(self.of_ordering_key(event, values))
+            Ok(self.object_from_ordering_key(event, values))
         } else {
             self.by_rules(event, values)
         }
@@ -127,7 +127,7 @@ impl Reader {
         Ok(None)
     }
 
-    fn of_ordering_key(&self, event: &Event, values: &Values<'_>) -> Option<Object> {
+    fn object_from_ordering_key(&self, event: &Event, values: &Values<'_>) -> Option<Object> {
         let key = event.ordering_key.clone()?;
         let version = match event.version {
             Some(version) => Some(self.comparable(version)),

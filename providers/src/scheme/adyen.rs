@@ -71,7 +71,7 @@ pub(super) fn check(request: &Request<'_>, secrets: &[Secret]) -> Result<usize, 
     let items: Vec<(String, Bytes)> = items.collect::<Result<_, Reject>>()?;
     let mut refused = Reject::SecretUnusable;
     for (index, secret) in secrets.iter().enumerate() {
-        let Ok(Key { bytes, .. }) = KeyForm::Hex.of(secret) else {
+        let Ok(Key { bytes, .. }) = KeyForm::Hex.derive_key(secret) else {
             continue;
         };
         let is_right = |(message, signature): &(String, Bytes)| {

@@ -56,6 +56,6 @@ pub(crate) const FIELD: &str = "json";
 /// The field `json` of the form.
 pub(super) fn document<'r>(request: &Request<'r>) -> Result<Option<Cow<'r, [u8]>>, Reject> {
     request.headers.single("content-type")?;
-    let form = Form::of(request.headers, request.body).filter(Form::is_multipart);
+    let form = Form::from_body(request.headers, request.body).filter(Form::is_multipart);
     Ok(form.map_or(Ok(None), |form| form.only_bytes(FIELD))?)
 }

@@ -111,7 +111,7 @@ fn fetched(client: &str, kid: &str, keys: &Keys) -> Result<KeySet, Stop> {
 }
 
 pub(super) fn sign(unsigned: &Unsigned<'_>, secret: &Secret) -> Result<Headers, SignError> {
-    let held = Held::of(secret)?;
+    let held = Held::from_secret(secret)?;
     let kid = if held.meant.is_empty() {
         KID
     } else {
@@ -133,7 +133,7 @@ pub(super) fn check_secret(secret: &Secret) -> Result<(), SecretError> {
     if secret.verify_token().is_some() {
         return Ok(());
     }
-    let held = Held::of(secret)?;
+    let held = Held::from_secret(secret)?;
     if held.keys.is_some() || credentials(held.meant).is_some() {
         Ok(())
     } else {

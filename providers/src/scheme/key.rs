@@ -73,26 +73,26 @@ impl KeyForm {
     /// with it. That is enough because most secrets serve one provider. Keys of other forms are derived on each call.
     pub(crate) fn held<'s>(self, secret: &'s Secret, time: &str) -> Result<Held<'s>, SecretError> {
         if self == Self::AfterTimestamp {
-            let key = self.of(secret)?;
+            let key = self.derive_key(secret)?;
             return Ok(Held::Made(
                 Key::new([time.as_bytes(), &key.bytes].concat(), None).into(),
             ));
         }
         match secret.kept_key() {
             Some((form, key)) if *form == self => Ok(Held::Kept(key)),
-            Some(_) => self.of(secret).map(|key| Held::Made(key.into())),
+            Some(_) => self.derive_key(secret).map(|key| Held::Made(key.into())),
             None => {
-                let (form, key) = secret.keep_key(self, self.of(secret)?);
+                let (form, key) = secret.keep_key(self, self.derive_key(secret)?);
                 if *form == self {
                     Ok(Held::Kept(key))
                 } else {
-                    self.of(secret).map(|key| Held::Made(key.into()))
+                    self.derive_key(secret).map(|key| Held::Made(key.into()))
                 }
             }
         }
     }
 
-    pub(crate) fn of(self, secret: &Secret) -> Result<Key, SecretError> {
+    pub(crate) fn derive_key(self, secret: &Secret) -> Result<Key, SecretError> {
         if secret.verify_token().is_some() {
             return Err(SecretError::VerifyToken);
         }

@@ -13,8 +13,8 @@ use super::{JwtAlgorithm, pem};
 use crate::{Reject, SignError};
 
 /// The maximum size of a key set, in bytes. Real key sets are much smaller.
-const LARGEST: usize = 256 * 1024;
-const MOST_KEYS: usize = 64;
+const MAX_KEY_SET_BYTES: usize = 256 * 1024;
+const MAX_KEYS: usize = 64;
 
 /// Public keys, some with ids.
 pub(super) struct KeySet(Vec<(Option<String>, Material)>);
@@ -79,11 +79,11 @@ impl KeySet {
     pub(super) fn parse(text: &[u8]) -> Option<Self> {
         let text = std::str::from_utf8(text)
             .ok()
-            .filter(|text| text.len() <= LARGEST)?
+            .filter(|text| text.len() <= MAX_KEY_SET_BYTES)?
             .trim();
         if text.starts_with(pem::BEGIN) {
             return Self::bounded(
-                Material::of_pem(text)?
+                Material::from_pem(text)?
                     .into_iter()
                     .map(|key| (None, key))
                     .collect(),
@@ -96,13 +96,13 @@ impl KeySet {
                 .filter_map(|key| Some(named(serde_json::from_value(key).ok()?)))
                 .collect(),
             Document::Wrapped { key } | Document::One(key) => vec![named(key)],
-            Document::WrappedPem { key } => Material::of_pem(&key)?
+            Document::WrappedPem { key } => Material::from_pem(&key)?
                 .into_iter()
                 .map(|key| (None, key))
                 .collect(),
             Document::Named(keys) => {
                 let of = |(kid, pem): (String, String)| {
-                    Material::of_pem(&pem)
+                    Material::from_pem(&pem)
                         .into_iter()
                         .flatten()
                         .map(move |key| (Some(kid.clone()), key))
@@ -115,7 +115,7 @@ impl KeySet {
     }
 
     fn bounded(keys: Vec<(Option<String>, Material)>) -> Option<Self> {
-        (1..=MOST_KEYS).contains(&keys.len()).then_some(Self(keys))
+        (1..=MAX_KEYS).contains(&keys.len()).then_some(Self(keys))
     }
 
     /// Assigns the id `kid` to every key in the set.
@@ -180,7 +180,7 @@ fn named(key: Jwk) -> (Option<String>, Material) {
 impl Material {
     /// Parses the keys in a PEM text, including all readable certificates of a chain. The certificates' domains are
     /// checked later, during verification.
-    fn of_pem(text: &str) -> Option<Vec<Self>> {
+    fn from_pem(text: &str) -> Option<Vec<Self>> {
         let read = |block: pem::Block<'_>| match block.label {
             "CERTIFICATE" => Certificate::read(&block.bytes).map(Self::Certificate),
             _ => Some(Self::Der(block.bytes)),
@@ -349,8 +349,11 @@ mod tests {
                 vec![r#"{"kty":"RSA"}"#; count].join(",")
             )
         };
-        assert!(KeySet::parse(set(MOST_KEYS).as_bytes()).is_some());
-        assert!(KeySet::parse(set(MOST_KEYS + 1).as_bytes()).is_none());
-        assert!(KeySet::parse(format!("{}{}", " ".repeat(LARGEST), set(1)).as_bytes()).is_none());
+        assert!(KeySet::parse(set(MAX_KEYS).as_bytes()).is_some());
+        assert!(KeySet::parse(set(MAX_KEYS + 1).as_bytes()).is_none());
+        assert!(
+            KeySet::parse(format!("{}{}", " ".repeat(MAX_KEY_SET_BYTES), set(1)).as_bytes())
+                .is_none()
+        );
     }
 }

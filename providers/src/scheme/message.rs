@@ -158,9 +158,8 @@ pub(crate) fn at<'r>(
             Some(pairs) => one_pair(pairs, key)?.map(Cow::Borrowed),
             None => None,
         },
-        Locate::Form(name) => {
-            Form::of(request.headers, request.body).map_or(Ok(None), |form| form.only(name))?
-        }
+        Locate::Form(name) => Form::from_body(request.headers, request.body)
+            .map_or(Ok(None), |form| form.only(name))?,
         Locate::Query(name) => Form::query(request.url).only(name)?,
         Locate::Json(pointer) | Locate::Root(pointer) if json::repeats(request.body, pointer) => {
             return Err(Reject::SignatureMalformed);

@@ -325,11 +325,11 @@ impl Scheme {
             Self::Sns => sns::check_secret(secret),
             Self::PayPal => paypal::check_secret(secret),
             Self::Ebay => ebay::check_secret(secret),
-            Self::AdyenItems => KeyForm::Hex.of(secret).map(|_| ()),
+            Self::AdyenItems => KeyForm::Hex.derive_key(secret).map(|_| ()),
             Self::Signed(signed) => signed.check_secret(secret),
             Self::StandardWebhooks(scheme) => scheme.check_secret(secret),
             Self::Jwt(jwt) => jwt.check_secret(secret),
-            Self::Basic => KeyForm::Named.of(secret).map(|_| ()),
+            Self::Basic => KeyForm::Named.derive_key(secret).map(|_| ()),
             Self::FirstCarried(schemes) | Self::OnlyCarried(schemes) => {
                 let mut checked = schemes.iter().map(|scheme| scheme.check_secret(secret));
                 let first = checked.next().unwrap_or(Ok(()));

@@ -104,7 +104,7 @@ fn message(id: &str, time: &str, webhook: &str, body: &[u8]) -> String {
 }
 
 pub(super) fn sign(unsigned: &Unsigned<'_>, secret: &Secret) -> Result<Headers, SignError> {
-    let held = Held::of(secret)?;
+    let held = Held::from_secret(secret)?;
     if held.meant.is_empty() {
         return Err(SignError::NotSignable);
     }
@@ -142,7 +142,7 @@ pub(super) fn sign(unsigned: &Unsigned<'_>, secret: &Secret) -> Result<Headers, 
 }
 
 pub(super) fn check_secret(secret: &Secret) -> Result<(), SecretError> {
-    let held = Held::of(secret)?;
+    let held = Held::from_secret(secret)?;
     let is_id =
         !held.meant.is_empty() && held.meant.bytes().all(|byte| byte.is_ascii_alphanumeric());
     if is_id || (held.meant.is_empty() && held.keys.is_some()) {

@@ -36,7 +36,7 @@ pub(super) struct Held<'s> {
 }
 
 impl<'s> Held<'s> {
-    pub(super) fn of(secret: &'s Secret) -> Result<Self, SecretError> {
+    pub(super) fn from_secret(secret: &'s Secret) -> Result<Self, SecretError> {
         if secret.verify_token().is_some() {
             return Err(SecretError::VerifyToken);
         }
@@ -66,7 +66,10 @@ pub(super) fn matching(
     verifies: impl Fn(&str, &KeySet) -> Result<bool, Reject>,
     is_fresh: Result<(), Reject>,
 ) -> Result<usize, Stop> {
-    let held: Vec<_> = secrets.iter().map(|secret| Held::of(secret).ok()).collect();
+    let held: Vec<_> = secrets
+        .iter()
+        .map(|secret| Held::from_secret(secret).ok())
+        .collect();
     let shared = || {
         held.iter()
             .flatten()

@@ -410,7 +410,7 @@ impl Signed {
         match self.algorithm {
             _ if secret.verify_token().is_some() => Ok(()),
             Algorithm::PublicKey(kind) => kind.check(secret),
-            _ => self.key.of(secret).map(|_| ()),
+            _ => self.key.derive_key(secret).map(|_| ()),
         }
     }
 }

@@ -124,7 +124,7 @@ impl Message {
 }
 
 pub(super) fn check_secret(secret: &Secret) -> Result<(), SecretError> {
-    let held = Held::of(secret)?;
+    let held = Held::from_secret(secret)?;
     let is_topic = held.meant.starts_with("arn:aws") && held.meant.contains(":sns:");
     if is_topic || (held.meant.is_empty() && held.keys.is_some()) {
         Ok(())

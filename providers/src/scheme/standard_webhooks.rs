@@ -121,7 +121,7 @@ pub(crate) enum Key {
 
 impl Key {
     /// `whpk_…` is a public key, `whsk_…` a signing key, and everything else (`whsec_…`, or no prefix) a shared secret.
-    pub(crate) fn of(secret: &Secret) -> Result<Self, SecretError> {
+    pub(crate) fn from_secret(secret: &Secret) -> Result<Self, SecretError> {
         let text = secret.bytes();
         if let Some(text) = text.strip_prefix(b"whpk_") {
             let bytes: [u8; 32] = decode(text)?
@@ -149,7 +149,7 @@ impl Key {
             SharedSecret::Text => Ok(vec![undecoded()]),
             SharedSecret::Base64IfPrefixed if !text.starts_with(b"whsec_") => Ok(vec![undecoded()]),
             SharedSecret::TextOrBase64 => {
-                let decoded = Self::of(secret)
+                let decoded = Self::from_secret(secret)
                     .ok()
                     .filter(|key| matches!(key, Self::Shared(_)));
                 Ok([undecoded()].into_iter().chain(decoded).collect())
@@ -160,11 +160,15 @@ impl Key {
                     .filter(|entry| !entry.is_empty());
                 listed
                     .map(|entry| {
-                        Self::of(&Secret::new(entry.strip_prefix(b"v1,").unwrap_or(entry))?)
+                        Self::from_secret(&Secret::new(
+                            entry.strip_prefix(b"v1,").unwrap_or(entry),
+                        )?)
                     })
                     .collect()
             }
-            SharedSecret::Base64 | SharedSecret::Base64IfPrefixed => Ok(vec![Self::of(secret)?]),
+            SharedSecret::Base64 | SharedSecret::Base64IfPrefixed => {
+                Ok(vec![Self::from_secret(secret)?])
+            }
         }
     }
 

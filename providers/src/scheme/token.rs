@@ -138,13 +138,13 @@ pub(super) fn check_basic(request: &Request<'_>, secrets: &[Secret]) -> Result<u
         .map_err(|_| Reject::SignatureMalformed)?;
     // Ignore a secret whose user or password is empty, since anybody could guess such credentials.
     let is = |secret: &Secret| {
-        KeyForm::Named.of(secret).is_ok() && bool::from(secret.bytes().ct_eq(&credentials))
+        KeyForm::Named.derive_key(secret).is_ok() && bool::from(secret.bytes().ct_eq(&credentials))
     };
     secrets.iter().position(is).ok_or(Reject::SignatureMismatch)
 }
 
 pub(super) fn sign_basic(secret: &Secret) -> Result<Headers, SignError> {
-    KeyForm::Named.of(secret)?;
+    KeyForm::Named.derive_key(secret)?;
     let credentials = BASE64_STANDARD.encode(secret.bytes());
     Ok([("authorization", format!("Basic {credentials}"))]
         .into_iter()

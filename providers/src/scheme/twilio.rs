@@ -38,7 +38,9 @@ pub(super) fn check(request: &Request<'_>, secrets: &[Secret]) -> Result<usize, 
         } else {
             KeyForm::Text
         };
-        let Ok(key) = form.of(secret) else { continue };
+        let Ok(key) = form.derive_key(secret) else {
+            continue;
+        };
         if key.name.as_deref() != settings.key {
             continue;
         }
@@ -183,7 +185,7 @@ pub(super) fn sign(unsigned: &Unsigned<'_>, secret: &Secret) -> Result<Headers, 
     } else {
         KeyForm::Text
     }
-    .of(secret)?;
+    .derive_key(secret)?;
     let hash = if shared { Hash::Sha256 } else { Hash::Sha1 };
     let message = message(signed_parts(&request), &request, "", &key)
         .map_err(|_| SignError::SignedHeaderMissing)?;

@@ -20,7 +20,7 @@ impl Attempt<'_> {
             .proxy
             .settings
             .breaker
-            .unwrap_or(!self.settles_itself())
+            .unwrap_or(!self.is_resolvable_by_retry())
         {
             return true;
         }
@@ -58,6 +58,7 @@ impl Attempt<'_> {
         };
 
         let response = self.proxy.send(request, PROBE_TIMEOUT).await;
-        response.is_ok_and(|response| Failure::of(response.status()) != Failure::Unavailable)
+        response
+            .is_ok_and(|response| Failure::from_status(response.status()) != Failure::Unavailable)
     }
 }

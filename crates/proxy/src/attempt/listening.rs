@@ -15,30 +15,30 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::Attempt;
 use crate::breaker::Failure;
-use crate::keys::{Claimed, RENEWAL};
-use crate::{Answer, Silence, stream};
+use crate::keys::{Claimed, RENEWAL_INTERVAL};
+use crate::{ProxyResponse, SendError, stream};
 
 /// How long a connection is kept without a caller. Load balancers end silent ones sooner, such as AWS's after a minute:
 /// <https://docs.aws.amazon.com/elasticloadbalancing/latest/application/edit-load-balancer-attributes.html>
-const UNATTENDED: Duration = Duration::from_secs(300);
+const MAX_WAIT_WITHOUT_CALLER: Duration = Duration::from_secs(300);
 
 /// How much of the end of a long body is judged. An error is a stream's last event.
-const END: usize = 16 * 1024;
+const TAIL_BYTES: usize = 16 * 1024;
 
-type Sent = Result<http::Response<Incoming>, Silence>;
+type Sent = Result<http::Response<Incoming>, SendError>;
 
 /// The way to the caller. Only the first answer is sent.
-pub(crate) struct Reply(Option<oneshot::Sender<Answer>>);
+pub(crate) struct Reply(Option<oneshot::Sender<ProxyResponse>>);
 
 impl Reply {
-    pub(crate) fn new() -> (Self, oneshot::Receiver<Answer>) {
-        let (reply, answer) = oneshot::channel();
-        (Self(Some(reply)), answer)
+    pub(crate) fn new() -> (Self, oneshot::Receiver<ProxyResponse>) {
+        let (reply, response) = oneshot::channel();
+        (Self(Some(reply)), response)
     }
 
-    pub(crate) fn send(&mut self, answer: Answer) {
+    pub(crate) fn send(&mut self, response: ProxyResponse) {
         if let Some(reply) = self.0.take() {
-            let _ = reply.send(answer);
+            let _ = reply.send(response);
         }
     }
 }
@@ -58,14 +58,14 @@ impl Streamed {
     /// Without this, the caller's stream breaks off, so that it does not take a part for the whole.
     pub(super) async fn end(self, extent: Extent) {
         if let Some(caller) = self.0.filter(|_| extent != Extent::Cut) {
-            let _ = timeout(UNATTENDED, caller.send(None)).await;
+            let _ = timeout(MAX_WAIT_WITHOUT_CALLER, caller.send(None)).await;
         }
     }
 }
 
 impl Attempt<'_> {
     /// Tells the caller that no answer came in time, and waits on. Returns what came of it, if the attempt has its key
-    /// back. Otherwise the key stays uncertain, and counts as open until [`UNATTENDED`] has passed.
+    /// back. Otherwise the key stays uncertain, and counts as open until [`MAX_WAIT_WITHOUT_CALLER`] has passed.
     pub(super) async fn listen(
         &self,
         claimed: &Claimed,
@@ -73,26 +73,26 @@ impl Attempt<'_> {
         reply: &mut Reply,
     ) -> Option<Sent> {
         self.proxy
-            .note_silence(Silence::TimedOut, Silence::TimedOut.why());
-        self.log_doubt(claimed, Failure::Unavailable, Silence::TimedOut.why());
+            .record_send_error(SendError::TimedOut, SendError::TimedOut.why());
+        self.log_uncertain(claimed, Failure::Unavailable, SendError::TimedOut.why());
         let why = format!(
             "{}, and may be working on it still: its answer counts for five minutes",
-            Silence::TimedOut.why()
+            SendError::TimedOut.why()
         );
-        claimed.keep_open(&why, UNATTENDED).await;
-        reply.send(self.no_answer());
+        claimed.keep_open(&why, MAX_WAIT_WITHOUT_CALLER).await;
+        reply.send(self.no_response());
 
-        let _place = self.shared.listeners.try_acquire().ok()?;
+        let _permit = self.shared.listeners.try_acquire().ok()?;
         let sent = self
             .shared
             .stop
-            .run_until_cancelled(timeout(UNATTENDED, sending))
+            .run_until_cancelled(timeout(MAX_WAIT_WITHOUT_CALLER, sending))
             .await?;
-        let sent = sent.unwrap_or(Err(Silence::TimedOut));
+        let sent = sent.unwrap_or(Err(SendError::TimedOut));
 
-        let taking_back = async {
+        let reclaiming = async {
             loop {
-                match claimed.take_back().await {
+                match claimed.reclaim().await {
                     Ok(is_back) => return is_back,
                     Err(_) => sleep(Duration::from_secs(1)).await,
                 }
@@ -101,18 +101,18 @@ impl Attempt<'_> {
         if self
             .shared
             .stop
-            .run_until_cancelled(timeout(UNATTENDED, taking_back))
+            .run_until_cancelled(timeout(MAX_WAIT_WITHOUT_CALLER, reclaiming))
             .await
             == Some(Ok(true))
         {
             return Some(sent);
         }
-        self.tell_of_late(claimed, sent.ok()?).await;
+        self.report_late_response(claimed, sent.ok()?).await;
         None
     }
 
     /// An answer that has come too late to be stored may show that a person has confirmed what never happened.
-    async fn tell_of_late(&self, claimed: &Claimed, response: http::Response<Incoming>) {
+    async fn report_late_response(&self, claimed: &Claimed, response: http::Response<Incoming>) {
         let (head, mut rest) = response.into_parts();
         let (proxy, downstream_key, status) = (
             self.proxy.name.as_str(),
@@ -128,7 +128,7 @@ impl Attempt<'_> {
         let extent = gather(
             &mut rest,
             &mut body,
-            END,
+            TAIL_BYTES,
             Instant::now() + self.applied.timeout,
         )
         .await;
@@ -154,13 +154,13 @@ impl Attempt<'_> {
         deadline: Instant,
         stream_to: impl FnOnce(Body),
     ) -> Read {
-        let longest = self.proxy.settings.max_response.0;
+        let max_bytes = self.proxy.settings.max_response.0;
         let mut start = Vec::new();
-        let is_of_events = stream::is_of_events(&head.headers);
-        if !is_of_events
-            && body.size_hint().lower() <= longest as u64
+        let is_event_stream = stream::is_event_stream(&head.headers);
+        if !is_event_stream
+            && body.size_hint().lower() <= max_bytes as u64
             && let Some(extent @ (Extent::Whole | Extent::Cut)) =
-                gather(&mut body, &mut start, longest, deadline).await
+                gather(&mut body, &mut start, max_bytes, deadline).await
         {
             return Read {
                 start,
@@ -177,19 +177,19 @@ impl Attempt<'_> {
                 if !piece.is_empty() {
                     let _ = caller.send(Some(piece)).await;
                 }
-                let silence = if is_of_events {
+                let idle_timeout = if is_event_stream {
                     Duration::MAX
                 } else {
-                    UNATTENDED.max(self.applied.timeout)
+                    MAX_WAIT_WITHOUT_CALLER.max(self.applied.timeout)
                 };
-                let Ok(frame) = timeout(silence, body.frame()).await else {
+                let Ok(frame) = timeout(idle_timeout, body.frame()).await else {
                     return Extent::Cut;
                 };
                 piece = match frame {
                     Some(Ok(frame)) => frame.into_data().unwrap_or_default(),
                     Some(Err(_)) => return Extent::Cut,
                     None => {
-                        return if start.len() > longest {
+                        return if start.len() > max_bytes {
                             Extent::Ends
                         } else {
                             Extent::Whole
@@ -197,8 +197,8 @@ impl Attempt<'_> {
                     }
                 };
                 start.extend_from_slice(&piece);
-                if start.len().saturating_sub(longest) > 2 * END {
-                    start.drain(longest..start.len() - END);
+                if start.len().saturating_sub(max_bytes) > 2 * TAIL_BYTES {
+                    start.drain(max_bytes..start.len() - TAIL_BYTES);
                 }
             }
         };
@@ -206,12 +206,12 @@ impl Attempt<'_> {
         let renewing = async {
             loop {
                 claimed.renew().await;
-                sleep(RENEWAL).await;
+                sleep(RENEWAL_INTERVAL).await;
             }
         };
         let abandoned = async {
             caller.closed().await;
-            sleep(UNATTENDED).await;
+            sleep(MAX_WAIT_WITHOUT_CALLER).await;
         };
 
         let extent = tokio::select! {

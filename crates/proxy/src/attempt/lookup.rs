@@ -19,10 +19,10 @@ use tokio::time::Instant;
 
 use super::{Attempt, Earlier, Reply};
 use crate::keys::Claimed;
-use crate::outcome::{Challenge, Judged};
-use crate::{Answer, DerivedKey, RequestOutcome, message, outcome};
+use crate::outcome::{Challenge, ResponseMeaning};
+use crate::{DerivedKey, ProxyResponse, RequestOutcome, message, outcome};
 
-enum Looked {
+enum LookupResult {
     Found(Response),
     Missing,
     Unclear(String, Option<Challenge>),
@@ -35,20 +35,22 @@ impl Attempt<'_> {
         mut claimed: Claimed,
         ago: Option<Duration>,
         reply: &mut Reply,
-    ) -> Answer {
-        let answer = match (self.ask(&claimed).await, ago) {
-            (Looked::Found(found), _) => {
+    ) -> ProxyResponse {
+        let response = match (self.run_lookup(&claimed).await, ago) {
+            (LookupResult::Found(found), _) => {
                 let mut response = claimed
                     .finish(found, true, self.proxy.settings.max_response.0)
                     .await;
                 response
                     .headers_mut()
                     .insert(REPLAYED, HeaderValue::from_static("true"));
-                response.extensions_mut().insert(Judged::as_(Meaning::Done));
+                response
+                    .extensions_mut()
+                    .insert(ResponseMeaning::known(Meaning::Done));
                 return (RequestOutcome::Found, response);
             }
-            (Looked::Missing, None) => outcome::still_open(),
-            (Looked::Missing, Some(ago)) => {
+            (LookupResult::Missing, None) => outcome::still_open(),
+            (LookupResult::Missing, Some(ago)) => {
                 match lookup_wait::left(self.applied.lookup_wait, ago.as_secs_f64()) {
                     None => {
                         if self.prepare_resend(&mut claimed).await {
@@ -62,45 +64,45 @@ impl Attempt<'_> {
                     ),
                 }
             }
-            (Looked::Unclear(why, challenge), _) => {
+            (LookupResult::Unclear(why, challenge), _) => {
                 let proxy = self.proxy.name.as_str();
                 tracing::warn!(
                     proxy,
                     why,
                     "proxy.lookup_failed: the request stays uncertain"
                 );
-                let mut answer = outcome::unsettled(&why, None);
+                let mut response = outcome::unsettled(&why, None);
                 // A client renews its token only after a 401.
                 for value in challenge.iter().flat_map(|challenge| &challenge.0) {
-                    *answer.1.status_mut() = StatusCode::UNAUTHORIZED;
-                    answer
+                    *response.1.status_mut() = StatusCode::UNAUTHORIZED;
+                    response
                         .1
                         .headers_mut()
                         .append(WWW_AUTHENTICATE, value.clone());
                 }
-                challenge.map(|challenge| answer.1.extensions_mut().insert(challenge));
-                answer
+                challenge.map(|challenge| response.1.extensions_mut().insert(challenge));
+                response
             }
         };
 
         claimed.release().await;
-        answer
+        response
     }
 
     /// Renews the lease and records the resend for operators. Returns whether both succeeded.
     async fn prepare_resend(&self, claimed: &mut Claimed) -> bool {
         let keys = &self.shared.keys;
         let proxy = self.proxy.name.as_str();
-        claimed.renewed().await && keys.note_resent(proxy, claimed.downstream).await
+        claimed.renew_before_send().await && keys.record_resend(proxy, claimed.downstream).await
     }
 
     pub(super) async fn finds_nothing(&self, claimed: &Claimed) -> bool {
-        matches!(self.ask(claimed).await, Looked::Missing)
+        matches!(self.run_lookup(claimed).await, LookupResult::Missing)
     }
 
     /// Whether the lookup reads the resource that the request changes, which exists either way. An example is
     /// `/plans/7` for a POST to `/plans/7/cancel`.
-    fn is_of_what_is_changed(&self, lookup: &str) -> bool {
+    fn reads_changed_resource(&self, lookup: &str) -> bool {
         let url = self.proxy.url(&self.parts.uri);
         let rest = url.split('?').next().and_then(|url| {
             url.trim_end_matches('/')
@@ -118,7 +120,7 @@ impl Attempt<'_> {
         let value = |field: &KeyField| match field {
             KeyField::Other(field) => fields::text(&all, field).ok().map(String::from),
             KeyField::Path(name) => self
-                .named
+                .path_values
                 .iter()
                 .find(|it| it.0 == format!("path:{name}"))
                 .map(|it| it.1.clone()),
@@ -133,9 +135,9 @@ impl Attempt<'_> {
                 .unwrap_or_default(),
         };
 
-        let asked =
+        let target =
             percent_decode_str(url.splitn(4, '/').last().unwrap_or(url)).decode_utf8_lossy();
-        let text = format!("{asked} {}", String::from_utf8_lossy(found));
+        let text = format!("{target} {}", String::from_utf8_lossy(found));
         let is_word = |(at, word): (usize, &str)| {
             !text[..at].ends_with(char::is_alphanumeric)
                 && !text[at + word.len()..].starts_with(char::is_alphanumeric)
@@ -146,19 +148,19 @@ impl Attempt<'_> {
         })
     }
 
-    async fn ask(&self, claimed: &Claimed) -> Looked {
-        self.try_to_ask(claimed)
+    async fn run_lookup(&self, claimed: &Claimed) -> LookupResult {
+        self.try_lookup(claimed)
             .await
-            .unwrap_or_else(|why| Looked::Unclear(why, None))
+            .unwrap_or_else(|why| LookupResult::Unclear(why, None))
     }
 
-    async fn try_to_ask(&self, claimed: &Claimed) -> Result<Looked, String> {
-        let written = self
+    async fn try_lookup(&self, claimed: &Claimed) -> Result<LookupResult, String> {
+        let template = self
             .route
             .and_then(|route| route.lookup.as_deref())
             .ok_or("the route has no `lookup`")?;
         let parameters: Vec<&str> = self.parameters.iter().map(String::as_str).collect();
-        let url = self.place(written, &self.key(claimed), &parameters)?;
+        let url = self.fill_url(template, &self.key(claimed), &parameters)?;
 
         let mut headers = self.headers(claimed);
         // These describe the request's body or method, or would change the form of the result.
@@ -199,15 +201,15 @@ impl Attempt<'_> {
 
         // What was found counts only if it must be the result of this request.
         let is_by_downstream_key =
-            written.contains("{key}") && self.key(claimed) == claimed.downstream.to_string();
-        if verdict.meaning == Meaning::Done && claimed.follows_other_work && !is_by_downstream_key {
+            template.contains("{key}") && self.key(claimed) == claimed.downstream.to_string();
+        if verdict.meaning == Meaning::Done && claimed.was_freed_before && !is_by_downstream_key {
             return Err(
                 "`lookup` may have found what an earlier request with this key made".to_owned(),
             );
         }
         if verdict.meaning == Meaning::Done
             && !verdict.is_by_rule
-            && self.is_of_what_is_changed(&url)
+            && self.reads_changed_resource(&url)
         {
             return Err(
                 "`lookup` finds what the request changes, whether or not it did: say in `answers` what is `found`"
@@ -216,7 +218,7 @@ impl Attempt<'_> {
         }
         if verdict.meaning == Meaning::Done
             && !verdict.is_by_rule
-            && !written.contains("{key}")
+            && !template.contains("{key}")
             && !self.has_whole_key(&url, &body)
         {
             return Err(
@@ -228,12 +230,12 @@ impl Attempt<'_> {
 
         Ok(match verdict.meaning {
             Meaning::Done if extent == Extent::Whole => {
-                Looked::Found(Response::from_parts(head, Body::from(body)))
+                LookupResult::Found(Response::from_parts(head, Body::from(body)))
             }
             Meaning::Done => {
-                Looked::Found(Response::from_parts(head, crate::stream::unknown_length()))
+                LookupResult::Found(Response::from_parts(head, crate::stream::unknown_length()))
             }
-            Meaning::Refused => Looked::Missing,
+            Meaning::Refused => LookupResult::Missing,
             _ => {
                 let challenge = (head.status == StatusCode::UNAUTHORIZED).then(|| {
                     Challenge(
@@ -244,7 +246,7 @@ impl Attempt<'_> {
                             .collect(),
                     )
                 });
-                Looked::Unclear(
+                LookupResult::Unclear(
                     format!(
                         "`lookup` answered {}",
                         verdict.with_status(head.status.as_u16())

@@ -75,9 +75,9 @@ pub(crate) fn context(parts: &Parts) -> String {
 
 /// The claims of a bearer token that is a JWT with a subject, without those that differ in each token. Only the API
 /// verifies them, so they never get a caller a stored response: <https://www.rfc-editor.org/rfc/rfc7519#section-4.1>
-pub(super) fn lasting_claims(parts: &Parts) -> Option<Value> {
+pub(super) fn stable_claims(parts: &Parts) -> Option<Value> {
     #[rustfmt::skip]
-    const OF_ONE_TOKEN: [&str; 14] = [
+    const PER_TOKEN_CLAIMS: [&str; 14] = [
         "exp", "nbf", "iat", "jti", "nonce", "at_hash", "uti", "rh", "aio", "sid", "auth_time", "session_state",
         "origin_jti", "event_id",
     ];
@@ -96,7 +96,7 @@ pub(super) fn lasting_claims(parts: &Parts) -> Option<Value> {
     .ok()?;
     claims
         .as_object_mut()?
-        .retain(|name, _| !OF_ONE_TOKEN.contains(&name.as_str()));
+        .retain(|name, _| !PER_TOKEN_CLAIMS.contains(&name.as_str()));
     claims.sort_all_objects();
     claims.get("sub").is_some().then_some(claims)
 }

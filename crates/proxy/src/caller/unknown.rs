@@ -6,14 +6,14 @@ use http::HeaderMap;
 
 /// The beginnings of the names of well-known headers that describe one try, its way or its client.
 #[rustfmt::skip]
-const OF_ONE_TRY: &[&str] = &[
+const PER_ATTEMPT_PREFIXES: &[&str] = &[
     "accept", "amz-sdk-", "b3", "baggage", "cache-control", "cdn-loop", "cf-ray", "connection", "content-encoding",
     "content-length", "content-type", "date", "expect", "forwarded", "hookgate-", "host", "mcp-", "newrelic", "pragma",
     "prefer", "priority", "sec-", "transfer-encoding", "user-agent", "via", "x-b3-", "x-datadog-", "x-envoy-",
     "x-forwarded-", "x-real-ip", "x-request-start", "x-stainless-", "x-varnish",
 ];
 /// Parts of names that say the same.
-const SURELY_OF_A_TRY: &[&str] = &[
+const PER_ATTEMPT_WORDS: &[&str] = &[
     "attempt",
     "correlation",
     "idempoten",
@@ -43,7 +43,7 @@ pub(crate) struct Difference {
 }
 
 impl UnknownHeaders {
-    pub(crate) fn of(proxy: &ApiProxySettings, headers: &HeaderMap, key: &str) -> Self {
+    pub(crate) fn new(proxy: &ApiProxySettings, headers: &HeaderMap, key: &str) -> Self {
         let is_known = |name: &str| {
             proxy.credentials().has_header(name)
                 || is_account_header(name)
@@ -52,8 +52,10 @@ impl UnknownHeaders {
                     .pass_key
                     .as_ref()
                     .is_some_and(|header| header.0 == name)
-                || OF_ONE_TRY.iter().any(|start| name.starts_with(start))
-                || SURELY_OF_A_TRY.iter().any(|part| name.contains(part))
+                || PER_ATTEMPT_PREFIXES
+                    .iter()
+                    .any(|start| name.starts_with(start))
+                || PER_ATTEMPT_WORDS.iter().any(|part| name.contains(part))
         };
         let header = |name: &str| {
             let values = headers

@@ -17,12 +17,12 @@ use crate::sql::proxy_holds;
 use crate::sql::proxy_keys::{self as store, Attempt, End};
 
 /// How long a caller waits for the end of its attempt to be stored. After that, it is stored in the background.
-const PATIENCE: Duration = Duration::from_secs(5);
+const MAX_STORE_WAIT: Duration = Duration::from_secs(5);
 
 /// How much longer a lease is than the calls to the API, so that their result can be stored.
-pub(crate) const TO_STORE: Duration = Duration::from_secs(10);
+pub(crate) const STORE_MARGIN: Duration = Duration::from_secs(10);
 /// How often the lease is renewed while a stream runs.
-pub(crate) const RENEWAL: Duration = Duration::from_secs(3);
+pub(crate) const RENEWAL_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Until when a request may leave, because its lease certainly lasts. It has two clocks, since the monotonic one stands
 /// still while a machine is suspended, and the other can be set back.
@@ -37,7 +37,7 @@ impl Fence {
     pub(super) fn within(lease: Duration) -> Self {
         Self {
             made: (Instant::now(), SystemTime::now()),
-            time: lease.saturating_sub(TO_STORE / 2),
+            time: lease.saturating_sub(STORE_MARGIN / 2),
         }
     }
 
@@ -51,21 +51,21 @@ impl Fence {
 }
 
 /// The right to send a request once. If it is dropped, or the process ends, the key is uncertain after its lease.
-#[must_use = "finish, release or doubt it"]
+#[must_use = "finish, release or mark it uncertain"]
 pub struct Claimed {
     pub(super) keys: ProxyKeys,
     pub(super) attempt: Attempt,
     /// The key to pass on. It is the same in each attempt at this request.
     pub(crate) downstream: Uuid,
     /// Whether an earlier release made the key's row, and so its first attempt.
-    pub(crate) is_former: bool,
+    pub(crate) is_legacy: bool,
     /// Whether the key has stood for other work before.
-    pub(crate) follows_other_work: bool,
+    pub(crate) was_freed_before: bool,
     pub(super) caller: Uuid,
     pub(super) is_derived: bool,
     pub(super) lease: Duration,
     pub(crate) fence: Fence,
-    pub(super) before: Before,
+    pub(super) before: PreviousState,
     /// See [`super::Request::retry_window`].
     pub(super) retry_window: Option<Duration>,
     pub(super) credentials: Arc<[Vec<u8>]>,
@@ -73,7 +73,7 @@ pub struct Claimed {
 
 /// The state of a key before it was claimed.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Before {
+pub(super) enum PreviousState {
     Free,
     Approved { held: Uuid, until: DateTime<Utc> },
     Uncertain { earlier: Uuid, ended: DateTime<Utc> },
@@ -99,21 +99,21 @@ impl Claimed {
     }
 
     /// Like [`Self::renew`], before a request is sent.
-    pub(crate) async fn renewed(&mut self) -> bool {
+    pub(crate) async fn renew_before_send(&mut self) -> bool {
         self.fence = Fence::within(self.lease);
         self.renew().await
     }
 
-    /// Makes the key uncertain as [`Self::doubt`] does, and notes that the attempt's connection stays open this long.
+    /// Makes the key uncertain as [`Self::mark_uncertain`] does, and notes that the attempt's connection stays open this long.
     pub(crate) async fn keep_open(&self, why: &str, time: Duration) {
-        self.give_back(why, Some(store::seconds(time))).await;
+        self.end_lease(why, Some(store::seconds(time))).await;
     }
 
     /// Gives the attempt its key back after [`Self::keep_open`], unless the request has been settled or sent since.
-    pub(crate) async fn take_back(&self) -> sqlx::Result<bool> {
+    pub(crate) async fn reclaim(&self) -> sqlx::Result<bool> {
         let (attempt, lease) = (self.attempt, store::seconds(self.lease));
         let taken = query(self.keys.0.writers.pool(), async move |conn| {
-            store::take_back(conn, attempt, lease).await
+            store::reclaim(conn, attempt, lease).await
         });
         polled(taken).await
     }
@@ -129,25 +129,25 @@ impl Claimed {
     }
 
     /// Makes the key count for the operation to which the request is redirected.
-    pub(crate) async fn note_move(&self, operation: &str) -> sqlx::Result<()> {
+    pub(crate) async fn record_redirect(&self, operation: &str) -> sqlx::Result<()> {
         let attempt = self.attempt;
         let scope = super::request::scope(operation);
         polled(query(self.keys.0.writers.pool(), async move |conn| {
-            store::note_move(conn, attempt, scope).await
+            store::record_redirect(conn, attempt, scope).await
         }))
         .await
     }
 
     /// Whether an earlier attempt may have taken effect.
     pub(crate) fn is_uncertain(&self) -> bool {
-        matches!(self.before, Before::Uncertain { .. })
+        matches!(self.before, PreviousState::Uncertain { .. })
     }
 
-    /// Stores the response for repeats, and returns it. Of a body whose size is unknown or above `longest`, nothing is
+    /// Stores the response for repeats, and returns it. Of a body whose size is unknown or above `max_bytes`, nothing is
     /// read, and only the status and `Location` are kept. The caller gets the response even if it can't be stored yet.
-    pub async fn finish(self, response: Response, is_done: bool, longest: usize) -> Response {
-        let Ok((kept, response)) = Kept::of(response, longest).await else {
-            self.doubt("the response broke off").await;
+    pub async fn finish(self, response: Response, is_done: bool, max_bytes: usize) -> Response {
+        let Ok((kept, response)) = Kept::of(response, max_bytes).await else {
+            self.mark_uncertain("the response broke off").await;
             return Problem::Uncertain.into_response();
         };
         let shared = &self.keys.0;
@@ -172,7 +172,7 @@ impl Claimed {
             }),
             is_done,
             is_spent,
-            caller: (!self.is_former).then_some(self.caller),
+            caller: (!self.is_legacy).then_some(self.caller),
         });
         let keys = self.keys.clone();
         ended(persist(
@@ -188,17 +188,17 @@ impl Claimed {
         let pool = self.keys.0.writers.pool().clone();
         let attempt = self.attempt;
         let before = self.before;
-        if matches!(before, Before::Free) {
+        if matches!(before, PreviousState::Free) {
             self.keys.0.continuity.forget_proxy_key(attempt.key);
         }
         ended(persist(move || async move {
             let restored = query(&pool, async move |conn| match before {
-                Before::Free => store::delete(conn, attempt).await,
-                Before::Approved { held, until } => {
+                PreviousState::Free => store::delete(conn, attempt).await,
+                PreviousState::Approved { held, until } => {
                     store::park(conn, attempt, held, until, store::Parked::Approved).await
                 }
-                Before::Uncertain { earlier, ended } => {
-                    store::restore_doubt(conn, attempt, earlier, ended).await
+                PreviousState::Uncertain { earlier, ended } => {
+                    store::restore_uncertain(conn, attempt, earlier, ended).await
                 }
             });
             polled(restored).await
@@ -210,11 +210,11 @@ impl Claimed {
     /// as "the API answered 502". That is stored in the clear, so it must quote nothing of the request or the response.
     ///
     /// Transaction: the end of the lease and the hold commit together.
-    pub(crate) async fn doubt(self, why: &str) {
-        self.give_back(why, None).await;
+    pub(crate) async fn mark_uncertain(self, why: &str) {
+        self.end_lease(why, None).await;
     }
 
-    async fn give_back(&self, why: &str, open_for: Option<f64>) {
+    async fn end_lease(&self, why: &str, open_for: Option<f64>) {
         let pool = self.keys.0.writers.pool().clone();
         let attempt = self.attempt;
         let why = hookgate_store::sql::storable(why, 500);
@@ -222,7 +222,7 @@ impl Claimed {
         ended(persist(move || {
             polled(async move {
                 let mut tx = begin(&pool).await?;
-                store::give_back(&mut tx, attempt, open_for).await?;
+                store::end_lease(&mut tx, attempt, open_for).await?;
                 proxy_holds::open_uncertain(&mut tx, Some(attempt.key), &why).await?;
                 if let Some(seconds) = retry_window {
                     proxy_holds::expect_retry(&mut tx, attempt.key, seconds).await?;
@@ -236,5 +236,5 @@ impl Claimed {
 
 /// Waits for a write, but not through an outage.
 async fn ended(stored: tokio::sync::oneshot::Receiver<()>) {
-    let _ = tokio::time::timeout(PATIENCE, stored).await;
+    let _ = tokio::time::timeout(MAX_STORE_WAIT, stored).await;
 }

@@ -24,13 +24,13 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::Warning;
+use crate::LogThrottle;
 use crate::caller::unknown::Difference;
 use crate::health::Health;
 use crate::sql::claims::Claim;
 use crate::sql::proxy_keys::Attempt;
-use claimed::Before;
-pub(crate) use claimed::{Claimed, Fence, RENEWAL, TO_STORE};
+use claimed::PreviousState;
+pub(crate) use claimed::{Claimed, Fence, RENEWAL_INTERVAL, STORE_MARGIN};
 use claiming::Outcome;
 use decision::{Reason, Takeover};
 use hookgate_base::sealing::DataKeys;
@@ -41,11 +41,11 @@ use hookgate_store::sql::requests::data_keys;
 use hookgate_store::sql::storable;
 use known_key::KnownKey;
 pub(crate) use request::{Request, Resend};
-pub use request::{derived_twin, name};
+pub use request::{derived_content_hash, name};
 use writers::Writers;
 
-/// How many requests may wait for a rival or an approval at once. Further ones get their answer without waiting.
-const WAITERS: usize = 4096;
+/// How many requests may wait for a concurrent request or an approval at once. Further ones get their answer without waiting.
+const MAX_WAITERS: usize = 4096;
 
 /// The keys of all proxies of a process.
 #[derive(Debug, Clone)]
@@ -59,23 +59,23 @@ struct Shared {
     startup: Startup,
     waiters: Semaphore,
     /// By proxy.
-    other_headers: Mutex<HashMap<String, Warning>>,
+    other_headers: Mutex<HashMap<String, LogThrottle>>,
 }
 
 /// What a claim found.
 #[derive(Debug)]
-pub enum Found {
+pub enum ClaimResult {
     /// The request may be sent: it is new, or approved, or safe to repeat by [`Request::resend`].
     Send(Claimed),
     /// An earlier attempt may have taken effect, and ended this long ago, unless it is still open. Ask the lookup, and
     /// then finish the key with its answer, send the request, or release the key.
-    Doubt(Claimed, Option<Duration>),
+    LookUp(Claimed, Option<Duration>),
     /// An earlier attempt has timed out, and its connection is still open.
     Open,
     /// The stored response, and whether it meant that the request was done. Earlier releases did not note that.
     Replay(axum::response::Response, Option<bool>),
     /// A person has approved another request under this key, with this number.
-    ApprovedOtherwise(i64),
+    OtherRequestApproved(i64),
     /// Only a person can settle a key that is uncertain. It stays so after a rejection.
     Taken(Taken),
     /// The request was never sent, and waits for approval under this number of `hookgate held`.
@@ -98,12 +98,12 @@ impl ProxyKeys {
             continuity: Arc::clone(&pools.continuity),
             data_keys,
             startup,
-            waiters: Semaphore::new(WAITERS),
+            waiters: Semaphore::new(MAX_WAITERS),
             other_headers: Mutex::default(),
         }))
     }
 
-    /// Claims the request's key, or says why the request must not be sent. Waits for a rival, and for an approval, as
+    /// Claims the request's key, or says why the request must not be sent. Waits for a concurrent request, and for an approval, as
     /// long as the request says. After `stop`, it does not wait for an approval.
     ///
     /// Dropping this future while it waits is safe. Use a [`Claimed`] in a task that outlives the caller's connection,
@@ -113,23 +113,23 @@ impl ProxyKeys {
         request: &Request,
         guards_seen: Option<Uuid>,
         stop: &CancellationToken,
-    ) -> Found {
+    ) -> ClaimResult {
         if !self.0.startup.is_complete() {
-            return Found::Unavailable;
+            return ClaimResult::Unavailable;
         }
         let Ok(claim) = request
             .to_claim(&self.0.data_keys, guards_seen)
             .map(Arc::new)
         else {
-            return Found::Unavailable;
+            return ClaimResult::Unavailable;
         };
 
-        let mut for_rival = Patience::new(request.wait, &self.0.waiters);
+        let mut for_running = Patience::new(request.wait, &self.0.waiters);
         let mut for_approval = Patience::new(request.wait_for_approval, &self.0.waiters);
         loop {
             let fence = Fence::within(request.lease);
             let Some(outcome) = self.0.writers.claim(claim.clone()).await else {
-                return Found::Unavailable;
+                return ClaimResult::Unavailable;
             };
 
             let difference = header_difference(request, &outcome);
@@ -141,8 +141,8 @@ impl ProxyKeys {
             }
 
             let waits = match found {
-                Found::Taken(Taken::Running) => for_rival.pause().await,
-                Found::Held(_) => for_approval.pause().await && !stop.is_cancelled(),
+                ClaimResult::Taken(Taken::Running) => for_running.pause().await,
+                ClaimResult::Held(_) => for_approval.pause().await && !stop.is_cancelled(),
                 _ => false,
             };
             if !waits {
@@ -155,22 +155,22 @@ impl ProxyKeys {
     async fn unless_other_caller(
         &self,
         proxy: &str,
-        found: Found,
+        found: ClaimResult,
         difference: Difference,
-    ) -> Found {
+    ) -> ClaimResult {
         if !matches!(
             found,
-            Found::Send(_)
-                | Found::Doubt(..)
-                | Found::Replay(..)
-                | Found::Taken(Taken::Gone { .. })
+            ClaimResult::Send(_)
+                | ClaimResult::LookUp(..)
+                | ClaimResult::Replay(..)
+                | ClaimResult::Taken(Taken::Gone { .. })
         ) {
             return found;
         }
         if locked(&self.0.other_headers)
             .entry(proxy.to_owned())
             .or_default()
-            .take_turn()
+            .should_log()
         {
             let headers = storable(&difference.names.join(", "), 200);
             tracing::warn!(
@@ -183,15 +183,15 @@ impl ProxyKeys {
         if !difference.is_other_caller {
             return found;
         }
-        if let Found::Send(claimed) | Found::Doubt(claimed, _) = found {
+        if let ClaimResult::Send(claimed) | ClaimResult::LookUp(claimed, _) = found {
             claimed.release().await;
         }
-        Found::OtherCaller
+        ClaimResult::OtherCaller
     }
 
-    pub(crate) fn note_health(&self, health: &Health, proxy: &str, is_reached: bool) {
+    pub(crate) fn record_health(&self, health: &Health, proxy: &str, is_reached: bool) {
         if self.0.startup.is_complete() {
-            health.note(self.0.writers.pool(), proxy, is_reached);
+            health.record(self.0.writers.pool(), proxy, is_reached);
         }
     }
 
@@ -205,7 +205,7 @@ impl ProxyKeys {
     }
 
     /// Returns whether it is noted.
-    pub(crate) async fn note_resent(&self, proxy: &str, downstream: Uuid) -> bool {
+    pub(crate) async fn record_resend(&self, proxy: &str, downstream: Uuid) -> bool {
         let (about, key) = (format!("proxy.{proxy}"), downstream.to_string());
         let noted = query(self.0.writers.pool(), async |conn| {
             notices::note_resent(conn, &about, &key).await
@@ -222,21 +222,21 @@ impl ProxyKeys {
         claim: &Claim,
         fence: Fence,
         outcome: Outcome,
-    ) -> Found {
+    ) -> ClaimResult {
         match outcome {
             Outcome::Claimed(key) => {
                 self.0.continuity.note_proxy_key(key.id);
-                Found::Send(Claimed {
+                ClaimResult::Send(Claimed {
                     downstream: key.downstream,
-                    follows_other_work: key.generation > 0,
+                    was_freed_before: key.generation > 0,
                     ..self.claimed(key.id, request, claim, fence)
                 })
             }
             Outcome::TakenOver(key, takeover) => {
                 let mut claimed = Claimed {
                     downstream: key.downstream.unwrap_or(claim.downstream),
-                    follows_other_work: key.generation > 0,
-                    is_former: key.is_legacy,
+                    was_freed_before: key.generation > 0,
+                    is_legacy: key.is_legacy,
                     ..self.claimed(key.id, request, claim, fence)
                 };
                 if key.is_legacy {
@@ -247,8 +247,8 @@ impl ProxyKeys {
             Outcome::Finished(key) => self.stored_response(request, &key).await,
             Outcome::Declined(reason) => declined(reason),
             Outcome::Stale(active) => match serde_json::from_str(&active.json) {
-                Ok(guards) => Found::Stale(Arc::new((active.version, guards))),
-                Err(_) => Found::Unavailable,
+                Ok(guards) => ClaimResult::Stale(Arc::new((active.version, guards))),
+                Err(_) => ClaimResult::Unavailable,
             },
         }
     }
@@ -263,13 +263,13 @@ impl ProxyKeys {
             },
             lease: request.lease,
             fence,
-            is_former: false,
+            is_legacy: false,
             downstream: claim.downstream,
-            before: Before::Free,
+            before: PreviousState::Free,
             retry_window: request.retry_window(),
             caller: claim.caller,
             is_derived: request.is_derived,
-            follows_other_work: false,
+            was_freed_before: false,
             credentials: request.caller.removed_from_response.clone(),
         }
     }
@@ -280,33 +280,33 @@ impl ProxyKeys {
         mut claimed: Claimed,
         key: &KnownKey,
         takeover: Takeover,
-    ) -> Found {
+    ) -> ClaimResult {
         let until = match takeover {
             Takeover::Approved => key.expires_at,
             Takeover::Resend | Takeover::LookUp => key.lease_until,
         };
         let (Some(owner), Some(until)) = (key.owner, until) else {
-            return Found::Taken(Taken::Uncertain);
+            return ClaimResult::Taken(Taken::Uncertain);
         };
 
         if takeover == Takeover::Approved {
-            claimed.before = Before::Approved { held: owner, until };
+            claimed.before = PreviousState::Approved { held: owner, until };
             return self.use_approval(claimed).await;
         }
 
-        claimed.before = Before::Uncertain {
+        claimed.before = PreviousState::Uncertain {
             earlier: owner,
             ended: until,
         };
         if takeover == Takeover::Resend {
-            return Found::Send(claimed);
+            return ClaimResult::Send(claimed);
         }
 
         let ended_ago = (key.checked_at - until).to_std().unwrap_or_default();
-        Found::Doubt(claimed, (!key.has_open_connection()).then_some(ended_ago))
+        ClaimResult::LookUp(claimed, (!key.has_open_connection()).then_some(ended_ago))
     }
 
-    async fn stored_response(&self, request: &Request, key: &KnownKey) -> Found {
+    async fn stored_response(&self, request: &Request, key: &KnownKey) -> ClaimResult {
         let caller = if key.is_legacy {
             request.legacy_caller()
         } else {
@@ -318,23 +318,31 @@ impl ProxyKeys {
             return self.gone(key.id, credentials, key.location.clone()).await;
         };
         match self.replay(key.id, credentials, status, response).await {
-            Found::Taken(Taken::Replay(response)) => Found::Replay(response, key.is_done),
+            ClaimResult::Taken(Taken::Replay(response)) => {
+                ClaimResult::Replay(response, key.is_done)
+            }
             other => other,
         }
     }
 
-    /// Raises the process's mark first, so that a failover or a restore can't revive the approval unnoticed.
-    async fn use_approval(&self, claimed: Claimed) -> Found {
+    /// Increments the process's restore counter first, so that a failover or a restore can't revive the approval unnoticed.
+    async fn use_approval(&self, claimed: Claimed) -> ClaimResult {
         let raised = polled(self.0.continuity.raise(self.0.writers.pool())).await;
         hookgate_store::outage::noted("mark", &raised);
         if raised.is_err() {
             claimed.release().await;
-            return Found::Unavailable;
+            return ClaimResult::Unavailable;
         }
-        Found::Send(claimed)
+        ClaimResult::Send(claimed)
     }
 
-    async fn replay(&self, id: Uuid, credentials: &[Vec<u8>], status: i16, answer: &[u8]) -> Found {
+    async fn replay(
+        &self,
+        id: Uuid,
+        credentials: &[Vec<u8>],
+        status: i16,
+        answer: &[u8],
+    ) -> ClaimResult {
         let keys = &*self.0.data_keys;
         let opened = match stored::open_known(keys, id, answer) {
             Some(opened) => opened,
@@ -346,20 +354,25 @@ impl ProxyKeys {
             }
         };
         match opened {
-            Ok(answer) => Found::Taken(Taken::kept(
+            Ok(answer) => ClaimResult::Taken(Taken::kept(
                 status,
                 &stored::with_credentials(answer, id, credentials),
             )),
             // Its data key was deleted.
-            Err(sqlx::Error::Decode(_)) => Found::Taken(Taken::Gone { location: None }),
+            Err(sqlx::Error::Decode(_)) => ClaimResult::Taken(Taken::Gone { location: None }),
             Err(error) => {
                 hookgate_store::outage::noted::<()>(writers::STEP, &Err(error));
-                Found::Unavailable
+                ClaimResult::Unavailable
             }
         }
     }
 
-    async fn gone(&self, id: Uuid, credentials: &[Vec<u8>], mut location: Option<String>) -> Found {
+    async fn gone(
+        &self,
+        id: Uuid,
+        credentials: &[Vec<u8>],
+        mut location: Option<String>,
+    ) -> ClaimResult {
         let keys = &*self.0.data_keys;
         if let Some((number, sealed)) = location
             .as_deref()
@@ -374,22 +387,22 @@ impl ProxyKeys {
                 .and_then(|cipher| cipher.open_text(id, &sealed).ok());
         }
         let restored = |text: String| stored::with_credentials(text.into_bytes(), id, credentials);
-        Found::Taken(Taken::Gone {
+        ClaimResult::Taken(Taken::Gone {
             location: location.and_then(|text| String::from_utf8(restored(text)).ok()),
         })
     }
 }
 
-fn declined(reason: Reason) -> Found {
+fn declined(reason: Reason) -> ClaimResult {
     match reason {
-        Reason::Running => Found::Taken(Taken::Running),
-        Reason::Reused => Found::Taken(Taken::Reused),
-        Reason::Uncertain => Found::Taken(Taken::Uncertain),
-        Reason::OtherCaller => Found::OtherCaller,
-        Reason::StillOpen => Found::Open,
-        Reason::Held(hold) => Found::Held(hold),
-        Reason::Rejected => Found::Rejected,
-        Reason::OtherRequestApproved(hold) => Found::ApprovedOtherwise(hold),
+        Reason::Running => ClaimResult::Taken(Taken::Running),
+        Reason::Reused => ClaimResult::Taken(Taken::Reused),
+        Reason::Uncertain => ClaimResult::Taken(Taken::Uncertain),
+        Reason::OtherCaller => ClaimResult::OtherCaller,
+        Reason::StillOpen => ClaimResult::Open,
+        Reason::Held(hold) => ClaimResult::Held(hold),
+        Reason::Rejected => ClaimResult::Rejected,
+        Reason::OtherRequestApproved(hold) => ClaimResult::OtherRequestApproved(hold),
     }
 }
 

@@ -15,7 +15,7 @@ use hookgate_idempotency::contract::key_id;
 use http::Method;
 use uuid::Uuid;
 
-use super::stored::{self, Shown};
+use super::stored::{self, RequestSummary};
 use crate::caller::Caller;
 use crate::caller::unknown::UnknownHeaders;
 use crate::sql::claims::Claim;
@@ -85,7 +85,7 @@ pub(super) fn scope(operation: &str) -> Uuid {
 }
 
 /// The content hash of a derived key, by which rows from before migration 0074 are found.
-pub fn derived_twin(proxy: &str, key: &str) -> Uuid {
+pub fn derived_content_hash(proxy: &str, key: &str) -> Uuid {
     key_id("derived", proxy, key)
 }
 
@@ -182,7 +182,7 @@ impl Request {
             proxy: self.proxy.clone(),
             route: self.route.clone(),
             guards_seen,
-            summary: Shown::of(self).sealed(keys, id),
+            summary: RequestSummary::from_request(self).sealed(keys, id),
             body_to_approve,
             hold_for: self.hold_for.map(seconds),
             keep_for: self.keep_for.map(seconds),
@@ -233,7 +233,7 @@ impl Request {
     /// Identifies the request and its key, whoever sent them.
     fn content_hash(&self) -> Uuid {
         if self.is_derived {
-            derived_twin(&self.proxy, &self.key)
+            derived_content_hash(&self.proxy, &self.key)
         } else {
             self.hash_with_key(&hex::encode(self.fingerprint))
         }

@@ -13,15 +13,15 @@ use super::Request;
 
 const MASK: &str = "***";
 /// A shorter credential would also be found by chance, and cutting it out would hide what a person must see.
-const SHORTEST: usize = 8;
+const MIN_CREDENTIAL_LENGTH: usize = 8;
 
 /// How much of a body is kept while its request runs, in case a person has to settle that.
-const START: usize = 4096;
+const MAX_BODY_PREVIEW: usize = 4096;
 
 /// What a person is shown of a request. One that waits for approval has its whole body beside this.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Shown {
+pub struct RequestSummary {
     pub method: String,
     pub target: String,
     pub key: String,
@@ -33,8 +33,8 @@ pub struct Shown {
     pub is_cut: bool,
 }
 
-impl Shown {
-    pub(super) fn of(request: &Request) -> Self {
+impl RequestSummary {
+    pub(super) fn from_request(request: &Request) -> Self {
         let clean = |text: &str| {
             String::from_utf8_lossy(&masked(text.as_bytes(), &request.caller.secrets)).into_owned()
         };
@@ -55,7 +55,7 @@ impl Shown {
         };
         // More is masked than is kept, so that the cut leaves no half of a credential.
         let start = masked(
-            &request.content[..request.content.len().min(4 * START)],
+            &request.content[..request.content.len().min(4 * MAX_BODY_PREVIEW)],
             &request.caller.secrets,
         );
         Self {
@@ -67,8 +67,9 @@ impl Shown {
                 .chars()
                 .take(1000)
                 .collect(),
-            start: String::from_utf8_lossy(&start[..start.len().min(START)]).into_owned(),
-            is_cut: request.content.len() > START,
+            start: String::from_utf8_lossy(&start[..start.len().min(MAX_BODY_PREVIEW)])
+                .into_owned(),
+            is_cut: request.content.len() > MAX_BODY_PREVIEW,
         }
     }
 
@@ -77,7 +78,7 @@ impl Shown {
     }
 }
 
-/// A response as it is stored under the key `id`. Each credential gives way to a mark that [`with_credentials`] knows.
+/// A response as it is stored under the key `id`. Each credential is replaced with a placeholder that [`with_credentials`] knows.
 pub fn response(
     keys: &DataKeys,
     id: Uuid,
@@ -88,7 +89,7 @@ pub fn response(
         longest_first(credentials)
             .into_iter()
             .fold(bytes, |bytes, n| {
-                replaced(bytes, &credentials[n], &mark(id, n))
+                replaced(bytes, &credentials[n], &placeholder(id, n))
             })
     };
     let location =
@@ -110,7 +111,7 @@ pub(super) fn with_credentials(stored: Vec<u8>, id: Uuid, credentials: &[Vec<u8>
         .into_iter()
         .rev()
         .fold(stored, |bytes, n| {
-            replaced(bytes, &mark(id, n), &credentials[n])
+            replaced(bytes, &placeholder(id, n), &credentials[n])
         })
 }
 
@@ -132,13 +133,13 @@ pub(super) fn masked(bytes: &[u8], credentials: &[Vec<u8>]) -> Vec<u8> {
 /// The indexes of the credentials to look for. One may contain another.
 fn longest_first(credentials: &[Vec<u8>]) -> Vec<usize> {
     let mut indexes: Vec<_> = (0..credentials.len())
-        .filter(|n| credentials[*n].len() >= SHORTEST)
+        .filter(|n| credentials[*n].len() >= MIN_CREDENTIAL_LENGTH)
         .collect();
     indexes.sort_by_key(|n| std::cmp::Reverse(credentials[*n].len()));
     indexes
 }
 
-fn mark(id: Uuid, n: usize) -> Vec<u8> {
+fn placeholder(id: Uuid, n: usize) -> Vec<u8> {
     format!("<{}/{n}>", id.simple()).into_bytes()
 }
 

@@ -11,9 +11,9 @@ use serde_json::{Map, Number, Value};
 /// From here on, a number that was read as a float may have lost digits.
 const EXACT_BELOW: f64 = 9_007_199_254_740_992.0;
 /// How many faults are told at once.
-const MOST_FAULTS: usize = 10;
+const MAX_ERRORS: usize = 10;
 /// How many characters of a member's name are repeated to the caller.
-const LONGEST_NAME: usize = 64;
+const MAX_NAME_LENGTH: usize = 64;
 
 /// Arguments that fit their schema, in the one form.
 #[derive(Debug, Clone, PartialEq)]
@@ -21,11 +21,11 @@ pub(super) struct Arguments(Map<String, Value>);
 
 impl Arguments {
     /// An error says all that the caller must change.
-    pub(super) fn of(given: Map<String, Value>, schema: &Schema) -> Result<Self, String> {
+    pub(super) fn validate(given: Map<String, Value>, schema: &Schema) -> Result<Self, String> {
         let mut value = Value::Object(given);
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         value.sort_all_objects();
-        whole_numbers(&mut value, "", &mut faults);
+        whole_numbers(&mut value, "", &mut errors);
         compare(
             &value,
             schema,
@@ -34,12 +34,12 @@ impl Arguments {
                 followed: 0,
             },
             "",
-            &mut faults,
+            &mut errors,
         );
-        faults.truncate(MOST_FAULTS);
+        errors.truncate(MAX_ERRORS);
         match value {
-            Value::Object(members) if faults.is_empty() => Ok(Self(members)),
-            _ => Err(faults.join("; ")),
+            Value::Object(members) if errors.is_empty() => Ok(Self(members)),
+            _ => Err(errors.join("; ")),
         }
     }
 
@@ -61,11 +61,11 @@ impl Arguments {
     }
 }
 
-fn whole_numbers(value: &mut Value, at: &str, faults: &mut Vec<String>) {
+fn whole_numbers(value: &mut Value, at: &str, errors: &mut Vec<String>) {
     match value {
         Value::Number(number) if number.is_f64() => match number.as_f64() {
             Some(float) if float.abs() >= EXACT_BELOW => {
-                faults.push(format!(
+                errors.push(format!(
                     "`{at}` is a number that is too large to be passed on exactly"
                 ));
             }
@@ -76,19 +76,19 @@ fn whole_numbers(value: &mut Value, at: &str, faults: &mut Vec<String>) {
             items
                 .iter_mut()
                 .enumerate()
-                .for_each(|(n, item)| whole_numbers(item, &format!("{at}[{n}]"), faults));
+                .for_each(|(n, item)| whole_numbers(item, &format!("{at}[{n}]"), errors));
         }
         Value::Object(members) => {
             members
                 .iter_mut()
-                .for_each(|(name, member)| whole_numbers(member, &inside(at, name), faults));
+                .for_each(|(name, member)| whole_numbers(member, &inside(at, name), errors));
         }
         _ => {}
     }
 }
 
 fn inside(at: &str, name: &str) -> String {
-    let name: String = name.chars().take(LONGEST_NAME).collect();
+    let name: String = name.chars().take(MAX_NAME_LENGTH).collect();
     if at.is_empty() {
         name
     } else {
@@ -137,7 +137,7 @@ struct Root<'a> {
     followed: u8,
 }
 
-fn compare(value: &Value, schema: &Schema, root: Root<'_>, at: &str, faults: &mut Vec<String>) {
+fn compare(value: &Value, schema: &Schema, root: Root<'_>, at: &str, errors: &mut Vec<String>) {
     let referred = schema
         .reference
         .as_ref()
@@ -152,13 +152,13 @@ fn compare(value: &Value, schema: &Schema, root: Root<'_>, at: &str, faults: &mu
                 ..root
             },
             at,
-            faults,
+            errors,
         );
     }
     schema
         .all_of
         .iter()
-        .for_each(|part| compare(value, part, root, at, faults));
+        .for_each(|part| compare(value, part, root, at, errors));
     let inner = Root {
         followed: 0,
         ..root
@@ -168,7 +168,7 @@ fn compare(value: &Value, schema: &Schema, root: Root<'_>, at: &str, faults: &mu
     let is_allowed =
         |allowed: &Kind| *allowed == kind || (*allowed, kind) == (Kind::Number, Kind::Integer);
     if !kinds.is_empty() && !kinds.iter().any(is_allowed) {
-        faults.push(format!(
+        errors.push(format!(
             "`{at}` must be {}, not {}",
             any_of(kinds),
             named(kind)
@@ -186,35 +186,35 @@ fn compare(value: &Value, schema: &Schema, root: Root<'_>, at: &str, faults: &mu
     {
         if !choices.iter().any(is_same) {
             let choices: Vec<String> = choices.iter().map(Value::to_string).collect();
-            faults.push(format!("`{at}` must be {}", choices.join(" or ")));
+            errors.push(format!("`{at}` must be {}", choices.join(" or ")));
         }
     }
     let alternatives = schema.any_of.iter().map(|alternative| {
-        let mut faults = Vec::new();
-        compare(value, alternative, root, at, &mut faults);
-        faults.into_iter().next()
+        let mut errors = Vec::new();
+        compare(value, alternative, root, at, &mut errors);
+        errors.into_iter().next()
     });
     if let Some(each) = alternatives
         .collect::<Option<Vec<String>>>()
         .filter(|each| !each.is_empty())
     {
-        faults.push(each.join(", or else "));
+        errors.push(each.join(", or else "));
     }
     match value {
-        Value::Number(number) => compare_number(number, schema, at, faults),
+        Value::Number(number) => compare_number(number, schema, at, errors),
         Value::String(text) => {
             compare_length(
                 text.chars().count(),
                 (schema.min_length, schema.max_length),
                 at,
                 "characters",
-                faults,
+                errors,
             );
             let unmatched = schema
                 .pattern
                 .as_ref()
                 .filter(|pattern| pattern.refuses(text));
-            faults
+            errors
                 .extend(unmatched.map(|pattern| format!("`{at}` must match {}", pattern.written)));
         }
         Value::Array(items) => {
@@ -223,20 +223,20 @@ fn compare(value: &Value, schema: &Schema, root: Root<'_>, at: &str, faults: &mu
                 (schema.min_items, schema.max_items),
                 at,
                 "items",
-                faults,
+                errors,
             );
             if let Some(schema) = &schema.items {
                 items.iter().enumerate().for_each(|(n, item)| {
-                    compare(item, schema, inner, &format!("{at}[{n}]"), faults)
+                    compare(item, schema, inner, &format!("{at}[{n}]"), errors)
                 });
             }
         }
-        Value::Object(members) => compare_members(members, schema, inner, at, faults),
+        Value::Object(members) => compare_members(members, schema, inner, at, errors),
         Value::Null | Value::Bool(_) => {}
     }
 }
 
-fn compare_number(number: &Number, schema: &Schema, at: &str, faults: &mut Vec<String>) {
+fn compare_number(number: &Number, schema: &Schema, at: &str, errors: &mut Vec<String>) {
     // As floats, neighbouring integers of 19 digits would be equal.
     let against = |bound: &Number| match number.as_i128().zip(bound.as_i128()) {
         Some((number, bound)) => number.cmp(&bound),
@@ -275,7 +275,7 @@ fn compare_number(number: &Number, schema: &Schema, at: &str, faults: &mut Vec<S
                 .filter(|bound| against(bound).is_ge()),
         ),
     ];
-    faults.extend(
+    errors.extend(
         broken
             .into_iter()
             .filter_map(|(how, bound)| Some(format!("`{at}` must be {how} {}", bound?))),
@@ -287,14 +287,14 @@ fn compare_length(
     (least, most): (Option<usize>, Option<usize>),
     at: &str,
     unit: &str,
-    faults: &mut Vec<String>,
+    errors: &mut Vec<String>,
 ) {
-    faults.extend(
+    errors.extend(
         least
             .filter(|least| length < *least)
             .map(|least| format!("`{at}` needs at least {least} {unit}")),
     );
-    faults.extend(
+    errors.extend(
         most.filter(|most| length > *most)
             .map(|most| format!("`{at}` may have at most {most} {unit}")),
     );
@@ -305,7 +305,7 @@ fn compare_members(
     schema: &Schema,
     root: Root<'_>,
     at: &str,
-    faults: &mut Vec<String>,
+    errors: &mut Vec<String>,
 ) {
     for name in schema
         .required
@@ -320,16 +320,16 @@ fn compare_members(
         let kinds = kinds
             .map(|kinds| format!(" ({})", any_of(kinds)))
             .unwrap_or_default();
-        faults.push(format!("`{}` is missing{kinds}", inside(at, name)));
+        errors.push(format!("`{}` is missing{kinds}", inside(at, name)));
     }
     for (name, member) in members {
         match (schema.properties.get(name), &schema.additional_properties) {
-            (Some(schema), _) => compare(member, schema, root, &inside(at, name), faults),
+            (Some(schema), _) => compare(member, schema, root, &inside(at, name), errors),
             (None, Some(Additional::Like(schema))) => {
-                compare(member, schema, root, &inside(at, name), faults)
+                compare(member, schema, root, &inside(at, name), errors)
             }
             (None, Some(Additional::Allowed(false))) => {
-                faults.push(format!(
+                errors.push(format!(
                     "`{}` is not an argument of this tool: leave it out",
                     inside(at, name)
                 ));
@@ -348,7 +348,7 @@ mod tests {
     use super::*;
 
     fn read(schema: Value, text: &str) -> Result<Arguments, String> {
-        Arguments::of(
+        Arguments::validate(
             serde_json::from_str(text).unwrap(),
             &serde_json::from_value(schema).unwrap(),
         )

@@ -17,11 +17,11 @@ pub(super) struct Caller {
 }
 
 impl Caller {
-    pub(super) fn of(parts: &Parts) -> Self {
+    pub(super) fn from_request(parts: &Parts) -> Self {
         let kept = parts
             .headers
             .iter()
-            .filter(|(name, _)| !is_of_message(name));
+            .filter(|(name, _)| !is_mcp_header(name));
         let headers = kept
             .map(|(name, value)| (name.clone(), value.clone()))
             .collect();
@@ -58,7 +58,7 @@ impl Caller {
 }
 
 /// Whether a header is about the message of MCP, and would be wrong in another request.
-fn is_of_message(name: &HeaderName) -> bool {
+fn is_mcp_header(name: &HeaderName) -> bool {
     const NAMES: [&str; 6] = [
         "accept",
         "accept-encoding",

@@ -40,7 +40,7 @@ impl Source {
         Self {
             router,
             path: format!("/in/{address}"),
-            caller: Caller::of(parts),
+            caller: Caller::from_request(parts),
         }
     }
 

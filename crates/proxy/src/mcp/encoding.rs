@@ -85,7 +85,7 @@ mod tests {
         #[test]
         fn a_value_stays_in_its_place(text in "[a./?#&=%; ä\\\\]{0,4}") {
             let given = serde_json::from_value(json!({"id": text, "more": {"a": [text]}})).unwrap();
-            let arguments = Arguments::of(given, &Default::default()).unwrap();
+            let arguments = Arguments::validate(given, &Default::default()).unwrap();
             let Ok((path, rest)) = path("/orders/{id}/refunds", &arguments) else { return Ok(()) };
             let url = reqwest::Url::parse(&format!("http://api.test{path}?{}", form(&rest))).unwrap();
             let decoded = percent_decode_str(url.path()).decode_utf8().unwrap();

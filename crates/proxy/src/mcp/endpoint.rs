@@ -34,18 +34,18 @@ struct Sources {
     router: Router,
     tools: Arc<Tools>,
     limits: BodyLimits,
-    in_force: InForce,
+    in_force: ActiveGuards,
 }
 
 /// The guards in force, where this process's file has others.
-type InForce = Arc<ArcSwap<BTreeMap<String, Guards>>>;
+type ActiveGuards = Arc<ArcSwap<BTreeMap<String, Guards>>>;
 
 /// Adds `/mcp/SOURCE` to the router of `/in/SOURCE`.
 pub fn beside_sources(
     router: Router,
     tools: Arc<Tools>,
     limits: BodyLimits,
-    in_force: InForce,
+    in_force: ActiveGuards,
 ) -> Router {
     let sources = Sources {
         router: router.clone(),
@@ -53,10 +53,10 @@ pub fn beside_sources(
         limits,
         in_force,
     };
-    router.route("/mcp/{*address}", any(of_source).with_state(sources))
+    router.route("/mcp/{*address}", any(serve_source).with_state(sources))
 }
 
-async fn of_source(State(sources): State<Sources>, request: Request) -> Response {
+async fn serve_source(State(sources): State<Sources>, request: Request) -> Response {
     let (parts, body) = request.into_parts();
     // The source's name, and its URL key if it has one.
     let address = parts
@@ -124,7 +124,7 @@ pub fn beside_proxy(
         limits,
         ingest,
     });
-    let answer = any(of_proxy).with_state(proxied);
+    let answer = any(serve_proxy).with_state(proxied);
     router
         .route(&format!("/mcp/{name}"), answer.clone())
         .route(&format!("/mcp/{name}/"), answer)
@@ -138,7 +138,7 @@ struct Proxied {
     ingest: Weak<Ingest>,
 }
 
-async fn of_proxy(State(proxied): State<Arc<Proxied>>, request: Request) -> Response {
+async fn serve_proxy(State(proxied): State<Arc<Proxied>>, request: Request) -> Response {
     let offered = proxied.tools.0.load_full();
     let router = proxied.router.clone();
     let Some(tools) = offered.by_proxy.get(&proxied.name).cloned() else {
@@ -149,7 +149,7 @@ async fn of_proxy(State(proxied): State<Arc<Proxied>>, request: Request) -> Resp
     let proxy = Proxy {
         name: proxied.name.clone(),
         router,
-        caller: Caller::of(&parts),
+        caller: Caller::from_request(&parts),
         ingest: proxied.ingest.clone(),
     };
     serve(

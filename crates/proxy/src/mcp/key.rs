@@ -24,7 +24,10 @@ pub(super) struct TaskStep {
 
 impl TaskStep {
     /// A call's `_meta` wins over the headers, which a client sets once for all its calls.
-    pub(super) fn of(meta: &Map<String, Value>, headers: &HeaderMap) -> Result<Self, String> {
+    pub(super) fn from_call(
+        meta: &Map<String, Value>,
+        headers: &HeaderMap,
+    ) -> Result<Self, String> {
         let named = |header: &str| {
             let member = header.replace('-', "/");
             let name = match meta.get(&member) {
@@ -59,7 +62,7 @@ impl TaskStep {
 }
 
 /// The key of the arguments `names`, in whatever order the configuration lists them.
-pub(super) fn of_arguments(names: &[String], arguments: &Arguments) -> Result<String, String> {
+pub(super) fn from_arguments(names: &[String], arguments: &Arguments) -> Result<String, String> {
     let values = names
         .iter()
         .collect::<BTreeSet<_>>()
@@ -84,8 +87,8 @@ mod tests {
 
     fn key(names: &[&str], text: &str) -> Result<String, String> {
         let arguments =
-            Arguments::of(serde_json::from_str(text).unwrap(), &Default::default()).unwrap();
-        of_arguments(
+            Arguments::validate(serde_json::from_str(text).unwrap(), &Default::default()).unwrap();
+        from_arguments(
             &names.iter().map(ToString::to_string).collect::<Vec<_>>(),
             &arguments,
         )

@@ -78,7 +78,7 @@ impl Offered {
         for tool in &config.tools {
             let route = config
                 .route_of(tool)
-                .map(|(proxy, route)| Route::of(proxy, route));
+                .map(|(proxy, route)| Route::new(proxy, route));
             let (list, name) = match (&tool.source, &tool.proxy) {
                 (Some(source), _) => (&mut offered.by_source, source),
                 (None, Some(proxy)) => (&mut offered.by_proxy, proxy),

@@ -23,11 +23,11 @@ use super::key::{self, TaskStep};
 use super::outcome::{IN_BASE64, NOT_KEPT, State, ToolResult};
 use super::server::Call;
 use super::{Tool, encoding};
-use crate::outcome::{Challenge, Judged};
+use crate::outcome::{Challenge, ResponseMeaning};
 use crate::{DerivedKey, RequestOutcome as Proxied};
 
 /// The largest response that a model is given.
-const LARGEST: usize = 1 << 20;
+const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
 /// What a tool needs to know of its route.
 #[derive(Debug, Clone)]
@@ -39,7 +39,7 @@ pub(super) struct Route {
 }
 
 impl Route {
-    pub(super) fn of(proxy: &ApiProxySettings, settings: &RouteSettings) -> Self {
+    pub(super) fn new(proxy: &ApiProxySettings, settings: &RouteSettings) -> Self {
         let answers = proxy.applied(Some(settings)).answers.clone();
         Self {
             settings: settings.clone(),
@@ -117,7 +117,7 @@ impl Proxy {
             .get()
             .copied()
             .unwrap_or(Proxied::Uncertain);
-        let ended = to_its_end(body, route.timeout).await;
+        let ended = read_to_end(body, route.timeout).await;
         // The proxy reads on.
         let proxied = if ended.is_none() && proxied == Proxied::Streamed {
             Proxied::Running
@@ -128,7 +128,7 @@ impl Proxy {
         let meaning = parts
             .extensions
             .get()
-            .map(Judged::meaning)
+            .map(ResponseMeaning::meaning)
             .unwrap_or_else(|| {
                 let status = parts.status.as_u16();
                 let heard = ObservedResponse {
@@ -164,7 +164,7 @@ impl Proxy {
         let logged = Logged {
             key,
             outcome: proxied.as_str(),
-            status: proxied.is_of_api().then_some(parts.status),
+            status: proxied.is_from_api().then_some(parts.status),
             hold: proxied.hold(),
         };
         self.log(call.tool, call.place, logged).await;
@@ -254,18 +254,21 @@ impl Proxy {
 }
 
 /// Returns the start of a body, unless it is silent for too long. What a stream proves is known only at its end.
-async fn to_its_end(mut body: Body, silence: Duration) -> Option<(Vec<u8>, Extent)> {
+async fn read_to_end(mut body: Body, idle_timeout: Duration) -> Option<(Vec<u8>, Extent)> {
     let mut start = Vec::new();
-    while let Some(frame) = tokio::time::timeout(silence, body.frame()).await.ok()? {
+    while let Some(frame) = tokio::time::timeout(idle_timeout, body.frame())
+        .await
+        .ok()?
+    {
         match frame {
-            Ok(frame) if start.len() <= LARGEST => {
+            Ok(frame) if start.len() <= MAX_RESPONSE_BYTES => {
                 start.extend_from_slice(&frame.into_data().unwrap_or_default())
             }
             Ok(_) => {}
             Err(_) => return Some((start, Extent::Cut)),
         }
     }
-    let extent = if start.len() > LARGEST {
+    let extent = if start.len() > MAX_RESPONSE_BYTES {
         Extent::Start
     } else {
         Extent::Whole
@@ -340,7 +343,7 @@ fn read(proxied: Proxied, status: StatusCode, meaning: Meaning, body: Option<Byt
         Proxied::Uncertain => ToolResult::new(State::Uncertain),
         Proxied::OtherCaller => ToolResult::new(State::OtherCaller),
         Proxied::Reused => ToolResult::new(State::KeyReused),
-        Proxied::ApprovedOtherwise(hold) => ToolResult {
+        Proxied::OtherRequestApproved(hold) => ToolResult {
             id: Some(hold.to_string()),
             ..ToolResult::new(State::KeyReused)
         }

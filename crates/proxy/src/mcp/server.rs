@@ -65,7 +65,7 @@ enum Keyed {
 }
 
 impl Keyed {
-    fn of(tool: &Tool) -> Self {
+    fn for_tool(tool: &Tool) -> Self {
         match &tool.route {
             Some(route) if route.only_reads() => Self::Not,
             Some(route) if route.settings.key.is_some() => Self::ByRoute,
@@ -88,13 +88,19 @@ pub(super) struct Call<'a> {
 type Refusal = (&'static str, State, String);
 
 impl<'a> Call<'a> {
-    fn of(tool: &'a Tool, place: &'a TaskStep, given: Map<String, Value>) -> Result<Self, Refusal> {
+    fn new(
+        tool: &'a Tool,
+        place: &'a TaskStep,
+        given: Map<String, Value>,
+    ) -> Result<Self, Refusal> {
         const NO_STEP: &str = "this tool needs a task and a step, which the agent's program must send as hookgate/task \
             and hookgate/step in the call's _meta, or in the headers Hookgate-Task and Hookgate-Step";
         let invalid = |faults: String| ("arguments_invalid", State::Invalid, faults);
-        let arguments = Arguments::of(given, &tool.input_schema.rules).map_err(invalid)?;
-        let key = match Keyed::of(tool) {
-            Keyed::ByArguments => Some(key::of_arguments(&tool.key, &arguments).map_err(invalid)?),
+        let arguments = Arguments::validate(given, &tool.input_schema.rules).map_err(invalid)?;
+        let key = match Keyed::for_tool(tool) {
+            Keyed::ByArguments => {
+                Some(key::from_arguments(&tool.key, &arguments).map_err(invalid)?)
+            }
             Keyed::ByStep => Some(
                 place
                     .key()
@@ -151,7 +157,7 @@ impl Server {
                     .await;
             }
         };
-        match (Call::of(tool, &place, given), &self.target, &tool.route) {
+        match (Call::new(tool, &place, given), &self.target, &tool.route) {
             (Err(refusal), ..) => self.refuse(tool, &place, refusal).await,
             (Ok(call), Target::Source(source), _) => source.send(&call).await,
             (Ok(call), Target::Proxy(proxy), Some(route)) => proxy.send(&call, route).await,
@@ -176,7 +182,7 @@ impl Server {
 }
 
 fn listed(tool: &Tool) -> rmcp::model::Tool {
-    let keyed = Keyed::of(tool);
+    let keyed = Keyed::for_tool(tool);
     let schema = Arc::new(tool.input_schema.json.clone());
     // Under another step, the same arguments take effect again.
     let hints = ToolAnnotations::new()
@@ -229,7 +235,7 @@ impl ServerHandler for Server {
         };
         let parts = context.extensions.get::<Parts>();
         let headers = parts.map(|parts| parts.headers.clone()).unwrap_or_default();
-        let place = TaskStep::of(&context.meta.0.0, &headers);
+        let place = TaskStep::from_call(&context.meta.0.0, &headers);
         let mut outcome = self
             .call(tool, request.arguments.unwrap_or_default(), place)
             .await;
@@ -249,7 +255,7 @@ impl ServerHandler for Server {
                 "tool.number_rounded: an argument has more digits than a float keeps: declare it as a string"
             );
         }
-        let same = match Keyed::of(tool) {
+        let same = match Keyed::for_tool(tool) {
             Keyed::ByArguments => format!("`{}`", tool.key.join("` and `")),
             Keyed::ByStep => "task and step".to_owned(),
             Keyed::ByRoute | Keyed::Not => "identifying arguments".to_owned(),

@@ -50,7 +50,7 @@ pub async fn rekeyed(conn: &mut PgConnection) -> sqlx::Result<Vec<(String, Vec<S
 }
 
 /// Notes why a proxy's API can't be reached, or with `None` that it can.
-pub(crate) async fn note_fault(
+pub(crate) async fn record_fault(
     conn: &mut PgConnection,
     proxy: &str,
     why: Option<&str>,

@@ -31,7 +31,7 @@ pub enum Table {
 }
 
 /// The condition that the key `k` has the response to the request that the hold `h` shows. The two are erased as one.
-const ANSWERS: &str = "\
+const HAS_RESPONSE: &str = "\
      (k.id = h.key and k.status is not null and h.request is not null and (h.decided_at < k.received_at) is not true)";
 
 /// The next rows with content, after the id `after`. A key of an earlier release has no time, and counts as one of the upgrade.
@@ -50,7 +50,7 @@ pub async fn page(
                     null::uuid as key, null::text as location, null::bytea as answer
                from hookgate.proxy_keys k
               where not exists (select from hookgate.proxy_holds h where h.attempt = k.owner and h.request is not null)
-                and not exists (select from hookgate.proxy_holds h where {ANSWERS})"
+                and not exists (select from hookgate.proxy_holds h where {HAS_RESPONSE})"
         ),
         Table::Holds => format!(
             "select attempt as id, coalesce(h.sealed_as, h.key) as sealed_as, held_at as received_at, request as text,
@@ -58,7 +58,7 @@ pub async fn page(
                     (select h.id from hookgate.proxy_keys k
                       where (k.id, k.owner) = (h.key, h.attempt) and k.lease_until = 'infinity'
                         and coalesce(h.decision, 'approved') = 'approved') as awaits
-               from hookgate.proxy_holds h left join hookgate.proxy_keys k on {ANSWERS}"
+               from hookgate.proxy_holds h left join hookgate.proxy_keys k on {HAS_RESPONSE}"
         ),
     };
     let query = format!(
@@ -77,7 +77,7 @@ pub async fn erase(conn: &mut PgConnection, table: Table, ids: &[Uuid]) -> sqlx:
     }
     let query = format!(
         "update hookgate.proxy_keys k set key = null, answer = null, location = null from hookgate.proxy_holds h
-          where h.attempt = any($1) and k.id = h.key and (k.status is null or {ANSWERS})"
+          where h.attempt = any($1) and k.id = h.key and (k.status is null or {HAS_RESPONSE})"
     );
     sql!(AssertSqlSafe(query), ids).run(conn).await?;
     sql!(

@@ -80,13 +80,13 @@ pub(crate) async fn confirmed(conn: &mut PgConnection, attempt: Uuid) -> sqlx::R
 
 /// Locks the keys that a hold's request has under all its tokens. Returns the others' holds that wait or
 /// are approved, and whether they are.
-pub async fn lock_kin(conn: &mut PgConnection, id: i64) -> sqlx::Result<Vec<(i64, bool)>> {
+pub async fn lock_siblings(conn: &mut PgConnection, id: i64) -> sqlx::Result<Vec<(i64, bool)>> {
     let query = "select unnest(hookgate.lock_kin(key)) from hookgate.proxy_holds where id = $1";
-    let kin: Vec<Uuid> = sql!(query, id).values(conn).await?;
+    let siblings: Vec<Uuid> = sql!(query, id).values(conn).await?;
     let query = "\
          select h.id, h.decision is not null from hookgate.proxy_keys k join hookgate.proxy_holds h on h.attempt = k.owner
           where k.id = any($1) and coalesce(h.decision, 'approved') = 'approved'";
-    sql!(query, kin).all(conn).await
+    sql!(query, siblings).all(conn).await
 }
 
 /// Locks the hold's key, stores the decision and returns its time. Returns `None` if the hold has a decision, or its
@@ -153,13 +153,13 @@ pub async fn unsettled(conn: &mut PgConnection) -> sqlx::Result<Vec<(String, i64
 }
 
 /// Ends the holds that a finished request has under other tokens.
-pub async fn end_kin(conn: &mut PgConnection, key: Uuid) -> sqlx::Result<()> {
+pub async fn delete_parked_siblings(conn: &mut PgConnection, key: Uuid) -> sqlx::Result<()> {
     let query = "delete from hookgate.proxy_keys where id in (select unnest(hookgate.lock_kin($1))) and lease_until = 'infinity'";
     sql!(query, key).run(conn).await
 }
 
 /// Ends the approvals of an earlier run of the database, and tells those who decide what it may have forgotten.
-pub async fn doubt_parked(conn: &mut PgConnection) -> sqlx::Result<()> {
+pub async fn invalidate_old_approvals(conn: &mut PgConnection) -> sqlx::Result<()> {
     let query = "\
          select count(hookgate.doubt_parked(id, owner))
            from (select k.id, k.owner from hookgate.proxy_holds h
@@ -193,7 +193,7 @@ pub async fn waiting(conn: &mut PgConnection) -> sqlx::Result<Vec<(String, i64, 
 /// Deletes the holds that a repeat has settled. Of decided ones, clears the request after `retention.short`, and
 /// deletes the row after `retention.receipts`, unless its key is still parked.
 pub async fn purge(conn: &mut PgConnection, retention: &Retention) -> sqlx::Result<()> {
-    doubt_parked(conn).await?;
+    invalidate_old_approvals(conn).await?;
     // A running attempt may give the key back to the hold.
     let query = "\
          delete from hookgate.proxy_holds h

@@ -79,7 +79,7 @@ pub async fn finish(
 
 /// Ends the lease of an attempt that may have taken effect, so that its key is uncertain. With `open_for`, the attempt
 /// goes on waiting for its answer.
-pub(crate) async fn give_back(
+pub(crate) async fn end_lease(
     conn: &mut PgConnection,
     attempt: Attempt,
     open_for: Option<f64>,
@@ -123,7 +123,7 @@ pub(crate) async fn renew(
 }
 
 /// Makes a key count for a second operation.
-pub(crate) async fn note_move(
+pub(crate) async fn record_redirect(
     conn: &mut PgConnection,
     attempt: Attempt,
     scope: Uuid,
@@ -136,7 +136,7 @@ pub(crate) async fn note_move(
 
 /// Gives a key back to the attempt that has listened on, also from a repeat that asks the lookup. A key on which a person
 /// has decided stays parked, and counts as open until the answer is stored.
-pub(crate) async fn take_back(
+pub(crate) async fn reclaim(
     conn: &mut PgConnection,
     attempt: Attempt,
     lease: f64,
@@ -188,7 +188,7 @@ pub(crate) async fn delete_if_new(
 }
 
 /// Gives a key back to the uncertain attempt `earlier`, which ended at `ended`.
-pub(crate) async fn restore_doubt(
+pub(crate) async fn restore_uncertain(
     conn: &mut PgConnection,
     attempt: Attempt,
     earlier: Uuid,
@@ -209,7 +209,7 @@ pub enum Parked {
     Approved,
     Rejected,
     /// It is rejected, but may have taken effect.
-    InDoubt,
+    Uncertain,
 }
 
 /// Parks a key under the hold of `held` until `until`, and then it is free.
@@ -233,7 +233,7 @@ pub async fn park(
         held,
         until,
         why == Parked::Approved,
-        why == Parked::InDoubt
+        why == Parked::Uncertain
     )
     .run(conn)
     .await
@@ -254,7 +254,7 @@ pub struct Finished {
 pub async fn finished(
     conn: &mut PgConnection,
     name: Uuid,
-    twin: Uuid,
+    content_hash: Uuid,
 ) -> sqlx::Result<Vec<Finished>> {
     let query = "\
          select k.id, coalesce(status, case when h.why is null then 403 else 409 end)::int2 as status,
@@ -263,7 +263,7 @@ pub async fn finished(
           where (name = $1 or twin = $2) and least(k.expires_at, lapses_at) > now()
             and (status is not null or h.decision in ('rejected', 'expired') and (open_until > now()) is not true)
           order by k.id for update of k";
-    sql!(query, name, twin).all(conn).await
+    sql!(query, name, content_hash).all(conn).await
 }
 
 /// Makes the next request under these keys new work, which gets another downstream key.

@@ -36,7 +36,7 @@ pub(crate) use pace::Paces;
 /// The time limit for a request with its answer.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// GitHub's payloads reach 25 MB, and its API adds the headers and the response.
-const LONGEST_BODY: usize = 64_000_000;
+const MAX_BODY_BYTES: usize = 64_000_000;
 /// The pauses before a failed request is sent again. Longer trouble is the caller's to wait for.
 const RETRIES: [Duration; 3] = [
     Duration::from_millis(200),
@@ -44,10 +44,10 @@ const RETRIES: [Duration; 3] = [
     Duration::from_millis(1500),
 ];
 /// The longest wait that a provider asks for which is sat out here.
-const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+const MAX_RETRY_AFTER_WAIT: Duration = Duration::from_secs(5);
 /// The longest wait for a turn within the rate which is sat out here.
-const LONGEST_TURN: Duration = Duration::from_secs(65);
-const REDIRECTS: usize = 3;
+const MAX_RATE_LIMIT_WAIT: Duration = Duration::from_secs(65);
+const MAX_REDIRECTS: usize = 3;
 
 const WORDING: Wording = Wording {
     url: "repair.api_url",
@@ -91,7 +91,7 @@ impl Client {
     }
 
     /// Every request counts towards `reads`.
-    pub(crate) fn keep_to(&self, reads: Rate, resends: Option<Rate>, budget: Option<Rate>) {
+    pub(crate) fn set_rates(&self, reads: Rate, resends: Option<Rate>, budget: Option<Rate>) {
         locked(&self.0.reads).rate = Some(reads);
         locked(&self.0.resends).rate = resends;
         locked(&self.0.budget).rate = budget;
@@ -128,7 +128,7 @@ impl Client {
     }
 
     /// Waits until the rate of resends allows another.
-    pub(crate) async fn turn_to_resend(&self) -> Result<(), ApiError> {
+    pub(crate) async fn wait_to_resend(&self) -> Result<(), ApiError> {
         locked(&self.0.budget).count(Instant::now());
         turn(&self.0.resends).await
     }
@@ -211,7 +211,7 @@ impl Client {
             if left.is_zero() {
                 return Ok(());
             }
-            if left > LONGEST_PAUSE {
+            if left > MAX_RETRY_AFTER_WAIT {
                 return Err(
                     ApiError::refused("the provider has asked for a pause").limited_for(left)
                 );
@@ -222,7 +222,7 @@ impl Client {
 }
 
 async fn turn(pace: &Mutex<Pace>) -> Result<(), ApiError> {
-    let wait = locked(pace).take(Instant::now(), LONGEST_TURN);
+    let wait = locked(pace).take(Instant::now(), MAX_RATE_LIMIT_WAIT);
     let wait = wait.map_err(|wait| {
         ApiError::refused("the provider's rate limit is used up").limited_for(wait)
     })?;
@@ -379,11 +379,12 @@ impl Request<'_> {
                     return Ok(response);
                 }
                 Ok(response) => {
-                    if let Some(moved) = self.moved(&response).filter(|_| redirects < REDIRECTS) {
+                    if let Some(moved) = self.moved(&response).filter(|_| redirects < MAX_REDIRECTS)
+                    {
                         (self.url, redirects) = (moved, redirects + 1);
                         continue;
                     }
-                    let error = ApiError::of(response, &self.echoes);
+                    let error = ApiError::from_response(response, &self.echoes);
                     let may_retry = match error.kind() {
                         // Without a wait, only the provider's file knows how soon is too soon.
                         ErrorKind::Limited => {
@@ -403,7 +404,7 @@ impl Request<'_> {
             self.client.pause(asked);
             match retries
                 .next()
-                .filter(|_| may_retry && asked <= LONGEST_PAUSE)
+                .filter(|_| may_retry && asked <= MAX_RETRY_AFTER_WAIT)
             {
                 Some(pause) => sleep(pause).await,
                 None => return Err(error),
@@ -426,7 +427,7 @@ impl Request<'_> {
             self.client
                 .0
                 .service
-                .exchange(line, headers, body, &self.echoes, LONGEST_BODY);
+                .exchange(line, headers, body, &self.echoes, MAX_BODY_BYTES);
         let sent = Instant::now();
         let Ok(answer) = timeout(TIMEOUT, exchange).await else {
             let why = format!(

@@ -15,7 +15,7 @@ use hookgate_config::{Rate, RepairSettings};
 
 use crate::api::client::{ApiError, Client};
 
-pub type Answer<T> = Result<T, ApiError>;
+pub type ApiResult<T> = Result<T, ApiError>;
 
 /// A provider whose events can be repaired.
 #[derive(Debug)]
@@ -43,7 +43,7 @@ pub trait ProviderApi: Send + Sync {
     fn abilities(&self) -> Abilities;
 
     /// Every webhook endpoint that the credentials can see, from all pages.
-    async fn endpoints(&self) -> Answer<Vec<Endpoint>>;
+    async fn endpoints(&self) -> ApiResult<Vec<Endpoint>>;
 
     /// The source's endpoint as the options describe it, but for its URL. It stands in if the credentials may list only
     /// events.
@@ -52,16 +52,16 @@ pub trait ProviderApi: Send + Sync {
     }
 
     /// The lists that together hold an endpoint's events, such as one for each connected account. Each has a cursor.
-    async fn lists(&self, _: &Endpoint) -> Answer<Vec<String>> {
+    async fn lists(&self, _: &Endpoint) -> ApiResult<Vec<String>> {
         Ok(vec![String::new()])
     }
 
     /// One page of a list. The pages may come in any order of time, repeat an event, and reach beyond the window.
-    async fn page(&self, listing: Listing<'_>) -> Answer<Page>;
+    async fn page(&self, listing: Listing<'_>) -> ApiResult<Page>;
 
     /// The times in the window in which the provider neither sent nor listed events. It may read the list again, so ask
     /// only if events were missing or the endpoint is disabled.
-    async fn pauses(&self, _: Listing<'_>) -> Answer<Vec<Pause>> {
+    async fn pauses(&self, _: Listing<'_>) -> ApiResult<Vec<Pause>> {
         Ok(Vec::new())
     }
 
@@ -86,7 +86,7 @@ pub trait ProviderApi: Send + Sync {
     }
 
     /// Adds to the traces of a page's events what the list itself does not say. It may take a request for each.
-    async fn trace(&self, _: Listing<'_>, _: Vec<&mut Listed>) -> Answer<()> {
+    async fn trace(&self, _: Listing<'_>, _: Vec<&mut Listed>) -> ApiResult<()> {
         Ok(())
     }
 
@@ -96,15 +96,15 @@ pub trait ProviderApi: Send + Sync {
     }
 
     /// Asks the provider to send the webhook again.
-    async fn resend(&self, _: &Endpoint, _: &Listed) -> Answer<Asked<()>> {
-        Ok(Asked::Never(
+    async fn resend(&self, _: &Endpoint, _: &Listed) -> ApiResult<EventResult<()>> {
+        Ok(EventResult::Never(
             "the provider can't send an event again".into(),
         ))
     }
 
     /// Gets an event whose `webhook` was not listed, or not kept.
-    async fn fetch(&self, _: &Endpoint, _: &Listed) -> Answer<Asked<Webhook>> {
-        Ok(Asked::Never(
+    async fn fetch(&self, _: &Endpoint, _: &Listed) -> ApiResult<EventResult<Webhook>> {
+        Ok(EventResult::Never(
             "the provider's API does not give the event as it was sent".into(),
         ))
     }
@@ -114,12 +114,12 @@ pub trait ProviderApi: Send + Sync {
         &self,
         _: &Wanted,
         _existing: Option<&Endpoint>,
-    ) -> Option<Answer<Registered>> {
+    ) -> Option<ApiResult<Registered>> {
         None
     }
 
     /// Deletes an endpoint. Does nothing if hookgate never needs to at this provider.
-    async fn remove(&self, _: &Endpoint) -> Answer<()> {
+    async fn remove(&self, _: &Endpoint) -> ApiResult<()> {
         Ok(())
     }
 
@@ -224,7 +224,7 @@ pub(crate) enum Outcome {
 
 impl Trace {
     /// The trace of an event that was for this endpoint.
-    pub(crate) fn of(is_delivered: Option<bool>) -> Self {
+    pub(crate) fn from_delivered(is_delivered: Option<bool>) -> Self {
         let outcome = is_delivered.map(|is_delivered| {
             if is_delivered {
                 Outcome::NoFailure
@@ -275,7 +275,7 @@ impl Webhook {
 }
 
 /// What came of asking for one event. A fault that concerns all events is an [`ApiError`].
-pub enum Asked<T> {
+pub enum EventResult<T> {
     Done(T),
     /// Not yet, for this reason. For example, the provider is still trying to deliver it.
     Later(String),

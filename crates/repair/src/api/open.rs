@@ -8,7 +8,7 @@ use hookgate_net::{BoxError, Dialer};
 use reqwest::Url;
 
 use crate::api::client::Client;
-use crate::api::{Abilities, Answer, Asked, Endpoint, Kind, Listed, ProviderApi};
+use crate::api::{Abilities, ApiResult, Endpoint, EventResult, Kind, Listed, ProviderApi};
 use crate::providers::KINDS;
 
 /// Why a source's settings give no client for its provider.
@@ -27,7 +27,7 @@ pub enum OpenError {
 
 impl Kind {
     /// The kind of the provider with this name in the catalogue.
-    pub fn of(provider: &str) -> Option<&'static Self> {
+    pub fn for_provider(provider: &str) -> Option<&'static Self> {
         KINDS
             .iter()
             .copied()
@@ -66,7 +66,8 @@ pub fn open(
 ) -> Result<PacedApi, OpenError> {
     let repair = source.repair.as_ref().ok_or(OpenError::NotSet)?;
     let provider = &source.provider.name;
-    let kind = Kind::of(provider).ok_or_else(|| OpenError::Provider(provider.to_string()))?;
+    let kind =
+        Kind::for_provider(provider).ok_or_else(|| OpenError::Provider(provider.to_string()))?;
     let usual = (kind.rules.check)(repair).map_err(BoxError::from)?;
     let url = match &repair.api_url {
         Some(url) => Url::clone(url),
@@ -94,7 +95,7 @@ pub fn open(
         abilities.reads = rate;
         abilities.resends = abilities.resends.map(|_| rate);
     }
-    client.keep_to(abilities.reads, abilities.resends, api.resend_budget());
+    client.set_rates(abilities.reads, abilities.resends, api.resend_budget());
     Ok(PacedApi {
         provider: api,
         abilities,
@@ -116,8 +117,12 @@ impl PacedApi {
         self.client.resend_wait()
     }
 
-    pub(crate) async fn resend(&self, endpoint: &Endpoint, event: &Listed) -> Answer<Asked<()>> {
-        self.client.turn_to_resend().await?;
+    pub(crate) async fn resend(
+        &self,
+        endpoint: &Endpoint,
+        event: &Listed,
+    ) -> ApiResult<EventResult<()>> {
+        self.client.wait_to_resend().await?;
         self.provider.resend(endpoint, event).await
     }
 }

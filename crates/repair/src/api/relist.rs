@@ -10,18 +10,18 @@ use chrono::{DateTime, TimeDelta, Utc};
 use hookgate_base::locked;
 
 use crate::api::client::ApiError;
-use crate::api::{Asked, Endpoint, Listed, Listing, ProviderApi, Webhook};
+use crate::api::{Endpoint, EventResult, Listed, Listing, ProviderApi, Webhook};
 
 const WINDOW: TimeDelta = TimeDelta::minutes(1);
 /// Beyond this many bytes of payloads, earlier pages are dropped.
-const MOST_BYTES: usize = 32_000_000;
+const MAX_CACHED_BYTES: usize = 32_000_000;
 
 /// For a provider with one list.
 #[derive(Default)]
-pub(crate) struct Relisting(Mutex<Option<Reading>>);
+pub(crate) struct Relisting(Mutex<Option<CachedWindow>>);
 
 /// A window that is partly or wholly read.
-struct Reading {
+struct CachedWindow {
     endpoint: String,
     since: DateTime<Utc>,
     until: DateTime<Utc>,
@@ -35,7 +35,7 @@ impl Relisting {
         api: &dyn ProviderApi,
         endpoint: &Endpoint,
         event: &Listed,
-    ) -> Result<Asked<Webhook>, ApiError> {
+    ) -> Result<EventResult<Webhook>, ApiError> {
         let earlier = locked(&self.0)
             .take()
             .filter(|reading| reading.endpoint == endpoint.id);
@@ -43,10 +43,10 @@ impl Relisting {
             // If reading on fails, the provider's cursor may have expired. Any other fault comes again below.
             if let Ok(Some(webhook)) = reading.find(api, endpoint, event).await {
                 *locked(&self.0) = Some(reading);
-                return Ok(Asked::Done(webhook));
+                return Ok(EventResult::Done(webhook));
             }
         }
-        let mut reading = Reading {
+        let mut reading = CachedWindow {
             endpoint: endpoint.id.clone(),
             since: event.at,
             until: (event.at + WINDOW).min(Utc::now()).max(event.at),
@@ -57,8 +57,8 @@ impl Relisting {
         let found = reading.find(api, endpoint, event).await?;
         *locked(&self.0) = Some(reading);
         Ok(found.map_or_else(
-            || Asked::Later("the provider no longer lists the event".into()),
-            Asked::Done,
+            || EventResult::Later("the provider no longer lists the event".into()),
+            EventResult::Done,
         ))
     }
 
@@ -68,7 +68,7 @@ impl Relisting {
     }
 }
 
-impl Reading {
+impl CachedWindow {
     async fn find(
         &mut self,
         api: &dyn ProviderApi,
@@ -105,7 +105,7 @@ impl Reading {
             .values()
             .map(|webhook| webhook.body.len())
             .sum::<usize>()
-            > MOST_BYTES
+            > MAX_CACHED_BYTES
         {
             self.webhooks.clear();
         }

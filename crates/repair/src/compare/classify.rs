@@ -15,12 +15,12 @@ use sqlx::PgConnection;
 use tracing::field::display;
 
 use crate::api::Listed;
-use crate::compare::{Reading, Shown};
+use crate::compare::{ListContext, PageOutcome};
 use crate::sql::missing::{self, Found};
 use crate::sql::passes::{self, List};
 use crate::sql::{gaps, sources};
-use crate::turn::{TEXT, Trouble, Turn};
-use crate::webhooks::attribution::{Case, Doubt, Meant};
+use crate::turn::{MAX_TEXT_BYTES, Turn, TurnError};
+use crate::webhooks::attribution::{Attribution, Case, Uncertainty};
 
 type Key = [u8; 16];
 
@@ -29,11 +29,11 @@ type Events = BTreeMap<Key, (Listed, DateTime<Utc>)>;
 
 /// A page's events without a receipt.
 #[derive(Default)]
-struct Sifted {
+struct Classified {
     missing: Vec<Found>,
     /// Those of them that run only because the command asks for them.
     chosen: Vec<Key>,
-    doubted: BTreeMap<Doubt, Vec<Found>>,
+    uncertain: BTreeMap<Uncertainty, Vec<Found>>,
     foreign: Vec<Key>,
     /// The times of the missing events that rest on each assumption.
     assumed: BTreeMap<&'static str, Vec<DateTime<Utc>>>,
@@ -62,19 +62,19 @@ impl Turn<'_> {
     /// Transaction: a page's missing events commit together with the token of the next page.
     pub(crate) async fn store_page(
         &mut self,
-        reading: Reading<'_>,
+        context: ListContext<'_>,
         list: &mut List,
         events: Vec<Listed>,
         is_resumed: bool,
-    ) -> Result<Shown, Trouble> {
-        let Reading {
+    ) -> Result<PageOutcome, TurnError> {
+        let ListContext {
             pass,
-            survey,
+            snapshot,
             endpoint,
-        } = reading;
+        } = context;
         let source = self.claim.source;
         let is_only_page = list.page.is_none() && list.ties.0 == Default::default();
-        let mut events = self.in_window(reading, list, events)?;
+        let mut events = self.in_window(context, list, events)?;
         let has_whole_seconds = events
             .values()
             .all(|(event, _)| event.at.timestamp_subsec_nanos() == 0);
@@ -86,7 +86,7 @@ impl Turn<'_> {
         events.retain(|key, _| absent.contains(key));
         let unreceived = unknown_to(
             &mut tx,
-            &survey.receivers(&endpoint.id),
+            &snapshot.receivers(&endpoint.id),
             keys_and_times(&events),
         )
         .await?;
@@ -94,7 +94,7 @@ impl Turn<'_> {
 
         // Get the provider's delivery records where they matter, outside the transaction.
         let is_unclear = |event: &&mut Listed| {
-            survey
+            snapshot
                 .case(&endpoint.id, event)
                 .is_some_and(Case::needs_trace)
         };
@@ -107,21 +107,21 @@ impl Turn<'_> {
             tx.commit().await?;
             self.api()?
                 .provider
-                .trace(reading.listing(list), unclear)
+                .trace(context.listing(list), unclear)
                 .await?;
             (tx, _) = self.begin().await?;
         }
 
-        let mut sifted = self.sift(&mut tx, reading, events).await?;
-        sifted.foreign.extend(absent.difference(&unreceived));
-        listed.retain(|(key, _)| !sifted.foreign.contains(key));
+        let mut classified = self.classify(&mut tx, context, events).await?;
+        classified.foreign.extend(absent.difference(&unreceived));
+        listed.retain(|(key, _)| !classified.foreign.contains(key));
         if !passes::count(&mut tx, pass.id, listed.len()).await? {
-            return Ok(Shown::Cancelled);
+            return Ok(PageOutcome::Cancelled);
         }
 
-        let has_missing = !sifted.missing.is_empty() || !sifted.doubted.is_empty();
+        let has_missing = !classified.missing.is_empty() || !classified.uncertain.is_empty();
         if !pass.is_plan {
-            self.store_sifted(&mut tx, reading, &sifted).await?;
+            self.store_classified(&mut tx, context, &classified).await?;
             if has_whole_seconds && (has_missing || !is_only_page) {
                 listed_order::note(
                     &mut tx,
@@ -136,34 +136,40 @@ impl Turn<'_> {
             }
         }
         if pass.is_command && has_missing {
-            passes::note(&mut tx, pass.id, &sifted.missing, None).await?;
-            for (doubt, found) in &sifted.doubted {
-                passes::note(&mut tx, pass.id, found, Some(&storable(&doubt.why, TEXT))).await?;
+            passes::record_found(&mut tx, pass.id, &classified.missing, None).await?;
+            for (uncertainty, found) in &classified.uncertain {
+                passes::record_found(
+                    &mut tx,
+                    pass.id,
+                    found,
+                    Some(&storable(&uncertainty.why, MAX_TEXT_BYTES)),
+                )
+                .await?;
             }
         }
 
         // The last page's own token stays stored until the list has ended.
         if list.page.is_some() {
-            passes::turn_page(&mut tx, pass.id, list).await?;
+            passes::save_position(&mut tx, pass.id, list).await?;
         }
         if is_resumed {
-            sources::got_on(&mut tx, source, false).await?;
+            sources::record_progress(&mut tx, source, false).await?;
             self.failures = 0;
         }
         tx.commit().await?;
         Ok(if has_missing {
-            Shown::SomeMissing
+            PageOutcome::SomeMissing
         } else {
-            Shown::AllThere
+            PageOutcome::AllThere
         })
     }
 
     fn in_window(
         &self,
-        reading: Reading<'_>,
+        context: ListContext<'_>,
         list: &mut List,
         events: Vec<Listed>,
-    ) -> Result<Events, Trouble> {
+    ) -> Result<Events, TurnError> {
         let times: Vec<_> = events.iter().map(|event| event.at).collect();
         let times = list
             .ties
@@ -173,7 +179,7 @@ impl Turn<'_> {
         for (event, at) in events.into_iter().zip(
             times
                 .into_iter()
-                .map(|at| reading.survey.skew.corrected(at)),
+                .map(|at| context.snapshot.skew.corrected(at)),
         ) {
             let key = receipt_key(&event.key);
             let is_first = kept.get(&key).is_none_or(|(_, other)| at < *other);
@@ -186,17 +192,17 @@ impl Turn<'_> {
         Ok(kept)
     }
 
-    async fn sift(
+    async fn classify(
         &mut self,
         tx: &mut PgConnection,
-        reading: Reading<'_>,
+        context: ListContext<'_>,
         events: Events,
-    ) -> sqlx::Result<Sifted> {
-        let Reading {
+    ) -> sqlx::Result<Classified> {
+        let ListContext {
             pass,
-            survey,
+            snapshot,
             endpoint,
-        } = reading;
+        } = context;
         let owners = self
             .owners(
                 tx,
@@ -207,26 +213,32 @@ impl Turn<'_> {
             )
             .await?;
 
-        let mut sifted = Sifted::default();
+        let mut classified = Classified::default();
         for (key, (event, happened_at)) in events {
             let sent_to = event
                 .trace
                 .url
                 .as_ref()
-                .map(|url| owners.of_delivery(url, &endpoint.id, &survey.history));
-            let verdict = match survey.case(&endpoint.id, &event).map(|case| Case {
+                .map(|url| owners.owner_of_delivery(url, &endpoint.id, &snapshot.history));
+            let verdict = match snapshot.case(&endpoint.id, &event).map(|case| Case {
                 sent_to: sent_to.as_ref(),
                 ..case
             }) {
                 Some(case) if pass.before_source && case.is_before_source() => {
-                    sifted.chosen.push(key);
-                    Meant::Surely
+                    classified.chosen.push(key);
+                    Attribution::Certain
                 }
                 Some(case) => {
                     let verdict = case.judge();
-                    if let Some(assumption) = case.assumption().filter(|_| verdict == Meant::Surely)
+                    if let Some(assumption) = case
+                        .assumption()
+                        .filter(|_| verdict == Attribution::Certain)
                     {
-                        sifted.assumed.entry(assumption).or_default().push(event.at);
+                        classified
+                            .assumed
+                            .entry(assumption)
+                            .or_default()
+                            .push(event.at);
                     }
                     verdict
                 }
@@ -235,57 +247,66 @@ impl Turn<'_> {
 
             let found = Found {
                 key,
-                event_id: storable(&event.key, TEXT),
-                event_type: event.event_type.as_deref().map(|name| storable(name, TEXT)),
+                event_id: storable(&event.key, MAX_TEXT_BYTES),
+                event_type: event
+                    .event_type
+                    .as_deref()
+                    .map(|name| storable(name, MAX_TEXT_BYTES)),
                 endpoint: endpoint.id.clone(),
                 handle: storable(&event.handle, usize::MAX),
                 listed_at: event.at,
                 happened_at,
-                is_wanted: survey.is_handled(&event),
+                is_wanted: snapshot.is_handled(&event),
             };
             match verdict {
-                Meant::Not => sifted.foreign.push(key),
-                Meant::Perhaps(doubt) => sifted.doubted.entry(doubt).or_default().push(found),
-                Meant::Surely => {
-                    sifted.missing.push(found);
+                Attribution::Unrelated => classified.foreign.push(key),
+                Attribution::Uncertain(uncertainty) => classified
+                    .uncertain
+                    .entry(uncertainty)
+                    .or_default()
+                    .push(found),
+                Attribution::Certain => {
+                    classified.missing.push(found);
                     if let Some(webhook) = event.webhook.filter(|_| !pass.is_plan) {
                         self.recovery.keep(key, webhook);
                     }
                 }
             }
         }
-        Ok(sifted)
+        Ok(classified)
     }
 
     /// Among a source's webhooks, one that an event was surely meant for outweighs the others.
-    async fn store_sifted(
+    async fn store_classified(
         &self,
         tx: &mut PgConnection,
-        reading: Reading<'_>,
-        sifted: &Sifted,
+        context: ListContext<'_>,
+        classified: &Classified,
     ) -> sqlx::Result<()> {
         let source = self.claim.source;
         let mut has_left_gap = false;
-        if !sifted.missing.is_empty() {
-            missing::add(tx, source, &sifted.missing).await?;
+        if !classified.missing.is_empty() {
+            missing::add(tx, source, &classified.missing).await?;
             has_left_gap |=
-                missing::take_up(tx, source, &sifted.missing, reading.pass.is_command).await?;
+                missing::remove_from_gaps(tx, source, &classified.missing, context.pass.is_command)
+                    .await?;
         }
-        if !sifted.chosen.is_empty() {
-            missing::choose(tx, source, &sifted.chosen).await?;
+        if !classified.chosen.is_empty() {
+            missing::approve(tx, source, &classified.chosen).await?;
             has_left_gap = true;
         }
-        if !sifted.foreign.is_empty() {
+        if !classified.foreign.is_empty() {
             has_left_gap |=
-                missing::disown(tx, source, &reading.endpoint.id, &sifted.foreign).await?;
+                missing::delete_foreign(tx, source, &context.endpoint.id, &classified.foreign)
+                    .await?;
         }
 
-        for (doubt, found) in &sifted.doubted {
+        for (uncertainty, found) in &classified.uncertain {
             let new = missing::add(tx, source, found).await?;
-            self.put_in_doubt(tx, &new, doubt).await?;
+            self.mark_uncertain(tx, &new, uncertainty).await?;
         }
 
-        for (assumption, times) in &sifted.assumed {
+        for (assumption, times) in &classified.assumed {
             let source = &self.claim.name;
             let [since, until] =
                 [times.iter().min(), times.iter().max()].map(|time| time.map(display));
@@ -312,17 +333,17 @@ impl Turn<'_> {
         }
     }
 
-    pub(crate) async fn put_in_doubt(
+    pub(crate) async fn mark_uncertain(
         &self,
         tx: &mut PgConnection,
         keys: &[Key],
-        doubt: &Doubt,
+        uncertainty: &Uncertainty,
     ) -> sqlx::Result<()> {
         if keys.is_empty() {
             return Ok(());
         }
-        let reason = storable(&doubt.why, TEXT);
-        gaps::add_events(tx, self.claim.source, keys, &reason, Some(doubt)).await?;
+        let reason = storable(&uncertainty.why, MAX_TEXT_BYTES);
+        gaps::add_events(tx, self.claim.source, keys, &reason, Some(uncertainty)).await?;
         tracing::warn!(
             source = self.claim.name,
             events = keys.len(),

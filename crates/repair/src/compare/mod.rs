@@ -20,21 +20,23 @@ use tracing::field::display;
 use crate::api::client::{ApiError, ErrorKind};
 use crate::api::{Endpoint, Listing, Pause};
 use crate::compare::ties::Ties;
-use crate::compare::window::{Asked, Bound, Cursor, LAG, Window, before, first_look, lagging};
+use crate::compare::window::{
+    Bound, Cursor, LAG, Window, WindowRequest, before, initial_start, lagging,
+};
 use crate::sql::passes::{self, List, Pass, Summary};
-use crate::sql::sources::Standing;
+use crate::sql::sources::SourceState;
 use crate::sql::{gaps, missing, sources};
 use crate::state::PassState;
-use crate::turn::{Trouble, Turn};
+use crate::turn::{Turn, TurnError};
 use crate::webhooks::history::Hook;
-use crate::webhooks::snapshot::Survey;
+use crate::webhooks::snapshot::Snapshot;
 
 /// A list that may be turned off is believed for a time this short.
 const MAX_UNWATCHED_TIME: Duration = Duration::from_secs(60);
 
 /// What a page has shown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Shown {
+pub(crate) enum PageOutcome {
     AllThere,
     SomeMissing,
     /// An operator has cancelled the comparison.
@@ -43,13 +45,13 @@ pub(crate) enum Shown {
 
 /// The list that is being read.
 #[derive(Clone, Copy)]
-pub(crate) struct Reading<'a> {
+pub(crate) struct ListContext<'a> {
     pub(crate) pass: Pass,
-    pub(crate) survey: &'a Survey,
+    pub(crate) snapshot: &'a Snapshot,
     pub(crate) endpoint: &'a Endpoint,
 }
 
-impl<'a> Reading<'a> {
+impl<'a> ListContext<'a> {
     pub(crate) fn listing(self, list: &'a List) -> Listing<'a> {
         let Window { since, until, .. } = list.window;
         Listing {
@@ -75,66 +77,73 @@ impl Turn<'_> {
     ///
     /// After a failure, the next turn goes on at the same page. If that keeps failing, the comparison is given up, so that
     /// one bad page holds up neither the other lists nor the events that were found.
-    pub(crate) async fn compare(&mut self) -> Result<bool, Trouble> {
+    pub(crate) async fn compare(&mut self) -> Result<bool, TurnError> {
         let Some(pass) = self.next_pass().await? else {
             return Ok(false);
         };
-        self.has_turned_page = false;
-        let Err(trouble) = self.read(pass).await else {
+        self.has_advanced = false;
+        let Err(turn_error) = self.read(pass).await else {
             return Ok(true);
         };
 
-        let failures = if self.has_turned_page {
-            0
-        } else {
-            self.failures
-        };
-        if trouble.is_final(failures, pass.is_command) {
+        let failures = if self.has_advanced { 0 } else { self.failures };
+        if turn_error.is_final(failures, pass.is_command) {
             let (mut tx, _) = self.begin().await?;
             if pass.is_command {
-                passes::enter(&mut tx, pass.id, PassState::Failed, Some(&trouble.text())).await?;
+                passes::set_state(
+                    &mut tx,
+                    pass.id,
+                    PassState::Failed,
+                    Some(&turn_error.text()),
+                )
+                .await?;
                 // A regular comparison finds out when the failure is over.
                 sources::schedule(&mut tx, self.claim.source, Duration::ZERO, false).await?;
             } else {
-                passes::enter(&mut tx, pass.id, PassState::Waiting, None).await?;
+                passes::set_state(&mut tx, pass.id, PassState::Waiting, None).await?;
             }
             tx.commit().await?;
             self.recovery.follows_failure = true;
-            while self.survey.is_some() && self.recover().await? == Some(Duration::ZERO) {}
+            while self.snapshot.is_some() && self.recover().await? == Some(Duration::ZERO) {}
         }
-        Err(trouble)
+        Err(turn_error)
     }
 
-    async fn next_pass(&mut self) -> Result<Option<Pass>, Trouble> {
+    async fn next_pass(&mut self) -> Result<Option<Pass>, TurnError> {
         let source = self.claim.source;
-        let (mut tx, standing) = self.begin().await?;
-        self.failures = standing.failures;
+        let (mut tx, source_state) = self.begin().await?;
+        self.failures = source_state.failures;
         let mut pass = passes::next(&mut tx, source).await?;
-        if pass.is_none() && (standing.is_comparison_due || standing.is_start_due) {
-            pass = Some(passes::add(&mut tx, source, standing.is_start_due).await?);
+        if pass.is_none() && (source_state.is_comparison_due || source_state.is_start_due) {
+            pass = Some(passes::add(&mut tx, source, source_state.is_start_due).await?);
             gaps::purge(&mut tx, source).await?;
         }
         tx.commit().await?;
         Ok(pass)
     }
 
-    async fn read(&mut self, pass: Pass) -> Result<(), Trouble> {
+    async fn read(&mut self, pass: Pass) -> Result<(), TurnError> {
         let began = Instant::now();
-        self.survey = None;
-        let survey = self.survey().await?;
-        let absence = survey.absence.clone().map(Trouble::SetUp);
-        let is_fresh = survey.history.noticed_at
-            > survey
+        self.snapshot = None;
+        let snapshot = self.take_snapshot().await?;
+        let absence = snapshot.absence.clone().map(TurnError::SetUp);
+        let is_fresh = snapshot.history.noticed_at
+            > snapshot
                 .history
                 .looked_at
                 .map(|at| before(at, self.target.repair.overlap));
-        let is_edited = is_fresh && survey.history.hooks.iter().any(|hook| hook.spans.len() > 1);
-        if survey.endpoints.is_empty() && !is_edited {
+        let is_edited = is_fresh
+            && snapshot
+                .history
+                .hooks
+                .iter()
+                .any(|hook| hook.spans.len() > 1);
+        if snapshot.endpoints.is_empty() && !is_edited {
             return absence.map_or(Ok(()), Err);
         }
 
         if !pass.has_lists {
-            self.choose_windows(pass, &survey).await?;
+            self.choose_windows(pass, &snapshot).await?;
         }
         let (mut tx, _) = self.begin().await?;
         let lists = passes::lists(&mut tx, pass.id).await?;
@@ -142,25 +151,25 @@ impl Turn<'_> {
 
         let mut failed = None;
         for list in lists {
-            let Some(endpoint) = survey.endpoint(&list.endpoint) else {
+            let Some(endpoint) = snapshot.endpoint(&list.endpoint) else {
                 continue;
             };
-            let reading = Reading {
+            let context = ListContext {
                 pass,
-                survey: &survey,
+                snapshot: &snapshot,
                 endpoint,
             };
-            match self.read_list(reading, list).await {
-                Ok(Shown::Cancelled) => return Ok(()),
+            match self.read_list(context, list).await {
+                Ok(PageOutcome::Cancelled) => return Ok(()),
                 Ok(_) => {}
                 // The credentials need not reach a stranger's list. `status` has told of its edit.
-                Err(Trouble::Api(error))
+                Err(TurnError::Api(error))
                     if concerns_one_list(&error)
-                        && survey.endpoints.iter().all(|it| it.id != endpoint.id) => {}
-                Err(Trouble::Api(error)) if concerns_one_list(&error) => {
+                        && snapshot.endpoints.iter().all(|it| it.id != endpoint.id) => {}
+                Err(TurnError::Api(error)) if concerns_one_list(&error) => {
                     failed = failed.or(Some(error))
                 }
-                Err(trouble) => return Err(trouble),
+                Err(turn_error) => return Err(turn_error),
             }
         }
 
@@ -176,24 +185,24 @@ impl Turn<'_> {
         pass: Pass,
         began: Instant,
         failed: Option<ApiError>,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), TurnError> {
         let source = self.claim.source;
-        let (mut tx, standing) = self.begin().await?;
-        self.note_remarks(&mut tx, &standing).await?;
+        let (mut tx, source_state) = self.begin().await?;
+        self.record_remarks(&mut tx, &source_state).await?;
         if !pass.is_plan {
-            passes::sum_cursors(&mut tx, source, standing.now).await?;
+            passes::sum_cursors(&mut tx, source, source_state.now).await?;
         }
 
         match (&failed, pass.is_plan, pass.is_command) {
             (Some(_), ..) => {}
             (None, true, _) => {
-                passes::enter(&mut tx, pass.id, PassState::Done, None).await?;
-                sources::got_on(&mut tx, source, true).await?;
+                passes::set_state(&mut tx, pass.id, PassState::Done, None).await?;
+                sources::record_progress(&mut tx, source, true).await?;
             }
             (None, false, true) => {
-                passes::enter(&mut tx, pass.id, PassState::Recovering, None).await?;
+                passes::set_state(&mut tx, pass.id, PassState::Recovering, None).await?;
                 sources::compared(&mut tx, source, Duration::ZERO).await?;
-                sources::got_on(&mut tx, source, true).await?;
+                sources::record_progress(&mut tx, source, true).await?;
             }
             (None, false, false) => {
                 let Summary {
@@ -227,25 +236,25 @@ impl Turn<'_> {
     async fn bounds(
         &self,
         tx: &mut PgConnection,
-        Reading {
+        ListContext {
             pass,
-            survey,
+            snapshot,
             endpoint,
-        }: Reading<'_>,
+        }: ListContext<'_>,
         now: DateTime<Utc>,
-    ) -> Result<(Bound, Bound), Trouble> {
-        let created_at = survey.circumstances.created_at;
-        let inherited = survey
+    ) -> Result<(Bound, Bound), TurnError> {
+        let created_at = snapshot.source_facts.created_at;
+        let inherited = snapshot
             .history
             .inherited
-            .map(|time| survey.skew.earliest(time).min(created_at));
+            .map(|time| snapshot.skew.earliest(time).min(created_at));
         let creation = match pass.before_source {
-            true => Bound::of_creation(DateTime::UNIX_EPOCH, None),
-            false => Bound::of_creation(inherited.unwrap_or(created_at), endpoint.created_at),
+            true => Bound::from_creation(DateTime::UNIX_EPOCH, None),
+            false => Bound::from_creation(inherited.unwrap_or(created_at), endpoint.created_at),
         };
         Ok((
             creation,
-            Bound::of_memory(
+            Bound::from_retention(
                 now,
                 self.api()?.abilities.keeps,
                 sources::receipts_from(tx).await?,
@@ -254,17 +263,21 @@ impl Turn<'_> {
     }
 
     /// The lists to read, as pairs of endpoint and list. A former webhook is read until another has long taken its place.
-    async fn lists(&self, pass: Pass, survey: &Survey) -> Result<Vec<(String, String)>, Trouble> {
-        let regular = survey
+    async fn lists(
+        &self,
+        pass: Pass,
+        snapshot: &Snapshot,
+    ) -> Result<Vec<(String, String)>, TurnError> {
+        let regular = snapshot
             .compared_to
-            .map(|time| before(survey.skew.earliest(time), self.target.repair.overlap));
+            .map(|time| before(snapshot.skew.earliest(time), self.target.repair.overlap));
         let since = regular.min(pass.asked_since.or(regular));
         let mut names = Vec::new();
-        for endpoint in &survey.endpoints {
-            let replaced_at = survey
+        for endpoint in &snapshot.endpoints {
+            let replaced_at = snapshot
                 .history
                 .hook(&endpoint.id)
-                .and_then(|hook| survey.history.replaced_at(hook));
+                .and_then(|hook| snapshot.history.replaced_at(hook));
             if replaced_at.is_none_or(|time| Some(time) >= since) {
                 let lists = self.api()?.provider.lists(endpoint).await?;
                 names.extend(lists.into_iter().map(|list| (endpoint.id.clone(), list)));
@@ -274,41 +287,41 @@ impl Turn<'_> {
     }
 
     /// Transaction: the windows commit together with the time of the next comparison.
-    async fn choose_windows(&self, pass: Pass, survey: &Survey) -> Result<(), Trouble> {
+    async fn choose_windows(&self, pass: Pass, snapshot: &Snapshot) -> Result<(), TurnError> {
         let source = self.claim.source;
         let repair = &self.target.repair;
-        let names = self.lists(pass, survey).await?;
-        let (mut tx, standing) = self.begin().await?;
-        self.report_removed_accounts(&mut tx, survey, &names, standing.now)
+        let names = self.lists(pass, snapshot).await?;
+        let (mut tx, source_state) = self.begin().await?;
+        self.report_removed_accounts(&mut tx, snapshot, &names, source_state.now)
             .await?;
 
         // After an outage, a start compares up to now. If a gateway was already receiving, the newest webhooks are in
         // flight rather than lost, so they are left to a second comparison.
-        let is_regular = pass.is_regular && !standing.is_start_due;
+        let is_regular = pass.is_regular && !source_state.is_start_due;
         let receiving_since = match is_regular || pass.is_command {
             true => None,
             false => sources::receiving_since(&mut tx, self.claim).await?,
         };
-        let settled = lagging(standing.now, repair.every);
+        let settled = lagging(source_state.now, repair.every);
         let (end, next_comparison) = match receiving_since {
             Some(since) => (settled.max(since), LAG.min(repair.every)),
             None if is_regular => (settled, repair.every),
-            None => (standing.now, repair.every),
+            None => (source_state.now, repair.every),
         };
-        let latest = survey.skew.latest(end);
+        let latest = snapshot.skew.latest(end);
 
         // Without a webhook, only the time up to the last edit of a former one is read, and no cursor moves.
         let last_edit = |hook: &Hook| {
             hook.left_at()
                 .map(|at| hook.edits().fold(at, |at, (_, until)| at.max(until)))
         };
-        let left_at = survey
+        let left_at = snapshot
             .history
             .hooks
             .iter()
             .filter_map(last_edit)
             .max()
-            .filter(|_| survey.absence.is_some());
+            .filter(|_| snapshot.absence.is_some());
         let until = pass
             .asked_until
             .into_iter()
@@ -317,54 +330,56 @@ impl Turn<'_> {
 
         // A list without a cursor is compared for the first time.
         let cursors = passes::cursors(&mut tx, source, &names).await?;
-        let mut first = first_look(standing.enrolled_at);
+        let mut first = initial_start(source_state.enrolled_at);
         if cursors.contains(&None) {
             // The database may be an old backup, or may have been out of use.
             first = expired::last_received(&mut tx, first)
                 .await?
                 .unwrap_or(first);
-            first = first.min(survey.history.inherited.unwrap_or(first));
+            first = first.min(snapshot.history.inherited.unwrap_or(first));
         }
-        let asked = Asked {
+        let request = WindowRequest {
             since: pass.asked_since,
             until,
             overlap: repair.overlap,
-            skew: survey.skew,
+            skew: snapshot.skew,
             first,
         };
 
         // No window begins before the source existed, or before events and receipts are retained.
         let mut lists = Vec::new();
         let mut cut = None;
-        for endpoint in &survey.endpoints {
-            let reading = Reading {
+        for endpoint in &snapshot.endpoints {
+            let context = ListContext {
                 pass,
-                survey,
+                snapshot,
                 endpoint,
             };
-            let (creation, retention) = self.bounds(&mut tx, reading, standing.now).await?;
+            let (creation, retention) = self.bounds(&mut tx, context, source_state.now).await?;
             let floor = creation.max(retention);
             for ((_, list), cursor) in names
                 .iter()
                 .zip(&cursors)
                 .filter(|((id, _), _)| *id == endpoint.id)
             {
-                let cursor = cursor.map_or(Cursor::Enrolled(standing.enrolled_at), Cursor::At);
+                let cursor = cursor.map_or(Cursor::Enrolled(source_state.enrolled_at), Cursor::At);
                 let endpoint = endpoint.id.clone();
-                let mut window = Window::of(asked, cursor, floor);
-                window.moves_cursor &= survey.absence.is_none();
+                let mut window = Window::new(request, cursor, floor);
+                window.moves_cursor &= snapshot.absence.is_none();
 
                 // A command says where it begins, and why only if that is later than was asked.
                 let reports_limit = !pass.is_command
-                    || asked.since.is_some()
+                    || request.since.is_some()
                     || cursor.lost(creation, retention).is_some();
                 if reports_limit && window.since == floor.at {
                     cut = Some(cut.map_or(floor, |cut: Bound| cut.min(floor)));
                 }
                 if matches!(cursor, Cursor::Enrolled(_)) && window.since == creation.at {
-                    window.since = survey.early_start(&endpoint).map_or(window.since, |start| {
-                        start.max(retention.at).min(window.since)
-                    });
+                    window.since = snapshot
+                        .early_start(&endpoint)
+                        .map_or(window.since, |start| {
+                            start.max(retention.at).min(window.since)
+                        });
                 }
                 lists.push(List {
                     endpoint,
@@ -376,14 +391,16 @@ impl Turn<'_> {
             }
         }
 
-        let until = pass.asked_until.map_or(latest, |asked| asked.min(latest));
+        let until = pass
+            .asked_until
+            .map_or(latest, |request| request.min(latest));
         lists.extend(
             self.lists_during_edits(
                 &mut tx,
-                (pass, survey),
+                (pass, snapshot),
                 &names,
-                Asked { until, ..asked },
-                &standing,
+                WindowRequest { until, ..request },
+                &source_state,
             )
             .await?,
         );
@@ -391,10 +408,10 @@ impl Turn<'_> {
         lists.retain(|list| !list.window.is_empty());
         passes::set_lists(&mut tx, pass.id, &lists, cut.map(|cut| cut.why)).await?;
         if !pass.is_command {
-            sources::schedule(&mut tx, source, next_comparison, standing.is_start_due).await?;
+            sources::schedule(&mut tx, source, next_comparison, source_state.is_start_due).await?;
         }
-        if !pass.is_plan && (pass.is_command || standing.is_start_due) {
-            missing::hurry(&mut tx, source).await?;
+        if !pass.is_plan && (pass.is_command || source_state.is_start_due) {
+            missing::retry_now(&mut tx, source).await?;
         }
         Ok(tx.commit().await?)
     }
@@ -403,13 +420,13 @@ impl Turn<'_> {
     async fn report_removed_accounts(
         &self,
         tx: &mut PgConnection,
-        survey: &Survey,
+        snapshot: &Snapshot,
         names: &[(String, String)],
         now: DateTime<Utc>,
     ) -> sqlx::Result<()> {
         let source = self.claim.source;
-        for (id, account, compared_to) in passes::of_accounts(tx, source).await? {
-            if survey.history.hook(&id).is_some_and(Hook::is_own)
+        for (id, account, compared_to) in passes::account_cursors(tx, source).await? {
+            if snapshot.history.hook(&id).is_some_and(Hook::is_own)
                 && names.iter().all(|(_, list)| *list != account)
             {
                 let why = format!(
@@ -426,32 +443,32 @@ impl Turn<'_> {
     async fn lists_during_edits(
         &self,
         tx: &mut PgConnection,
-        (pass, survey): (Pass, &Survey),
+        (pass, snapshot): (Pass, &Snapshot),
         read: &[(String, String)],
-        asked: Asked,
-        standing: &Standing,
-    ) -> Result<Vec<List>, Trouble> {
-        let cursor = survey
+        request: WindowRequest,
+        source_state: &SourceState,
+    ) -> Result<Vec<List>, TurnError> {
+        let cursor = snapshot
             .compared_to
-            .map_or(Cursor::Enrolled(standing.enrolled_at), Cursor::At);
+            .map_or(Cursor::Enrolled(source_state.enrolled_at), Cursor::At);
         let is_unread = |hook: &&Hook| {
             let shows_more = hook.is_traceable()
-                || survey.absence.is_some() && !hook.has_own_list && hook.scope == 0;
+                || snapshot.absence.is_some() && !hook.has_own_list && hook.scope == 0;
             shows_more && !pass.before_source && read.iter().all(|(id, _)| *id != hook.id)
         };
         let mut lists = Vec::new();
-        for hook in survey.history.hooks.iter().filter(is_unread) {
-            let Some(endpoint) = survey.endpoint(&hook.id) else {
+        for hook in snapshot.history.hooks.iter().filter(is_unread) {
+            let Some(endpoint) = snapshot.endpoint(&hook.id) else {
                 continue;
             };
-            let reading = Reading {
+            let context = ListContext {
                 pass,
-                survey,
+                snapshot,
                 endpoint,
             };
-            let (creation, retention) = self.bounds(tx, reading, standing.now).await?;
+            let (creation, retention) = self.bounds(tx, context, source_state.now).await?;
             if let Some(window) =
-                Window::of(asked, cursor, creation.max(retention)).around(hook.edits())
+                Window::new(request, cursor, creation.max(retention)).around(hook.edits())
             {
                 let ties = Json(Ties::default());
                 lists.push(List {
@@ -467,15 +484,19 @@ impl Turn<'_> {
     }
 
     /// Reads a list from the page at which it was left. Returns what the last page has shown.
-    async fn read_list(&mut self, reading: Reading<'_>, mut list: List) -> Result<Shown, Trouble> {
+    async fn read_list(
+        &mut self,
+        context: ListContext<'_>,
+        mut list: List,
+    ) -> Result<PageOutcome, TurnError> {
         let api = self.api()?;
         let mut is_resumed = list.page.is_some();
         let mut may_restart = true;
         let mut is_empty = !is_resumed;
-        let mut may_have_paused = is_resumed || reading.endpoint.disabled.is_some();
+        let mut may_have_paused = is_resumed || context.endpoint.disabled.is_some();
         let mut tokens: HashSet<String> = list.page.iter().cloned().collect();
         loop {
-            let response = api.provider.page(reading.listing(&list)).await;
+            let response = api.provider.page(context.listing(&list)).await;
             let is_refused =
                 |error: &ApiError| matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Refused);
             // Tokens expire.
@@ -483,7 +504,7 @@ impl Turn<'_> {
                 (list.page, list.ties, is_resumed, may_restart) =
                     (None, Json(Ties::default()), false, false);
                 tokens.clear();
-                self.has_turned_page = false;
+                self.has_advanced = false;
                 continue;
             }
 
@@ -493,7 +514,7 @@ impl Turn<'_> {
                 .as_ref()
                 .is_some_and(|next| !tokens.insert(next.clone()))
             {
-                return Err(Trouble::SetUp(
+                return Err(TurnError::SetUp(
                     "the provider's pages go round in a circle: check `repair.api_url`".into(),
                 ));
             }
@@ -503,27 +524,27 @@ impl Turn<'_> {
             list.page = page.next;
             let outcome = self
                 .store_page(
-                    reading,
+                    context,
                     &mut list,
                     page.events,
                     std::mem::take(&mut is_resumed),
                 )
                 .await?;
-            self.has_turned_page |= may_restart && !is_last;
-            may_have_paused |= outcome == Shown::SomeMissing;
+            self.has_advanced |= may_restart && !is_last;
+            may_have_paused |= outcome == PageOutcome::SomeMissing;
 
-            if outcome == Shown::Cancelled {
+            if outcome == PageOutcome::Cancelled {
                 return Ok(outcome);
             }
             if is_last {
-                let asks = may_have_paused && !reading.pass.is_plan;
+                let asks = may_have_paused && !context.pass.is_plan;
                 let pauses = if asks {
-                    api.provider.pauses(reading.listing(&list)).await?
+                    api.provider.pauses(context.listing(&list)).await?
                 } else {
                     Vec::new()
                 };
                 return self
-                    .end_list(reading, &list, &pauses, is_empty)
+                    .end_list(context, &list, &pauses, is_empty)
                     .await
                     .map(|()| outcome);
             }
@@ -554,18 +575,18 @@ impl Turn<'_> {
     /// Transaction: the cursor moves together with the report of any time that it skips.
     async fn end_list(
         &self,
-        reading: Reading<'_>,
+        context: ListContext<'_>,
         list: &List,
         pauses: &[Pause],
         is_empty: bool,
-    ) -> Result<(), Trouble> {
-        let (mut tx, standing) = self.begin().await?;
-        passes::end_list(&mut tx, reading.pass.id, list).await?;
-        if list.window.moves_cursor && !reading.pass.is_plan {
+    ) -> Result<(), TurnError> {
+        let (mut tx, source_state) = self.begin().await?;
+        passes::end_list(&mut tx, context.pass.id, list).await?;
+        if list.window.moves_cursor && !context.pass.is_plan {
             let cursor = passes::move_cursor(&mut tx, self.claim.source, list).await?;
             // These are today's bounds, because the comparison may have been interrupted for long.
-            let (creation, retention) = self.bounds(&mut tx, reading, standing.now).await?;
-            let cursor = cursor.map_or(Cursor::Enrolled(standing.enrolled_at), Cursor::At);
+            let (creation, retention) = self.bounds(&mut tx, context, source_state.now).await?;
+            let cursor = cursor.map_or(Cursor::Enrolled(source_state.enrolled_at), Cursor::At);
             if let Some(lost) = cursor.lost(creation, retention) {
                 self.report_gap(
                     &mut tx,

@@ -10,13 +10,13 @@ use chrono::{DateTime, SubsecRound, TimeDelta, Utc};
 
 /// How far a source's first comparison usually looks back. Nobody knows which types its endpoint took before, so going further
 /// is left to an operator.
-const FIRST_LOOK: Duration = Duration::from_secs(24 * 3600);
+const INITIAL_LOOKBACK: Duration = Duration::from_secs(24 * 3600);
 /// A regular comparison leaves out the newest events, whose webhooks may be under way.
 pub(crate) const LAG: Duration = Duration::from_secs(30);
 /// An event that seems this much younger than the oldest receipt may still have lost its own, because clocks differ.
 const MARGIN: TimeDelta = TimeDelta::minutes(5);
 /// A provider whose clock seems to differ by more is taken to send a wrong `Date`.
-const MOST_SKEW: TimeDelta = TimeDelta::hours(1);
+const MAX_SKEW: TimeDelta = TimeDelta::hours(1);
 const NO_SOURCE: &str = "the source did not exist before (if its database was lost, `hookgate repair` has `--before-source`)";
 
 /// `span` before `time`, and no earlier than 1970, which every database and provider accepts.
@@ -49,8 +49,8 @@ pub(crate) struct Skew(TimeDelta, TimeDelta);
 
 impl Skew {
     /// `theirs` is what the provider's clock may have shown when the database's showed `now`.
-    pub(crate) fn of(theirs: Range<DateTime<Utc>>, now: DateTime<Utc>) -> Self {
-        let is_plain = !theirs.contains(&now) && (theirs.start - now).abs() <= MOST_SKEW;
+    pub(crate) fn measure(theirs: Range<DateTime<Utc>>, now: DateTime<Utc>) -> Self {
+        let is_plain = !theirs.contains(&now) && (theirs.start - now).abs() <= MAX_SKEW;
         if is_plain {
             Self(theirs.start - now, theirs.end - now)
         } else {
@@ -83,7 +83,7 @@ pub(crate) struct Bound {
 
 impl Bound {
     /// Since when events were meant for the source.
-    pub(crate) fn of_creation(source: DateTime<Utc>, endpoint: Option<DateTime<Utc>>) -> Self {
+    pub(crate) fn from_creation(source: DateTime<Utc>, endpoint: Option<DateTime<Utc>>) -> Self {
         let endpoint = Self {
             at: endpoint.unwrap_or_default(),
             why: "the endpoint did not exist before",
@@ -95,7 +95,7 @@ impl Bound {
     }
 
     /// Since when both the provider and the receipts remember events.
-    pub(crate) fn of_memory(
+    pub(crate) fn from_retention(
         now: DateTime<Utc>,
         keeps: Duration,
         receipts_from: DateTime<Utc>,
@@ -129,15 +129,15 @@ impl Cursor {
     pub(crate) fn lost(
         self,
         creation: Bound,
-        memory: Bound,
+        retention: Bound,
     ) -> Option<(DateTime<Utc>, DateTime<Utc>)> {
-        Some((self.time().max(creation.at), memory.at)).filter(|(since, until)| since < until)
+        Some((self.time().max(creation.at), retention.at)).filter(|(since, until)| since < until)
     }
 }
 
 /// What a comparison is to cover.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Asked {
+pub(crate) struct WindowRequest {
     pub(crate) since: Option<DateTime<Utc>>,
     pub(crate) until: DateTime<Utc>,
     pub(crate) overlap: Duration,
@@ -147,8 +147,8 @@ pub(crate) struct Asked {
 }
 
 /// The latest time at which a source's first comparison begins.
-pub(crate) fn first_look(enrolled_at: DateTime<Utc>) -> DateTime<Utc> {
-    before(enrolled_at, FIRST_LOOK)
+pub(crate) fn initial_start(enrolled_at: DateTime<Utc>) -> DateTime<Utc> {
+    before(enrolled_at, INITIAL_LOOKBACK)
 }
 
 /// Where a regular comparison ends.
@@ -166,18 +166,21 @@ pub(crate) struct Window {
 }
 
 impl Window {
-    pub(crate) fn of(asked: Asked, cursor: Cursor, floor: Bound) -> Self {
+    pub(crate) fn new(request: WindowRequest, cursor: Cursor, floor: Bound) -> Self {
         let needed = if let Cursor::At(time) = cursor {
             time
         } else {
-            asked.first
+            request.first
         };
         // The cursor is ahead if the clock was set back.
-        let regular = before(asked.skew.earliest(needed.min(asked.until)), asked.overlap);
-        let since = asked.since.unwrap_or(regular).max(floor.at);
+        let regular = before(
+            request.skew.earliest(needed.min(request.until)),
+            request.overlap,
+        );
+        let since = request.since.unwrap_or(regular).max(floor.at);
         Self {
             since,
-            until: asked.until,
+            until: request.until,
             moves_cursor: since <= needed.max(floor.at),
         }
     }
@@ -216,15 +219,15 @@ mod tests {
     }
 
     fn window(since: Option<i64>, cursor: Cursor, floor: i64) -> (i64, bool) {
-        let (skew, first) = (Skew::default(), first_look(cursor.time()));
-        let asked = Asked {
+        let (skew, first) = (Skew::default(), initial_start(cursor.time()));
+        let request = WindowRequest {
             since: since.map(hour),
             until: hour(100),
             overlap: HOUR,
             skew,
             first,
         };
-        let window = Window::of(asked, cursor, Bound::of_creation(hour(floor), None));
+        let window = Window::new(request, cursor, Bound::from_creation(hour(floor), None));
         (window.since.timestamp() / 3600, window.moves_cursor)
     }
 
@@ -246,15 +249,18 @@ mod tests {
 
     #[test]
     fn only_time_that_was_the_sources_and_was_never_compared_is_lost() {
-        let memory = Bound::of_memory(hour(100), 72 * HOUR, hour(0));
+        let retention = Bound::from_retention(hour(100), 72 * HOUR, hour(0));
         let lost = |cursor, created| {
-            Cursor::At(hour(cursor)).lost(Bound::of_creation(hour(0), Some(hour(created))), memory)
+            Cursor::At(hour(cursor)).lost(
+                Bound::from_creation(hour(0), Some(hour(created))),
+                retention,
+            )
         };
         assert_eq!(lost(10, 1), Some((hour(10), hour(28))));
         assert_eq!(lost(10, 20), Some((hour(20), hour(28))));
         assert_eq!([lost(28, 1), lost(10, 30)], [None; 2]);
         assert!(
-            Bound::of_memory(hour(100), 72 * HOUR, hour(50))
+            Bound::from_retention(hour(100), 72 * HOUR, hour(50))
                 .why
                 .contains("retention.receipts")
         );
@@ -264,7 +270,7 @@ mod tests {
     fn only_a_clock_that_surely_differs_widens_a_range() {
         let shifts = |ahead: i64| {
             let (now, seconds) = (hour(9), TimeDelta::seconds);
-            let skew = Skew::of(now + seconds(ahead)..now + seconds(ahead + 2), now);
+            let skew = Skew::measure(now + seconds(ahead)..now + seconds(ahead + 2), now);
             [skew.earliest(now), skew.latest(now), skew.corrected(now)]
                 .map(|time| (time - now).num_seconds())
         };

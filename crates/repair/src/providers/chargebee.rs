@@ -19,7 +19,8 @@ use crate::api::client::{ApiError, Client, ErrorKind, Request, Response};
 use crate::api::relist::Relisting;
 use crate::api::unlisted;
 use crate::api::{
-    Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, ProviderApi, Trace, Webhook,
+    Abilities, ApiResult, Endpoint, EventResult, Kind, Listed, Listing, Page, ProviderApi, Trace,
+    Webhook,
 };
 
 pub(super) const KIND: Kind = Kind {
@@ -28,7 +29,7 @@ pub(super) const KIND: Kind = Kind {
 };
 
 /// The time for which Chargebee's own pages show an event. None is published for the API.
-const KEEPS: Duration = Duration::from_secs(90 * 86_400);
+const EVENT_RETENTION: Duration = Duration::from_secs(90 * 86_400);
 /// Half of the smallest plan's limit, which the site's other clients share:
 /// <https://support.chargebee.com/support/solutions/articles/250853>.
 const READS: Rate = Rate {
@@ -113,7 +114,7 @@ impl Event {
             .iter()
             .flatten()
             .find(|call| call.id == endpoint.id);
-        Trace::of(match call.and_then(|call| call.webhook_status.as_deref()) {
+        Trace::from_delivered(match call.and_then(|call| call.webhook_status.as_deref()) {
             Some("succeeded") => Some(true),
             Some("scheduled" | "re_scheduled" | "failed" | "rate_limited") => Some(false),
             _ => None,
@@ -180,14 +181,14 @@ async fn send(request: Request<'_>) -> Result<Response, ApiError> {
 impl ProviderApi for Chargebee {
     fn abilities(&self) -> Abilities {
         Abilities {
-            keeps: KEEPS,
+            keeps: EVENT_RETENTION,
             resends: None,
             fetches: true,
             reads: READS,
         }
     }
 
-    async fn endpoints(&self) -> Answer<Vec<Endpoint>> {
+    async fn endpoints(&self) -> ApiResult<Vec<Endpoint>> {
         self.relisting.forget();
         let mut endpoints = Vec::new();
         let mut offset = None::<String>;
@@ -221,7 +222,7 @@ impl ProviderApi for Chargebee {
         unlisted::described(repair, false)
     }
 
-    async fn page(&self, listing: Listing<'_>) -> Answer<Page> {
+    async fn page(&self, listing: Listing<'_>) -> ApiResult<Page> {
         let endpoint = listing.endpoint;
         let details = &listing.endpoint.details;
         let start = listing.since.timestamp() - 1;
@@ -265,7 +266,7 @@ impl ProviderApi for Chargebee {
         })
     }
 
-    async fn fetch(&self, endpoint: &Endpoint, event: &Listed) -> Answer<Asked<Webhook>> {
+    async fn fetch(&self, endpoint: &Endpoint, event: &Listed) -> ApiResult<EventResult<Webhook>> {
         self.relisting.fetch(self, endpoint, event).await
     }
 }

@@ -27,8 +27,8 @@ use tokio::sync::Mutex;
 use crate::api::client::{ApiError, Client, ErrorKind, Request, Response, encoded, query_of};
 use crate::api::timestamp::Timestamp;
 use crate::api::{
-    Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, ProviderApi, Registered,
-    Remark, Trace, Wanted, Webhook,
+    Abilities, ApiResult, Endpoint, EventResult, Kind, Listed, Listing, Page, ProviderApi,
+    Registered, Remark, Trace, Wanted, Webhook,
 };
 
 pub(super) const KIND: Kind = Kind {
@@ -45,7 +45,7 @@ const HOURLY_RESENDS: Rate = Rate {
 };
 
 /// An App gets these without subscribing, and other hooks can't: <https://docs.github.com/webhooks/webhook-events-and-payloads>.
-const OF_EVERY_APP: &str = "github_app_authorization installation installation_repositories installation_target \
+const IMPLICIT_APP_EVENTS: &str = "github_app_authorization installation installation_repositories installation_target \
                             marketplace_purchase security_advisory";
 
 fn open(repair: &RepairSettings, client: Client) -> Box<dyn ProviderApi> {
@@ -138,7 +138,8 @@ impl Attempt {
         let key = self.guid;
         let at = self.delivered_at.0;
         let handle = self.id.get().trim_matches('"').to_owned();
-        let trace = Trace::of(self.status_code.map(|status| (200..300).contains(&status)));
+        let trace =
+            Trace::from_delivered(self.status_code.map(|status| (200..300).contains(&status)));
         Listed {
             key,
             event_type: Some(event_type),
@@ -192,7 +193,7 @@ impl ProviderApi for GitHub {
         false
     }
 
-    async fn endpoints(&self) -> Answer<Vec<Endpoint>> {
+    async fn endpoints(&self) -> ApiResult<Vec<Endpoint>> {
         let Some(owner) = &self.owner else {
             return Ok(self.hook_of_app().await?.into_iter().collect());
         };
@@ -215,7 +216,7 @@ impl ProviderApi for GitHub {
         }
     }
 
-    async fn page(&self, listing: Listing<'_>) -> Answer<Page> {
+    async fn page(&self, listing: Listing<'_>) -> ApiResult<Page> {
         let query = listing.page.unwrap_or("per_page=100");
         let response = self
             .get(&format!(
@@ -265,7 +266,7 @@ impl ProviderApi for GitHub {
     }
 
     /// A delivery has the URL that it was sent to: <https://docs.github.com/rest/repos/webhooks#get-a-delivery-for-a-repository-webhook>.
-    async fn trace(&self, listing: Listing<'_>, events: Vec<&mut Listed>) -> Answer<()> {
+    async fn trace(&self, listing: Listing<'_>, events: Vec<&mut Listed>) -> ApiResult<()> {
         for event in events {
             match self
                 .get(&format!(
@@ -291,7 +292,7 @@ impl ProviderApi for GitHub {
         self.may_fetch.then_some(HOURLY_RESENDS)
     }
 
-    async fn resend(&self, endpoint: &Endpoint, event: &Listed) -> Answer<Asked<()>> {
+    async fn resend(&self, endpoint: &Endpoint, event: &Listed) -> ApiResult<EventResult<()>> {
         let path = format!(
             "{}/deliveries/{}",
             self.path(endpoint),
@@ -302,7 +303,7 @@ impl ProviderApi for GitHub {
             .send(self.client.post(format!("{path}/attempts")).repeatable())
             .await
         {
-            Ok(_) => Ok(Asked::Done(())),
+            Ok(_) => Ok(EventResult::Done(())),
             // A classic token without the scope gets 404 instead of 403.
             Err(error) if error.kind() == ErrorKind::NotFound => match self.get(&path).await {
                 Ok(_) => Err(ApiError::new(ErrorKind::Forbidden, error.to_string())),
@@ -312,7 +313,7 @@ impl ProviderApi for GitHub {
         }
     }
 
-    async fn fetch(&self, endpoint: &Endpoint, event: &Listed) -> Answer<Asked<Webhook>> {
+    async fn fetch(&self, endpoint: &Endpoint, event: &Listed) -> ApiResult<EventResult<Webhook>> {
         match self
             .get(&format!(
                 "{}/deliveries/{}",
@@ -341,8 +342,8 @@ impl ProviderApi for GitHub {
         &self,
         wanted: &Wanted,
         existing: Option<&Endpoint>,
-    ) -> Option<Answer<Registered>> {
-        Some(self.bring_in_line(wanted, existing).await)
+    ) -> Option<ApiResult<Registered>> {
+        Some(self.create_or_update(wanted, existing).await)
     }
 }
 
@@ -359,7 +360,7 @@ impl GitHub {
         let unasked = if self.owner.is_some() {
             "ping".to_owned()
         } else {
-            format!("{OF_EVERY_APP} meta ping")
+            format!("{IMPLICIT_APP_EVENTS} meta ping")
         };
         let patterns = |names: &Vec<String>| {
             let names = names
@@ -418,17 +419,21 @@ impl GitHub {
     }
 
     /// Tells a refusal of one delivery from a fault that concerns all.
-    async fn outcome<T>(&self, hook: &Endpoint, error: ApiError) -> Result<Asked<T>, ApiError> {
+    async fn outcome<T>(
+        &self,
+        hook: &Endpoint,
+        error: ApiError,
+    ) -> Result<EventResult<T>, ApiError> {
         match error.status() {
             Some(404 | 410) => {
                 // GitHub also answers 404 once the credentials have lost access.
                 self.get(&format!("{}/deliveries?per_page=1", self.path(hook)))
                     .await?;
-                Ok(Asked::Never(error.advise("").to_string()))
+                Ok(EventResult::Never(error.advise("").to_string()))
             }
-            Some(400) => Ok(Asked::Never(error.to_string())),
+            Some(400) => Ok(EventResult::Never(error.to_string())),
             // It may mean that the API "has been spammed".
-            Some(422) => Ok(Asked::Later(error.to_string())),
+            Some(422) => Ok(EventResult::Later(error.to_string())),
             _ => Err(error),
         }
     }
@@ -546,12 +551,12 @@ fn described<'a>(request: Request<'a>, token: &str) -> Request<'a> {
 }
 
 /// Keeps the headers that describe the event. The old signatures do not fit the new bytes.
-fn webhook(sent: Sent, hook: &Endpoint, event: &Listed) -> Asked<Webhook> {
+fn webhook(sent: Sent, hook: &Endpoint, event: &Listed) -> EventResult<Webhook> {
     let Some(payload) = sent
         .payload
         .filter(|payload| payload.get().starts_with('{'))
     else {
-        return Asked::Never("GitHub has not kept the payload".to_owned());
+        return EventResult::Never("GitHub has not kept the payload".to_owned());
     };
     let mut headers: Vec<(String, String)> = (sent.headers.iter().flatten())
         .filter_map(|(name, value)| Some((name.to_ascii_lowercase(), value.as_str()?.to_owned())))
@@ -588,7 +593,7 @@ fn webhook(sent: Sent, hook: &Endpoint, event: &Listed) -> Asked<Webhook> {
     } else {
         payload.get().to_owned()
     };
-    Asked::Done(Webhook {
+    EventResult::Done(Webhook {
         headers,
         body: body.into(),
     })

@@ -22,7 +22,8 @@ use serde_json::value::RawValue;
 
 use crate::api::client::{ApiError, Client, ErrorKind, Request, Response, encoded};
 use crate::api::{
-    Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, Pause, ProviderApi, Trace,
+    Abilities, ApiResult, Endpoint, EventResult, Kind, Listed, Listing, Page, Pause, ProviderApi,
+    Trace,
 };
 
 pub(super) const KIND: Kind = Kind {
@@ -164,7 +165,7 @@ impl ProviderApi for GitLab {
         false
     }
 
-    async fn endpoints(&self) -> Answer<Vec<Endpoint>> {
+    async fn endpoints(&self) -> ApiResult<Vec<Endpoint>> {
         let mut endpoints = Vec::new();
         for page in 1.. {
             let (response, has_more) = self.list(&self.hooks, page, HOOKS_PER_PAGE).await?;
@@ -179,7 +180,7 @@ impl ProviderApi for GitLab {
     }
 
     /// New rows push the others to later pages, so a row may be seen twice, but none is skipped.
-    async fn page(&self, listing: Listing<'_>) -> Answer<Page> {
+    async fn page(&self, listing: Listing<'_>) -> ApiResult<Page> {
         let page = listing.page.and_then(|page| page.parse().ok()).unwrap_or(1);
         let (response, has_more) = self
             .list(&self.log(listing.endpoint), page, ROWS_PER_PAGE)
@@ -207,7 +208,7 @@ impl ProviderApi for GitLab {
         })
     }
 
-    async fn pauses(&self, listing: Listing<'_>) -> Answer<Vec<Pause>> {
+    async fn pauses(&self, listing: Listing<'_>) -> ApiResult<Vec<Pause>> {
         if !self.is_hosted && listing.endpoint.details["was_disabled"] != true {
             return Ok(Vec::new());
         }
@@ -241,10 +242,10 @@ impl ProviderApi for GitLab {
 
     /// GitLab sends the webhook before it answers. Every failure counts towards disabling the hook, so one that the
     /// next event would meet too is an error.
-    async fn resend(&self, endpoint: &Endpoint, event: &Listed) -> Answer<Asked<()>> {
+    async fn resend(&self, endpoint: &Endpoint, event: &Listed) -> ApiResult<EventResult<()>> {
         let (row, remark) = event.handle.split_once(' ').unwrap_or((&event.handle, ""));
         if remark == OVERSIZE {
-            return Ok(Asked::Never(
+            return Ok(EventResult::Never(
                 "the payload was too large for GitLab to keep".into(),
             ));
         }
@@ -256,8 +257,8 @@ impl ProviderApi for GitLab {
             Err(error) => return refused_resend(error, remark == OTHER_URL),
         };
         match number(&response.json::<Value>().unwrap_or_default()["response_status"]) {
-            None | Some(200..300) => Ok(Asked::Done(())),
-            Some(status @ (400 | 413)) => Ok(Asked::Later(format!("GitLab's resend was refused with {status}"))),
+            None | Some(200..300) => Ok(EventResult::Done(())),
+            Some(status @ (400 | 413)) => Ok(EventResult::Later(format!("GitLab's resend was refused with {status}"))),
             Some(status) => {
                 Err(ApiError::refused(format!("GitLab sent an event again, and the hook's URL answered {status}"))
                     .advise("check that the URL leads to this source, and that the hook has the source's secret"))
@@ -267,15 +268,17 @@ impl ProviderApi for GitLab {
 }
 
 /// The status 422 stands for a changed URL, a disabled hook, and a request that got no answer.
-fn refused_resend(error: ApiError, had_other_url: bool) -> Result<Asked<()>, ApiError> {
+fn refused_resend(error: ApiError, had_other_url: bool) -> Result<EventResult<()>, ApiError> {
     let says = |words: &str| {
         error
             .response()
             .is_some_and(|it| String::from_utf8_lossy(&it.body).contains(words))
     };
     match error.status() {
-        Some(404) => Ok(Asked::Never("GitLab's log no longer has the event".into())),
-        Some(422) if had_other_url || says("URL has changed") => Ok(Asked::Never(
+        Some(404) => Ok(EventResult::Never(
+            "GitLab's log no longer has the event".into(),
+        )),
+        Some(422) if had_other_url || says("URL has changed") => Ok(EventResult::Never(
             "the hook's URL has changed since, so GitLab refuses to send the event again".into(),
         )),
         Some(422) => {
@@ -448,7 +451,7 @@ impl Row<'_> {
         let at = self.at().unwrap_or(undated.min(listing.until));
         let trace = Trace {
             url: self.url.clone(),
-            ..Trace::of((!self.response_status.is_null()).then(|| self.succeeded()))
+            ..Trace::from_delivered((!self.response_status.is_null()).then(|| self.succeeded()))
         };
         Some(Listed {
             key: self.key()?.to_owned(),

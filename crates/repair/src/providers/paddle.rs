@@ -19,7 +19,8 @@ use crate::api::client::{ApiError, Client, ErrorKind, Request, Response, encoded
 use crate::api::timestamp::Timestamp;
 use crate::api::unlisted;
 use crate::api::{
-    Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, ProviderApi, Trace, Webhook,
+    Abilities, ApiResult, Endpoint, EventResult, Kind, Listed, Listing, Page, ProviderApi, Trace,
+    Webhook,
 };
 
 pub(super) const KIND: Kind = Kind {
@@ -94,7 +95,7 @@ impl ProviderApi for Paddle {
         true
     }
 
-    async fn endpoints(&self) -> Answer<Vec<Endpoint>> {
+    async fn endpoints(&self) -> ApiResult<Vec<Endpoint>> {
         let mut endpoints = Vec::new();
         let mut after = None::<String>;
         loop {
@@ -115,7 +116,7 @@ impl ProviderApi for Paddle {
         unlisted::described(repair, true)
     }
 
-    async fn page(&self, listing: Listing<'_>) -> Answer<Page> {
+    async fn page(&self, listing: Listing<'_>) -> ApiResult<Page> {
         // Paddle does not say whether the ends are included.
         let margin = TimeDelta::seconds(1);
         let time = |at: DateTime<Utc>| at.to_rfc3339_opts(SecondsFormat::Secs, true);
@@ -139,37 +140,39 @@ impl ProviderApi for Paddle {
         })
     }
 
-    async fn resend(&self, _: &Endpoint, event: &Listed) -> Answer<Asked<()>> {
+    async fn resend(&self, _: &Endpoint, event: &Listed) -> ApiResult<EventResult<()>> {
         let request = self
             .client
             .post(format!("/notifications/{}/replay", encoded(&event.handle)));
         let Err(error) = self.send(request, "notification.write").await else {
-            return Ok(Asked::Done(()));
+            return Ok(EventResult::Done(()));
         };
         match error.kind() {
             ErrorKind::NotFound => Ok(gone()),
-            _ if code(&error).is_some_and(|code| code == "notification_cannot_replay") => {
-                Ok(Asked::Later("Paddle is still trying to deliver it".into()))
-            }
-            ErrorKind::Refused => Ok(Asked::Later(error.to_string())),
+            _ if code(&error).is_some_and(|code| code == "notification_cannot_replay") => Ok(
+                EventResult::Later("Paddle is still trying to deliver it".into()),
+            ),
+            ErrorKind::Refused => Ok(EventResult::Later(error.to_string())),
             _ => Err(error),
         }
     }
 
-    async fn fetch(&self, _: &Endpoint, event: &Listed) -> Answer<Asked<Webhook>> {
+    async fn fetch(&self, _: &Endpoint, event: &Listed) -> ApiResult<EventResult<Webhook>> {
         let request = self
             .client
             .get(format!("/notifications/{}", encoded(&event.handle)));
         match self.send(request, "notification.read").await {
-            Ok(response) => Ok(Asked::Done(response.json::<One<'_>>()?.data.webhook())),
+            Ok(response) => Ok(EventResult::Done(
+                response.json::<One<'_>>()?.data.webhook(),
+            )),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(gone()),
             Err(error) => Err(error),
         }
     }
 }
 
-fn gone<T>() -> Asked<T> {
-    Asked::Never("Paddle no longer has the notification".into())
+fn gone<T>() -> EventResult<T> {
+    EventResult::Never("Paddle no longer has the notification".into())
 }
 
 /// <https://developer.paddle.com/api-reference/about/errors>
@@ -287,7 +290,7 @@ impl Notification<'_> {
             at: self.occurred_at.0,
             handle: self.id.clone(),
             webhook: Some(self.webhook()),
-            trace: Trace::of(self.status.as_ref().map(|status| status == "delivered")),
+            trace: Trace::from_delivered(self.status.as_ref().map(|status| status == "delivered")),
         })
     }
 

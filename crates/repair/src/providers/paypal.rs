@@ -22,7 +22,8 @@ use tokio::time::Instant;
 use crate::api::client::{ApiError, Client, ErrorKind, Request, Response, encoded};
 use crate::api::timestamp::Timestamp;
 use crate::api::{
-    Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, ProviderApi, Trace, Webhook,
+    Abilities, ApiResult, Endpoint, EventResult, Kind, Listed, Listing, Page, ProviderApi, Trace,
+    Webhook,
 };
 
 pub(super) const KIND: Kind = Kind {
@@ -161,7 +162,7 @@ impl ProviderApi for PayPal {
         }
     }
 
-    async fn endpoints(&self) -> Answer<Vec<Endpoint>> {
+    async fn endpoints(&self) -> ApiResult<Vec<Endpoint>> {
         let list: Webhooks = self
             .send(|| self.client.get("/v1/notifications/webhooks"))
             .await?
@@ -182,7 +183,7 @@ impl ProviderApi for PayPal {
     }
 
     /// The token of a page is its query.
-    async fn page(&self, listing: Listing<'_>) -> Answer<Page> {
+    async fn page(&self, listing: Listing<'_>) -> ApiResult<Page> {
         // Events have milliseconds, and the filter is documented with whole seconds.
         let time = |at: DateTime<Utc>| at.to_rfc3339_opts(SecondsFormat::Secs, true);
         let start = time(listing.since);
@@ -214,19 +215,21 @@ impl ProviderApi for PayPal {
         })
     }
 
-    async fn resend(&self, endpoint: &Endpoint, event: &Listed) -> Answer<Asked<()>> {
+    async fn resend(&self, endpoint: &Endpoint, event: &Listed) -> ApiResult<EventResult<()>> {
         // Without the id, the app's other webhooks would get the event again too.
         let body = serde_json::json!({ "webhook_ids": [endpoint.id] });
         let path = format!("{EVENTS}/{}/resend", encoded(&event.handle));
         match self.send(|| self.client.post(&path).json(&body)).await {
-            Ok(_) => Ok(Asked::Done(())),
+            Ok(_) => Ok(EventResult::Done(())),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(gone()),
-            Err(error) if error.kind() == ErrorKind::Refused => Ok(Asked::Later(error.to_string())),
+            Err(error) if error.kind() == ErrorKind::Refused => {
+                Ok(EventResult::Later(error.to_string()))
+            }
             Err(error) => Err(error),
         }
     }
 
-    async fn fetch(&self, _: &Endpoint, event: &Listed) -> Answer<Asked<Webhook>> {
+    async fn fetch(&self, _: &Endpoint, event: &Listed) -> ApiResult<EventResult<Webhook>> {
         match self
             .send(|| {
                 self.client
@@ -236,15 +239,15 @@ impl ProviderApi for PayPal {
         {
             Ok(response) => Ok(listed(response.json()?)?
                 .webhook
-                .map_or_else(gone, Asked::Done)),
+                .map_or_else(gone, EventResult::Done)),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(gone()),
             Err(error) => Err(error),
         }
     }
 }
 
-fn gone<T>() -> Asked<T> {
-    Asked::Never("PayPal no longer has the event".into())
+fn gone<T>() -> EventResult<T> {
+    EventResult::Never("PayPal no longer has the event".into())
 }
 
 #[derive(Deserialize)]
@@ -313,7 +316,7 @@ fn listed(event: &RawValue) -> Result<Listed, ApiError> {
     } else {
         serde_json::to_vec(&fields).map_err(unreadable)?.into()
     };
-    let trace = Trace::of((head.status == "SUCCESS").then_some(true));
+    let trace = Trace::from_delivered((head.status == "SUCCESS").then_some(true));
     Ok(Listed {
         trace,
         ..Listed::whole(

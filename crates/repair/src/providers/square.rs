@@ -24,7 +24,8 @@ use crate::api::client::{ApiError, Client, ErrorKind, Request, Response};
 use crate::api::relist::Relisting;
 use crate::api::timestamp::Timestamp;
 use crate::api::{
-    Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, ProviderApi, Remark, Webhook,
+    Abilities, ApiResult, Endpoint, EventResult, Kind, Listed, Listing, Page, ProviderApi, Remark,
+    Webhook,
 };
 
 pub(super) const KIND: Kind = Kind {
@@ -35,7 +36,7 @@ pub(super) const KIND: Kind = Kind {
 const VERSION: &str = "2026-09-16";
 const SANDBOX: &str = "connect.squareupsandbox.com";
 /// A little less than 28 days, so that a search never begins too early by the time it arrives.
-const KEEPS: Duration = Duration::from_secs(28 * 86_400 - 600);
+const EVENT_RETENTION: Duration = Duration::from_secs(28 * 86_400 - 600);
 /// How soon an empty list is again taken as a sign that events were disabled.
 const ENABLE_EVERY: Duration = Duration::from_secs(3600);
 
@@ -204,7 +205,7 @@ impl ProviderApi for Square {
     fn abilities(&self) -> Abilities {
         // Square publishes no limit. It answers 429, and the application's own requests count too.
         Abilities {
-            keeps: KEEPS,
+            keeps: EVENT_RETENTION,
             resends: None,
             fetches: true,
             reads: Rate {
@@ -215,7 +216,7 @@ impl ProviderApi for Square {
     }
 
     /// <https://developer.squareup.com/reference/square/webhook-subscriptions-api/list-webhook-subscriptions>
-    async fn endpoints(&self) -> Answer<Vec<Endpoint>> {
+    async fn endpoints(&self) -> ApiResult<Vec<Endpoint>> {
         self.relisting.forget();
         let mut endpoints = Vec::new();
         let mut cursor = None::<String>;
@@ -256,7 +257,7 @@ impl ProviderApi for Square {
         true
     }
 
-    async fn page(&self, listing: Listing<'_>) -> Answer<Page> {
+    async fn page(&self, listing: Listing<'_>) -> ApiResult<Page> {
         let found = self.search(listing).await;
         if found.as_ref().is_ok_and(|page| !page.events.is_empty()) {
             *locked(&self.not_enabled) = None;
@@ -280,7 +281,7 @@ impl ProviderApi for Square {
         }
     }
 
-    async fn fetch(&self, endpoint: &Endpoint, event: &Listed) -> Answer<Asked<Webhook>> {
+    async fn fetch(&self, endpoint: &Endpoint, event: &Listed) -> ApiResult<EventResult<Webhook>> {
         self.relisting.fetch(self, endpoint, event).await
     }
 

@@ -28,8 +28,8 @@ use serde_json::json;
 use crate::api::client::{ApiError, Client, ErrorKind, Request, Response, encoded, query_of};
 use crate::api::timestamp::Timestamp;
 use crate::api::{
-    Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, ProviderApi, Registered,
-    Remark, Wanted, Webhook,
+    Abilities, ApiResult, Endpoint, EventResult, Kind, Listed, Listing, Page, ProviderApi,
+    Registered, Remark, Wanted, Webhook,
 };
 use events::{handle, outcome, webhook};
 
@@ -98,7 +98,7 @@ struct Details {
 }
 
 impl Details {
-    fn of(endpoint: &Endpoint) -> Self {
+    fn from_endpoint(endpoint: &Endpoint) -> Self {
         Self::deserialize(&endpoint.details).unwrap_or_default()
     }
 
@@ -156,9 +156,9 @@ impl ProviderApi for Stripe {
         }
     }
 
-    async fn endpoints(&self) -> Answer<Vec<Endpoint>> {
+    async fn endpoints(&self) -> ApiResult<Vec<Endpoint>> {
         *locked(&self.read_ahead) = HashMap::new();
-        self.of_both_versions().await
+        self.list_v1_and_v2().await
     }
 
     fn described(&self, _: &RepairSettings) -> Option<Endpoint> {
@@ -188,8 +188,8 @@ impl ProviderApi for Stripe {
     }
 
     /// A list is named by its connected account. The key's own has no name.
-    async fn lists(&self, endpoint: &Endpoint) -> Answer<Vec<String>> {
-        let details = Details::of(endpoint);
+    async fn lists(&self, endpoint: &Endpoint) -> ApiResult<Vec<String>> {
+        let details = Details::from_endpoint(endpoint);
         let mut lists =
             BTreeSet::from_iter((details.of_self || !details.of_accounts).then(String::new));
         if details.of_accounts {
@@ -198,7 +198,7 @@ impl ProviderApi for Stripe {
         Ok(lists.into_iter().collect())
     }
 
-    async fn page(&self, listing: Listing<'_>) -> Answer<Page> {
+    async fn page(&self, listing: Listing<'_>) -> ApiResult<Page> {
         // Another gateway may have begun the comparison.
         if !listing.list.is_empty() && locked(&self.connected).is_empty() {
             self.accounts().await?;
@@ -206,13 +206,13 @@ impl ProviderApi for Stripe {
         self.events(listing).await
     }
 
-    async fn trace(&self, listing: Listing<'_>, events: Vec<&mut Listed>) -> Answer<()> {
+    async fn trace(&self, listing: Listing<'_>, events: Vec<&mut Listed>) -> ApiResult<()> {
         self.find_failures(listing, events).await
     }
 
-    async fn resend(&self, endpoint: &Endpoint, event: &Listed) -> Answer<Asked<()>> {
-        if Details::of(endpoint).is_thin {
-            return Ok(Asked::Later(
+    async fn resend(&self, endpoint: &Endpoint, event: &Listed) -> ApiResult<EventResult<()>> {
+        if Details::from_endpoint(endpoint).is_thin {
+            return Ok(EventResult::Later(
                 "Stripe's API can't resend a thin event: remove `repair.method`".into(),
             ));
         }
@@ -228,14 +228,14 @@ impl ProviderApi for Stripe {
         )
         .await
         {
-            Ok(_) => Ok(Asked::Done(())),
+            Ok(_) => Ok(EventResult::Done(())),
             Err(error) => outcome(error),
         }
     }
 
     /// Reads the event's page again, because missing events come in runs, and a request for each would use up the
     /// allowance.
-    async fn fetch(&self, endpoint: &Endpoint, event: &Listed) -> Answer<Asked<Webhook>> {
+    async fn fetch(&self, endpoint: &Endpoint, event: &Listed) -> ApiResult<EventResult<Webhook>> {
         let (account, since, until, page) = handle(event)?;
         if !locked(&self.read_ahead).contains_key(&event.key) {
             let listing = Listing {
@@ -261,7 +261,7 @@ impl ProviderApi for Stripe {
             );
         }
         if let Some(webhook) = locked(&self.read_ahead).remove(&event.key) {
-            return Ok(Asked::Done(webhook));
+            return Ok(EventResult::Done(webhook));
         }
         // The event may have been listed for another endpoint, which is gone.
         let details = Details {
@@ -270,7 +270,9 @@ impl ProviderApi for Stripe {
         };
         let path = format!("{}/{}", details.events_path(), encoded(&event.key));
         match send(self.request(Method::GET, &path, &account)).await {
-            Ok(response) => webhook(response.json()?, details.is_thin, &account).map(Asked::Done),
+            Ok(response) => {
+                webhook(response.json()?, details.is_thin, &account).map(EventResult::Done)
+            }
             Err(error) => outcome(error),
         }
     }
@@ -279,11 +281,11 @@ impl ProviderApi for Stripe {
         &self,
         wanted: &Wanted,
         existing: Option<&Endpoint>,
-    ) -> Option<Answer<Registered>> {
-        Some(self.bring_in_line(wanted, existing).await)
+    ) -> Option<ApiResult<Registered>> {
+        Some(self.create_or_update(wanted, existing).await)
     }
 
-    async fn remove(&self, endpoint: &Endpoint) -> Answer<()> {
+    async fn remove(&self, endpoint: &Endpoint) -> ApiResult<()> {
         self.delete(endpoint).await
     }
 

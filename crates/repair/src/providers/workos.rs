@@ -18,7 +18,7 @@ use crate::api::relist::Relisting;
 use crate::api::timestamp::Timestamp;
 use crate::api::unlisted;
 use crate::api::{
-    Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, ProviderApi, Webhook,
+    Abilities, ApiResult, Endpoint, EventResult, Kind, Listed, Listing, Page, ProviderApi, Webhook,
 };
 
 pub(super) const KIND: Kind = Kind {
@@ -27,7 +27,7 @@ pub(super) const KIND: Kind = Kind {
 };
 
 /// A little less than 30 days, so that a request never begins too early by the time it arrives.
-const KEEPS: Duration = Duration::from_secs(30 * 86_400 - 600);
+const EVENT_RETENTION: Duration = Duration::from_secs(30 * 86_400 - 600);
 
 fn open(settings: &RepairSettings, client: Client) -> Box<dyn ProviderApi> {
     Box::new(Workos {
@@ -102,7 +102,7 @@ impl ProviderApi for Workos {
     fn abilities(&self) -> Abilities {
         // A fifth of what an IP address may send: <https://workos.com/docs/reference/rate-limits>.
         Abilities {
-            keeps: KEEPS,
+            keeps: EVENT_RETENTION,
             resends: None,
             fetches: true,
             reads: Rate {
@@ -113,7 +113,7 @@ impl ProviderApi for Workos {
     }
 
     /// `WebhookEndpointsController_list` in <https://github.com/workos/openapi-spec>
-    async fn endpoints(&self) -> Answer<Vec<Endpoint>> {
+    async fn endpoints(&self) -> ApiResult<Vec<Endpoint>> {
         self.relisting.forget();
         let mut endpoints = Vec::new();
         let mut after = None::<String>;
@@ -146,7 +146,7 @@ impl ProviderApi for Workos {
         unlisted::described(repair, false)
     }
 
-    async fn page(&self, listing: Listing<'_>) -> Answer<Page> {
+    async fn page(&self, listing: Listing<'_>) -> ApiResult<Page> {
         let Some(types) = listing
             .endpoint
             .events
@@ -190,7 +190,7 @@ impl ProviderApi for Workos {
         })
     }
 
-    async fn fetch(&self, endpoint: &Endpoint, event: &Listed) -> Answer<Asked<Webhook>> {
+    async fn fetch(&self, endpoint: &Endpoint, event: &Listed) -> ApiResult<EventResult<Webhook>> {
         // The endpoint may have given up the type since the event was listed.
         let mut types = endpoint.events.clone().unwrap_or_default();
         let given_up = event.event_type.clone().filter(|own| !types.contains(own));

@@ -4,29 +4,29 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::api::client::ErrorKind;
-use crate::api::{Asked, Endpoint, Listed, Trace, Webhook};
+use crate::api::{Endpoint, EventResult, Listed, Trace, Webhook};
 use crate::compare::window::end_of;
-use crate::recover::strategy::{Situation, Way};
+use crate::recover::strategy::{RecoveryMethod, Situation};
 use crate::sql::missing::{Due, Found};
-use crate::turn::{Trouble, Turn};
-use crate::webhooks::attribution::{Case, Doubt, Meant};
+use crate::turn::{Turn, TurnError};
+use crate::webhooks::attribution::{Attribution, Case, Uncertainty};
 use crate::webhooks::history::Span;
-use crate::webhooks::snapshot::Survey;
+use crate::webhooks::snapshot::Snapshot;
 
 /// A longer wait for the rate of resends is not sat out.
-const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+const MAX_RESEND_WAIT: Duration = Duration::from_secs(2);
 /// A resend goes to whatever URL the webhook has by then, so it must have been looked at this recently.
-const FRESH: Duration = Duration::from_secs(1);
+const MAX_SNAPSHOT_AGE_FOR_RESEND: Duration = Duration::from_secs(1);
 /// The same for a fetch, whose event the provider may be trying again at another URL.
-const RECENT: Duration = Duration::from_secs(30);
+const MAX_SNAPSHOT_AGE_FOR_FETCH: Duration = Duration::from_secs(30);
 
 /// What came of trying one event.
-pub(crate) enum Tried {
+pub(crate) enum AttemptOutcome {
     /// With the reason why it can't be fetched, if that is known.
     Resent(Option<String>),
     /// It has yet to be recorded.
     Fetched(Webhook),
-    Doubted(Doubt),
+    Uncertain(Uncertainty),
     Later(String),
     Never(String),
     /// Nothing was tried, because the next resend must wait this long.
@@ -34,19 +34,22 @@ pub(crate) enum Tried {
 }
 
 impl Turn<'_> {
-    /// A survey that is at most this old.
-    pub(crate) async fn surveyed(&mut self, age: Duration) -> Result<Arc<Survey>, Trouble> {
-        match self.survey.clone() {
-            Some(survey) if survey.made_at.elapsed() < age => Ok(survey),
-            _ => self.survey().await,
+    /// A snapshot that is at most this old.
+    pub(crate) async fn recent_snapshot(
+        &mut self,
+        age: Duration,
+    ) -> Result<Arc<Snapshot>, TurnError> {
+        match self.snapshot.clone() {
+            Some(snapshot) if snapshot.made_at.elapsed() < age => Ok(snapshot),
+            _ => self.take_snapshot().await,
         }
     }
 
     /// The situation of an event that has been sent again so many times, if its endpoint can be reached.
-    pub(crate) fn situation(&self, resends: i32) -> Result<Situation, Trouble> {
+    pub(crate) fn situation(&self, resends: i32) -> Result<Situation, TurnError> {
         let api = self.api()?;
         let are_resends_poor =
-            resends > 0 || api.resend_wait() > LONGEST_PAUSE || self.recovery.has_resend_failed;
+            resends > 0 || api.resend_wait() > MAX_RESEND_WAIT || self.recovery.has_resend_failed;
         Ok(Situation {
             method: self.target.repair.method,
             abilities: api.abilities,
@@ -60,33 +63,33 @@ impl Turn<'_> {
         &mut self,
         due: &Due,
         refusal: Option<&str>,
-    ) -> Result<Tried, Trouble> {
+    ) -> Result<AttemptOutcome, TurnError> {
         let api = self.api()?;
-        let pause = Some(api.resend_wait()).filter(|wait| *wait > LONGEST_PAUSE);
+        let pause = Some(api.resend_wait()).filter(|wait| *wait > MAX_RESEND_WAIT);
         self.recovery.has_resend_failed |= due.resends > 0 && !self.recovery.has_resend_arrived;
         let mut situation = self.situation(due.resends)?;
         if let Some(pause) = pause.filter(|_| !situation.fetches()) {
-            return Ok(Tried::Paced(pause));
+            return Ok(AttemptOutcome::Paced(pause));
         }
 
         // Make sure that the webhook's settings are recent enough.
-        let mut survey = self.surveyed(RECENT).await?;
+        let mut snapshot = self.recent_snapshot(MAX_SNAPSHOT_AGE_FOR_FETCH).await?;
         let url = &self.target.url;
         let is_reachable = |it: &Endpoint| it.disabled.is_none() && url.matches(&it.url);
-        let resends = (situation.ways().first() == Some(&Way::Resend)
+        let resends = (situation.methods().first() == Some(&RecoveryMethod::Resend)
             || due.tries > 0 && api.abilities.resends.is_some())
-            && survey
+            && snapshot
                 .endpoint(&due.event.endpoint)
                 .is_some_and(is_reachable);
-        // The webhook may have been edited between the look and the event.
-        let is_unseen = survey.history.looked_at < Some(end_of(due.event.listed_at));
+        // The webhook may have been edited between the poll and the event.
+        let is_unseen = snapshot.history.looked_at < Some(end_of(due.event.listed_at));
         if is_unseen || resends {
-            survey = self
-                .surveyed(
-                    if Some(survey.made_at) < self.recovery.batch_at && is_unseen {
+            snapshot = self
+                .recent_snapshot(
+                    if Some(snapshot.made_at) < self.recovery.batch_at && is_unseen {
                         Duration::ZERO
                     } else {
-                        FRESH
+                        MAX_SNAPSHOT_AGE_FOR_RESEND
                     },
                 )
                 .await?;
@@ -94,17 +97,19 @@ impl Turn<'_> {
 
         // If its own is gone, one that reads the same list will do.
         let other = || {
-            survey
+            snapshot
                 .endpoints
                 .iter()
                 .find(|it| is_reachable(it) && !api.provider.has_own_lists())
         };
-        let own = survey.endpoint(&due.event.endpoint);
+        let own = snapshot.endpoint(&due.event.endpoint);
         let Some(endpoint) = own.filter(|it| !it.url.is_empty()).or_else(other).or(own) else {
-            return Ok(Tried::Never("their endpoint was deleted".to_owned()));
+            return Ok(AttemptOutcome::Never(
+                "their endpoint was deleted".to_owned(),
+            ));
         };
-        if let Some(doubt) = second_thought(&survey, due) {
-            return Ok(Tried::Doubted(doubt));
+        if let Some(uncertainty) = recheck_attribution(&snapshot, due) {
+            return Ok(AttemptOutcome::Uncertain(uncertainty));
         }
 
         // Try each method in turn. The event is given up only if none can ever succeed.
@@ -112,28 +117,30 @@ impl Turn<'_> {
         let mut later = situation.obstacle().map(str::to_owned);
         let mut never = None;
         let mut outage = None;
-        for way in situation.ways() {
-            let tried = match way {
-                Way::Resend if pause.is_some() => Ok(Tried::Later(
+        for method in situation.methods() {
+            let tried = match method {
+                RecoveryMethod::Resend if pause.is_some() => Ok(AttemptOutcome::Later(
                     "the provider allows no more resends for now".into(),
                 )),
-                Way::Resend => self.resend(endpoint, &due.event, situation.fetches()).await,
-                Way::Fetch => match refusal {
-                    Some(why) => Ok(Tried::Never(why.to_owned())),
+                RecoveryMethod::Resend => {
+                    self.resend(endpoint, &due.event, situation.fetches()).await
+                }
+                RecoveryMethod::Fetch => match refusal {
+                    Some(why) => Ok(AttemptOutcome::Never(why.to_owned())),
                     None => self.fetch(endpoint, &due.event).await,
                 },
             };
             match tried {
-                Ok(Tried::Later(why)) => later = later.or(Some(why)),
-                Ok(Tried::Never(why)) => never = Some(why),
-                Ok(Tried::Resent(_)) => return Ok(Tried::Resent(never)),
+                Ok(AttemptOutcome::Later(why)) => later = later.or(Some(why)),
+                Ok(AttemptOutcome::Never(why)) => never = Some(why),
+                Ok(AttemptOutcome::Resent(_)) => return Ok(AttemptOutcome::Resent(never)),
                 // One part of an API can be down while the other way works.
-                Err(Trouble::Api(error))
+                Err(TurnError::Api(error))
                     if due.tries > 0
                         && error.kind() == ErrorKind::Unavailable
                         && error.retry_after().is_none() =>
                 {
-                    self.recovery.has_resend_failed |= *way == Way::Resend;
+                    self.recovery.has_resend_failed |= *method == RecoveryMethod::Resend;
                     outage = Some(error);
                 }
                 done => return done,
@@ -142,7 +149,10 @@ impl Turn<'_> {
 
         match outage {
             Some(error) => Err(error.into()),
-            None => Ok(later.map_or(Tried::Never(never.unwrap_or_default()), Tried::Later)),
+            None => Ok(later.map_or(
+                AttemptOutcome::Never(never.unwrap_or_default()),
+                AttemptOutcome::Later,
+            )),
         }
     }
 
@@ -151,44 +161,48 @@ impl Turn<'_> {
         endpoint: &Endpoint,
         event: &Found,
         may_fetch: bool,
-    ) -> Result<Tried, Trouble> {
+    ) -> Result<AttemptOutcome, TurnError> {
         let error = match self.api()?.resend(endpoint, &listed(event)).await {
-            Ok(Asked::Done(())) => return Ok(Tried::Resent(None)),
-            Ok(Asked::Later(why)) => return Ok(Tried::Later(why)),
-            Ok(Asked::Never(why)) => return Ok(Tried::Never(why)),
+            Ok(EventResult::Done(())) => return Ok(AttemptOutcome::Resent(None)),
+            Ok(EventResult::Later(why)) => return Ok(AttemptOutcome::Later(why)),
+            Ok(EventResult::Never(why)) => return Ok(AttemptOutcome::Never(why)),
             Err(error) => error,
         };
         match error.kind() {
             ErrorKind::Limited | ErrorKind::Credentials | ErrorKind::Unavailable => {
                 Err(error.into())
             }
-            ErrorKind::NotFound => Ok(Tried::Later(error.to_string())),
+            ErrorKind::NotFound => Ok(AttemptOutcome::Later(error.to_string())),
             // For example, the credentials may only read.
             _ if may_fetch => {
                 self.recovery.has_resend_failed = true;
-                Ok(Tried::Later(error.to_string()))
+                Ok(AttemptOutcome::Later(error.to_string()))
             }
-            ErrorKind::Refused => Err(Trouble::Unreached(error)),
+            ErrorKind::Refused => Err(TurnError::Unreached(error)),
             _ => Err(error.into()),
         }
     }
 
-    async fn fetch(&mut self, endpoint: &Endpoint, event: &Found) -> Result<Tried, Trouble> {
-        let answer = match self.recovery.take(&event.key) {
-            Some(webhook) => Ok(Asked::Done(webhook)),
+    async fn fetch(
+        &mut self,
+        endpoint: &Endpoint,
+        event: &Found,
+    ) -> Result<AttemptOutcome, TurnError> {
+        let response = match self.recovery.take(&event.key) {
+            Some(webhook) => Ok(EventResult::Done(webhook)),
             None => self.api()?.provider.fetch(endpoint, &listed(event)).await,
         };
-        match answer {
-            Ok(Asked::Done(webhook)) => Ok(Tried::Fetched(webhook)),
-            Ok(Asked::Later(why)) => Ok(Tried::Later(why)),
-            Ok(Asked::Never(why)) => Ok(Tried::Never(why)),
+        match response {
+            Ok(EventResult::Done(webhook)) => Ok(AttemptOutcome::Fetched(webhook)),
+            Ok(EventResult::Later(why)) => Ok(AttemptOutcome::Later(why)),
+            Ok(EventResult::Never(why)) => Ok(AttemptOutcome::Never(why)),
             Err(error)
                 if matches!(
                     error.kind(),
                     ErrorKind::NotFound | ErrorKind::Refused | ErrorKind::Unreadable
                 ) =>
             {
-                Ok(Tried::Later(error.to_string()))
+                Ok(AttemptOutcome::Later(error.to_string()))
             }
             Err(error) => Err(error.into()),
         }
@@ -196,11 +210,11 @@ impl Turn<'_> {
 }
 
 /// What speaks against an event, if the webhook has changed since it was found missing.
-fn second_thought(survey: &Survey, due: &Due) -> Option<Doubt> {
-    let hook = survey.history.hook(&due.event.endpoint);
+fn recheck_attribution(snapshot: &Snapshot, due: &Due) -> Option<Uncertainty> {
+    let hook = snapshot.history.hook(&due.event.endpoint);
     let is_away = |span: &Span| {
         !span.state.owner.is_own()
-            && span.until.max(span.since) > survey.skew.earliest(due.found_at)
+            && span.until.max(span.since) > snapshot.skew.earliest(due.found_at)
     };
     if due.resends > 0
         && hook.is_some_and(|hook| !hook.is_deleted() && hook.spans.iter().any(is_away))
@@ -209,21 +223,21 @@ fn second_thought(survey: &Survey, due: &Due) -> Option<Doubt> {
             "the endpoint {} moved while they were sent again, so its other URL may have them",
             due.event.endpoint
         );
-        return Some(Doubt { why, lasts: false });
+        return Some(Uncertainty { why, lasts: false });
     }
 
-    if due.is_chosen || survey.history.noticed_at <= Some(due.found_at) {
+    if due.is_chosen || snapshot.history.noticed_at <= Some(due.found_at) {
         return None;
     }
     // It has failed, but a retry may have succeeded since.
     let event = Listed {
-        trace: Trace::of(survey.circumstances.retries.is_zero().then_some(false)),
+        trace: Trace::from_delivered(snapshot.source_facts.retries.is_zero().then_some(false)),
         ..listed(&due.event)
     };
-    match survey.case(&due.event.endpoint, &event).map(Case::judge) {
-        Some(Meant::Surely) => None,
-        Some(Meant::Perhaps(doubt)) => Some(doubt),
-        _ => Some(Doubt {
+    match snapshot.case(&due.event.endpoint, &event).map(Case::judge) {
+        Some(Attribution::Certain) => None,
+        Some(Attribution::Uncertain(uncertainty)) => Some(uncertainty),
+        _ => Some(Uncertainty {
             why: format!("the endpoint {} was edited around then", due.event.endpoint),
             lasts: false,
         }),

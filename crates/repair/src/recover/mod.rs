@@ -19,22 +19,22 @@ use crate::api::Webhook;
 use crate::api::client::ErrorKind;
 use crate::compare::classify::unknown_to;
 use crate::compare::window::Bound;
-use crate::recover::attempt::Tried;
-use crate::recover::strategy::{PATIENCE, Way, backoff};
+use crate::recover::attempt::AttemptOutcome;
+use crate::recover::strategy::{RESEND_TIMEOUT, RecoveryMethod, backoff};
 use crate::sql::missing::{self, Due, Postponed};
 use crate::sql::{gaps, passes, sources};
-use crate::turn::{TEXT, Trouble, Turn};
-use crate::webhooks::attribution::Doubt;
+use crate::turn::{MAX_TEXT_BYTES, Turn, TurnError};
+use crate::webhooks::attribution::Uncertainty;
 
 /// Progress is committed after this many events, or after this time.
 const MAX_BATCH_SIZE: i64 = 250;
 const MAX_BATCH_TIME: Duration = Duration::from_secs(1);
 /// The most bytes of listed payloads that a turn holds, to save a request for each.
-const KEPT_BYTES: usize = 32 << 20;
+const MAX_CACHED_BYTES: usize = 32 << 20;
 /// Fetched events are recorded together, once they have this many bytes or the batch ends.
-const RECORDED_BYTES: usize = 1 << 20;
+const MAX_BATCH_BYTES: usize = 1 << 20;
 /// The longest wait between two tries of one event.
-const LONGEST_WAIT: Duration = Duration::from_secs(3600);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(3600);
 /// After this many tries, an event that fails the turn lets the others go first.
 const TRIES_IN_PLACE: i32 = 3;
 const NOT_ARRIVED: &str = "the provider sent it again, but it did not arrive: check that the source's URL can be \
@@ -55,7 +55,8 @@ pub(crate) struct Recovery {
 
 impl Recovery {
     pub(crate) fn keep(&mut self, key: [u8; 16], webhook: Webhook) {
-        if self.kept_bytes + webhook.body.len() <= KEPT_BYTES && !self.kept.contains_key(&key) {
+        if self.kept_bytes + webhook.body.len() <= MAX_CACHED_BYTES && !self.kept.contains_key(&key)
+        {
             self.kept_bytes += webhook.body.len();
             self.kept.insert(key, webhook);
         }
@@ -75,49 +76,57 @@ struct Progress {
     /// Events that are to be dropped, and whether their arrival may be repair's doing.
     needless: Vec<([u8; 16], bool)>,
     lost: BTreeMap<String, Vec<[u8; 16]>>,
-    doubted: BTreeMap<Doubt, Vec<[u8; 16]>>,
-    has_got_on: bool,
+    uncertain: BTreeMap<Uncertainty, Vec<[u8; 16]>>,
+    has_progressed: bool,
 }
 
 impl Progress {
     /// Notes a try that has fetched nothing. Returns how long the next event must wait.
-    fn note(&mut self, due: &Due, tried: Result<Tried, Trouble>) -> Result<Duration, Trouble> {
-        let wait = backoff(PATIENCE, due.tries, LONGEST_WAIT);
-        let tried = tried.inspect_err(|trouble| match trouble {
+    fn record(
+        &mut self,
+        due: &Due,
+        tried: Result<AttemptOutcome, TurnError>,
+    ) -> Result<Duration, TurnError> {
+        let wait = backoff(RESEND_TIMEOUT, due.tries, MAX_RETRY_DELAY);
+        let tried = tried.inspect_err(|turn_error| match turn_error {
             // A limit or wrong credentials are no fault of this event.
-            Trouble::Api(error)
+            TurnError::Api(error)
                 if matches!(error.kind(), ErrorKind::Limited | ErrorKind::Credentials) => {}
-            Trouble::Api(_) | Trouble::Unreached(_) if due.tries >= TRIES_IN_PLACE => {
-                self.postpone(due, wait, false, Some(&trouble.text()));
+            TurnError::Api(_) | TurnError::Unreached(_) if due.tries >= TRIES_IN_PLACE => {
+                self.postpone(due, wait, false, Some(&turn_error.text()));
             }
             _ => self.postpone(due, Duration::ZERO, false, None),
         })?;
 
         match tried {
-            Tried::Resent(unfetched) => {
+            AttemptOutcome::Resent(unfetched) => {
                 let also = unfetched
                     .map(|why| format!("it can't be fetched ({why}), and "))
                     .unwrap_or_default();
                 let problem = (due.resends > 0).then(|| also + NOT_ARRIVED);
-                self.has_got_on = true;
+                self.has_progressed = true;
                 self.postpone(
                     due,
-                    backoff(PATIENCE, due.resends, LONGEST_WAIT),
+                    backoff(RESEND_TIMEOUT, due.resends, MAX_RETRY_DELAY),
                     true,
                     problem.as_deref(),
                 );
             }
-            Tried::Fetched(_) => {}
-            Tried::Doubted(doubt) => self.doubted.entry(doubt).or_default().push(due.event.key),
-            Tried::Later(why) => self.postpone(due, wait, false, Some(&why)),
-            Tried::Never(why) => self.lost.entry(why).or_default().push(due.event.key),
-            Tried::Paced(wait) => return Ok(wait),
+            AttemptOutcome::Fetched(_) => {}
+            AttemptOutcome::Uncertain(uncertainty) => self
+                .uncertain
+                .entry(uncertainty)
+                .or_default()
+                .push(due.event.key),
+            AttemptOutcome::Later(why) => self.postpone(due, wait, false, Some(&why)),
+            AttemptOutcome::Never(why) => self.lost.entry(why).or_default().push(due.event.key),
+            AttemptOutcome::Paced(wait) => return Ok(wait),
         }
         Ok(Duration::ZERO)
     }
 
     fn postpone(&mut self, due: &Due, wait: Duration, was_resent: bool, problem: Option<&str>) {
-        let problem = problem.map(|problem| storable(problem, TEXT));
+        let problem = problem.map(|problem| storable(problem, MAX_TEXT_BYTES));
         self.postponed.push(Postponed {
             key: due.event.key,
             wait,
@@ -129,23 +138,23 @@ impl Progress {
 
 impl Turn<'_> {
     /// Drops the events that have arrived since the last turn, and gives up those that have become too old.
-    pub(crate) async fn review(&mut self) -> Result<(), Trouble> {
+    pub(crate) async fn review(&mut self) -> Result<(), TurnError> {
         let source = self.claim.source;
-        let (mut tx, standing) = self.begin().await?;
+        let (mut tx, source_state) = self.begin().await?;
         self.settle(&mut tx, true, &[]).await?;
         if let Ok(api) = self.api() {
             api.client
-                .resume(&sources::paces(&mut tx, source).await?, standing.now);
-            let memory = Bound::of_memory(
-                standing.now,
+                .resume(&sources::paces(&mut tx, source).await?, source_state.now);
+            let retention = Bound::from_retention(
+                source_state.now,
                 api.abilities.keeps,
                 sources::receipts_from(&mut tx).await?,
             );
-            let old = missing::older(&mut tx, source, memory.at).await?;
+            let old = missing::older(&mut tx, source, retention.at).await?;
             self.give_up(
                 &mut tx,
                 &old,
-                &format!("they were not recovered in time, and {}", memory.why),
+                &format!("they were not recovered in time, and {}", retention.why),
             )
             .await?;
         }
@@ -153,7 +162,7 @@ impl Turn<'_> {
     }
 
     /// Tries the next batch of events. Returns how long it takes until more are due, or `None` if none is missing.
-    pub(crate) async fn recover(&mut self) -> Result<Option<Duration>, Trouble> {
+    pub(crate) async fn recover(&mut self) -> Result<Option<Duration>, TurnError> {
         let source = self.claim.source;
         let (mut tx, _) = self.begin().await?;
         self.settle(&mut tx, false, &[]).await?;
@@ -182,8 +191,8 @@ impl Turn<'_> {
     }
 
     /// The events that have reached neither the source, nor another that has had their webhook.
-    async fn absent(&mut self, batch: &[Due]) -> Result<HashSet<[u8; 16]>, Trouble> {
-        let survey = self.surveyed(Duration::MAX).await?;
+    async fn absent(&mut self, batch: &[Due]) -> Result<HashSet<[u8; 16]>, TurnError> {
+        let snapshot = self.recent_snapshot(Duration::MAX).await?;
         let (mut tx, _) = self.begin().await?;
         let mut absent = HashSet::new();
         for endpoint in batch
@@ -195,7 +204,7 @@ impl Turn<'_> {
             let events = own
                 .map(|due| (due.event.key, due.event.happened_at))
                 .collect();
-            let sources = [vec![self.claim.source], survey.receivers(endpoint)].concat();
+            let sources = [vec![self.claim.source], snapshot.receivers(endpoint)].concat();
             absent.extend(unknown_to(&mut tx, &sources, events).await?);
         }
         tx.commit().await?;
@@ -207,25 +216,27 @@ impl Turn<'_> {
         &mut self,
         batch: &[Due],
         progress: &mut Progress,
-    ) -> Result<Duration, Trouble> {
+    ) -> Result<Duration, TurnError> {
         let began = *self.recovery.batch_at.insert(Instant::now());
         let mut fetched = Vec::new();
         let mut bytes = 0;
         let mut outcome = Ok(Duration::ZERO);
         for due in batch {
             match self.try_event(due, None).await {
-                Ok(Tried::Fetched(webhook)) => {
+                Ok(AttemptOutcome::Fetched(webhook)) => {
                     bytes += webhook.body.len();
                     fetched.push((due, webhook));
                 }
-                tried => outcome = progress.note(due, tried),
+                tried => outcome = progress.record(due, tried),
             }
             // The next event's resend would overtake those that wait here.
-            if !fetched.is_empty() && self.situation(0)?.ways().first() == Some(&Way::Resend) {
+            if !fetched.is_empty()
+                && self.situation(0)?.methods().first() == Some(&RecoveryMethod::Resend)
+            {
                 self.record(&std::mem::take(&mut fetched), progress).await?;
             }
             if !matches!(outcome, Ok(Duration::ZERO))
-                || bytes >= RECORDED_BYTES
+                || bytes >= MAX_BATCH_BYTES
                 || began.elapsed() >= MAX_BATCH_TIME
             {
                 break;
@@ -241,7 +252,7 @@ impl Turn<'_> {
         &mut self,
         fetched: &[(&Due, Webhook)],
         progress: &mut Progress,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), TurnError> {
         // The source may have been disabled or deleted while the provider answered.
         self.begin().await?.0.commit().await?;
         let mut events = Vec::new();
@@ -255,27 +266,32 @@ impl Turn<'_> {
         }
 
         let outcomes = self
-            .tools
+            .resources
             .receiving
             .record_fetched(&self.claim.name, events)
             .await;
         for (n, outcome) in outcomes
-            .map_err(|_| Trouble::NotRecorded)?
+            .map_err(|_| TurnError::NotRecorded)?
             .into_iter()
             .enumerate()
         {
             let due = fetched[n].0;
-            match outcome.map_err(|_| Trouble::NotRecorded)? {
+            match outcome.map_err(|_| TurnError::NotRecorded)? {
                 // Its receipt removes it.
                 Admission::Recorded(_) => {
-                    progress.has_got_on = true;
-                    progress.postpone(due, backoff(PATIENCE, due.tries, LONGEST_WAIT), false, None);
+                    progress.has_progressed = true;
+                    progress.postpone(
+                        due,
+                        backoff(RESEND_TIMEOUT, due.tries, MAX_RETRY_DELAY),
+                        false,
+                        None,
+                    );
                 }
                 Admission::Known | Admission::Handshake => {
                     progress.needless.push((due.event.key, due.resends > 0))
                 }
                 Admission::Refused(why) => {
-                    _ = progress.note(due, self.try_event(due, Some(&why)).await)?
+                    _ = progress.record(due, self.try_event(due, Some(&why)).await)?
                 }
             }
         }
@@ -283,20 +299,20 @@ impl Turn<'_> {
     }
 
     /// Transaction: all that a batch has changed commits together with the count of recovered events.
-    async fn store(&mut self, progress: Progress) -> Result<(), Trouble> {
+    async fn store(&mut self, progress: Progress) -> Result<(), TurnError> {
         let source = self.claim.source;
-        let (mut tx, standing) = self.begin().await?;
+        let (mut tx, source_state) = self.begin().await?;
         missing::postpone(&mut tx, source, &progress.postponed).await?;
         for (reason, keys) in &progress.lost {
             self.give_up(&mut tx, keys, reason).await?;
         }
-        for (doubt, keys) in &progress.doubted {
-            self.put_in_doubt(&mut tx, keys, doubt).await?;
+        for (uncertainty, keys) in &progress.uncertain {
+            self.mark_uncertain(&mut tx, keys, uncertainty).await?;
         }
-        self.store_paces(&mut tx, standing.now).await?;
+        self.store_paces(&mut tx, source_state.now).await?;
         self.settle(&mut tx, false, &progress.needless).await?;
-        if progress.has_got_on && !self.recovery.follows_failure && standing.failures > 0 {
-            sources::got_on(&mut tx, source, true).await?;
+        if progress.has_progressed && !self.recovery.follows_failure && source_state.failures > 0 {
+            sources::record_progress(&mut tx, source, true).await?;
         }
         passes::end_recovering(&mut tx, source, None).await?;
         Ok(tx.commit().await?)
@@ -310,7 +326,7 @@ impl Turn<'_> {
         needless: &[([u8; 16], bool)],
     ) -> sqlx::Result<()> {
         let source = self.claim.source;
-        let arrived = missing::settle(tx, source, all).await?;
+        let arrived = missing::delete_arrived(tx, source, all).await?;
         let keys: Vec<_> = arrived
             .iter()
             .map(|event| event.key)
@@ -352,7 +368,7 @@ impl Turn<'_> {
         if keys.is_empty() {
             return Ok(());
         }
-        let reason = storable(reason, TEXT);
+        let reason = storable(reason, MAX_TEXT_BYTES);
         gaps::add_events(tx, self.claim.source, keys, &reason, None).await?;
         tracing::error!(
             source = self.claim.name,

@@ -11,10 +11,10 @@ use hookgate_config::RepairMethod;
 use crate::api::Abilities;
 
 /// How long a resent webhook may take to arrive.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const RESEND_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Way {
+pub(crate) enum RecoveryMethod {
     Resend,
     Fetch,
 }
@@ -40,12 +40,14 @@ impl Situation {
     }
 
     /// The ways to try, in this order. A resend is the better one, because it has the provider's own bytes and signature.
-    pub(crate) fn ways(&self) -> &'static [Way] {
+    pub(crate) fn methods(&self) -> &'static [RecoveryMethod] {
         match (self.resends() && self.is_reachable, self.fetches()) {
-            (true, true) if self.are_resends_poor => &[Way::Fetch, Way::Resend],
-            (true, true) => &[Way::Resend, Way::Fetch],
-            (true, false) => &[Way::Resend],
-            (false, true) => &[Way::Fetch],
+            (true, true) if self.are_resends_poor => {
+                &[RecoveryMethod::Fetch, RecoveryMethod::Resend]
+            }
+            (true, true) => &[RecoveryMethod::Resend, RecoveryMethod::Fetch],
+            (true, false) => &[RecoveryMethod::Resend],
+            (false, true) => &[RecoveryMethod::Fetch],
             (false, false) => &[],
         }
     }
@@ -64,7 +66,7 @@ pub(crate) fn backoff(first: Duration, failures: i32, every: Duration) -> Durati
 
 #[cfg(test)]
 mod tests {
-    use super::Way::{Fetch, Resend};
+    use super::RecoveryMethod::{Fetch, Resend};
     use super::*;
     use hookgate_config::Rate;
 
@@ -87,13 +89,13 @@ mod tests {
     #[test]
     fn a_resend_comes_first_while_resends_work() {
         let both = situation(true, true);
-        assert_eq!(both.ways(), [Resend, Fetch]);
+        assert_eq!(both.methods(), [Resend, Fetch]);
         assert_eq!(
             Situation {
                 are_resends_poor: true,
                 ..both
             }
-            .ways(),
+            .methods(),
             [Fetch, Resend]
         );
         assert_eq!(
@@ -101,7 +103,7 @@ mod tests {
                 method: RepairMethod::Fetch,
                 ..both
             }
-            .ways(),
+            .methods(),
             [Fetch]
         );
         assert_eq!(
@@ -110,11 +112,11 @@ mod tests {
                 are_resends_poor: true,
                 ..both
             }
-            .ways(),
+            .methods(),
             [Resend]
         );
         assert_eq!(
-            (situation(false, true).ways(), both.obstacle()),
+            (situation(false, true).methods(), both.obstacle()),
             (&[Fetch][..], None)
         );
     }
@@ -126,22 +128,22 @@ mod tests {
                 is_reachable: false,
                 ..situation(true, true)
             }
-            .ways(),
+            .methods(),
             [Fetch]
         );
         let stuck = Situation {
             is_reachable: false,
             ..situation(true, false)
         };
-        assert!(stuck.ways().is_empty() && stuck.obstacle().is_some());
+        assert!(stuck.methods().is_empty() && stuck.obstacle().is_some());
     }
 
     #[test]
     fn a_wait_doubles_up_to_the_regular_interval() {
         let seconds = Duration::from_secs;
         let waits = [0, 1, 6, 7, i32::MAX]
-            .map(|failures| backoff(PATIENCE, failures, seconds(900)).as_secs());
+            .map(|failures| backoff(RESEND_TIMEOUT, failures, seconds(900)).as_secs());
         assert_eq!(waits, [10, 20, 640, 900, 900]);
-        assert_eq!(backoff(PATIENCE, 3, seconds(1)), PATIENCE);
+        assert_eq!(backoff(RESEND_TIMEOUT, 3, seconds(1)), RESEND_TIMEOUT);
     }
 }

@@ -4,7 +4,7 @@ use chrono::{DateTime, Utc};
 use hookgate_store::sql::sql;
 use sqlx::PgConnection;
 
-use crate::webhooks::attribution::Doubt;
+use crate::webhooks::attribution::Uncertainty;
 
 /// Reports a time whose events nobody knows. It joins a gap that it touches and that has the same reason, also a dismissed
 /// one, which so does not return while its cause lasts. Returns whether there is a new gap.
@@ -50,7 +50,7 @@ pub(crate) async fn add_events(
     source: i32,
     keys: &[[u8; 16]],
     reason: &str,
-    doubt: Option<&Doubt>,
+    doubt: Option<&Uncertainty>,
 ) -> sqlx::Result<()> {
     let query = "\
          with known as (

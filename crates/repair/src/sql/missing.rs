@@ -61,7 +61,7 @@ pub(crate) async fn add(
 /// Takes events that are no longer in doubt out of their gaps, unless a person has seen and dismissed them.
 /// `also_lost` tries those again that were given up.
 /// Returns whether there were any.
-pub(crate) async fn take_up(
+pub(crate) async fn remove_from_gaps(
     conn: &mut PgConnection,
     source: i32,
     found: &[Found],
@@ -83,7 +83,7 @@ pub(crate) async fn take_up(
 }
 
 /// Lets events run that a person has asked for, whatever is in doubt about them.
-pub(crate) async fn choose(
+pub(crate) async fn approve(
     conn: &mut PgConnection,
     source: i32,
     keys: &[[u8; 16]],
@@ -96,7 +96,7 @@ pub(crate) async fn choose(
 }
 
 /// Deletes the events in doubt that turned out not to be the source's. Returns whether there were any.
-pub(crate) async fn disown(
+pub(crate) async fn delete_foreign(
     conn: &mut PgConnection,
     source: i32,
     endpoint: &str,
@@ -109,8 +109,8 @@ pub(crate) async fn disown(
     Ok(sql!(query, source, endpoint, keys).affected(conn).await? > 0)
 }
 
-/// Makes the events due that wait after a failure, because somebody may have mended its cause.
-pub(crate) async fn hurry(conn: &mut PgConnection, source: i32) -> sqlx::Result<()> {
+/// Makes the events due that wait after a failure, because somebody may have fixed its cause.
+pub(crate) async fn retry_now(conn: &mut PgConnection, source: i32) -> sqlx::Result<()> {
     let query = "\
          update hookgate.missing_events set due_at = least(due_at, now()), problem = null, tries = 0, resends = 0
           where source = $1 and gap is null and problem is not null";
@@ -188,7 +188,7 @@ pub(crate) struct Arrived {
 }
 
 /// Deletes the events that have a receipt now. Without `all`, looks only at those that were tried in the last minute.
-pub(crate) async fn settle(
+pub(crate) async fn delete_arrived(
     conn: &mut PgConnection,
     source: i32,
     all: bool,

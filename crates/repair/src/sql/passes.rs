@@ -109,7 +109,11 @@ pub(crate) async fn count(conn: &mut PgConnection, pass: i64, listed: usize) -> 
 }
 
 /// Stores how far a list has been read.
-pub(crate) async fn turn_page(conn: &mut PgConnection, pass: i64, list: &List) -> sqlx::Result<()> {
+pub(crate) async fn save_position(
+    conn: &mut PgConnection,
+    pass: i64,
+    list: &List,
+) -> sqlx::Result<()> {
     let query = "update hookgate.repair_lists set page = $4, ties = $5 where (pass, endpoint, list) = ($1, $2, $3)";
     sql!(
         query,
@@ -131,7 +135,7 @@ pub(crate) async fn end_list(conn: &mut PgConnection, pass: i64, list: &List) ->
 }
 
 /// Notes what a command has found missing, or in `doubt`. Leaves out the events in doubt that a person has dismissed.
-pub(crate) async fn note(
+pub(crate) async fn record_found(
     conn: &mut PgConnection,
     pass: i64,
     found: &[Found],
@@ -156,7 +160,7 @@ pub(crate) async fn note(
 }
 
 /// Moves a comparison to another state, without lists. A cancelled one stays as it is.
-pub(crate) async fn enter(
+pub(crate) async fn set_state(
     conn: &mut PgConnection,
     pass: i64,
     state: PassState,
@@ -205,7 +209,7 @@ pub(crate) async fn end_recovering(
 }
 
 /// The lists of connected accounts that have been compared, as endpoint, list and cursor.
-pub(crate) async fn of_accounts(
+pub(crate) async fn account_cursors(
     conn: &mut PgConnection,
     source: i32,
 ) -> sqlx::Result<Vec<(String, String, DateTime<Utc>)>> {

@@ -9,23 +9,23 @@ use sqlx::{FromRow, PgConnection};
 use crate::webhooks::history::History;
 
 #[derive(Debug, Clone, FromRow)]
-pub(crate) struct Kin {
+pub(crate) struct Sibling {
     pub(crate) id: i32,
     pub(crate) name: String,
     pub(crate) is_alias: bool,
-    /// Whether it has recovered events since about the other's last look.
+    /// Whether it has recovered events since about the other's last poll.
     pub(crate) has_recovered: bool,
     /// From when on it may lack the webhook's events, if it has left the file, was deleted or has lost its repair.
     pub(crate) abandoned_at: Option<DateTime<Utc>>,
 }
 
 /// The other names of `source`, the sources with these `names`, and those that have lost the webhook `endpoint`.
-pub(crate) async fn of(
+pub(crate) async fn find(
     conn: &mut PgConnection,
     source: i32,
     names: &[String],
     endpoint: Option<&str>,
-) -> sqlx::Result<Vec<Kin>> {
+) -> sqlx::Result<Vec<Sibling>> {
     let query = "\
          select k.id, k.name, k.id = any(s.aliases) as is_alias,
                 (r.recovered_at > (select (history ->> 'looked_at')::timestamptz - interval '1 minute'

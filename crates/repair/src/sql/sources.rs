@@ -16,7 +16,7 @@ use crate::api::client::Paces;
 use crate::compare::window::before;
 use crate::state::EndpointProblem;
 use crate::webhooks::history::History;
-use crate::webhooks::history::legacy::Remembered;
+use crate::webhooks::history::legacy::LegacyEndpoint;
 
 /// The wait of a row that needs no turn.
 const NEVER: TimeDelta = TimeDelta::days(36_500);
@@ -53,7 +53,7 @@ pub(crate) async fn withdraw(conn: &mut PgConnection, names: &[&str]) -> sqlx::R
 }
 
 /// Notes the time for those of these sources that have just been enabled or disabled.
-pub(crate) async fn note_enabled(
+pub(crate) async fn record_enabled(
     conn: &mut PgConnection,
     sources: &[(&str, bool)],
 ) -> sqlx::Result<()> {
@@ -108,7 +108,7 @@ pub async fn enrol_endpoints(conn: &mut PgConnection, sources: &[i32]) -> sqlx::
           where source = any($1) and e.created_at = now() and r.closed <> '{}'";
     let why = "the endpoint was deleted in hookgate; bring these events with `hookgate repair --before-source`, then dismiss this";
     sql!(query, sources, why).run(&mut *conn).await?;
-    note_enabled(conn, &states).await
+    record_enabled(conn, &states).await
 }
 
 /// The row itself stays, because its `turn` fences the one that is under way.
@@ -241,7 +241,7 @@ pub(crate) async fn postpone_orphans(
 
 /// A source's row, as its turn needs it.
 #[derive(Debug, Clone, Copy, FromRow)]
-pub(crate) struct Standing {
+pub(crate) struct SourceState {
     pub(crate) now: DateTime<Utc>,
     pub(crate) enrolled_at: DateTime<Utc>,
     pub(crate) compared_to: Option<DateTime<Utc>>,
@@ -253,7 +253,10 @@ pub(crate) struct Standing {
 }
 
 /// Locks the source's row, unless another turn has begun. Nobody can begin one until the transaction ends.
-pub(crate) async fn lock(conn: &mut PgConnection, lease: &Lease) -> sqlx::Result<Option<Standing>> {
+pub(crate) async fn lock(
+    conn: &mut PgConnection,
+    lease: &Lease,
+) -> sqlx::Result<Option<SourceState>> {
     let columns = "\
          now(), enrolled_at, compared_to, failures, compare_at <= now() as is_comparison_due,
          is_started and start_at <= now() as is_start_due,
@@ -262,7 +265,7 @@ pub(crate) async fn lock(conn: &mut PgConnection, lease: &Lease) -> sqlx::Result
 }
 
 /// Ends a turn that went well. The next is due with the next comparison, or after `wait`.
-pub(crate) async fn rest(
+pub(crate) async fn finish_turn(
     conn: &mut PgConnection,
     claim: &Claim,
     wait: Option<Duration>,
@@ -320,7 +323,7 @@ pub(crate) async fn leave(conn: &mut PgConnection, holder: Uuid) -> sqlx::Result
 }
 
 /// Notes that the work has got past the place at which it failed. With `is_over`, the failure is no longer reported.
-pub(crate) async fn got_on(
+pub(crate) async fn record_progress(
     conn: &mut PgConnection,
     source: i32,
     is_over: bool,
@@ -424,7 +427,7 @@ pub(crate) async fn set_problems(
 pub(crate) async fn history(
     conn: &mut PgConnection,
     source: i32,
-) -> sqlx::Result<(Option<History>, Vec<Remembered>)> {
+) -> sqlx::Result<(Option<History>, Vec<LegacyEndpoint>)> {
     let query = "select coalesce(history, 'null'), endpoints from hookgate.repair_sources where source = $1";
     let (Json(history), Json(endpoints)) = sql!(query, source).one(conn).await?;
     Ok((history, endpoints))
@@ -441,7 +444,7 @@ pub(crate) async fn set_history(
         query,
         source,
         Json(history),
-        Json(history.for_earlier()),
+        Json(history.to_legacy()),
         Json(problems)
     )
     .run(conn)

@@ -28,29 +28,29 @@ const UNTRACED_EDIT_PROPAGATION: TimeDelta = TimeDelta::milliseconds(500);
 const MANUAL_RETRY_PERIOD: TimeDelta = TimeDelta::days(1);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Meant {
+pub(crate) enum Attribution {
     /// It was addressed to the source and delivered nowhere else. Repair recovers it.
-    Surely,
+    Certain,
     /// An operator decides.
-    Perhaps(Doubt),
+    Uncertain(Uncertainty),
     /// It was not addressed to the source, and is ignored.
-    Not,
+    Unrelated,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Doubt {
+pub(crate) struct Uncertainty {
     pub(crate) why: String,
     /// Whether its cause is a state of the webhook. A dismissal then also covers later events, until the next edit.
     pub(crate) lasts: bool,
 }
 
-fn uncertain(why: String) -> Meant {
-    Meant::Perhaps(Doubt { why, lasts: false })
+fn uncertain(why: String) -> Attribution {
+    Attribution::Uncertain(Uncertainty { why, lasts: false })
 }
 
 /// What is known of a source besides its webhooks.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Circumstances {
+pub(crate) struct SourceFacts {
     pub(crate) created_at: DateTime<Utc>,
     /// When the source was disabled and enabled, in turn.
     pub(crate) closed: Vec<DateTime<Utc>>,
@@ -65,7 +65,7 @@ pub(crate) struct Circumstances {
 pub(crate) struct Case<'a> {
     pub(crate) history: &'a History,
     pub(crate) hook: &'a Hook,
-    pub(crate) source: &'a Circumstances,
+    pub(crate) source: &'a SourceFacts,
     /// Whether the webhook has also been another source's.
     pub(crate) is_shared: bool,
     pub(crate) at: DateTime<Utc>,
@@ -79,7 +79,7 @@ pub(crate) struct Case<'a> {
 }
 
 impl Case<'_> {
-    pub(crate) fn judge(mut self) -> Meant {
+    pub(crate) fn judge(mut self) -> Attribution {
         // A restore explains why a delivered event has no receipt.
         if self.outcome == Outcome::NoFailure && self.is_restored() {
             self.outcome = Outcome::Unknown;
@@ -88,7 +88,7 @@ impl Case<'_> {
         let is_early =
             !is_from(self.at, self.source.created_at) && self.history.inherited.is_none();
         if is_early && !matches!(self.outcome, Outcome::Failed | Outcome::FailedSomewhere) {
-            return Meant::Not;
+            return Attribution::Unrelated;
         }
 
         let failed_during_edit = self.failed_during_edit();
@@ -104,24 +104,28 @@ impl Case<'_> {
         }
 
         let id = &self.hook.id;
-        let known = Some(self.by_history()).filter(|verdict| *verdict != Meant::Not);
+        let known = Some(self.by_history()).filter(|verdict| *verdict != Attribution::Unrelated);
         match (
-            known.or(failed_during_edit).unwrap_or(Meant::Not),
+            known
+                .or(failed_during_edit)
+                .unwrap_or(Attribution::Unrelated),
             self.sent_to,
         ) {
-            (Meant::Not, _) | (_, Some(Owner::Source(_))) => Meant::Not,
-            (_, Some(Owner::Stranger)) if self.outcome == Outcome::NoFailure => Meant::Not,
+            (Attribution::Unrelated, _) | (_, Some(Owner::Source(_))) => Attribution::Unrelated,
+            (_, Some(Owner::Stranger)) if self.outcome == Outcome::NoFailure => {
+                Attribution::Unrelated
+            }
             (_, Some(Owner::Stranger)) => uncertain(format!(
                 "the endpoint {id} had another URL when they were sent"
             )),
-            (Meant::Surely, _) | (_, Some(Owner::Here)) => {
-                self.objection().map_or(Meant::Surely, uncertain)
+            (Attribution::Certain, _) | (_, Some(Owner::Here)) => {
+                self.objection().map_or(Attribution::Certain, uncertain)
             }
-            (doubt, _) => doubt,
+            (uncertainty, _) => uncertainty,
         }
     }
 
-    /// What [`Meant::Surely`] rests on, if the provider can't confirm it.
+    /// What [`Attribution::Certain`] rests on, if the provider can't confirm it.
     pub(crate) fn assumption(&self) -> Option<&'static str> {
         let has_failed =
             self.is_pending || matches!(self.outcome, Outcome::Failed | Outcome::FailedSomewhere);
@@ -144,7 +148,7 @@ impl Case<'_> {
     }
 
     /// Uncertain if the event failed during an edit, because the webhook may have pointed here between two polls.
-    fn failed_during_edit(&self) -> Option<Meant> {
+    fn failed_during_edit(&self) -> Option<Attribution> {
         let may_have_failed_here = |hook: &&Hook| match self.outcome {
             Outcome::Failed => {
                 hook.id == self.hook.id
@@ -175,14 +179,14 @@ impl Case<'_> {
     /// Whether the provider's record of its delivery could change the verdict.
     pub(crate) fn needs_trace(self) -> bool {
         let verdict = self.judge();
-        if self.hook.has_own_list && matches!(verdict, Meant::Perhaps(_)) {
+        if self.hook.has_own_list && matches!(verdict, Attribution::Uncertain(_)) {
             return true;
         }
         if self.outcome != Outcome::Unknown {
             return false;
         }
 
-        let is_clear = verdict == Meant::Surely
+        let is_clear = verdict == Attribution::Certain
             && self.is_unedited_since()
             && (self.is_pending || self.was_reached());
         if is_clear {
@@ -278,14 +282,14 @@ impl Case<'_> {
         self.hook.has_own_list || state.takes(self.event_type)
     }
 
-    fn by_history(&self) -> Meant {
+    fn by_history(&self) -> Attribution {
         let spans = &self.hook.spans;
         if self
             .hook
             .created_at
             .is_some_and(|created| !is_from(self.at, created))
         {
-            return Meant::Not;
+            return Attribution::Unrelated;
         }
 
         // Find the first and the last span that the event may belong to. Its time may be rounded to seconds.
@@ -329,9 +333,9 @@ impl Case<'_> {
     }
 
     /// The verdict if the event happened in this span.
-    fn within_span(&self, at: usize) -> Meant {
+    fn within_span(&self, at: usize) -> Attribution {
         let Some(Span { state, .. }) = self.hook.spans.get(at) else {
-            return Meant::Not;
+            return Attribution::Unrelated;
         };
         let id = &self.hook.id;
 
@@ -356,8 +360,8 @@ impl Case<'_> {
         };
         let was_sent = self.hook.has_own_list || self.outcome == Outcome::Failed;
         let lasting = |what: &str, so: &str| {
-            Meant::Perhaps(Doubt {
-                why: format!("{}, {so}", self.hook.told(at, what)),
+            Attribution::Uncertain(Uncertainty {
+                why: format!("{}, {so}", self.hook.describe_span(at, what)),
                 lasts: true,
             })
         };
@@ -371,24 +375,24 @@ impl Case<'_> {
                     "the endpoint {id} may have taken their type before `repair.events` did"
                 ))
             }
-            _ if !self.is_subscribed(state) => Meant::Not,
+            _ if !self.is_subscribed(state) => Attribution::Unrelated,
             Owner::Here | Owner::Unclear | Owner::Renamed if !state.is_enabled && !was_sent => {
                 if self.is_covered() {
-                    Meant::Not
+                    Attribution::Unrelated
                 } else {
                     lasting(DISABLED, "so they may not have been sent")
                 }
             }
-            Owner::Here => Meant::Surely,
+            Owner::Here => Attribution::Certain,
             Owner::Unclear if self.outcome == Outcome::Failed && self.source.retries.is_zero() => {
-                Meant::Surely
+                Attribution::Certain
             }
             Owner::Unclear => uncertain(format!(
                 "the endpoint {id} pointed to {}, which may have handled them (if that is this gateway, set `public_url`)",
                 state.origin
             )),
-            Owner::Renamed if self.hook.is_own() => Meant::Surely,
-            _ if self.at >= self.source.created_at && self.is_covered() => Meant::Not,
+            Owner::Renamed if self.hook.is_own() => Attribution::Certain,
+            _ if self.at >= self.source.created_at && self.is_covered() => Attribution::Unrelated,
             Owner::Renamed => uncertain(format!(
                 "the endpoint {id} pointed to another name of the source"
             )),
@@ -410,25 +414,31 @@ impl Case<'_> {
                 ))
             }
             Owner::Nobody if was_own => lasting("was deleted", "and another may have got them"),
-            _ => Meant::Not,
+            _ => Attribution::Unrelated,
         }
     }
 
     /// The verdict if the event happened during an edit, so that any of the spans `first..=last` may apply.
-    fn across_edit(&self, first: usize, last: usize) -> Meant {
+    fn across_edit(&self, first: usize, last: usize) -> Attribution {
         let spans = &self.hook.spans[first..=last];
-        let verdicts: Vec<Meant> = (first..=last).map(|at| self.within_span(at)).collect();
+        let verdicts: Vec<Attribution> = (first..=last).map(|at| self.within_span(at)).collect();
 
         // The edit was undone, or was of something that repair does not see, such as the secret.
         let is_hidden = spans.windows(2).any(|pair| pair[0].state == pair[1].state);
-        if verdicts.iter().all(|verdict| *verdict == Meant::Surely) {
+        if verdicts
+            .iter()
+            .all(|verdict| *verdict == Attribution::Certain)
+        {
             return if is_hidden || self.hook.is_traceable() {
                 self.edited()
             } else {
-                Meant::Surely
+                Attribution::Certain
             };
         }
-        if verdicts.iter().all(|verdict| *verdict == Meant::Not) {
+        if verdicts
+            .iter()
+            .all(|verdict| *verdict == Attribution::Unrelated)
+        {
             // The URL and the types may have changed one after the other.
             return self.unless_unrelated(
                 spans,
@@ -437,14 +447,14 @@ impl Case<'_> {
         }
 
         if self.went_elsewhere(spans) {
-            return Meant::Not;
+            return Attribution::Unrelated;
         }
         if self.failed_while_moving_here(spans) {
             return self.within_span(last);
         }
         // A dismissal does not cover what may have come after its cause had ended.
         Some(self.within_span(last))
-            .filter(|verdict| matches!(verdict, Meant::Perhaps(_)))
+            .filter(|verdict| matches!(verdict, Attribution::Uncertain(_)))
             .unwrap_or_else(|| self.edited())
     }
 
@@ -463,7 +473,7 @@ impl Case<'_> {
     }
 
     /// The verdict if the event is older than the first known settings of the webhook.
-    fn before_history(&self, last: usize) -> Meant {
+    fn before_history(&self, last: usize) -> Attribution {
         let spans = self.hook.spans.get(..=last).unwrap_or_default();
         let is_dated = self.hook.changed_at.is_some();
         // It may have been another customer's.
@@ -474,13 +484,13 @@ impl Case<'_> {
             && (is_newcomer || self.hook.created_at.is_none() && !self.was_reached());
 
         let id = &self.hook.id;
-        if (0..=last).all(|at| self.within_span(at) == Meant::Not) {
+        if (0..=last).all(|at| self.within_span(at) == Attribution::Unrelated) {
             self.unless_unrelated(
                 spans,
                 is_dated && self.hook.changed_at > self.hook.created_at,
             )
         } else if is_dated && !self.was_reached() && self.went_elsewhere(spans) {
-            Meant::Not
+            Attribution::Unrelated
         } else if !is_dated && !self.is_shared && !is_unknown && self.outcome == Outcome::Failed {
             self.within_span(0)
         } else {
@@ -491,7 +501,7 @@ impl Case<'_> {
     }
 
     /// The verdict on an event that no known state took. `may_differ` says that there was an unknown one.
-    fn unless_unrelated(&self, spans: &[Span], may_differ: bool) -> Meant {
+    fn unless_unrelated(&self, spans: &[Span], may_differ: bool) -> Attribution {
         let is_suspect = match self.outcome {
             Outcome::Failed | Outcome::FailedSomewhere => true,
             Outcome::Unknown => may_differ && self.is_handled,
@@ -500,7 +510,7 @@ impl Case<'_> {
         if is_suspect && spans.iter().any(|span| span.state.owner.is_own()) {
             self.edited()
         } else {
-            Meant::Not
+            Attribution::Unrelated
         }
     }
 
@@ -510,7 +520,7 @@ impl Case<'_> {
         self.outcome == Outcome::NoFailure && spans.iter().all(is_plain) && !self.hook.is_deleted()
     }
 
-    fn edited(&self) -> Meant {
+    fn edited(&self) -> Attribution {
         let id = &self.hook.id;
         uncertain(format!(
             "the endpoint {id} was edited around then, so they may have gone elsewhere or not been subscribed to"

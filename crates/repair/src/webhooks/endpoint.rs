@@ -19,7 +19,7 @@ pub struct SourceUrl {
 }
 
 impl SourceUrl {
-    pub fn of(source: &Source, server: &Server) -> Self {
+    pub fn new(source: &Source, server: &Server) -> Self {
         let base = source.public_url.as_ref().or(server.public_url.as_ref());
         let base = base.map(|base| base.trim_end_matches('/').to_owned());
         Self {
@@ -318,7 +318,7 @@ mod tests {
         let settings = Settings::from_toml(&text, &Default::default(), Mode::Dev).unwrap();
         (
             Source::clone(&settings.sources["s"]),
-            SourceUrl::of(&settings.sources["s"], &settings.server),
+            SourceUrl::new(&settings.sources["s"], &settings.server),
         )
     }
 

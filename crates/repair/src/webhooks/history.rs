@@ -18,9 +18,9 @@ use crate::api::Endpoint;
 use crate::compare::window::end_of;
 
 /// No provider lists events for longer.
-const REMEMBERED: TimeDelta = TimeDelta::days(100);
+const RETENTION: TimeDelta = TimeDelta::days(100);
 /// Beyond so many spans of a webhook, the oldest are forgotten, which puts their time in doubt.
-const MOST_SPANS: usize = 200;
+const MAX_SPANS: usize = 200;
 
 pub(crate) const DISABLED: &str = "was disabled at the provider";
 
@@ -96,12 +96,12 @@ pub(crate) struct Hook {
 
 /// When the provider was asked for its webhooks, and when it had answered.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Look {
+pub(crate) struct Poll {
     pub(crate) asked_at: DateTime<Utc>,
     pub(crate) answered_at: DateTime<Utc>,
     pub(crate) has_own_lists: bool,
-    /// A webhook has arrived since the last look, which showed all of the source's as disabled.
-    pub(crate) was_woken: bool,
+    /// A webhook has arrived since the last poll, which showed all of the source's as disabled.
+    pub(crate) received_while_disabled: bool,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -121,7 +121,7 @@ pub(crate) struct History {
     pub(crate) restored: Option<(DateTime<Utc>, DateTime<Utc>)>,
     /// When that restore was noticed, by the database's clock.
     pub(crate) restored_at: Option<DateTime<Utc>>,
-    /// Two bytes of a hash of the credentials of the last look.
+    /// Two bytes of a hash of the credentials of the last poll.
     pub(crate) credentials: Option<String>,
 }
 
@@ -130,15 +130,15 @@ impl History {
         self.hooks.iter().find(|hook| hook.id == id)
     }
 
-    /// Adds all the webhooks that a look has shown. Returns whether anything is new.
-    pub(crate) fn note(
+    /// Adds all the webhooks that a poll has shown. Returns whether anything is new.
+    pub(crate) fn record(
         &mut self,
         seen: &[(&Endpoint, State)],
-        look: Look,
+        poll: Poll,
         credentials: &str,
     ) -> bool {
         // Other credentials may be another account's, whose list has nothing of the webhooks that are gone.
-        let are_others = self
+        let credentials_changed = self
             .credentials
             .replace(credentials.to_owned())
             .is_some_and(|before| before != credentials);
@@ -151,14 +151,14 @@ impl History {
             .filter(|hook| seen.iter().all(|(endpoint, _)| endpoint.id != hook.id))
         {
             if let Some(last) = hook.state().cloned() {
-                hook.has_own_list |= are_others && !hook.is_deleted();
-                is_new |= hook.note(
+                hook.has_own_list |= credentials_changed && !hook.is_deleted();
+                is_new |= hook.record(
                     State {
                         owner: Owner::Nobody,
                         ..last
                     },
                     hook.changed_at,
-                    look,
+                    poll,
                 );
             }
         }
@@ -169,16 +169,16 @@ impl History {
                 self.hooks.push(Hook::new(
                     endpoint,
                     state.clone(),
-                    look,
-                    self.looked_at.filter(|_| !are_others),
+                    poll,
+                    self.looked_at.filter(|_| !credentials_changed),
                 ));
                 is_new = true;
                 continue;
             };
             // A deleted webhook does not return, so it was only out of the credentials' sight.
             hook.spans.pop_if(|span| span.state.owner == Owner::Nobody);
-            is_new |= hook.note(state.clone(), endpoint.changed_at, look);
-            (hook.has_own_list, hook.details) = (look.has_own_lists, endpoint.details.clone());
+            is_new |= hook.record(state.clone(), endpoint.changed_at, poll);
+            (hook.has_own_list, hook.details) = (poll.has_own_lists, endpoint.details.clone());
             hook.scope = endpoint.scope;
             hook.created_at = endpoint.created_at.or(hook.created_at);
         }
@@ -186,9 +186,9 @@ impl History {
         // Forget old spans, and webhooks that were deleted long ago.
         for hook in &mut self.hooks {
             hook.spans
-                .retain(|span| look.asked_at - span.until < REMEMBERED);
+                .retain(|span| poll.asked_at - span.until < RETENTION);
             hook.spans
-                .drain(..hook.spans.len().saturating_sub(MOST_SPANS));
+                .drain(..hook.spans.len().saturating_sub(MAX_SPANS));
         }
         self.hooks.retain(|hook| {
             hook.spans
@@ -196,12 +196,12 @@ impl History {
                 .any(|span| span.state.owner != Owner::Nobody)
         });
 
-        self.looked_at = Some(look.asked_at);
+        self.looked_at = Some(poll.asked_at);
         is_new
     }
 
     /// Whether the source has webhooks, and all of them are disabled.
-    pub(crate) fn is_asleep(&self) -> bool {
+    pub(crate) fn are_all_disabled(&self) -> bool {
         let own = || {
             self.hooks
                 .iter()
@@ -265,14 +265,14 @@ impl History {
                         until,
                         format!(
                             "{}, so the provider kept no events for it",
-                            hook.told(at, DISABLED)
+                            hook.describe_span(at, DISABLED)
                         ),
                     ));
                 } else if span.state.owner == Owner::Nobody
                     && hook.left_at() >= Some(compared_to.min(span.since))
                 {
                     let until = self.replaced_at(hook).unwrap_or(span.until.max(span.since));
-                    times.push((since.min(compared_to), until, hook.out_of_sight()));
+                    times.push((since.min(compared_to), until, hook.deleted_reason()));
                 }
             }
         }
@@ -282,11 +282,11 @@ impl History {
 }
 
 impl Hook {
-    /// `absent_at` is the time of the look before, which did not show it.
+    /// `absent_at` is the time of the poll before, which did not show it.
     fn new(
         endpoint: &Endpoint,
         state: State,
-        look: Look,
+        poll: Poll,
         absent_at: Option<DateTime<Utc>>,
     ) -> Self {
         let since = match (endpoint.changed_at, endpoint.created_at) {
@@ -294,30 +294,30 @@ impl Hook {
             _ if endpoint.is_described => DateTime::UNIX_EPOCH,
             (Some(changed), Some(created)) if changed <= created => created,
             (changed, _) => changed
-                .map_or(look.answered_at, end_of)
-                .min(look.answered_at),
+                .map_or(poll.answered_at, end_of)
+                .min(poll.answered_at),
         };
         Self {
             id: endpoint.id.clone(),
             scope: endpoint.scope,
-            has_own_list: look.has_own_lists,
-            // An own list has nothing from before, and the earlier look may have had other credentials.
+            has_own_list: poll.has_own_lists,
+            // An own list has nothing from before, and the earlier poll may have had other credentials.
             created_at: endpoint
                 .created_at
-                .or(absent_at.filter(|_| !endpoint.is_described && !look.has_own_lists)),
+                .or(absent_at.filter(|_| !endpoint.is_described && !poll.has_own_lists)),
             changed_at: endpoint.changed_at,
-            first_seen_at: look.answered_at,
+            first_seen_at: poll.answered_at,
             details: endpoint.details.clone(),
             spans: vec![Span {
                 since,
-                until: look.asked_at,
+                until: poll.asked_at,
                 state,
             }],
         }
     }
 
     /// Returns whether the webhook was edited. `changed_at` gives the time of the edit only if it has advanced.
-    fn note(&mut self, state: State, changed_at: Option<DateTime<Utc>>, look: Look) -> bool {
+    fn record(&mut self, state: State, changed_at: Option<DateTime<Utc>>, poll: Poll) -> bool {
         let before = std::mem::replace(&mut self.changed_at, changed_at);
         // The options were corrected, and the URL is the same.
         for Span { state: earlier, .. } in self
@@ -340,19 +340,22 @@ impl Hook {
         }
 
         let dated = changed_at.filter(|at| before.map_or(*at > last.until, |before| *at > before));
-        if last.state == state && dated.is_none() && !(look.was_woken && state.owner.is_own()) {
-            last.until = look.asked_at;
+        if last.state == state
+            && dated.is_none()
+            && !(poll.received_while_disabled && state.owner.is_own())
+        {
+            last.until = poll.asked_at;
             return false;
         }
 
         let since = dated
-            .map_or(look.answered_at, end_of)
-            .min(look.answered_at)
+            .map_or(poll.answered_at, end_of)
+            .min(poll.answered_at)
             .max(last.since);
         last.until = last.until.min(since);
         self.spans.push(Span {
             since,
-            until: look.asked_at,
+            until: poll.asked_at,
             state,
         });
         true
@@ -413,7 +416,7 @@ impl Hook {
         self.has_own_list && self.is_deleted()
     }
 
-    pub(crate) fn out_of_sight(&self) -> String {
+    pub(crate) fn deleted_reason(&self) -> String {
         format!(
             "the endpoint {} was deleted or is out of the credentials' sight, and so are its events",
             self.id
@@ -421,7 +424,7 @@ impl Hook {
     }
 
     /// Says `what` the webhook did in the span `at`. The text stays the same until the next edit.
-    pub(crate) fn told(&self, at: usize, what: &str) -> String {
+    pub(crate) fn describe_span(&self, at: usize, what: &str) -> String {
         format!(
             "the endpoint {} {what} by {}",
             self.id,

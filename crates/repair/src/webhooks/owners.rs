@@ -8,7 +8,7 @@ use hookgate_store::hashes::receipt_key;
 use reqwest::Url;
 
 use crate::api::Endpoint;
-use crate::sql::siblings::Kin;
+use crate::sql::siblings::Sibling;
 use crate::webhooks::endpoint::{SourceUrl, name_in, origin, patterns};
 use crate::webhooks::history::{History, Hook, Owner, State};
 
@@ -17,7 +17,7 @@ pub(crate) struct Owners<'a> {
     /// `repair.endpoint`.
     pub(crate) named: Option<&'a str>,
     /// The gateway's other sources that the URLs name.
-    pub(crate) sources: Vec<Kin>,
+    pub(crate) sources: Vec<Sibling>,
 }
 
 /// The origin of a URL, and enough of a hash of its path to notice a change.
@@ -72,8 +72,8 @@ impl Owners<'_> {
         }
     }
 
-    /// The owner of a delivery's URL. A look has seen all webhooks, and so knows another deployment with the same path.
-    pub(crate) fn of_delivery(&self, url: &str, id: &str, history: &History) -> Owner {
+    /// The owner of a delivery's URL. A poll has seen all webhooks, and so knows another deployment with the same path.
+    pub(crate) fn owner_of_delivery(&self, url: &str, id: &str, history: &History) -> Owner {
         let (origin, path) = origin_and_path_hash(url);
         let mut states = history
             .hook(id)

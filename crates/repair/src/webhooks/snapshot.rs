@@ -1,4 +1,4 @@
-//! Polls the provider for its webhooks, and builds the [`Survey`] against which listed events are judged.
+//! Polls the provider for its webhooks, and builds the [`Snapshot`] against which listed events are judged.
 //!
 //! Each poll extends the source's history, and stores problems for `status`, such as a webhook that is disabled or points
 //! elsewhere. A *gap* is a period whose events repair can't recover by itself. A *sibling* is another source of this
@@ -18,39 +18,39 @@ use sqlx::PgConnection;
 
 use crate::api::client::ErrorKind;
 use crate::api::{Endpoint, Listed, Remark};
-use crate::compare::window::{Skew, before, first_look};
-use crate::sql::sources::Standing;
+use crate::compare::window::{Skew, before, initial_start};
+use crate::sql::sources::SourceState;
 use crate::sql::{gaps, missing, siblings, sources};
 use crate::state::{EndpointProblem, ProblemKind};
-use crate::turn::{TEXT, Trouble, Turn};
-use crate::webhooks::attribution::{Case, Circumstances};
+use crate::turn::{MAX_TEXT_BYTES, Turn, TurnError};
+use crate::webhooks::attribution::{Case, SourceFacts};
 use crate::webhooks::endpoint;
-use crate::webhooks::history::{History, Hook, Look, Owner};
+use crate::webhooks::history::{History, Hook, Owner, Poll};
 use crate::webhooks::owners::Owners;
 
 /// How many receipts tell since when a source has been reached.
 const RECEIPT_SAMPLE_SIZE: i64 = 20;
 
 /// The webhooks that are or were the source's, and what is needed to judge their events.
-pub(crate) struct Survey {
+pub(crate) struct Snapshot {
     pub(crate) endpoints: Vec<Endpoint>,
     /// Other webhooks, whose lists would show if they pointed here between two polls.
     foreign_endpoints: Vec<Endpoint>,
     pub(crate) history: History,
-    pub(crate) circumstances: Circumstances,
+    pub(crate) source_facts: SourceFacts,
     pub(crate) skew: Skew,
     pub(crate) made_at: Instant,
     pub(crate) compared_to: Option<DateTime<Utc>>,
     /// Set if no webhook is the source's now.
     pub(crate) absence: Option<String>,
     /// For each webhook, the other sources that have had it.
-    siblings: HashMap<String, Vec<siblings::Kin>>,
+    siblings: HashMap<String, Vec<siblings::Sibling>>,
     /// `repair.events`.
     only: Vec<Pattern>,
     handled: Vec<Pattern>,
 }
 
-impl Survey {
+impl Snapshot {
     pub(crate) fn endpoint(&self, id: &str) -> Option<&Endpoint> {
         self.endpoints
             .iter()
@@ -60,10 +60,11 @@ impl Survey {
 
     /// When the webhook got the source's URL, if that was in the day before the source existed.
     pub(crate) fn early_start(&self, id: &str) -> Option<DateTime<Utc>> {
-        let created_at = self.circumstances.created_at;
+        let created_at = self.source_facts.created_at;
         let since = self.history.hook(id)?.own_spans().next()?.since;
-        (self.history.inherited.is_none() && (first_look(created_at)..created_at).contains(&since))
-            .then_some(since)
+        (self.history.inherited.is_none()
+            && (initial_start(created_at)..created_at).contains(&since))
+        .then_some(since)
     }
 
     /// The sources whose receipt shows that an event of this webhook went to them.
@@ -83,7 +84,7 @@ impl Survey {
                 .history
                 .hook(id)
                 .filter(|_| self.only.is_empty() || has_type(event, &self.only))?,
-            source: &self.circumstances,
+            source: &self.source_facts,
             is_shared: self
                 .siblings
                 .get(id)
@@ -109,7 +110,7 @@ fn has_type(event: &Listed, patterns: &[Pattern]) -> bool {
 }
 
 /// Whether `id` is the only webhook that has led to a source. Another may have brought it its own copy of an event.
-fn is_only_webhook_of(sibling: &siblings::Kin, id: &str, history: &History) -> bool {
+fn is_only_webhook_of(sibling: &siblings::Sibling, id: &str, history: &History) -> bool {
     history
         .hooks
         .iter()
@@ -153,7 +154,7 @@ fn foreign_endpoints(history: &History) -> Vec<Endpoint> {
 
 impl<'a> Turn<'a> {
     /// Transaction: the history commits together with the problems and the gaps that it shows.
-    pub(crate) async fn survey(&mut self) -> Result<Arc<Survey>, Trouble> {
+    pub(crate) async fn take_snapshot(&mut self) -> Result<Arc<Snapshot>, TurnError> {
         let began = Instant::now();
         let all = self.webhooks().await?;
         let id = self.claim.source;
@@ -161,56 +162,56 @@ impl<'a> Turn<'a> {
 
         // Measure the provider's clock against the database's.
         let early = self.api()?.client.clock();
-        let (mut tx, standing) = self.begin().await?;
+        let (mut tx, source_state) = self.begin().await?;
         let clock = early
             .zip(self.api()?.client.clock())
             .map(|(early, late)| early.start..late.end);
         let skew = clock
-            .map(|clock| Skew::of(clock, standing.now))
+            .map(|clock| Skew::measure(clock, source_state.now))
             .unwrap_or_default();
-        let asked_at = skew.earliest(before(standing.now, began.elapsed()));
+        let asked_at = skew.earliest(before(source_state.now, began.elapsed()));
 
         // Add this poll to the history.
         let reported = sources::problems(&mut tx, id).await?;
-        let mut history = self.history(&mut tx, &standing, &reported).await?;
+        let mut history = self.history(&mut tx, &source_state, &reported).await?;
         let owners = self
             .owners(&mut tx, all.iter().map(|endpoint| &*endpoint.url).collect())
             .await?;
         let seen = owners.states(&all, &history, source);
         let has_own_lists = self.api()?.provider.has_own_lists();
-        let last_look = history.looked_at;
-        let was_woken = match last_look.filter(|_| history.is_asleep()) {
-            Some(since) => sources::has_received(&mut tx, id, since, standing.now).await?,
+        let last_poll = history.looked_at;
+        let received_while_disabled = match last_poll.filter(|_| history.are_all_disabled()) {
+            Some(since) => sources::has_received(&mut tx, id, since, source_state.now).await?,
             None => false,
         };
-        let look = Look {
+        let poll = Poll {
             asked_at,
-            answered_at: skew.latest(standing.now),
+            answered_at: skew.latest(source_state.now),
             has_own_lists,
-            was_woken,
+            received_while_disabled,
         };
         let reappeared = all
             .iter()
             .filter_map(|it| history.hook(&it.id))
             .filter(|hook| hook.is_deleted());
-        let reappeared: Vec<String> = reappeared.map(Hook::out_of_sight).collect();
-        let is_new = history.note(&seen, look, &self.credentials_hash());
+        let reappeared: Vec<String> = reappeared.map(Hook::deleted_reason).collect();
+        let is_new = history.record(&seen, poll, &self.credentials_hash());
 
         let compared_to = skew.earliest(
-            standing
+            source_state
                 .compared_to
                 .or(history.inherited)
-                .unwrap_or(standing.enrolled_at),
+                .unwrap_or(source_state.enrolled_at),
         );
-        let circumstances = self
-            .circumstances(&mut tx, &mut history, standing.compared_to, skew)
+        let source_facts = self
+            .source_facts(&mut tx, &mut history, source_state.compared_to, skew)
             .await?;
         if is_new {
-            history.noticed_at = Some(standing.now);
+            history.noticed_at = Some(source_state.now);
             history.adopted.clear();
         }
-        if let Some(since) = last_look.filter(|_| is_new) {
-            self.note_edits(&mut tx, &history, since).await?;
+        if let Some(since) = last_poll.filter(|_| is_new) {
+            self.report_edits(&mut tx, &history, since).await?;
         }
 
         // Update the gaps. A webhook that is visible again has its events back.
@@ -231,7 +232,7 @@ impl<'a> Turn<'a> {
         // Update the problems. If one was fixed, postponed events are retried at once.
         let handled = sources::handled(&mut tx, id).await?;
         let mut problems = self.problems(&all, &history, &handled, &reported);
-        if standing.has_recovered && self.api()?.provider.retries() {
+        if source_state.has_recovered && self.api()?.provider.retries() {
             for moved in problems
                 .iter_mut()
                 .filter(|problem| problem.kind == ProblemKind::Elsewhere)
@@ -240,7 +241,7 @@ impl<'a> Turn<'a> {
             }
         }
         if reported.iter().any(|problem| !problems.contains(problem)) {
-            missing::hurry(&mut tx, id).await?;
+            missing::retry_now(&mut tx, id).await?;
         }
         sources::set_history(&mut tx, id, &history, &problems).await?;
 
@@ -254,10 +255,10 @@ impl<'a> Turn<'a> {
             .iter()
             .map(ToString::to_string)
             .collect();
-        let survey = Survey {
+        let snapshot = Snapshot {
             endpoints: own_endpoints(&history, &all),
             foreign_endpoints: foreign_endpoints(&history),
-            circumstances,
+            source_facts,
             absence: absence.map(|problem| format!("{}: {}", problem.text, problem.advice)),
             siblings,
             only: endpoint::patterns(&only, source),
@@ -265,12 +266,12 @@ impl<'a> Turn<'a> {
             history,
             skew,
             made_at: Instant::now(),
-            compared_to: standing.compared_to,
+            compared_to: source_state.compared_to,
         };
 
         tx.commit().await?;
         self.log_new(&problems, &reported);
-        Ok(Arc::clone(self.survey.insert(Arc::new(survey))))
+        Ok(Arc::clone(self.snapshot.insert(Arc::new(snapshot))))
     }
 
     /// Enough of a hash to notice that the API credentials have changed.
@@ -286,7 +287,7 @@ impl<'a> Turn<'a> {
         hex::encode(&receipt_key(&hex::encode(secrets))[..2])
     }
 
-    async fn webhooks(&self) -> Result<Vec<Endpoint>, Trouble> {
+    async fn webhooks(&self) -> Result<Vec<Endpoint>, TurnError> {
         match self.api()?.provider.endpoints().await {
             Err(error) if matches!(error.kind(), ErrorKind::Forbidden | ErrorKind::NotFound) => {
                 let described = self
@@ -308,9 +309,9 @@ impl<'a> Turn<'a> {
     async fn history(
         &self,
         tx: &mut PgConnection,
-        standing: &Standing,
+        source_state: &SourceState,
         reported: &[EndpointProblem],
-    ) -> Result<History, Trouble> {
+    ) -> Result<History, TurnError> {
         let (stored, known) = sources::history(tx, self.claim.source).await?;
         if let Some(history) = stored {
             return Ok(history);
@@ -328,10 +329,10 @@ impl<'a> Turn<'a> {
             Some(former) => former.renamed(inherited),
             None => History {
                 inherited,
-                ..History::of_earlier(
+                ..History::from_legacy(
                     &known,
                     &owner,
-                    standing.enrolled_at,
+                    source_state.enrolled_at,
                     self.api()?.provider.has_own_lists(),
                 )
             },
@@ -349,7 +350,7 @@ impl<'a> Turn<'a> {
         let sources = if names.is_empty() {
             Vec::new()
         } else {
-            siblings::of(tx, self.claim.source, &names, None).await?
+            siblings::find(tx, self.claim.source, &names, None).await?
         };
         Ok(Owners {
             url: &self.target.url,
@@ -363,7 +364,7 @@ impl<'a> Turn<'a> {
         &self,
         tx: &mut PgConnection,
         history: &mut History,
-    ) -> sqlx::Result<HashMap<String, Vec<siblings::Kin>>> {
+    ) -> sqlx::Result<HashMap<String, Vec<siblings::Sibling>>> {
         let mut all = HashMap::new();
         let own: Vec<&Hook> = history
             .hooks
@@ -372,7 +373,7 @@ impl<'a> Turn<'a> {
             .collect();
         for hook in &own {
             let names: Vec<String> = owners(hook).map(str::to_owned).collect();
-            let siblings = siblings::of(tx, self.claim.source, &names, Some(&hook.id)).await?;
+            let siblings = siblings::find(tx, self.claim.source, &names, Some(&hook.id)).await?;
             for former in &siblings {
                 // Any other webhook may bring either source a copy of its own.
                 let was_formers =
@@ -410,13 +411,13 @@ impl<'a> Turn<'a> {
     }
 
     /// Also notes a restore, and the first webhook, in the history.
-    async fn circumstances(
+    async fn source_facts(
         &self,
         tx: &mut PgConnection,
         history: &mut History,
         compared_to: Option<DateTime<Utc>>,
         skew: Skew,
-    ) -> Result<Circumstances, Trouble> {
+    ) -> Result<SourceFacts, TurnError> {
         let (closed, restored_at) = sources::interruptions(tx, self.claim.source).await?;
         if restored_at != std::mem::replace(&mut history.restored_at, restored_at) {
             history.restored = restored_at.map(|time| {
@@ -442,7 +443,7 @@ impl<'a> Turn<'a> {
         };
         let horizon =
             TimeDelta::from_std(self.target.source.provider.retry_horizon).unwrap_or_default();
-        Ok(Circumstances {
+        Ok(SourceFacts {
             created_at: skew.earliest(sources::created_at(tx, self.claim.source).await?),
             is_endpoint: self.claim.name.contains('.'),
             closed: closed.into_iter().enumerate().map(widened).collect(),
@@ -483,17 +484,17 @@ impl<'a> Turn<'a> {
                 .cloned(),
         );
         for problem in &mut problems {
-            problem.text = storable(&problem.text, TEXT);
+            problem.text = storable(&problem.text, MAX_TEXT_BYTES);
         }
         problems
     }
 
     /// Stores what the provider's file has noticed while it read the lists.
-    pub(crate) async fn note_remarks(
+    pub(crate) async fn record_remarks(
         &self,
         tx: &mut PgConnection,
-        standing: &Standing,
-    ) -> Result<(), Trouble> {
+        source_state: &SourceState,
+    ) -> Result<(), TurnError> {
         let reported = sources::problems(tx, self.claim.source).await?;
         let mut problems: Vec<_> = reported
             .iter()
@@ -503,14 +504,14 @@ impl<'a> Turn<'a> {
 
         let mut remarks = self.api()?.provider.remarks();
         let is_described = self
-            .survey
+            .snapshot
             .iter()
-            .flat_map(|survey| &survey.endpoints)
+            .flat_map(|snapshot| &snapshot.endpoints)
             .any(|endpoint| endpoint.is_described);
-        let since = standing.now - TimeDelta::days(3);
+        let since = source_state.now - TimeDelta::days(3);
         if is_described
-            && standing.has_recovered
-            && !sources::has_received(tx, self.claim.source, since, standing.now).await?
+            && source_state.has_recovered
+            && !sources::has_received(tx, self.claim.source, since, source_state.now).await?
         {
             remarks.push(Remark {
                 text: "events are fetched, but no webhook arrives, and the credentials may not see where it points"
@@ -523,7 +524,7 @@ impl<'a> Turn<'a> {
         for Remark { text, advice } in remarks {
             problems.push(EndpointProblem {
                 kind: ProblemKind::Remark,
-                text: storable(&text, TEXT),
+                text: storable(&text, MAX_TEXT_BYTES),
                 advice,
             });
         }
@@ -548,8 +549,8 @@ impl<'a> Turn<'a> {
         }
     }
 
-    /// Tells of the webhooks that have changed since the look at `since`.
-    async fn note_edits(
+    /// Tells of the webhooks that have changed since the poll at `since`.
+    async fn report_edits(
         &self,
         tx: &mut PgConnection,
         history: &History,
@@ -588,7 +589,7 @@ impl<'a> Turn<'a> {
             tx,
             kind,
             self.claim.name.split('.').next().unwrap_or_default(),
-            &storable(text, TEXT),
+            &storable(text, MAX_TEXT_BYTES),
         )
         .await
     }
@@ -600,7 +601,7 @@ impl<'a> Turn<'a> {
         (since, until): (DateTime<Utc>, DateTime<Utc>),
         reason: &str,
     ) -> sqlx::Result<()> {
-        let reason = storable(reason, TEXT);
+        let reason = storable(reason, MAX_TEXT_BYTES);
         if gaps::add_range(tx, self.claim.source, (since, until), &reason).await? {
             tracing::error!(source = self.claim.name, %since, %until, reason, "repair.gap: events of this time may be lost");
         }

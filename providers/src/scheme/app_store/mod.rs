@@ -38,7 +38,7 @@ struct App<'s> {
 }
 
 impl<'s> App<'s> {
-    fn of(secret: &'s Secret) -> Option<Self> {
+    fn from_secret(secret: &'s Secret) -> Option<Self> {
         let text = std::str::from_utf8(secret.expose()).ok()?;
         let (app, root) = text
             .find(pem::BEGIN)
@@ -81,7 +81,9 @@ impl<'s> App<'s> {
 }
 
 pub(super) fn check_secret(secret: &Secret) -> Result<(), SecretError> {
-    App::of(secret).map(|_| ()).ok_or(SecretError::NotApp)
+    App::from_secret(secret)
+        .map(|_| ())
+        .ok_or(SecretError::NotApp)
 }
 
 /// Verifies a notification, and returns the index of the secret that names its app.
@@ -104,7 +106,7 @@ pub(super) fn check(
         .and_then(Value::as_i64)
         .map_or(clock.now, |millis| millis / 1_000);
 
-    let apps: Vec<Option<App<'_>>> = secrets.iter().map(App::of).collect();
+    let apps: Vec<Option<App<'_>>> = secrets.iter().map(App::from_secret).collect();
     let mut rejection = if apps.iter().all(Option::is_none) {
         Reject::SecretUnusable
     } else {

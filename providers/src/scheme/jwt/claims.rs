@@ -92,7 +92,7 @@ impl Jwt {
 }
 
 impl UrlClaim {
-    pub(super) fn of(self, url: &str) -> String {
+    pub(super) fn claim_for(self, url: &str) -> String {
         match self {
             Self::Sha256 => hex::encode(Hash::Sha256.digest(&[url.as_bytes().into()])),
             Self::WithoutQuery => {
@@ -113,8 +113,8 @@ impl UrlClaim {
 
     fn holds(self, claim: &str, url: &str) -> bool {
         match self {
-            Self::Sha256 => claim == self.of(url),
-            Self::WithoutQuery => self.of(claim) == self.of(url),
+            Self::Sha256 => claim == self.claim_for(url),
+            Self::WithoutQuery => self.claim_for(claim) == self.claim_for(url),
         }
     }
 }

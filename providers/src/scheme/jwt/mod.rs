@@ -216,7 +216,7 @@ impl Jwt {
         let message = token.signed.as_bytes();
         match algorithm.hash() {
             Some(hash) => {
-                let key = self.key.of(secret)?;
+                let key = self.key.derive_key(secret)?;
                 let expected = hash.hmac(&key.bytes, &[message.into()]);
                 Ok((token.signature.ct_eq(&expected).into(), key.name))
             }
@@ -258,7 +258,7 @@ impl Jwt {
         let held = if self.signer == Signer::Secrets {
             None
         } else {
-            Some(Held::of(secret)?)
+            Some(Held::from_secret(secret)?)
         };
         if held
             .as_ref()
@@ -266,7 +266,7 @@ impl Jwt {
         {
             return Err(SignError::NotSignable);
         }
-        let key = self.key.of(secret)?;
+        let key = self.key.derive_key(secret)?;
         let mut claims = json!({"iat": unsigned.now, "nbf": unsigned.now, "exp": unsigned.now.saturating_add(300)});
         match self.issuer {
             Issuer::Any => {}
@@ -289,7 +289,7 @@ impl Jwt {
             claims["jti"] = unsigned.id.into();
         }
         if let Some((name, url)) = self.url {
-            claims[name] = url.of(unsigned.url).into();
+            claims[name] = url.claim_for(unsigned.url).into();
         }
         let mut head = json!({"alg": algorithm.name(), "typ": "JWT"});
         if held.is_some() {
@@ -312,7 +312,7 @@ impl Jwt {
         }
         match self.algorithms.first() {
             Some(algorithm) if algorithm.hash().is_none() => algorithm.public_key().check(secret),
-            _ => self.key.of(secret).map(|_| ()),
+            _ => self.key.derive_key(secret).map(|_| ()),
         }
     }
 

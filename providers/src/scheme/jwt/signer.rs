@@ -77,7 +77,7 @@ impl Signer {
     }
 
     pub(super) fn check_secret(self, secret: &Secret) -> Result<(), SecretError> {
-        let held = Held::of(secret)?;
+        let held = Held::from_secret(secret)?;
         if held.meant.is_empty() && held.keys.is_some() {
             return Ok(());
         }

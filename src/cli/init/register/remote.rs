@@ -48,7 +48,7 @@ impl<'a> Remote<'a> {
         {
             return Err(Failure::no(problem.sentence));
         }
-        let url = SourceUrl::of(source, &settings.server);
+        let url = SourceUrl::new(source, &settings.server);
         let Some(whole) = url.whole().and_then(|whole| Url::parse(&whole).ok()) else {
             return Err(Failure::usage(format!(
                 "{title} needs the gateway's public URL, which is not configured"
@@ -103,7 +103,7 @@ impl<'a> Remote<'a> {
             .collect();
         if own.is_empty() {
             // The `url_key` may have been added, changed or removed.
-            let any_key = SourceUrl::of(
+            let any_key = SourceUrl::new(
                 &Source {
                     url_key: None,
                     subpaths: true,

@@ -1,6 +1,6 @@
 //! Frees the key of a proxied request that is finished or rejected, so that the same request is sent again.
 
-use hookgate_proxy::keys::{derived_twin, name};
+use hookgate_proxy::keys::{derived_content_hash, name};
 use hookgate_proxy::sql::proxy_keys;
 use hookgate_store::database::begin;
 use hookgate_store::sql::admin::audit::audit;
@@ -28,7 +28,7 @@ pub(super) async fn free(
     }
     let mut tx = begin(&operator.pool).await?;
     let finished =
-        proxy_keys::finished(&mut tx, name(proxy, key), derived_twin(proxy, key)).await?;
+        proxy_keys::finished(&mut tx, name(proxy, key), derived_content_hash(proxy, key)).await?;
     let chosen: Vec<_> = finished
         .into_iter()
         .filter(|one| asked.id.is_none_or(|id| id == one.id))

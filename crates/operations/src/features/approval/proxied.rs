@@ -85,7 +85,7 @@ async fn decide_in(
     actor: &str,
     reason: &str,
 ) -> Result<(), HeldError> {
-    let kin = store::lock_kin(tx, id).await?;
+    let kin = store::lock_siblings(tx, id).await?;
     decide_one(tx, id, how, actor, reason).await?;
     for (other, is_approved) in kin
         .into_iter()
@@ -128,7 +128,7 @@ async fn decide_one(
         TimeDelta::from_std(Duration::from_secs_f64(proxy_keys::seconds(kept))).unwrap_or_default();
     let why = match decision {
         Decision::Approve => Parked::Approved,
-        _ if may_have_happened => Parked::InDoubt,
+        _ if may_have_happened => Parked::Uncertain,
         _ => Parked::Rejected,
     };
     Ok(proxy_keys::park(tx, hold.attempt, hold.attempt.owner, now + kept, why).await?)
@@ -158,7 +158,7 @@ pub(super) async fn confirm(
         kept = read.map_err(|error| sqlx::Error::Encode(error.into()))?.0;
     }
     let mut tx = begin(pool).await?;
-    store::lock_kin(&mut tx, id).await?;
+    store::lock_siblings(&mut tx, id).await?;
     let (hold, _) = record(
         &mut tx,
         id,
@@ -170,7 +170,7 @@ pub(super) async fn confirm(
     if !hold.is_uncertain && !hold.has_caution {
         return Err(HeldError::NeverSent);
     }
-    store::end_kin(&mut tx, hold.attempt.key).await?;
+    store::delete_parked_siblings(&mut tx, hold.attempt.key).await?;
     let kept = stored::response(keys, hold.attempt.key, kept, &[]).map_err(sqlx::Error::from)?;
     let retention = configuration::limits(&mut tx).await?.retention();
     proxy_keys::finish(

@@ -82,7 +82,7 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
     };
     // Maintenance does this too, but nobody may decide before it has.
     query(&operator.pool, async |conn| {
-        proxy_holds::doubt_parked(conn).await
+        proxy_holds::invalidate_old_approvals(conn).await
     })
     .await?;
     let mut reading = operator.read().await?;

@@ -3,7 +3,7 @@
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use hookgate_base::sealing::DataKeys;
-use hookgate_proxy::keys::stored::{self, Shown};
+use hookgate_proxy::keys::stored::{self, RequestSummary};
 use hookgate_proxy::sql::proxy_holds::{UNSENT, WAITS};
 use hookgate_store::sql::queue::holds::MAY_HAVE_RUN;
 use hookgate_store::sql::requests::data_keys;
@@ -211,12 +211,12 @@ pub(super) async fn proxied(
         data_keys::open_text(conn, keys, key, &mut shown).await;
         // A text that can't be opened says why in the place of the target.
         let read = |text: String| {
-            serde_json::from_str(&text).unwrap_or(Shown {
+            serde_json::from_str(&text).unwrap_or(RequestSummary {
                 target: text,
-                ..Shown::default()
+                ..RequestSummary::default()
             })
         };
-        let Shown {
+        let RequestSummary {
             method,
             target,
             key: sent_key,

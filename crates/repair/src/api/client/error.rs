@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::Response;
 
 /// A longer wait is taken for a mistake, which must not stop repair for good.
-const LONGEST_WAIT: Duration = Duration::from_secs(24 * 3600);
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(24 * 3600);
 
 /// Where providers put the sentences of an error.
 const MESSAGES: [&str; 8] = [
@@ -84,7 +84,7 @@ impl ApiError {
 
     /// Makes it a rate limit with this wait.
     pub(crate) fn limited_for(self, wait: Duration) -> Self {
-        let wait = wait.min(LONGEST_WAIT);
+        let wait = wait.min(MAX_RETRY_AFTER);
         let shown = Duration::from_secs(wait.as_secs() + u64::from(wait.subsec_nanos() > 0));
         let advice = format!("it can be asked again in {}", show_duration(shown));
         Self {
@@ -116,16 +116,17 @@ impl ApiError {
     }
 
     /// Judges a response whose status is not 2xx.
-    pub(super) fn of(response: Response, echoes: &Echoes) -> Self {
+    pub(super) fn from_response(response: Response, echoes: &Echoes) -> Self {
         let status = response.status;
-        let said = said(&response.body, echoes);
+        let provider_message = provider_message(&response.body, echoes);
         let asked = retry_after(&response.headers, response.date());
         let wait = asked
             .max(used_up(&response.headers, response.date()))
-            .map(|wait| wait.min(LONGEST_WAIT));
+            .map(|wait| wait.min(MAX_RETRY_AFTER));
         // GitHub also answers 403 at a limit, and not always with a header:
         // <https://docs.github.com/rest/using-the-rest-api/rate-limits-for-the-rest-api#exceeding-the-rate-limit>.
-        let is_limit = wait.is_some() || said.to_ascii_lowercase().contains("rate limit");
+        let is_limit =
+            wait.is_some() || provider_message.to_ascii_lowercase().contains("rate limit");
         let (kind, advice) = match status.as_u16() {
             401 => (
                 ErrorKind::Credentials,
@@ -157,9 +158,13 @@ impl ApiError {
             ),
             _ => (ErrorKind::Refused, ""),
         };
-        let colon = if said.is_empty() { "" } else { ": " };
+        let colon = if provider_message.is_empty() {
+            ""
+        } else {
+            ": "
+        };
         let cause = format!(
-            "{} was answered with {}{colon}{said}",
+            "{} was answered with {}{colon}{provider_message}",
             response.asked,
             shown(status)
         );
@@ -205,7 +210,7 @@ fn shown(status: StatusCode) -> String {
 }
 
 /// The provider's own words. An error page in HTML has none worth quoting.
-fn said(body: &[u8], echoes: &Echoes) -> String {
+fn provider_message(body: &[u8], echoes: &Echoes) -> String {
     let json: Value = serde_json::from_slice(body).unwrap_or_default();
     let sentences: Vec<_> = MESSAGES
         .iter()
@@ -232,7 +237,7 @@ pub(super) fn used_up(headers: &HeaderMap, now: DateTime<Utc>) -> Option<Duratio
         .iter()
         .find_map(|(left, reset)| number(reset).filter(|_| number(left) == Some(0)))?;
     let seconds = u64::try_from(reset.checked_sub(now.timestamp())?).ok()?;
-    Some(Duration::from_secs(seconds.max(1)).min(LONGEST_WAIT))
+    Some(Duration::from_secs(seconds.max(1)).min(MAX_RETRY_AFTER))
 }
 
 /// The time of a response by the provider's clock.
@@ -264,7 +269,7 @@ mod tests {
         };
         let mut echoes = Echoes::default();
         echoes.add("s3cret/token");
-        ApiError::of(response, &echoes)
+        ApiError::from_response(response, &echoes)
     }
 
     #[test]

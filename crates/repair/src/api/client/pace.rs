@@ -69,11 +69,11 @@ impl Pace {
         })
     }
 
-    /// Takes the next turn, and returns how long to wait for it. If that is longer than `longest`, the turn stays free
+    /// Takes the next turn, and returns how long to wait for it. If that is longer than `max_wait`, the turn stays free
     /// and the wait is the error.
-    pub(super) fn take(&mut self, now: Instant, longest: Duration) -> Result<Duration, Duration> {
+    pub(super) fn take(&mut self, now: Instant, max_wait: Duration) -> Result<Duration, Duration> {
         let wait = self.wait(now);
-        if wait > longest {
+        if wait > max_wait {
             return Err(wait);
         }
         self.count(now + wait);

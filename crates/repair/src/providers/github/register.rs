@@ -8,20 +8,20 @@ use http::Method;
 use secrecy::ExposeSecret;
 use serde_json::{Map, Value, json};
 
-use super::{GitHub, Hook, OF_EVERY_APP};
+use super::{GitHub, Hook, IMPLICIT_APP_EVENTS};
 use crate::api::client::{ApiError, Response};
 use crate::api::{Endpoint, ProviderApi, Registered, Wanted};
 
 /// Further events that neither a repository's nor an organization's hook can subscribe to.
-const OF_OTHER_HOOKS: &str = "cache_sync deployment_protection_rule deployment_review enterprise merge_group ping \
+const OTHER_HOOK_EVENTS: &str = "cache_sync deployment_protection_rule deployment_review enterprise merge_group ping \
                               repository_dispatch sponsorship user workflow_dispatch";
 /// The events that an organization's hook can subscribe to, and a repository's can't.
-const OF_ORGANIZATIONS: &str = "custom_property membership org_block organization organization_custom_property \
+const ORGANIZATION_EVENTS: &str = "custom_property membership org_block organization organization_custom_property \
                                 organization_custom_property_values personal_access_token_request projects_v2 \
                                 projects_v2_item projects_v2_status_update team";
 
 impl GitHub {
-    pub(super) async fn bring_in_line(
+    pub(super) async fn create_or_update(
         &self,
         wanted: &Wanted,
         existing: Option<&Endpoint>,
@@ -65,12 +65,12 @@ impl GitHub {
                 .map(|name| of(name)),
         );
         let foreign = [
-            OF_EVERY_APP,
-            OF_OTHER_HOOKS,
+            IMPLICIT_APP_EVENTS,
+            OTHER_HOOK_EVENTS,
             if owner.starts_with("/orgs/") {
                 ""
             } else {
-                OF_ORGANIZATIONS
+                ORGANIZATION_EVENTS
             },
         ];
         names.retain(|name| {

@@ -8,10 +8,10 @@ use serde_json::{Value, json};
 
 use super::{Created, DESTINATIONS, Details, ENDPOINTS, Stripe};
 use crate::api::client::{ApiError, ErrorKind};
-use crate::api::{Answer, Endpoint};
+use crate::api::{ApiResult, Endpoint};
 
 impl Stripe {
-    pub(super) async fn of_both_versions(&self) -> Answer<Vec<Endpoint>> {
+    pub(super) async fn list_v1_and_v2(&self) -> ApiResult<Vec<Endpoint>> {
         let mut all = Vec::new();
         if !self.v2_lists_all.load(Relaxed) {
             let objects = self.all::<Value>(ENDPOINTS, "", &[]).await.map_err(|error| match error.kind() {
@@ -35,10 +35,11 @@ impl Stripe {
                 Some(same) => {
                     let details = Details {
                         is_v2: false,
-                        ..Details::of(&destination)
+                        ..Details::from_endpoint(&destination)
                     };
-                    repeated +=
-                        usize::from(same.url == destination.url && Details::of(same) == details);
+                    repeated += usize::from(
+                        same.url == destination.url && Details::from_endpoint(same) == details,
+                    );
                     // The time of the last change holds only for the state that comes with it.
                     let kept = if details.of_accounts {
                         json!(details)
@@ -68,7 +69,7 @@ impl Stripe {
         // `accounts` is meant for the Connect endpoint. If a URL has none, the option is taken at its word.
         let connect = all
             .iter()
-            .filter(|endpoint| Details::of(endpoint).of_accounts);
+            .filter(|endpoint| Details::from_endpoint(endpoint).of_accounts);
         let connect: Vec<String> = connect.map(|endpoint| endpoint.url.clone()).collect();
         for endpoint in all
             .iter_mut()

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::{Created, Details, List, OPT_IN, Object, Stripe};
 use crate::api::client::{ApiError, ErrorKind};
 use crate::api::timestamp::Timestamp;
-use crate::api::{Asked, Listed, Listing, Outcome, Page, Trace, Webhook};
+use crate::api::{EventResult, Listed, Listing, Outcome, Page, Trace, Webhook};
 
 #[derive(Deserialize)]
 struct Event {
@@ -50,7 +50,7 @@ impl Stripe {
         listing: Listing<'_>,
         events: Vec<&mut Listed>,
     ) -> Result<(), ApiError> {
-        if Details::of(listing.endpoint).is_thin || !listing.list.is_empty() {
+        if Details::from_endpoint(listing.endpoint).is_thin || !listing.list.is_empty() {
             return Ok(());
         }
         let times = || events.iter().map(|event| event.at.timestamp());
@@ -91,7 +91,7 @@ impl Stripe {
             until,
             page,
         } = listing;
-        let details = Details::of(endpoint);
+        let details = Details::from_endpoint(endpoint);
         let time = |at: DateTime<Utc>| {
             if details.is_thin {
                 Timestamp(at).to_string()
@@ -224,10 +224,10 @@ fn about_account(error: ApiError, account: &str) -> ApiError {
 }
 
 /// Tells a refusal of one event from a fault that concerns all.
-pub(super) fn outcome<T>(error: ApiError) -> Result<Asked<T>, ApiError> {
+pub(super) fn outcome<T>(error: ApiError) -> Result<EventResult<T>, ApiError> {
     let is_own = matches!(error.status(), Some(400 | 404)) || is_account_gone(&error);
     if is_own {
-        Ok(Asked::Later(error.advise("").to_string()))
+        Ok(EventResult::Later(error.advise("").to_string()))
     } else {
         Err(error)
     }

@@ -14,12 +14,12 @@ use crate::api::client::{ApiError, encoded};
 use crate::api::{Endpoint, Registered, Wanted};
 
 impl Stripe {
-    pub(super) async fn bring_in_line(
+    pub(super) async fn create_or_update(
         &self,
         wanted: &Wanted,
         existing: Option<&Endpoint>,
     ) -> Result<Registered, ApiError> {
-        let mut details = existing.map_or_else(|| self.fitting(wanted), Details::of);
+        let mut details = existing.map_or_else(|| self.fitting(wanted), Details::from_endpoint);
         let added = self.lacking(&details, wanted);
         details.types.extend(added.iter().cloned());
         if details.types.iter().any(|name| name == "*") {
@@ -37,7 +37,7 @@ impl Stripe {
     pub(super) async fn delete(&self, endpoint: &Endpoint) -> Result<(), ApiError> {
         send(self.request(
             Method::DELETE,
-            &path(&Details::of(endpoint), &endpoint.id),
+            &path(&Details::from_endpoint(endpoint), &endpoint.id),
             "",
         ))
         .await

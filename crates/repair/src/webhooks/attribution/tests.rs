@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::api::Endpoint;
-use crate::webhooks::history::Look;
+use crate::webhooks::history::Poll;
 use Outcome::{Failed, FailedSomewhere, NoFailure, Unknown};
 use Owner::{Here, Stranger};
 
@@ -10,10 +10,10 @@ fn minute(minute: i64) -> DateTime<Utc> {
     DateTime::from_timestamp(1_800_000_000 + 60 * minute, 0).unwrap()
 }
 
-/// A webhook as a look shows it: its owner, path, type, and the provider's time of change.
+/// A webhook as a poll shows it: its owner, path, type, and the provider's time of change.
 type Seen = (Owner, &'static str, &'static str, Option<i64>);
 
-/// Has a look every ten minutes, from minute 10 on.
+/// Has a poll every ten minutes, from minute 10 on.
 fn history(has_own_lists: bool, looks: &[&[Seen]]) -> History {
     let mut history = History::default();
     for (at, hooks) in (1..).map(|n| minute(10 * n)).zip(looks) {
@@ -42,13 +42,13 @@ fn history(has_own_lists: bool, looks: &[&[Seen]]) -> History {
             .iter()
             .map(|(endpoint, state)| (endpoint, state.clone()))
             .collect();
-        history.note(
+        history.record(
             &seen,
-            Look {
+            Poll {
                 asked_at: at,
                 answered_at: at,
                 has_own_lists,
-                was_woken: false,
+                received_while_disabled: false,
             },
             "",
         );
@@ -56,20 +56,15 @@ fn history(has_own_lists: bool, looks: &[&[Seen]]) -> History {
     history
 }
 
-fn source() -> Circumstances {
-    Circumstances {
+fn source() -> SourceFacts {
+    SourceFacts {
         created_at: minute(0),
-        ..Circumstances::default()
+        ..SourceFacts::default()
     }
 }
 
 /// An event of the type `paid`, in the first webhook's list.
-fn case<'a>(
-    history: &'a History,
-    source: &'a Circumstances,
-    at: i64,
-    outcome: Outcome,
-) -> Case<'a> {
+fn case<'a>(history: &'a History, source: &'a SourceFacts, at: i64, outcome: Outcome) -> Case<'a> {
     let (hook, at) = (&history.hooks[0], minute(at));
     Case {
         history,
@@ -87,10 +82,10 @@ fn case<'a>(
 
 fn word(case: Case<'_>) -> &'static str {
     match case.judge() {
-        Meant::Surely if case.assumption().is_some() => "assumed",
-        Meant::Surely => "surely",
-        Meant::Perhaps(_) => "perhaps",
-        Meant::Not => "not",
+        Attribution::Certain if case.assumption().is_some() => "assumed",
+        Attribution::Certain => "surely",
+        Attribution::Uncertain(_) => "perhaps",
+        Attribution::Unrelated => "not",
     }
 }
 
@@ -100,13 +95,13 @@ fn words<const N: usize>(history: &History, events: [(i64, Outcome); N]) -> [&'s
 
 #[test]
 fn what_failed_while_a_stranger_was_edited_is_in_doubt() {
-    let look = |changed| {
+    let poll = |changed| {
         [
             (Here, "a", "voided", Some(0)),
             (Stranger, "b", "paid", Some(changed)),
         ]
     };
-    let history = history(false, &[&look(0), &look(15)]);
+    let history = history(false, &[&poll(0), &poll(15)]);
     assert_eq!(
         words(
             &history,
@@ -196,7 +191,7 @@ fn the_options_do_not_date_a_new_type() {
 #[test]
 fn a_customer_gets_nothing_unasked_from_before_the_first_look_and_the_first_webhook() {
     let history = history(true, &[&[(Here, "a", "*", None)]]);
-    let endpoint = Circumstances {
+    let endpoint = SourceFacts {
         is_endpoint: true,
         ..source()
     };
@@ -225,7 +220,7 @@ fn what_fails_in_the_second_of_a_move_in_is_retried_here() {
         &[&[(Stranger, "b", "*", None)], &[(Here, "a", "*", None)]],
     );
     history.hooks[0].spans[1].since += TimeDelta::milliseconds(300);
-    let retrying = Circumstances {
+    let retrying = SourceFacts {
         retries: TimeDelta::days(3),
         ..source()
     };

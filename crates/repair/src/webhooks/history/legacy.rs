@@ -7,16 +7,16 @@ use serde::{Deserialize, Serialize};
 use super::{History, Hook, Owner, Span, State};
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Remembered {
+pub(crate) struct LegacyEndpoint {
     id: String,
     seen_at: DateTime<Utc>,
     is_disabled: bool,
-    types: Vec<Taken>,
+    types: Vec<SubscribedPeriod>,
 }
 
 /// The time in which an endpoint took the types of one pattern.
 #[derive(Debug, Serialize, Deserialize)]
-struct Taken {
+struct SubscribedPeriod {
     pattern: Pattern,
     since: Option<DateTime<Utc>>,
     until: Option<DateTime<Utc>>,
@@ -24,13 +24,13 @@ struct Taken {
 
 impl History {
     /// Such a release has watched the endpoints since `enrolled_at`, and last found them to be `owner`'s.
-    pub(crate) fn of_earlier(
-        known: &[Remembered],
+    pub(crate) fn from_legacy(
+        known: &[LegacyEndpoint],
         owner: &Owner,
         enrolled_at: DateTime<Utc>,
         has_own_list: bool,
     ) -> Self {
-        let hook = |known: &Remembered| {
+        let hook = |known: &LegacyEndpoint| {
             let present = known.types.iter().filter(|taken| taken.until.is_none());
             let mut types: Vec<Pattern> = present.map(|taken| taken.pattern.clone()).collect();
             types.sort_by_cached_key(ToString::to_string);
@@ -67,20 +67,20 @@ impl History {
 
     /// The source's present endpoints. Their types count only from the last edit on, so that a rollback runs nothing
     /// from before it.
-    pub(crate) fn for_earlier(&self) -> Vec<Remembered> {
+    pub(crate) fn to_legacy(&self) -> Vec<LegacyEndpoint> {
         let remembered = |hook: &Hook| {
             let Span {
                 since,
                 until,
                 state,
             } = hook.spans.last().filter(|_| hook.is_own())?;
-            let taken = |pattern: &Pattern| Taken {
+            let taken = |pattern: &Pattern| SubscribedPeriod {
                 pattern: pattern.clone(),
                 since: Some(*since),
                 until: None,
             };
             let types = state.types.iter().map(taken).collect();
-            Some(Remembered {
+            Some(LegacyEndpoint {
                 id: hook.id.clone(),
                 seen_at: *until,
                 is_disabled: !state.is_enabled,

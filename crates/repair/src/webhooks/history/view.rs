@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{History, Owner, Span};
 
 /// How many spans of each webhook are shown.
-const NEWEST: usize = 10;
+const MAX_SHOWN_SPANS: usize = 10;
 
 /// A period during which a webhook's settings at the provider are known to have been unchanged. The webhook was edited
 /// between two such periods.
@@ -37,7 +37,7 @@ impl History {
                 since,
                 until,
                 state,
-            } in &hook.spans[hook.spans.len().saturating_sub(NEWEST)..]
+            } in &hook.spans[hook.spans.len().saturating_sub(MAX_SHOWN_SPANS)..]
             {
                 let led_to = match &state.owner {
                     Owner::Here if state.path.is_empty() => {

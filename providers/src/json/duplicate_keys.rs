@@ -5,7 +5,7 @@ use crate::fields::Cause;
 
 /// One entry for each step of the pointer that some member answers to.
 #[derive(Default)]
-pub(super) struct Namesakes<'de>(Vec<Step<'de>>);
+pub(super) struct DuplicateKeys<'de>(Vec<Step<'de>>);
 
 struct Step<'de> {
     depth: usize,
@@ -15,9 +15,9 @@ struct Step<'de> {
     exact: usize,
 }
 
-impl<'de> Namesakes<'de> {
+impl<'de> DuplicateKeys<'de> {
     /// Notes a member of an object in which `wanted` is looked for. Returns whether it has exactly that name.
-    pub(super) fn note(
+    pub(super) fn record(
         &mut self,
         depth: usize,
         wanted: &str,
@@ -25,13 +25,13 @@ impl<'de> Namesakes<'de> {
         value: &'de str,
     ) -> bool {
         let folded = |name: &str| name.to_uppercase().to_lowercase();
-        let is_namesake = match wanted.is_ascii() && name.is_ascii() {
+        let has_same_name = match wanted.is_ascii() && name.is_ascii() {
             true => name.eq_ignore_ascii_case(wanted.as_bytes()),
             false => std::str::from_utf8(name).is_ok_and(|name| folded(name) == folded(wanted)),
         };
         let is_exact = name == wanted.as_bytes();
         match self.0.iter_mut().find(|step| step.depth == depth) {
-            _ if !is_namesake => {}
+            _ if !has_same_name => {}
             Some(step) => {
                 step.differs |= step.first != value;
                 step.exact += usize::from(is_exact);
