@@ -283,7 +283,7 @@ pub async fn run_and_inspect<T>(
         worker: Uuid::now_v7(),
         n: 1,
     };
-    let transaction = begin_with(pool, &handler_tx::mark(token, handler.timeout())).await?;
+    let transaction = begin_with(pool, &handler_tx::tag_sql(token, handler.timeout())).await?;
     let trial = Trial {
         handler,
         delivery: event.delivery,
@@ -335,7 +335,7 @@ pub async fn run_and_inspect<T>(
     // Check whether the handler committed or rolled back the transaction itself. Skip this check if the handler failed.
     // The check is a query, which Postgres would refuse after a failed statement. A real worker rolls back a failed
     // attempt anyway.
-    if report.outcome == Outcome::Ok && !handler_tx::is_marked(&mut transaction, token).await? {
+    if report.outcome == Outcome::Ok && !handler_tx::is_tagged(&mut transaction, token).await? {
         report.outcome = Outcome::Escaped;
         report.error = Some("the handler ended the transaction that was lent to it".to_owned());
     }

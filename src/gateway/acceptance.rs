@@ -15,7 +15,7 @@ use hookgate_destination::forward;
 use hookgate_net::Dialer;
 use hookgate_proxy::{self as proxy, Proxy};
 use hookgate_store::database::Route;
-use hookgate_store::registry::takes;
+use hookgate_store::registry::matches_source;
 
 use super::Program;
 use crate::Error;
@@ -206,7 +206,7 @@ fn unhandled_tools<'a>(
     config.tools.iter().filter_map(move |tool| {
         let source = tool.source.as_ref()?.as_str();
         let operation = tool.operation();
-        let mut subscribers = handlers.iter().filter(|handler| takes(handler.sources(), source));
+        let mut subscribers = handlers.iter().filter(|handler| matches_source(handler.sources(), source));
         let is_handled = subscribers.any(|handler| handler.patterns().iter().any(|it| matches(it, operation)));
         (!is_handled).then(|| Problem {
             severity: Severity::Warning,

@@ -31,14 +31,14 @@ pub(super) fn start(running: &mut Running, reload: &Arc<Reload>, vitals: &Vitals
 /// The tasks that watch the database, and exchange state with other gateways through it.
 fn start_coordination(tasks: &mut Supervisor, process: &Arc<ProcessState>) {
     tasks.spawn_after_startup("database_poll", process, |process| {
-        let lookout = process.wake.lookout.clone();
-        lookout.run(process.pools.operator.clone(), process.config.worker.lease)
+        let poller = process.wake.poller.clone();
+        poller.run(process.pools.operator.clone(), process.config.worker.lease)
     });
-    process.own.start_tasks(tasks, &process.wake.lookout);
+    process.own.start_tasks(tasks, &process.wake.poller);
     tasks.spawn_after_startup(
         "timeout_diagnosis",
         &process.pools.operator,
-        outage::examine,
+        outage::diagnose_timeouts,
     );
 
     if process.config.database.listen {
@@ -60,7 +60,7 @@ fn start_alerts(tasks: &mut Supervisor, reload: &Arc<Reload>, vitals: &Vitals) {
     let monitor = alerts::Monitor::new(
         process.pools.clone(),
         vitals.clone(),
-        process.wake.lookout.clone(),
+        process.wake.poller.clone(),
         process.config.worker.lease,
         forwards,
     );
@@ -69,9 +69,9 @@ fn start_alerts(tasks: &mut Supervisor, reload: &Arc<Reload>, vitals: &Vitals) {
     let state = (Arc::clone(reload), vitals.receiving.clone());
     tasks.spawn_after_startup("approval_alerts", &state, |(reload, receiving)| {
         let pool = reload.process.pools.operator.clone();
-        let lookout = reload.process.wake.lookout.clone();
+        let poller = reload.process.wake.poller.clone();
         let dashboard_url = async move || reload.dashboard_url().await;
-        maintenance::approval_alerts::watch(pool, receiving, lookout, dashboard_url)
+        maintenance::approval_alerts::watch(pool, receiving, poller, dashboard_url)
     });
 }
 
@@ -83,7 +83,7 @@ fn start_event_producers(running: &mut Running, process: &Arc<ProcessState>, vit
     let receiving = vitals.receiving.clone();
     tasks.spawn_until(&running.stop_ingest, "repair", process, move |process| {
         let scheduler = Arc::clone(&process.repair);
-        let repair = scheduler.run(receiving.clone(), process.wake.lookout.clone());
+        let repair = scheduler.run(receiving.clone(), process.wake.poller.clone());
         process.startup.then(Box::pin(repair))
     });
 
@@ -121,7 +121,7 @@ fn start_bulk_work(tasks: &mut Supervisor, process: &Arc<ProcessState>, vitals: 
             process.pools.operator.clone(),
             Arc::clone(&process.data_keys),
             erasure::Buckets::new(process.archive.clone(), bucket_log.clone()),
-            process.wake.lookout.clone(),
+            process.wake.poller.clone(),
         )
     });
 
@@ -131,7 +131,7 @@ fn start_bulk_work(tasks: &mut Supervisor, process: &Arc<ProcessState>, vitals: 
                 process.pools.operator.clone(),
                 Arc::clone(&process.data_keys),
                 archive.clone(),
-                process.wake.lookout.clone(),
+                process.wake.poller.clone(),
             )
         });
     }
@@ -151,7 +151,7 @@ fn start_maintenance(tasks: &mut Supervisor, reload: &Reload) {
     maintenance::start_job_recovery(
         tasks,
         &process.pools.operator,
-        &process.wake.lookout,
+        &process.wake.poller,
         worker.lease,
         worker.rescues,
         process.startup.clone(),

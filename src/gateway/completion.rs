@@ -110,10 +110,13 @@ impl Completion {
         loop {
             tokio::time::sleep(RESTORE_COUNTER_INTERVAL).await;
             let rows = wake
-                .lookout
-                .along_or_on(operator, || continuity.raising())
+                .poller
+                .piggyback_or_run(operator, || continuity.increment_statement())
                 .await;
-            outage::noted("mark", &rows.and_then(|rows| continuity.raised(&rows)));
+            outage::record_result(
+                "mark",
+                &rows.and_then(|rows| continuity.apply_increment(&rows)),
+            );
         }
     }
 
@@ -212,7 +215,9 @@ impl Completion {
         }
 
         // If this fails, so does the next step, with a better message.
-        let _ = database::polled(hookgate_operations::alerts::resolve_interrupted(pools)).await;
+        let _ =
+            database::with_poll_timeout(hookgate_operations::alerts::resolve_interrupted(pools))
+                .await;
         self.abort_on_outage(self.join()).await
     }
 
@@ -282,7 +287,7 @@ impl Completion {
     /// to run. This is asked of the primary alone, because a standby's schema may lag.
     async fn must_migrate(&self) -> Result<bool, Error> {
         let ProcessState { config, pools, .. } = &*self.process;
-        database::refuse_unwritable(&pools.operator).await?;
+        database::require_writable(&pools.operator).await?;
         pools
             .replication
             .require(&pools.operator)
@@ -315,7 +320,7 @@ impl Completion {
         let ProcessState { config, pools, .. } = &*self.process;
         if pools.continuity.is_broken() {
             let pool = Pools::unguarded(&self.route, &config.database);
-            database::refuse_unwritable(&pool).await?;
+            database::require_writable(&pool).await?;
             let incarnation = self.prepare_database(&pool, true).await?;
             self.open(&pool, incarnation).await?;
             let _ = tokio::time::timeout(RETRY_DELAY, pool.close()).await;
@@ -326,9 +331,9 @@ impl Completion {
     /// Checks the schema, and writes what the process relies on: partitions, its data key, its file and repair's schedule.
     async fn prepare_database(&self, pool: &PgPool, is_rejoin: bool) -> Result<Incarnation, Error> {
         let ProcessState { pools, own, .. } = &*self.process;
-        let incarnation = pools.continuity.approach(pool).await;
+        let incarnation = pools.continuity.begin_join(pool).await;
         if !self.is_embedded || is_rejoin {
-            database::refuse_other_schema(pool).await?;
+            database::require_current_schema(pool).await?;
         }
         let incarnation = incarnation.map_err(Error::database("the database can't be reached"))?.ok_or_else(|| {
             Error::outage(
@@ -455,7 +460,7 @@ impl Completion {
             let mut tx = begin(pool).await?;
             in_force::put(&mut tx, file, false).await?;
             if is_rejoin {
-                registry::raise_beyond_all(&mut tx).await?;
+                registry::advance_generation_after_restore(&mut tx).await?;
                 filters::record_reactivation(&mut tx, &file.fingerprint).await?;
             }
             tx.commit().await

@@ -139,7 +139,7 @@ pub(super) async fn start(
 /// These tasks must not hold the `Ingest` itself, because the writers finish only once it is dropped.
 fn start_background_tasks(process: &Arc<ProcessState>, ingest: &Ingest, tasks: &mut Supervisor) {
     let pools = &process.pools;
-    let lookout = &process.wake.lookout;
+    let poller = &process.wake.poller;
 
     tasks.spawn_after_startup("handler_responses", process, |process| {
         from_handler::poll_answers(
@@ -153,10 +153,10 @@ fn start_background_tasks(process: &Arc<ProcessState>, ingest: &Ingest, tasks: &
     let state = (
         Arc::clone(&ingest.clock),
         pools.ingest.clone(),
-        lookout.clone(),
+        poller.clone(),
     );
-    tasks.spawn_after_startup("clock_sync", &state, |(clock, pool, lookout)| {
-        clock::sync_forever(clock, pool, lookout)
+    tasks.spawn_after_startup("clock_sync", &state, |(clock, pool, poller)| {
+        clock::sync_forever(clock, pool, poller)
     });
 
     tasks.spawn_after_startup(
@@ -165,9 +165,9 @@ fn start_background_tasks(process: &Arc<ProcessState>, ingest: &Ingest, tasks: &
         pairing_handshake::refresh_forever,
     );
 
-    let state = (Arc::clone(&ingest.directory), lookout.clone());
-    tasks.spawn_after_startup("endpoint_directory", &state, |(directory, lookout)| {
-        directory::follow_forever(directory, lookout)
+    let state = (Arc::clone(&ingest.directory), poller.clone());
+    tasks.spawn_after_startup("endpoint_directory", &state, |(directory, poller)| {
+        directory::follow_forever(directory, poller)
     });
 
     let state = (Arc::clone(&ingest.uses), pools.operator.clone());

@@ -283,5 +283,5 @@ pub(super) async fn delete_outdated_breakers(
         .iter()
         .filter_map(|handler| handler.breaker())
         .collect();
-    breakers::forget_former(conn, &forwards, &current, &destination::schemes()).await
+    breakers::delete_obsolete(conn, &forwards, &current, &destination::schemes()).await
 }

@@ -19,7 +19,7 @@ use hookgate_operations::admin::{ReloadRequest, Reloaded};
 use hookgate_operations::in_force::report::{self, Notice};
 use hookgate_operations::in_force::{self, FileSettings};
 use hookgate_repair::scheduler;
-use hookgate_store::database::{begin, polled, single, with_timeout};
+use hookgate_store::database::{begin, single, with_poll_timeout, with_timeout};
 use hookgate_store::sql::admin::audit::audit;
 use hookgate_store::sql::config::configuration;
 use hookgate_store::sql::queue::workers;
@@ -162,11 +162,11 @@ impl Reload {
             own.replace(prepared.file);
             *config = Arc::new(next);
             // If this fails, the next mark follows within seconds.
-            let _ = polled(
+            let _ = with_poll_timeout(
                 self.process
                     .pools
                     .continuity
-                    .raise(&self.process.pools.operator),
+                    .increment(&self.process.pools.operator),
             )
             .await;
         }
@@ -331,7 +331,7 @@ impl Reload {
         }
         let kept: BTreeSet<&str> = config.sources.keys().map(|name| name.as_str()).collect();
         removed.retain(|name| !kept.contains(name.as_str()));
-        configuration::give_up(&mut tx, &removed).await?;
+        configuration::mark_removed(&mut tx, &removed).await?;
         scheduler::enrol(&mut tx, config, Some((before, &changes.sources))).await?;
         if let Some(worker) = &self.worker {
             delete_outdated_breakers(&mut tx, before, handlers).await?;
@@ -341,7 +341,7 @@ impl Reload {
                 .collect();
             let row =
                 worker.registration_with(names, config.registry.release, file.fingerprint.clone());
-            workers::introduce(&mut tx, &row).await?;
+            workers::register(&mut tx, &row).await?;
         }
         let host = rustix::system::uname()
             .nodename()

@@ -368,7 +368,7 @@ impl Running {
                 && let Err(error) = with_timeout(
                     within,
                     query(&worker.pool, async |conn| {
-                        workers::leave(conn, worker.id).await
+                        workers::deregister(conn, worker.id).await
                     }),
                 )
                 .await

@@ -10,7 +10,7 @@ use hookgate_config::{BucketUrl, ProcessRole, Settings};
 use hookgate_net::bucket::{Bucket, OWNER_RECORD};
 use hookgate_operations::archive::{Archive, catalog};
 use hookgate_receive::ownership::{Location, Ownership, Stores};
-use hookgate_store::database::{Pools, polled, query};
+use hookgate_store::database::{Pools, query, with_poll_timeout};
 
 use super::running::Running;
 use crate::Error;
@@ -60,7 +60,11 @@ pub(super) fn start(
             |(ownership, bucket, pool)| async move {
                 // Unrelated databases may share a prefix. Each has its own objects there, and so its own deed.
                 let deployment = loop {
-                    match polled(query(&pool, async |conn| catalog::deployment(conn).await)).await {
+                    match with_poll_timeout(query(&pool, async |conn| {
+                        catalog::deployment(conn).await
+                    }))
+                    .await
+                    {
                         Ok(deployment) => break deployment,
                         Err(_) => tokio::time::sleep(PAUSE).await,
                     }

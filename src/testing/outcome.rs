@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use hookgate_store::job::{self, HELD};
+use hookgate_store::job::{self, HOLD_DELAY};
 
 /// How an attempt ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,7 +55,7 @@ impl Outcome {
             job::Outcome::Escaped => Self::Escaped,
             // This case should not occur. A job's first attempt never waits for approval, and a test runs only one
             // attempt.
-            job::Outcome::Held { .. } => Self::Deferred { wait: HELD },
+            job::Outcome::Held { .. } => Self::Deferred { wait: HOLD_DELAY },
         }
     }
 }

@@ -361,7 +361,7 @@ impl Trial<'_> {
                 n: 1,
             };
             transaction.execute("savepoint torture").await?;
-            let mark = handler_tx::mark(token, self.handler.timeout());
+            let mark = handler_tx::tag_sql(token, self.handler.timeout());
             sqlx::raw_sql(AssertSqlSafe(mark))
                 .execute(&mut *transaction)
                 .await?;
@@ -389,7 +389,7 @@ impl Trial<'_> {
                     rehearsal.end(false);
                 }
                 Some(Ok(Ok(()))) => {
-                    if !handler_tx::is_marked(&mut transaction, token).await? {
+                    if !handler_tx::is_tagged(&mut transaction, token).await? {
                         return Err(fails(
                             "it ended the transaction that was lent to it".to_owned(),
                         ));

@@ -52,7 +52,7 @@ impl Counter {
         )
     }
 
-    /// Waits for [`LOOKS`] transactions of the lookout with no other in between, and returns them.
+    /// Waits for [`LOOKS`] transactions of the poller with no other in between, and returns them.
     async fn until_only_looks(&self) -> Vec<Transaction> {
         let deadline = tokio::time::Instant::now() + TIME_LIMIT;
         loop {
@@ -98,7 +98,7 @@ async fn carry(
             b'S' if body.starts_with(b"application_name\0") => {
                 name = String::from_utf8_lossy(&body[b"application_name\0".len()..]).into_owned();
             }
-            // The lookout's name lasts only for its transaction.
+            // The poller's name lasts only for its transaction.
             b'Z' if body == b"T" => session = Some(name.clone()),
             // A statement is complete, has given the one row that was asked for, or has failed.
             b'C' | b's' | b'E' => statements += 1,

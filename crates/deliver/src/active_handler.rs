@@ -11,8 +11,8 @@ use std::time::Instant;
 use hookgate_base::condition::HoldWhen;
 use hookgate_base::locked;
 use hookgate_store::registry::RoutingTable;
-use hookgate_store::sql::queue::unserved::TOLERATED;
-use hookgate_store::sql::queue::workers::Introduction;
+use hookgate_store::sql::queue::unserved::GRACE_PERIOD;
+use hookgate_store::sql::queue::workers::Registration;
 
 use crate::Worker;
 use crate::attempt::OpenBatches;
@@ -100,7 +100,7 @@ impl ActiveHandler {
 
     /// Whether the handler has a worker: either this process, or a pull worker that requested jobs recently.
     pub(crate) fn has_worker(&self) -> bool {
-        !self.is_pulled() || locked(&self.pulled_at).is_some_and(|at| at.elapsed() < TOLERATED)
+        !self.is_pulled() || locked(&self.pulled_at).is_some_and(|at| at.elapsed() < GRACE_PERIOD)
     }
 
     /// How many more claims this process may make for the handler, including prefetched claims, which wait for a free
@@ -157,7 +157,7 @@ impl HandlerList {
 
 impl Worker {
     /// Builds the row that registers this worker in the database.
-    pub(crate) fn introduction(&self) -> Introduction {
+    pub(crate) fn introduction(&self) -> Registration {
         let list = self.handlers.load();
         self.registration_with(self.handler_names(), list.release, list.config_hash.clone())
     }
@@ -178,12 +178,12 @@ impl Worker {
         handlers: Vec<String>,
         release: i64,
         config_hash: String,
-    ) -> Introduction {
+    ) -> Registration {
         let host = rustix::system::uname()
             .nodename()
             .to_string_lossy()
             .into_owned();
-        Introduction {
+        Registration {
             id: self.id,
             host,
             release,

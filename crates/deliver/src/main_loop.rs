@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use hookgate_base::locked;
 use hookgate_store::database::{single, with_timeout};
-use hookgate_store::lookout::Sign;
 use hookgate_store::outage;
+use hookgate_store::poller::WorkFlag;
 use hookgate_store::registry::{self, RoutingTable};
 use hookgate_store::sql::queue::jobs::Job;
 use hookgate_telemetry as telemetry;
@@ -48,13 +48,13 @@ impl Worker {
     /// Claims and runs jobs until `stop` is cancelled. Claimed jobs that have not started are then requeued at once.
     /// Running jobs get the time `grace` to finish. After that they are cancelled and requeued as interrupted.
     pub async fn run(self: Arc<Self>, grace: Duration) {
-        self.wake.hand_over_to(&self);
+        self.wake.set_eager_claimer(&self);
         let mut cache = CachedRegistry::default();
         let mut round = 0;
         while !self.stop.is_cancelled() {
             round += 1;
             let searched = self.search(&mut cache, round).await;
-            outage::noted("claim", &searched);
+            outage::record_result("claim", &searched);
             match searched {
                 Ok((claims, again_in)) if claims.is_empty() => self.wait_for_work(again_in).await,
                 // Search again immediately, because more jobs may be ready. Start the claims in a separate task, since
@@ -114,7 +114,7 @@ impl Worker {
 
         // Only this process knows that such a job has not run. Crash recovery would have to assume that it may have.
         if self.own_claims.has_unstarted() {
-            outage::noted(
+            outage::record_result(
                 "sweep",
                 &with_timeout(FINAL_SWEEP_TIMEOUT, sweep(self, &self.pool)).await,
             );
@@ -160,11 +160,11 @@ impl Worker {
     /// Waits for `worker.poll`, and then for as long as the database has no job at all.
     async fn until_poll(&self) {
         let poll = self.settings.poll;
-        let lookout = &self.wake.lookout;
-        // A busy worker is woken before it asks, so the lookout does not read the indexes that its work fills.
+        let poller = &self.wake.poller;
+        // A busy worker is woken before it asks, so the poller does not read the indexes that its work fills.
         tokio::time::sleep(poll / 2).await;
-        if lookout.finds_none(&[Sign::Jobs], poll / 2).await {
-            lookout.wait(&[Sign::Jobs], poll).await;
+        if poller.finds_no_work(&[WorkFlag::Jobs], poll / 2).await {
+            poller.wait(&[WorkFlag::Jobs], poll).await;
         }
     }
 

@@ -136,7 +136,7 @@ impl Worker {
                     return Ok(loaded);
                 }
                 // The pull worker must not learn of held jobs, so its claim is as if it had not been made.
-                self.query(async |conn| workers::leave(conn, lease.token.worker).await)
+                self.query(async |conn| workers::deregister(conn, lease.token.worker).await)
                     .await?;
                 if began.elapsed() >= wait.max(SKIP_HELD_JOBS_FOR) {
                     return Ok(loaded);
@@ -296,7 +296,7 @@ impl Worker {
                     continue;
                 }
                 // The worker uses the approval, which a failover must not revive unnoticed.
-                with_timeout(self.timeout(), self.continuity.raise(&self.pool)).await?;
+                with_timeout(self.timeout(), self.continuity.increment(&self.pool)).await?;
             }
 
             match event {

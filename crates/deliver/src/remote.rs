@@ -117,18 +117,17 @@ pub(crate) async fn add_history(
 
         // An attempt that asks for a review counts no failure.
         if job.attempt > job.failures + 1 {
-            let decisions =
-                decisions::about_questions(&mut conn, &worker.data_keys, job.key()).await?;
+            let decisions = decisions::header_json(&mut conn, &worker.data_keys, job.key()).await?;
             guarding.decisions = decisions.map(|json| in_ascii(&json));
         }
-        guarding.discarded_steps = discarded_steps::of_job(&mut conn, job.key())
+        guarding.discarded_steps = discarded_steps::header_json(&mut conn, job.key())
             .await?
             .map(|json| in_ascii(&json));
         drop(conn);
 
         if guarding.decisions.is_some() {
             // The handler may use an approval, which a failover must not revive unnoticed.
-            worker.continuity.raise(&worker.pool).await?;
+            worker.continuity.increment(&worker.pool).await?;
         }
         Ok(())
     };

@@ -16,7 +16,7 @@ use hookgate_deliver::remote;
 use hookgate_net::BoxError;
 use hookgate_net::http::caller::USER_AGENT;
 use hookgate_providers::{Headers, Request, decoded};
-use hookgate_store::envelope::MARKS;
+use hookgate_store::envelope::ORDERING_HEADERS;
 use hookgate_store::sql::effects::derived_keys::derived;
 use hookgate_telemetry::traces::TRACEPARENT;
 use http::{HeaderMap, HeaderValue, header};
@@ -56,7 +56,7 @@ pub(super) struct Item {
     run: Option<String>,
     /// Jobs from before a `tenant_from` may differ in it.
     tenant: Option<String>,
-    /// Which of [`MARKS`] it has. The request has those of all items, which may lack an envelope.
+    /// Which of [`ORDERING_HEADERS`] it has. The request has those of all items, which may lack an envelope.
     marks: [bool; 2],
     pub(super) json: String,
 }
@@ -189,7 +189,7 @@ impl Packer {
         let mut headers = signed.map_err(|error| format!("it cannot be signed: {error}"))?;
         let mark = |n: usize| {
             (
-                MARKS[n],
+                ORDERING_HEADERS[n],
                 items
                     .iter()
                     .any(|item| item.marks[n])

@@ -101,7 +101,7 @@ async fn claim(tx: &mut PgConnection, file: &FileSettings, claim: Claim<'_>) -> 
     source_digests.retain(|name, _| has_source(name));
     handler_digests.retain(|name, _| has_handler(name));
     registry_rows::lock(tx).await?;
-    store::note_declared(tx, &file.fingerprint).await?;
+    store::record_declared(tx, &file.fingerprint).await?;
     if claim != Claim::Declared {
         let handlers: Vec<&str> = handlers.iter().map(|handler| &*handler.name).collect();
         store::lower_release(tx, &names, &handlers, file.release).await?;
@@ -134,7 +134,7 @@ async fn claim(tx: &mut PgConnection, file: &FileSettings, claim: Claim<'_>) -> 
     }
     // A release that was only lowered changes no row of the registry, and the processes must compare again.
     if changed || claim != Claim::Declared {
-        registry_rows::raise(tx).await?;
+        registry_rows::increment_generation(tx).await?;
     }
     Ok(())
 }

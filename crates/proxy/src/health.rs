@@ -60,7 +60,7 @@ impl Health {
                 proxies::record_fault(conn, &proxy, why.as_deref()).await
             })
             .await;
-            hookgate_store::outage::noted("proxy_faults", &noted);
+            hookgate_store::outage::record_result("proxy_faults", &noted);
         });
     }
 }

@@ -20,9 +20,9 @@ use hookgate_base::locked;
 use hookgate_base::outbound::Resolver;
 use hookgate_config::{ProcessRole, RepairSettings, Settings, SourceSettings, declared_name};
 use hookgate_receive::rejected::release::Receiving;
-use hookgate_store::database::{polled, query};
-use hookgate_store::lookout::{Lookout, Sign};
+use hookgate_store::database::{query, with_poll_timeout};
 use hookgate_store::outage;
+use hookgate_store::poller::{Poller, WorkFlag};
 
 const POLL: Duration = Duration::from_millis(500);
 /// The longest pause while no source is due. A shorter `worker.poll` applies too.
@@ -179,7 +179,7 @@ impl Scheduler {
     }
 
     /// Runs turns until the future is dropped, which ends them.
-    pub async fn run(self: Arc<Self>, receiving: Receiving, lookout: Lookout) {
+    pub async fn run(self: Arc<Self>, receiving: Receiving, poller: Poller) {
         let resources = Arc::new(TurnResources {
             pool: self.pool.clone(),
             receiving,
@@ -192,7 +192,7 @@ impl Scheduler {
             let dropped = std::mem::take(&mut *locked(&self.dropped));
             if !dropped.is_empty() {
                 let names: Vec<&str> = dropped.iter().map(String::as_str).collect();
-                outage::noted(
+                outage::record_result(
                     "repair",
                     &query(&self.pool, async |conn| {
                         sources::withdraw(conn, &names).await
@@ -202,7 +202,7 @@ impl Scheduler {
             }
             if !has_none_due && orphans_due <= Instant::now() && !self.targets.load().is_empty() {
                 let postponed = self.postpone_orphans().await;
-                outage::noted("repair", &postponed);
+                outage::record_result("repair", &postponed);
                 orphans_due = Instant::now()
                     + if postponed.is_ok_and(|rows| rows > 0) {
                         POLL
@@ -211,12 +211,13 @@ impl Scheduler {
                     };
             }
             if !has_none_due && turns.len() < TURNS && !self.targets.load().is_empty() {
-                outage::noted("repair", &self.begin_turns(&resources, &mut turns).await);
+                outage::record_result("repair", &self.begin_turns(&resources, &mut turns).await);
             }
             has_none_due = false;
-            let rests = turns.is_empty() && !self.targets.load().is_empty() && !lookout.is_blind();
+            let rests =
+                turns.is_empty() && !self.targets.load().is_empty() && !poller.is_degraded();
             tokio::select! {
-                none = lookout.finds_none(&[Sign::Repairs], self.at_rest), if rests => has_none_due = none,
+                none = poller.finds_no_work(&[WorkFlag::Repairs], self.at_rest), if rests => has_none_due = none,
                 () = tokio::time::sleep(POLL), if !rests => {}
                 Some(ended) = turns.join_next() => {
                     if let Err(error) = ended {
@@ -233,7 +234,7 @@ impl Scheduler {
 
     async fn postpone_orphans(&self) -> sqlx::Result<u64> {
         let names = self.names();
-        polled(query(&self.pool, async |conn| {
+        with_poll_timeout(query(&self.pool, async |conn| {
             sources::postpone_orphans(conn, &names, ORPHANS).await
         }))
         .await
@@ -248,7 +249,7 @@ impl Scheduler {
         let lease = (self.id, self.lease);
         let free = (TURNS - turns.len()) as i64;
         self.has_claimed.store(true, Ordering::Relaxed);
-        let claims = polled(query(&self.pool, async |conn| {
+        let claims = with_poll_timeout(query(&self.pool, async |conn| {
             sources::claim(conn, &names, lease, free).await
         }))
         .await?;
@@ -291,6 +292,6 @@ async fn take_turn(resources: &TurnResources, declared: &Target, claim: &Claim) 
     };
     // After an error, the lease runs out.
     if let Err(error) = taken.await {
-        outage::failed("repair", &error);
+        outage::record_failure("repair", &error);
     }
 }

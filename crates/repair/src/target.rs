@@ -6,7 +6,7 @@ use chrono::Utc;
 use hookgate_base::outbound::Resolver;
 use hookgate_config::internal::*;
 use hookgate_config::{Group, RepairSettings, Settings, SourceSettings};
-use hookgate_store::database::{polled, query};
+use hookgate_store::database::{query, with_poll_timeout};
 use hookgate_store::endpoint::Credentials;
 use hookgate_store::sql::config::endpoints;
 use sqlx::PgPool;
@@ -60,7 +60,7 @@ impl Target {
         pool: &PgPool,
         name: &str,
     ) -> sqlx::Result<Option<Self>> {
-        let row = polled(query(pool, async |conn| {
+        let row = with_poll_timeout(query(pool, async |conn| {
             endpoints::by_name(conn, name).await
         }))
         .await?;

@@ -114,13 +114,13 @@ pub(crate) async fn run(resources: &TurnResources, target: &Target, claim: &Clai
         tokio::time::sleep(wait).await;
     }
     if let Err(error) = with_timeout(resources.lease, turn.end(worked)).await {
-        outage::failed("repair", &error);
+        outage::record_failure("repair", &error);
     }
 }
 
 /// A turn goes on after a failed renewal until its lease has run out. Then another may be using the provider's allowance.
 fn continues_after(error: &sqlx::Error, has_run_out: bool) -> bool {
-    outage::failed("repair", error);
+    outage::record_failure("repair", error);
     !has_run_out
 }
 

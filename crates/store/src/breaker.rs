@@ -62,7 +62,7 @@ pub enum HealthReport {
 /// Judges a destination's health from a forward's attempt. A 4xx other than 429 (rate limit) means that the event is at
 /// fault, so the destination counts as healthy. It also counts as healthy after a permanent failure with status 508,
 /// which a working gateway sends when it detects a forwarding loop.
-pub fn judge(outcome: &Outcome, status: Option<u16>) -> HealthReport {
+pub fn health_report(outcome: &Outcome, status: Option<u16>) -> HealthReport {
     match (status, outcome) {
         (Some(503), Outcome::Failed { retry_after }) => HealthReport::Failed {
             unavailable_for: retry_after.filter(|wait| !wait.is_zero()),
@@ -182,7 +182,7 @@ impl Breaker {
             state: State::Open,
             openings: self.openings.saturating_add(1),
             opened_at: Some(now),
-            open_until: Some(later(now, length)),
+            open_until: Some(saturating_add(now, length)),
             probe: None,
             ..self
         }
@@ -211,7 +211,7 @@ fn elapsed(since: DateTime<Utc>, now: DateTime<Utc>) -> Duration {
 }
 
 /// Adds `length` to `now`, saturating at the maximum date.
-pub fn later(now: DateTime<Utc>, length: Duration) -> DateTime<Utc> {
+pub fn saturating_add(now: DateTime<Utc>, length: Duration) -> DateTime<Utc> {
     let length = chrono::TimeDelta::from_std(length).ok();
     length
         .and_then(|length| now.checked_add_signed(length))
@@ -394,7 +394,9 @@ mod tests {
         let mut lengths = vec![seconds_open(breaker)];
         for n in 0..4 {
             let now = breaker.open_until.unwrap();
-            let tried = breaker.probed(claim(n), later(now, SECOND), now).unwrap();
+            let tried = breaker
+                .probed(claim(n), saturating_add(now, SECOND), now)
+                .unwrap();
             breaker = tried.after(FAILED, claim(n), now, &POLICY);
             lengths.push(seconds_open(breaker));
         }
@@ -459,7 +461,11 @@ mod tests {
             (Outcome::Panic, None, HealthReport::Unclear),
         ];
         for (outcome, status, expected) in table {
-            assert_eq!(judge(&outcome, status), expected, "{outcome:?} {status:?}");
+            assert_eq!(
+                health_report(&outcome, status),
+                expected,
+                "{outcome:?} {status:?}"
+            );
         }
     }
 

@@ -24,41 +24,43 @@ use hookgate_config as config;
 use sqlx::postgres::{PgPool, PgPoolOptions};
 use tokio_util::task::TaskTracker;
 
-use crate::sql::system::session::forget;
+use crate::sql::system::session::reset;
 
-pub use client_timeouts::{is_spent, polled, serves, with_timeout};
+pub use client_timeouts::{
+    breaks_connection, is_connection_usable, with_poll_timeout, with_timeout,
+};
 pub use connections::{
     KeptConnection, Single, acquire, begin, begin_on, begin_snapshot, begin_with,
     engine_session_names, is_pooled, query, single, single_on,
 };
 pub use continuity::{Continuity, Loss};
 pub use error_text::without_rows;
-pub use handlers_pool::{Ended, HandlersPool};
+pub use handlers_pool::{CommitOutcome, HandlersPool};
 pub(crate) use migrations::schema_version;
-pub use migrations::{migrate, pending, pending_on, refuse_other_schema, refuse_unwritable};
+pub use migrations::{migrate, pending, pending_on, require_current_schema, require_writable};
 pub use replication::{Replication, Unreplicated};
 pub use route::Route;
-pub use route::{Addresses, failure_of_relay};
-pub(crate) use unchecked::LookConnection;
-pub use unchecked::{sparing, vouch};
+pub use route::{Addresses, relay_error_text};
+pub(crate) use unchecked::PollConnection;
+pub use unchecked::{release_unchecked, without_release_checks};
 
 /// A connection that was idle for longer than this is checked before use.
-const RESTED: Duration = Duration::from_secs(1);
+const CHECK_AFTER_IDLE: Duration = Duration::from_secs(1);
 /// A connection that does not answer a health check within this time is closed. The limit allows for a connection that
 /// returns to its pool while still running a query, because the query's caller was cancelled.
-const SILENT: Duration = Duration::from_secs(5);
-/// The timeout for the health check of an idle connection. It is shorter than `SILENT`, because an idle connection has
+const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout for the health check of an idle connection. It is shorter than `HEALTH_CHECK_TIMEOUT`, because an idle connection has
 /// no query to finish first.
-const SILENT_AT_REST: Duration = Duration::from_secs(1);
+const IDLE_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long closed connections get to tell their server so.
-const LAST_MESSAGES: Duration = Duration::from_millis(100);
+const CLOSE_GRACE_PERIOD: Duration = Duration::from_millis(100);
 
 /// The size of the `engine` pool, which runs the worker's own queries. Under load, two connections store job results.
 /// The third claims jobs, reads large payloads and waits for locked lanes.
-pub const ENGINE: u32 = 3;
+pub const ENGINE_POOL_SIZE: u32 = 3;
 
 /// The size of the `proxy` pool: two connections claim keys, two store responses, and one does the rest.
-pub const PROXY: u32 = 5;
+pub const PROXY_POOL_SIZE: u32 = 5;
 
 /// A separate pool for each purpose.
 #[derive(Debug, Clone)]
@@ -88,7 +90,7 @@ impl Pools {
     /// Creates the pools. They connect at their first use.
     pub fn on(route: &Route, settings: &config::DatabaseSettings) -> Self {
         let to = |limits: &connections::SessionLimits| {
-            limits.of_sessions(route.options(), settings.pooler)
+            limits.connect_options(route.options(), settings.pooler)
         };
         let continuity = Arc::<Continuity>::default();
         let pool = |connections, time_limit| {
@@ -117,7 +119,7 @@ impl Pools {
                 let is_broken = continuity.is_broken();
                 Box::pin(async move {
                     Ok(!is_broken
-                        && with_timeout(SILENT, forget(connection))
+                        && with_timeout(HEALTH_CHECK_TIMEOUT, reset(connection))
                             .await
                             .unwrap_or(false))
                 })
@@ -126,11 +128,11 @@ impl Pools {
         Self {
             ingest: kept(settings.ingest_connections, 2)
                 .connect_lazy_with(to(&connections::INGEST)),
-            engine: kept(ENGINE, 30).connect_lazy_with(to(&connections::ENGINE)),
-            handlers: lent.connect_lazy_with(to(&connections::LENT)),
+            engine: kept(ENGINE_POOL_SIZE, 30).connect_lazy_with(to(&connections::ENGINE)),
+            handlers: lent.connect_lazy_with(to(&connections::HANDLERS)),
             operator: kept(settings.operator_connections, 3)
                 .connect_lazy_with(to(&connections::OPERATOR)),
-            proxy: kept(PROXY, 2).connect_lazy_with(to(&connections::INGEST)),
+            proxy: kept(PROXY_POOL_SIZE, 2).connect_lazy_with(to(&connections::INGEST)),
             sessions: route.sessions(),
             replication: Replication::new(settings.replicated),
             addresses: route.addresses.clone(),
@@ -140,7 +142,7 @@ impl Pools {
 
     /// A pool that [`Self::continuity`] does not stop, with which a process puts back what a database has lost.
     pub fn unguarded(route: &Route, settings: &config::DatabaseSettings) -> PgPool {
-        let options = connections::OPERATOR.of_sessions(route.options(), settings.pooler);
+        let options = connections::OPERATOR.connect_options(route.options(), settings.pooler);
         pool(route, &Arc::default(), 2, Duration::from_secs(3)).connect_lazy_with(options)
     }
 
@@ -174,7 +176,7 @@ impl Pools {
         }
         // If the process ended before the relay passed the last messages on, Postgres would log broken connections.
         self.sessions.close();
-        let _ = tokio::time::timeout(LAST_MESSAGES, self.sessions.wait()).await;
+        let _ = tokio::time::timeout(CLOSE_GRACE_PERIOD, self.sessions.wait()).await;
     }
 }
 
@@ -201,16 +203,18 @@ fn pool(
         // No warnings about slow acquires: a caller that gets no connection in time reports the error itself.
         .acquire_slow_threshold(time_limit)
         // A health check on every use would cost a round trip, so a connection is checked only if it was idle for
-        // longer than `RESTED`. While idle, a connection may have broken, or its server may have become a standby. A
+        // longer than `CHECK_AFTER_IDLE`. While idle, a connection may have broken, or its server may have become a standby. A
         // recently used connection may also be broken, so callers that must not fail have their own retries.
         .test_before_acquire(false)
         .before_acquire(move |connection, resting| {
             let continuity = Arc::clone(&when_taken);
             Box::pin(async move {
-                Ok(resting.idle_for <= RESTED && !continuity.is_broken()
-                    || with_timeout(SILENT_AT_REST, continuity.serves(connection))
-                        .await
-                        .unwrap_or(false))
+                Ok(
+                    resting.idle_for <= CHECK_AFTER_IDLE && !continuity.is_broken()
+                        || with_timeout(IDLE_CHECK_TIMEOUT, continuity.is_usable(connection))
+                            .await
+                            .unwrap_or(false),
+                )
             })
         })
         // After this hook, sqlx pings the returned connection without a timeout. If the database host vanished, these
@@ -220,10 +224,12 @@ fn pool(
         .after_release(move |connection, _| {
             let continuity = Arc::clone(&when_returned);
             Box::pin(async move {
-                Ok(unchecked::is_vouched_for() && !continuity.is_broken()
-                    || with_timeout(SILENT, continuity.serves(connection))
-                        .await
-                        .unwrap_or(false))
+                Ok(
+                    unchecked::is_releasing_unchecked() && !continuity.is_broken()
+                        || with_timeout(HEALTH_CHECK_TIMEOUT, continuity.is_usable(connection))
+                            .await
+                            .unwrap_or(false),
+                )
             })
         })
 }
@@ -291,7 +297,9 @@ mod tests {
                 _ = begin_with(pool, "set local work_mem = '123kB'; select pg_advisory_xact_lock(1)") => panic!("not blocked"),
                 () = blocked => drop(lock.take_if(|_| is_answered)),
             }
-            let mut conn = with_timeout(4 * SILENT, acquire(pool)).await.unwrap();
+            let mut conn = with_timeout(4 * HEALTH_CHECK_TIMEOUT, acquire(pool))
+                .await
+                .unwrap();
             let value: String = sqlx::query_scalar("show work_mem")
                 .fetch_one(&mut *conn)
                 .await

@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use crate::breaker::{EndpointKey, endpoint_named};
 use crate::sql::requests::deliveries::{Sender, Stored};
-use crate::tenant::{NOBODY, TenantKey};
+use crate::tenant::{NO_TENANT, TenantKey};
 
 /// The content type of the body that an event by GET is given.
 pub const FORM: &str = "application/x-www-form-urlencoded";
@@ -34,10 +34,10 @@ const CREDENTIALS: [&str; 9] = [
 ];
 
 /// The longest query of a GET request that is repeated in a header. The body has the query in any case.
-const LONGEST_REPEATED: usize = 1024;
+const MAX_QUERY_HEADER_BYTES: usize = 1024;
 
 /// The headers that say that an event may not be its key's newest.
-pub const MARKS: [&str; 2] = ["hookgate-ambiguous", "hookgate-out-of-order"];
+pub const ORDERING_HEADERS: [&str; 2] = ["hookgate-ambiguous", "hookgate-out-of-order"];
 
 /// A request's metadata. `Debug` is not implemented, because the query is content.
 #[derive(Clone, Serialize, Deserialize, JsonSchema)]
@@ -96,12 +96,12 @@ impl Envelope {
     /// The endpoint or tenant that an answer to this event of `source` may concern alone.
     pub fn customer(&self, source: &str) -> Option<EndpointKey> {
         self.tenant_key
-            .filter(|key| *key != NOBODY)
+            .filter(|key| *key != NO_TENANT)
             .or_else(|| endpoint_named(source))
     }
 
     /// Reads the envelope of a stored request.
-    pub fn of(stored: &Stored) -> Self {
+    pub fn from_stored(stored: &Stored) -> Self {
         let provider = find(&stored.provider);
         let sender = stored.sender.as_deref();
         let mut envelope = Self::new(
@@ -135,7 +135,7 @@ impl Envelope {
         Self {
             method: method.to_owned(),
             path: subpath(path).map(str::to_owned),
-            query: only(query, |name| !is_credential(name)),
+            query: filter_query(query, |name| !is_credential(name)),
             caller: sender.and_then(|sender| sender.caller.clone()),
             tenant: None,
             tenant_key: None,
@@ -185,7 +185,7 @@ impl Envelope {
         // A provider that puts a document in one field signs only that field.
         provider
             .form_payload
-            .and_then(|field| only(query, |name| name == field))
+            .and_then(|field| filter_query(query, |name| name == field))
             .or_else(|| Some(query.to_owned()))
     }
 
@@ -195,13 +195,13 @@ impl Envelope {
         let is_of_signature = |name: &str| {
             matches!(provider.scheme, Scheme::VonageSms) && matches!(name, "timestamp" | "nonce")
         };
-        only(&self.form(provider, body)?, |name| !is_of_signature(name))
+        filter_query(&self.form(provider, body)?, |name| !is_of_signature(name))
     }
 
     /// Returns the query for the operator API, which hides all that looks like a credential. The query of an event by
     /// GET is its body, and the API shows bodies.
     pub fn shown_query(&self) -> Option<String> {
-        only(self.query.as_deref()?, |name| {
+        filter_query(self.query.as_deref()?, |name| {
             self.method == "GET" || !is_sensitive(name)
         })
     }
@@ -212,7 +212,7 @@ impl Envelope {
         let query = self
             .query
             .as_deref()
-            .filter(|query| self.method != "GET" || query.len() <= LONGEST_REPEATED);
+            .filter(|query| self.method != "GET" || query.len() <= MAX_QUERY_HEADER_BYTES);
         let values = [
             ("hookgate-method", Some(self.method.as_str())),
             ("hookgate-path", self.path.as_deref()),
@@ -221,8 +221,8 @@ impl Envelope {
             ("hookgate-tenant", self.tenant.as_deref()),
             ("hookgate-fetched", self.fetched.then_some("true")),
             ("hookgate-test", self.test.then_some("true")),
-            (MARKS[0], self.ambiguous.then_some("true")),
-            (MARKS[1], self.out_of_order.then_some("true")),
+            (ORDERING_HEADERS[0], self.ambiguous.then_some("true")),
+            (ORDERING_HEADERS[1], self.out_of_order.then_some("true")),
         ];
         // `%` is kept, so escapes that the sender wrote stay as they are.
         let values = values.into_iter();
@@ -267,7 +267,7 @@ fn subpath(path: &str) -> Option<&str> {
 }
 
 /// Returns the parameters whose names `is_kept` accepts, as they were written. Returns `None` if there are none.
-fn only(query: &str, is_kept: impl Fn(&str) -> bool) -> Option<String> {
+fn filter_query(query: &str, is_kept: impl Fn(&str) -> bool) -> Option<String> {
     let kept: Vec<&str> = query
         .split('&')
         .filter(|parameter| is_kept(&name(parameter)))

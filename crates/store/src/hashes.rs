@@ -2,7 +2,7 @@
 //! may have any length.
 
 pub use crate::sql::effects::derived_keys::receipt_key;
-pub use crate::sql::effects::derived_keys::{READABLE, first_16, short_hash};
+pub use crate::sql::effects::derived_keys::{MAX_READABLE_BYTES, first_16, short_hash};
 use crate::sql::{LaneKey, storable};
 
 /// The readable name of the lane for events without an ordering key.
@@ -16,7 +16,7 @@ pub fn object_key(dedup_key: &str, fingerprint: &[u8; 32]) -> [u8; 16] {
 
 /// Converts an ordering key to its stored, possibly truncated form. The lane is derived from the stored form.
 pub fn storable_key(key: &str) -> String {
-    storable(key, READABLE)
+    storable(key, MAX_READABLE_BYTES)
 }
 
 /// Returns the id and readable name of a subscription's lane. `ordering_key` must be in its stored, truncated form,
@@ -29,5 +29,8 @@ pub fn lane(subscription: i32, ordering_key: Option<&str>) -> (LaneKey, String) 
         Some(key) => short_hash(&[b"lane", &subscription.to_be_bytes(), key.as_bytes()]),
         None => short_hash(&[b"default lane", &subscription.to_be_bytes()]),
     };
-    (key, storable(ordering_key.unwrap_or(NO_KEY), READABLE))
+    (
+        key,
+        storable(ordering_key.unwrap_or(NO_KEY), MAX_READABLE_BYTES),
+    )
 }

@@ -36,7 +36,7 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use hookgate_config::{GIVE_UP_AFTER, OnFailure, show_duration as show};
-pub use policy::{Policy, scheduled};
+pub use policy::{Policy, retry_delay};
 use uuid::Uuid;
 
 /// How an attempt ended.
@@ -121,7 +121,7 @@ pub struct History {
 
 /// Why a job is dead.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Death {
+pub enum DeadReason {
     /// The job failed as many times as `attempts` allows.
     Exhausted,
     /// The next retry would have been later than `give_up_after`, which was `after`, allows.
@@ -138,7 +138,7 @@ pub enum Death {
     Cancelled,
 }
 
-impl Death {
+impl DeadReason {
     /// The name used in the database, the API and the logs.
     pub fn as_str(self) -> &'static str {
         match self {
@@ -167,10 +167,10 @@ impl Death {
 
 /// The delay given to a job that waits for approval: 100 years, which in effect means for ever. Workers skip the job's
 /// lane until the delay is reset, for example by an approval or a rejection.
-pub const HELD: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
+pub const HOLD_DELAY: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
 /// The minimum snooze. Zero-length snoozes would never add up to `snooze_limit`, so the job would run in a busy loop.
-const SHORTEST_SNOOZE: Duration = Duration::from_secs(1);
+const MIN_SNOOZE: Duration = Duration::from_secs(1);
 
 /// The next state of a running job. `wait` is the delay before the job is due again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -202,7 +202,7 @@ pub enum Transition {
         tried: bool,
     },
     /// The job is marked dead and is not retried.
-    Dead(Death),
+    Dead(DeadReason),
     /// The job was claimed but never ran, so the attempt is not counted.
     NotStarted { wait: Duration },
     /// The job was interrupted through no fault of its own, and may run again at once.
@@ -218,15 +218,15 @@ pub enum Transition {
 pub fn decide(outcome: &Outcome, history: History, policy: &Policy, jitter: f64) -> Transition {
     match outcome {
         Outcome::Ok | Outcome::Skipped | Outcome::Unhandled => Transition::Done,
-        Outcome::Permanent => Transition::Dead(Death::Permanent),
-        Outcome::Undecodable => Transition::Dead(Death::Undecodable),
-        Outcome::Escaped => Transition::Dead(Death::TransactionEscaped),
+        Outcome::Permanent => Transition::Dead(DeadReason::Permanent),
+        Outcome::Undecodable => Transition::Dead(DeadReason::Undecodable),
+        Outcome::Escaped => Transition::Dead(DeadReason::TransactionEscaped),
         Outcome::Held { tried, .. } => Transition::Hold {
             expires_in: policy.hold_for,
             tried: *tried,
         },
         Outcome::Snoozed { wait } => {
-            let wait = (*wait).max(SHORTEST_SNOOZE);
+            let wait = (*wait).max(MIN_SNOOZE);
             let is_allowed = history.snoozed.saturating_add(wait) <= policy.snooze_limit;
             if is_allowed {
                 Transition::Snooze { wait }
@@ -238,7 +238,7 @@ pub fn decide(outcome: &Outcome, history: History, policy: &Policy, jitter: f64)
             // Deferrals do not count towards the retry limit, so only a time limit can end them. If `give_up_after` is
             // not set, use the default time limit.
             let after = policy.give_up_after.unwrap_or(GIVE_UP_AFTER);
-            given_up(after, *wait, history).unwrap_or(Transition::Defer {
+            give_up_if_late(after, *wait, history).unwrap_or(Transition::Defer {
                 wait: *wait,
                 starts_timer: true,
             })
@@ -256,7 +256,12 @@ pub fn decide(outcome: &Outcome, history: History, policy: &Policy, jitter: f64)
 
 /// Decides what happens to a job whose batch failed, perhaps because of another job. It keeps its place in its lane and
 /// is not given up: only [`decide`] does that, after an attempt alone. `failures` are those before this one.
-pub fn decide_shared(outcome: &Outcome, failures: u32, policy: &Policy, jitter: f64) -> Transition {
+pub fn decide_after_batch_failure(
+    outcome: &Outcome,
+    failures: u32,
+    policy: &Policy,
+    jitter: f64,
+) -> Transition {
     let asked = if let Outcome::Failed {
         retry_after: Some(asked),
     } = outcome
@@ -266,7 +271,7 @@ pub fn decide_shared(outcome: &Outcome, failures: u32, policy: &Policy, jitter: 
         Duration::ZERO
     };
     Transition::Retry {
-        wait: scheduled(failures + 1, policy, jitter).max(asked.min(policy.backoff_cap)),
+        wait: retry_delay(failures + 1, policy, jitter).max(asked.min(policy.backoff_cap)),
     }
 }
 
@@ -291,7 +296,7 @@ pub enum LaneTransition {
     /// After a crash or a shutdown, the interrupted jobs would otherwise wait for the whole backlog.
     KeepsPosition,
     /// The next job may start. The lane goes behind the lanes that are due.
-    GoesOn,
+    Continues,
     /// The lane waits until its first job is retried.
     Waits(Duration),
     /// The lane waits for its newest job's retry. If an even newer job arrives, that job starts at once.
@@ -309,15 +314,15 @@ pub fn decide_lane(transition: Transition, latest: bool, on_failure: OnFailure) 
             LaneTransition::WaitsUnlessNewer(wait)
         }
         Transition::Retry { wait } | Transition::Defer { wait, .. } => LaneTransition::Waits(wait),
-        Transition::Hold { .. } if latest => LaneTransition::WaitsUnlessNewer(HELD),
-        Transition::Hold { .. } => LaneTransition::Waits(HELD),
+        Transition::Hold { .. } if latest => LaneTransition::WaitsUnlessNewer(HOLD_DELAY),
+        Transition::Hold { .. } => LaneTransition::Waits(HOLD_DELAY),
         Transition::NotStarted { .. } | Transition::Interrupted | Transition::Rescued => {
             LaneTransition::KeepsPosition
         }
         Transition::Done
         | Transition::Dead(_)
         | Transition::RetryOutside { .. }
-        | Transition::Snooze { .. } => LaneTransition::GoesOn,
+        | Transition::Snooze { .. } => LaneTransition::Continues,
     }
 }
 
@@ -325,7 +330,7 @@ pub fn decide_lane(transition: Transition, latest: bool, on_failure: OnFailure) 
 /// crashes.
 pub fn decide_rescue(rescues_before: u32, policy_rescues: u32) -> Transition {
     if rescues_before + 1 >= policy_rescues {
-        Transition::Dead(Death::Poison)
+        Transition::Dead(DeadReason::Poison)
     } else {
         Transition::Rescued
     }
@@ -333,7 +338,7 @@ pub fn decide_rescue(rescues_before: u32, policy_rescues: u32) -> Transition {
 
 /// After how many runs in a row that were cut off a job is dead as `poison`. Its handler may be what stops the gateway.
 /// Even with `attempts = 1`, a job outlives a deploy and its rollback.
-pub fn most_cut_off(attempts: u32, policy_rescues: u32) -> u32 {
+pub fn max_interruptions(attempts: u32, policy_rescues: u32) -> u32 {
     attempts.clamp(3, 5).max(policy_rescues)
 }
 
@@ -346,13 +351,13 @@ fn after_failure(
 ) -> Transition {
     let failures = history.failures + 1;
     if failures >= policy.attempts {
-        return Transition::Dead(Death::Exhausted);
+        return Transition::Dead(DeadReason::Exhausted);
     }
     let asked = asked.unwrap_or_default().min(policy.backoff_cap);
-    let wait = scheduled(failures, policy, jitter).max(asked);
+    let wait = retry_delay(failures, policy, jitter).max(asked);
     if let Some(dead) = policy
         .give_up_after
-        .and_then(|after| given_up(after, wait, history))
+        .and_then(|after| give_up_if_late(after, wait, history))
     {
         return dead;
     }
@@ -373,9 +378,9 @@ fn after_failure(
 /// the start of the timer (see `History::failing`).
 ///
 /// The timer does not start at the event's arrival. After a long pause or backlog, one failure would then end the job.
-fn given_up(after: Duration, wait: Duration, history: History) -> Option<Transition> {
+fn give_up_if_late(after: Duration, wait: Duration, history: History) -> Option<Transition> {
     let is_late = history.failing.unwrap_or_default().saturating_add(wait) > after;
-    is_late.then_some(Transition::Dead(Death::GivenUp { after }))
+    is_late.then_some(Transition::Dead(DeadReason::GivenUp { after }))
 }
 
 impl Transition {

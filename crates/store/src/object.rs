@@ -29,12 +29,12 @@ pub struct EventObject {
 }
 
 impl EventObject {
-    pub fn of(object: Option<&Object>) -> Self {
+    pub fn new(object: Option<&Object>) -> Self {
         match object {
-            None => Self::of_ordering_key(false),
+            None => Self::from_ordering_key(false),
             Some(object) if object.kind.is_empty() => Self {
                 version: object.version,
-                ..Self::of_ordering_key(true)
+                ..Self::from_ordering_key(true)
             },
             Some(object) => Self {
                 key: hash(&object.key()),
@@ -46,7 +46,7 @@ impl EventObject {
     }
 
     /// For an event whose ordering key the user chose. Without a key, its object is unknown.
-    pub fn of_ordering_key(has_key: bool) -> Self {
+    pub fn from_ordering_key(has_key: bool) -> Self {
         let key = if has_key { WHOLE_LANE } else { UNKNOWN };
         Self {
             key,

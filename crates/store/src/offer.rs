@@ -9,10 +9,10 @@ use crate::sql::record::{NewRows, Offer, RecordedRows};
 
 /// Unlike a search, a recording waits for locks. After this long, it may have missed a pause or an open breaker, so its jobs
 /// return to the queue.
-pub const STALE: Duration = Duration::from_millis(200);
+pub const MAX_RECORDING_TIME: Duration = Duration::from_millis(200);
 
 /// A worker that takes jobs as they are recorded.
-pub trait Taker: Send + Sync {
+pub trait EagerClaimer: Send + Sync {
     /// Reserves slots for those of the jobs that could start now. Returns `None` if there are none.
     fn reserve(
         self: Arc<Self>,

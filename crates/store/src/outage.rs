@@ -16,58 +16,58 @@ use hookgate_base::locked;
 use hookgate_base::sqlstate::{ErrorClass, is_at_connection_limit, is_login_refused};
 
 use crate::database::{Unreplicated, without_rows};
-pub use timeouts::examine;
+pub use timeouts::diagnose_timeouts;
 
 /// Time between two log lines about the same outage.
-const SUMMARY: Duration = Duration::from_secs(60);
+const SUMMARY_INTERVAL: Duration = Duration::from_secs(60);
 /// A success ends an outage only if the last failure was at least this long ago. One success alone proves little,
 /// because a server that refuses writes still answers reads.
-const QUIET: Duration = Duration::from_secs(5);
+const MIN_QUIET_TIME: Duration = Duration::from_secs(5);
 
 /// The name of the operation that opens a handler's transaction. A pool timeout in this operation may just mean that
 /// handlers are using every connection. In any other operation, a pool timeout counts as a database outage.
-const LENT: &str = "transaction";
+const HANDLER_TRANSACTION_STEP: &str = "transaction";
 
 /// The current outages. They are global because all gateways in a process share one log.
 static OUTAGES: Mutex<Outages> = Mutex::new(Outages(BTreeMap::new()));
 /// Whether there is any outage. Requests read this flag without taking the lock.
-static TROUBLED: AtomicBool = AtomicBool::new(false);
+static HAS_OUTAGE: AtomicBool = AtomicBool::new(false);
 
 /// Records the outcome of the recurring database operation named `step`, to detect when an outage begins or ends.
-pub fn noted<T>(step: &'static str, outcome: &sqlx::Result<T>) {
+pub fn record_result<T>(step: &'static str, outcome: &sqlx::Result<T>) {
     match outcome {
-        Ok(_) => went_well(step),
-        Err(error) => failed(step, error),
+        Ok(_) => record_success(step),
+        Err(error) => record_failure(step, error),
     }
 }
 
 /// Records that the operation named `step` failed. Logs an error if this failure begins an outage, or if the outage's
 /// periodic summary is due.
-pub fn failed(step: &'static str, error: &sqlx::Error) {
+pub fn record_failure(step: &'static str, error: &sqlx::Error) {
     let said = without_rows(error);
     tracing::debug!(step, error = said, "step.failed");
-    let cause = OutageCause::of(step, error);
+    let cause = OutageCause::classify(step, error);
     // A timeout is examined during an outage too, because a server that is back may have no free connection.
     let is_deferred = cause == OutageCause::Database && timeouts::defer(step, error);
-    if !is_deferred || is_known_away() {
-        tell(cause, step, &said);
+    if !is_deferred || is_known_unavailable() {
+        count_and_log(cause, step, &said);
     }
 }
 
-fn is_known_away() -> bool {
+fn is_known_unavailable() -> bool {
     locked(&OUTAGES).0.contains_key(&OutageCause::Database)
 }
 
 /// Counts a failure towards its outage, and logs a line if one is due.
-fn tell(cause: OutageCause, step: &'static str, said: &str) {
+fn count_and_log(cause: OutageCause, step: &'static str, said: &str) {
     let news = {
         let mut outages = locked(&OUTAGES);
-        TROUBLED.store(true, Ordering::Relaxed);
+        HAS_OUTAGE.store(true, Ordering::Relaxed);
         outages.failed(cause, Instant::now())
     };
     match news {
-        Some(News::Begins) => tracing::error!(step, error = said, "{}", cause.begins()),
-        Some(News::Lasts(outage)) => {
+        Some(LogEvent::Begins) => tracing::error!(step, error = said, "{}", cause.begins()),
+        Some(LogEvent::Lasts(outage)) => {
             tracing::error!(
                 step,
                 error = said,
@@ -82,14 +82,14 @@ fn tell(cause: OutageCause, step: &'static str, said: &str) {
 }
 
 /// Records that the operation named `step` succeeded, and logs the end of any outage that is now over.
-pub fn went_well(step: &'static str) {
-    if !TROUBLED.load(Ordering::Relaxed) {
+pub fn record_success(step: &'static str) {
+    if !HAS_OUTAGE.load(Ordering::Relaxed) {
         return;
     }
     let over = {
         let mut outages = locked(&OUTAGES);
-        let over = outages.went_well(step, Instant::now());
-        TROUBLED.store(!outages.0.is_empty(), Ordering::Relaxed);
+        let over = outages.record_success(step, Instant::now());
+        HAS_OUTAGE.store(!outages.0.is_empty(), Ordering::Relaxed);
         over
     };
     for (cause, outage) in over {
@@ -124,15 +124,17 @@ enum OutageCause {
 }
 
 impl OutageCause {
-    fn of(step: &'static str, error: &sqlx::Error) -> Self {
+    fn classify(step: &'static str, error: &sqlx::Error) -> Self {
         match error {
-            sqlx::Error::PoolTimedOut if step == LENT => Self::Connections(step),
+            sqlx::Error::PoolTimedOut if step == HANDLER_TRANSACTION_STEP => {
+                Self::Connections(step)
+            }
             // The server responded, but the returned value can't be decoded, or can't be decrypted with the configured
             // keys.
             sqlx::Error::Configuration(_)
             | sqlx::Error::Decode(_)
             | sqlx::Error::ColumnDecode { .. } => Self::Step(step),
-            _ if Unreplicated::of(error).is_some() => Self::Unreplicated,
+            _ if Unreplicated::from_error(error).is_some() => Self::Unreplicated,
             _ if is_at_connection_limit(error) => Self::Full,
             _ if is_login_refused(error) => Self::Login,
             _ if ErrorClass::from_error(error).is_none_or(ErrorClass::is_outage) => Self::Database,
@@ -218,13 +220,13 @@ impl Outage {
 
 /// The kind of log line to write about an outage.
 #[derive(Debug, PartialEq, Eq)]
-enum News {
+enum LogEvent {
     Begins,
     Lasts(Outage),
 }
 
 impl Outages {
-    fn failed(&mut self, cause: OutageCause, now: Instant) -> Option<News> {
+    fn failed(&mut self, cause: OutageCause, now: Instant) -> Option<LogEvent> {
         // During a database outage, a pool timeout is only a symptom, so count it as part of that outage.
         let is_known_away = self.0.contains_key(&OutageCause::Database);
         let cause =
@@ -252,21 +254,21 @@ impl Outages {
                     has_passed: false,
                 },
             );
-            return Some(News::Begins);
+            return Some(LogEvent::Begins);
         };
         outage.failures += 1;
         (outage.last, outage.has_passed) = (now, false);
-        if now - outage.told < SUMMARY {
+        if now - outage.told < SUMMARY_INTERVAL {
             return None;
         }
         outage.told = now;
-        Some(News::Lasts(*outage))
+        Some(LogEvent::Lasts(*outage))
     }
 
     /// Removes and returns the outages that are over now that the operation named `step` has succeeded. Any successful
     /// operation can end a database outage. An outage specific to one operation ends only once that operation has succeeded.
     /// It need not succeed a second time, because an idle gateway may never repeat it.
-    fn went_well(&mut self, step: &'static str, now: Instant) -> Vec<(OutageCause, Outage)> {
+    fn record_success(&mut self, step: &'static str, now: Instant) -> Vec<(OutageCause, Outage)> {
         use OutageCause::{Connections, Database, Full, Login, Slow, Step, Unreplicated};
         for cause in [
             Database,
@@ -283,7 +285,7 @@ impl Outages {
         }
         self.0
             .extract_if(.., |_, outage| {
-                outage.has_passed && now - outage.last >= QUIET
+                outage.has_passed && now - outage.last >= MIN_QUIET_TIME
             })
             .collect()
     }
@@ -300,10 +302,21 @@ mod tests {
     fn the_outage_of_a_step_ends_although_the_step_succeeds_only_once() {
         let (mut outages, began) = (Outages::default(), Instant::now());
         outages.failed(OutageCause::Step("outbox"), began);
-        assert_eq!(outages.went_well("lookout", began + QUIET), []);
-        outages.failed(OutageCause::Step("outbox"), began + QUIET);
-        assert_eq!(outages.went_well("outbox", began + QUIET + SECOND), []);
-        assert_eq!(outages.went_well("lookout", began + 2 * QUIET).len(), 1);
+        assert_eq!(
+            outages.record_success("lookout", began + MIN_QUIET_TIME),
+            []
+        );
+        outages.failed(OutageCause::Step("outbox"), began + MIN_QUIET_TIME);
+        assert_eq!(
+            outages.record_success("outbox", began + MIN_QUIET_TIME + SECOND),
+            []
+        );
+        assert_eq!(
+            outages
+                .record_success("lookout", began + 2 * MIN_QUIET_TIME)
+                .len(),
+            1
+        );
     }
 
     #[test]
@@ -315,10 +328,10 @@ mod tests {
             lines.extend(outages.failed(OutageCause::Database, now).map(|_| second));
             // Reading the database's clock succeeds between the failures. That must not end the outage, because a
             // server that refuses writes still answers reads.
-            assert_eq!(outages.went_well("clock", now), []);
+            assert_eq!(outages.record_success("clock", now), []);
         }
         assert_eq!(lines, [0, 60, 120]);
-        let over = outages.went_well("clock", began + 185 * SECOND);
+        let over = outages.record_success("clock", began + 185 * SECOND);
         assert_eq!(
             over.iter()
                 .map(|(_, outage)| (outage.seconds(), outage.failures))
@@ -327,7 +340,7 @@ mod tests {
         );
         assert_eq!(
             outages.failed(OutageCause::Database, began + 190 * SECOND),
-            Some(News::Begins)
+            Some(LogEvent::Begins)
         );
     }
 
@@ -336,11 +349,11 @@ mod tests {
         let (mut outages, now) = (Outages::default(), Instant::now());
         assert_eq!(
             outages.failed(OutageCause::Step("partitions"), now),
-            Some(News::Begins)
+            Some(LogEvent::Begins)
         );
         assert_eq!(
             outages.failed(OutageCause::Database, now),
-            Some(News::Begins),
+            Some(LogEvent::Begins),
             "another matter"
         );
         let over = |found: Vec<(OutageCause, Outage)>| {
@@ -350,11 +363,11 @@ mod tests {
                 .collect::<Vec<_>>()
         };
         assert_eq!(
-            over(outages.went_well("claim", now + 60 * SECOND)),
+            over(outages.record_success("claim", now + 60 * SECOND)),
             [OutageCause::Database]
         );
         assert_eq!(
-            over(outages.went_well("partitions", now + 60 * SECOND)),
+            over(outages.record_success("partitions", now + 60 * SECOND)),
             [OutageCause::Step("partitions")]
         );
     }
@@ -365,16 +378,16 @@ mod tests {
         outages.failed(OutageCause::Database, now);
         assert_eq!(
             outages.failed(OutageCause::Login, now + 30 * SECOND),
-            Some(News::Begins)
+            Some(LogEvent::Begins)
         );
-        assert_eq!(outages.went_well("secret_uses", now + 31 * SECOND), []);
-        assert_eq!(outages.went_well("claim", now + 40 * SECOND).len(), 2);
+        assert_eq!(outages.record_success("secret_uses", now + 31 * SECOND), []);
+        assert_eq!(outages.record_success("claim", now + 40 * SECOND).len(), 2);
     }
 
     #[test]
     fn a_database_that_says_nothing_is_away() {
         assert_eq!(
-            OutageCause::of(
+            OutageCause::classify(
                 "claim",
                 &sqlx::Error::Io(std::io::ErrorKind::TimedOut.into())
             ),
@@ -385,14 +398,19 @@ mod tests {
     #[test]
     fn a_pool_that_handlers_used_up_is_no_outage_of_the_database() {
         let (mut outages, now) = (Outages::default(), Instant::now());
-        let cause = OutageCause::of("transaction", &sqlx::Error::PoolTimedOut);
-        assert_eq!(outages.failed(cause, now), Some(News::Begins));
+        let cause = OutageCause::classify("transaction", &sqlx::Error::PoolTimedOut);
+        assert_eq!(outages.failed(cause, now), Some(LogEvent::Begins));
         assert_eq!(
-            outages.went_well("record", now + 60 * SECOND),
+            outages.record_success("record", now + 60 * SECOND),
             [],
             "which has connections of its own"
         );
-        assert_eq!(outages.went_well("transaction", now + 60 * SECOND).len(), 1);
+        assert_eq!(
+            outages
+                .record_success("transaction", now + 60 * SECOND)
+                .len(),
+            1
+        );
 
         outages.failed(OutageCause::Database, now);
         assert_eq!(
@@ -406,7 +424,7 @@ mod tests {
     fn a_missing_key_is_no_outage_of_the_database() {
         for why in [UnsealError::KeyUnknown([0; 8]), UnsealError::Forgotten(1)] {
             assert_eq!(
-                OutageCause::of("payload", &why.into()),
+                OutageCause::classify("payload", &why.into()),
                 OutageCause::Step("payload")
             );
         }

@@ -119,7 +119,7 @@ impl RoutingTable {
         }
         let sources = snapshot.sources.into_iter().map(
             |(name, id, retention, on_conflict, repaired_since, place)| {
-                let tenants = place.map(|place| Arc::new(Placement::of(&place, &[])));
+                let tenants = place.map(|place| Arc::new(Placement::parse(&place, &[])));
                 (
                     name,
                     RoutedSource {
@@ -240,7 +240,7 @@ pub async fn declare_on(
     // Apply existing pauses to new subscriptions. A pause can cover a source, a handler, or all jobs.
     pauses::resolve(&mut *tx).await?;
     if changed {
-        store::raise(tx).await?;
+        store::increment_generation(tx).await?;
     }
     Ok(())
 }
@@ -251,7 +251,7 @@ pub async fn new_names(pool: &PgPool, source: &str) -> sqlx::Result<Vec<Pattern>
     let patterns = store::patterns_on(&mut *single(pool).await?, source).await?;
     Ok(patterns
         .iter()
-        .filter(|from| !takes(from, source))
+        .filter(|from| !matches_source(from, source))
         .filter_map(|from| sources_of(from).ok())
         .collect())
 }
@@ -276,7 +276,7 @@ pub fn internal_source(name: &str) -> SourceRow {
 }
 
 /// Whether a handler's `from`, as it is stored, matches a source.
-pub fn takes(from: &str, source: &str) -> bool {
+pub fn matches_source(from: &str, source: &str) -> bool {
     sources_of(from).is_ok_and(|from| matches(&from, source))
 }
 

@@ -1,6 +1,6 @@
 //! Tenants that are read from a request (`tenant_from`). This module does no I/O.
 //!
-//! A request's tenants are stored among its keys, in the column `handler_keys`, each after [`MARK`]. So whatever finds, holds,
+//! A request's tenants are stored among its keys, in the column `handler_keys`, each after [`KEY_PREFIX`]. So whatever finds, holds,
 //! archives and erases by key does so by tenant, also for requests from before the option. The reading at the location in force
 //! counts. A hold heeds every reading, and until a request is read again, its handlers get the last one, from the member [`MEMBER`].
 //! Jobs and lanes carry a [`TenantKey`], which gives each tenant queues of its own. Receipts know nothing of it.
@@ -14,13 +14,13 @@ use sha2::{Digest, Sha256};
 use crate::sql::LaneKey;
 
 /// Keeps a tenant apart from an ordering key with the same text. In SQL it is `chr(1)`.
-pub const MARK: char = '\u{1}';
+pub const KEY_PREFIX: char = '\u{1}';
 /// Also the first entry of a list of locations that gives tenants, and not keys.
 pub const MEMBER: &str = "tenant";
 
-/// A hash of a tenant's name, which is negative, or [`NOBODY`]. Jobs of a source that never had `tenant_from` have none.
+/// A hash of a tenant's name, which is negative, or [`NO_TENANT`]. Jobs of a source that never had `tenant_from` have none.
 pub type TenantKey = i64;
-pub const NOBODY: TenantKey = 0;
+pub const NO_TENANT: TenantKey = 0;
 
 /// Equal to the SQL function `hookgate.tenant_key`.
 pub fn key(tenant: &str) -> TenantKey {
@@ -31,7 +31,8 @@ pub fn key(tenant: &str) -> TenantKey {
 /// The tenant's own form of a lane, because two tenants may use one ordering key. A second call undoes the first, and the
 /// first half is that of the lane without a tenant.
 pub fn lane(lane: LaneKey, tenant: Option<TenantKey>) -> LaneKey {
-    (u128::from_be_bytes(lane) ^ u128::from(tenant.unwrap_or(NOBODY).cast_unsigned())).to_be_bytes()
+    (u128::from_be_bytes(lane) ^ u128::from(tenant.unwrap_or(NO_TENANT).cast_unsigned()))
+        .to_be_bytes()
 }
 
 /// The tenants of a request's events. If only some have one, the others count as the empty name.
@@ -39,7 +40,7 @@ pub fn lane(lane: LaneKey, tenant: Option<TenantKey>) -> LaneKey {
 pub struct Tenants(BTreeSet<String>);
 
 impl Tenants {
-    pub fn of(events: &[Placed]) -> Self {
+    pub fn from_events(events: &[Placed]) -> Self {
         let mut names: BTreeSet<_> = events
             .iter()
             .map(|it| name(it.ordering_key.as_deref().unwrap_or_default()))
@@ -55,11 +56,11 @@ impl Tenants {
         self.0
             .first()
             .filter(|_| self.0.len() == 1)
-            .map_or(NOBODY, |tenant| key(tenant))
+            .map_or(NO_TENANT, |tenant| key(tenant))
     }
 
     pub fn marked(&self) -> impl Iterator<Item = String> {
-        self.0.iter().map(|tenant| format!("{MARK}{tenant}"))
+        self.0.iter().map(|tenant| format!("{KEY_PREFIX}{tenant}"))
     }
 }
 
@@ -80,12 +81,12 @@ pub fn name(value: &str) -> String {
 mod tests {
     use super::*;
 
-    fn of(values: &[Option<&str>]) -> Tenants {
+    fn from_events(values: &[Option<&str>]) -> Tenants {
         let placed = |value: &Option<&str>| Placed {
             ordering_key: value.map(str::to_owned),
             version: None,
         };
-        Tenants::of(&values.iter().map(placed).collect::<Vec<_>>())
+        Tenants::from_events(&values.iter().map(placed).collect::<Vec<_>>())
     }
 
     #[tokio::test]

@@ -18,9 +18,9 @@ use sqlx::{Acquire as _, Connection as _, PgPool};
 use tokio::sync::Notify;
 
 use crate::database::{Pools, with_timeout};
-use crate::lookout::Lookout;
-use crate::offer::Taker;
+use crate::offer::EagerClaimer;
 use crate::outage;
+use crate::poller::Poller;
 use crate::sql::claim::Queue;
 use crate::sql::system::session;
 
@@ -28,18 +28,18 @@ const CHANNEL: &str = "hookgate_wake";
 /// The shortest time between two notifications.
 const DEBOUNCE: Duration = Duration::from_millis(50);
 /// How often jobs that are handed over still cause a search.
-const IN_PASSING: Duration = Duration::from_millis(100);
-/// After this long without a notification, a listener checks its connection. This interval, `TIME_LIMIT` and `RETRY`
+const EAGER_NOTIFY_INTERVAL: Duration = Duration::from_millis(100);
+/// After this long without a notification, a listener checks its connection. This interval, `NOTIFY_TIMEOUT` and `RETRY_DELAY`
 /// together ensure that a dead connection is replaced within 15 seconds.
-const SILENCE: Duration = Duration::from_secs(5);
+const LISTENER_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// How long sending a notification, or connecting to listen, may take.
-const TIME_LIMIT: Duration = Duration::from_secs(3);
-const RETRY: Duration = Duration::from_secs(2);
+const NOTIFY_TIMEOUT: Duration = Duration::from_secs(3);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 /// The most hints that wait for this process's worker.
-const MOST_HINTS: usize = 10_000;
+const MAX_LOCAL_HINTS: usize = 10_000;
 /// The most hints in a notification. Each takes up to 30 bytes, and a payload must be shorter than 8,000.
 /// <https://www.postgresql.org/docs/current/sql-notify.html>
-const MOST_ANNOUNCED: usize = 260;
+const MAX_NOTIFIED_HINTS: usize = 260;
 
 /// Signals "there may be work" to this process and others. A signal is kept until it is received, so a worker can't
 /// miss one between finding no jobs and going to sleep.
@@ -52,20 +52,20 @@ pub struct Wake {
     outward_hints: Mutex<HashSet<Queue>>,
     /// Lets this process recognise its own notifications.
     sender: OnceLock<String>,
-    taker: Mutex<Option<Weak<dyn Taker>>>,
-    passed_at: Mutex<Option<Instant>>,
+    eager_claimer: Mutex<Option<Weak<dyn EagerClaimer>>>,
+    eager_notified_at: Mutex<Option<Instant>>,
     /// Finds the work that nobody has signalled.
-    pub lookout: Lookout,
+    pub poller: Poller,
 }
 
 impl Wake {
     /// Names the worker that takes this process's new jobs without a signal.
-    pub fn hand_over_to(&self, worker: &Arc<impl Taker + 'static>) {
-        *locked(&self.taker) = Some(Arc::downgrade(worker) as _);
+    pub fn set_eager_claimer(&self, worker: &Arc<impl EagerClaimer + 'static>) {
+        *locked(&self.eager_claimer) = Some(Arc::downgrade(worker) as _);
     }
 
-    pub fn taker(&self) -> Option<Arc<dyn Taker>> {
-        locked(&self.taker).as_ref()?.upgrade()
+    pub fn eager_claimer(&self) -> Option<Arc<dyn EagerClaimer>> {
+        locked(&self.eager_claimer).as_ref()?.upgrade()
     }
 
     /// Wakes the workers of all processes. Call this after committing new jobs.
@@ -76,9 +76,9 @@ impl Wake {
 
     /// Call this when all new jobs were handed over. Nothing signals a retry or a delay that falls due, and new events
     /// must not pass those until the next poll.
-    pub fn notify_in_passing(&self) {
-        let mut last = locked(&self.passed_at);
-        if last.is_none_or(|at| at.elapsed() >= IN_PASSING) {
+    pub fn notify_after_eager_claim(&self) {
+        let mut last = locked(&self.eager_notified_at);
+        if last.is_none_or(|at| at.elapsed() >= EAGER_NOTIFY_INTERVAL) {
             *last = Some(Instant::now());
             self.notify();
         }
@@ -92,13 +92,17 @@ impl Wake {
     /// Names queues that got work to the workers of all processes. Call this after the commit, and before `notify`.
     pub fn hint(&self, queues: impl IntoIterator<Item = Queue>) {
         let queues: HashSet<Queue> = queues.into_iter().collect();
-        add(&self.outward_hints, queues.iter().copied(), MOST_ANNOUNCED);
+        add_hints(
+            &self.outward_hints,
+            queues.iter().copied(),
+            MAX_NOTIFIED_HINTS,
+        );
         self.hint_local(queues);
     }
 
     /// Names queues that may have work to this process's worker.
     pub fn hint_local(&self, queues: impl IntoIterator<Item = Queue>) {
-        add(&self.hints, queues, MOST_HINTS);
+        add_hints(&self.hints, queues, MAX_LOCAL_HINTS);
     }
 
     pub fn take_hints(&self) -> Vec<Queue> {
@@ -164,7 +168,7 @@ impl Wake {
     }
 }
 
-fn add(hints: &Mutex<HashSet<Queue>>, queues: impl IntoIterator<Item = Queue>, most: usize) {
+fn add_hints(hints: &Mutex<HashSet<Queue>>, queues: impl IntoIterator<Item = Queue>, most: usize) {
     for queue in queues {
         let mut hints = locked(hints);
         if hints.len() < most {
@@ -179,12 +183,15 @@ pub async fn announce(operators: PgPool, wake: Arc<Wake>) {
     loop {
         wake.outward.notified().await;
         let payload = wake.take_payload();
-        while let Err(error) =
-            with_timeout(TIME_LIMIT, session::notify(&operators, CHANNEL, &payload)).await
+        while let Err(error) = with_timeout(
+            NOTIFY_TIMEOUT,
+            session::notify(&operators, CHANNEL, &payload),
+        )
+        .await
         {
             // A failed notification is harmless, because workers also poll for jobs.
             tracing::debug!(%error, "wake.notify_failed");
-            tokio::time::sleep(RETRY).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
         tokio::time::sleep(DEBOUNCE).await;
     }
@@ -194,8 +201,8 @@ pub async fn announce(operators: PgPool, wake: Arc<Wake>) {
 pub async fn listen(pools: Pools, wake: Arc<Wake>) {
     loop {
         // If the listener fails, no jobs are missed, because workers also poll for them.
-        outage::noted("listen", &receive_notifications(&pools, &wake).await);
-        tokio::time::sleep(RETRY).await;
+        outage::record_result("listen", &receive_notifications(&pools, &wake).await);
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
@@ -206,23 +213,27 @@ async fn receive_notifications(pools: &Pools, wake: &Wake) -> sqlx::Result<()> {
     let own = PgPoolOptions::new()
         .max_connections(1)
         .connect_lazy_with((*pools.handlers.connect_options()).clone());
-    let mut listener = with_timeout(TIME_LIMIT, listener(&own)).await?;
+    let mut listener = with_timeout(NOTIFY_TIMEOUT, listener(&own)).await?;
     // Work may have been announced while this process was not listening.
     wake.notify_local();
     let mut has_heard = false;
     loop {
-        match tokio::time::timeout(SILENCE, listener.recv()).await {
+        match tokio::time::timeout(LISTENER_CHECK_INTERVAL, listener.recv()).await {
             Ok(notification) => {
                 wake.hear(notification?.payload());
                 wake.notify_local();
             }
             // A ping finds a dead socket, and is no transaction. It does not show that the server is still the primary, but
-            // the lookout is blind for a while after each change of that.
-            Err(_) if has_heard && !wake.lookout.is_blind() => {
-                with_timeout(TIME_LIMIT, ping(&mut listener)).await?
+            // the poller is degraded for a while after each change of that.
+            Err(_) if has_heard && !wake.poller.is_degraded() => {
+                with_timeout(NOTIFY_TIMEOUT, ping(&mut listener)).await?
             }
             Err(_) => {
-                with_timeout(TIME_LIMIT, check_listener(&pools.operator, &mut listener)).await?;
+                with_timeout(
+                    NOTIFY_TIMEOUT,
+                    check_listener(&pools.operator, &mut listener),
+                )
+                .await?;
                 has_heard = true;
             }
         }
@@ -253,7 +264,7 @@ mod tests {
     #[test]
     fn hints_reach_other_processes_in_a_payload_that_fits() {
         let (sender, other) = (Wake::default(), Wake::default());
-        let queues: HashSet<Queue> = Queue::all_of(i32::MAX)
+        let queues: HashSet<Queue> = Queue::for_subscription(i32::MAX)
             .flat_map(|it| [None, Some(0), Some(-7)].map(|tenant_key| Queue { tenant_key, ..it }))
             .collect();
         sender.hint(queues.clone());
@@ -270,14 +281,14 @@ mod tests {
 
         sender.hint(
             (i32::MAX - 2000..i32::MAX)
-                .flat_map(Queue::all_of)
+                .flat_map(Queue::for_subscription)
                 .map(|it| Queue {
                     tenant_key: Some(-1),
                     ..it
                 }),
         );
         assert!(sender.take_payload().len() < 8000);
-        assert_eq!(sender.take_hints().len(), MOST_HINTS);
+        assert_eq!(sender.take_hints().len(), MAX_LOCAL_HINTS);
         ["", "x y -1 99999999999999"]
             .into_iter()
             .for_each(|payload| other.hear(payload));

@@ -34,7 +34,7 @@ impl Received {
         forward: &ForwardSettings,
     ) -> impl Iterator<Item = (Delivery, String)> + use<> {
         let Self { request, events } = self;
-        let placement = Placement::of(
+        let placement = Placement::parse(
             forward.policy.ordering_key.as_deref().unwrap_or_default(),
             &[],
         );

@@ -2,7 +2,7 @@
 
 use hookgate_base::handler_protocol::sign_headers;
 use hookgate_providers::scheme::SharedKey;
-use hookgate_store::sql::effects::derived_keys::{of_once, of_step};
+use hookgate_store::sql::effects::derived_keys::{for_once, for_step};
 use http::HeaderMap;
 use serde_json::Value;
 
@@ -36,13 +36,13 @@ fn the_shared_vectors_hold() {
     }
     for step in vectors["steps"].as_array().unwrap() {
         assert_eq!(
-            of_step(text(&step["job"]).parse().unwrap(), text(&step["name"])).to_string(),
+            for_step(text(&step["job"]).parse().unwrap(), text(&step["name"])).to_string(),
             step["key"]
         );
     }
     for once in vectors["once"].as_array().unwrap() {
         assert_eq!(
-            of_once(text(&once["scope"]), text(&once["id"])).to_string(),
+            for_once(text(&once["scope"]), text(&once["id"])).to_string(),
             once["key"]
         );
     }

@@ -165,7 +165,7 @@ pub async fn let_time_pass(pool: &PgPool) {
     .await;
 }
 
-/// Counts the gateways' database sessions that are idle in a transaction. The lookout's is left out, because
+/// Counts the gateways' database sessions that are idle in a transaction. The poller's is left out, because
 /// every heartbeat opens one there for a moment.
 pub async fn open_transactions(pool: &PgPool) -> i64 {
     let sql = "select count(*) from pg_stat_activity where datname = current_database()

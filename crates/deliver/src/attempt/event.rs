@@ -47,12 +47,12 @@ pub fn delivery(stored: Stored, job: &Job, handler: &Handler) -> Delivery {
 /// Like [`delivery`], for a handler of which only the locations of ordering keys and versions are known.
 pub fn placed_delivery(stored: Stored, job: &Job, placement: Option<&Placement>) -> Delivery {
     let placement = placement.filter(|_| !stored.is_test());
-    let origin = origins::of_job(&stored, job);
+    let origin = origins::for_job(&stored, job);
     let envelope = Envelope {
         tenant_key: job.tenant_key,
         ambiguous: job.ambiguous,
         out_of_order: job.out_of_order,
-        ..Envelope::of(&stored)
+        ..Envelope::from_stored(&stored)
     };
 
     // If the request was a batch, the delivery's columns describe only its first event. In that case, the id, type,

@@ -1,7 +1,7 @@
 //! Ends a job and commits its handler's transaction in one round trip. This is a shortcut for a success outside lanes
 //! that has nothing else to store. Every other case falls back to `commit_alone` in `store_result.rs`.
 
-use hookgate_store::database::Ended;
+use hookgate_store::database::CommitOutcome;
 use hookgate_store::sql::effects::handler_tx;
 use hookgate_store::sql::job_updates::JobUpdate;
 use sqlx::{Postgres, Transaction};
@@ -20,7 +20,7 @@ impl Attempt<'_> {
         transaction: Transaction<'static, Postgres>,
     ) -> sqlx::Result<Option<Transaction<'static, Postgres>>> {
         let Some(steps) =
-            handler_tx::finishing(update, self.worker.timeout() / LOCK_TIMEOUT_DIVISOR)
+            handler_tx::finish_statements(update, self.worker.timeout() / LOCK_TIMEOUT_DIVISOR)
         else {
             return Ok(Some(transaction));
         };
@@ -30,8 +30,8 @@ impl Attempt<'_> {
             .commit_after(transaction, &steps)
             .await?
         {
-            Ended::Committed => Ok(None),
-            Ended::Refused {
+            CommitOutcome::Committed => Ok(None),
+            CommitOutcome::Refused {
                 mut transaction,
                 step,
                 error,

@@ -72,9 +72,9 @@ impl Attempt<'_> {
         );
         if let Some(output) = output {
             let keeping = query(&worker.pool, async |conn| {
-                cancel::keep_output(conn, job, &output).await
+                cancel::store_output(conn, job, &output).await
             });
-            outage::noted("hand_back", &with_timeout(worker.timeout(), keeping).await);
+            outage::record_result("hand_back", &with_timeout(worker.timeout(), keeping).await);
         }
 
         if let Some(name) = &handler.breaker {

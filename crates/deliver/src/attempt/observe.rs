@@ -22,7 +22,7 @@ impl Attempt<'_> {
         let report = if result.is_handler_failure {
             HealthReport::Succeeded
         } else {
-            breaker::judge(&result.outcome, result.status)
+            breaker::health_report(&result.outcome, result.status)
         };
 
         // A made-up body may be the cause of a failure, and real events must not wait for that.

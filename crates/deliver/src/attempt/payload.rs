@@ -14,7 +14,7 @@ use hookgate_base::sqlstate::ErrorClass;
 use hookgate_base::unpack::{Packed, UnpackLimiter};
 use hookgate_store::database::{single, with_timeout};
 use hookgate_store::outage;
-use hookgate_store::sql::claim::PayloadRoom;
+use hookgate_store::sql::claim::PayloadBudget;
 use hookgate_store::sql::queue::jobs::Job;
 use hookgate_store::sql::requests::deliveries::{self, PayloadRow, Stored};
 use hookgate_store::sql::requests::receipts::origins;
@@ -150,14 +150,14 @@ impl Memory {
 /// The room for the payloads that come with the statement which starts their jobs. All of the worker's claims share the
 /// memory budget `SMALL_PAYLOAD_BUDGET`, so more claims mean a lower limit for each. Claims in a batch don't count, because they
 /// have reserved memory.
-pub(crate) fn room(worker: &Worker) -> PayloadRoom {
+pub(crate) fn room(worker: &Worker) -> PayloadBudget {
     let claims = worker
         .running
         .len()
         .saturating_sub(Arc::strong_count(&worker.memory.in_batches) - 1);
-    PayloadRoom {
+    PayloadBudget {
         together: SMALL_PAYLOAD_BUDGET as i32,
-        most_each: MAX_SMALL_PAYLOAD_BYTES as i32,
+        max_bytes_each: MAX_SMALL_PAYLOAD_BYTES as i32,
         claims: claims as i32,
     }
 }
@@ -240,7 +240,7 @@ async fn decrypt_or_load(
         Ok(loaded)
     })
     .await;
-    outage::noted("payload", &loaded);
+    outage::record_result("payload", &loaded);
     loaded
 }
 
@@ -259,7 +259,8 @@ pub(crate) async fn preserve_downstream_key(
     job: &Job,
     stored: &mut Stored,
 ) -> sqlx::Result<()> {
-    let asked = async { origins::began_formerly(&mut *single(&worker.pool).await?, job).await };
+    let asked =
+        async { origins::began_with_legacy_key(&mut *single(&worker.pool).await?, job).await };
     if stored.origins.is_some() && read_serially(worker, asked).await? {
         stored.origins = None;
     }

@@ -324,7 +324,7 @@ impl Worker {
 async fn has_escaped(mut tx: Transaction<'static, Postgres>, token: Token) -> bool {
     let checked = tokio::time::timeout(
         Duration::from_secs(1),
-        handler_tx::is_marked(&mut tx, token),
+        handler_tx::is_tagged(&mut tx, token),
     )
     .await;
     matches!(checked, Ok(Ok(false)))

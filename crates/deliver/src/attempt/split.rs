@@ -136,7 +136,7 @@ fn others(stored: &Stored, job: &Job, handler: &Handler) -> Vec<NewJob> {
         .iter()
         .map(|(_, event)| event.and_then(|event| event.pointer.as_deref()))
         .collect();
-    let request = RequestParts::of(stored);
+    let request = RequestParts::from_stored(stored);
     let provider = find(&stored.provider).unwrap_or(&Provider::DEFAULT);
     let placements: Vec<_> = handler
         .placement

@@ -77,7 +77,7 @@ impl Attempt<'_> {
             let transaction = result.transaction.take();
             let error = match self.store(&result, transition, next, transaction).await {
                 Ok(applied) => {
-                    outage::went_well("settle");
+                    outage::record_success("settle");
                     break Some(applied);
                 }
                 Err(error @ NotStored::Escaped) => {
@@ -88,7 +88,7 @@ impl Attempt<'_> {
                 }
                 Err(NotStored::Database(error)) => error,
             };
-            outage::failed("settle", &error);
+            outage::record_failure("settle", &error);
 
             // Count errors that a retry is unlikely to fix. Never give up if the handler committed or rolled back its
             // transaction itself: its writes may be committed, and another run would repeat them.
@@ -254,7 +254,7 @@ impl Attempt<'_> {
             }
             written => written?,
         }
-        script.note_written();
+        script.record_written();
         Ok(())
     }
 
@@ -285,10 +285,12 @@ impl Attempt<'_> {
         };
 
         let mut tx = match transaction {
-            Some(mut tx) => handler_tx::take_back(&mut tx, claim.token, MAX_IDLE_IN_TRANSACTION)
-                .await?
-                .then_some(tx)
-                .ok_or(NotStored::Escaped)?,
+            Some(mut tx) => {
+                handler_tx::prepare_for_result(&mut tx, claim.token, MAX_IDLE_IN_TRANSACTION)
+                    .await?
+                    .then_some(tx)
+                    .ok_or(NotStored::Escaped)?
+            }
             None => begin(&worker.pool).await?,
         };
 
@@ -384,7 +386,7 @@ impl Attempt<'_> {
             .map(|error| match result.exit {
                 // The previous release reads this text in SQL. What the program said is in its output, which is sealed.
                 Some(exit) if sealed_text(&error).is_some() => {
-                    format!("the program {}", dead::how_it_ended(exit))
+                    format!("the program {}", dead::describe_exit(exit))
                 }
                 _ => error,
             });
@@ -419,7 +421,7 @@ impl Attempt<'_> {
         let start = |job: &Job| NextJob {
             key: job.key(),
             rank: Rank::First,
-            largest_payload: Some(payload::largest(worker, 0)),
+            max_payload_bytes: Some(payload::largest(worker, 0)),
         };
         let is_done = transition == Transition::Done;
         let is_applied = is_done && result.outcome != Outcome::Unhandled;

@@ -71,10 +71,10 @@ pub async fn store_streaks(worker: Arc<Worker>, pool: PgPool) {
             .collect();
         let stored = with_timeout(
             worker.timeout(),
-            query(&pool, async |conn| streaks::note(conn, &rows).await),
+            query(&pool, async |conn| streaks::record(conn, &rows).await),
         )
         .await;
-        outage::noted("streaks", &stored);
+        outage::record_result("streaks", &stored);
         for (handler, older) in taken.into_iter().filter(|_| stored.is_err()) {
             worker.streaks.change(&handler, |newer| {
                 if newer.succeeded.is_none() {

@@ -68,7 +68,7 @@ async fn write_batches(
         // the connection need not return to the pool in between.
         batches.top_up(&mut batch).await;
         if batch.is_empty() {
-            kept.vouch();
+            kept.release_unchecked();
             let Some(first) = batches.next().await else {
                 return;
             };

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use hookgate_base::locked;
-use hookgate_store::offer::{Reservation, STALE, Taker};
+use hookgate_store::offer::{EagerClaimer, MAX_RECORDING_TIME, Reservation};
 use hookgate_store::registry::RoutingTable;
 use hookgate_store::sql::Token;
 use hookgate_store::sql::queue::lanes::Sequence;
@@ -36,7 +36,7 @@ struct Reserved {
     _running: TaskTrackerToken,
 }
 
-impl Taker for Worker {
+impl EagerClaimer for Worker {
     fn reserve(
         self: Arc<Self>,
         rows: &NewRows<'_>,
@@ -182,11 +182,11 @@ impl Reservation for Reserved {
                 continue;
             };
             (job.seq, job.due) = (seq, written.at);
-            claim.is_stale = claim.made_at.elapsed() > STALE;
+            claim.is_stale = claim.made_at.elapsed() > MAX_RECORDING_TIME;
             let delivery = &rows.deliveries[at];
             claim.payload = table
                 .labels(delivery.source)
-                .map(|source| PayloadRow::of_new(delivery, source));
+                .map(|source| PayloadRow::from_new_delivery(delivery, source));
             drop(self.worker.start(claim));
         }
     }

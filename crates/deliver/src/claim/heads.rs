@@ -120,7 +120,7 @@ async fn in_order(
             job,
             due_in,
             is_ambiguous,
-        } in newest::take(&mut *tx, &latest, &OVERLAPPING).await?
+        } in newest::select_next(&mut *tx, &latest, &OVERLAPPING).await?
         {
             let lane = job.lane.unwrap_or_default();
             let rank = Rank::Newest {

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use hookgate_store::breaker::{Caller, EndpointKey};
-use hookgate_store::sql::job_updates::Mark;
+use hookgate_store::sql::job_updates::VersionWatermark;
 use hookgate_store::sql::queue::jobs::Job;
 use hookgate_store::sql::queue::lanes::Sequence;
 use hookgate_store::sql::requests::deliveries::PayloadRow;
@@ -119,9 +119,9 @@ impl Claim {
     /// With `order = "latest"`, the mark has `must_raise` set: the result is stored only if the job is still newer than
     /// its object's mark, which may have changed since the claim. Forced replays and jobs that can't be replaced are exempt
     /// from this check. If they are older, they succeed and leave the mark unchanged.
-    pub(crate) fn watermark(&self, job: &Job) -> Option<Mark> {
+    pub(crate) fn watermark(&self, job: &Job) -> Option<VersionWatermark> {
         let mark = |must_raise| {
-            Some(Mark {
+            Some(VersionWatermark {
                 version: job.version,
                 seq: job.seq?,
                 must_raise,

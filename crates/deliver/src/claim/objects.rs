@@ -12,7 +12,7 @@ use hookgate_store::hashes::{lane, storable_key};
 use hookgate_store::object::{EventObject, ObjectKey, UNKNOWN};
 use hookgate_store::registry::RequestParts;
 use hookgate_store::sql::LaneKey;
-use hookgate_store::sql::ordering::objects::{self, Read, Unread};
+use hookgate_store::sql::ordering::objects::{self, ExtractedObject, Unread};
 use hookgate_store::sql::requests::deliveries::{self, Stored};
 use hookgate_store::sql::requests::request_events::{self, RequestEvent};
 use hookgate_store::tenant;
@@ -36,9 +36,9 @@ pub(super) async fn assign(
         return Ok(Vec::new());
     }
 
-    let marks = objects::unread_marks(tx, lanes).await?;
+    let marks = objects::unread_watermarks(tx, lanes).await?;
     for mark in read_all(tx, keys, &marks).await? {
-        objects::assign_mark(tx, &mark).await?;
+        objects::assign_watermark(tx, &mark).await?;
     }
 
     let mut jobs = objects::unread_jobs(tx, lanes, MAX_JOBS as i64 + 1).await?;
@@ -56,7 +56,7 @@ async fn read_all(
     tx: &mut PgConnection,
     keys: &DataKeys,
     all: &[Unread],
-) -> sqlx::Result<Vec<Read>> {
+) -> sqlx::Result<Vec<ExtractedObject>> {
     let mut read = Vec::with_capacity(all.len());
     for chunk in all.chunks(MAX_LOADED) {
         let ids: Vec<Uuid> = chunk.iter().map(|unread| unread.job.delivery).collect();
@@ -90,13 +90,13 @@ async fn load(tx: &mut PgConnection, keys: &DataKeys, id: Uuid) -> sqlx::Result<
     }
 }
 
-fn without_request(unread: &Unread) -> Read {
+fn without_request(unread: &Unread) -> ExtractedObject {
     let version = if unread.routing.version.is_empty() {
         comparable(unread, unread.version)
     } else {
         unread.version
     };
-    Read {
+    ExtractedObject {
         lane: unread.lane,
         job: unread.job,
         object: None,
@@ -105,8 +105,8 @@ fn without_request(unread: &Unread) -> Read {
     }
 }
 
-fn read_job(unread: &Unread, stored: &Stored) -> Read {
-    let request = RequestParts::of(stored);
+fn read_job(unread: &Unread, stored: &Stored) -> ExtractedObject {
+    let request = RequestParts::from_stored(stored);
     let events = events_of(unread, stored);
     let parts = states_of_parts(unread, stored, &events);
     let is_compound = parts.is_some();
@@ -124,7 +124,7 @@ fn read_job(unread: &Unread, stored: &Stored) -> Read {
         Some(first) if first.lane == unread.lane => (UNKNOWN, first.version),
         _ => (UNKNOWN, unread.version),
     };
-    Read {
+    ExtractedObject {
         lane: unread.lane,
         job: unread.job,
         object: Some(object),
@@ -167,7 +167,7 @@ fn states_of_parts(
 ) -> Option<Vec<State>> {
     let provider = find(&stored.provider).filter(|_| unread.is_latest)?;
     let first = events.first()?;
-    let received = RequestParts::of(stored);
+    let received = RequestParts::from_stored(stored);
     let body =
         received.read(|request| provider.split_compound_events(request, &pointers(events)))?;
     let split = RequestParts {
@@ -225,14 +225,14 @@ fn states_of(
     let mut states = Vec::with_capacity(events.len());
     for event in events {
         let key = event.key.as_deref();
-        let mut object = EventObject::of_ordering_key(key.is_some());
+        let mut object = EventObject::from_ordering_key(key.is_some());
         if let Some(defined) = objects.next() {
             if unread.source_sets_key {
                 object.version = defined
                     .zip(key)
                     .and_then(|(defined, key)| defined.version_under(key));
             } else {
-                object = EventObject::of(defined.as_ref());
+                object = EventObject::new(defined.as_ref());
             }
         }
 

@@ -14,7 +14,7 @@ use hookgate_base::headers;
 use hookgate_base::sealing::DataKeys;
 use hookgate_providers::{Request, find};
 use hookgate_store::sql::LaneKey;
-use hookgate_store::sql::ordering::ties::{self, Placed, Tie, Verdict};
+use hookgate_store::sql::ordering::ties::{self, Placed, Tie, TieResolution};
 use hookgate_store::sql::requests::deliveries;
 use sqlx::PgConnection;
 use uuid::Uuid;
@@ -121,9 +121,9 @@ fn place(tie: &Tie, facts: impl Fn(Uuid) -> Option<OrderingFacts>) -> Vec<Placed
         // Only an event that was handled makes another stale.
         let verdict =
             if is_overtaken && (!tie.is_latest || mark.is_some_and(|mark| newer.contains(&mark))) {
-                Some(Verdict::Older)
+                Some(TieResolution::Older)
             } else {
-                (!is_overtaken && (0..ids.len()).all(is_settled)).then_some(Verdict::Clear)
+                (!is_overtaken && (0..ids.len()).all(is_settled)).then_some(TieResolution::Clear)
             };
         let passes_mark = tie.is_latest && mark.is_some_and(|mark| chains.is_older(mark, own));
         Placed {

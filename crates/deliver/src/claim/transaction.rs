@@ -92,7 +92,7 @@ pub async fn claim_jobs(
     // when the worker repeats its request and nothing new is claimed.
     let payloads = lease.is_none().then(|| payload::room(worker));
     let generation = requests.first().map_or(0, |request| request.generation);
-    let terms = claim::Terms {
+    let terms = claim::ClaimOptions {
         token,
         generation,
         within: worker.timeout() / 2,
@@ -100,7 +100,8 @@ pub async fn claim_jobs(
     };
     let groups: Vec<_> = requests.iter().map(|request| &request.group).collect();
     let unconfirmed = worker.own_claims.awaiting(n);
-    let Some(claim::Found { picked, jobs, took }) = claim::pick(&mut tx, &groups, terms).await?
+    let Some(claim::ClaimResult { picked, jobs, took }) =
+        claim::claim_due(&mut tx, &groups, terms).await?
     else {
         unconfirmed.settle();
         return tx.done().await.map(|()| (Vec::new(), Some(RETRY_DELAY)));
@@ -114,13 +115,13 @@ pub async fn claim_jobs(
         .filter(|lane| holds_locks && seen.insert(*lane))
         .collect();
     let mut again_in = (lanes.len() + jobs.len() < picked.len()).then_some(RETRY_DELAY);
-    let largest_payload = payloads.map(|room| room.largest(picked.len()));
+    let max_payload_bytes = payloads.map(|room| room.largest(picked.len()));
     let mut builder = ClaimBuilder {
         worker,
         requests,
         token,
         began,
-        largest_payload,
+        max_payload_bytes,
         suspect,
         claims: Vec::new(),
     };
@@ -157,7 +158,7 @@ pub async fn claim_jobs(
     }
 
     if let Some(lease) = lease.filter(|_| !claims.is_empty())
-        && !workers::lend(&mut tx, lease).await?
+        && !workers::insert_lease(&mut tx, lease).await?
     {
         // The pull worker sent this claim request twice, and the other request stored its lease first.
         unconfirmed.settle();
@@ -167,7 +168,7 @@ pub async fn claim_jobs(
     unconfirmed.settle();
     worker
         .wake
-        .hint_local(retried.into_iter().flat_map(claim::Queue::all_of));
+        .hint_local(retried.into_iter().flat_map(claim::Queue::for_subscription));
     let next_search = record_results(worker, requests, &picked, took);
     Ok((claims, sooner(again_in, next_search)))
 }
@@ -199,7 +200,7 @@ async fn retry_early(
     for request in requests {
         if request.needs_early_retry(&worker.breakers) {
             let subscriptions = request.subscriptions_to_retry(worker, tx).await?;
-            if claim::run_one_now(tx, &subscriptions).await? {
+            if claim::expedite_probe_job(tx, &subscriptions).await? {
                 retried.extend(subscriptions);
             }
         }
@@ -239,7 +240,7 @@ struct ClaimBuilder<'a> {
     token: Token,
     began: Instant,
     /// The size limit for the first jobs' payloads, or `None` to read no payloads.
-    largest_payload: Option<i32>,
+    max_payload_bytes: Option<i32>,
     /// The permit to run one job that is suspected of crashing workers. `None` once a claim holds the permit.
     suspect: Option<OwnedSemaphorePermit>,
     claims: Vec<Claim>,
@@ -348,7 +349,7 @@ impl<'a> ClaimBuilder<'a> {
             heads::load(tx, &self.worker.data_keys, &claimed, limit).await?;
         let mut updates = Vec::new();
         let mut claims = Vec::new();
-        let largest_payload = self.largest_payload;
+        let max_payload_bytes = self.max_payload_bytes;
         for ClaimedLane {
             lane,
             sequence,
@@ -381,7 +382,7 @@ impl<'a> ClaimBuilder<'a> {
             let next = claim.as_ref().map(|claim| NextJob {
                 key: claim.jobs[0].key(),
                 rank,
-                largest_payload,
+                max_payload_bytes,
             });
             updates.push(JobUpdate {
                 next,

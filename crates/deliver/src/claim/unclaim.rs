@@ -74,7 +74,7 @@ pub async fn unclaim(worker: &Worker, target: ClaimTarget, token: Token, reason:
         if matches!(reason, UnclaimReason::NotStarted(_)) && token.worker == worker.id {
             worker.own_claims.record_unstarted(token.n, Some(target));
         }
-        outage::failed("hand_back", &error);
+        outage::record_failure("hand_back", &error);
     }
 }
 
@@ -107,7 +107,7 @@ pub(crate) async fn unclaim_stopped(
 
     let ended = with_timeout(worker.timeout(), ending).await;
     ended
-        .inspect_err(|error| outage::failed("hand_back", error))
+        .inspect_err(|error| outage::record_failure("hand_back", error))
         .ok()
 }
 
@@ -156,7 +156,7 @@ pub(crate) async fn unclaim_lane_batch(worker: &Worker, claim: &Claim) {
 
     let requeued: sqlx::Result<()> = with_timeout(worker.timeout(), requeuing).await;
     if let Err(error) = requeued {
-        outage::failed("hand_back", &error);
+        outage::record_failure("hand_back", &error);
     }
 }
 
@@ -171,7 +171,7 @@ async fn jobs_to_give_up(
         tx,
         jobs,
         token.worker,
-        job::most_cut_off(policy.attempts, policy.rescues),
+        job::max_interruptions(policy.attempts, policy.rescues),
     )
     .await
 }

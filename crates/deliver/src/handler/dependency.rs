@@ -69,8 +69,8 @@ impl Dependency {
     /// Begins a call whose result you report yourself. Use this method if your code does not fit [`call`](Self::call).
     /// Fails if the breaker is open or the name is invalid. Return that error from the handler with `?`.
     pub async fn begin(&self) -> Result<DependencyCall, HandlerError> {
-        if self.name.is_empty() || self.name.len() > names::LONGEST {
-            let longest = names::LONGEST;
+        if self.name.is_empty() || self.name.len() > names::MAX_NAME_BYTES {
+            let longest = names::MAX_NAME_BYTES;
             let len = self.name.len();
             let why =
                 format!("a dependency's name has 1 to {longest} bytes, and this one has {len}");

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use hookgate_base::sealing::DataKeys;
 use hookgate_store::database::{begin, query, single};
-use hookgate_store::sql::effects::compensations::{self, Undoing};
+use hookgate_store::sql::effects::compensations::{self, CompensationProgress};
 use hookgate_store::sql::effects::durable_steps::{
-    self as store, Begun, Left, StepRequest, StepState,
+    self as store, ReleaseReason, ReservedCall, StepRequest, StepState,
 };
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
@@ -64,11 +64,11 @@ impl Journal {
     }
 
     /// How far the compensation of an undone step has come.
-    pub(super) async fn undoing(&self, key: Uuid) -> sqlx::Result<Undoing> {
+    pub(super) async fn undoing(&self, key: Uuid) -> sqlx::Result<CompensationProgress> {
         let Self::Stored { pool, .. } = self else {
-            return Ok(Undoing::default());
+            return Ok(CompensationProgress::default());
         };
-        compensations::undoing(&mut *single(pool).await?, key, message_id(key)).await
+        compensations::progress(&mut *single(pool).await?, key, message_id(key)).await
     }
 
     /// Stores the step's result and returns it. If another run stored a result first, returns that result instead.
@@ -126,7 +126,7 @@ impl Journal {
         let Self::Stored { pool, .. } = self else {
             return Ok(true);
         };
-        compensations::is_taken(&mut *single(pool).await?, &undo.handler, &undo.topic).await
+        compensations::has_subscriber(&mut *single(pool).await?, &undo.handler, &undo.topic).await
     }
 
     /// Restarts the `key_ttl` period of an unfinished step. Call this if the step's earlier calls are known to have had
@@ -143,7 +143,12 @@ impl Journal {
     }
 
     /// Releases the claim on the step, so that another job can make the call.
-    pub(super) async fn release(&self, key: Uuid, begun: Begun, left: Left) -> sqlx::Result<()> {
+    pub(super) async fn release(
+        &self,
+        key: Uuid,
+        begun: ReservedCall,
+        left: ReleaseReason,
+    ) -> sqlx::Result<()> {
         let Self::Stored { pool, .. } = self else {
             return Ok(());
         };

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use hookgate_providers::without_repeated_keys;
-use hookgate_store::sql::effects::derived_keys::{READABLE, derived};
+use hookgate_store::sql::effects::derived_keys::{MAX_READABLE_BYTES, derived};
 use hookgate_store::sql::requests::receipts::earlier_messages::{self, EarlierMessage};
 use hookgate_store::sql::storable;
 use sha2::{Digest, Sha256};
@@ -118,7 +118,7 @@ impl Positions {
     /// Removes the first earlier message that equals this one, and returns its position.
     fn take_equal(&mut self, message: MessageContent<'_>, canonical_payload: &[u8]) -> Option<u32> {
         let hash = Sha256::digest(message.payload);
-        let key = message.key.map(|key| storable(key, READABLE));
+        let key = message.key.map(|key| storable(key, MAX_READABLE_BYTES));
         let is_equal = |earlier: &EarlierMessage| match earlier {
             EarlierMessage::Whole {
                 ordering_key,
@@ -126,7 +126,10 @@ impl Positions {
             } => {
                 payload == canonical_payload
                     && (key.is_none()
-                        || key == ordering_key.as_deref().map(|key| storable(key, READABLE)))
+                        || key
+                            == ordering_key
+                                .as_deref()
+                                .map(|key| storable(key, MAX_READABLE_BYTES)))
             }
             EarlierMessage::Fingerprint(fingerprint) => hash.starts_with(fingerprint),
         };

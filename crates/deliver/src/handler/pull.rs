@@ -30,7 +30,7 @@ pub fn configured(pull: &config::PullSettings) -> Handler {
     let named = pull.when.iter().cloned().fold(named, Named::when);
     let breaker = pull
         .breaker
-        .then(|| names::of_pull(pull.name.as_str()).into());
+        .then(|| names::for_pull_handler(pull.name.as_str()).into());
     Handler {
         breaker,
         ..named.complete(HandlerKind::Pull, Arc::new(ExternalRunner))

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Mutex;
 
 use hookgate_base::locked;
-use hookgate_store::sql::effects::durable_steps::{Begun, StepRequest, StepState};
+use hookgate_store::sql::effects::durable_steps::{ReservedCall, StepRequest, StepState};
 use hookgate_store::sql::requests::outbox::Message;
 use tokio::sync::Notify;
 use uuid::Uuid;
@@ -124,7 +124,7 @@ impl Rehearsal {
         } else {
             (1, 0.0)
         };
-        StepState::Begun(Begun {
+        StepState::Begun(ReservedCall {
             starts,
             age,
             quiet: LONG_AGO,

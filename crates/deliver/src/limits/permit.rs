@@ -11,9 +11,9 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
-use hookgate_store::breaker::{Breakers, PROBE_MARGIN, later};
+use hookgate_store::breaker::{Breakers, PROBE_MARGIN, saturating_add};
 use hookgate_store::sql::Token;
-use hookgate_store::sql::queue::breakers::{self, Named};
+use hookgate_store::sql::queue::breakers::{self, NamedBreaker};
 use sqlx::PgConnection;
 
 use crate::internal::*;
@@ -27,7 +27,7 @@ pub(crate) const LOCKED_RETRY_DELAY: Duration = Duration::from_millis(20);
 #[derive(Default)]
 pub(crate) struct Permits {
     buckets: HashMap<String, (Bucket, DateTime<Utc>)>,
-    probes: HashMap<String, Named>,
+    probes: HashMap<String, NamedBreaker>,
 }
 
 impl Permits {
@@ -63,7 +63,7 @@ impl Permits {
             .filter_map(|request| request.probes.as_deref())
             .collect();
         if !names.is_empty() {
-            let rows = breakers::lock_free(tx, &names).await?.into_iter();
+            let rows = breakers::try_lock(tx, &names).await?.into_iter();
             let due =
                 rows.filter(|named| named.breaker.probed(token, named.now, named.now).is_some());
             locked.probes = due.map(|named| (named.name.clone(), named)).collect();
@@ -123,7 +123,7 @@ impl Permits {
                 .filter(|_| *started > 0)
                 .and_then(|name| self.probes.get_mut(name))
             {
-                let until = later(
+                let until = saturating_add(
                     named.now,
                     active.handler.timeout.saturating_add(PROBE_MARGIN),
                 );

@@ -83,7 +83,7 @@ impl Worker {
             let Some(name) = &active.handler.breaker else {
                 continue;
             };
-            if active.is_pulled() || !self.breakers.may_hurry(name) {
+            if active.is_pulled() || !self.breakers.may_probe_early(name) {
                 continue;
             }
 
@@ -91,7 +91,7 @@ impl Worker {
             if has_untried_tenant(active)
                 || (suggests_bug && self.has_untried_type(active, table).await?)
             {
-                again_in = sooner(again_in, self.breakers.hurry(name).await?);
+                again_in = sooner(again_in, self.breakers.probe_early(name).await?);
             }
             again_in = sooner(again_in, suggests_bug.then_some(SEARCH_INTERVAL));
         }

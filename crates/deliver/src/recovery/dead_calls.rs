@@ -10,10 +10,10 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use hookgate_base::Backoff;
 use hookgate_base::unpack::poll_blocking_if;
-use hookgate_store::database::{begin, polled, query, with_timeout};
+use hookgate_store::database::{begin, query, with_poll_timeout, with_timeout};
 use hookgate_store::job::Outcome;
-use hookgate_store::lookout::Sign;
 use hookgate_store::outage;
+use hookgate_store::poller::WorkFlag;
 use hookgate_store::sql::Token;
 use hookgate_store::sql::effects::open_calls::{self as store, Abandoned};
 use hookgate_store::sql::effects::{compensations, durable_steps};
@@ -54,8 +54,8 @@ pub async fn follow(worker: Arc<Worker>, pool: PgPool) {
         let has_none = !has_more
             && worker
                 .wake
-                .lookout
-                .finds_none(&[Sign::OpenCalls], pause)
+                .poller
+                .finds_no_work(&[WorkFlag::OpenCalls], pause)
                 .await;
         if worker.stop.is_cancelled() {
             return;
@@ -69,10 +69,10 @@ pub async fn follow(worker: Arc<Worker>, pool: PgPool) {
             .map(|handler| handler.name.to_string())
             .collect();
         let taking = query(&pool, async |conn| {
-            store::take(conn, &names, (LEASE, OVERDUE), MAX_CONCURRENT_CHECKS as i64).await
+            store::reserve(conn, &names, (LEASE, OVERDUE), MAX_CONCURRENT_CHECKS as i64).await
         });
-        let taken = polled(taking).await;
-        outage::noted("open_calls", &taken);
+        let taken = with_poll_timeout(taking).await;
+        outage::record_result("open_calls", &taken);
         let calls = taken.unwrap_or_default();
         let mut checks = Vec::new();
         for call in &calls {
@@ -84,7 +84,7 @@ pub async fn follow(worker: Arc<Worker>, pool: PgPool) {
         }
 
         for (call, found) in calls.iter().zip(join_all(checks).await) {
-            outage::noted(
+            outage::record_result(
                 "open_calls",
                 &with_timeout(worker.timeout(), conclude(&worker, &pool, call, found)).await,
             );
@@ -177,7 +177,9 @@ async fn conclude(
         Ok(Finding::TooEarly(wait)) => store::postpone(&mut tx, call.step, wait, 0)
             .await
             .map(|()| None)?,
-        Ok(Finding::NoEffect) => store::forget(&mut tx, call.step).await.map(|()| None)?,
+        Ok(Finding::NoEffect) => store::delete_step(&mut tx, call.step)
+            .await
+            .map(|()| None)?,
         Ok(Finding::Effect { result, undo }) => {
             durable_steps::finish(&mut tx, keys, call.step, &result).await?;
             if let Some(message) = &undo {
@@ -210,7 +212,7 @@ async fn conclude(
     };
     if let Some(note) = &unsettled {
         store::annotate(&mut tx, keys, call, note).await?;
-        store::hand_over(&mut tx, call).await?;
+        store::escalate(&mut tx, call).await?;
     }
     tx.commit().await?;
     if unsettled.is_some() {

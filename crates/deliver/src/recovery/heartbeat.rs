@@ -1,7 +1,7 @@
 //! Sends this worker's heartbeats, and notes when they fail.
 //!
 //! A worker must not appear dead just because its database connections are busy. So heartbeats use the operator pool,
-//! which handlers never use: along with a look, unless the lookout is blind. If API requests and maintenance occupy that
+//! which handlers never use: along with a poll, unless the poller is degraded. If API requests and maintenance occupy that
 //! whole pool, heartbeats use the engine's pool.
 
 use std::sync::{Arc, Mutex};
@@ -12,8 +12,8 @@ use futures_util::future::select_ok;
 use hookgate_base::locked;
 use hookgate_base::supervisor::Supervisor;
 use hookgate_store::database::{Single, single, with_timeout};
-use hookgate_store::lookout::NEXT_LOOK;
 use hookgate_store::outage;
+use hookgate_store::poller::NEXT_POLL;
 use hookgate_store::sql::queue::workers;
 use sqlx::{PgPool, Row as _};
 use tokio::sync::Notify;
@@ -85,7 +85,7 @@ impl Worker {
 pub async fn introduce(worker: &Worker, pool: &PgPool) -> sqlx::Result<()> {
     let sent = Instant::now();
     let mut conn = connection(worker, pool).await?;
-    workers::introduce(&mut conn, &worker.introduction()).await?;
+    workers::register(&mut conn, &worker.introduction()).await?;
     conn.done().await?;
     worker.heartbeats.record_success(sent);
     Ok(())
@@ -125,7 +125,7 @@ async fn send_forever(worker: &Worker, pool: &PgPool, sweep_due: &Notify) {
     loop {
         interval.tick().await;
         if let Some(has_claims) = send_with_poll(worker).await {
-            outage::went_well("heartbeat");
+            outage::record_success("heartbeat");
             if has_claims {
                 sweep_due.notify_one();
             }
@@ -133,7 +133,7 @@ async fn send_forever(worker: &Worker, pool: &PgPool, sweep_due: &Notify) {
         }
 
         let result = send(worker, pool).await;
-        outage::noted("heartbeat", &result);
+        outage::record_result("heartbeat", &result);
         if result.is_ok() {
             sweep_due.notify_one();
         }
@@ -143,7 +143,7 @@ async fn send_forever(worker: &Worker, pool: &PgPool, sweep_due: &Notify) {
 async fn sweep_forever(worker: &Worker, pool: &PgPool, sweep_due: &Notify) {
     loop {
         sweep_due.notified().await;
-        outage::noted(
+        outage::record_result(
             "sweep",
             &with_timeout(worker.timeout(), sweep(worker, pool)).await,
         );
@@ -167,16 +167,16 @@ async fn connection(worker: &Worker, operator: &PgPool) -> sqlx::Result<Single<'
         .map(|(conn, _)| conn)
 }
 
-/// Sends a heartbeat with the lookout's next look, and returns whether the worker has any claim. Returns `None` if
+/// Sends a heartbeat with the poller's next poll, and returns whether the worker has any claim. Returns `None` if
 /// [`send`] has to do it.
 async fn send_with_poll(worker: &Worker) -> Option<bool> {
     let sent = Instant::now();
-    let within = NEXT_LOOK.min(worker.settings.heartbeat / 4);
-    let beating = workers::beating(worker.id, &worker.handler_names());
+    let within = NEXT_POLL.min(worker.settings.heartbeat / 4);
+    let beating = workers::heartbeat_statement(worker.id, &worker.handler_names());
     let has_claims: bool = worker
         .wake
-        .lookout
-        .along(beating, within)
+        .poller
+        .piggyback(beating, within)
         .await?
         .first()?
         .try_get(0)
@@ -192,7 +192,7 @@ async fn send(worker: &Worker, pool: &PgPool) -> sqlx::Result<()> {
     let within = worker.timeout() / 2;
     let beat = async {
         let mut conn = connection(worker, pool).await?;
-        let known = workers::beat(&mut conn, worker.id, &worker.handler_names()).await?;
+        let known = workers::heartbeat(&mut conn, worker.id, &worker.handler_names()).await?;
         conn.done().await?;
         Ok::<_, sqlx::Error>(known)
     };

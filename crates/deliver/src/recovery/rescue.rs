@@ -91,15 +91,15 @@ pub async fn rescue(
 ) -> sqlx::Result<usize> {
     let search = async {
         let mut conn = single(pool).await?;
-        workers::forget_leases(&mut conn).await?;
+        workers::delete_expired_leases(&mut conn).await?;
         let now = partitions::now(&mut conn).await?;
-        let silent = workers::silent(&mut conn, lease, contact.may_end_leases(now, lease)).await?;
+        let silent = workers::expired(&mut conn, lease, contact.may_end_leases(now, lease)).await?;
         conn.done().await?;
         Ok::<_, sqlx::Error>((now, silent))
     };
     let (now, silent) = with_timeout(query_timeout(lease), search).await?;
     if let Err(error) = with_timeout(query_timeout(lease), free_locks(pool)).await {
-        outage::failed("rescue", &error);
+        outage::record_failure("rescue", &error);
     }
 
     if !contact.may_presume_crash(now, lease) {
@@ -110,7 +110,7 @@ pub async fn rescue(
         // If recovery fails for one worker, continue with the next.
         match rescue_all_from(pool, worker, lease, rescues).await {
             Ok(now) => taken += now,
-            Err(error) => outage::failed("rescue", &error),
+            Err(error) => outage::record_failure("rescue", &error),
         }
     }
     if taken > 0 {
@@ -162,7 +162,7 @@ async fn rescue_all_from(
     }
 
     let removed = query(pool, async |conn| {
-        workers::remove_silent(conn, worker, lease).await
+        workers::remove_expired(conn, worker, lease).await
     });
     with_timeout(query_timeout(lease), removed).await?;
     Ok(taken)
@@ -264,7 +264,7 @@ async fn revocations(
         &mut *tx,
         &forwarded,
         worker,
-        job::most_cut_off(u32::MAX, rescues),
+        job::max_interruptions(u32::MAX, rescues),
     )
     .await?;
     let lanes = orphans.iter().map(|orphan| {

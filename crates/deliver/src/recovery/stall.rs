@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use hookgate_base::locked;
 use hookgate_store::breaker::Availability;
 use hookgate_store::database::{single, with_timeout};
-use hookgate_store::lookout::Sign;
+use hookgate_store::poller::WorkFlag;
 use hookgate_store::sql::queue::unserved;
 use hookgate_telemetry as telemetry;
 use sqlx::PgPool;
@@ -112,8 +112,8 @@ pub async fn watch(worker: Arc<Worker>, pool: PgPool) {
         } else {
             worker
                 .wake
-                .lookout
-                .finds_none(&[Sign::Jobs], lease / 4)
+                .poller
+                .finds_no_work(&[WorkFlag::Jobs], lease / 4)
                 .await
         };
         if !has_no_jobs {

@@ -11,7 +11,7 @@ use hookgate_config::Order;
 use hookgate_store::breaker::{Availability, Breakers};
 use hookgate_store::job::Policy;
 use hookgate_store::registry::RoutingTable;
-use hookgate_store::sql::claim::{Group, Picked, Queue, Scan};
+use hookgate_store::sql::claim::{HandlerScans, Picked, Queue, Scan};
 use sqlx::PgConnection;
 
 use crate::active_handler::ActiveHandler;
@@ -204,7 +204,7 @@ pub struct ClaimRequest {
     pub(crate) active: Arc<ActiveHandler>,
     /// The subscriptions that the query reads. Each has its weight, unless queue discovery has found them.
     pub(crate) sources: HashMap<i32, f64>,
-    pub(crate) group: Group,
+    pub(crate) group: HandlerScans,
     /// The name of the handler's circuit breaker, if the next job would be that breaker's probe.
     pub(crate) probes: Option<Arc<str>>,
     /// The number of jobs that the claim transaction has started.
@@ -291,7 +291,7 @@ impl ClaimRequest {
         }
 
         let active = Arc::clone(active);
-        let group = Group {
+        let group = HandlerScans {
             slots,
             rescues_below: suspects::threshold(handler),
             scans,

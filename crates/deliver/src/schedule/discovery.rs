@@ -17,8 +17,8 @@ use hookgate_base::locked;
 use hookgate_store::breaker::EndpointKey;
 use hookgate_store::database::single;
 use hookgate_store::sql::claim::{Owner, Queue};
-use hookgate_store::sql::queue::due::{self, Declared, Found, Position, START};
-use hookgate_store::tenant::NOBODY;
+use hookgate_store::sql::queue::due::{self, Declared, DueQueue, Position, START};
+use hookgate_store::tenant::NO_TENANT;
 use sqlx::PgConnection;
 
 use crate::Worker;
@@ -117,7 +117,7 @@ impl Default for Round {
 
 impl Round {
     /// Keeps the queues without a key from being handed out more often than [`KEYLESS_INTERVAL`].
-    fn throttle_keyless(&mut self, found: &mut [Found], catalog: &Catalog, now: Instant) {
+    fn throttle_keyless(&mut self, found: &mut [DueQueue], catalog: &Catalog, now: Instant) {
         self.keyless.retain(|_, at| now < *at + KEYLESS_INTERVAL);
         for one in found
             .iter_mut()
@@ -132,7 +132,7 @@ impl Round {
     }
 
     /// Moves past the queues that a step has found. `new` of them were not known to have work.
-    fn advance(&mut self, found: &[Found], new: usize, took: Duration) {
+    fn advance(&mut self, found: &[DueQueue], new: usize, took: Duration) {
         self.at = [(false, false), (false, true), (true, false), (true, true)].map(|index| {
             let read = found.iter().filter(|queue| {
                 !queue.is_hinted && (queue.tenant_key.is_some(), queue.in_lanes) == index
@@ -141,7 +141,7 @@ impl Round {
                 (
                     queue.subscription,
                     queue.class,
-                    queue.tenant_key.unwrap_or(NOBODY),
+                    queue.tenant_key.unwrap_or(NO_TENANT),
                 )
             });
             if read.clone().count() < STEP_SIZE {
@@ -176,7 +176,7 @@ impl QueueDiscovery {
         handler: &str,
         (subscription, tenant): Owner,
     ) -> Option<EndpointKey> {
-        tenant.filter(|key| *key != NOBODY).or_else(|| {
+        tenant.filter(|key| *key != NO_TENANT).or_else(|| {
             let catalog = self.catalog.load();
             let is_endpoint = catalog.served.contains_key(handler)
                 && !catalog.subscriptions.contains_key(&subscription);
@@ -266,7 +266,7 @@ impl Worker {
                     || read().any(|one| catalog.has_tenants(one.subscription));
                 if let Some(after) = after.filter(|after| *after != START || has_work) {
                     found.extend(
-                        due::of_tenants(&mut conn, in_lanes, after, STEP_SIZE as i32).await?,
+                        due::tenant_queues(&mut conn, in_lanes, after, STEP_SIZE as i32).await?,
                     );
                 }
             }
@@ -306,8 +306,8 @@ impl Worker {
     }
 
     /// Adds the queues to their handlers' schedulers. Returns how many were new there, apart from those of hints.
-    fn report_queues(&self, catalog: &Catalog, found: &[Found]) -> usize {
-        let mut by_handler: HashMap<&str, Vec<(&Found, &Declared)>> = HashMap::new();
+    fn report_queues(&self, catalog: &Catalog, found: &[DueQueue]) -> usize {
+        let mut by_handler: HashMap<&str, Vec<(&DueQueue, &Declared)>> = HashMap::new();
         for queue in found {
             let declared = queue.declared.and_then(|id| catalog.subscriptions.get(&id));
             if let Some(declared) =

@@ -258,7 +258,7 @@ impl FairScheduler {
         for (&subscription, weight) in weights {
             let share = slots as f64 * weight / all_sources;
             let busy_source = self.sources.get(&(subscription, None));
-            for queue in Queue::all_of(subscription) {
+            for queue in Queue::for_subscription(subscription) {
                 let limit = match busy_source {
                     Some(source) if source.position(queue).is_some() => continue,
                     Some(_) => share * class_weight(&self.class_weights, queue) / all_classes,

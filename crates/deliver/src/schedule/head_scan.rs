@@ -23,7 +23,7 @@ pub async fn scan_queue_heads(worker: Arc<Worker>) {
     loop {
         worker.front_skipped.notified().await;
         let scanned = with_timeout(worker.timeout(), read_fronts(&worker)).await;
-        outage::noted("scout", &scanned);
+        outage::record_result("scout", &scanned);
         tokio::time::sleep(scanned.unwrap_or(IDLE_PAUSE)).await;
     }
 }
@@ -49,7 +49,8 @@ async fn read_fronts(worker: &Worker) -> sqlx::Result<Duration> {
     if marks.is_empty() {
         return Ok(Duration::ZERO);
     }
-    let (found, took) = claim::first_before(&mut *single(&worker.pool).await?, &marks).await?;
+    let (found, took) =
+        claim::earliest_due_before(&mut *single(&worker.pool).await?, &marks).await?;
     let pause = low_water::head_scan_pause(took);
     let now = Instant::now();
     for ((active, (queue, _)), first) in owners.iter().zip(&marks).zip(&found) {

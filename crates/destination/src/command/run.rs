@@ -224,7 +224,7 @@ impl Runner {
         let said = output::last_line(stderr)
             .map(|line| format!(": {line}"))
             .unwrap_or_default();
-        let why = format!("{} {}{said}", self.program, dead::how_it_ended(status));
+        let why = format!("{} {}{said}", self.program, dead::describe_exit(status));
         let is_permanent = self
             .forward
             .permanent_exits

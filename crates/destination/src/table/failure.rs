@@ -3,7 +3,7 @@
 use hookgate_base::sqlstate::{ErrorClass, lacks_unique_key};
 use hookgate_config::{ForwardSettings, TableName};
 use hookgate_net::Failure;
-use hookgate_store::database::{failure_of_relay, without_rows};
+use hookgate_store::database::{relay_error_text, without_rows};
 
 use super::sql;
 
@@ -148,7 +148,7 @@ fn refusal(error: &sqlx::Error, class: ErrorClass, table: &TableName, role: &str
 
 /// The error without the values that Postgres may quote.
 pub(super) fn text(error: &sqlx::Error) -> String {
-    match (failure_of_relay(error), error.as_database_error()) {
+    match (relay_error_text(error), error.as_database_error()) {
         (Some(why), _) => why.to_owned(),
         // For a constraint, the values are only in the detail.
         (None, Some(refusal)) if refusal.code().is_some_and(|code| code.starts_with("23")) => {

@@ -9,7 +9,7 @@ use hookgate_config::findings::IncidentKind;
 use hookgate_repair::report::{self, Which};
 use hookgate_store::outage;
 use hookgate_store::sql::queue::{breakers, lanes, pauses, unserved, workers};
-use hookgate_store::sql::system::session::{self, Oldest};
+use hookgate_store::sql::system::session::{self, OldestSnapshot};
 use hookgate_telemetry as telemetry;
 use metrics::{counter, gauge};
 use sqlx::PgConnection;
@@ -32,7 +32,7 @@ pub async fn sample_forever(operator: Arc<Operator>, shutdown: CancellationToken
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     while shutdown.run_until_cancelled(tick.tick()).await.is_some() {
         let sampled = sampler.sample(&operator).await;
-        outage::noted("gauges", &sampled);
+        outage::record_result("gauges", &sampled);
         if sampled.is_err() {
             counter!(telemetry::SAMPLE_FAILURES).increment(1);
             if operator.recording.is_in_outage() {
@@ -106,7 +106,7 @@ impl Sampler {
             },
             age,
         ));
-        if let Some(Oldest { holder, seconds }) = self.snapshot_to_warn_about(oldest) {
+        if let Some(OldestSnapshot { holder, seconds }) = self.snapshot_to_warn_about(oldest) {
             tracing::warn!(%holder, seconds, "snapshot.held: dead rows pile up until its transaction ends");
         }
         for incident in status.alerting() {
@@ -133,7 +133,7 @@ impl Sampler {
 
     /// Returns the oldest open database snapshot if it is older than `LONG`. To avoid repeated warnings, returns `None`
     /// if the previous sample found the same session over the limit.
-    fn snapshot_to_warn_about(&mut self, oldest: Option<Oldest>) -> Option<Oldest> {
+    fn snapshot_to_warn_about(&mut self, oldest: Option<OldestSnapshot>) -> Option<OldestSnapshot> {
         let long = oldest.filter(|oldest| oldest.seconds > LONG.as_secs_f64());
         let holder = long.as_ref().map(|oldest| oldest.holder.clone());
         let is_new = holder != self.warned_holder;
@@ -245,7 +245,7 @@ mod tests {
     fn a_snapshot_held_for_minutes_is_told_of_once() {
         let mut sampler = Sampler::default();
         let mut hears = |seconds, holder: &str| {
-            let oldest = Oldest {
+            let oldest = OldestSnapshot {
                 holder: holder.to_owned(),
                 seconds,
             };

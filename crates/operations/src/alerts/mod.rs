@@ -19,7 +19,7 @@ use hookgate_base::supervisor::Supervisor;
 use hookgate_config::builtin_source::SOURCE;
 use hookgate_deliver::handler::Handler;
 use hookgate_store::database::{Pools, begin, single, with_timeout};
-use hookgate_store::lookout::{Lookout, Sign};
+use hookgate_store::poller::{Poller, WorkFlag};
 use hookgate_store::sql::admin::incidents::{self, Problem};
 use serde_json::Value;
 use sqlx::PgConnection;
@@ -44,7 +44,7 @@ pub type Forwards = Box<dyn Fn() -> BoxFuture<'static, Vec<Handler>> + Send + Sy
 pub struct Monitor {
     pools: Pools,
     vitals: Vitals,
-    lookout: Lookout,
+    poller: Poller,
     lease: Duration,
     forwards: Forwards,
     process: Uuid,
@@ -62,14 +62,14 @@ impl Monitor {
     pub fn new(
         pools: Pools,
         vitals: Vitals,
-        lookout: Lookout,
+        poller: Poller,
         lease: Duration,
         forwards: Forwards,
     ) -> Self {
         Self {
             pools,
             vitals,
-            lookout,
+            poller,
             lease,
             forwards,
             process: Uuid::now_v7(),
@@ -93,12 +93,12 @@ impl Monitor {
             let began = Instant::now();
             // The side effects of a database outage must not open further incidents.
             if !self.vitals.recording.is_in_outage() {
-                hookgate_store::outage::noted("incidents", &self.poll(&mut pending).await);
+                hookgate_store::outage::record_result("incidents", &self.poll(&mut pending).await);
             }
             if std::mem::take(&mut pending.is_clearing) {
                 tokio::time::sleep(lifecycle::CLEAR_AFTER.to_std().unwrap_or_default()).await;
             } else {
-                until_next(&self.lookout, &[Sign::Alerts], began, POLL_INTERVAL).await;
+                until_next(&self.poller, &[WorkFlag::Alerts], began, POLL_INTERVAL).await;
             }
         }
     }
@@ -164,7 +164,7 @@ impl Monitor {
         has_subscribers: bool,
     ) -> sqlx::Result<Vec<Finding>> {
         let receiving = &self.vitals.receiving;
-        incidents::hear(tx, &receiving.heard()).await?;
+        incidents::record_activity(tx, &receiving.heard()).await?;
         let mut findings = attention::find(tx, receiving).await?;
         findings.extend(attention::no_worker(tx, self.lease).await?);
 
@@ -175,8 +175,8 @@ impl Monitor {
                 notices.push(event::problem(finding));
             }
         }
-        incidents::note(tx, &notices).await?;
-        incidents::forget(tx).await?;
+        incidents::record(tx, &notices).await?;
+        incidents::delete_resolved(tx).await?;
         Ok(findings)
     }
 
@@ -239,7 +239,7 @@ impl Monitor {
             );
             if self.publish(&body).await {
                 let mut conn = single(pool).await?;
-                incidents::reported(&mut conn, notice.id).await?;
+                incidents::mark_reported(&mut conn, notice.id).await?;
                 conn.done().await?;
             }
         }

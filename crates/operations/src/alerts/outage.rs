@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use chrono::{DateTime, Utc};
 use hookgate_config::builtin_source::SOURCE;
 use hookgate_config::findings::{IncidentKind, kinds};
-use hookgate_store::database::{Pools, begin, polled, single};
+use hookgate_store::database::{Pools, begin, single, with_poll_timeout};
 use hookgate_store::sql::admin::incidents;
 use sha2::{Digest, Sha256};
 use sqlx::PgPool;
@@ -73,7 +73,7 @@ impl Monitor {
                 self.alert_if_due(outage).await;
             } else if let Some(outage) = &current
                 && outage.last_failure.elapsed() >= RECOVERY
-                && polled(self.resolve(outage)).await.is_ok()
+                && with_poll_timeout(self.resolve(outage)).await.is_ok()
             {
                 current = None;
                 self.vitals.recording.set_in_outage(false);
@@ -89,7 +89,7 @@ impl Monitor {
     ) -> Option<(Instant, Finding)> {
         let recording = &self.vitals.recording;
         let needs_probe =
-            is_suspect || self.lookout.is_blind() || recording.replication.is_failing();
+            is_suspect || self.poller.is_degraded() || recording.replication.is_failing();
         if needs_probe && let Some((check, why)) = self.vitals.database_fault().await {
             *probe_failed_at = Some(Instant::now());
             let why = format!("{why}; {}", self.vitals.effect_on_senders());

@@ -102,7 +102,7 @@ pub(crate) async fn once(
             .await
             .map_err(|_| Problem::Uncertain)?;
         let stored = sealing.map_or_else(|| body.clone(), |keys| sealed(&keys, id, &body).into());
-        outage::noted("request_keys", &end(&operator, id, &parts, &stored).await);
+        outage::record_result("request_keys", &end(&operator, id, &parts, &stored).await);
         Ok(Response::from_parts(parts, body.into()))
     };
     tokio::spawn(run.in_current_span())
@@ -135,7 +135,7 @@ async fn end(
 ) -> sqlx::Result<()> {
     let mut conn = single(&operator.pool).await?;
     if answer.status.is_client_error() {
-        store::free(&mut conn, id).await?;
+        store::release(&mut conn, id).await?;
     } else {
         let headers = headers::encode_map(&answer.headers);
         store::finish(

@@ -81,7 +81,7 @@ impl Operator {
         loop {
             match database::begin_snapshot(&self.pool).await {
                 Ok(mut reading) => {
-                    session::bound_statements(&mut reading, STATEMENT).await?;
+                    session::set_statement_timeout(&mut reading, STATEMENT).await?;
                     return Ok(reading);
                 }
                 Err(error) if dead_at_most > 0 && is_of_a_dead_connection(&error) => {

@@ -398,7 +398,7 @@ pub(crate) async fn while_uploading<T>(
     let alive = async {
         loop {
             tokio::time::sleep(ABANDONED / 4).await;
-            outage::noted(
+            outage::record_result(
                 "archive_uploads",
                 &query(pool, async |conn| catalog::show_life(conn, ids).await).await,
             );

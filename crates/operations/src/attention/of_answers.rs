@@ -3,14 +3,14 @@
 use hookgate_base::counted;
 use hookgate_config::findings::kinds;
 use hookgate_store::sql::admin::notices::{self, Notice};
-use hookgate_store::sql::queue::streaks::{self, Doubted};
+use hookgate_store::sql::queue::streaks::{self, SuspiciousSuccesses};
 use serde_json::json;
 use sqlx::PgConnection;
 
 use super::Finding;
 
 pub(super) async fn doubted(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
-    let finding = |Doubted {
+    let finding = |SuspiciousSuccesses {
                        handler,
                        answers,
                        since,
@@ -31,7 +31,7 @@ pub(super) async fn doubted(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding
             finding.info().event_if(false)
         }
     };
-    Ok(streaks::doubted(conn)
+    Ok(streaks::suspicious_successes(conn)
         .await?
         .into_iter()
         .map(finding)
@@ -62,7 +62,7 @@ fn of_notice(
                 "{about} resent a request because `lookup` found nothing, most recently at {at}: {detail}"
             )
         }
-        notices::LATE_ANSWER => {
+        notices::LATE_RESPONSE => {
             format!(
                 "The API of {about} returned {detail} at {at}, after an operator had confirmed it"
             )
@@ -82,7 +82,7 @@ fn of_notice(
         }
         notices::EDITED | notices::OUTAGE => detail.clone(),
         notices::ASSUMED => format!("{detail}, most recently at {at}"),
-        notices::UNTOLD_TIE => {
+        notices::UNRESOLVED_TIE => {
             format!(
                 "Handler {about} skipped a late event at {at}, because one with the same version had already run"
             )
@@ -102,8 +102,12 @@ fn of_notice(
     };
 
     let finding = Finding::new(declaration, &about, summary);
-    let names_delivery =
-        [notices::UNTOLD_TIE, notices::UNDECIDED, notices::UNFINISHED].contains(&kind.as_str());
+    let names_delivery = [
+        notices::UNRESOLVED_TIE,
+        notices::UNDECIDED,
+        notices::UNFINISHED,
+    ]
+    .contains(&kind.as_str());
     Some(if names_delivery {
         finding.detail(json!({ "delivery": detail }))
     } else {

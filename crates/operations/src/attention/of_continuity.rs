@@ -3,7 +3,7 @@
 use hookgate_config::findings::kinds;
 use hookgate_receive::rejected::release::Receiving;
 use hookgate_store::sql::search::Stamp;
-use hookgate_store::sql::system::restore_counters::{self, WentBack};
+use hookgate_store::sql::system::restore_counters::{self, DataLoss};
 use serde_json::json;
 use sqlx::PgConnection;
 
@@ -12,7 +12,7 @@ use super::Finding;
 /// Needs attention for an hour if deliveries are known to be lost. Nothing can bring back what the database had, so no
 /// command could end the finding.
 pub(super) async fn went_back(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
-    let finding = |WentBack {
+    let finding = |DataLoss {
                        at,
                        to,
                        lost_deliveries,
@@ -35,7 +35,7 @@ pub(super) async fn went_back(conn: &mut PgConnection) -> sqlx::Result<Vec<Findi
             finding.info()
         }
     };
-    Ok(restore_counters::went_back(conn)
+    Ok(restore_counters::recent_data_loss(conn)
         .await?
         .into_iter()
         .map(finding)

@@ -46,7 +46,7 @@ pub(super) async fn unhandled(conn: &mut PgConnection) -> sqlx::Result<Vec<Findi
     );
     let finding = Finding::new(&kinds::OUTBOX_UNHANDLED, OUTBOX, summary).count(messages);
     let finding = finding.detail(json!({ "messages": messages, "topics": topics }));
-    Ok(vec![if outbox::look(conn).await?.has_takers {
+    Ok(vec![if outbox::poll(conn).await?.has_takers {
         finding.info()
     } else {
         finding

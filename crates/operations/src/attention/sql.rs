@@ -7,13 +7,13 @@ use std::time::Duration;
 use chrono::{DateTime, TimeDelta, Utc};
 use hookgate_config::OUTBOX;
 use hookgate_config::builtin_source::SOURCE;
-use hookgate_store::sql::admin::incidents::{Heard, are_wanted};
+use hookgate_store::sql::admin::incidents::{SourceActivity, are_wanted};
 use hookgate_store::sql::admin::notices;
 use hookgate_store::sql::config::sources::under;
 use hookgate_store::sql::queue::holds::MAY_HAVE_RUN;
-use hookgate_store::sql::queue::unserved::TOLERATED;
+use hookgate_store::sql::queue::unserved::GRACE_PERIOD;
 use hookgate_store::sql::retention::partitions::{first_id_at, now};
-use hookgate_store::sql::search::{EXAMINED, Stamp, state};
+use hookgate_store::sql::search::{MAX_EXAMINED_ROWS, Stamp, state};
 use hookgate_store::sql::sql;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
@@ -101,7 +101,7 @@ pub(super) struct Backlog {
     pub(super) takes_alerts: bool,
     pub(super) is_pulled: bool,
     pub(super) is_subscribed: bool,
-    /// Set if the handler has had no worker for longer than [`TOLERATED`].
+    /// Set if the handler has had no worker for longer than [`GRACE_PERIOD`].
     pub(super) unserved_since: Option<Stamp>,
     pub(super) jobs: i64,
     pub(super) held: i64,
@@ -181,7 +181,7 @@ pub(super) async fn queues(conn: &mut PgConnection, late: Duration) -> sqlx::Res
         AssertSqlSafe(query),
         SOURCE,
         late,
-        TOLERATED,
+        GRACE_PERIOD,
         notices::LIMITED
     )
     .all(conn)
@@ -217,7 +217,7 @@ pub(super) async fn corrected_urls(conn: &mut PgConnection) -> sqlx::Result<Vec<
            join hookgate.sources s on s.name = m.source
           where m.last_at < now() - interval '1 minute'
             and exists (select from accepted a where a.source = s.id and a.received_at > m.last_at)";
-    sql!(query, EXAMINED).values(conn).await
+    sql!(query, MAX_EXAMINED_ROWS).values(conn).await
 }
 
 /// A source's refused requests.
@@ -257,7 +257,7 @@ pub(super) async fn refused(
              or r.third_newest_at > greatest((select max(received_at) from accepted where source = r.source),
                                              (select max(used_at) from hookgate.secret_uses where source = r.source),
                                              '-infinity')";
-    sql!(query, first_id_at(since), recent, EXAMINED)
+    sql!(query, first_id_at(since), recent, MAX_EXAMINED_ROWS)
         .all(conn)
         .await
 }
@@ -319,7 +319,9 @@ pub(super) async fn parked(conn: &mut PgConnection) -> sqlx::Result<Vec<(String,
             and d.erased_at is null and d.restored_at is null and s.name <> $1 and {state} = 'conflict'
           group by s.name order by s.name"
     );
-    sql!(AssertSqlSafe(query), SOURCE, EXAMINED).all(conn).await
+    sql!(AssertSqlSafe(query), SOURCE, MAX_EXAMINED_ROWS)
+        .all(conn)
+        .await
 }
 
 /// For each handler, how many of the oldest jobs are from before its keys or versions were read in another way.
@@ -333,7 +335,7 @@ pub(super) async fn in_former_lanes(conn: &mut PgConnection) -> sqlx::Result<Vec
              on p.id = (select coalesce(parent, id) from hookgate.subscriptions where id = j.subscription)
            join hookgate.handlers h on h.id = p.handler
           where j.lane is not null and j.seq < p.placed_since group by h.name order by h.name";
-    sql!(query, 5 * EXAMINED).all(conn).await
+    sql!(query, 5 * MAX_EXAMINED_ROWS).all(conn).await
 }
 
 /// For each source with a handler, how many of the last day's deliveries have no event type and went to no handler.
@@ -351,7 +353,9 @@ pub(super) async fn untyped(conn: &mut PgConnection) -> sqlx::Result<Vec<(String
                                        where u.source = coalesce(s.template, s.id) and u.active and u.patterns <> '{{*}}') end
           group by s.name order by s.name"
     );
-    sql!(AssertSqlSafe(query), EXAMINED).all(conn).await
+    sql!(AssertSqlSafe(query), MAX_EXAMINED_ROWS)
+        .all(conn)
+        .await
 }
 
 /// Returns those of the sources in `heard` that are silent for unusually long, as (source, seconds, usual seconds).
@@ -361,7 +365,7 @@ pub(super) async fn untyped(conn: &mut PgConnection) -> sqlx::Result<Vec<(String
 /// at most a long weekend.
 pub(super) async fn silent(
     conn: &mut PgConnection,
-    heard: &[Heard],
+    heard: &[SourceActivity],
 ) -> sqlx::Result<Vec<(String, i64, i64)>> {
     if !are_wanted(conn, SOURCE).await? {
         return Ok(Vec::new());
@@ -385,7 +389,7 @@ pub(super) async fn silent(
 /// Returns those of the sources in `heard` that have an unused secret beside a used one, as (source, days unused).
 pub(super) async fn unused_secrets(
     conn: &mut PgConnection,
-    heard: &[Heard],
+    heard: &[SourceActivity],
 ) -> sqlx::Result<Vec<(String, i32)>> {
     let secrets = heard.iter().flat_map(|one| {
         one.usage_ids
@@ -454,7 +458,7 @@ mod tests {
             "three-events",
             "monthly",
         ]
-        .map(|name| super::Heard {
+        .map(|name| super::SourceActivity {
             source: name.to_owned(),
             at: None,
             usage_ids: Vec::new(),

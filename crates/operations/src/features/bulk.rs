@@ -25,10 +25,10 @@ use crate::api::openapi::{Accepted, Answers, Description};
 use crate::api::{ApiError, Page};
 use crate::terminal::{ApiResponse, Client, Exit, Failure, Screen, Table};
 use hookgate_base::states;
-use hookgate_store::database::{begin, polled, single, with_timeout};
+use hookgate_store::database::{begin, single, with_poll_timeout, with_timeout};
 use hookgate_store::lease::{Lease, LeaseRow};
-use hookgate_store::lookout::{Lookout, Sign};
 use hookgate_store::outage;
+use hookgate_store::poller::{Poller, WorkFlag};
 use hookgate_store::sql::admin::audit::audit;
 use hookgate_store::sql::{DecodeRow, Statement};
 
@@ -79,11 +79,11 @@ pub(super) trait BulkOperation:
 
 /// Works on the running operations until the future is dropped. In each round, `advance` gets each row of the query
 /// `running`, even if it failed for another row. It returns whether this gateway is working on that operation. If so,
-/// the next round follows after `tick`. While none is running, this waits for the lookout to see `signs`.
+/// the next round follows after `tick`. While none is running, this waits for the poller to see `flags`.
 pub(super) async fn run<B: BulkOperation, Row, Advance>(
     pool: &PgPool,
     running: &'static str,
-    (lookout, signs): (&Lookout, &'static [Sign]),
+    (poller, flags): (&Poller, &'static [WorkFlag]),
     tick: Duration,
     advance: impl Fn(Row) -> Advance,
 ) where
@@ -92,9 +92,10 @@ pub(super) async fn run<B: BulkOperation, Row, Advance>(
 {
     loop {
         let round = with_timeout(ROUND, async {
-            let rows: Vec<Row> =
-                polled(async { Statement::new(running).all(&mut *single(pool).await?).await })
-                    .await?;
+            let rows: Vec<Row> = with_poll_timeout(async {
+                Statement::new(running).all(&mut *single(pool).await?).await
+            })
+            .await?;
             let mut is_busy = false;
             let mut failed = None;
             for row in rows {
@@ -106,10 +107,10 @@ pub(super) async fn run<B: BulkOperation, Row, Advance>(
             failed.map_or(Ok(is_busy), Err)
         })
         .await;
-        outage::noted(B::PATH, &round);
+        outage::record_result(B::PATH, &round);
         match round {
             Ok(true) => tokio::time::sleep(tick).await,
-            Ok(false) => lookout.wait(signs, IDLE).await,
+            Ok(false) => poller.wait(flags, IDLE).await,
             Err(_) => tokio::time::sleep(IDLE).await,
         }
     }

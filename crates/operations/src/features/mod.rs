@@ -172,7 +172,7 @@ async fn must_exist(
             "there is no source of this name; GET /api/v1/sources lists them"
         }
         (Some(_), Some(source))
-            if registry::places(conn, handler, Some(declared_name(source)))
+            if registry::subscription_ids(conn, handler, Some(declared_name(source)))
                 .await?
                 .is_empty() =>
         {

@@ -194,7 +194,7 @@ async fn apply(
             .collect::<Vec<_>>(),
     )
     .await?;
-    registry::raise(&mut tx).await?;
+    registry::increment_generation(&mut tx).await?;
     audit(
         &mut tx,
         actor,

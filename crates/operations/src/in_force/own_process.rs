@@ -11,9 +11,9 @@ use hookgate_base::supervisor::Supervisor;
 use hookgate_config::{Guards, ProcessRole, Retention};
 use hookgate_providers::Provider;
 use hookgate_receive::intake::Logs;
-use hookgate_store::database::{begin, polled, query, single, with_timeout};
-use hookgate_store::lookout::Lookout;
+use hookgate_store::database::{begin, query, single, with_poll_timeout, with_timeout};
 use hookgate_store::outage;
+use hookgate_store::poller::Poller;
 use hookgate_store::sql::config::configuration::Limits;
 use hookgate_store::sql::config::history::{self, skip_rules};
 use hookgate_store::sql::config::processes::{self, ProcessRow};
@@ -171,7 +171,7 @@ impl OwnProcess {
         revisions.extend(found.orders);
         let mut marks = taking_back::marks(file);
         marks.extend(revisions.iter().map(|revision| revision.config_hash));
-        processes::put(
+        processes::upsert(
             &mut conn,
             &row,
             &received,
@@ -236,25 +236,25 @@ impl OwnProcess {
     }
 
     /// Starts the tasks that follow the active configuration and keep this process registered.
-    pub fn start_tasks(self: &Arc<Self>, tasks: &mut Supervisor, lookout: &Lookout) {
-        let state = (Arc::clone(self), lookout.clone());
-        tasks.spawn_after_startup("config_poll", &state, |(own, lookout)| {
-            own.poll_forever(lookout)
+    pub fn start_tasks(self: &Arc<Self>, tasks: &mut Supervisor, poller: &Poller) {
+        let state = (Arc::clone(self), poller.clone());
+        tasks.spawn_after_startup("config_poll", &state, |(own, poller)| {
+            own.poll_forever(poller)
         });
-        tasks.spawn_after_startup("process_heartbeat", &state, |(own, lookout)| {
-            own.send_heartbeats(lookout)
+        tasks.spawn_after_startup("process_heartbeat", &state, |(own, poller)| {
+            own.send_heartbeats(poller)
         });
     }
 
-    async fn poll_forever(self: Arc<Self>, lookout: Lookout) {
+    async fn poll_forever(self: Arc<Self>, poller: Poller) {
         loop {
-            let generation = lookout
-                .look(&[], POLL)
+            let generation = poller
+                .poll(&[], POLL)
                 .await
-                .map(|seen| seen.sight.generation);
+                .map(|seen| seen.result.generation);
             let mut state = self.lock().await;
             if generation.is_none() || generation != state.compared {
-                outage::noted(
+                outage::record_result(
                     "configuration",
                     &with_timeout(TIME_LIMIT, self.poll(&mut state)).await,
                 );
@@ -262,12 +262,12 @@ impl OwnProcess {
         }
     }
 
-    async fn send_heartbeats(self: Arc<Self>, lookout: Lookout) {
+    async fn send_heartbeats(self: Arc<Self>, poller: Poller) {
         let mut tick = tokio::time::interval_at(tokio::time::Instant::now() + BEAT, BEAT);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             tick.tick().await;
-            outage::noted("configuration", &self.beat(&lookout).await);
+            outage::record_result("configuration", &self.beat(&poller).await);
         }
     }
 
@@ -289,29 +289,31 @@ impl OwnProcess {
         if is_current && skip_rules::close_orphans(&mut tx, self.id, &handlers, &sources).await? {
             // A process with such a rule may only be disconnected. It reports it again when it sees a new generation.
             registry::lock(&mut tx).await?;
-            registry::raise(&mut tx).await?;
+            registry::increment_generation(&mut tx).await?;
         }
         tx.commit().await
     }
 
     async fn poll(&self, state: &mut FileState) -> sqlx::Result<()> {
-        let generation =
-            polled(async { registry::generation(&mut *single(&self.pool).await?).await }).await?;
+        let generation = with_poll_timeout(async {
+            registry::generation(&mut *single(&self.pool).await?).await
+        })
+        .await?;
         if state.compared != Some(generation) {
             self.judge(state).await?;
         }
         Ok(())
     }
 
-    async fn beat(&self, lookout: &Lookout) -> sqlx::Result<()> {
-        let beat = lookout.along_or_on(&self.pool, || {
-            processes::beating(
+    async fn beat(&self, poller: &Poller) -> sqlx::Result<()> {
+        let beat = poller.piggyback_or_run(&self.pool, || {
+            processes::heartbeat_statement(
                 self.id,
                 self.holds_requests(),
                 self.logs.get().and_then(Logs::fault),
             )
         });
-        let (rows, compared) = tokio::join!(beat, self.compare_logs(lookout));
+        let (rows, compared) = tokio::join!(beat, self.compare_logs(poller));
         let mut state = self.lock().await;
         // A failure begins the count anew, because the other processes may not have reached the database either.
         let before = std::mem::take(&mut state.abandoned);
@@ -357,14 +359,14 @@ impl OwnProcess {
     }
 
     /// Warns once when this process's intake log can't keep order with that of another process.
-    async fn compare_logs(&self, lookout: &Lookout) -> sqlx::Result<()> {
+    async fn compare_logs(&self, poller: &Poller) -> sqlx::Result<()> {
         let state = self.lock().await;
         if state.file.intake_log == "off" || !state.file.runs(ProcessRole::Ingest) {
             return Ok(());
         }
         drop(state);
-        let rows = lookout
-            .along_or_on(&self.pool, processes::counting_without_common_order)
+        let rows = poller
+            .piggyback_or_run(&self.pool, processes::counting_without_common_order)
             .await?;
         let found: Option<i64> = rows.first().map(|row| row.try_get(0)).transpose()?;
         let mut state = self.lock().await;

@@ -8,9 +8,9 @@ use std::time::Duration;
 use chrono::SecondsFormat;
 use hookgate_config::builtin_source::{APPROVAL_NEEDED, SOURCE};
 use hookgate_receive::rejected::release::Receiving;
-use hookgate_store::database::{begin, polled, single, with_timeout};
-use hookgate_store::lookout::{Lookout, Sign};
+use hookgate_store::database::{begin, single, with_poll_timeout, with_timeout};
 use hookgate_store::outage;
+use hookgate_store::poller::{Poller, WorkFlag};
 use hookgate_store::sql::admin::incidents::{Problem, are_wanted};
 use serde_json::json;
 use sqlx::PgPool;
@@ -27,21 +27,21 @@ const AT_ONCE: i64 = 50;
 pub async fn watch(
     pool: PgPool,
     receiving: Receiving,
-    lookout: Lookout,
+    poller: Poller,
     dashboard: impl AsyncFn() -> Option<String>,
 ) {
     loop {
-        lookout.wait(&[Sign::UnalertedHolds], POLL).await;
+        poller.wait(&[WorkFlag::UnalertedHolds], POLL).await;
         if !receiving.is_on() {
             continue;
         }
         let look = async {
-            if !polled(is_due(&pool)).await? {
+            if !with_poll_timeout(is_due(&pool)).await? {
                 return Ok(());
             }
             report(&pool, &receiving, dashboard().await.as_deref()).await
         };
-        outage::noted("approval_alerts", &with_timeout(TIME_LIMIT, look).await);
+        outage::record_result("approval_alerts", &with_timeout(TIME_LIMIT, look).await);
     }
 }
 

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
 use hookgate_store::database::{partition_creation, query, single};
-use hookgate_store::lookout::Seen;
+use hookgate_store::poller::CompletedPoll;
 use hookgate_store::sql::retention::partitions as days;
 use hookgate_store::sql::system::clock_corrections;
 use sqlx::PgPool;
@@ -43,11 +43,11 @@ impl Followed {
         }
     }
 
-    /// Takes the lookout's reading, if it shows that the clock has simply gone on. Otherwise [`follow`] has to check.
-    pub(super) fn goes_on(&mut self, seen: &Seen) -> bool {
-        let goes_on = self.set(seen.sight.now, seen.began) == Set::Not;
+    /// Takes the poller's reading, if it shows that the clock has simply gone on. Otherwise [`follow`] has to check.
+    pub(super) fn goes_on(&mut self, seen: &CompletedPoll) -> bool {
+        let goes_on = self.set(seen.result.now, seen.began) == Set::Not;
         if goes_on {
-            self.0 = Some((seen.sight.now, seen.began));
+            self.0 = Some((seen.result.now, seen.began));
         }
         goes_on
     }
@@ -74,7 +74,7 @@ pub(super) async fn follow(pool: &PgPool, followed: &mut Followed) -> sqlx::Resu
         let mut rows = 0;
         for correction in clock_corrections::CORRECTIONS {
             rows += query(pool, async |conn| {
-                clock_corrections::put_right(conn, correction).await
+                clock_corrections::apply(conn, correction).await
             })
             .await?;
         }

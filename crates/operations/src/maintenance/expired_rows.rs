@@ -44,7 +44,7 @@ impl ExpiredRows {
     }
 
     pub(super) async fn lanes(&mut self, pool: &PgPool, horizon: Duration) -> sqlx::Result<()> {
-        let ages = (lanes::IDLE_LANE, horizon);
+        let ages = (lanes::IDLE_LANE_RETENTION, horizon);
         let sweep = self.one_of(2, "lanes");
         sweep
             .by_pages(pool, "lanes", |conn, (on, rows)| {
@@ -55,7 +55,7 @@ impl ExpiredRows {
         let sweep = self.one_of(2, "object_marks");
         sweep
             .by_pages(pool, "object_marks", |conn, (on, rows)| {
-                Box::pin(objects::purge_marks(conn, on, horizon, rows))
+                Box::pin(objects::purge_watermarks(conn, on, horizon, rows))
             })
             .await
     }
@@ -116,7 +116,7 @@ impl ExpiredRows {
     pub(super) async fn expired_receipts(&mut self, pool: &PgPool) -> sqlx::Result<()> {
         self.sweep("expired_receipts")
             .by_index(pool, |conn, rows| {
-                Box::pin(origins::forget_expired(conn, rows))
+                Box::pin(origins::purge_expired(conn, rows))
             })
             .await
     }
@@ -160,7 +160,7 @@ impl ExpiredRows {
     pub(super) async fn erased_events(&mut self, pool: &PgPool) -> sqlx::Result<()> {
         self.sweep("erased_events")
             .by_index(pool, |conn, rows| {
-                Box::pin(missing::forget_erased(conn, rows))
+                Box::pin(missing::purge_erased(conn, rows))
             })
             .await
     }

@@ -45,10 +45,10 @@ pub enum Unusable {
 /// are on their way to the database may be sealed with it.
 pub async fn start(keys: &DataKeys, pool: &PgPool, kept_for: Duration) -> Result<(), Unusable> {
     if let Some(row) = keys.in_use() {
-        query(pool, async |conn| store::put_back(conn, &row).await).await?;
+        query(pool, async |conn| store::restore(conn, &row).await).await?;
     }
     keys.forget_numbers();
-    for row in store::made(&mut *single(pool).await?, Some(kept_for + 2 * DAY)).await? {
+    for row in store::list(&mut *single(pool).await?, Some(kept_for + 2 * DAY)).await? {
         keys.learn(&row).map_err(|why| Unusable::Unreadable {
             number: row.number,
             why,
@@ -65,7 +65,7 @@ pub async fn start(keys: &DataKeys, pool: &PgPool, kept_for: Duration) -> Result
 /// two gateways each create a key at the same time.
 async fn newest(keys: &DataKeys, pool: &PgPool) -> sqlx::Result<DataKey> {
     query(pool, async |conn| {
-        match store::made(conn, Some(DAY)).await?.pop() {
+        match store::list(conn, Some(DAY)).await?.pop() {
             Some(newest) => Ok(newest),
             None => store::insert(conn, &keys.make()?).await,
         }
@@ -77,7 +77,7 @@ async fn newest(keys: &DataKeys, pool: &PgPool) -> sqlx::Result<DataKey> {
 async fn renew(keys: &DataKeys, pool: &PgPool, continuity: &Continuity) -> sqlx::Result<()> {
     let newest = newest(keys, pool).await?;
     if keys.in_use().as_ref() != Some(&newest) {
-        continuity.raise(pool).await?;
+        continuity.increment(pool).await?;
         keys.seal_with(newest)?;
     }
     Ok(())
@@ -93,7 +93,7 @@ pub async fn keep(keys: Arc<DataKeys>, pool: PgPool, continuity: Arc<Continuity>
     loop {
         tick.tick().await;
         // If creating a new data key fails, the previous key stays in use.
-        outage::noted("data_keys", &renew(&keys, &pool, &continuity).await);
+        outage::record_result("data_keys", &renew(&keys, &pool, &continuity).await);
     }
 }
 
@@ -115,7 +115,7 @@ pub async fn rewrap(pool: &PgPool, secrets: &Secrets, forget: bool) -> sqlx::Res
     let sealing = secrets.keys();
     rewrap_endpoints(pool, secrets.endpoint_keys(), &mut done).await?;
     let mut tx = begin(pool).await?;
-    for row in store::made(&mut tx, None).await? {
+    for row in store::list(&mut tx, None).await? {
         match row.reseal(sealing) {
             Ok(sealed) => {
                 store::replace(&mut tx, row.number, &sealed).await?;
@@ -127,7 +127,7 @@ pub async fn rewrap(pool: &PgPool, secrets: &Secrets, forget: bool) -> sqlx::Res
                 .push((format!("data key {}", row.number), why)),
         }
     }
-    store::forget(&mut tx, &done.forgotten).await?;
+    store::delete(&mut tx, &done.forgotten).await?;
     for row in pairing::all(&mut tx, None).await? {
         match sealing.reseal(
             &row.key_id,
@@ -167,7 +167,8 @@ async fn rewrap_endpoints(
     loop {
         let mut tx = begin(pool).await?;
         endpoints::lock(&mut tx).await?;
-        let rows = endpoints::sealed_after(&mut tx, after, endpoints::AT_ONCE as i64).await?;
+        let rows =
+            endpoints::sealed_after(&mut tx, after, endpoints::MAX_BATCH_SIZE as i64).await?;
         let Some(last) = rows.last() else {
             return tx.commit().await;
         };

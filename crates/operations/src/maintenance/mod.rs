@@ -23,9 +23,9 @@ use hookgate_base::Startup;
 use hookgate_base::sealing::DataKeys;
 use hookgate_base::supervisor::Supervisor;
 use hookgate_deliver::recovery::rescue::{self, Contact};
-use hookgate_store::database::{Pools, single, sparing, with_timeout};
-use hookgate_store::lookout::{Lookout, Sign};
+use hookgate_store::database::{Pools, single, with_timeout, without_release_checks};
 use hookgate_store::outage;
+use hookgate_store::poller::{Poller, WorkFlag};
 use hookgate_store::sql::queue::unserved;
 use sqlx::PgPool;
 use tokio::sync::{Mutex, Notify};
@@ -43,41 +43,44 @@ const TIME_LIMIT: Duration = Duration::from_secs(60);
 pub fn start_job_recovery(
     tasks: &mut Supervisor,
     pool: &PgPool,
-    lookout: &Lookout,
+    poller: &Poller,
     lease: Duration,
     rescues: u32,
     startup: Startup,
 ) {
-    let state = (pool.clone(), lookout.clone());
+    let state = (pool.clone(), poller.clone());
 
     // A restarted task must remember a recent outage, or it would take the jobs of workers that are still reconnecting.
     let contact = Arc::new(Mutex::new(None::<Contact>));
-    tasks.spawn_after_startup("crash_recovery", &state, move |(pool, lookout)| {
+    tasks.spawn_after_startup("crash_recovery", &state, move |(pool, poller)| {
         let contact = Arc::clone(&contact);
         let has_waited = startup.has_waited();
         async move {
             let mut contact = contact.lock().await;
             let contact = contact.get_or_insert_with(|| Contact::new(has_waited));
-            rescue_forever(&pool, &lookout, lease, rescues, contact).await;
+            rescue_forever(&pool, &poller, lease, rescues, contact).await;
         }
     });
-    tasks.spawn_after_startup("clock_jumps", &state, move |(pool, lookout)| async move {
-        follow_clock(&pool, &lookout, lease).await;
+    tasks.spawn_after_startup("clock_jumps", &state, move |(pool, poller)| async move {
+        follow_clock(&pool, &poller, lease).await;
     });
 
     // As often as crash recovery, because a worker whose lease expires may have been the last to run a handler.
     tasks.spawn_after_startup(
         "unserved_handlers",
         &state,
-        move |(pool, lookout)| async move {
-            every(lease / 4, (&lookout, &[Sign::Unserved]), "handlers", || {
-                report_unserved(&pool, lease)
-            })
+        move |(pool, poller)| async move {
+            every(
+                lease / 4,
+                (&poller, &[WorkFlag::Unserved]),
+                "handlers",
+                || report_unserved(&pool, lease),
+            )
             .await;
         },
     );
-    tasks.spawn_after_startup("approval_expiry", &state, |(pool, lookout)| async move {
-        every(EXPIRE, (&lookout, &[Sign::ExpiredHolds]), "held", || {
+    tasks.spawn_after_startup("approval_expiry", &state, |(pool, poller)| async move {
+        every(EXPIRE, (&poller, &[WorkFlag::ExpiredHolds]), "held", || {
             crate::features::approval::expire(&pool)
         })
         .await;
@@ -87,7 +90,7 @@ pub fn start_job_recovery(
 /// Requeues the jobs of crashed workers four times per lease, so that they run again promptly.
 async fn rescue_forever(
     pool: &PgPool,
-    lookout: &Lookout,
+    poller: &Poller,
     lease: Duration,
     rescues: u32,
     contact: &mut Contact,
@@ -96,22 +99,22 @@ async fn rescue_forever(
         let began = Instant::now();
         noted("rescue", rescue::rescue(pool, lease, rescues, contact)).await;
         let mut pause = (lease / 4).saturating_sub(began.elapsed());
-        while let Some(seen) = lookout.look(&[Sign::Rescue], pause).await
-            && !seen.sight.shows(Sign::Rescue)
+        while let Some(seen) = poller.poll(&[WorkFlag::Rescue], pause).await
+            && !seen.result.has_flag(WorkFlag::Rescue)
         {
-            contact.record(seen.sight.now, lease);
+            contact.record(seen.result.now, lease);
             pause = lease / 4;
         }
     }
 }
 
 /// Runs as often as crash recovery, because a jump of the clock can stall jobs until their due times are corrected.
-async fn follow_clock(pool: &PgPool, lookout: &Lookout, lease: Duration) {
+async fn follow_clock(pool: &PgPool, poller: &Poller, lease: Duration) {
     let mut followed = clock::Followed::default();
     loop {
         noted("clock_set", clock::follow(pool, &mut followed)).await;
-        while lookout
-            .look(&[], lease / 4)
+        while poller
+            .poll(&[], lease / 4)
             .await
             .is_some_and(|seen| followed.goes_on(&seen))
         {}
@@ -137,7 +140,7 @@ pub fn start_housekeeping(
         archiving_due: Notify::new(),
     });
     tasks.spawn_after_startup("maintenance", &state, |state| async move {
-        sparing(round::run_forever(
+        without_release_checks(round::run_forever(
             &state.pools,
             &state.data_keys,
             &state.retention_changed,
@@ -180,7 +183,7 @@ struct Housekeeping {
 pub async fn watch_standbys(pools: Pools) {
     let mut connection = None;
     loop {
-        outage::noted(
+        outage::record_result(
             "standbys",
             &pools
                 .replication
@@ -210,7 +213,7 @@ pub async fn watching_standbys<T>(pools: &Pools, work: impl Future<Output = T>) 
 /// Runs a task at once, and then once in each `period` in which one of its signs shows.
 async fn every<T, Work>(
     period: Duration,
-    (lookout, signs): (&Lookout, &'static [Sign]),
+    (poller, flags): (&Poller, &'static [WorkFlag]),
     task: &'static str,
     work: impl Fn() -> Work,
 ) where
@@ -219,36 +222,36 @@ async fn every<T, Work>(
     loop {
         let began = Instant::now();
         noted(task, work()).await;
-        until_next(lookout, signs, began, period).await;
+        until_next(poller, flags, began, period).await;
     }
 }
 
 /// Waits for the end of the `period` that `began` with a task's last run, and then for as long as no sign shows.
 pub(crate) async fn until_next(
-    lookout: &Lookout,
-    signs: &'static [Sign],
+    poller: &Poller,
+    flags: &'static [WorkFlag],
     began: Instant,
     period: Duration,
 ) {
-    if lookout
-        .finds_none(signs, period.saturating_sub(began.elapsed()))
+    if poller
+        .finds_no_work(flags, period.saturating_sub(began.elapsed()))
         .await
     {
-        lookout.wait(signs, period).await;
+        poller.wait(flags, period).await;
     }
 }
 
 /// Runs a maintenance task with a timeout, and logs the result. A failure or timeout does not stop other tasks.
 async fn noted<T>(task: &'static str, result: impl Future<Output = sqlx::Result<T>>) {
-    outage::noted(task, &with_timeout(TIME_LIMIT, result).await);
+    outage::record_result(task, &with_timeout(TIME_LIMIT, result).await);
 }
 
 /// Records which handlers have a live worker. Warns once if a handler has jobs but has had no worker for some time,
 /// because it was removed, renamed or not yet deployed. The jobs of such a handler stay queued.
 async fn report_unserved(pool: &PgPool, lease: Duration) -> sqlx::Result<()> {
     let mut conn = single(pool).await?;
-    unserved::note(&mut conn, lease).await?;
-    let told = unserved::tell(&mut conn).await?;
+    unserved::record(&mut conn, lease).await?;
+    let told = unserved::take_unreported(&mut conn).await?;
     conn.done().await?;
     for handler in told {
         tracing::warn!(

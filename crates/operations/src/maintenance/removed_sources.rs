@@ -139,7 +139,7 @@ async fn delete(pool: &PgPool, ids: &[i32], age: Duration) -> sqlx::Result<()> {
     registry::lock(&mut tx).await?;
     let ids = store::unneeded(&mut tx, ids, age).await?;
     if store::delete(&mut tx, &ids).await? {
-        registry::raise(&mut tx).await?;
+        registry::increment_generation(&mut tx).await?;
     }
     tx.commit().await?;
     tracing::info!(sources = ids.len(), "retention.sources_deleted");

@@ -248,7 +248,7 @@ async fn drop_day(
 /// Deletes the rows and partitions that are of no use without the day's deliveries. Returns `false` if a restore of the
 /// day has begun meanwhile. Transaction: one for each batch and partition. A new restore waits until it has committed.
 async fn drop_history(pool: &PgPool, day: &Day) -> sqlx::Result<bool> {
-    for table in expired::COMPANIONS {
+    for table in expired::DEPENDENT_TABLES {
         let mut gone = BATCH as u64;
         while gone == BATCH as u64 {
             let Some(mut tx) = unless_restored(pool, day).await? else {

@@ -71,7 +71,7 @@ impl Round {
     }
 
     pub(super) fn note<T>(&mut self, task: &'static str, outcome: &sqlx::Result<T>) {
-        outage::noted(task, outcome);
+        outage::record_result(task, outcome);
         let Err(error) = outcome else {
             return self.passed.push(task);
         };
@@ -111,7 +111,7 @@ impl Round {
     /// Like [`Self::store`], with a timeout. Logs the result, and returns whether the outcomes are stored.
     pub(super) async fn end(self, pool: &PgPool) -> bool {
         let stored = with_timeout(TIME_LIMIT, self.store(pool)).await;
-        outage::noted("failing_steps", &stored);
+        outage::record_result("failing_steps", &stored);
         stored.is_ok()
     }
 }
@@ -159,7 +159,7 @@ pub(super) async fn run_forever(
             })
             .await;
         let breakers = query(pool, async |conn| {
-            breakers::forget_unused(conn, UNUSED_BREAKER).await
+            breakers::delete_unused(conn, UNUSED_BREAKER).await
         });
         round.run_on(&["breakers"], "breakers", breakers).await;
         round.run("audit", correct_lane_counters(pool)).await;
@@ -212,7 +212,7 @@ pub(super) async fn run_forever(
             .run(
                 "files_seen",
                 query(pool, async |conn| {
-                    hookgate_store::sql::system::restore_counters::note_files(conn, false).await
+                    hookgate_store::sql::system::restore_counters::record_files(conn, false).await
                 }),
             )
             .await;
@@ -261,7 +261,7 @@ pub(super) async fn run_forever(
             .run_on(
                 &["scripts"],
                 "scripts",
-                query(pool, async |conn| scripts::forget_unused(conn).await),
+                query(pool, async |conn| scripts::delete_unused(conn).await),
             )
             .await;
         // A task that has failed is tried again, whatever its table holds.
@@ -304,7 +304,7 @@ async fn links_kept(pool: &PgPool) -> sqlx::Result<Duration> {
 /// already dead. The transaction locks the dead jobs, so that an operator can't requeue them at the same time.
 async fn publish_compensations(pool: &PgPool) -> sqlx::Result<()> {
     let mut tx = begin(pool).await?;
-    let jobs = compensations::left_behind(&mut tx, JOBS_A_BATCH).await?;
+    let jobs = compensations::lock_unpublished(&mut tx, JOBS_A_BATCH).await?;
     compensations::publish(&mut tx, &jobs).await?;
     tx.commit().await
 }
@@ -323,7 +323,7 @@ const ANSWER_KEPT: Duration = Duration::from_secs(24 * 3600);
 async fn purge_request_keys(pool: &PgPool) -> sqlx::Result<()> {
     let age = in_force(pool).await?.receipts;
     let mut conn = single(pool).await?;
-    request_keys::forget_answers(&mut conn, ANSWER_KEPT).await?;
+    request_keys::clear_responses(&mut conn, ANSWER_KEPT).await?;
     request_keys::purge(&mut conn, age.max(ANSWER_KEPT)).await?;
     conn.done().await
 }

@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 
 use chrono::TimeDelta;
 use hookgate_base::supervisor::Supervisor;
-use hookgate_store::database::{acquire, begin, is_pooled, query, single, sparing, with_timeout};
+use hookgate_store::database::{
+    acquire, begin, is_pooled, query, single, with_timeout, without_release_checks,
+};
 use hookgate_store::sql::ordering::ordering_keys;
 use hookgate_store::sql::retention::partitions;
 use hookgate_store::sql::search::days::{self, Index, Partition};
@@ -35,10 +37,10 @@ const RECHECK: Duration = Duration::from_secs(24 * 3600);
 
 pub(super) fn start(tasks: &mut Supervisor, pool: &PgPool) {
     tasks.spawn_after_startup("search_indexes", pool, |pool| async move {
-        sparing(repeat(&pool, "indexes", || index_days(&pool))).await;
+        without_release_checks(repeat(&pool, "indexes", || index_days(&pool))).await;
     });
     tasks.spawn_after_startup("traffic_sums", pool, |pool| async move {
-        sparing(repeat(&pool, "sums", || sum_hours(&pool))).await;
+        without_release_checks(repeat(&pool, "sums", || sum_hours(&pool))).await;
     });
 }
 
@@ -150,7 +152,7 @@ async fn check(pool: &PgPool, due: &Due) -> sqlx::Result<()> {
     if !due.lock(&mut tx).await? {
         return Ok(());
     }
-    session::bound_statements(&mut tx, TIME_LIMIT).await?;
+    session::set_statement_timeout(&mut tx, TIME_LIMIT).await?;
     let counts = hours::counts(&mut tx, due.hour).await?;
     let was_always_empty = counts.iter().chain(&due.counts).all(|count| *count == 0);
     if !was_always_empty && (due.is_invalid || counts != due.counts) {

@@ -3,7 +3,7 @@
 
 use hookgate_store::sql::ordering::ordering_keys::{KEYS, Unread, is_unread, places};
 use hookgate_store::sql::retention::erase::{Member, kind};
-use hookgate_store::sql::retention::scope::{Scope, covers, given, is_held};
+use hookgate_store::sql::retention::scope::{Scope, covers, from_parameters, is_held};
 use hookgate_store::sql::sql;
 use serde_json::Value;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
@@ -58,7 +58,7 @@ pub(crate) async fn describe(
         covers("f"),
         is_held(),
         kind(),
-        given(2)
+        from_parameters(2)
     );
     sql!(AssertSqlSafe(query), deliveries, scope, first, last)
         .all(conn)

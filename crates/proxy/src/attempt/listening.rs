@@ -139,7 +139,7 @@ impl Attempt<'_> {
             let detail = format!("number {hold} with {}", verdict.with_status(status));
             self.shared
                 .keys
-                .notice(notices::LATE_ANSWER, proxy, &detail)
+                .notice(notices::LATE_RESPONSE, proxy, &detail)
                 .await;
         }
     }

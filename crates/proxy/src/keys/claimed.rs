@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 use chrono::{DateTime, Utc};
 use hookgate_idempotency::Problem;
 use hookgate_idempotency::contract::{Kept, REPLAYED};
-use hookgate_store::database::{begin, polled, query};
+use hookgate_store::database::{begin, query, with_poll_timeout};
 use uuid::Uuid;
 
 use super::writers::persist;
@@ -95,7 +95,7 @@ impl Claimed {
         let renewed = query(self.keys.0.writers.pool(), async move |conn| {
             store::renew(conn, attempt, lease).await
         });
-        polled(renewed).await.unwrap_or(false)
+        with_poll_timeout(renewed).await.unwrap_or(false)
     }
 
     /// Like [`Self::renew`], before a request is sent.
@@ -115,13 +115,13 @@ impl Claimed {
         let taken = query(self.keys.0.writers.pool(), async move |conn| {
             store::reclaim(conn, attempt, lease).await
         });
-        polled(taken).await
+        with_poll_timeout(taken).await
     }
 
     /// The number of the hold in which a person has confirmed this attempt.
     pub(crate) async fn confirmed_as(&self) -> Option<i64> {
         let owner = self.attempt.owner;
-        polled(query(self.keys.0.writers.pool(), async move |conn| {
+        with_poll_timeout(query(self.keys.0.writers.pool(), async move |conn| {
             proxy_holds::confirmed(conn, owner).await
         }))
         .await
@@ -132,7 +132,7 @@ impl Claimed {
     pub(crate) async fn record_redirect(&self, operation: &str) -> sqlx::Result<()> {
         let attempt = self.attempt;
         let scope = super::request::scope(operation);
-        polled(query(self.keys.0.writers.pool(), async move |conn| {
+        with_poll_timeout(query(self.keys.0.writers.pool(), async move |conn| {
             store::record_redirect(conn, attempt, scope).await
         }))
         .await
@@ -201,7 +201,7 @@ impl Claimed {
                     store::restore_uncertain(conn, attempt, earlier, ended).await
                 }
             });
-            polled(restored).await
+            with_poll_timeout(restored).await
         }))
         .await;
     }
@@ -220,7 +220,7 @@ impl Claimed {
         let why = hookgate_store::sql::storable(why, 500);
         let retry_window = self.retry_window.map(store::seconds);
         ended(persist(move || {
-            polled(async move {
+            with_poll_timeout(async move {
                 let mut tx = begin(&pool).await?;
                 store::end_lease(&mut tx, attempt, open_for).await?;
                 proxy_holds::open_uncertain(&mut tx, Some(attempt.key), &why).await?;

@@ -35,7 +35,7 @@ use claiming::Outcome;
 use decision::{Reason, Takeover};
 use hookgate_base::sealing::DataKeys;
 use hookgate_base::{Startup, locked};
-use hookgate_store::database::{Continuity, Pools, polled, query};
+use hookgate_store::database::{Continuity, Pools, query, with_poll_timeout};
 use hookgate_store::sql::admin::notices;
 use hookgate_store::sql::requests::data_keys;
 use hookgate_store::sql::storable;
@@ -199,19 +199,19 @@ impl ProxyKeys {
     pub(crate) async fn notice(&self, kind: &str, proxy: &str, detail: &str) {
         let about = format!("proxy.{proxy}");
         let noted = query(self.0.writers.pool(), async |conn| {
-            notices::note(conn, kind, &about, detail).await
+            notices::record(conn, kind, &about, detail).await
         });
-        hookgate_store::outage::noted("notices", &polled(noted).await);
+        hookgate_store::outage::record_result("notices", &with_poll_timeout(noted).await);
     }
 
     /// Returns whether it is noted.
     pub(crate) async fn record_resend(&self, proxy: &str, downstream: Uuid) -> bool {
         let (about, key) = (format!("proxy.{proxy}"), downstream.to_string());
         let noted = query(self.0.writers.pool(), async |conn| {
-            notices::note_resent(conn, &about, &key).await
+            notices::record_resent(conn, &about, &key).await
         });
-        let noted = polled(noted).await;
-        hookgate_store::outage::noted("notices", &noted);
+        let noted = with_poll_timeout(noted).await;
+        hookgate_store::outage::record_result("notices", &noted);
         noted.is_ok()
     }
 
@@ -225,7 +225,7 @@ impl ProxyKeys {
     ) -> ClaimResult {
         match outcome {
             Outcome::Claimed(key) => {
-                self.0.continuity.note_proxy_key(key.id);
+                self.0.continuity.record_proxy_key(key.id);
                 ClaimResult::Send(Claimed {
                     downstream: key.downstream,
                     was_freed_before: key.generation > 0,
@@ -327,8 +327,8 @@ impl ProxyKeys {
 
     /// Increments the process's restore counter first, so that a failover or a restore can't revive the approval unnoticed.
     async fn use_approval(&self, claimed: Claimed) -> ClaimResult {
-        let raised = polled(self.0.continuity.raise(self.0.writers.pool())).await;
-        hookgate_store::outage::noted("mark", &raised);
+        let raised = with_poll_timeout(self.0.continuity.increment(self.0.writers.pool())).await;
+        hookgate_store::outage::record_result("mark", &raised);
         if raised.is_err() {
             claimed.release().await;
             return ClaimResult::Unavailable;
@@ -347,7 +347,7 @@ impl ProxyKeys {
         let opened = match stored::open_known(keys, id, answer) {
             Some(opened) => opened,
             None => {
-                polled(query(self.0.writers.pool(), async |conn| {
+                with_poll_timeout(query(self.0.writers.pool(), async |conn| {
                     stored::open(conn, keys, id, answer).await
                 }))
                 .await
@@ -361,7 +361,7 @@ impl ProxyKeys {
             // Its data key was deleted.
             Err(sqlx::Error::Decode(_)) => ClaimResult::Taken(Taken::Gone { location: None }),
             Err(error) => {
-                hookgate_store::outage::noted::<()>(writers::STEP, &Err(error));
+                hookgate_store::outage::record_result::<()>(writers::STEP, &Err(error));
                 ClaimResult::Unavailable
             }
         }
@@ -381,7 +381,7 @@ impl ProxyKeys {
             let cipher = query(self.0.writers.pool(), async |conn| {
                 data_keys::cipher(conn, keys, number).await
             });
-            location = polled(cipher)
+            location = with_poll_timeout(cipher)
                 .await
                 .ok()
                 .and_then(|cipher| cipher.open_text(id, &sealed).ok());

@@ -9,7 +9,7 @@ use hookgate_base::supervisor;
 use hookgate_base::{Backoff, locked};
 use hookgate_config::Retention;
 use hookgate_store::database::{
-    Pools, Replication, Single, acquire, begin_on, polled, query, single_on,
+    Pools, Replication, Single, acquire, begin_on, query, single_on, with_poll_timeout,
 };
 use hookgate_store::outage;
 use hookgate_store::sql::config::configuration;
@@ -24,7 +24,7 @@ use crate::sql::proxy_keys as store;
 /// The name under which failures are logged.
 pub(super) const STEP: &str = "proxy_keys";
 /// The tasks for claims, and as many for responses. The pool has one more connection, for all else.
-const TASKS: u32 = (hookgate_store::database::PROXY - 1) / 2;
+const TASKS: u32 = (hookgate_store::database::PROXY_POOL_SIZE - 1) / 2;
 /// The most items of a batch. A claim may take two subtransactions, and Postgres gets slow above 64:
 /// <https://www.postgresql.org/docs/current/subxacts.html>
 const MAX_BATCH_SIZE: usize = 32;
@@ -178,7 +178,7 @@ fn free_unsent_key(pool: &PgPool, claim: &Claim) {
     } = *claim;
 
     drop(persist(move || {
-        polled(async move {
+        with_poll_timeout(async move {
             query(&pool, async move |conn| {
                 store::delete_if_new(conn, name, owner, lease).await
             })
@@ -305,9 +305,9 @@ impl Session {
 
     async fn connect(&mut self) -> bool {
         if self.conn.is_none() {
-            match polled(acquire(&self.pool)).await {
+            match with_poll_timeout(acquire(&self.pool)).await {
                 Ok(conn) => self.conn = Some(conn),
-                failed => outage::noted(STEP, &failed),
+                failed => outage::record_result(STEP, &failed),
             }
         }
         self.conn.is_some()
@@ -317,7 +317,7 @@ impl Session {
     /// failure, when the write may have committed or not.
     async fn write(&mut self, write: Write<'_>) -> Option<Vec<Option<Outcome>>> {
         let mut conn = self.conn.take()?;
-        let written = polled(async {
+        let written = with_poll_timeout(async {
             let mut session = match write {
                 Write::Claims(_, Pass::Second) => {
                     Single::Within(begin_on(&self.pool, &mut conn).await?)
@@ -334,7 +334,7 @@ impl Session {
                 .map(|()| outcomes)
         })
         .await;
-        outage::noted(STEP, &written);
+        outage::record_result(STEP, &written);
         match written {
             Ok(_) => self.conn = Some(conn),
             Err(_) => drop(conn.detach()),
@@ -359,7 +359,7 @@ where
             match writing.await {
                 Ok(()) => return done.send(()).unwrap_or_default(),
                 Err(sqlx::Error::PoolClosed) => return,
-                failed => outage::noted(STEP, &failed),
+                failed => outage::record_result(STEP, &failed),
             }
             tokio::time::sleep(pauses.delay(earlier)).await;
         }

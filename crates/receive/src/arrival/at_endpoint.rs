@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use hookgate_config::is_endpoint;
 use hookgate_store::registry::{RoutedSource, RoutingTable};
-use hookgate_store::sql::config::sources::OwnIds;
+use hookgate_store::sql::config::sources::EndpointRowIds;
 
 use super::Arrival;
 use super::event::describe;
@@ -18,7 +18,7 @@ impl Arrival {
     }
 
     /// Sets the ids of the request's endpoint.
-    pub(crate) fn set_endpoint_ids(&mut self, ids: Option<Arc<OwnIds>>) {
+    pub(crate) fn set_endpoint_ids(&mut self, ids: Option<Arc<EndpointRowIds>>) {
         self.endpoint = ids;
         if self.is_filtered() {
             self.describe_batch();

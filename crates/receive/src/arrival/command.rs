@@ -1,7 +1,7 @@
 //! Turns an arrival into a command: a request from the user's own service, with an idempotency key chosen by the
 //! caller.
 
-use hookgate_store::hashes::{READABLE, receipt_key};
+use hookgate_store::hashes::{MAX_READABLE_BYTES, receipt_key};
 use hookgate_store::object::EventObject;
 use hookgate_store::sql::storable;
 
@@ -26,8 +26,8 @@ impl Arrival {
             event.key = receipt_key(&pointer.identity());
             event.fingerprint = *fingerprint;
             event.no_dedup = false;
-            event.object = Some(EventObject::of_ordering_key(event.readable_key.is_some()));
-            event.readable_id = Some(storable(&pointer.key, READABLE));
+            event.object = Some(EventObject::from_ordering_key(event.readable_key.is_some()));
+            event.readable_id = Some(storable(&pointer.key, MAX_READABLE_BYTES));
             if !pointer.operation.is_empty() {
                 event.readable_type = Some(pointer.operation.clone());
             }

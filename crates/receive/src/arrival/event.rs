@@ -2,7 +2,7 @@
 
 use hookgate_base::headers;
 use hookgate_providers::{Event, IdNames, Provider};
-use hookgate_store::hashes::{READABLE, first_16, object_key, receipt_key, short_hash};
+use hookgate_store::hashes::{MAX_READABLE_BYTES, first_16, object_key, receipt_key, short_hash};
 use hookgate_store::object::EventObject;
 use hookgate_store::sql::requests::receipts::of_objects::ObjectReceipt;
 use hookgate_store::sql::requests::repeats::Guard;
@@ -54,7 +54,10 @@ pub(super) struct ArrivedEvent {
 
 impl ArrivedEvent {
     pub(super) fn new(delivery: Uuid, event: &Event, id_names: IdNames) -> Self {
-        let readable = |text: &Option<String>| text.as_deref().map(|text| storable(text, READABLE));
+        let readable = |text: &Option<String>| {
+            text.as_deref()
+                .map(|text| storable(text, MAX_READABLE_BYTES))
+        };
         let index = i32::try_from(event.index).unwrap_or(i32::MAX);
         Self {
             // If the provider sends no event id, derive the deduplication key from the delivery id. A resent event gets
@@ -77,7 +80,7 @@ impl ArrivedEvent {
             pointer: event.pointer.clone(),
             no_dedup: event.dedup_key.is_none(),
             version: event.version,
-            object: (!event.is_compound).then(|| EventObject::of(event.object.as_deref())),
+            object: (!event.is_compound).then(|| EventObject::new(event.object.as_deref())),
             readable_id: readable(&event.delivery_id),
             readable_type: readable(&event.event_type),
             readable_key: readable(&event.ordering_key),

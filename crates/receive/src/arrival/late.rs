@@ -7,7 +7,7 @@ use std::time::Duration;
 use chrono::{DateTime, TimeDelta, Utc};
 use hookgate_store::database::single_on;
 use hookgate_store::sql::ordering::place::Place;
-use hookgate_store::sql::queue::lanes::IDLE_LANE;
+use hookgate_store::sql::queue::lanes::IDLE_LANE_RETENTION;
 use hookgate_store::sql::retention::expired;
 use sqlx::{PgConnection, PgPool};
 
@@ -53,7 +53,7 @@ pub(crate) async fn flag_uncertain_order<'a>(
     arrivals: impl Iterator<Item = &'a mut Arrival>,
     now: DateTime<Utc>,
 ) -> sqlx::Result<()> {
-    let forgotten = now - IDLE_LANE;
+    let forgotten = now - IDLE_LANE_RETENTION;
     let places = arrivals.filter_map(|arrival| arrival.place.as_mut());
     let old: Vec<_> = places
         .filter(|place| !place.is_unsure && place.answered_at < forgotten)

@@ -26,9 +26,9 @@ use event::{ArrivedEvent, describe};
 use hookgate_base::headers;
 use hookgate_base::sealing::{DataKeys, SealedRequest, TooLarge};
 use hookgate_store::envelope::Envelope;
-use hookgate_store::hashes::READABLE;
+use hookgate_store::hashes::MAX_READABLE_BYTES;
 use hookgate_store::registry::{Placement, RoutingTable};
-use hookgate_store::sql::config::sources::OwnIds;
+use hookgate_store::sql::config::sources::EndpointRowIds;
 use hookgate_store::sql::ordering::place::Place;
 use hookgate_store::sql::requests::deliveries::Sender;
 use hookgate_store::sql::requests::repeats::Guard;
@@ -46,7 +46,7 @@ pub struct Arrival {
     pub received_at: DateTime<Utc>,
     pub source: Arc<str>,
     /// Set once the source is an endpoint whose ids are known.
-    endpoint: Option<Arc<OwnIds>>,
+    endpoint: Option<Arc<EndpointRowIds>>,
     /// The tenant that the endpoint had when the request was verified.
     pub(crate) tenant: Option<Box<str>>,
     pub method: String,
@@ -203,7 +203,9 @@ impl Arrival {
 
         let events = events.iter().map(arrived).collect();
         let target = storable(&raw.target, usize::MAX);
-        let content_type = raw.content_type.map(|text| storable(&text, READABLE));
+        let content_type = raw
+            .content_type
+            .map(|text| storable(&text, MAX_READABLE_BYTES));
         let raw = RawRequest {
             target,
             content_type,

@@ -36,7 +36,9 @@ impl Arrival {
             readable_id: Some(name),
             readable_type: Some(message.topic),
             readable_key: message.ordering_key.as_deref().map(storable_key),
-            object: Some(EventObject::of_ordering_key(message.ordering_key.is_some())),
+            object: Some(EventObject::from_ordering_key(
+                message.ordering_key.is_some(),
+            )),
             ..ArrivedEvent::default()
         };
 

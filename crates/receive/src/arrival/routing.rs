@@ -30,7 +30,7 @@ impl Arrival {
             let read = |place: &Arc<Placement>| {
                 (
                     Arc::clone(place),
-                    Tenants::of(&self.placed_at(&[place]).concat()),
+                    Tenants::from_events(&self.placed_at(&[place]).concat()),
                 )
             };
             self.tenants = source.tenants.as_ref().map(read);

@@ -25,7 +25,7 @@ impl Arrival {
             } else {
                 &fingerprint
             };
-            origins::of_event(&self.source, &event.key, content)
+            origins::for_event(&self.source, &event.key, content)
         };
         self.events.iter().flat_map(origin).collect()
     }

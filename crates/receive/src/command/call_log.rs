@@ -36,7 +36,7 @@ impl Calls {
             let mut batches = batches.lock().await;
             while let Some(batch) = batches.next().await {
                 let (calls, waiters): (Vec<CallRecord>, Vec<_>) = batch.into_iter().unzip();
-                outage::noted(
+                outage::record_result(
                     "calls",
                     &ingest_query(&pool, async |conn| calls::insert(conn, &calls).await).await,
                 );

@@ -48,7 +48,7 @@ use crate::sql::commands;
 use call_log::Calls;
 pub use for_tool::{Admitted, ProxiedCall};
 pub use for_tool::{ForTool, NoState};
-use hookgate_store::database::{polled, query};
+use hookgate_store::database::{query, with_poll_timeout};
 use hookgate_store::hashes::receipt_key;
 use hookgate_store::outage;
 use hookgate_store::sql::requests::receipts;
@@ -135,7 +135,7 @@ impl Commands {
             let dismissing = query(&self.writer.pool, async move |conn| {
                 commands::dismiss_rejected(conn, delivery).await
             });
-            outage::noted("rejected_commands", &polled(dismissing).await);
+            outage::record_result("rejected_commands", &with_poll_timeout(dismissing).await);
         }
     }
 

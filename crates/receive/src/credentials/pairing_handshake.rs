@@ -77,7 +77,7 @@ impl Pairing {
         match offer {
             // The secret is committed, so the handshake succeeds even if this reload fails. The next reload picks up
             // the secret.
-            HandshakeOutcome::Answered if !source.is_endpoint() => outage::noted(
+            HandshakeOutcome::Answered if !source.is_endpoint() => outage::record_result(
                 "pairing",
                 &database::with_timeout(MIN_REFRESH_INTERVAL, self.refresh()).await,
             ),
@@ -278,7 +278,7 @@ pub async fn refresh_forever(pairing: Arc<Pairing>) {
         tick.tick().await;
         // Without such a source nothing is read, so the success would say nothing about the database.
         if !pairing.sources.all_with_pairing().is_empty() {
-            outage::noted("pairing", &pairing.refresh().await);
+            outage::record_result("pairing", &pairing.refresh().await);
         }
     }
 }

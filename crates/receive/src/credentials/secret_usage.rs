@@ -89,7 +89,7 @@ impl SecretUsage {
 pub async fn store_forever(uses: Arc<SecretUsage>, pool: PgPool) {
     loop {
         uses.changed.notified().await;
-        outage::noted("secret_uses", &uses.store(&pool).await);
+        outage::record_result("secret_uses", &uses.store(&pool).await);
         tokio::time::sleep(WRITE_INTERVAL).await;
     }
 }

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use chrono::{DateTime, TimeDelta, Utc};
 use hookgate_base::locked;
 use hookgate_store::database::{self, single};
-use hookgate_store::lookout::Lookout;
 use hookgate_store::outage;
+use hookgate_store::poller::Poller;
 use hookgate_store::sql::retention::partitions;
 use sqlx::PgPool;
 use uuid::{ContextV7, Timestamp, Uuid};
@@ -116,17 +116,17 @@ impl DatabaseClock {
 /// machine is suspended, so afterwards the estimate is behind. The timestamps in new signatures then seem to be in the
 /// future, and their requests are refused. A refused request is not recorded, so without this task the estimate would
 /// stay wrong.
-pub async fn sync_forever(clock: Arc<DatabaseClock>, pool: PgPool, lookout: Lookout) {
+pub async fn sync_forever(clock: Arc<DatabaseClock>, pool: PgPool, poller: Poller) {
     loop {
-        outage::noted(
+        outage::record_result(
             "clock",
             &database::with_timeout(SYNC_INTERVAL, clock.refresh(&pool)).await,
         );
         for _ in 0..SYNCS_PER_POOL_QUERY {
-            let Some(seen) = lookout.look(&[], SYNC_INTERVAL).await else {
+            let Some(seen) = poller.poll(&[], SYNC_INTERVAL).await else {
                 break;
             };
-            clock.correct(seen.sight.now, seen.began.elapsed());
+            clock.correct(seen.result.now, seen.began.elapsed());
         }
     }
 }

@@ -70,7 +70,7 @@ pub(crate) async fn confirmed_query<T>(
 
 /// Returns a connection to its pool. Closes the connection instead if the server did not respond or is a standby.
 pub(crate) fn return_connection<T>(conn: PoolConnection<Postgres>, outcome: &sqlx::Result<T>) {
-    if outcome.as_ref().is_err_and(database::is_spent) {
+    if outcome.as_ref().is_err_and(database::breaks_connection) {
         drop(conn.detach());
     }
 }
@@ -79,7 +79,10 @@ pub(crate) fn return_connection<T>(conn: PoolConnection<Postgres>, outcome: &sql
 pub(crate) async fn keep_if_writable(
     mut conn: PoolConnection<Postgres>,
 ) -> Option<PoolConnection<Postgres>> {
-    if matches!(database::serves(&mut conn, CHECK_TIMEOUT).await, Ok(true)) {
+    if matches!(
+        database::is_connection_usable(&mut conn, CHECK_TIMEOUT).await,
+        Ok(true)
+    ) {
         return Some(conn);
     }
     drop(conn.detach());

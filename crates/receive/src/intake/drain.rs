@@ -185,7 +185,7 @@ impl Drain {
                     &writer.data_keys,
                     None,
                 );
-                missing::note_erased_request(conn, &request).await?;
+                missing::record_erased_request(conn, &request).await?;
             }
             Ok(is_covered)
         });

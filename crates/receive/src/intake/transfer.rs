@@ -115,7 +115,7 @@ impl Transfer {
             endpoints::tenants_of(conn, &names).await
         });
         let read = with_ingest_timeout(reading).await;
-        outage::noted("intake_tenants", &read);
+        outage::record_result("intake_tenants", &read);
         let tenants: HashMap<String, String> = read?.into_iter().collect();
         for entry in arrivals {
             if let Ok(arrival) = &*entry
@@ -180,7 +180,7 @@ impl Transfer {
             erasures::rescan(conn, *first, *last).await
         });
         let updated = with_ingest_timeout(updating).await;
-        outage::noted("late_erasures", &updated);
+        outage::record_result("late_erasures", &updated);
         updated.is_ok()
     }
 
@@ -194,7 +194,7 @@ impl Transfer {
             .map(|at| at.date_naive())
             .collect();
         for day in days.into_iter().filter(|day| !near.contains(day)) {
-            outage::noted(
+            outage::record_result(
                 "partitions",
                 &with_ingest_timeout(ensure_day(&self.writer.pool, day)).await,
             );

@@ -16,8 +16,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hookgate_net::bucket::{BucketError, OwnershipStatus};
-use hookgate_store::database::{Continuity, Pools, acquire, polled, query};
-use hookgate_store::sql::system::restore_counters::{self, Whereabouts};
+use hookgate_store::database::{Continuity, Pools, acquire, query, with_poll_timeout};
+use hookgate_store::sql::system::restore_counters::{self, ServerRun};
 use sqlx::PgPool;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, timeout};
@@ -375,13 +375,13 @@ impl Ownership {
         if self.continuity.place().is_none() {
             return Ok(None);
         }
-        let (here, is_behind) = polled(self.query_identity(record)).await?;
+        let (here, is_behind) = with_poll_timeout(self.query_identity(record)).await?;
         Ok((self.continuity.place().as_ref() == Some(&here.place)).then_some((here, is_behind)))
     }
 
     async fn query_identity(&self, record: Option<&OwnerRecord>) -> sqlx::Result<(Database, bool)> {
         let mut conn = acquire(&self.pool).await?;
-        let place: Whereabouts = restore_counters::look(&mut conn).await?.1.place;
+        let place: ServerRun = restore_counters::read_incarnation(&mut conn).await?.1.place;
         let (cluster, timeline) = (
             restore_counters::cluster(&mut conn).await?,
             restore_counters::timeline(&mut conn).await?,
@@ -395,7 +395,8 @@ impl Ownership {
 
         let is_behind = match record {
             Some(record) => {
-                restore_counters::mark(&mut conn, record.process).await? < record.restore_counter
+                restore_counters::read_counter(&mut conn, record.process).await?
+                    < record.restore_counter
             }
             None => false,
         };
@@ -420,15 +421,15 @@ impl Ownership {
 
     /// Records that this database lacks data that the previous owner has already drained from the store.
     async fn note_behind(&self) -> sqlx::Result<()> {
-        let (process, _) = self.continuity.mark();
-        polled(query(&self.pool, async |conn| {
-            restore_counters::note_behind(conn, process).await
+        let (process, _) = self.continuity.counter();
+        with_poll_timeout(query(&self.pool, async |conn| {
+            restore_counters::record_behind(conn, process).await
         }))
         .await
     }
 
     fn new_record(&self, term: u64, database: Database) -> OwnerRecord {
-        let (process, restore_counter) = self.continuity.mark();
+        let (process, restore_counter) = self.continuity.counter();
         OwnerRecord {
             term,
             database,

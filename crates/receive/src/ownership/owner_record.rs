@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use hookgate_store::sql::system::restore_counters::Whereabouts;
+use hookgate_store::sql::system::restore_counters::ServerRun;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -31,7 +31,7 @@ pub(super) struct OwnerRecord {
 /// The identity of a database.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Database {
-    pub(super) place: Whereabouts,
+    pub(super) place: ServerRun,
     pub(super) cluster: Option<String>,
     pub(super) timeline: Option<u32>,
     /// Each `HOST:PORT/NAME` at which a gateway looks for it.
@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     fn database(started: i64, cluster: &str, address: &str) -> Database {
-        let place = Whereabouts {
+        let place = ServerRun {
             started,
             database: "hookgate".into(),
         };

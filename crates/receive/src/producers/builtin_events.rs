@@ -9,7 +9,7 @@ use hookgate_config::builtin_source::{PROVIDER, SOURCE};
 use hookgate_providers::{
     Headers, Provider, Request, Secret, Unsigned, Verdict, Verified, find, sign, verify,
 };
-use hookgate_store::sql::admin::incidents::Heard;
+use hookgate_store::sql::admin::incidents::SourceActivity;
 use uuid::Uuid;
 
 use crate::arrival::{Arrival, RawRequest, Verification};
@@ -22,13 +22,13 @@ use crate::sources::source::SourceConfig;
 impl Receiving {
     /// Lists the sources and templates of this process's file. Each comes with the time of its last event, and the ids
     /// under which the use of its secrets is recorded (see `secret_usage.rs`).
-    pub fn heard(&self) -> Vec<Heard> {
+    pub fn heard(&self) -> Vec<SourceActivity> {
         let Some(ingest) = self.ingest.upgrade() else {
             return Vec::new();
         };
         let heard = |declared: &SourceConfig, usage_ids: &[i32]| {
             let at = declared.last_event_ms.load(Ordering::Relaxed);
-            Heard {
+            SourceActivity {
                 source: declared.label.to_string(),
                 at: DateTime::from_timestamp_millis(at).filter(|_| at > 0),
                 usage_ids: usage_ids.to_vec(),

@@ -17,10 +17,10 @@ use std::time::Duration;
 
 use hookgate_base::sealing::DataKeys;
 use hookgate_config::OUTBOX;
-use hookgate_store::database::{begin, polled, single, with_timeout};
+use hookgate_store::database::{begin, single, with_poll_timeout, with_timeout};
 use hookgate_store::hashes::receipt_key;
-use hookgate_store::lookout::{Lookout, Sign};
 use hookgate_store::outage;
+use hookgate_store::poller::{Poller, WorkFlag};
 use hookgate_store::registry::{self, RoutingTable};
 use hookgate_store::sql::record;
 use hookgate_store::sql::requests::outbox as store;
@@ -68,14 +68,14 @@ pub async fn run(pool: PgPool, data_keys: Arc<DataKeys>, wake: Arc<Wake>, tracer
         } else {
             1
         };
-        outage::noted("outbox", &next);
+        outage::record_result("outbox", &next);
         let pause = match next {
             Ok(NextPoll::Now) => continue,
             Ok(NextPoll::Soon) => ACTIVE_POLL_INTERVAL,
             Ok(NextPoll::Later) | Err(_) => POLL_INTERVAL,
         };
         tokio::select! {
-            () = until_messages(&relay.wake.lookout, pause), if next.is_ok() => {}
+            () = until_messages(&relay.wake.poller, pause), if next.is_ok() => {}
             () = tokio::time::sleep(pause), if next.is_err() => {}
             // Wake early if a handler in this process publishes a message.
             () = relay.wake.published() => {}
@@ -84,11 +84,13 @@ pub async fn run(pool: PgPool, data_keys: Arc<DataKeys>, wake: Arc<Wake>, tracer
 }
 
 /// Waits until there may be messages. `pause` is the time until the first look.
-async fn until_messages(lookout: &Lookout, mut pause: Duration) {
-    while let Some(seen) = lookout.look(&[Sign::Messages, Sign::Takers], pause).await
-        && !seen.sight.shows(Sign::Messages)
+async fn until_messages(poller: &Poller, mut pause: Duration) {
+    while let Some(seen) = poller
+        .poll(&[WorkFlag::Messages, WorkFlag::MessageSubscribers], pause)
+        .await
+        && !seen.result.has_flag(WorkFlag::Messages)
     {
-        pause = if seen.sight.shows(Sign::Takers) {
+        pause = if seen.result.has_flag(WorkFlag::MessageSubscribers) {
             ACTIVE_POLL_INTERVAL
         } else {
             POLL_INTERVAL
@@ -119,7 +121,8 @@ impl Relay {
         table: &mut Option<RoutingTable>,
         batch_size: i64,
     ) -> sqlx::Result<NextPoll> {
-        let look = polled(async { store::look(&mut *single(&self.pool).await?).await }).await?;
+        let look =
+            with_poll_timeout(async { store::poll(&mut *single(&self.pool).await?).await }).await?;
         if !look.has_messages {
             return Ok(if look.has_takers {
                 NextPoll::Soon
@@ -165,7 +168,7 @@ impl Relay {
 
         let mut tx = begin(&self.pool).await?;
         session::plan_by_index(&mut tx).await?;
-        let Some(now) = store::lead(&mut tx).await? else {
+        let Some(now) = store::lock_relay(&mut tx).await? else {
             return Ok(Some(NextPoll::Soon));
         };
 

@@ -11,14 +11,14 @@ use hookgate_store::database::single_on;
 use hookgate_store::endpoint::EndpointState;
 use hookgate_store::registry::RoutingTable;
 use hookgate_store::sql::config::endpoints::EndpointRow;
-use hookgate_store::sql::config::sources::{self, OwnIds};
+use hookgate_store::sql::config::sources::{self, EndpointRowIds};
 use sqlx::{PgConnection, PgPool};
 
 use crate::arrival::Arrival;
 
 /// The ids of endpoints, by name.
 #[derive(Debug, Default)]
-pub(crate) struct EndpointIds(RwLock<HashMap<Box<str>, Arc<OwnIds>>>);
+pub(crate) struct EndpointIds(RwLock<HashMap<Box<str>, Arc<EndpointRowIds>>>);
 
 impl EndpointIds {
     /// Caches the ids from a row that was read anyway, so that the endpoint's first event needs no query.
@@ -29,7 +29,7 @@ impl EndpointIds {
             .copied()
             .zip(row.subscriptions.iter().copied())
             .collect();
-        let ids = OwnIds {
+        let ids = EndpointRowIds {
             source: row.source,
             subscriptions,
         };
@@ -45,7 +45,7 @@ impl EndpointIds {
         arrival.set_endpoint_ids(None);
     }
 
-    fn set(&self, name: &str, ids: Option<Arc<OwnIds>>) {
+    fn set(&self, name: &str, ids: Option<Arc<EndpointRowIds>>) {
         let mut known = self.0.write().unwrap_or_else(PoisonError::into_inner);
         match ids {
             Some(ids) => known.insert(name.into(), ids),
@@ -53,7 +53,7 @@ impl EndpointIds {
         };
     }
 
-    pub(crate) fn get(&self, name: &str) -> Option<Arc<OwnIds>> {
+    pub(crate) fn get(&self, name: &str) -> Option<Arc<EndpointRowIds>> {
         self.0
             .read()
             .unwrap_or_else(PoisonError::into_inner)
@@ -105,7 +105,7 @@ impl EndpointIds {
 }
 
 /// The active subscriptions of an endpoint's template for which it has none of its own.
-fn missing_subscriptions(ids: &OwnIds, endpoint: &str, table: &RoutingTable) -> Vec<i32> {
+fn missing_subscriptions(ids: &EndpointRowIds, endpoint: &str, table: &RoutingTable) -> Vec<i32> {
     let of_template = table
         .declared(endpoint)
         .map(|template| table.on(template.id))
@@ -125,9 +125,9 @@ async fn load_ids(
     conn: &mut PgConnection,
     names: &[String],
     table: &RoutingTable,
-) -> sqlx::Result<HashMap<String, OwnIds>> {
+) -> sqlx::Result<HashMap<String, EndpointRowIds>> {
     let mut single = single_on(pool, conn).await?;
-    let mut found = sources::own_ids(&mut single, names).await?;
+    let mut found = sources::endpoint_row_ids(&mut single, names).await?;
 
     let (mut endpoints, mut parents) = (Vec::new(), Vec::new());
     for (name, ids) in &found {
@@ -136,7 +136,7 @@ async fn load_ids(
     }
     if !parents.is_empty() {
         sources::subscribe_endpoints(&mut single, &endpoints, &parents).await?;
-        found = sources::own_ids(&mut single, names).await?;
+        found = sources::endpoint_row_ids(&mut single, names).await?;
     }
     single.done().await?;
 

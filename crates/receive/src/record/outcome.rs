@@ -48,7 +48,7 @@ pub(crate) fn report(writer: &Arc<Writer>, batch: Vec<Pending>, written: &Record
     if written.has_queued {
         writer.wake.notify();
     } else if !written.taken.is_empty() {
-        writer.wake.notify_in_passing();
+        writer.wake.notify_after_eager_claim();
     }
 }
 

@@ -12,9 +12,10 @@ use hookgate_base::sealing::DataKeys;
 use hookgate_base::sqlstate::ErrorClass;
 use hookgate_config::Retention;
 use hookgate_store::database::{
-    Continuity, Replication, acquire, partition_creation, single_on, vouch, without_rows,
+    Continuity, Replication, acquire, partition_creation, release_unchecked, single_on,
+    without_rows,
 };
-use hookgate_store::offer::STALE;
+use hookgate_store::offer::MAX_RECORDING_TIME;
 use hookgate_store::outage;
 use hookgate_store::registry::{self, RoutingTable};
 use hookgate_store::sql::record::{self as store, NewRows, Offer, RecordedRows};
@@ -185,7 +186,7 @@ impl Writer {
             match Recovery::choose(&error, batch.len(), tries) {
                 Recovery::CreatePartitions => {
                     let created = with_ingest_timeout(partition_creation::ensure(&self.pool)).await;
-                    outage::noted("partitions", &created);
+                    outage::record_result("partitions", &created);
                     tries.partitions = true;
                     todo.push((batch, tries));
                 }
@@ -222,7 +223,7 @@ impl Writer {
     /// Fails all these requests after a database failure, and marks the gateway as not ready.
     fn give_up(&self, all: impl Iterator<Item = Pending>, error: &sqlx::Error) {
         count_failure(error);
-        outage::failed("record", error);
+        outage::record_failure("record", error);
         self.recording.record_failure();
         fail_all(all, NotDurable::Failed);
     }
@@ -253,7 +254,7 @@ impl Writer {
             // If this process has a worker with free slots, the insert also claims jobs for it.
             let taker = self
                 .wake
-                .taker()
+                .eager_claimer()
                 .filter(|_| !self.is_slow.load(Ordering::Relaxed));
             let reservation = taker.and_then(|worker| worker.reserve(&rows.new, &table));
             let offer = reservation.as_ref().map(|reservation| reservation.offer());
@@ -264,11 +265,11 @@ impl Writer {
                 Err(error) => Err(error),
             };
             self.is_slow
-                .store(started.elapsed() > STALE, Ordering::Relaxed);
+                .store(started.elapsed() > MAX_RECORDING_TIME, Ordering::Relaxed);
 
             match &outcome {
                 // An unchanged generation also proves that the database was not restarted or replaced.
-                Ok(written) if written.generation == table.generation => vouch(conn),
+                Ok(written) if written.generation == table.generation => release_unchecked(conn),
                 _ => return_connection(conn, &outcome),
             }
 
@@ -277,14 +278,14 @@ impl Writer {
                 reservation.start(&rows.new, &table, &written);
             }
 
-            outage::went_well("record");
+            outage::record_success("record");
             self.recording.record_success();
             metrics::histogram!(telemetry::RECORD_SECONDS).record(started.elapsed());
             self.clock.correct(written.at, started.elapsed());
 
             if written.generation == table.generation {
                 if let Some(delivery) = written.stored.last() {
-                    self.continuity.note_recorded(*delivery);
+                    self.continuity.record_delivery(*delivery);
                 }
                 self.wake
                     .hint(rows.new.jobs.iter().map(store::NewJob::queue));
@@ -292,7 +293,7 @@ impl Writer {
             }
 
             // Nothing was inserted, because the routing table or the ids of an endpoint were outdated.
-            if written.generation == store::OTHER_IDS {
+            if written.generation == store::STALE_ENDPOINT_IDS {
                 for pending in &mut *pending {
                     self.endpoint_ids.forget(&mut pending.arrival);
                 }

@@ -39,7 +39,7 @@ pub async fn record_event_ids(
         let key = event
             .and_then(|event| event.dedup_key)
             .map(|key| receipt_key(&key));
-        missing::note_erased(&mut *tx, &source, key.as_slice()).await?;
+        missing::record_erased(&mut *tx, &source, key.as_slice()).await?;
     }
     Ok(())
 }

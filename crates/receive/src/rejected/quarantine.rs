@@ -164,7 +164,7 @@ impl Writer {
                 let ids: Vec<Uuid> = waiting.iter().map(|one| one.refused.stamp.0).collect();
                 let provider = waiting.last().map(|last| last.provider);
                 let kept = with_timeout(TIME_LIMIT, self.write(&source, waiting)).await;
-                outage::noted("quarantine", &kept);
+                outage::record_result("quarantine", &kept);
                 match kept {
                     Ok(kept) => {
                         count(&source, "kept", kept);
@@ -174,7 +174,10 @@ impl Writer {
                             stored_keys::read_refusals(&self.pool, &self.keys, Some(&ids), |_| {
                                 provider
                             });
-                        outage::noted("quarantine_keys", &with_timeout(TIME_LIMIT, reading).await);
+                        outage::record_result(
+                            "quarantine_keys",
+                            &with_timeout(TIME_LIMIT, reading).await,
+                        );
                     }
                     Err(_) => count(&source, "failed", all),
                 }

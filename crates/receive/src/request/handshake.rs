@@ -108,7 +108,7 @@ async fn pair(source: &Source, pairing: &Pairing, offered: Option<&Secret>) -> H
     };
     let outcome = pairing.offer(source, offered).await;
     outcome
-        .inspect_err(|error| outage::failed("pairing", error))
+        .inspect_err(|error| outage::record_failure("pairing", error))
         .unwrap_or(HandshakeOutcome::NotDurable)
 }
 

@@ -214,11 +214,11 @@ fn handler_keys(
     places: &[Vec<String>],
     stored: fn(&str) -> String,
 ) -> Value {
-    let placements: Vec<_> = places.iter().map(|at| Placement::of(at, &[])).collect();
+    let placements: Vec<_> = places.iter().map(|at| Placement::parse(at, &[])).collect();
     let placed = received.place(provider, pointers, &placements.iter().collect::<Vec<_>>());
     let members = |(at, placed): (&Vec<String>, &Vec<Placed>)| match at.first() {
         Some(first) if first == tenant::MEMBER => {
-            tenant_members(at, &Tenants::of(placed), stored).to_vec()
+            tenant_members(at, &Tenants::from_events(placed), stored).to_vec()
         }
         _ => vec![member(at, placed, stored)],
     };

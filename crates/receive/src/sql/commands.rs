@@ -4,7 +4,7 @@
 use chrono::{DateTime, Utc};
 use hookgate_base::answers::Answer;
 use hookgate_base::sealing::DataKeys;
-use hookgate_store::sql::effects::derived_keys::of_job;
+use hookgate_store::sql::effects::derived_keys::for_job;
 use hookgate_store::sql::effects::durable_steps;
 use hookgate_store::sql::queue::attempts::may_have_acted;
 use hookgate_store::sql::queue::holds::MAY_HAVE_RUN;
@@ -154,7 +154,7 @@ pub(crate) async fn handler_progress(
         if work.state == "failed"
             && durable_steps::owners(&mut *conn, &[delivery])
                 .await?
-                .contains(&of_job(delivery, 0, &work.handler, 0))
+                .contains(&for_job(delivery, 0, &work.handler, 0))
         {
             work.state = "uncertain".to_owned();
         }

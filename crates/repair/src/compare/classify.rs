@@ -123,7 +123,7 @@ impl Turn<'_> {
         if !pass.is_plan {
             self.store_classified(&mut tx, context, &classified).await?;
             if has_whole_seconds && (has_missing || !is_only_page) {
-                listed_order::note(
+                listed_order::record(
                     &mut tx,
                     source,
                     &if has_missing {

@@ -170,7 +170,7 @@ impl Turn<'_> {
         if batch.is_empty() {
             passes::end_recovering(&mut tx, source, None).await?;
             let wait = missing::wait(&mut tx, source).await?;
-            listed_order::forget(&mut tx, source).await?;
+            listed_order::delete_unneeded(&mut tx, source).await?;
             tx.commit().await?;
             return Ok(wait);
         }

@@ -585,7 +585,7 @@ impl<'a> Turn<'a> {
         kind: &str,
         text: &str,
     ) -> sqlx::Result<()> {
-        notices::note(
+        notices::record(
             tx,
             kind,
             self.claim.name.split('.').next().unwrap_or_default(),

@@ -11,7 +11,7 @@ use hookgate_config::is_endpoint;
 use super::{HealthReport, Policy};
 
 /// How long the end of an endpoint's pause is remembered.
-const REMEMBERED: Duration = Duration::from_secs(3600);
+const PAUSE_RETENTION: Duration = Duration::from_secs(3600);
 
 /// Tells the endpoints that use one breaker apart: the id of the subscription, or a hash of the name. A tenant that is
 /// read from requests counts as an endpoint, under its negative key.
@@ -62,7 +62,7 @@ impl Endpoints {
             }
             (Some(endpoint), HealthReport::Limited { pause }) => {
                 self.pauses
-                    .retain(|_, until| now.saturating_duration_since(*until) < REMEMBERED);
+                    .retain(|_, until| now.saturating_duration_since(*until) < PAUSE_RETENTION);
                 if let Some(until) = now.checked_add(pause) {
                     let known = self.pauses.entry(endpoint).or_insert(until);
                     *known = until.max(*known);

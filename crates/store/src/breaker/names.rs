@@ -16,24 +16,24 @@ use hookgate_config::internal::*;
 use reqwest::Url;
 
 /// The maximum length of a breaker's name, in bytes.
-pub const LONGEST: usize = 255;
+pub const MAX_NAME_BYTES: usize = 255;
 
 /// The name of a forward's breaker. The name includes the host, so changing the host gives a new, closed breaker.
-pub(crate) fn of_forward(name: &str, to: &Url) -> String {
-    let mut host = of_host(to);
-    // Shorten the host so that the result fits in `LONGEST` bytes. Hosts are ASCII, so the cut can't split a character.
+pub(crate) fn for_forward(name: &str, to: &Url) -> String {
+    let mut host = for_host(to);
+    // Shorten the host so that the result fits in `MAX_NAME_BYTES` bytes. Hosts are ASCII, so the cut can't split a character.
     // The result stays unique, because no two forwards have the same name.
-    host.truncate(LONGEST.saturating_sub(name.len() + 1));
+    host.truncate(MAX_NAME_BYTES.saturating_sub(name.len() + 1));
     format!("{host}#{name}")
 }
 
 /// Returns the name of the circuit breaker for a pull handler.
-pub fn of_pull(name: &str) -> String {
+pub fn for_pull_handler(name: &str) -> String {
     format!("pull#{name}")
 }
 
 /// Scheme, host and port of a URL. If it has no host, its path says where it leads.
-fn of_host(url: &Url) -> String {
+fn for_host(url: &Url) -> String {
     match url.host_str() {
         Some(host) => format!(
             "{}://{host}:{}",
@@ -51,8 +51,8 @@ fn http(written: &str) -> Option<Url> {
 }
 
 /// The name of a dependency's breaker. An HTTP URL is reduced to its scheme, host and port.
-pub fn of_dependency(written: String) -> String {
-    http(&written).map_or(written, |url| of_host(&url))
+pub fn for_dependency(written: String) -> String {
+    http(&written).map_or(written, |url| for_host(&url))
 }
 
 /// The breakers that an operator's input refers to.
@@ -68,13 +68,13 @@ impl BreakerTarget {
     pub fn by(written: String) -> Self {
         match http(&written) {
             // A broker's origin, as it stands in the names of breakers.
-            None if Url::parse(&written).is_ok_and(|url| of_host(&url) == written) => {
+            None if Url::parse(&written).is_ok_and(|url| for_host(&url) == written) => {
                 Self::Host(written)
             }
             None => Self::One(written),
             Some(url) => match url.fragment().filter(|forward| !forward.is_empty()) {
-                Some(forward) => Self::One(of_forward(forward, &url)),
-                None => Self::Host(of_host(&url)),
+                Some(forward) => Self::One(for_forward(forward, &url)),
+                None => Self::Host(for_host(&url)),
             },
         }
     }
@@ -88,7 +88,7 @@ impl BreakerTarget {
 }
 
 /// Returns the name prefix shared by the breakers of all forwards to `host`.
-pub fn at_host(host: &str) -> String {
+pub fn host_prefix(host: &str) -> String {
     format!("{host}#")
 }
 
@@ -96,7 +96,7 @@ pub fn at_host(host: &str) -> String {
 pub fn configured(forward: &hookgate_config::ForwardSettings) -> Option<String> {
     forward
         .breaker
-        .then(|| of_forward(forward.name.as_str(), &forward.shown_to()))
+        .then(|| for_forward(forward.name.as_str(), &forward.shown_to()))
 }
 
 #[cfg(test)]
@@ -113,11 +113,11 @@ mod tests {
             "https://app.example.com/hooks/billing?key=k",
             "https://app.example.com/hooks/mail",
         );
-        let name = of_forward("billing", &url(billing));
+        let name = for_forward("billing", &url(billing));
         assert_eq!(name, "https://app.example.com:443#billing");
-        assert_ne!(name, of_forward("mail", &url(mail)));
+        assert_ne!(name, for_forward("mail", &url(mail)));
         assert_eq!(
-            of_forward("log", &url("file:///var/log/hooks")),
+            for_forward("log", &url("file:///var/log/hooks")),
             "file:///var/log/hooks#log"
         );
         for written in [
@@ -127,13 +127,13 @@ mod tests {
             "https://app.example.com:443",
         ] {
             assert_eq!(
-                of_dependency(written.to_owned()),
+                for_dependency(written.to_owned()),
                 "https://app.example.com:443",
                 "{written}"
             );
         }
         for written in ["ledger", "ledger#billing", "redis://cache#billing"] {
-            assert_eq!(of_dependency(written.to_owned()), written);
+            assert_eq!(for_dependency(written.to_owned()), written);
         }
     }
 
@@ -156,15 +156,15 @@ mod tests {
         for (written, meant) in table {
             assert_eq!(BreakerTarget::by(written.to_owned()), meant, "{written}");
         }
-        assert!("http://app:80#billing".starts_with(&at_host("http://app:80")));
+        assert!("http://app:80#billing".starts_with(&host_prefix("http://app:80")));
     }
 
     #[test]
     fn the_longest_host_and_the_longest_name_fit_a_row() {
         let host = [&"a".repeat(63); 3].map(String::as_str).join(".") + "." + &"b".repeat(61);
         let (to, forward) = (url(&format!("https://{host}/hooks")), "n".repeat(64));
-        let name = of_forward(&forward, &to);
-        assert_eq!(name.len(), LONGEST);
+        let name = for_forward(&forward, &to);
+        assert_eq!(name.len(), MAX_NAME_BYTES);
         assert!(name.ends_with(&forward), "{name}");
     }
 }

@@ -18,22 +18,22 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use super::endpoints::{EndpointKey, Endpoints};
-use super::{Breaker, HealthReport, Policy, State, later};
+use super::{Breaker, HealthReport, Policy, State, saturating_add};
 use crate::database::{begin, single, with_timeout};
 use crate::outage;
 use crate::sql::Token;
-use crate::sql::queue::breakers::{self as store, Named};
+use crate::sql::queue::breakers::{self as store, NamedBreaker};
 use crate::wake::Wake;
 
 /// How long cached breaker rows are used before they are read again. A change by another gateway takes up to this long
 /// to be noticed.
-const STALE: Duration = Duration::from_secs(1);
+const CACHE_TTL: Duration = Duration::from_secs(1);
 
-/// The shortest time between two probes that [`Breakers::hurry`] causes.
-const HURRIED: Duration = Duration::from_millis(500);
+/// The shortest time between two probes that [`Breakers::probe_early`] causes.
+const MIN_EARLY_PROBE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long a read or write of a breaker's row may take.
-const TIME_LIMIT: Duration = Duration::from_secs(2);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Whether a destination or dependency may be called.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -92,7 +92,7 @@ struct CachedRow {
 }
 
 impl CachedRow {
-    fn of(named: &Named) -> Self {
+    fn new(named: &NamedBreaker) -> Self {
         Self {
             breaker: named.breaker,
             now: named.now,
@@ -102,7 +102,7 @@ impl CachedRow {
 
     /// Estimates the database's current time by adding the time elapsed since the row was read.
     fn now(&self) -> DateTime<Utc> {
-        later(self.now, self.at.elapsed())
+        saturating_add(self.now, self.at.elapsed())
     }
 }
 
@@ -132,11 +132,11 @@ impl Breakers {
         }
     }
 
-    /// Reads the rows of the watched breakers, unless they were read within [`STALE`].
+    /// Reads the rows of the watched breakers, unless they were read within [`CACHE_TTL`].
     pub async fn refresh(&self) {
         let names: Vec<String> = {
             let mut cache = locked(&self.cache);
-            if cache.names.is_empty() || cache.read_at.is_some_and(|at| at.elapsed() < STALE) {
+            if cache.names.is_empty() || cache.read_at.is_some_and(|at| at.elapsed() < CACHE_TTL) {
                 return;
             }
             // Set `read_at` before the query, so that concurrent callers see a fresh cache and don't query too.
@@ -145,8 +145,8 @@ impl Breakers {
         };
         let began = Instant::now();
         let read = async { store::read(&mut *single(&self.pool).await?, &names).await };
-        let rows = with_timeout(TIME_LIMIT, read).await;
-        if began.elapsed() >= STALE {
+        let rows = with_timeout(QUERY_TIMEOUT, read).await;
+        if began.elapsed() >= CACHE_TTL {
             // The read took so long that the cache already counts as stale again, so reset `read_at`. Otherwise, while
             // the pool is busy, every search for jobs would wait for another slow read.
             locked(&self.cache).read_at = Some(Instant::now());
@@ -161,7 +161,7 @@ impl Breakers {
                     cache
                         .known
                         .entry(named.name.clone())
-                        .or_insert_with(|| CachedRow::of(named));
+                        .or_insert_with(|| CachedRow::new(named));
                 }
             }
             Err(error) => tracing::debug!(%error, "breaker.unread"),
@@ -228,7 +228,7 @@ impl Breakers {
         ) {
             (Some(left), _) if !left.is_zero() => Availability::Open(left),
             // A trial call is running and may finish long before its deadline, so check the breaker again soon.
-            (_, Some(left)) if !left.is_zero() => Availability::Open(left.min(STALE)),
+            (_, Some(left)) if !left.is_zero() => Availability::Open(left.min(CACHE_TTL)),
             _ => Availability::Due,
         }
     }
@@ -283,12 +283,12 @@ impl Breakers {
             Availability::Closed => Ok(false),
             Availability::Open(left) => Err(left),
             Availability::Due => {
-                match with_timeout(TIME_LIMIT, self.claim_probe(name, by, lasting)).await {
+                match with_timeout(QUERY_TIMEOUT, self.claim_probe(name, by, lasting)).await {
                     Ok(Some(is_probe)) => Ok(is_probe),
-                    Ok(None) => Err(STALE),
+                    Ok(None) => Err(CACHE_TTL),
                     Err(error) => {
-                        outage::failed("breaker", &error);
-                        Err(STALE)
+                        outage::record_failure("breaker", &error);
+                        Err(CACHE_TTL)
                     }
                 }
             }
@@ -305,12 +305,12 @@ impl Breakers {
         lasting: Duration,
     ) -> sqlx::Result<Option<bool>> {
         let mut tx = begin(&self.pool).await?;
-        let Some(mut named) = store::lock_known(&mut tx, name).await? else {
+        let Some(mut named) = store::lock_existing(&mut tx, name).await? else {
             return Ok(Some(false));
         };
         let tried = named
             .breaker
-            .probed(by, later(named.now, lasting), named.now);
+            .probed(by, saturating_add(named.now, lasting), named.now);
         if let Some(tried) = tried {
             store::write(&mut tx, name, &tried).await?;
             tx.commit().await?;
@@ -325,7 +325,7 @@ impl Breakers {
     }
 
     /// Whether the breaker is waiting for its next probe, and neither the destination nor an operator asked for that wait.
-    pub fn may_hurry(&self, name: &str) -> bool {
+    pub fn may_probe_early(&self, name: &str) -> bool {
         let Some(known) = self
             .known(name)
             .filter(|known| known.breaker.state == State::Open)
@@ -337,7 +337,7 @@ impl Breakers {
             failures, longest, ..
         } = **self.policy.load();
         let is_asked = breaker.failures < failures
-            || breaker.open_until > breaker.opened_at.map(|at| later(at, longest))
+            || breaker.open_until > breaker.opened_at.map(|at| saturating_add(at, longest))
             || locked(&self.cache)
                 .unavailable_until
                 .get(name)
@@ -345,19 +345,19 @@ impl Breakers {
         !is_asked && breaker.open_until > Some(known.now())
     }
 
-    /// Makes the breaker's probe due now, if [`Self::may_hurry`] allows it. That happens at most every [`HURRIED`]. Returns
+    /// Makes the breaker's probe due now, if [`Self::may_probe_early`] allows it. That happens at most every [`MIN_EARLY_PROBE_INTERVAL`]. Returns
     /// when to call again.
-    pub async fn hurry(&self, name: &str) -> sqlx::Result<Option<Duration>> {
-        let Some(known) = self.known(name).filter(|_| self.may_hurry(name)) else {
+    pub async fn probe_early(&self, name: &str) -> sqlx::Result<Option<Duration>> {
+        let Some(known) = self.known(name).filter(|_| self.may_probe_early(name)) else {
             return Ok(None);
         };
         let breaker = known.breaker;
         if breaker
             .opened_at
-            .is_some_and(|at| later(at, HURRIED) <= known.now())
+            .is_some_and(|at| saturating_add(at, MIN_EARLY_PROBE_INTERVAL) <= known.now())
         {
             let mut tx = begin(&self.pool).await?;
-            for mut named in store::lock_free(&mut tx, &[name]).await? {
+            for mut named in store::try_lock(&mut tx, &[name]).await? {
                 if named.breaker == breaker {
                     named.breaker.open_until = Some(named.now);
                     store::write(&mut tx, name, &named.breaker).await?;
@@ -366,7 +366,7 @@ impl Breakers {
             }
             tx.commit().await?;
         }
-        Ok(Some(HURRIED))
+        Ok(Some(MIN_EARLY_PROBE_INTERVAL))
     }
 
     /// Records the outcome of a call. Skips the database write if the outcome can't change the breaker's state.
@@ -401,7 +401,7 @@ impl Breakers {
         if !self.may_change_state(name, report, is_probe) {
             return;
         }
-        let written = with_timeout(TIME_LIMIT, async {
+        let written = with_timeout(QUERY_TIMEOUT, async {
             // Write one report at a time. Otherwise a burst of failures could take all connections of the pool, which
             // this worker's heartbeat also needs.
             let _turn = self
@@ -416,7 +416,7 @@ impl Breakers {
             }
         });
         if let Err(error) = written.await {
-            outage::failed("breaker", &error);
+            outage::record_failure("breaker", &error);
         }
     }
 
@@ -497,10 +497,10 @@ impl Breakers {
     }
 
     /// Caches a breaker's row. The caller must have just read or written the row while holding its lock.
-    pub fn learn(&self, named: &Named) {
+    pub fn learn(&self, named: &NamedBreaker) {
         locked(&self.cache)
             .known
-            .insert(named.name.clone(), CachedRow::of(named));
+            .insert(named.name.clone(), CachedRow::new(named));
     }
 
     /// Reports a cancelled call. The call counts as a failure if the handler timed out, but not if this worker

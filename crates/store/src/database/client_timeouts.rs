@@ -30,20 +30,23 @@ pub async fn with_timeout<T, E: From<sqlx::Error>>(
 /// Runs a quick query that checks for background work, with a short timeout. These queries share a pool with
 /// heartbeats. If the database's host vanished, hanging queries with a long timeout would occupy all of that pool's
 /// connections.
-pub async fn polled<T>(query: impl Future<Output = sqlx::Result<T>>) -> sqlx::Result<T> {
+pub async fn with_poll_timeout<T>(query: impl Future<Output = sqlx::Result<T>>) -> sqlx::Result<T> {
     with_timeout(Duration::from_secs(4), query).await
 }
 
 /// Whether the connection has no open transaction and its server accepts writes. After a failover, connections to the
 /// old primary can stay open, although that server is now read-only. Without this check, the pool would keep using them
 /// and never connect to the new primary.
-pub async fn serves(connection: &mut PgConnection, within: Duration) -> sqlx::Result<bool> {
+pub async fn is_connection_usable(
+    connection: &mut PgConnection,
+    within: Duration,
+) -> sqlx::Result<bool> {
     with_timeout(within, session::is_usable(connection)).await
 }
 
 /// Whether a connection with this error must be closed instead of going back to its pool.
-pub fn is_spent(error: &sqlx::Error) -> bool {
+pub fn breaks_connection(error: &sqlx::Error) -> bool {
     matches!(error, sqlx::Error::Io(_))
         || ErrorClass::from_error(error) == Some(ErrorClass::ReadOnly)
-        || Unreplicated::of(error).is_some_and(|fault| fault.is_of_the_session)
+        || Unreplicated::from_error(error).is_some_and(|fault| fault.is_of_the_session)
 }

@@ -15,9 +15,9 @@ use sqlx::pool::PoolConnection;
 use sqlx::postgres::{PgConnectOptions, PgConnection, PgPool};
 use sqlx::{AssertSqlSafe, ConnectOptions, Connection, Postgres, SqlSafeStr, Transaction};
 
-use super::client_timeouts::is_spent;
-use super::unchecked::{Spared, is_sparing};
-use crate::sql::system::session::{self, ONCE_BY_INDEX, setting};
+use super::client_timeouts::breaks_connection;
+use super::unchecked::{UncheckedConnection, skips_release_checks};
+use crate::sql::system::session::{self, GENERIC_PLANS_BY_INDEX, setting};
 
 /// The settings of a pool's sessions.
 #[derive(Debug)]
@@ -54,11 +54,11 @@ const IDLE_TIMEOUT: (&str, &str) = ("idle_in_transaction_session_timeout", "5s")
 pub(super) const ENGINE: SessionLimits = SessionLimits {
     name: "hookgate worker",
     settings: &[("statement_timeout", "30s"), IDLE_TIMEOUT],
-    planning: &ONCE_BY_INDEX,
+    planning: &GENERIC_PLANS_BY_INDEX,
 };
 
 /// Session settings for handlers' transactions. They turn `jit` off, and keep the server's other planner settings.
-pub(super) const LENT: SessionLimits = SessionLimits {
+pub(super) const HANDLERS: SessionLimits = SessionLimits {
     name: "hookgate worker, lent",
     settings: &[IDLE_TIMEOUT],
     planning: &[("jit", "off")],
@@ -77,35 +77,42 @@ pub(super) const OPERATOR: SessionLimits = SessionLimits {
     planning: &[("plan_cache_mode", "force_custom_plan"), ("jit", "off")],
 };
 
-/// The settings of the lookout's transactions, which run in the operator pool's sessions.
+/// The settings of the poller's transactions, which run in the operator pool's sessions.
 ///
 /// A look holds locks on many tables while it waits for one. It gives up before Postgres' default `deadlock_timeout`, so
 /// that it never makes a migration fail. <https://www.postgresql.org/docs/current/runtime-config-locks.html>
-const LOOKOUT: SessionLimits = SessionLimits {
+const POLLER: SessionLimits = SessionLimits {
     name: "hookgate lookout",
     settings: &[
         ("lock_timeout", "500ms"),
         ("statement_timeout", "3s"),
         ("idle_in_transaction_session_timeout", "2s"),
     ],
-    planning: &ONCE_BY_INDEX,
+    planning: &GENERIC_PLANS_BY_INDEX,
 };
 
 /// Begins a transaction at the level of [`ISOLATION`].
 const BEGIN: &str = "begin isolation level read committed";
 
 /// The suffix of `application_name` that marks a pool as connecting through a pooler. The name is used for this because
-/// a sqlx pool has no field for custom data. [`SessionLimits::of_lent`] checks for the suffix.
-const POOLED: &str = ", pooled";
+/// a sqlx pool has no field for custom data. [`SessionLimits::for_pooler`] checks for the suffix.
+const POOLER_SUFFIX: &str = ", pooled";
 
 /// The `application_name` of the job engine's sessions, without and with a pooler.
 pub fn engine_session_names() -> [String; 2] {
-    [ENGINE.name.to_owned(), format!("{}{POOLED}", ENGINE.name)]
+    [
+        ENGINE.name.to_owned(),
+        format!("{}{POOLER_SUFFIX}", ENGINE.name),
+    ]
 }
 
 impl SessionLimits {
     /// Connection options with these limits.
-    pub(super) fn of_sessions(&self, options: &PgConnectOptions, pooler: bool) -> PgConnectOptions {
+    pub(super) fn connect_options(
+        &self,
+        options: &PgConnectOptions,
+        pooler: bool,
+    ) -> PgConnectOptions {
         // sqlx would log slow statements, and a handler's SQL may contain event data.
         let options = options.clone().disable_statement_logging();
         if !pooler {
@@ -114,7 +121,7 @@ impl SessionLimits {
                 .options(self.all().chain([ISOLATION]));
         }
         options
-            .application_name(&format!("{}{POOLED}", self.name))
+            .application_name(&format!("{}{POOLER_SUFFIX}", self.name))
             // Disable the statement cache, because the pooler may run the next transaction in a session that lacks our
             // prepared statements.
             .statement_cache_capacity(0)
@@ -139,10 +146,12 @@ impl SessionLimits {
 
     /// Returns the limits that each transaction must set, if `pool` connects through a pooler. Returns `None` if `pool`
     /// connects directly to Postgres.
-    fn of_lent(pool: &PgPool) -> Option<&'static Self> {
+    fn for_pooler(pool: &PgPool) -> Option<&'static Self> {
         let options = pool.connect_options();
-        let name = options.get_application_name()?.strip_suffix(POOLED)?;
-        [&INGEST, &ENGINE, &LENT, &OPERATOR]
+        let name = options
+            .get_application_name()?
+            .strip_suffix(POOLER_SUFFIX)?;
+        [&INGEST, &ENGINE, &HANDLERS, &OPERATOR]
             .into_iter()
             .find(|limits| limits.name == name)
     }
@@ -159,29 +168,29 @@ impl SessionLimits {
 }
 
 /// The SQL that begins a look on a connection of this pool.
-pub(super) fn beginning_of_look(pool: &PgPool) -> String {
-    let begin = format!("{BEGIN}; set local application_name = '{}'", LOOKOUT.name);
+pub(super) fn begin_poll_sql(pool: &PgPool) -> String {
+    let begin = format!("{BEGIN}; set local application_name = '{}'", POLLER.name);
     if is_pooled(pool) {
-        LOOKOUT.begin(&begin)
+        POLLER.begin(&begin)
     } else {
-        begin + &LOOKOUT.set_locally()
+        begin + &POLLER.set_locally()
     }
 }
 
 /// Whether the pool connects through a pooler, so that a session's settings would reach other clients.
 pub fn is_pooled(pool: &PgPool) -> bool {
-    SessionLimits::of_lent(pool).is_some()
+    SessionLimits::for_pooler(pool).is_some()
 }
 
 /// How long `acquire` waits for a new connection before it also checks whether one was returned to the pool.
-const CONNECTING: Duration = Duration::from_millis(50);
+const SLOW_CONNECT_THRESHOLD: Duration = Duration::from_millis(50);
 
 /// Gets a connection from the pool. While the server refuses new connections, sqlx keeps trying to connect, even if an
 /// existing connection has become idle meanwhile. So this function also polls the pool for idle connections.
 pub async fn acquire(pool: &PgPool) -> sqlx::Result<PoolConnection<Postgres>> {
     let came_back = async {
         loop {
-            tokio::time::sleep(CONNECTING).await;
+            tokio::time::sleep(SLOW_CONNECT_THRESHOLD).await;
             if let Some(conn) = pool.try_acquire() {
                 return conn;
             }
@@ -223,16 +232,19 @@ impl KeptConnection {
     /// Closes the connection if `answer` is an error that leaves the connection unusable.
     pub fn note<T>(&mut self, answer: &sqlx::Result<T>) {
         if let Err(error) = answer
-            && (is_spent(error) || error.as_database_error().is_none())
+            && (breaks_connection(error) || error.as_database_error().is_none())
             && let Some(conn) = self.conn.take()
         {
             drop(conn.detach());
         }
     }
 
-    /// Returns the cached connection to the pool [unchecked](super::vouch).
-    pub fn vouch(&mut self) {
-        self.conn.take().into_iter().for_each(super::vouch);
+    /// Returns the cached connection to the pool [unchecked](super::release_unchecked).
+    pub fn release_unchecked(&mut self) {
+        self.conn
+            .take()
+            .into_iter()
+            .for_each(super::release_unchecked);
     }
 
     /// If `is_idle` is set, returns the cached connection to the pool, where other tasks may be waiting for it.
@@ -294,8 +306,8 @@ pub(super) async fn begin_again(
 }
 
 fn beginning(pool: &PgPool, begin: &str, statements: Option<&str>) -> String {
-    let mut begin =
-        SessionLimits::of_lent(pool).map_or_else(|| begin.to_owned(), |limits| limits.begin(begin));
+    let mut begin = SessionLimits::for_pooler(pool)
+        .map_or_else(|| begin.to_owned(), |limits| limits.begin(begin));
     // The caller's statements come last, so that they can override the pool's limits.
     begin.extend(
         statements
@@ -311,7 +323,7 @@ pub async fn begin_on<'c>(
     pool: &PgPool,
     conn: &'c mut PgConnection,
 ) -> sqlx::Result<Transaction<'c, Postgres>> {
-    match SessionLimits::of_lent(pool) {
+    match SessionLimits::for_pooler(pool) {
         Some(limits) => conn.begin_with(AssertSqlSafe(limits.begin(BEGIN))).await,
         None => conn.begin().await,
     }
@@ -320,9 +332,12 @@ pub async fn begin_on<'c>(
 /// Returns a session for statements that need not share a transaction. After a write, call [`Single::done`]: behind a
 /// pooler, the write is not committed until then.
 pub async fn single(pool: &PgPool) -> sqlx::Result<Single<'static>> {
-    match SessionLimits::of_lent(pool) {
+    match SessionLimits::for_pooler(pool) {
         Some(_) => begin(pool).await.map(Single::Within),
-        None if is_sparing() => acquire(pool).await.map(Spared).map(Single::Spared),
+        None if skips_release_checks() => acquire(pool)
+            .await
+            .map(UncheckedConnection)
+            .map(Single::Spared),
         None => acquire(pool).await.map(Single::Own),
     }
 }
@@ -339,9 +354,9 @@ pub async fn query<T>(
 
 /// The same as [`single`], on a given connection of this pool.
 pub async fn single_on<'c>(pool: &PgPool, conn: &'c mut PgConnection) -> sqlx::Result<Single<'c>> {
-    match SessionLimits::of_lent(pool) {
+    match SessionLimits::for_pooler(pool) {
         Some(_) => begin_on(pool, conn).await.map(Single::Within),
-        None => Ok(Single::Lent(conn)),
+        None => Ok(Single::Borrowed(conn)),
     }
 }
 
@@ -349,8 +364,8 @@ pub async fn single_on<'c>(pool: &PgPool, conn: &'c mut PgConnection) -> sqlx::R
 #[derive(Debug)]
 pub enum Single<'c> {
     Own(PoolConnection<Postgres>),
-    Spared(Spared),
-    Lent(&'c mut PgConnection),
+    Unchecked(UncheckedConnection),
+    Borrowed(&'c mut PgConnection),
     /// Used behind a connection pooler, where even a single statement must run in a transaction.
     Within(Transaction<'c, Postgres>),
 }
@@ -359,7 +374,7 @@ impl Single<'_> {
     /// Commits writes. Not needed after reads.
     pub async fn done(self) -> sqlx::Result<()> {
         match self {
-            Self::Own(_) | Self::Spared(_) | Self::Lent(_) => Ok(()),
+            Self::Own(_) | Self::Unchecked(_) | Self::Borrowed(_) => Ok(()),
             Self::Within(transaction) => transaction.commit().await,
         }
     }
@@ -379,8 +394,8 @@ impl Deref for Single<'_> {
 
     fn deref(&self) -> &PgConnection {
         match self {
-            Self::Own(conn) | Self::Spared(Spared(conn)) => conn,
-            Self::Lent(conn) => conn,
+            Self::Own(conn) | Self::Unchecked(UncheckedConnection(conn)) => conn,
+            Self::Borrowed(conn) => conn,
             Self::Within(transaction) => transaction,
         }
     }
@@ -389,8 +404,8 @@ impl Deref for Single<'_> {
 impl DerefMut for Single<'_> {
     fn deref_mut(&mut self) -> &mut PgConnection {
         match self {
-            Self::Own(conn) | Self::Spared(Spared(conn)) => conn,
-            Self::Lent(conn) => conn,
+            Self::Own(conn) | Self::Unchecked(UncheckedConnection(conn)) => conn,
+            Self::Borrowed(conn) => conn,
             Self::Within(transaction) => transaction,
         }
     }
@@ -405,7 +420,7 @@ mod tests {
     #[tokio::test]
     async fn only_sessions_that_are_lent_get_their_limits_with_every_transaction() {
         let of = |limits: &SessionLimits, pooler| {
-            let options = limits.of_sessions(&PgConnectOptions::new_without_pgpass(), pooler);
+            let options = limits.connect_options(&PgConnectOptions::new_without_pgpass(), pooler);
             (
                 options.get_options().map(str::to_owned),
                 PgPoolOptions::new().connect_lazy_with(options),
@@ -413,11 +428,11 @@ mod tests {
         };
         let (options, direct) = of(&INGEST, false);
         assert!(options.unwrap().contains("lock_timeout=1s"));
-        assert!(SessionLimits::of_lent(&direct).is_none());
+        assert!(SessionLimits::for_pooler(&direct).is_none());
         let (options, lent) = of(&INGEST, true);
         assert_eq!(options, None, "a pooler refuses them");
         assert_eq!(
-            SessionLimits::of_lent(&lent).unwrap().begin(BEGIN),
+            SessionLimits::for_pooler(&lent).unwrap().begin(BEGIN),
             "begin isolation level read committed; set local lock_timeout = '1s'; set local statement_timeout = '2s'; \
              set local idle_in_transaction_session_timeout = '2s'; set local enable_seqscan = 'off'; set local jit = 'off'; deallocate all"
         );

@@ -27,11 +27,11 @@ use uuid::Uuid;
 
 use super::{acquire, query};
 use crate::sql::Statement;
-use crate::sql::system::restore_counters::{self, Incarnation, Whereabouts};
+use crate::sql::system::restore_counters::{self, Incarnation, ServerRun};
 use crate::sql::system::session;
 
 /// The pause before a new connection looks again, if Postgres has refused the look.
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// How many of its newest proxy keys a process remembers. The older ones stand in for those that it releases.
 const MAX_PROXY_KEYS: usize = 16;
@@ -41,7 +41,7 @@ const MAX_PROXY_KEYS: usize = 16;
 pub struct Continuity {
     process: Uuid,
     state: watch::Sender<State>,
-    known: Mutex<Known>,
+    known: Mutex<Committed>,
     /// The last keys that a proxy has claimed, oldest first, each with the mark at that time.
     proxy_keys: Mutex<VecDeque<(Uuid, i64)>>,
 }
@@ -56,9 +56,9 @@ enum State {
 }
 
 #[derive(Debug, Clone, Copy, Default)]
-struct Known {
+struct Committed {
     /// The highest mark whose commit was confirmed.
-    mark: i64,
+    counter: i64,
     /// The last delivery that was recorded, and the mark at that time. It tells of a loss since the last mark.
     recorded: Option<(Uuid, i64)>,
     joined_at: Option<Instant>,
@@ -93,13 +93,13 @@ impl Continuity {
         self.until(|state| matches!(state, State::Broken(_))).await;
     }
 
-    async fn until(&self, is_meant: impl FnMut(&State) -> bool) {
+    async fn until(&self, condition: impl FnMut(&State) -> bool) {
         // `self` owns the channel's sender, so the wait can't fail.
-        let _ = self.state.subscribe().wait_for(is_meant).await;
+        let _ = self.state.subscribe().wait_for(condition).await;
     }
 
     /// Where the database was when it last answered. `None` while the process may not use it.
-    pub fn place(&self) -> Option<Whereabouts> {
+    pub fn place(&self) -> Option<ServerRun> {
         match &*self.state.borrow() {
             State::Joined(known) => Some(known.place.clone()),
             State::Unjoined | State::Broken(_) => None,
@@ -107,7 +107,7 @@ impl Continuity {
     }
 
     /// Waits until [`Self::place`] is no longer `known`.
-    pub async fn moved(&self, known: Option<&Whereabouts>) {
+    pub async fn moved(&self, known: Option<&ServerRun>) {
         let has_moved = |state: &State| match state {
             State::Joined(now) => known != Some(&now.place),
             State::Unjoined | State::Broken(_) => known.is_some(),
@@ -116,8 +116,8 @@ impl Continuity {
     }
 
     /// This process and its mark. A database that has them has all that this one had a few seconds ago.
-    pub fn mark(&self) -> (Uuid, i64) {
-        (self.process, locked(&self.known).mark)
+    pub fn counter(&self) -> (Uuid, i64) {
+        (self.process, locked(&self.known).counter)
     }
 
     /// When the process last joined the database. What it wrote before then may be gone.
@@ -126,19 +126,19 @@ impl Continuity {
     }
 
     /// Notes a delivery whose commit was confirmed.
-    pub fn note_recorded(&self, delivery: Uuid) {
+    pub fn record_delivery(&self, delivery: Uuid) {
         let mut known = locked(&self.known);
-        known.recorded = Some((delivery, known.mark));
+        known.recorded = Some((delivery, known.counter));
     }
 
     /// Notes a proxy's key whose claim was committed, so that its loss is noticed.
-    pub fn note_proxy_key(&self, key: Uuid) {
-        let (_, mark) = self.mark();
+    pub fn record_proxy_key(&self, key: Uuid) {
+        let (_, counter) = self.counter();
         let mut keys = locked(&self.proxy_keys);
         if keys.len() == MAX_PROXY_KEYS {
             keys.pop_front();
         }
-        keys.push_back((key, mark));
+        keys.push_back((key, counter));
     }
 
     /// Forgets a key whose request had no effect, and whose row may therefore be deleted.
@@ -153,9 +153,9 @@ impl Continuity {
             if *self.state.borrow() == State::Unjoined {
                 return;
             }
-            match self.examine(conn, true).await {
+            match self.check(conn, true).await {
                 Ok(_) if self.is_broken() => {}
-                Err(sqlx::Error::Database(_)) => tokio::time::sleep(PAUSE).await,
+                Err(sqlx::Error::Database(_)) => tokio::time::sleep(RETRY_DELAY).await,
                 // A standby takes no writes, and nor does a dead connection. Their user gets the error.
                 Ok(_) | Err(_) => return,
             }
@@ -163,19 +163,19 @@ impl Continuity {
     }
 
     /// Whether a pool may hand out this connection again. See [`session::is_usable`].
-    pub(super) async fn serves(&self, conn: &mut PgConnection) -> sqlx::Result<bool> {
-        self.examine(conn, false).await
+    pub(super) async fn is_usable(&self, conn: &mut PgConnection) -> sqlx::Result<bool> {
+        self.check(conn, false).await
     }
 
     /// Fails unless the database is still the one that the process relies on.
     pub async fn require(&self, pool: &PgPool) -> sqlx::Result<()> {
         if *self.state.borrow() != State::Unjoined {
-            self.examine(&mut *acquire(pool).await?, true).await?;
+            self.check(&mut *acquire(pool).await?, true).await?;
         }
-        self.unless_broken()
+        self.fail_if_broken()
     }
 
-    fn unless_broken(&self) -> sqlx::Result<()> {
+    fn fail_if_broken(&self) -> sqlx::Result<()> {
         match self.is_broken() {
             true => {
                 Err(io::Error::other("the database was replaced, or has gone back in time").into())
@@ -185,34 +185,38 @@ impl Continuity {
     }
 
     /// Returns whether the connection is usable. Looks for the mark if the incarnation has changed, or if `is_thorough`.
-    async fn examine(&self, conn: &mut PgConnection, is_thorough: bool) -> sqlx::Result<bool> {
+    async fn check(
+        &self,
+        conn: &mut PgConnection,
+        always_read_counter: bool,
+    ) -> sqlx::Result<bool> {
         let state = self.state.borrow().clone();
         let known = match state {
             State::Unjoined => return session::is_usable(conn).await,
             State::Broken(_) => return Ok(false),
             State::Joined(known) => known,
         };
-        let examined = async {
-            let (is_usable, found) = restore_counters::look(conn).await?;
+        let checked = async {
+            let (is_usable, found) = restore_counters::read_incarnation(conn).await?;
             let is_same = found == known;
-            if !is_usable || is_same && !is_thorough {
+            if !is_usable || is_same && !always_read_counter {
                 return Ok(is_usable);
             }
             // New tables may be half filled, and lack the last seconds even if they have the mark.
-            let goes_on = found.table_id == known.table_id
+            let is_continuous = found.table_id == known.table_id
                 && self.loss(conn, !is_same).await?.is_none()
                 && (is_same || self.confirm(conn, &known, &found).await?);
             self.replace(
                 &known,
-                if goes_on {
+                if is_continuous {
                     State::Joined(found)
                 } else {
                     State::Broken(known.clone())
                 },
             );
-            Ok(goes_on)
+            Ok(is_continuous)
         };
-        match examined.await {
+        match checked.await {
             Err(error) if ErrorClass::from_error(&error) == Some(ErrorClass::NoTable) => {
                 self.replace(&known, State::Broken(known.clone()));
                 Ok(false)
@@ -221,7 +225,7 @@ impl Continuity {
             Err(error) if ErrorClass::from_error(&error) == Some(ErrorClass::NoRight) => {
                 session::is_usable(conn).await
             }
-            examined => examined,
+            checked => checked,
         }
     }
 
@@ -255,8 +259,10 @@ impl Continuity {
     }
 
     async fn loss(&self, conn: &mut PgConnection, checks_rows: bool) -> sqlx::Result<Option<Loss>> {
-        let Known { mark, recorded, .. } = *locked(&self.known);
-        let stored = restore_counters::mark(conn, self.process).await?;
+        let Committed {
+            counter, recorded, ..
+        } = *locked(&self.known);
+        let stored = restore_counters::read_counter(conn, self.process).await?;
         // The next mark may have been on its way when the delivery was recorded. Any later one vouches for it, also
         // once it has expired.
         if let Some((delivery, _)) = recorded.filter(|(_, then)| checks_rows && stored <= then + 1)
@@ -271,63 +277,68 @@ impl Continuity {
         {
             return Ok(Some(Loss::Commits));
         }
-        Ok((stored < mark).then_some(Loss::Commits))
+        Ok((stored < counter).then_some(Loss::Commits))
     }
 
     /// Raises the mark, so that the loss of anything that was committed so far is noticed.
-    pub async fn raise(&self, pool: &PgPool) -> sqlx::Result<()> {
+    pub async fn increment(&self, pool: &PgPool) -> sqlx::Result<()> {
         if *self.state.borrow() == State::Unjoined {
             return Ok(());
         }
-        self.raised(&query(pool, async |conn| self.raising().rows(conn).await).await?)
+        self.apply_increment(
+            &query(pool, async |conn| {
+                self.increment_statement().rows(conn).await
+            })
+            .await?,
+        )
     }
 
-    /// The statement of [`Self::raise`]. Pass its rows to [`Self::raised`] after the commit.
-    pub fn raising(&self) -> Statement {
-        restore_counters::raising(self.process, locked(&self.known).mark)
+    /// The statement of [`Self::increment`]. Pass its rows to [`Self::apply_increment`] after the commit.
+    pub fn increment_statement(&self) -> Statement {
+        restore_counters::increment_statement(self.process, locked(&self.known).counter)
     }
 
-    pub fn raised(&self, rows: &[PgRow]) -> sqlx::Result<()> {
+    pub fn apply_increment(&self, rows: &[PgRow]) -> sqlx::Result<()> {
         let state = self.state.borrow().clone();
         match (rows.first(), state) {
             (Some(row), _) => {
-                let mark = row.try_get(0)?;
+                let counter = row.try_get(0)?;
                 let mut known = locked(&self.known);
-                known.mark = known.mark.max(mark);
+                known.counter = known.counter.max(counter);
             }
             (None, State::Joined(known)) => self.replace(&known, State::Broken(known.clone())),
             (None, State::Unjoined | State::Broken(_)) => {}
         }
-        self.unless_broken()
+        self.fail_if_broken()
     }
 
     /// Records that the process has shut down, and will not use any more approvals.
     pub async fn leave(&self, pool: &PgPool) -> sqlx::Result<()> {
-        let (process, mark) = self.mark();
+        let (process, counter) = self.counter();
         query(pool, async |conn| {
-            restore_counters::note_stopped(conn, process, mark).await
+            restore_counters::record_stopped(conn, process, counter).await
         })
         .await
     }
 
     /// Begins to join the database. Returns its incarnation, or `None` while it is being restored.
-    pub async fn approach(&self, pool: &PgPool) -> sqlx::Result<Option<Incarnation>> {
+    pub async fn begin_join(&self, pool: &PgPool) -> sqlx::Result<Option<Incarnation>> {
         let mut conn = acquire(pool).await?;
-        let (_, found) = restore_counters::look(&mut conn).await?;
+        let (_, found) = restore_counters::read_incarnation(&mut conn).await?;
         let are_new =
             matches!(&*self.state.borrow(), State::Broken(former) if former.file != found.file);
         Ok((!restore_counters::is_being_restored(&mut conn, are_new).await?).then_some(found))
     }
 
     /// Lets the process use the database, which now has all that it relies on. Fails, as in an outage, if the database
-    /// is no longer the one that [`Self::approach`] found. Returns what it has lost.
+    /// is no longer the one that [`Self::begin_join`] found. Returns what it has lost.
     pub async fn join(&self, pool: &PgPool, approached: Incarnation) -> sqlx::Result<Option<Loss>> {
         let joining = query(pool, async |conn| {
-            if restore_counters::look(conn).await?.1 != approached {
+            if restore_counters::read_incarnation(conn).await?.1 != approached {
                 return Err(io::Error::other("the database has changed meanwhile").into());
             }
             let loss = self.loss(conn, true).await?;
-            let (process, last) = self.mark();
+            let (process, last) = self.counter();
             Ok((
                 restore_counters::set(
                     conn,
@@ -339,10 +350,10 @@ impl Continuity {
                 loss,
             ))
         });
-        let (mark, loss) = joining.await?;
+        let (counter, loss) = joining.await?;
         // The last delivery stays known, in case the restore is repeated.
         let mut known = locked(&self.known);
-        (known.mark, known.joined_at) = (mark, Some(Instant::now()));
+        (known.counter, known.joined_at) = (counter, Some(Instant::now()));
         drop(known);
         self.state.send_replace(State::Joined(approached));
         Ok(loss)

@@ -9,7 +9,7 @@ use super::Unreplicated;
 /// contains only the SQLSTATE and the table and constraint names.
 pub fn without_rows(error: &sqlx::Error) -> String {
     use ErrorClass::{Character, NoPartition, Raised, Value};
-    if let Some(fault) = Unreplicated::of(error) {
+    if let Some(fault) = Unreplicated::from_error(error) {
         return fault.to_string();
     }
     let quotes = matches!(

@@ -19,16 +19,16 @@ use sqlx::{PgPool, Postgres, Transaction};
 use tokio::sync::oneshot;
 
 use super::connections::{begin_again, begin_with, is_pooled};
-use super::{SILENT, with_timeout};
+use super::{HEALTH_CHECK_TIMEOUT, with_timeout};
 use crate::sql::system::session::{self, Commit};
 
 /// How long a connection is kept for a handler that has not asked yet.
 const LINGER: Duration = Duration::from_millis(5);
 /// One connection returns to the pool this often, because only there does it expire. A handler waits this long for a
 /// commit, and then asks the pool.
-const TURN: Duration = Duration::from_millis(50);
+const RECYCLE_INTERVAL: Duration = Duration::from_millis(50);
 
-pub(super) type Lent = Transaction<'static, Postgres>;
+pub(super) type HandlerTransaction = Transaction<'static, Postgres>;
 
 /// The pool `Pools::handlers`, and its connections that are between two transactions.
 #[derive(Debug)]
@@ -43,9 +43,9 @@ pub struct HandlersPool {
 
 #[derive(Debug)]
 struct State {
-    spares: Vec<Spare>,
+    spares: Vec<IdleConnection>,
     /// The handlers that wait for a commit. One whose channel is closed asks the pool.
-    waiting: VecDeque<oneshot::Sender<Spare>>,
+    waiting: VecDeque<oneshot::Sender<IdleConnection>>,
     committed_at: Option<Instant>,
     turn_began: Instant,
 }
@@ -58,11 +58,11 @@ pub struct Demand {
 
 /// How [`HandlersPool::commit_after`] ended.
 #[derive(Debug)]
-pub enum Ended {
+pub enum CommitOutcome {
     Committed,
     /// The statement with the index `step` failed, so nothing was committed.
     Refused {
-        transaction: Lent,
+        transaction: HandlerTransaction,
         step: usize,
         error: sqlx::Error,
     },
@@ -70,12 +70,12 @@ pub enum Ended {
 
 /// A connection whose transaction has committed. It returns to the pool when it is dropped.
 #[derive(Debug)]
-struct Spare {
-    ended: Option<Lent>,
+struct IdleConnection {
+    ended: Option<HandlerTransaction>,
     since: Instant,
 }
 
-impl Drop for Spare {
+impl Drop for IdleConnection {
     fn drop(&mut self) {
         let (Some(mut ended), Ok(runtime)) =
             (self.ended.take(), tokio::runtime::Handle::try_current())
@@ -84,7 +84,7 @@ impl Drop for Spare {
         };
         // sqlx insists on ending a transaction, and Postgres logs a warning if there is none. After an error here, the
         // pool's own check decides what becomes of the connection.
-        runtime.spawn(with_timeout(SILENT, async move {
+        runtime.spawn(with_timeout(HEALTH_CHECK_TIMEOUT, async move {
             session::begin(&mut ended, "begin".to_owned()).await?;
             ended.commit().await
         }));
@@ -102,7 +102,7 @@ impl HandlersPool {
         Self {
             pool: pool.clone(),
             linger: LINGER,
-            turn: TURN,
+            turn: RECYCLE_INTERVAL,
             demands: Arc::default(),
             state: Mutex::new(state),
         }
@@ -116,7 +116,7 @@ impl HandlersPool {
     }
 
     /// Begins a transaction, and runs these statements in the same round trip.
-    pub async fn begin_with(&self, statements: &str) -> sqlx::Result<Lent> {
+    pub async fn begin_with(&self, statements: &str) -> sqlx::Result<HandlerTransaction> {
         let (spare, next) = self.spare_or_next();
         let (spare, _demand) = match next {
             None if spare.is_some() => (spare, None),
@@ -138,7 +138,12 @@ impl HandlersPool {
     /// Takes a spare connection. If there is none, and a commit is likely to free one first, joins the queue for that.
     ///
     /// A handler never waits in both queues. Leaving the pool's could abort a login, again and again under load.
-    fn spare_or_next(&self) -> (Option<Spare>, Option<oneshot::Receiver<Spare>>) {
+    fn spare_or_next(
+        &self,
+    ) -> (
+        Option<IdleConnection>,
+        Option<oneshot::Receiver<IdleConnection>>,
+    ) {
         let mut state = locked(&self.state);
         let spare = state
             .spares
@@ -160,39 +165,39 @@ impl HandlersPool {
     }
 
     /// Commits a transaction of this pool.
-    pub async fn commit(self: &Arc<Self>, transaction: Lent) -> sqlx::Result<()> {
+    pub async fn commit(self: &Arc<Self>, transaction: HandlerTransaction) -> sqlx::Result<()> {
         match self.commit_after(transaction, &[]).await? {
-            Ended::Committed => Ok(()),
-            Ended::Refused { error, .. } => Err(error),
+            CommitOutcome::Committed => Ok(()),
+            CommitOutcome::Refused { error, .. } => Err(error),
         }
     }
 
     /// Runs the statements `steps` and commits, in one round trip. After `Err`, the outcome may be unknown.
     pub async fn commit_after(
         self: &Arc<Self>,
-        mut transaction: Lent,
+        mut transaction: HandlerTransaction,
         steps: &[String],
-    ) -> sqlx::Result<Ended> {
+    ) -> sqlx::Result<CommitOutcome> {
         match session::commit_after(&mut transaction, steps, !is_pooled(&self.pool)).await? {
-            Commit::Refused { step, error } => Ok(Ended::Refused {
+            Commit::Refused { step, error } => Ok(CommitOutcome::Refused {
                 transaction,
                 step,
                 error,
             }),
             Commit::Done { is_usable } => {
-                let spare = Spare {
+                let spare = IdleConnection {
                     ended: Some(transaction),
                     since: Instant::now(),
                 };
                 if is_usable {
                     self.pass_on(spare);
                 }
-                Ok(Ended::Committed)
+                Ok(CommitOutcome::Committed)
             }
         }
     }
 
-    fn pass_on(self: &Arc<Self>, mut spare: Spare) {
+    fn pass_on(self: &Arc<Self>, mut spare: IdleConnection) {
         let mut state = locked(&self.state);
         state.committed_at = Some(spare.since);
         while state

@@ -32,7 +32,7 @@ pub async fn migrate(pool: &PgPool) -> Result<(), Error> {
     turns
         .apply("hookgate", &MIGRATIONS)
         .await
-        .map_err(explained)?;
+        .map_err(explain_error)?;
     create_partitions(pool, &mut turns)
         .await
         .map_err(Error::database("the day partitions can't be made"))?;
@@ -57,7 +57,7 @@ async fn create_partitions(pool: &PgPool, turns: &mut Turns<'_>) -> sqlx::Result
     Ok(())
 }
 
-fn explained(error: MigrateError) -> Error {
+fn explain_error(error: MigrateError) -> Error {
     let other_history = |fault: String| {
         Error::schema(format!(
             "the schema can't be brought up to date, because {fault}: use the program that migrated this database, or \
@@ -104,7 +104,7 @@ fn explained(error: MigrateError) -> Error {
 }
 
 /// Fails, as in an outage, if the server takes no writes.
-pub async fn refuse_unwritable(pool: &PgPool) -> Result<(), Error> {
+pub async fn require_writable(pool: &PgPool) -> Result<(), Error> {
     let may_write = async { session::may_write(&mut *single(pool).await?).await };
     match may_write
         .await
@@ -118,7 +118,7 @@ pub async fn refuse_unwritable(pool: &PgPool) -> Result<(), Error> {
 }
 
 /// Fails if the database has pending migrations, or if its role lacks a privilege. The error says what to run.
-pub async fn refuse_other_schema(pool: &PgPool) -> Result<(), Error> {
+pub async fn require_current_schema(pool: &PgPool) -> Result<(), Error> {
     let missing = async { ownership::missing_privilege(&mut *single(pool).await?).await };
     if let Some(sentence) = missing
         .await

@@ -8,15 +8,15 @@ use sqlx::{PgConnection, PgPool};
 
 use super::migrations::MIGRATIONS;
 use super::single;
-use crate::sql::system::schema::{self, Lacking};
+use crate::sql::system::schema::{self, MissingPrivileges};
 
 /// Returns a sentence that says what the session's role lacks and how to grant it, or `None` if it lacks nothing.
 pub async fn missing_privilege(conn: &mut PgConnection) -> sqlx::Result<Option<String>> {
-    Ok(schema::lacking(conn).await?.and_then(sentence))
+    Ok(schema::missing_privileges(conn).await?.and_then(sentence))
 }
 
-fn sentence(lacking: Lacking) -> Option<String> {
-    let Lacking {
+fn sentence(lacking: MissingPrivileges) -> Option<String> {
+    let MissingPrivileges {
         role,
         schema,
         owns_schema,
@@ -82,11 +82,11 @@ fn is_ours(name: &str) -> bool {
 /// Transaction: one for each table, so that no lock is held while another is awaited.
 pub(super) async fn give_to_schema_owner(pool: &PgPool, turns: &mut Turns<'_>) -> sqlx::Result<()> {
     let mut statements = schema::revocations(&mut *single(pool).await?).await?;
-    statements.extend(schema::handovers(&mut *single(pool).await?).await?);
+    statements.extend(schema::ownership_transfers(&mut *single(pool).await?).await?);
     for statement in statements {
         loop {
             let mut tx = turns.take().await?;
-            let given = schema::hand_over(&mut tx, statement.clone()).await;
+            let given = schema::execute_ddl(&mut tx, statement.clone()).await;
             if turns.finish(tx, given).await? {
                 break;
             }

@@ -8,7 +8,7 @@ use crate::sql::retention::partitions as store;
 
 /// How many days in advance partitions are created. A webhook can't be stored without its day's partition. With three
 /// days, ingest continues even if maintenance is down for a weekend.
-const AHEAD: u64 = 3;
+const DAYS_AHEAD: u64 = 3;
 
 /// Creates the missing partitions from yesterday to three days ahead, by the database's clock. Cheap if none is
 /// missing. Each day gets its own transaction, so that a lock timeout does not roll back the earlier days.
@@ -41,6 +41,8 @@ pub(crate) async fn missing(pool: &PgPool) -> sqlx::Result<Vec<NaiveDate>> {
     let mut conn = single(pool).await?;
     let today = store::now(&mut conn).await?.date_naive();
     let from = today.checked_sub_days(Days::new(1)).unwrap_or(today);
-    let to = today.checked_add_days(Days::new(AHEAD)).unwrap_or(today);
+    let to = today
+        .checked_add_days(Days::new(DAYS_AHEAD))
+        .unwrap_or(today);
     store::missing(&mut conn, from, to).await
 }

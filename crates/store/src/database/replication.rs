@@ -17,36 +17,37 @@ use std::time::{Duration, Instant};
 use chrono::{DateTime, Utc};
 use sqlx::{Connection, PgConnection, PgPool};
 
-use super::{polled, single, single_on, with_timeout};
-use crate::sql::system::replication::standing;
+use super::{single, single_on, with_poll_timeout, with_timeout};
+use crate::sql::system::replication::status;
 pub use fault::Unreplicated;
 use hookgate_base::Backoff;
 use hookgate_base::locked;
 
 /// Standbys that need longer than this to get a commit count as gone. Postgres goes on listing a frozen standby until
 /// `wal_sender_timeout`, and each commit meanwhile would leave a session waiting.
-const LAG: Duration = Duration::from_secs(2);
+const MAX_LAG: Duration = Duration::from_secs(2);
 /// How long [`Replication::require`] relies on an earlier look.
-const FRESH: Duration = Duration::from_secs(3);
+const STATUS_TTL: Duration = Duration::from_secs(3);
 /// The pauses while the standbys catch up.
-const PAUSES: Backoff = Backoff::doubling(Duration::from_millis(1), Duration::from_millis(50));
+const CATCH_UP_DELAYS: Backoff =
+    Backoff::doubling(Duration::from_millis(1), Duration::from_millis(50));
 /// How often [`Replication::until_commits_wait`] reads the last verdict.
-const HEEDED: Duration = Duration::from_millis(200);
+const STATUS_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long [`Replication::watch`] waits for a connection, and for an answer on it.
-const WATCHED: Duration = Duration::from_secs(3);
+const WATCH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What a process knows of the standbys. The default is for a database that need not be replicated: it asks nothing,
 /// and all of its checks pass.
 #[derive(Debug, Clone, Default)]
-pub struct Replication(Option<Arc<Mutex<Known>>>);
+pub struct Replication(Option<Arc<Mutex<CachedStatus>>>);
 
 /// The server on which a transaction ran.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[must_use = "pass it to `Replication::confirm` after the commit"]
-pub struct Examined(Option<DateTime<Utc>>);
+pub struct CheckedServer(Option<DateTime<Utc>>);
 
 #[derive(Debug, Default)]
-struct Known {
+struct CachedStatus {
     /// When the last look ended, and what was wrong.
     verdict: Option<(Instant, Option<Unreplicated>)>,
     /// The oldest look whose `primary` position the standbys were not seen to reach, and when it ended.
@@ -72,11 +73,13 @@ impl Replication {
 
     /// Fails if a commit of this session would not reach a standby. Call this before a write, and behind a pooler in
     /// its transaction, because the next one may get a session with other settings.
-    pub async fn examine(&self, conn: &mut PgConnection) -> sqlx::Result<Examined> {
+    pub async fn examine(&self, conn: &mut PgConnection) -> sqlx::Result<CheckedServer> {
         let Some(known) = &self.0 else {
-            return Ok(Examined(None));
+            return Ok(CheckedServer(None));
         };
-        Ok(Examined(Some(look(known, conn).await?.server)))
+        Ok(CheckedServer(Some(
+            read_positions(known, conn).await?.server,
+        )))
     }
 
     /// Waits until the standbys have all that is committed now. `conn` is the connection of `pool` that was examined,
@@ -85,7 +88,7 @@ impl Replication {
         &self,
         pool: &PgPool,
         conn: &mut PgConnection,
-        examined: Examined,
+        examined: CheckedServer,
     ) -> sqlx::Result<()> {
         let Some(known) = &self.0 else { return Ok(()) };
         let mut session = single_on(pool, conn).await?;
@@ -96,9 +99,9 @@ impl Replication {
                 server,
                 primary,
                 standbys,
-            } = look(known, &mut session).await?;
+            } = read_positions(known, &mut session).await?;
             // A pooler keeps our connection open through a failover.
-            if Examined(Some(server)) != examined {
+            if CheckedServer(Some(server)) != examined {
                 return Err(std::io::Error::other(
                     "the primary changed before a standby confirmed the commit",
                 )
@@ -107,7 +110,7 @@ impl Replication {
             if standbys >= *wanted.get_or_insert(primary) {
                 return session.done().await;
             }
-            tokio::time::sleep(PAUSES.delay(pauses)).await;
+            tokio::time::sleep(CATCH_UP_DELAYS.delay(pauses)).await;
             pauses += 1;
         }
     }
@@ -116,9 +119,16 @@ impl Replication {
     pub async fn require(&self, pool: &PgPool) -> sqlx::Result<()> {
         let Some(known) = &self.0 else { return Ok(()) };
         let verdict = locked(known).verdict.clone();
-        match verdict.filter(|(at, _)| at.elapsed() < FRESH) {
+        match verdict.filter(|(at, _)| at.elapsed() < STATUS_TTL) {
             Some((_, fault)) => fault.map_or(Ok(()), |fault| Err(fault.into())),
-            None => polled(async { look(known, &mut *single(pool).await?).await.map(drop) }).await,
+            None => {
+                with_poll_timeout(async {
+                    read_positions(known, &mut *single(pool).await?)
+                        .await
+                        .map(drop)
+                })
+                .await
+            }
         }
     }
 
@@ -132,13 +142,13 @@ impl Replication {
     /// Why commits wait for a standby, if a recent look has found that they do.
     pub fn why_commits_wait(&self) -> Option<Unreplicated> {
         let (at, fault) = locked(self.0.as_ref()?).verdict.clone()?;
-        fault.filter(|fault| fault.holds_commits && at.elapsed() < FRESH)
+        fault.filter(|fault| fault.holds_commits && at.elapsed() < STATUS_TTL)
     }
 
     /// Completes once commits wait for a standby. Something else must look meanwhile, as [`Self::watch`] does.
     pub async fn until_commits_wait(&self) -> Unreplicated {
         loop {
-            tokio::time::sleep(HEEDED).await;
+            tokio::time::sleep(STATUS_POLL_INTERVAL).await;
             if let Some(fault) = self.why_commits_wait() {
                 return fault;
             }
@@ -153,7 +163,11 @@ impl Replication {
         let mut conn = match own.take().filter(|_| !self.is_failing()) {
             Some(conn) => conn,
             None => {
-                with_timeout(WATCHED, PgConnection::connect_with(&pool.connect_options())).await?
+                with_timeout(
+                    WATCH_TIMEOUT,
+                    PgConnection::connect_with(&pool.connect_options()),
+                )
+                .await?
             }
         };
         let looked = async {
@@ -161,16 +175,19 @@ impl Replication {
             let examined = self.examine(&mut session).await;
             session.done().await.and(examined.map(drop))
         };
-        with_timeout(WATCHED, looked).await?;
+        with_timeout(WATCH_TIMEOUT, looked).await?;
         *own = Some(conn);
         Ok(())
     }
 }
 
 /// Reads the positions, and notes the verdict.
-async fn look(known: &Mutex<Known>, conn: &mut PgConnection) -> sqlx::Result<Positions> {
+async fn read_positions(
+    known: &Mutex<CachedStatus>,
+    conn: &mut PgConnection,
+) -> sqlx::Result<Positions> {
     let began = Instant::now();
-    let standing = standing(conn).await?;
+    let standing = status(conn).await?;
     let primary = standing
         .flushed
         .ok_or_else(|| std::io::Error::other("the server is a standby"))?;
@@ -185,21 +202,21 @@ async fn look(known: &Mutex<Known>, conn: &mut PgConnection) -> sqlx::Result<Pos
         if known.keeps_up(positions, began, now) {
             Ok(positions)
         } else {
-            Err(Unreplicated::behind(LAG))
+            Err(Unreplicated::behind(MAX_LAG))
         }
     });
     known.verdict = Some((now, found.as_ref().err().cloned()));
     Ok(found?)
 }
 
-impl Known {
-    /// Whether the standbys have all that the primary had [`LAG`] before this look began.
+impl CachedStatus {
+    /// Whether the standbys have all that the primary had [`MAX_LAG`] before this look began.
     fn keeps_up(&mut self, seen: Positions, began: Instant, ended: Instant) -> bool {
         match self.awaited {
             Some((earlier, at))
                 if earlier.server == seen.server && seen.standbys < earlier.primary =>
             {
-                began < at + LAG
+                began < at + MAX_LAG
             }
             _ => {
                 self.awaited = (seen.standbys < seen.primary).then_some((seen, ended));
@@ -215,7 +232,7 @@ mod tests {
 
     #[test]
     fn standbys_are_behind_when_they_miss_an_old_position_and_not_when_they_trail_a_busy_primary() {
-        let (mut known, start) = (Known::default(), Instant::now());
+        let (mut known, start) = (CachedStatus::default(), Instant::now());
         let mut keeps_up = |second, server, primary, standbys| {
             let (at, server) = (
                 start + Duration::from_secs(second),

@@ -24,7 +24,7 @@ use sqlx::postgres::{PgConnectOptions, PgSslMode};
 use sqlx::{ConnectOptions, Connection};
 use tokio_util::task::TaskTracker;
 
-pub use self::failure::of_relay as failure_of_relay;
+pub use self::failure::relay_error_text;
 use self::relay::Relay;
 pub use self::search::Addresses;
 use self::search::Search;
@@ -39,7 +39,7 @@ use hookgate_config::target::{Host, Target};
 use hookgate_config::{self as config, DatabaseUrl};
 
 /// How long a start waits for a server whose options come from elsewhere than `database.url`.
-const PATIENCE: Duration = Duration::from_secs(5);
+const DEFAULT_STARTUP_WAIT: Duration = Duration::from_secs(5);
 
 /// The way to a database. Its options work as long as it lives, or a pool that was made from it.
 #[derive(Debug)]
@@ -69,7 +69,7 @@ impl From<&PgConnectOptions> for Route {
         Self {
             options: options.clone(),
             relay: None,
-            patience: PATIENCE,
+            patience: DEFAULT_STARTUP_WAIT,
             place: None,
             addresses,
             warning: Once::new(),
@@ -169,7 +169,7 @@ impl Route {
     /// timeout instead of the real error. Fails if the sessions' limits don't hold, and warns if the database can't
     /// store all text.
     pub async fn reach(&self, settings: &config::Database) -> Result<(), Error> {
-        let options = OPERATOR.of_sessions(&self.options, settings.pooler);
+        let options = OPERATOR.connect_options(&self.options, settings.pooler);
         let asked = with_timeout(self.patience, async {
             let mut connection = options.connect().await?;
             let encoding = session::setting(&mut connection, "server_encoding").await?;
@@ -213,7 +213,7 @@ impl Route {
                 "the database can't be reached{at}: check database.url, and that the server runs"
             ),
         };
-        match failure::of_relay(&error).map(str::to_owned) {
+        match failure::relay_error_text(&error).map(str::to_owned) {
             Some(why) => Error::database(&text)(error).because(&why),
             None => Error::database(&text)(error),
         }

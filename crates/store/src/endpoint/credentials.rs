@@ -11,14 +11,14 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
 
 /// The most secrets, and the most URLs, that are valid at once.
-const MOST_VALID: usize = 8;
+const MAX_VALID_CREDENTIALS: usize = 8;
 /// The numbers of secrets begin again at 0 here, where those of paired secrets begin.
-const NUMBERS: i16 = 100;
+const SECRET_NUMBER_LIMIT: i16 = 100;
 
 /// A rotation would leave too many secrets or URLs valid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "overlap: the endpoint has {MOST_VALID} valid {0} already: wait until one expires, or give the overlap 0s"
+    "overlap: the endpoint has {MAX_VALID_CREDENTIALS} valid {0} already: wait until one expires, or give the overlap 0s"
 )]
 pub struct TooMany(&'static str);
 
@@ -137,7 +137,7 @@ pub struct Credentials {
 
 impl Credentials {
     /// In bytes. It is enough for a public key as PEM.
-    pub const LONGEST_SECRET: usize = 8192;
+    pub const MAX_SECRET_BYTES: usize = 8192;
 
     /// A random URL key, and nothing else.
     #[allow(clippy::new_without_default, reason = "a random key is no default")]
@@ -184,7 +184,7 @@ impl Credentials {
         }
         self.secrets.insert(0, newest);
         self.drop_expired(now);
-        if self.secrets.len() > MOST_VALID {
+        if self.secrets.len() > MAX_VALID_CREDENTIALS {
             Err(TooMany("secrets"))
         } else {
             Ok(self.secrets != before)
@@ -205,7 +205,7 @@ impl Credentials {
             former.expires_at = Some(former.expires_at.map_or(until, |end| end.min(until)));
         }
         self.drop_expired(now);
-        if self.former_url_keys.len() >= MOST_VALID {
+        if self.former_url_keys.len() >= MAX_VALID_CREDENTIALS {
             Err(TooMany("URLs"))
         } else {
             Ok(())
@@ -220,7 +220,7 @@ impl Credentials {
             .extract_if(.., |key| key.expires_at.is_some_and(|end| end <= now));
         let mut expired: Vec<Hidden> = expired.map(|former| former.key).collect();
         expired.append(&mut self.expired_url_keys);
-        expired.truncate(MOST_VALID);
+        expired.truncate(MAX_VALID_CREDENTIALS);
         self.expired_url_keys = expired;
     }
 
@@ -237,7 +237,7 @@ impl Credentials {
     fn take_number(&mut self) -> i16 {
         loop {
             let number = self.next_number;
-            self.next_number = (number + 1) % NUMBERS;
+            self.next_number = (number + 1) % SECRET_NUMBER_LIMIT;
             if self.secrets.iter().all(|secret| secret.number != number) {
                 return number;
             }

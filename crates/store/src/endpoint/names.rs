@@ -8,7 +8,7 @@ use hookgate_config::{Name, declared_name};
 use serde_json::{Map, Value};
 
 /// The most bytes that metadata may have, as compact JSON.
-const LARGEST_METADATA: usize = 4096;
+const MAX_METADATA_BYTES: usize = 4096;
 
 /// A checked `TEMPLATE.ID`. It needs no escaping in a URL path, a log field or a header.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -44,7 +44,7 @@ impl fmt::Display for EndpointName {
 
 #[derive(Debug, thiserror::Error)]
 pub enum MetadataError {
-    #[error("it has {0} bytes as JSON: keep it within {LARGEST_METADATA}")]
+    #[error("it has {0} bytes as JSON: keep it within {MAX_METADATA_BYTES}")]
     TooLarge(usize),
     #[error("it has the character U+0000, which Postgres can't store: remove it")]
     Nul,
@@ -52,7 +52,7 @@ pub enum MetadataError {
 
 pub fn check_metadata(metadata: &Map<String, Value>) -> Result<(), MetadataError> {
     let size = serde_json::to_vec(metadata).map_or(usize::MAX, |json| json.len());
-    if size > LARGEST_METADATA {
+    if size > MAX_METADATA_BYTES {
         return Err(MetadataError::TooLarge(size));
     }
     // https://www.postgresql.org/docs/current/datatype-json.html

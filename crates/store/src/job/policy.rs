@@ -64,7 +64,7 @@ impl From<&HandlerPolicy> for Policy {
 }
 
 /// Returns the retry delay after this number of failures.
-pub fn scheduled(failures: u32, policy: &Policy, jitter: f64) -> Duration {
+pub fn retry_delay(failures: u32, policy: &Policy, jitter: f64) -> Duration {
     let listed = policy
         .retry
         .get(failures.saturating_sub(1) as usize)

@@ -19,11 +19,14 @@ fn each_outcome_has_its_transition() {
         (Outcome::Skipped, Transition::Done),
         (Outcome::Unhandled, Transition::Done),
         (Outcome::Unprepared, Transition::Retry { wait: secs(5) }),
-        (Outcome::Permanent, Transition::Dead(Death::Permanent)),
-        (Outcome::Undecodable, Transition::Dead(Death::Undecodable)),
+        (Outcome::Permanent, Transition::Dead(DeadReason::Permanent)),
+        (
+            Outcome::Undecodable,
+            Transition::Dead(DeadReason::Undecodable),
+        ),
         (
             Outcome::Escaped,
-            Transition::Dead(Death::TransactionEscaped),
+            Transition::Dead(DeadReason::TransactionEscaped),
         ),
         (Outcome::Timeout, Transition::Retry { wait: secs(5) }),
         (Outcome::Panic, Transition::Retry { wait: secs(5) }),
@@ -89,7 +92,7 @@ fn the_table_tells_every_transition_and_the_database_knows_every_state() {
             expires_in: None,
             tried: true,
         },
-        Transition::Dead(Death::Exhausted),
+        Transition::Dead(DeadReason::Exhausted),
         Transition::NotStarted { wait },
         Transition::Interrupted,
         Transition::Rescued,
@@ -152,12 +155,12 @@ fn the_last_failure_of_the_budget_is_death() {
         )
     };
     assert_eq!(after(10), Transition::Retry { wait: secs(3600) });
-    assert_eq!(after(11), Transition::Dead(Death::Exhausted));
+    assert_eq!(after(11), Transition::Dead(DeadReason::Exhausted));
 }
 
 /// Simulates a job that always fails. Returns the time of each retry, in seconds since the first failure, and the
 /// reason why the job ends up dead.
-fn outage(policy: &Policy, jitter: f64) -> (Vec<u64>, Death) {
+fn outage(policy: &Policy, jitter: f64) -> (Vec<u64>, DeadReason) {
     let (mut history, mut tries) = (History::default(), Vec::new());
     loop {
         match decide(&failed(), history, policy, jitter) {
@@ -181,7 +184,7 @@ fn by_default_a_job_outlives_a_weekend_and_is_given_up_after_three_days() {
     let days = secs(3 * 86_400);
     for jitter in [0.1, 0.5, 1.0] {
         let (tries, death) = outage(&Policy::default(), jitter);
-        assert_eq!(death, Death::GivenUp { after: days });
+        assert_eq!(death, DeadReason::GivenUp { after: days });
         let last = *tries.last().unwrap();
         assert!(
             (days.as_secs() - 3600..=days.as_secs()).contains(&last),
@@ -204,7 +207,7 @@ fn attempts_that_are_counted_take_as_long_as_they_take() {
         ..Policy::default()
     };
     let (tries, death) = outage(&policy, 1.0);
-    assert_eq!((tries.len(), death), (199, Death::Exhausted));
+    assert_eq!((tries.len(), death), (199, DeadReason::Exhausted));
     assert!(*tries.last().unwrap() > 7 * 86_400);
 }
 
@@ -227,7 +230,7 @@ fn a_forwards_job_that_is_only_ever_deferred_is_given_up_in_time_and_a_functions
         ends_deferral: true,
         ..function.clone()
     };
-    let given_up = |after| Transition::Dead(Death::GivenUp { after: secs(after) });
+    let given_up = |after| Transition::Dead(DeadReason::GivenUp { after: secs(after) });
     assert_eq!(
         deferred(&forward, None),
         Transition::Defer {
@@ -242,7 +245,7 @@ fn a_forwards_job_that_is_only_ever_deferred_is_given_up_in_time_and_a_functions
             starts_timer: true
         }
     );
-    assert_eq!(deferred(&forward, Some(541)), given_up(600));
+    assert_eq!(deferred(&forward, Some(541)), give_up_if_late(600));
     assert_eq!(
         deferred(&function, Some(9_999_999)),
         Transition::Defer {
@@ -263,7 +266,10 @@ fn a_forwards_job_that_is_only_ever_deferred_is_given_up_in_time_and_a_functions
             starts_timer: true
         }
     );
-    assert_eq!(deferred(&counted, Some(3 * 86_400)), given_up(3 * 86_400));
+    assert_eq!(
+        deferred(&counted, Some(3 * 86_400)),
+        give_up_if_late(3 * 86_400)
+    );
 }
 
 #[test]
@@ -305,7 +311,7 @@ fn a_list_of_waits_is_kept_to_and_its_last_one_repeats() {
     // Explicitly listed retry delays are not limited by `backoff_cap`.
     let waits = [5, 60, 36_000, 36_000, 36_000].map(|wait| Transition::Retry { wait: secs(wait) });
     assert_eq!([0, 1, 2, 3, 4].map(|failures| after(failures, 0.0)), waits);
-    assert_eq!(after(5, 0.0), Transition::Dead(Death::Exhausted));
+    assert_eq!(after(5, 0.0), Transition::Dead(DeadReason::Exhausted));
     assert_eq!(
         after(1, 1.0),
         Transition::Retry { wait: secs(66) },
@@ -349,7 +355,7 @@ fn a_retry_that_would_come_after_the_horizon_is_given_up_now() {
         give_up_after: Some(secs(600)),
         ..Policy::default()
     };
-    let given_up = Transition::Dead(Death::GivenUp { after: secs(600) });
+    let given_up = Transition::Dead(DeadReason::GivenUp { after: secs(600) });
     let after = |failing: Option<u64>| {
         decide(
             &failed(),
@@ -382,10 +388,10 @@ fn a_retry_that_would_come_after_the_horizon_is_given_up_now() {
 
 #[test]
 fn who_is_given_up_is_told_so_with_the_last_error() {
-    let death = Death::GivenUp {
+    let death = DeadReason::GivenUp {
         after: secs(259_200),
     };
-    assert_eq!(death.as_str(), Death::Exhausted.as_str());
+    assert_eq!(death.as_str(), DeadReason::Exhausted.as_str());
     let told = death
         .error_text(Some("the destination answered 503"))
         .expect("a text");
@@ -395,10 +401,10 @@ fn who_is_given_up_is_told_so_with_the_last_error() {
         "{told}"
     );
     assert_eq!(
-        Death::Permanent.error_text(Some("no")).as_deref(),
+        DeadReason::Permanent.error_text(Some("no")).as_deref(),
         Some("no")
     );
-    assert_eq!(Death::Permanent.error_text(None), None);
+    assert_eq!(DeadReason::Permanent.error_text(None), None);
 }
 
 #[test]
@@ -462,14 +468,14 @@ fn a_failing_head_leaves_at_once_where_it_is_skipped_and_stays_where_it_halts() 
 fn only_halt_stops_a_lane_and_a_dead_head_stops_it_too() {
     let wait = secs(1);
     let lane = |transition, on_failure| decide_lane(transition, false, on_failure);
-    let dead = Transition::Dead(Death::Exhausted);
+    let dead = Transition::Dead(DeadReason::Exhausted);
     assert_eq!(
         lane(Transition::Halt, OnFailure::Halt),
         LaneTransition::Halts
     );
     assert_eq!(lane(dead, OnFailure::Halt), LaneTransition::Halts);
     for on_failure in [OnFailure::Block, OnFailure::Skip] {
-        assert_eq!(lane(dead, on_failure), LaneTransition::GoesOn);
+        assert_eq!(lane(dead, on_failure), LaneTransition::Continues);
     }
     for on_failure in [OnFailure::Block, OnFailure::Skip, OnFailure::Halt] {
         for passes in [
@@ -479,7 +485,7 @@ fn only_halt_stops_a_lane_and_a_dead_head_stops_it_too() {
         ] {
             assert_eq!(
                 lane(passes, on_failure),
-                LaneTransition::GoesOn,
+                LaneTransition::Continues,
                 "{passes:?}"
             );
         }
@@ -571,7 +577,7 @@ fn no_wait_is_too_long_to_be_added_up() {
 fn the_third_vanished_worker_makes_a_job_poison() {
     assert_eq!(decide_rescue(0, 3), Transition::Rescued);
     assert_eq!(decide_rescue(1, 3), Transition::Rescued);
-    assert_eq!(decide_rescue(2, 3), Transition::Dead(Death::Poison));
+    assert_eq!(decide_rescue(2, 3), Transition::Dead(DeadReason::Poison));
 }
 
 proptest! {

@@ -10,28 +10,28 @@ use hookgate_base::sqlstate::{ErrorClass, is_at_connection_limit, is_login_refus
 use sqlx::{Connection, PgConnection, PgPool};
 use tokio::sync::Notify;
 
-use super::{OutageCause, is_known_away, tell};
+use super::{OutageCause, count_and_log, is_known_unavailable};
 use crate::database::{with_timeout, without_rows};
 
 /// How long the database may take to accept a connection.
-const TIME_LIMIT: Duration = Duration::from_secs(3);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The pause between two examinations, so that they add no load to a slow database.
-const PAUSE: Duration = Duration::from_secs(1);
+const DIAGNOSIS_INTERVAL: Duration = Duration::from_secs(1);
 
-static WAITING: Mutex<Examinations> = Mutex::new(Examinations {
+static WAITING: Mutex<PendingTimeouts> = Mutex::new(PendingTimeouts {
     examiners: 0,
     errors: BTreeMap::new(),
 });
 static ADDED: Notify = Notify::const_new();
 
-struct Examinations {
-    /// The number of running calls of [`examine`].
+struct PendingTimeouts {
+    /// The number of running calls of [`diagnose_timeouts`].
     examiners: usize,
     /// The last error of each operation that timed out.
     errors: BTreeMap<&'static str, String>,
 }
 
-/// Leaves a timeout to [`examine`]. Returns `false` if the error is no timeout, or if nothing would examine it.
+/// Leaves a timeout to [`diagnose_timeouts`]. Returns `false` if the error is no timeout, or if nothing would examine it.
 pub(super) fn defer(step: &'static str, error: &sqlx::Error) -> bool {
     let is_timeout = match error {
         sqlx::Error::Io(error) => error.kind() == std::io::ErrorKind::TimedOut,
@@ -46,39 +46,39 @@ pub(super) fn defer(step: &'static str, error: &sqlx::Error) -> bool {
     is_deferred
 }
 
-struct Examiner;
+struct DiagnosisGuard;
 
-impl Drop for Examiner {
+impl Drop for DiagnosisGuard {
     fn drop(&mut self) {
         locked(&WAITING).examiners -= 1;
     }
 }
 
 /// Logs timeouts by their cause, until the future is dropped. Takes only the address from `pool`.
-pub async fn examine(pool: PgPool) {
+pub async fn diagnose_timeouts(pool: PgPool) {
     locked(&WAITING).examiners += 1;
-    let _running = Examiner;
+    let _running = DiagnosisGuard;
     loop {
         ADDED.notified().await;
-        let reached = with_timeout(TIME_LIMIT, reach(&pool)).await;
+        let reached = with_timeout(CONNECT_TIMEOUT, reach(&pool)).await;
         let errors = std::mem::take(&mut locked(&WAITING).errors);
         for (step, said) in errors {
             match &reached {
                 Err(error) if is_at_connection_limit(error) => {
-                    tell(OutageCause::Full, step, &without_rows(error))
+                    count_and_log(OutageCause::Full, step, &without_rows(error))
                 }
                 Err(error) if is_login_refused(error) => {
-                    tell(OutageCause::Login, step, &without_rows(error))
+                    count_and_log(OutageCause::Login, step, &without_rows(error))
                 }
                 // The timeout has been counted towards that outage.
-                _ if is_known_away() => {}
+                _ if is_known_unavailable() => {}
                 Err(error) if ErrorClass::from_error(error) != Some(ErrorClass::Canceled) => {
-                    tell(OutageCause::Database, step, &without_rows(error));
+                    count_and_log(OutageCause::Database, step, &without_rows(error));
                 }
-                _ => tell(OutageCause::Slow, step, &said),
+                _ => count_and_log(OutageCause::Slow, step, &said),
             }
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(DIAGNOSIS_INTERVAL).await;
     }
 }
 

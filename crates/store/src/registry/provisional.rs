@@ -4,7 +4,7 @@
 use hookgate_config::{Settings, SourceSettings};
 use sqlx::types::Json;
 
-use super::{RoutingTable, takes};
+use super::{RoutingTable, matches_source};
 use crate::sql::config::registry::{HandlerRow, Routing, Snapshot, SubscriptionRow};
 
 /// No registry has this generation, so the database would record nothing that was routed by the guess.
@@ -35,7 +35,7 @@ impl RoutingTable {
             ));
             let known: Vec<_> = responding
                 .iter()
-                .filter(|handler| takes(&handler.from, name))
+                .filter(|handler| matches_source(&handler.from, name))
                 .collect();
             let unknown = unknown_handler(source, known.is_empty());
             for handler in known.into_iter().copied().chain([&unknown]) {

@@ -22,7 +22,7 @@ impl Routing {
     /// Returns the handler's own locations for the ordering key and version. They override the source's locations.
     /// Returns `None` if the handler has none. Skips locations that only a newer release can parse.
     pub fn placement(&self) -> Option<Placement> {
-        let placement = Placement::of(&self.ordering_key, &self.version);
+        let placement = Placement::parse(&self.ordering_key, &self.version);
         (!placement.ordering_key.is_empty() || !placement.version.is_empty()).then_some(placement)
     }
 }
@@ -38,7 +38,7 @@ pub struct Placement {
 
 impl Placement {
     /// Parses the locations, and skips those that only a newer release can parse.
-    pub fn of(ordering_key: &[String], version: &[String]) -> Self {
+    pub fn parse(ordering_key: &[String], version: &[String]) -> Self {
         let read = |texts: &[String]| {
             texts
                 .iter()
@@ -64,7 +64,7 @@ pub struct RequestParts<'a> {
 }
 
 impl<'a> RequestParts<'a> {
-    pub fn of(stored: &'a Stored) -> Self {
+    pub fn from_stored(stored: &'a Stored) -> Self {
         Self {
             method: &stored.method,
             target: &stored.target,

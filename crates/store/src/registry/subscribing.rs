@@ -36,7 +36,7 @@ pub(super) async fn subscribe(
     );
     let (sources, handlers): (Vec<i32>, Vec<i32>) = wanted.into_iter().unzip();
     let changed = store::subscribe(&mut *tx, &sources, &handlers, &dropped).await?;
-    for Heir {
+    for RenamedSource {
         old,
         new,
         handler,
@@ -46,7 +46,7 @@ pub(super) async fn subscribe(
         pauses::inherit(&mut *tx, old, new, handler, is_new_source).await?;
     }
     for (old, new) in renamed {
-        let (old, new) = renames::connect(&mut *tx, old, new).await?;
+        let (old, new) = renames::add_alias(&mut *tx, old, new).await?;
         tracing::warn!(
             old,
             new,
@@ -61,13 +61,13 @@ struct Decision {
     wanted: BTreeSet<(i32, i32)>,
     /// The active subscriptions that are not wanted.
     dropped: Vec<i32>,
-    heirs: Vec<Heir>,
+    heirs: Vec<RenamedSource>,
     /// Pairs of an old name and the new one that takes its place.
     renamed: Vec<(i32, i32)>,
 }
 
 /// A renamed source whose pauses go to its new name.
-struct Heir {
+struct RenamedSource {
     old: i32,
     new: i32,
     handler: i32,
@@ -86,12 +86,12 @@ fn decide(
         handlers,
         links,
     } = candidates;
-    let ids = Names::of(
+    let ids = SourceIndex::new(
         sources
             .iter()
             .map(|source| (source.name.as_str(), source.id)),
     );
-    let file = Names::of(in_file.iter().map(|source| (source.name.as_str(), source)));
+    let file = SourceIndex::new(in_file.iter().map(|source| (source.name.as_str(), source)));
     let declared: HashSet<&str> = declared
         .iter()
         .map(|handler| handler.name.as_str())
@@ -163,7 +163,7 @@ fn decide(
             .into_iter()
             .filter_map(|name| ids.0.get(name).copied());
         for new in new.filter(|new| !subscribed.contains(&(*new, old.handler))) {
-            heirs.push(Heir {
+            heirs.push(RenamedSource {
                 old: old.source,
                 new,
                 handler: old.handler,
@@ -211,10 +211,10 @@ fn unambiguous(pairs: &BTreeSet<(i32, i32)>) -> Vec<(i32, i32)> {
 }
 
 /// Something for each name of a source.
-struct Names<'a, T>(HashMap<&'a str, T>);
+struct SourceIndex<'a, T>(HashMap<&'a str, T>);
 
-impl<'a, T: Copy> Names<'a, T> {
-    fn of(sources: impl Iterator<Item = (&'a str, T)>) -> Self {
+impl<'a, T: Copy> SourceIndex<'a, T> {
+    fn new(sources: impl Iterator<Item = (&'a str, T)>) -> Self {
         Self(sources.collect())
     }
 

@@ -1,6 +1,6 @@
 //! Claims due work for a worker, so that no other worker runs it.
 //!
-//! The worker's scheduler says how many free slots each handler has, and which of its queues to read. [`pick`] runs
+//! The worker's scheduler says how many free slots each handler has, and which of its queues to read. [`claim_due`] runs
 //! `claim.sql` once for all handlers: it starts due jobs that have no lane, and locks ready lanes. A lane is a sequence of
 //! jobs that must run in order, so it is claimed as a whole: [`claim_lanes`] does that in the same transaction.
 
@@ -43,7 +43,7 @@ impl Queue {
     }
 
     /// The six queues that a subscription has apart from its tenants'.
-    pub fn all_of(subscription: i32) -> impl Iterator<Item = Self> {
+    pub fn for_subscription(subscription: i32) -> impl Iterator<Item = Self> {
         let classes = [Self::LIVE, Self::RETRY, Self::REPLAY];
         classes.into_iter().flat_map(move |class| {
             [true, false].map(|in_lanes| Self {
@@ -68,16 +68,16 @@ pub struct Scan {
 
 /// A handler's number of free concurrency slots, and the queues to claim work from, in priority order.
 #[derive(Debug)]
-pub struct Group {
+pub struct HandlerScans {
     pub slots: i64,
     /// A job without a lane is skipped if it has been recovered from this many worker crashes or more.
     pub rescues_below: i32,
     pub scans: Vec<Scan>,
 }
 
-/// The terms on which [`pick`] claims.
+/// The terms on which [`claim_due`] claims.
 #[derive(Debug, Clone, Copy)]
-pub struct Terms {
+pub struct ClaimOptions {
     pub token: Token,
     /// Nothing is picked unless the registry still has this generation.
     pub generation: i64,
@@ -85,27 +85,28 @@ pub struct Terms {
     /// given up, and a statement outside a transaction would commit all the same.
     pub within: Duration,
     /// With `None`, no payload is read.
-    pub payloads: Option<PayloadRoom>,
+    pub payloads: Option<PayloadBudget>,
 }
 
 /// The memory for payloads, which the new claims share equally with those that exist.
 #[derive(Debug, Clone, Copy)]
-pub struct PayloadRoom {
+pub struct PayloadBudget {
     pub together: i32,
-    pub most_each: i32,
+    pub max_bytes_each: i32,
     pub claims: i32,
 }
 
-impl PayloadRoom {
-    /// The size limit for each payload, as [`pick`] computes it for the jobs that it claims.
+impl PayloadBudget {
+    /// The size limit for each payload, as [`claim_due`] computes it for the jobs that it claims.
     pub fn largest(self, new_claims: usize) -> i32 {
-        (self.together / self.claims.saturating_add(new_claims as i32).max(1)).min(self.most_each)
+        (self.together / self.claims.saturating_add(new_claims as i32).max(1))
+            .min(self.max_bytes_each)
     }
 }
 
-/// What [`pick`] found.
+/// What [`claim_due`] found.
 #[derive(Debug, Default)]
-pub struct Found {
+pub struct ClaimResult {
     /// In the order of the scans. A lane or job can be there twice: once as fresh work, and once from its queue's scan.
     pub picked: Vec<Picked>,
     /// The jobs that are claimed and started, in that order and once each, with their payloads if those are small. A
@@ -142,16 +143,16 @@ impl Picked {
 
 /// Locks ready lanes, and claims and starts due jobs, until each group's free slots are filled. Queues are read in the
 /// given order, each up to its limit, with the earliest due time first. Returns `None` if the `terms` did not hold.
-pub async fn pick(
+pub async fn claim_due(
     conn: &mut PgConnection,
-    groups: &[&Group],
-    terms: Terms,
-) -> sqlx::Result<Option<Found>> {
+    groups: &[&HandlerScans],
+    terms: ClaimOptions,
+) -> sqlx::Result<Option<ClaimResult>> {
     let rows = claim_statement(groups, terms).rows(conn).await?;
     decode_claim(rows)
 }
 
-fn claim_statement(groups: &[&Group], terms: Terms) -> Statement {
+fn claim_statement(groups: &[&HandlerScans], terms: ClaimOptions) -> Statement {
     // Postgres has no arrays of arrays with different lengths. So pass the scans of all groups as one list, and say
     // where each group's scans start and end in it.
     let mut scans = Vec::<&Scan>::new();
@@ -182,13 +183,13 @@ fn claim_statement(groups: &[&Group], terms: Terms) -> Statement {
             scan_limit = scans.iter().map(|s| s.at_most).bind_iter(),
             scan_since = scans.iter().map(|s| s.from).bind_iter(),
             total_payload_bytes = terms.payloads.map(|budget| budget.together),
-            max_payload_bytes = terms.payloads.map(|budget| budget.most_each),
+            max_payload_bytes = terms.payloads.map(|budget| budget.max_bytes_each),
             existing_claims = terms.payloads.map(|budget| budget.claims),
         ],
     )
 }
 
-fn decode_claim(mut rows: Vec<PgRow>) -> sqlx::Result<Option<Found>> {
+fn decode_claim(mut rows: Vec<PgRow>) -> sqlx::Result<Option<ClaimResult>> {
     // The joins may have reordered the rows.
     rows.sort_by_cached_key(|row| row.try_get::<i64, _>("n").ok());
     let mut rows = rows.into_iter();
@@ -197,9 +198,9 @@ fn decode_claim(mut rows: Vec<PgRow>) -> sqlx::Result<Option<Found>> {
     let Some(summary) = rows.next() else {
         return Ok(None);
     };
-    let mut found = Found {
+    let mut found = ClaimResult {
         took: Duration::try_from_secs_f64(summary.try_get("took")?).unwrap_or_default(),
-        ..Found::default()
+        ..ClaimResult::default()
     };
 
     for row in rows {
@@ -214,7 +215,7 @@ fn decode_claim(mut rows: Vec<PgRow>) -> sqlx::Result<Option<Found>> {
     Ok(Some(found))
 }
 
-/// Claims the lanes that [`pick`] locked in this transaction.
+/// Claims the lanes that [`claim_due`] locked in this transaction.
 pub async fn claim_lanes(
     conn: &mut PgConnection,
     lanes: &[LaneKey],
@@ -230,7 +231,7 @@ pub async fn claim_lanes(
 
 /// Looks for work that claims would miss because they start at a queue's low-water mark ([`Scan::from`]). Returns each
 /// queue's earliest due time before its mark, and how long the scans took on the server. Locks nothing.
-pub async fn first_before(
+pub async fn earliest_due_before(
     conn: &mut PgConnection,
     marks: &[(Queue, DateTime<Utc>)],
 ) -> sqlx::Result<(Vec<Option<DateTime<Utc>>>, Duration)> {
@@ -272,7 +273,10 @@ pub async fn first_before(
 /// The job's failure count is reduced by one, so that the extra attempt does not use up a retry. The count is no longer
 /// reduced once the job has been failing for [`GIVE_UP_AFTER`]. Otherwise a job that always fails would never reach its
 /// retry limit, and could remain the probe forever.
-pub async fn run_one_now(conn: &mut PgConnection, subscriptions: &[i32]) -> sqlx::Result<bool> {
+pub async fn expedite_probe_job(
+    conn: &mut PgConnection,
+    subscriptions: &[i32],
+) -> sqlx::Result<bool> {
     let query = "\
          with unpaused as (
              select id from hookgate.routes where id = any($1) and not paused
@@ -340,7 +344,7 @@ mod tests {
             class: 0,
             in_lanes: false,
         };
-        let group = Group {
+        let group = HandlerScans {
             slots: 10,
             rescues_below: 3,
             scans: vec![Scan {
@@ -356,25 +360,31 @@ mod tests {
             worker: uuid::Uuid::nil(),
             n: 1,
         };
-        let terms = Terms {
+        let terms = ClaimOptions {
             token,
             generation,
             within: Duration::from_secs(3600),
             payloads: None,
         };
         for broken in [
-            Terms {
+            ClaimOptions {
                 generation: generation - 1,
                 ..terms
             },
-            Terms {
+            ClaimOptions {
                 within: Duration::ZERO,
                 ..terms
             },
         ] {
-            assert!(pick(&mut tx, &[&group], broken).await.unwrap().is_none());
+            assert!(
+                claim_due(&mut tx, &[&group], broken)
+                    .await
+                    .unwrap()
+                    .is_none()
+            );
         }
-        let Found { picked, jobs, .. } = pick(&mut tx, &[&group], terms).await.unwrap().unwrap();
+        let ClaimResult { picked, jobs, .. } =
+            claim_due(&mut tx, &[&group], terms).await.unwrap().unwrap();
         assert_eq!(
             jobs.iter()
                 .map(|(job, _)| (job.event, job.attempt))
@@ -400,7 +410,7 @@ mod tests {
         ];
         let earliest = mark - chrono::TimeDelta::seconds(5);
         assert_eq!(
-            first_before(&mut tx, &marks).await.unwrap().0,
+            earliest_due_before(&mut tx, &marks).await.unwrap().0,
             [None, Some(earliest)]
         );
     }

@@ -102,7 +102,7 @@ mod tests {
     use crate::sql::config::registry::generation_sql;
     use crate::sql::ordering::place;
     use crate::sql::queue::{due, lanes};
-    use crate::sql::record::OTHER_IDS;
+    use crate::sql::record::STALE_ENDPOINT_IDS;
     use crate::sql::requests::deliveries;
 
     #[test]
@@ -136,16 +136,16 @@ mod tests {
     fn the_files_agree_with_the_shared_fragments() {
         let record = include_str!("record.sql");
         let claim = include_str!("claim.sql");
-        let (seq, out_of_order) = place::of_job(
+        let (seq, out_of_order) = place::position_sql(
             "l.next_seq - count(*) over (partition by j.lane) + row_number() over (partition by j.lane order by j.ord) - 1",
         );
-        let stale_ids = format!("then {OTHER_IDS} else");
+        let stale_ids = format!("then {STALE_ENDPOINT_IDS} else");
 
         let compact = |text: &str| text.split_whitespace().collect::<String>();
         for (file, fragment) in [
             (record, generation_sql!()),
-            (record, deliveries::NOTE_LATE),
-            (record, place::FIRST),
+            (record, deliveries::RECORD_LATE),
+            (record, place::FIRST_SEQ),
             (record, seq.as_str()),
             (record, out_of_order.as_str()),
             (record, stale_ids.as_str()),

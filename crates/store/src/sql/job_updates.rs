@@ -15,7 +15,7 @@ use super::file::sql_file;
 use super::queue::jobs::Started;
 use super::requests::deliveries::PayloadRow;
 use super::{ClaimTarget, JobKey, Statement, Token, storable};
-use crate::job::{HELD, LaneTransition, Transition};
+use crate::job::{HOLD_DELAY, LaneTransition, Transition};
 
 /// The longest error text that is stored, in bytes.
 pub const ERROR_LIMIT: usize = 4096;
@@ -34,7 +34,7 @@ pub struct JobUpdate {
     /// When the lane may be claimed again. Ignored if the job in `next` starts, because the claim then continues.
     pub lane: LaneTransition,
     /// The version of the event that was just processed. Set only if the lane tracks its newest processed version.
-    pub mark: Option<Mark>,
+    pub mark: Option<VersionWatermark>,
     /// The lane's next job, which this update starts.
     pub next: Option<NextJob>,
 }
@@ -45,7 +45,7 @@ pub struct NextJob {
     pub key: JobKey,
     pub rank: Rank,
     /// The job's payload is returned only if it has at most this many bytes. With `None`, no payload is read.
-    pub largest_payload: Option<i32>,
+    pub max_payload_bytes: Option<i32>,
 }
 
 impl JobUpdate {
@@ -107,7 +107,7 @@ impl AttemptRow {
 /// The values that determine which job is newer. Versions are compared first. If they are equal or either is missing,
 /// `seq` decides.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Mark {
+pub struct VersionWatermark {
     pub version: Option<i64>,
     pub seq: i64,
     /// Whether the job must be newer than every handled job of its object. If this check fails, the update changes
@@ -141,7 +141,7 @@ pub enum Applied {
     /// Nothing was stored, because the worker no longer holds the claim.
     Fenced,
     /// Nothing was stored, although the worker still holds the lane. There are two causes: an earlier try of this
-    /// update committed but its confirmation was lost, or the job failed the [`Mark::must_raise`] check.
+    /// update committed but its confirmation was lost, or the job failed the [`VersionWatermark::must_raise`] check.
     Unchanged,
 }
 
@@ -300,7 +300,7 @@ fn write_lane_transition<M: SerializeMap>(
     match transition {
         LaneTransition::KeepsPosition => Ok(()),
         LaneTransition::Halts => row.serialize_entry("halts", &true),
-        LaneTransition::GoesOn => row.serialize_entry("lane_wait", &0.0),
+        LaneTransition::Continues => row.serialize_entry("lane_wait", &0.0),
         LaneTransition::Waits(wait) => row.serialize_entry("lane_wait", &milliseconds(wait)),
         LaneTransition::WaitsUnlessNewer(wait) => {
             row.serialize_entry("unless_more", &true)?;
@@ -317,7 +317,7 @@ fn write_next_job<M: SerializeMap>(row: &mut M, next: NextJob) -> Result<(), M::
     if matches!(next.rank, Rank::Newest { ambiguous: true }) {
         row.serialize_entry("next_tied", &true)?;
     }
-    row.serialize_entry("next_largest", &next.largest_payload)
+    row.serialize_entry("next_largest", &next.max_payload_bytes)
 }
 
 /// Leaves out `None`, because Postgres takes time for each field that it parses.
@@ -357,7 +357,7 @@ fn write_transition<M: SerializeMap>(
         }
         Transition::Hold { tried, .. } => {
             row.serialize_entry("attempts", &if tried { 0 } else { -1 })?;
-            row.serialize_entry("wait", &milliseconds(HELD))
+            row.serialize_entry("wait", &milliseconds(HOLD_DELAY))
         }
         Transition::NotStarted { wait } => {
             row.serialize_entry("attempts", &-1)?;

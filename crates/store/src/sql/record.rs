@@ -17,7 +17,7 @@ use sqlx::{PgConnection, Row};
 use uuid::Uuid;
 
 use super::claim::Queue;
-use super::config::sources::OwnIds;
+use super::config::sources::EndpointRowIds;
 use super::file::sql_file;
 use super::ordering::place::Place;
 use super::queue::jobs::Job;
@@ -34,7 +34,7 @@ pub struct NewRows<'a> {
     pub receipts: Vec<NewReceipt>,
     pub jobs: Vec<NewJob>,
     /// The names of the endpoints among the sources, and the ids that the rows have for them.
-    pub endpoints: Vec<(&'a str, &'a OwnIds)>,
+    pub endpoints: Vec<(&'a str, &'a EndpointRowIds)>,
 }
 
 /// A delivery to insert. `Debug` is not implemented, because the struct contains the payload.
@@ -152,12 +152,12 @@ pub struct Offer {
 }
 
 /// The jobs that are claimed and started, by delivery and subscription. Each has its `seq`, if it is in a lane.
-pub type Taken = HashMap<(Uuid, i32), Option<i64>>;
+pub type StartedJobs = HashMap<(Uuid, i32), Option<i64>>;
 
 /// The result of writing a batch of deliveries to the database.
 #[derive(Debug)]
 pub struct RecordedRows {
-    /// The registry's current generation, or [`OTHER_IDS`]. If the batch was planned for a different generation, nothing
+    /// The registry's current generation, or [`STALE_ENDPOINT_IDS`]. If the batch was planned for a different generation, nothing
     /// was written.
     pub generation: i64,
     /// The events that are new, as (delivery, event). The rest were recorded before.
@@ -166,7 +166,7 @@ pub struct RecordedRows {
     pub stored: Vec<Uuid>,
     /// The events whose signed content came before under another id, or whose type contradicts their body.
     pub repeats: Vec<Repeat>,
-    pub taken: Taken,
+    pub taken: StartedJobs,
     /// Whether any of the new jobs still needs a worker.
     pub has_queued: bool,
     /// The database's current time, which the gateway uses for the timestamps in new delivery ids.
@@ -174,7 +174,7 @@ pub struct RecordedRows {
 }
 
 /// Stands for the generation if an endpoint of the batch does not have the ids that it was given.
-pub const OTHER_IDS: i64 = -2;
+pub const STALE_ENDPOINT_IDS: i64 = -2;
 
 /// Approximate size in bytes of the SQL parameters for one delivery and its job, excluding headers and body.
 const ROW_OVERHEAD_BYTES: usize = 640;
@@ -350,7 +350,7 @@ fn record_statement(
 }
 
 fn decode_result(row: &PgRow, sections: Sections) -> sqlx::Result<RecordedRows> {
-    let mut taken = Taken::new();
+    let mut taken = StartedJobs::new();
     if sections.has_offer {
         let started: Vec<(Uuid, i32, Option<i64>)> = row.try_get("taken")?;
         for (delivery, subscription, seq) in started {

@@ -37,7 +37,7 @@ plan as materialized (
     select
            \if :has_endpoints
            -- Creating an endpoint does not raise the generation, and a restored backup may have given its ids to
-           -- another tenant. So check the ids, and return `OTHER_IDS` (-2) if any has changed.
+           -- another tenant. So check the ids, and return `STALE_ENDPOINT_IDS` (-2) if any has changed.
            case when exists (select from unnest((select :endpoint_ids::int[]), :endpoint_names::text[]) as e(id, name)
                               where (select s.name from hookgate.sources s where s.id = e.id) is distinct from e.name)
                   or exists (select from unnest((select :subscription_ids::int[]), :subscription_sources::int[],

@@ -16,7 +16,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize, Serializer};
 
 /// How many of the newest conflicts, and how many of the newest deliveries, are examined for parked ones.
-pub const EXAMINED: i64 = 2_000;
+pub const MAX_EXAMINED_ROWS: i64 = 2_000;
 
 /// A time, shown as RFC 3339 in UTC with microseconds, the precision of Postgres.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Deserialize, sqlx::Type)]

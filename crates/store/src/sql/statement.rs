@@ -68,7 +68,7 @@ impl Argument<'_> for JobKey {
     }
 }
 
-/// Fills the seven parameters of [`super::retention::scope::given`].
+/// Fills the seven parameters of [`super::retention::scope::from_parameters`].
 impl Argument<'_> for &Scope {
     fn bind_to(self, statement: Statement) -> Statement {
         let Scope {

@@ -112,13 +112,13 @@ async fn siblings_and_keyless_events_are_not_compared() {
 
     let mut conn = scene.pool.acquire().await.unwrap();
     assert_eq!(
-        objects::purge_marks(&mut conn, 0..9, Duration::from_secs(3600), 9)
+        objects::purge_watermarks(&mut conn, 0..9, Duration::from_secs(3600), 9)
             .await
             .unwrap(),
         0
     );
     assert_eq!(
-        objects::purge_marks(&mut conn, 0..9, Duration::ZERO, 9)
+        objects::purge_watermarks(&mut conn, 0..9, Duration::ZERO, 9)
             .await
             .unwrap(),
         3

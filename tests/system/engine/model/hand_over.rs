@@ -14,7 +14,7 @@ use futures_util::FutureExt;
 use hookgate_deliver::claim::unclaim::sweep;
 use hookgate_deliver::internal::*;
 use hookgate_deliver::introduce;
-use hookgate_store::offer::STALE;
+use hookgate_store::offer::MAX_RECORDING_TIME;
 use hookgate_store::registry;
 use hookgate_store::sql::ordering::place::Place;
 use hookgate_store::sql::record::{self, NewRows};
@@ -147,7 +147,10 @@ impl World<'_> {
         }
 
         let objections = self.reference.objections(key, twist);
-        let reservation = self.stage.wakes[0].taker().unwrap().reserve(&rows, &table);
+        let reservation = self.stage.wakes[0]
+            .eager_claimer()
+            .unwrap()
+            .reserve(&rows, &table);
         let offer = reservation.as_ref().map(|reservation| reservation.offer());
         let written = record::record(&mut self.stage.observer, table.generation, &rows, offer)
             .await
@@ -173,7 +176,7 @@ impl World<'_> {
         if let Some(reservation) = reservation.filter(|_| twist != "unconfirmed") {
             let is_slow = twist == "slow" && is_taken;
             if is_slow {
-                tokio::time::sleep(STALE).await;
+                tokio::time::sleep(MAX_RECORDING_TIME).await;
                 self.execute(
                     "alter table hookgate.jobs add constraint no_return check (false) not valid",
                 )
@@ -250,7 +253,7 @@ impl World<'_> {
             self.send(0, twist).await;
             self.work_off().await;
         }
-        tokio::time::sleep(STALE).await;
+        tokio::time::sleep(MAX_RECORDING_TIME).await;
         for _ in 0..=PLACES {
             self.send(0, "").await;
         }
@@ -258,7 +261,10 @@ impl World<'_> {
 
     /// After a slow recording, the real writer makes no offer.
     async fn with_a_slow_database(&mut self) {
-        let slow = format!("check (pg_sleep({}) is not null)", STALE.as_secs_f64());
+        let slow = format!(
+            "check (pg_sleep({}) is not null)",
+            MAX_RECORDING_TIME.as_secs_f64()
+        );
         self.execute(&format!(
             "alter table hookgate.jobs add constraint slow {slow}"
         ))
@@ -375,7 +381,7 @@ async fn a_job_is_handed_over_exactly_if_nothing_speaks_against_it() {
             vec![handler],
         );
         introduce(&process.worker, pool).await.unwrap();
-        wakes[0].hand_over_to(&process.worker);
+        wakes[0].set_eager_claimer(&process.worker);
         World {
             stage: &mut stage,
             seed,

@@ -23,7 +23,7 @@ use hookgate_receive::arrival::{Arrival, RawRequest, Verification};
 use hookgate_receive::database::clock::DatabaseClock;
 use hookgate_receive::record::recorder::{NotDurable, Recorded, Recorder, Settings};
 use hookgate_receive::record::write::Writer;
-use hookgate_store::database::ENGINE;
+use hookgate_store::database::ENGINE_POOL_SIZE;
 use hookgate_store::hashes::lane;
 use hookgate_store::registry::{self, RoutingTable};
 use hookgate_store::sql::config::registry::SourceRow;
@@ -162,7 +162,7 @@ impl Stage {
                 .connect_lazy_with(options)
         };
         let (ingest, workers) = (pool(2, options.clone()), pool(24, options.clone()));
-        let engines = [0, 1].map(|_| pool(ENGINE, options.clone()));
+        let engines = [0, 1].map(|_| pool(ENGINE_POOL_SIZE, options.clone()));
         let replica = pool(
             1,
             options

@@ -34,12 +34,12 @@ impl Attempt<'_> {
             (row.started_at, row.called) = (Some(ran.started_at), ran.called);
         }
 
-        let largest_payload = Some(payload::largest(worker, members.len()));
+        let max_payload_bytes = Some(payload::largest(worker, members.len()));
         for next in members
             .iter_mut()
             .filter_map(|member| member.done.next.as_mut())
         {
-            next.largest_payload = largest_payload;
+            next.max_payload_bytes = max_payload_bytes;
         }
 
         let updates: Vec<&JobUpdate> = members.iter().map(|member| &member.done).collect();
@@ -48,7 +48,9 @@ impl Attempt<'_> {
             .filter_map(|member| member.job.lane)
             .collect();
         let committing = async move {
-            if !handler_tx::take_back(&mut tx, claim.token, MAX_IDLE_IN_TRANSACTION).await? {
+            if !handler_tx::prepare_for_result(&mut tx, claim.token, MAX_IDLE_IN_TRANSACTION)
+                .await?
+            {
                 return Err(NotStored::Escaped);
             }
 
@@ -60,7 +62,7 @@ impl Attempt<'_> {
             let applied = savepoints::apply(&mut tx, &updates).await?;
             if applied.iter().all(Option::is_some) {
                 worker.handlers_pool.commit(tx).await?;
-                outage::went_well("settle");
+                outage::record_success("settle");
                 return Ok(applied);
             }
             tx.rollback().await?;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use hookgate_base::unpack::Packed;
 use hookgate_store::database::{begin, single, with_timeout};
-use hookgate_store::job::{Death, Outcome, Transition};
+use hookgate_store::job::{DeadReason, Outcome, Transition};
 use hookgate_store::outage;
 use hookgate_store::sql::job_updates::{Applied, JobUpdate};
 use hookgate_store::sql::queue::jobs::Job;
@@ -120,7 +120,7 @@ impl<'w> Attempt<'w> {
         let started = if slot.is_some() && may_start(worker, claim) {
             let started =
                 with_timeout(worker.timeout(), self.start_lane_batch(&batch.lane, &keys)).await;
-            outage::noted("claim", &started);
+            outage::record_result("claim", &started);
             started.unwrap_or(0)
         } else {
             0
@@ -364,7 +364,7 @@ impl<'w> Attempt<'w> {
             updates.push(if n < tried || one.result.called == Some(true) {
                 let has_escaped = one.result.outcome == Outcome::Escaped;
                 let to = if has_escaped {
-                    Transition::Dead(Death::TransactionEscaped)
+                    Transition::Dead(DeadReason::TransactionEscaped)
                 } else {
                     Transition::Interrupted
                 };

@@ -107,7 +107,9 @@ impl<'w> Attempt<'w> {
         updates: &[JobUpdate],
         mut tx: PgTransaction,
     ) -> Result<Applied, NotStored> {
-        if !handler_tx::take_back(&mut tx, self.claim.token, MAX_IDLE_IN_TRANSACTION).await? {
+        if !handler_tx::prepare_for_result(&mut tx, self.claim.token, MAX_IDLE_IN_TRANSACTION)
+            .await?
+        {
             return Err(NotStored::Escaped);
         }
         let (applied, _) = self.apply_all(&mut tx, lane, updates).await?;
@@ -116,7 +118,7 @@ impl<'w> Attempt<'w> {
         } else {
             tx.rollback().await?;
         }
-        outage::went_well("settle");
+        outage::record_success("settle");
         Ok(applied)
     }
 
@@ -143,7 +145,7 @@ impl<'w> Attempt<'w> {
             };
 
             let stored: sqlx::Result<Applied> = with_timeout(self.worker.timeout(), storing).await;
-            outage::noted("settle", &stored);
+            outage::record_result("settle", &stored);
             match stored {
                 Ok(applied) => return applied,
                 Err(error) => {

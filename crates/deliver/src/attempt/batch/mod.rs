@@ -107,7 +107,7 @@ impl CallResult {
             (self.outcome, self.error) = (Outcome::Escaped, Some(NotStored::Escaped.to_string()));
             return false;
         };
-        outage::failed("settle", &error);
+        outage::record_failure("settle", &error);
         let why = if count == 1 {
             error.to_string()
         } else {
@@ -363,7 +363,7 @@ impl Attempt<'_> {
         let Self { claim, job, .. } = *self;
         let _storing = claim.active.stages.enter(Stage::Storing);
         let transition = match storing {
-            StoreAction::Shared { jitter } => job::decide_shared(
+            StoreAction::Shared { jitter } => job::decide_after_batch_failure(
                 &result.outcome,
                 job.failures.unsigned_abs(),
                 &claim.active.handler.policy,

@@ -177,9 +177,9 @@ proptest! {
             tie.queued.push(Uuid::from_u128(event));
             if waits.get(n) != Some(&true) {
                 let placed = place(&tie, |id| facts("stripe", "a.updated", &bodies[id.as_u128() as usize]));
-                let runs = placed.into_iter().filter(|it| !is_latest || it.verdict != Some(Verdict::Older));
+                let runs = placed.into_iter().filter(|it| !is_latest || it.verdict != Some(TieResolution::Older));
                 if let Some(Placed { delivery, verdict, .. }) = runs.max_by_key(|it| it.place) {
-                    (tie.mark, is_marked) = (Some(delivery), verdict != Some(Verdict::Clear));
+                    (tie.mark, is_marked) = (Some(delivery), verdict != Some(TieResolution::Clear));
                 }
                 tie.earlier.append(&mut tie.queued);
             }
@@ -241,7 +241,7 @@ fn the_invoice_events_of_one_payment_end_on_paid_in_every_order() {
             let verdict = place(&tie, facts_of)[0]
                 .verdict
                 .expect("no event is ambiguous");
-            if verdict == Verdict::Clear {
+            if verdict == TieResolution::Clear {
                 tie.mark = Some(event);
             }
             tie.earlier.append(&mut tie.queued);

@@ -31,7 +31,7 @@ impl Context {
     /// and all gateways share one breaker per name. If the name is a URL, only its scheme, host and port are used.
     pub fn dependency(&self, name: impl Into<String>) -> Dependency {
         self.reaches_out.store(true, Ordering::Relaxed);
-        let name = names::of_dependency(name.into());
+        let name = names::for_dependency(name.into());
         let endpoint = self
             .parts
             .delivery
@@ -104,7 +104,7 @@ impl Context {
         let (Some(continuity), Some(pool)) = (&self.parts.continuity, &self.parts.pool) else {
             return Ok(());
         };
-        self.wait_or_postpone(Box::pin(continuity.raise(pool)))
+        self.wait_or_postpone(Box::pin(continuity.increment(pool)))
             .await
     }
 
@@ -129,7 +129,7 @@ pub impl Context {
             return Ok(());
         };
         self.wait_or_postpone(async {
-            notices::note_resent(&mut *single(pool).await?, handler, &self.idempotency_key).await
+            notices::record_resent(&mut *single(pool).await?, handler, &self.idempotency_key).await
         })
         .await
     }

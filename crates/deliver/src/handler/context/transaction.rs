@@ -46,7 +46,7 @@ impl Context {
                 "this handler runs without a database",
             ));
         };
-        let mark = handler_tx::mark(parts.token, self.left());
+        let mark = handler_tx::tag_sql(parts.token, self.left());
         match &self.handlers_pool {
             Some(handlers) => self.in_time(handlers.begin_with(&mark)).await,
             None => self.in_time(begin_with(pool, &mark)).await,
@@ -71,12 +71,12 @@ impl Context {
         work: impl Future<Output = sqlx::Result<T>>,
     ) -> Result<T, HandlerError> {
         let Ok(done) = tokio::time::timeout(self.left().mul_f64(TX_SHARE), work).await else {
-            outage::failed("transaction", &sqlx::Error::PoolTimedOut);
+            outage::record_failure("transaction", &sqlx::Error::PoolTimedOut);
             let why = "no connection for `cx.tx()` or `cx.step()` became available in time: raise \
                  `database.worker_connections`";
             return Err(HandlerError::deferred(TX_WAIT, why.to_owned()));
         };
-        outage::noted("transaction", &done);
+        outage::record_result("transaction", &done);
         Ok(done?)
     }
 
@@ -99,7 +99,7 @@ impl Context {
     /// processed. If another run has marked the same key, this method waits for that run's transaction to finish. Like
     /// [`Context::tx`], this method opens the transaction, so call external systems first.
     pub async fn once(&mut self, scope: &str, business_key: &str) -> Result<bool, HandlerError> {
-        let key = keys::of_once(scope, business_key);
+        let key = keys::for_once(scope, business_key);
         let delivery = self.parts.delivery.facts.id;
         if let Journal::Rehearsed(rehearsal) = &self.parts.journal {
             let rehearsal = Arc::clone(rehearsal);

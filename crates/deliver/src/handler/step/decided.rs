@@ -27,7 +27,7 @@ pub(super) async fn load_decision<T: DeserializeOwned>(
         return Ok(None);
     };
     let reading =
-        async { decisions::about_step(&mut *single(pool).await?, data_keys, cx.job(), key).await };
+        async { decisions::for_step(&mut *single(pool).await?, data_keys, cx.job(), key).await };
     let result = match cx.wait_or_postpone(reading).await? {
         None => return Ok(None),
         Some(Decided::Repeat) => {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use hookgate_config::show_duration;
-use hookgate_store::sql::effects::durable_steps::Begun;
+use hookgate_store::sql::effects::durable_steps::ReservedCall;
 use uuid::Uuid;
 
 use super::decided::CHOICES;
@@ -20,7 +20,7 @@ pub(super) fn busy(name: &str) -> HandlerError {
     )
 }
 
-pub(super) fn unknown(name: &str, key: Uuid, begun: Begun) -> HandlerError {
+pub(super) fn unknown(name: &str, key: Uuid, begun: ReservedCall) -> HandlerError {
     let age = show_duration(Duration::from_secs(begun.age as u64));
     HandlerError::held_step(
         key,

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use hookgate_base::lookup_wait;
 use hookgate_store::job::Outcome;
-use hookgate_store::sql::effects::compensations::Undoing;
+use hookgate_store::sql::effects::compensations::CompensationProgress;
 use hookgate_store::sql::effects::decisions::Decided;
 use hookgate_store::sql::effects::derived_keys as keys;
-use hookgate_store::sql::effects::durable_steps::{Left, StepRequest, StepState};
+use hookgate_store::sql::effects::durable_steps::{ReleaseReason, StepRequest, StepState};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use uuid::Uuid;
@@ -55,7 +55,7 @@ impl<T: Serialize + DeserializeOwned + Send> Step<'_, T> {
             .map_err(|error| errors::unwritable_input(&name, &error))?;
         let mut wanted = StepRequest {
             key,
-            owner: keys::of_job(
+            owner: keys::for_job(
                 cx.delivery().id(),
                 cx.delivery().facts.event,
                 &cx.parts.handler,
@@ -139,9 +139,9 @@ impl<T: Serialize + DeserializeOwned + Send> Step<'_, T> {
                 let is_refused =
                     begun.starts == 1 && !wanted.verifies && error.outcome() == Outcome::Permanent;
                 let left = match (is_called, is_refused) {
-                    (false, _) => Left::Uncalled,
-                    (true, false) => Left::Unanswered,
-                    (true, true) => Left::Refused,
+                    (false, _) => ReleaseReason::Uncalled,
+                    (true, false) => ReleaseReason::Unanswered,
+                    (true, true) => ReleaseReason::Refused,
                 };
                 // Ignore an error from releasing the step. At worst, other jobs that share the step wait until this
                 // attempt's deadline.
@@ -157,7 +157,7 @@ impl<T: Serialize + DeserializeOwned + Send> Step<'_, T> {
 /// The idempotency key of the step's call, unless that call was undone: see [`next_key`].
 fn first_key(cx: &Context, name: &str, intent: Option<&(String, String)>) -> Uuid {
     match intent {
-        None => keys::of_step(cx.downstream_key, name),
+        None => keys::for_step(cx.downstream_key, name),
         Some((scope, business_key)) => {
             let number = cx.parts.intent.to_be_bytes();
             keys::derived(
@@ -186,11 +186,11 @@ async fn after_compensation(cx: &Context, wanted: StepRequest<'_>) -> Result<Uui
         .wait_or_postpone(cx.journal().undoing(wanted.key))
         .await?
     {
-        Undoing {
+        CompensationProgress {
             dead: Some(message),
             ..
         } => Err(errors::not_undone(wanted.name, message)),
-        Undoing {
+        CompensationProgress {
             is_unfinished: true,
             ago,
             ..
@@ -200,7 +200,7 @@ async fn after_compensation(cx: &Context, wanted: StepRequest<'_>) -> Result<Uui
             );
             Err(errors::being_undone(wanted.name, pause))
         }
-        Undoing { .. } => Ok(next_key(wanted.key)),
+        CompensationProgress { .. } => Ok(next_key(wanted.key)),
     }
 }
 

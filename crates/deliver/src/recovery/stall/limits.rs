@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hookgate_base::locked;
-use hookgate_store::database::{polled, single};
+use hookgate_store::database::{single, with_poll_timeout};
 use hookgate_store::sql::admin::notices;
 use hookgate_store::sql::queue::unserved;
 use sqlx::PgPool;
@@ -57,7 +57,7 @@ impl Limited {
                 .is_none_or(|at| at.elapsed() >= interval);
             if is_due && (has_limited_tenant || active.handler.limit().is_some()) {
                 // Database errors are reported elsewhere, and the next sample tries again.
-                if polled(report(pool, name, has_limited_tenant))
+                if with_poll_timeout(report(pool, name, has_limited_tenant))
                     .await
                     .is_err()
                 {
@@ -86,7 +86,7 @@ async fn report(pool: &PgPool, handler: &str, has_limited_tenant: bool) -> sqlx:
             .await?
             .is_empty()
     {
-        notices::note(&mut conn, notices::LIMITED, handler, "").await?;
+        notices::record(&mut conn, notices::LIMITED, handler, "").await?;
     }
     conn.done().await
 }

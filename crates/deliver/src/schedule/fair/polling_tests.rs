@@ -328,7 +328,7 @@ fn a_steady_trickle_gets_only_its_share_of_a_rate_limit() {
 #[test]
 fn polling_forgets_removed_subscriptions_and_tenants() {
     let mut scheduler = FairScheduler::new(LIVE);
-    for queue in Queue::all_of(1) {
+    for queue in Queue::for_subscription(1) {
         scheduler.add(
             Queue {
                 subscription: 2,
@@ -345,7 +345,9 @@ fn polling_forgets_removed_subscriptions_and_tenants() {
         );
     }
 
-    let expected: Vec<_> = Queue::all_of(1).map(|queue| (queue, 10)).collect();
+    let expected: Vec<_> = Queue::for_subscription(1)
+        .map(|queue| (queue, 10))
+        .collect();
     assert_eq!(scheduler.plan_polling(&weights(&[(1, 1)]), 10), expected);
     assert!(scheduler.is_empty() && scheduler.order.is_empty());
 }

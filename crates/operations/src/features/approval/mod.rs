@@ -166,7 +166,7 @@ pub(crate) async fn confirm(
         if hold.is_question && in_ascii(&String::from_utf8_lossy(result)).len() > MAX_RESULT_BYTES {
             return Err(HeldError::LongResult);
         }
-        decisions::keep_result(&mut tx, keys, &hold, result).await?;
+        decisions::store_result(&mut tx, keys, &hold, result).await?;
         store::release(&mut tx, hold.key).await?;
     }
     let detail = detail(&hold, CONFIRMED, Some(reason));

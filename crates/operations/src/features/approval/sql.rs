@@ -80,7 +80,7 @@ pub(super) async fn list(
                                 from hookgate.deliveries where id = o.delivery limit 1) d on true
           order by o.id desc",
         selects_by_name("s.id", "$5::text", "null::text"),
-        serves(("o.subscription", &tenants::key_of("o")), "$6::text")
+        serves(("o.subscription", &tenants::key_sql("o")), "$6::text")
     );
     let mut rows: Vec<HeldJob> = sql!(
         AssertSqlSafe(query),

@@ -23,7 +23,7 @@ pub(super) async fn find(
         Err(error) => return Err(error),
         Ok(_) => None,
     };
-    let all = data_keys::made(conn, None).await?;
+    let all = data_keys::list(conn, None).await?;
     let mut ciphers = all
         .iter()
         .filter_map(|row| Some((row.number, keys.learn(row).ok()?)));

@@ -10,7 +10,7 @@ use std::time::Duration;
 use hookgate_base::sealing::DataKeys;
 use hookgate_config::OUTBOX;
 use hookgate_store::database::{begin, query, single};
-use hookgate_store::lookout::{Lookout, Sign};
+use hookgate_store::poller::{Poller, WorkFlag};
 use hookgate_store::sql::admin::audit::audit;
 use hookgate_store::sql::retention::expired::{Attachment, Day};
 use hookgate_store::sql::retention::{erasures, partitions, restored};
@@ -124,7 +124,7 @@ pub(super) async fn release(pool: &PgPool, id: i64, actor: &str) -> sqlx::Result
 }
 
 /// Works on the running restores until the future is dropped.
-pub async fn run(pool: PgPool, keys: Arc<DataKeys>, archive: Archive, lookout: Lookout) {
+pub async fn run(pool: PgPool, keys: Arc<DataKeys>, archive: Archive, poller: Poller) {
     let restorer = &Restorer {
         pool: &pool,
         keys: &keys,
@@ -134,7 +134,7 @@ pub async fn run(pool: PgPool, keys: Arc<DataKeys>, archive: Archive, lookout: L
     bulk::run::<Restore, _, _>(
         &pool,
         sql::RUNNING,
-        (&lookout, &[Sign::Restores]),
+        (&poller, &[WorkFlag::Restores]),
         TICK,
         |running| restorer.advance(running),
     )
@@ -224,7 +224,7 @@ async fn erasure_in_the_way(tx: &mut PgConnection, object: &Object) -> sqlx::Res
 /// Makes the day's partitions. The restore may have interrupted the day's expiry, so some may exist, or be detached.
 async fn open_partitions(pool: &PgPool, day: &Day) -> sqlx::Result<()> {
     let mut tx = begin(pool).await?;
-    partitions::create_of(&mut tx, &[day.class], day.day).await?;
+    partitions::create_for_classes(&mut tx, &[day.class], day.day).await?;
     tx.commit().await?;
     reattach(pool, day).await
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use hookgate_config::show_duration;
 use hookgate_store::breaker::State;
-use hookgate_store::breaker::names::{BreakerTarget, at_host};
+use hookgate_store::breaker::names::{BreakerTarget, host_prefix};
 use hookgate_store::database::begin;
 use hookgate_store::sql::admin::audit::audit;
 use hookgate_store::sql::queue::breakers;
@@ -53,7 +53,7 @@ impl Selection<'_> {
         // example. Do the same if a stored breaker has exactly this name, because a dependency and a forward can share
         // a name.
         if names.is_empty()
-            || breakers::beginning_with(tx, name)
+            || breakers::names_with_prefix(tx, name)
                 .await?
                 .iter()
                 .any(|known| known == name)
@@ -61,14 +61,14 @@ impl Selection<'_> {
             names.insert(name.to_owned());
         }
         if let BreakerTarget::Host(host) = self.meant {
-            let start = at_host(host);
+            let start = host_prefix(host);
             names.extend(
                 self.forwards
                     .iter()
                     .filter(|name| name.starts_with(&start))
                     .cloned(),
             );
-            names.extend(breakers::beginning_with(tx, &start).await?);
+            names.extend(breakers::names_with_prefix(tx, &start).await?);
         }
         Ok(names)
     }
@@ -127,7 +127,7 @@ pub(crate) async fn close(
     let mut closed = BTreeSet::new();
     let mut was = State::Closed;
     for name in selection.names(&mut tx).await? {
-        let Some(named) = breakers::lock_known(&mut tx, &name).await? else {
+        let Some(named) = breakers::lock_existing(&mut tx, &name).await? else {
             continue;
         };
         breakers::write(&mut tx, &name, &named.breaker.closed(named.now)).await?;

@@ -33,7 +33,7 @@ impl BreakerRequest {
     fn meant(self) -> Result<(BreakerTarget, Option<String>), ApiError> {
         let meant = BreakerTarget::by(self.name);
         if meant.name().is_empty()
-            || meant.name().len() > names::LONGEST
+            || meant.name().len() > names::MAX_NAME_BYTES
             || meant.name().contains('\0')
         {
             return Err(ApiError::invalid(

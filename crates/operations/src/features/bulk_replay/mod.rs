@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use hookgate_base::sealing::DataKeys;
 use hookgate_store::database::{begin, single};
-use hookgate_store::lookout::Sign;
+use hookgate_store::poller::WorkFlag;
 use hookgate_store::sql::admin::audit::audit;
 use hookgate_store::sql::retention::scope;
 use hookgate_store::sql::search::like;
@@ -220,7 +220,7 @@ pub async fn run(pool: PgPool, keys: Arc<DataKeys>, wake: Arc<Wake>) {
     bulk::run::<BulkReplay, _, _>(
         &pool,
         sql::RUNNING,
-        (&wake.lookout, &[Sign::Replays]),
+        (&wake.poller, &[WorkFlag::Replays]),
         TICK,
         |running| advance(&pool, &keys, &wake, running),
     )

@@ -10,11 +10,11 @@ use hookgate_store::sql::ordering::ordering_keys::has_key;
 use hookgate_store::sql::queue::attempts::{SKIPPED, is_unhandled};
 use hookgate_store::sql::queue::dead::is_uncertain;
 use hookgate_store::sql::queue::waiting::Delays;
-use hookgate_store::sql::requests::tenants::OF_DELIVERY;
+use hookgate_store::sql::requests::tenants::DELIVERY_TENANT;
 use hookgate_store::sql::retention::restored::{UNGUARDED, all_dead};
 use hookgate_store::sql::retention::scope::selects;
-use hookgate_store::sql::search::lookup::{self, Clue, Lead};
-use hookgate_store::sql::search::scan::{Order, Range, Window, takes};
+use hookgate_store::sql::search::lookup::{self, Prefilter, SearchHint};
+use hookgate_store::sql::search::scan::{Order, Range, Window, matches_event_type};
 use hookgate_store::sql::search::{Stamp, like_stored, state};
 use hookgate_store::sql::{Statement, sql};
 use serde_json::Value;
@@ -249,8 +249,8 @@ impl Criteria {
                 None
             }
         });
-        let clue = Clue::of(self.ids.as_deref(), self.ordering_key.as_deref(), state);
-        let lead = Lead::of(conn, clue, self.source, self.tenant.as_deref()).await?;
+        let clue = SearchHint::new(self.ids.as_deref(), self.ordering_key.as_deref(), state);
+        let lead = Prefilter::new(conn, clue, self.source, self.tenant.as_deref()).await?;
         lookup::window(conn, &lead, (range, Order::OldestFirst), most).await
     }
 }
@@ -377,14 +377,14 @@ fn matching(window: &Window, criteria: &Criteria) -> String {
            -- A handler that has left a source keeps only the deliveries that it got.
            and w.state is not null and (w.active or w.state in ('dead', 'uncertain', 'waiting', 'queued', 'dismissed', 'skipped', 'done'))
            and {}
-           and ($13::text is null or (select {OF_DELIVERY} from hookgate.sources s where s.id = d.source) = $13)
+           and ($13::text is null or (select {DELIVERY_TENANT} from hookgate.sources s where s.id = d.source) = $13)
            and ($5::text is null or {})
            and ($6::text is null or {})
            and ($7::uuid[] is null or d.id = any($7))
            and ($8::text[] is null or {state} = any($8) or {was_received})",
-        takes(&pattern),
+        matches_event_type(&pattern),
         selects("d.source", "$4::int", "null::text"),
-        takes("$5"),
+        matches_event_type("$5"),
         has_key("$6")
     )
 }

@@ -78,7 +78,9 @@ impl BodyCondition {
         // A search must not let anybody guess a credential in the query.
         let url = format!(
             "?{}",
-            Envelope::of(stored).shown_query().unwrap_or_default()
+            Envelope::from_stored(stored)
+                .shown_query()
+                .unwrap_or_default()
         );
         let fields = Fields::of(&Request {
             method: &stored.method,

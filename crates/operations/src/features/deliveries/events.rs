@@ -61,7 +61,7 @@ pub(super) async fn list(
             pointer: found.pointer,
             key: parameters.get("handler").map(|handler| {
                 derived_keys::downstream(
-                    origins::of_work(&stored, event, false),
+                    origins::for_work(&stored, event, false),
                     id,
                     event,
                     handler,

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use chrono::{DateTime, Utc};
 use hookgate_store::sql::retention::scope;
-use hookgate_store::sql::search::lookup::{self, Clue, Lead};
+use hookgate_store::sql::search::lookup::{self, Prefilter, SearchHint};
 use sqlx::PgConnection;
 use uuid::Uuid;
 
@@ -64,7 +64,10 @@ impl Filter {
     }
 
     /// What all matches have in common.
-    pub(in crate::features) async fn lead(&self, conn: &mut PgConnection) -> sqlx::Result<Lead> {
+    pub(in crate::features) async fn lead(
+        &self,
+        conn: &mut PgConnection,
+    ) -> sqlx::Result<Prefilter> {
         let source = match &self.source {
             // No source has the id 0.
             Some(name) => Some(
@@ -83,22 +86,22 @@ impl Filter {
                 let or_sources = lookup::sources(conn, None, self.exact.as_deref())
                     .await?
                     .unwrap_or_default();
-                Clue::Term {
+                SearchHint::Term {
                     text: text.clone(),
                     or_ids: self.or_ids.clone(),
                     or_sources,
                 }
             }
-            (_, None, None) if self.retrying == Some(true) => Clue::Retrying,
-            (_, None, None) if self.held == Some(true) => Clue::Held,
-            (_, ids, key) => Clue::of(ids.as_deref(), key.as_deref(), self.state.as_deref()),
+            (_, None, None) if self.retrying == Some(true) => SearchHint::Retrying,
+            (_, None, None) if self.held == Some(true) => SearchHint::Held,
+            (_, ids, key) => SearchHint::new(ids.as_deref(), key.as_deref(), self.state.as_deref()),
         };
         let clue = match (clue, &self.statuses) {
-            (Clue::None, Some(statuses)) => Clue::Answered(statuses.clone()),
-            (Clue::None, None) if self.error.is_some() => Clue::Failed,
+            (SearchHint::None, Some(statuses)) => SearchHint::Answered(statuses.clone()),
+            (SearchHint::None, None) if self.error.is_some() => SearchHint::Failed,
             (clue, _) => clue,
         };
-        let mut lead = Lead::of(conn, clue, source, self.tenant.as_deref()).await?;
+        let mut lead = Prefilter::new(conn, clue, source, self.tenant.as_deref()).await?;
         if let (None, Some(handler)) = (&lead.sources, &self.handler) {
             lead.sources = lookup::sources_of_handler(conn, handler).await?;
         }

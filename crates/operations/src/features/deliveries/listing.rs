@@ -8,7 +8,7 @@ use hookgate_store::sql::ordering::ordering_keys;
 use hookgate_store::sql::requests::tenants;
 use hookgate_store::sql::retention::partitions::stamped_at;
 use hookgate_store::sql::search::Stamp;
-use hookgate_store::sql::search::lookup::{self, Clue};
+use hookgate_store::sql::search::lookup::{self, SearchHint};
 use hookgate_store::sql::search::scan::{self, Order, Window};
 use sqlx::PgConnection;
 use uuid::Uuid;
@@ -42,7 +42,7 @@ pub(super) async fn page(
     let lead = filter.lead(&mut reading).await?;
     let most = match lead.clue {
         _ if filter.is_open() => limit + 1,
-        Clue::None if lead.sources.is_none() => EXAMINED,
+        SearchHint::None if lead.sources.is_none() => EXAMINED,
         _ => CANDIDATES.max(limit + 1),
     };
     let mut window = lookup::window(

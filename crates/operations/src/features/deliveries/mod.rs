@@ -105,7 +105,7 @@ async fn read(operator: &Operator, caller: &Caller, id: Uuid) -> Result<Delivery
         headers: &headers,
         body: &stored.body,
     };
-    let envelope = Envelope::of(&stored);
+    let envelope = Envelope::from_stored(&stored);
     let mut jobs = jobs_sql::jobs(&mut reading, &operator.data_keys, id, ROWS).await?;
     // A condition is the operator's, and may name other tenants.
     if caller.tenant.is_none() {
@@ -136,7 +136,7 @@ async fn read(operator: &Operator, caller: &Caller, id: Uuid) -> Result<Delivery
         conflicts,
         timeline: Vec::new(),
     };
-    let replays = replays::of(&mut reading, id, ROWS).await?;
+    let replays = replays::for_delivery(&mut reading, id, ROWS).await?;
     let holds = approval::sql::of(&mut reading, id, ROWS).await?;
     Ok(Delivery {
         timeline: timeline::of(&delivery, replays, holds),

@@ -6,7 +6,7 @@ use chrono::{DateTime, Utc};
 use hookgate_base::sealing::DataKeys;
 use hookgate_config::OUTBOX;
 use hookgate_store::sql::ordering::ordering_keys::has_key;
-use hookgate_store::sql::requests::tenants::OF_DELIVERY;
+use hookgate_store::sql::requests::tenants::DELIVERY_TENANT;
 use hookgate_store::sql::retention::restored::{UNGUARDED, all_dead};
 use hookgate_store::sql::retention::scope;
 use hookgate_store::sql::search::lookup;
@@ -261,7 +261,7 @@ fn matching(window: &Window, filter: &Filter) -> String {
     };
     format!(
         "from ({}) d
-          cross join lateral (select name, provider, {OF_DELIVERY} as tenant from hookgate.sources s where id = d.source offset 0) s
+          cross join lateral (select name, provider, {DELIVERY_TENANT} as tenant from hookgate.sources s where id = d.source offset 0) s
           cross join lateral (select {}) v
           where {} and {of_handler} and ($16::text is null or s.tenant = $16)
             and ($5::text is null or {EVENT_LIKE})
@@ -364,7 +364,7 @@ pub(super) async fn detail(
     let summary = format!(
         "select {SUMMARY}, d.method, d.secret, not d.no_dedup as deduplicated, {UNGUARDED} as unguarded
            from hookgate.deliveries d
-          cross join lateral (select name, provider, {OF_DELIVERY} as tenant from hookgate.sources s where id = d.source) s
+          cross join lateral (select name, provider, {DELIVERY_TENANT} as tenant from hookgate.sources s where id = d.source) s
           cross join lateral (select {}) v
           where d.id = $2",
         states(None)

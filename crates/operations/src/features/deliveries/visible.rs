@@ -31,7 +31,7 @@ impl FromRequestParts<Arc<Operator>> for Visible {
         if tenants::are_read(&mut *operator.read().await?).await? {
             stored_keys::read(&operator.pool, &operator.data_keys, &[id]).await?;
         }
-        if tenants::own(&mut *operator.read().await?, &[id], &tenant)
+        if tenants::filter_deliveries(&mut *operator.read().await?, &[id], &tenant)
             .await?
             .is_empty()
         {

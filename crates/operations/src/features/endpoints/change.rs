@@ -8,7 +8,7 @@ use hookgate_config::{SourceSettings, check_tenant, endpoint_key};
 use hookgate_store::endpoint::{
     Credentials, EndpointName, EndpointState, Hidden, RepairOptions, TooMany, check_metadata,
 };
-use hookgate_store::sql::config::endpoints::Written;
+use hookgate_store::sql::config::endpoints::EndpointUpdate;
 use hookgate_store::sql::search::Stamp;
 use serde_json::{Map, Value, json};
 
@@ -75,7 +75,7 @@ impl From<TooMany> for Refusal {
 /// A change that has an effect.
 #[derive(Debug)]
 pub(super) struct Decided {
-    pub(super) row: Written,
+    pub(super) row: EndpointUpdate,
     pub(super) is_new: bool,
     /// The action and the detail for the audit trail. The detail names what changed, but not its values.
     pub(super) action: &'static str,
@@ -165,7 +165,7 @@ impl Case<'_> {
             credentials.repair.clone_from(repair);
             changed.push("repair");
         }
-        let mut row = live.map(Stored::written).unwrap_or_else(|| Written {
+        let mut row = live.map(Stored::written).unwrap_or_else(|| EndpointUpdate {
             name: self.name.to_string(),
             template,
             tenant: tenant.to_owned(),
@@ -248,7 +248,11 @@ impl Case<'_> {
     }
 
     /// Puts the credentials into the row.
-    fn with(&self, row: Written, credentials: &Credentials) -> Result<Written, Refusal> {
+    fn with(
+        &self,
+        row: EndpointUpdate,
+        credentials: &Credentials,
+    ) -> Result<EndpointUpdate, Refusal> {
         let sealed: Sealed = credentials
             .seal(&self.configured.endpoint_keys, &row.name)
             .ok_or_else(|| {
@@ -263,7 +267,7 @@ impl Case<'_> {
             expires_at: secret.expires_at.map(Stamp),
         });
         let secrets = json!(secrets.collect::<Vec<_>>());
-        Ok(Written {
+        Ok(EndpointUpdate {
             sealed: Some(sealed),
             secrets,
             has_repair: credentials.repair.is_some(),
@@ -278,7 +282,7 @@ fn check(template: &SourceSettings, values: &Values) -> Result<(), Refusal> {
         check_metadata(metadata).map_err(|why| invalid("metadata", &why.to_string()))?;
     }
     match &values.secret {
-        Some(secret) if secret.expose().len() > Credentials::LONGEST_SECRET => {
+        Some(secret) if secret.expose().len() > Credentials::MAX_SECRET_BYTES => {
             return Err(invalid(
                 "secret",
                 "it is longer than 8 kB: copy only the value that the provider shows",
@@ -304,7 +308,7 @@ fn check(template: &SourceSettings, values: &Values) -> Result<(), Refusal> {
 /// The credentials stay sealed, so this works without their key.
 fn switched(stored: &Stored, state: EndpointState, action: &'static str) -> Option<Decided> {
     (stored.state != state).then(|| Decided {
-        row: Written {
+        row: EndpointUpdate {
             state,
             ..stored.written()
         },
@@ -316,7 +320,7 @@ fn switched(stored: &Stored, state: EndpointState, action: &'static str) -> Opti
 
 fn deleted(stored: &Stored) -> Option<Decided> {
     let decided = switched(stored, EndpointState::Deleted, "endpoint.delete")?;
-    let row = Written {
+    let row = EndpointUpdate {
         metadata: json!({}),
         sealed: None,
         secrets: json!([]),

@@ -71,7 +71,7 @@ pub async fn apply(
 ) -> sqlx::Result<Vec<Result<EndpointChanged, Refusal>>> {
     let mut seen = HashSet::new();
     let mut results = Vec::with_capacity(asked.len());
-    for batch in asked.chunks(store::AT_ONCE) {
+    for batch in asked.chunks(store::MAX_BATCH_SIZE) {
         results.extend(apply_together(pool, configured, actor, batch, &mut seen).await?);
     }
     Ok(results)
@@ -166,7 +166,10 @@ fn by_name(rows: Vec<Stored>) -> HashMap<String, Stored> {
 }
 
 /// Writes the rows and what follows from them. Returns them as they are stored.
-async fn write(conn: &mut PgConnection, rows: &[store::Written]) -> sqlx::Result<Vec<Stored>> {
+async fn write(
+    conn: &mut PgConnection,
+    rows: &[store::EndpointUpdate],
+) -> sqlx::Result<Vec<Stored>> {
     store::write(&mut *conn, rows).await?;
     let names: Vec<&str> = rows.iter().map(|row| row.name.as_str()).collect();
     let stored = sql::named(&mut *conn, &names).await?;

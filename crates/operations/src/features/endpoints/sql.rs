@@ -2,7 +2,7 @@
 
 use hookgate_base::sealing::{Sealed, SealingKeys, UnsealError};
 use hookgate_store::endpoint::{Credentials, EndpointState};
-use hookgate_store::sql::config::endpoints::Written;
+use hookgate_store::sql::config::endpoints::EndpointUpdate;
 use hookgate_store::sql::search::Stamp;
 use hookgate_store::sql::sql;
 use serde_json::{Map, Value, json};
@@ -47,9 +47,9 @@ impl Stored {
     }
 
     /// What writing the row unchanged would take.
-    pub(super) fn written(&self) -> Written {
+    pub(super) fn written(&self) -> EndpointUpdate {
         let key = self.key_id.as_deref().and_then(|key| key.try_into().ok());
-        Written {
+        EndpointUpdate {
             name: self.name.clone(),
             template: self.template,
             tenant: self.tenant.clone(),

@@ -150,10 +150,10 @@ impl BucketLog {
                 return Ok(verdict.leaves);
             }
             for request in &verdict.requests {
-                missing::note_erased_request(&mut tx, request).await?;
+                missing::record_erased_request(&mut tx, request).await?;
             }
             if let (Content::Unreadable(_), Some(name)) = (&content, object.name) {
-                missing::note_erased_until(&mut tx, None, name.time).await?;
+                missing::record_erased_until(&mut tx, None, name.time).await?;
             }
             if let Content::Requests(requests) = &content {
                 inspector
@@ -190,7 +190,7 @@ async fn judge(
                 .into_iter()
                 .enumerate()
             {
-                let standing = set_aside::standing(conn, &request, scope).await?;
+                let standing = set_aside::match_requests(conn, &request, scope).await?;
                 verdict.leaves |= standing.matches && standing.held;
                 match standing.matches && !standing.held {
                     true => verdict.requests.push(request),

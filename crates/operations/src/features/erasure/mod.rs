@@ -39,7 +39,7 @@ use hookgate_receive::rejected::erased_requests;
 use hookgate_receive::routing::stored_keys;
 use hookgate_store::database::{begin, query, single};
 use hookgate_store::hashes::lane;
-use hookgate_store::lookout::{Lookout, Sign};
+use hookgate_store::poller::{Poller, WorkFlag};
 use hookgate_store::sql::LaneKey;
 use hookgate_store::sql::admin::audit::audit;
 use hookgate_store::sql::ordering::ordering_keys;
@@ -47,7 +47,7 @@ use hookgate_store::sql::requests::tenants;
 use hookgate_store::sql::requests::{deliveries, refusals};
 use hookgate_store::sql::retention::scope::Scope;
 use hookgate_store::sql::retention::{erase as content, restored};
-use hookgate_store::sql::search::lookup::{self, Clue, Lead};
+use hookgate_store::sql::search::lookup::{self, Prefilter, SearchHint};
 use hookgate_store::sql::search::scan::{Order, Range};
 pub(super) use plan::plan;
 pub(super) use routes::ask;
@@ -91,7 +91,7 @@ async fn start(pool: &PgPool, scope: &Scope, new: &NewErasure<'_>) -> sqlx::Resu
     let mut tx = begin(pool).await?;
     restored::wait_for_restoring(&mut tx).await?;
     let idle = idle_lanes(&mut tx, scope).await?;
-    content::unname(&mut tx, &idle).await?;
+    content::clear_lane_labels(&mut tx, &idle).await?;
     let started = sql::insert(&mut tx, scope, new, idle.len()).await?;
     audit(
         &mut tx,
@@ -106,12 +106,12 @@ async fn start(pool: &PgPool, scope: &Scope, new: &NewErasure<'_>) -> sqlx::Resu
 }
 
 /// Works on the running erasures until the future is dropped.
-pub async fn run(pool: PgPool, keys: Arc<DataKeys>, buckets: Buckets, lookout: Lookout) {
+pub async fn run(pool: PgPool, keys: Arc<DataKeys>, buckets: Buckets, poller: Poller) {
     let advance = |running| advance(&pool, &keys, &buckets, running);
     bulk::run::<Erasure, _, _>(
         &pool,
         sql::RUNNING,
-        (&lookout, &[Sign::Erasures]),
+        (&poller, &[WorkFlag::Erasures]),
         TICK,
         advance,
     )
@@ -220,8 +220,8 @@ async fn search(
     if by_key && !stored_keys::read_range(pool, keys, (range, scope.source), deadline).await? {
         return Ok(None);
     }
-    let clue = Clue::of(scope.ids.as_deref(), scope.ordering_key.as_deref(), None);
-    let lead = Lead::of(
+    let clue = SearchHint::new(scope.ids.as_deref(), scope.ordering_key.as_deref(), None);
+    let lead = Prefilter::new(
         &mut *single(pool).await?,
         clue,
         scope.source,
@@ -312,7 +312,7 @@ async fn erase_locked(
     let free: Vec<Uuid> = verdict.erased.iter().copied().collect();
     if !free.is_empty() {
         let mut keys: BTreeMap<i32, Vec<String>> = BTreeMap::new();
-        for (source, key) in ordering_keys::of(tx, &free).await? {
+        for (source, key) in ordering_keys::for_deliveries(tx, &free).await? {
             keys.entry(source).or_default().push(key);
         }
         let lanes = lanes(tx, &keys).await?;

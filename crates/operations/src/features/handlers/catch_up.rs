@@ -10,7 +10,7 @@ use hookgate_providers::{Provider, find};
 use hookgate_receive::routing::matching;
 use hookgate_receive::routing::stored_keys;
 use hookgate_store::database::{begin, query, single};
-use hookgate_store::registry::{RequestParts, RoutingTable, takes};
+use hookgate_store::registry::{RequestParts, RoutingTable, matches_source};
 use hookgate_store::sql::admin::audit::audit;
 use hookgate_store::sql::admin::replays::{self, Queued};
 use hookgate_store::sql::config::history::extraction;
@@ -101,7 +101,7 @@ async fn missed_events<'a>(
         one.is_subscribed && gap.before.from == gap.after.from
             || filters
                 .iter()
-                .all(|filter| takes(&filter.from, &one.declared))
+                .all(|filter| matches_source(&filter.from, &one.declared))
     };
     let candidates: HashMap<Uuid, &Candidate> = candidates
         .iter()

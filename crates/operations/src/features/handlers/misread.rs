@@ -48,7 +48,7 @@ pub(super) async fn scan_batch(
         // A process with that rule may only be disconnected. It reports it again when it sees a new generation.
         registry::lock(&mut tx).await?;
         extraction::delete(&mut tx, &rule).await?;
-        registry::raise(&mut tx).await?;
+        registry::increment_generation(&mut tx).await?;
     } else {
         let ids = extraction::next_batch(&mut tx, &rule, AT_ONCE).await?;
         if !ids.is_empty() {

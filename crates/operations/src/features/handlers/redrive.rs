@@ -10,12 +10,12 @@ use hookgate_receive::routing::stored_keys;
 use hookgate_store::database::{begin, single};
 use hookgate_store::sql::JobKey;
 use hookgate_store::sql::admin::audit::audit;
-use hookgate_store::sql::admin::cancel::{self, CancelNote, FIRST};
-use hookgate_store::sql::admin::redrive::{self as store, Counted, Movable};
+use hookgate_store::sql::admin::cancel::{self, CancelNote, MIN_JOB_KEY};
+use hookgate_store::sql::admin::redrive::{self as store, JobCounts, Movable};
 use hookgate_store::sql::admin::replays;
 use hookgate_store::sql::config::processes;
 use hookgate_store::sql::config::registry::{self, SubscriptionRow};
-use hookgate_store::sql::effects::derived_keys::of_job;
+use hookgate_store::sql::effects::derived_keys::for_job;
 use hookgate_store::sql::effects::durable_steps;
 use hookgate_store::sql::queue::{lanes, pauses};
 use hookgate_store::sql::record::NewJob;
@@ -66,7 +66,7 @@ pub(crate) async fn redrive(
         done.moved = movable - done.uncertain;
         return Ok(done);
     }
-    let mut after = FIRST;
+    let mut after = MIN_JOB_KEY;
     // `BATCHES` limits the batches per call, but only batches that moved a job count. Every call starts again at the
     // first job. If all batches counted, the same unmovable jobs could use up the limit in every call, and later jobs
     // would never be reached.
@@ -121,7 +121,7 @@ async fn load_subscriptions(
     from: &str,
     to: &str,
     dry_run: bool,
-) -> Result<Vec<Counted>, ApiError> {
+) -> Result<Vec<JobCounts>, ApiError> {
     if from == to {
         return Err(ApiError::Invalid(format!(
             "the jobs already belong to handler '{}': name another handler in \"to\", or replay the deliveries",
@@ -131,7 +131,7 @@ async fn load_subscriptions(
     let mut conn = single(pool).await?;
     must_exist(&mut conn, Some(from), None).await?;
     must_exist(&mut conn, Some(to), None).await?;
-    let mut old = registry::places(&mut conn, Some(from), None).await?;
+    let mut old = registry::subscription_ids(&mut conn, Some(from), None).await?;
     let subscriptions: Vec<i32> = old.iter().map(|place| place.subscription).collect();
     let mut counted = store::count(&mut conn, &subscriptions).await?;
     counted.retain(|counted| counted.movable > 0);
@@ -151,7 +151,7 @@ async fn load_subscriptions(
         registry::lock(&mut tx).await?;
         registry::subscribe_inactive(&mut tx, &gone, to).await?;
         pauses::resolve(&mut tx).await?;
-        registry::raise(&mut tx).await?;
+        registry::increment_generation(&mut tx).await?;
         tx.commit().await?;
     }
     let snapshot = registry::snapshot(&mut *single(pool).await?).await?;
@@ -263,7 +263,7 @@ impl RedriveStep<'_> {
             if job.lane.is_some() {
                 store::mark_overtaken(&mut *tx, key, self.from).await?;
             }
-            store::take_back(&mut *tx, key).await?;
+            store::restore_attempt_counts(&mut *tx, key).await?;
         }
         Ok((ended.len() as i64, made))
     }
@@ -283,7 +283,7 @@ impl RedriveStep<'_> {
         let owners = durable_steps::owners(tx, deliveries).await?;
         moves.retain(|Move { job, .. }| {
             !tried.contains(&job.delivery)
-                && !owners.contains(&of_job(job.delivery, job.event, self.from, 0))
+                && !owners.contains(&for_job(job.delivery, job.event, self.from, 0))
         });
         Ok(moves)
     }
@@ -353,7 +353,7 @@ impl RedriveStep<'_> {
             redriven_to: Some(self.to),
         };
         let mut ended =
-            HashSet::from_iter(store::hand_over(&mut *tx, &dead, self.to, &text).await?);
+            HashSet::from_iter(store::mark_redriven(&mut *tx, &dead, self.to, &text).await?);
         ended.extend(
             cancel::cancel(tx, &keys, &locked, false, note)
                 .await?

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use hookgate_base::sealing::DataKeys;
 use hookgate_store::database::with_timeout;
-use hookgate_store::lookout::Sign;
 use hookgate_store::outage;
+use hookgate_store::poller::WorkFlag;
 use hookgate_store::wake::Wake;
 use sqlx::PgPool;
 
@@ -25,12 +25,12 @@ const BATCH_TIMEOUT: Duration = Duration::from_secs(60);
 /// Runs until the future is dropped. A step that fails does not stop the others.
 pub async fn run(pool: PgPool, keys: Arc<DataKeys>, wake: Arc<Wake>, own: Arc<OwnProcess>) {
     loop {
-        wake.lookout.wait(&[Sign::Rescan], POLL_INTERVAL).await;
+        wake.poller.wait(&[WorkFlag::Rescan], POLL_INTERVAL).await;
 
         loop {
             // This comes first, because it opens gaps.
             let closed = with_timeout(CLOSE_TIMEOUT, own.close_orphaned_skip_rules()).await;
-            outage::noted("configuration", &closed);
+            outage::record_result("configuration", &closed);
 
             let has_more_gaps = take_turn(|| catch_up::scan_batch(&pool, &keys, &wake)).await;
             let has_more_rules = take_turn(|| misread::scan_batch(&pool, &keys, &wake, &own)).await;
@@ -46,7 +46,7 @@ async fn take_turn<F: Future<Output = sqlx::Result<bool>>>(scan_batch: impl Fn()
     let started = Instant::now();
     while started.elapsed() < MAX_TURN_TIME {
         let found_work = with_timeout(BATCH_TIMEOUT, scan_batch()).await;
-        outage::noted("missed events", &found_work);
+        outage::record_result("missed events", &found_work);
         if !found_work.unwrap_or(false) {
             return false;
         }

@@ -36,7 +36,7 @@ pub(crate) async fn retire(
     let steps = if force {
         0
     } else {
-        compensations::awaited(&mut tx, handler).await?
+        compensations::count_pending(&mut tx, handler).await?
     };
     if steps > 0 {
         return Err(ApiError::Conflict(format!(
@@ -47,7 +47,7 @@ pub(crate) async fn retire(
     }
     let changed = registry::retire(&mut tx, handler).await?;
     if changed {
-        registry::raise(&mut tx).await?;
+        registry::increment_generation(&mut tx).await?;
         let detail = json!({ "before": "active", "after": "retired" });
         audit(&mut tx, actor, "handler.retire", handler, &detail).await?;
     }
@@ -77,7 +77,7 @@ pub(crate) async fn sweep(pool: &PgPool) -> sqlx::Result<()> {
 }
 
 async fn end_all(pool: &PgPool, handler: &str, actor: &str) -> sqlx::Result<CancelResult> {
-    let places = registry::places(&mut *single(pool).await?, Some(handler), None).await?;
+    let places = registry::subscription_ids(&mut *single(pool).await?, Some(handler), None).await?;
     let subscriptions = Some(places.iter().map(|place| place.subscription).collect());
     let wanted = JobSelection {
         subscriptions,

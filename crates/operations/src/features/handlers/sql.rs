@@ -46,7 +46,7 @@ pub(crate) async fn handlers(
     sql!(
         query,
         lease.as_millis() as f64,
-        unserved::TOLERATED.as_millis() as f64
+        unserved::GRACE_PERIOD.as_millis() as f64
     )
     .all(conn)
     .await

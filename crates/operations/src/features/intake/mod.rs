@@ -146,7 +146,9 @@ async fn discard(
                 tenant: None,
             };
             for request in inspector.describe(&requests, Some(table)) {
-                is_held |= set_aside::standing(&mut tx, &request, &all).await?.held;
+                is_held |= set_aside::match_requests(&mut tx, &request, &all)
+                    .await?
+                    .held;
                 deliveries.extend(request.id);
             }
         }

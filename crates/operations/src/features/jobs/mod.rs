@@ -11,7 +11,9 @@ use std::collections::BTreeSet;
 use hookgate_store::database::{begin, single};
 use hookgate_store::sql::JobKey;
 use hookgate_store::sql::admin::audit::audit;
-use hookgate_store::sql::admin::cancel::{self as store, CancelNote, FIRST, JobSelection, Picked};
+use hookgate_store::sql::admin::cancel::{
+    self as store, CancelNote, JobSelection, MIN_JOB_KEY, Picked,
+};
 use hookgate_store::sql::config::registry;
 use hookgate_store::sql::system::session;
 use hookgate_telemetry as telemetry;
@@ -147,7 +149,7 @@ async fn select(pool: &PgPool, filter: &JobFilter) -> Result<JobSelection, ApiEr
     let subscriptions = match (handler, source) {
         (None, None) => None,
         _ => Some(
-            registry::places(&mut conn, handler, source)
+            registry::subscription_ids(&mut conn, handler, source)
                 .await?
                 .iter()
                 .map(|place| place.subscription)
@@ -209,7 +211,7 @@ pub(crate) async fn end(
     order: Cancellation<'_>,
 ) -> sqlx::Result<CancelResult> {
     let mut done = CancelResult::default();
-    let (mut next, mut seen) = (Some(FIRST), 0);
+    let (mut next, mut seen) = (Some(MIN_JOB_KEY), 0);
     while let Some(after) = next.filter(|_| seen < BATCHES * BATCH as usize) {
         let (picked, rest) = pick(pool, selection, after).await?;
         let Some(ended) = end_together(pool, &picked, selection.running, order).await? else {

@@ -127,7 +127,7 @@ async fn filter(conn: &mut PgConnection, parameters: &Parameters) -> Result<Filt
         tenant: parameters.get("tenant").map(str::to_owned),
     };
     if handler.is_some() || source.is_some() {
-        let places = registry::places(conn, handler, source).await?;
+        let places = registry::subscription_ids(conn, handler, source).await?;
         filter.subscriptions = Some(places.iter().map(|place| place.subscription).collect());
     }
     Ok(filter)

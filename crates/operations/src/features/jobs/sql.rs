@@ -118,7 +118,7 @@ pub(crate) async fn dead(
           order by d.delivery desc, d.event desc, d.subscription desc, d.run desc
           limit $6",
         selects_by_name("s.id", "$7::text", "null::text"),
-        serves(("d.subscription", &tenants::key_of("d")), "$8::text")
+        serves(("d.subscription", &tenants::key_sql("d")), "$8::text")
     );
     let mut dead: Vec<DeadJob> = sql!(AssertSqlSafe(query), below, handler, limit, source, tenant)
         .all(conn)

@@ -42,7 +42,7 @@ pub(crate) const STATES: [&str; 7] = [
 /// parameter with the filter's tenant. The lanes of others do not count, so a cursor tells nothing of them.
 fn examined(filter: &Filter, tenant: &str) -> String {
     let key = if filter.state == Some("unapplied") {
-        &tenants::key_of("dead")
+        &tenants::key_sql("dead")
     } else {
         "tenant_key"
     };

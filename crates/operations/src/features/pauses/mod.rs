@@ -61,7 +61,7 @@ async fn set_paused(
         // An endpoint that is made meanwhile either sees this pause, or is seen by it.
         endpoints::lock(&mut tx).await?;
     }
-    pauses::raise(&mut tx).await?;
+    pauses::increment_counter(&mut tx).await?;
     if let Scope::Subscription { source, handler } = scope {
         pauses::subscribe(&mut tx, source, handler).await?;
     }

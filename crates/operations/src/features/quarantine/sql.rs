@@ -2,7 +2,7 @@
 
 use hookgate_store::sql::ordering::ordering_keys;
 use hookgate_store::sql::{Statement, sql};
-use hookgate_store::tenant::MARK;
+use hookgate_store::tenant::KEY_PREFIX;
 use sqlx::{AssertSqlSafe, PgConnection};
 use uuid::Uuid;
 
@@ -21,7 +21,7 @@ fn chosen(query: String, range: Range, filter: &RefusalFilter) -> Statement {
     let stored = filter
         .tenant
         .as_ref()
-        .map(|tenant| ordering_keys::hash(&format!("{MARK}{tenant}")));
+        .map(|tenant| ordering_keys::hash(&format!("{KEY_PREFIX}{tenant}")));
     sql!(
         AssertSqlSafe(query),
         range.from,

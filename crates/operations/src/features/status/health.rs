@@ -194,7 +194,7 @@ impl Vitals {
 
         let began = Instant::now();
         let checked = database::with_timeout(timeout, run_checks(self)).await;
-        outage::noted("readiness", &checked);
+        outage::record_result("readiness", &checked);
         match checked {
             Ok(checks) => checks,
             Err(error) if is_login_refused(&error) => {
@@ -329,7 +329,7 @@ async fn run_checks(vitals: &Vitals) -> sqlx::Result<Vec<Check>> {
     let mut checks = Vec::new();
     // This comes first, because commits that wait for a standby may hold all connections of the pool.
     let replicated = vitals.recording.replication.require(&vitals.pool).await;
-    if let Some(fault) = replicated.as_ref().err().and_then(Unreplicated::of) {
+    if let Some(fault) = replicated.as_ref().err().and_then(Unreplicated::from_error) {
         return Ok(vec![failed("database", &fault.to_string())]);
     }
     // One transaction for all checks, which only read.

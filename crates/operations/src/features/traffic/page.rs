@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use hookgate_store::sql::search::hours::{self, Hour};
-use hookgate_store::sql::search::lookup::{self, Lead};
+use hookgate_store::sql::search::lookup::{self, Prefilter};
 use hookgate_store::sql::search::scan::{Order, Range};
 use sqlx::PgConnection;
 
@@ -29,7 +29,7 @@ pub(super) struct Asked<'a> {
 
 pub(super) async fn count(conn: &mut PgConnection, asked: &Asked<'_>) -> sqlx::Result<Traffic> {
     let (step_seconds, seconds) = (asked.step.as_secs(), asked.step.as_secs_f64());
-    let lead = Lead::of(conn, lookup::Clue::None, None, asked.tenant).await?;
+    let lead = Prefilter::new(conn, lookup::SearchHint::None, None, asked.tenant).await?;
     // The sums know no tenants.
     let grain = sums::grain(step_seconds).filter(|_| asked.tenant.is_none());
     let mut hours = if grain.is_some() {
@@ -67,7 +67,7 @@ pub(super) async fn count(conn: &mut PgConnection, asked: &Asked<'_>) -> sqlx::R
                 };
                 let mut window =
                     lookup::window(conn, &lead, (gap, Order::NewestFirst), COUNTED).await?;
-                if let lookup::Clue::Term { text, .. } = &lead.clue {
+                if let lookup::SearchHint::Term { text, .. } = &lead.clue {
                     window.keep_tenants(conn, text).await?;
                 }
                 rest.last = window.range.after;

@@ -53,7 +53,7 @@ impl Maker {
         job: &Job,
         provider: &Provider,
     ) -> TrialResult {
-        let placement = Placement::of(
+        let placement = Placement::parse(
             self.forward
                 .policy
                 .ordering_key

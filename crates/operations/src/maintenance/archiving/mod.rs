@@ -70,7 +70,7 @@ pub(super) async fn run_forever(
         let lease = loop {
             let taken =
                 with_timeout(TIME_LIMIT, lease::take(pool, lease_time, archive.is_some())).await;
-            outage::noted("archive_lease", &taken);
+            outage::record_result("archive_lease", &taken);
             match taken {
                 // Whoever has the lease may be gone, as after a restart.
                 Ok(None) if archive.is_some() => tokio::time::sleep(lease_time / 2).await,

@@ -222,7 +222,7 @@ impl Drain {
             let names = texts(&recorded);
             let noted =
                 ingest_query(pool, async |conn| intake::mark_recorded(conn, &names).await).await;
-            outage::noted("intake_recorded", &noted);
+            outage::record_result("intake_recorded", &noted);
         }
 
         if !moved.is_empty() {

@@ -75,7 +75,7 @@ pub(super) async fn process(writer: &Writer, mut arrivals: Vec<Pending>, pass: P
             .look_up(writer.writable_connection().await, &arrivals)
             .await;
     }
-    outage::noted("duplicate", &outcome);
+    outage::record_result("duplicate", &outcome);
     let Ok(handled) = outcome else {
         return arrivals
             .into_iter()

@@ -35,7 +35,7 @@ pub(super) async fn returned(
         returned
             .prepare(table, keys)
             .map_err(|why| sqlx::Error::Encode(why.to_string().into()))?;
-        let turn = Some(ReceiptBody::of(event).next_turn());
+        let turn = Some(ReceiptBody::new(event).next_turn());
         let own = returned
             .receipts(source)
             .find(|own| own.event == copy.event);

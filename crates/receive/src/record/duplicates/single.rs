@@ -15,7 +15,7 @@ use hookgate_store::sql::admin::replays;
 use hookgate_store::sql::queue::dead::Requester;
 use hookgate_store::sql::queue::{dead, lanes, waiting};
 use hookgate_store::sql::record::{NewDelivery, NewJob, NewReceipt};
-use hookgate_store::sql::requests::receipts::{ConflictNote, Receipt, Receipts};
+use hookgate_store::sql::requests::receipts::{ConflictStatus, Receipt, Receipts};
 use hookgate_store::sql::requests::{deliveries, receipts};
 use hookgate_telemetry as telemetry;
 use sqlx::PgConnection;
@@ -42,7 +42,7 @@ pub(super) async fn process(writer: &Arc<Writer>, mut pending: Pending) {
     if pending.arrival.is_at_endpoint() {
         // The table may have a handler that it lacked when the request was first written.
         let identified = identify(writer, &mut pending.arrival, &table).await;
-        outage::noted("duplicate", &identified);
+        outage::record_result("duplicate", &identified);
         if identified.is_err() {
             return pending.complete(Err(NotDurable::Failed));
         }
@@ -66,7 +66,7 @@ pub(super) async fn process(writer: &Arc<Writer>, mut pending: Pending) {
     if outcome.is_err() {
         outcome = look_up(writer.writable_connection().await).await;
     }
-    outage::noted("duplicate", &outcome);
+    outage::record_result("duplicate", &outcome);
     match outcome {
         Ok(RequestOutcome::Recorded { recorded, is_due }) => {
             if is_due {
@@ -361,20 +361,20 @@ async fn record_conflict(
         return Ok(DedupResult::Conflict(receipt.id()));
     }
 
-    match receipts::note_conflict(&mut *tx, event).await? {
-        ConflictNote::Comparison {
+    match receipts::record_conflict(&mut *tx, event).await? {
+        ConflictStatus::Comparison {
             delivery,
             event: noted,
         } if delivery == event.delivery => {
             receipts::touch(tx, event).await?;
             Ok(DedupResult::Conflict((delivery, noted)))
         }
-        ConflictNote::Comparison { delivery, event } => {
+        ConflictStatus::Comparison { delivery, event } => {
             cx.insert_duplicate(tx, (delivery, event), DuplicateAction::Recorded)
                 .await?;
             Ok(DedupResult::Conflict((delivery, event)))
         }
-        ConflictNote::First { bodies } => {
+        ConflictStatus::First { bodies } => {
             report_conflict(
                 cx.source.parks_conflicts,
                 &cx.arrival.source,

@@ -161,7 +161,7 @@ pub async fn store_forever(list: Arc<List>, pool: PgPool) {
     loop {
         list.changed.notified().await;
         let stored = list.store(&pool).await;
-        outage::noted("misdirected", &stored);
+        outage::record_result("misdirected", &stored);
         if stored.is_err() {
             list.changed.notify_one();
         }

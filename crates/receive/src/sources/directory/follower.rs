@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use hookgate_store::lookout::{Lookout, Sign};
 use hookgate_store::outage;
+use hookgate_store::poller::{Poller, WorkFlag};
 use hookgate_store::sql::config::endpoints::{self, LastChange};
 use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
@@ -118,7 +118,7 @@ impl Directory {
 
         let began = Instant::now();
         let read = self.read_changes(&mut cursor).await;
-        outage::noted("endpoints", &read);
+        outage::record_result("endpoints", &read);
         self.follower.last.send_replace(if read.is_ok() {
             Refresh::UpTo(began)
         } else {
@@ -128,16 +128,19 @@ impl Directory {
     }
 
     /// Waits until it is time for the next refresh.
-    async fn wait_until_due(&self, lookout: &Lookout) {
+    async fn wait_until_due(&self, poller: &Poller) {
         let has_failed = matches!(*self.follower.last.borrow(), Refresh::Failed);
         let is_used = || self.follower.is_used.swap(false, Ordering::Relaxed);
-        if has_failed || lookout.is_blind() || is_used() || !self.sources.has_templates() {
+        if has_failed || poller.is_degraded() || is_used() || !self.sources.has_templates() {
             return sleep(POLL_INTERVAL).await;
         }
-        while let Some(seen) = lookout.look(&[Sign::Endpoints], IDLE_POLL_INTERVAL).await {
+        while let Some(seen) = poller
+            .poll(&[WorkFlag::Endpoints], IDLE_POLL_INTERVAL)
+            .await
+        {
             let cursor = self.follower.cursor.lock().await;
             let is_current = cursor.is_complete
-                && seen.sight.endpoints() == cursor.history.as_deref().zip(Some(cursor.version));
+                && seen.result.endpoints() == cursor.history.as_deref().zip(Some(cursor.version));
             if !is_current || is_used() || !self.sources.has_templates() {
                 return;
             }
@@ -186,10 +189,10 @@ impl Directory {
 }
 
 /// Keeps the directory up to date, until the future is dropped.
-pub async fn follow_forever(directory: Arc<Directory>, lookout: Lookout) {
+pub async fn follow_forever(directory: Arc<Directory>, poller: Poller) {
     loop {
         tokio::select! {
-            () = directory.wait_until_due(&lookout) => {}
+            () = directory.wait_until_due(&poller) => {}
             _ = async { tokio::join!(sleep(MIN_POLL_INTERVAL), directory.follower.is_wanted.notified()) } => {}
         }
         // `read` has logged the error.

@@ -27,7 +27,7 @@ fn single(
     })
 }
 
-async fn value(lent: &mut Lent, query: &'static str) -> String {
+async fn value(lent: &mut HandlerTransaction, query: &'static str) -> String {
     sqlx::query_scalar(query)
         .fetch_one(&mut **lent)
         .await
@@ -81,9 +81,12 @@ async fn a_waiting_handler_gets_the_connection_unless_the_pool_has_a_demand() {
     let demand = handlers.demand();
     handlers.commit(running).await.unwrap();
     assert!(next.try_recv().is_err());
-    let running = with_timeout(4 * SILENT, begin_with(&handlers.pool, "select"))
-        .await
-        .unwrap();
+    let running = with_timeout(
+        4 * HEALTH_CHECK_TIMEOUT,
+        begin_with(&handlers.pool, "select"),
+    )
+    .await
+    .unwrap();
     drop(demand);
     handlers.commit(running).await.unwrap();
     assert!(next.try_recv().is_ok());
@@ -96,9 +99,12 @@ async fn a_connection_that_nobody_wants_returns_to_the_pool() {
     let mut lent = handlers.begin_with("select").await.unwrap();
     let session = value(&mut lent, "select pg_backend_pid()::text").await;
     handlers.commit(lent).await.unwrap();
-    let mut again = with_timeout(4 * SILENT, begin_with(&handlers.pool, "select"))
-        .await
-        .unwrap();
+    let mut again = with_timeout(
+        4 * HEALTH_CHECK_TIMEOUT,
+        begin_with(&handlers.pool, "select"),
+    )
+    .await
+    .unwrap();
     assert_eq!(
         value(&mut again, "select pg_backend_pid()::text").await,
         session

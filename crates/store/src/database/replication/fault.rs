@@ -23,7 +23,7 @@ pub struct Unreplicated {
 }
 
 impl Unreplicated {
-    pub fn of(error: &sqlx::Error) -> Option<&Self> {
+    pub fn from_error(error: &sqlx::Error) -> Option<&Self> {
         error.as_database_error()?.try_downcast_ref()
     }
 

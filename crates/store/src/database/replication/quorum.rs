@@ -2,11 +2,11 @@
 //! <https://www.postgresql.org/docs/current/runtime-config-replication.html#GUC-SYNCHRONOUS-STANDBY-NAMES>
 
 use super::Unreplicated;
-use crate::sql::system::replication::Standing;
+use crate::sql::system::replication::ReplicationStatus;
 
 /// The position that as many standbys have reached as `synchronous_standby_names` asks for.
-pub(super) fn reached(standing: &Standing) -> Result<i64, Unreplicated> {
-    let Standing {
+pub(super) fn reached(standing: &ReplicationStatus) -> Result<i64, Unreplicated> {
+    let ReplicationStatus {
         synchronous_commit,
         synchronous_standby_names: setting,
         role,
@@ -80,7 +80,7 @@ mod tests {
             ("c (\"1\"), d", Some(10)),
             ("unseen", None),
         ];
-        let standing = Standing {
+        let standing = ReplicationStatus {
             server: chrono::DateTime::UNIX_EPOCH,
             flushed: Some(40),
             synchronous_commit: synchronous_commit.into(),

@@ -25,7 +25,7 @@ use x509_cert::ext::pkix::{
 use x509_cert::{Certificate, Version};
 
 /// The most authorities between a certificate of version 1 and its root.
-const LONGEST_CHAIN: u8 = 4;
+const MAX_CHAIN_LENGTH: u8 = 4;
 
 /// Whom a server's certificate must come from.
 #[derive(Debug)]
@@ -171,7 +171,7 @@ impl Verifier {
             return Ok(());
         }
         let mut child = leaf;
-        for below in 0..=LONGEST_CHAIN {
+        for below in 0..=MAX_CHAIN_LENGTH {
             let issuer_among = |candidates: &[CertificateDer<'_>], is_root| {
                 let mut candidates = candidates.iter().filter_map(|der| parse(der).ok());
                 candidates.find(|it| {
@@ -319,7 +319,7 @@ fn matches(pattern: &str, host: &ServerName<'_>) -> bool {
 
 /// The hash to which a login is bound: that of the certificate's signature, but at least SHA-256. `None` if the
 /// signature's name does not tell it. <https://www.rfc-editor.org/rfc/rfc5929#section-4.1>
-pub(super) fn end_point(der: &CertificateDer<'_>) -> Option<Vec<u8>> {
+pub(super) fn channel_binding_hash(der: &CertificateDer<'_>) -> Option<Vec<u8>> {
     let algorithm = parse(der).ok()?.signature_algorithm().oid.to_string();
     // RSA with MD5, SHA-1, SHA-256, SHA-384 and SHA-512, and ECDSA with the last four.
     match (

@@ -7,7 +7,7 @@ use hookgate_config::target::{Host, Target};
 use md5::{Digest, Md5};
 use secrecy::{ExposeSecret, SecretString};
 
-use super::certificate::end_point;
+use super::certificate::channel_binding_hash;
 use super::failure::Failure;
 use super::transport::Channel;
 use super::wire::{self, Stream};
@@ -26,7 +26,7 @@ const SASL_FINAL: u32 = 12;
 const SCRAM: &str = "SCRAM-SHA-256";
 const SCRAM_BOUND: &str = "SCRAM-SHA-256-PLUS";
 
-const UNBOUND: &str = "`channel_binding=require` needs TLS and a SCRAM password with channel binding, which this server \
+const CHANNEL_BINDING_ERROR: &str = "`channel_binding=require` needs TLS and a SCRAM password with channel binding, which this server \
                        or pooler does not offer: change that, or use `sslmode=verify-full` instead";
 
 /// A session that is ready for a query.
@@ -48,10 +48,14 @@ pub(super) async fn log_in(
         all + name + "\0" + value + "\0"
     });
     let first = format!("{VERSION}user\0{}\0{parameters}\0", target.user);
-    wire::send(&mut *channel.stream, &wire::counted(first.as_bytes())).await?;
+    wire::send(
+        &mut *channel.stream,
+        &wire::length_prefixed(first.as_bytes()),
+    )
+    .await?;
     authenticate(target, host, &mut channel).await?;
     if target.protection.must_identify && !channel.tls.is_some_and(|tls| tls.has_identified) {
-        return Err(Failure::lasting(
+        return Err(Failure::permanent(
             "`sslcertmode=require` needs `sslcert`, and a server that asks for it (`ssl_ca_file`)",
         ));
     }
@@ -70,7 +74,7 @@ pub(super) async fn log_in(
     session.primary = primary(&mut *session.stream).await?;
     if target.seeks_primary && session.primary.is_none() {
         wire::send(&mut *session.stream, &wire::message(b'X', &[])).await?;
-        return Err(Failure::passing(
+        return Err(Failure::transient(
             "the server is read-only, and hookgate needs the primary",
         ));
     }
@@ -86,7 +90,7 @@ async fn authenticate(target: &Target, host: &Host, channel: &mut Channel) -> Re
         MD5 => "md5",
         SASL if mechanisms.iter().any(|name| name.starts_with(SCRAM)) => "scram-sha-256",
         _ => {
-            return Err(Failure::lasting(
+            return Err(Failure::permanent(
                 "the server asks for GSSAPI, SSPI or OAuth: let this user in by password or certificate in pg_hba.conf",
             ));
         }
@@ -98,21 +102,21 @@ async fn authenticate(target: &Target, host: &Host, channel: &mut Channel) -> Re
         .as_ref()
         .is_some_and(|allowed| !allowed.contains(&method))
     {
-        return Err(Failure::lasting(format!(
+        return Err(Failure::permanent(format!(
             "the server's way to log in is `{method}`, which `require_auth` rules out"
         )));
     }
     if protection.channel_binding == Preference::Require && asked != SASL {
-        return Err(Failure::lasting(UNBOUND));
+        return Err(Failure::permanent(CHANNEL_BINDING_ERROR));
     }
     if asked == OK {
         return Ok(());
     }
     let password = target
         .password(host)
-        .map_err(|why| Failure::lasting(format!("the server asks for a password: {why}")))?;
+        .map_err(|why| Failure::permanent(format!("the server asks for a password: {why}")))?;
     if asked == SASL {
-        prove(protection, channel, &mechanisms, password).await?;
+        authenticate_scram(protection, channel, &mechanisms, password).await?;
     } else {
         let md5 =
             |a: &str, b: &[u8]| hex::encode(Md5::new().chain_update(a).chain_update(b).finalize());
@@ -136,7 +140,7 @@ async fn authenticate(target: &Target, host: &Host, channel: &mut Channel) -> Re
 }
 
 /// Both sides prove by SCRAM that they know the password.
-async fn prove(
+async fn authenticate_scram(
     protection: &Protection,
     channel: &mut Channel,
     offered: &[String],
@@ -146,10 +150,10 @@ async fn prove(
         .tls
         .as_ref()
         .filter(|_| protection.channel_binding != Preference::Disable);
-    let binding = match tls.and_then(|tls| end_point(&tls.certificate)) {
+    let binding = match tls.and_then(|tls| channel_binding_hash(&tls.certificate)) {
         Some(hash) if offered.iter().any(|name| name == SCRAM_BOUND) => Binding::EndPoint(hash),
         _ if protection.channel_binding == Preference::Require => {
-            return Err(Failure::lasting(UNBOUND));
+            return Err(Failure::permanent(CHANNEL_BINDING_ERROR));
         }
         Some(_) => Binding::NotOffered,
         None => Binding::Unable,
@@ -183,11 +187,11 @@ async fn prove(
     });
     let (answer, expected) = hashing
         .await
-        .map_err(Failure::lasting)?
-        .ok_or_else(out_of_turn)?;
+        .map_err(Failure::permanent)?
+        .ok_or_else(unexpected_message)?;
     wire::send(stream, &wire::message(b'p', answer.as_bytes())).await?;
     if !expected.verify(&expect(stream, SASL_FINAL).await?) {
-        return Err(Failure::lasting(
+        return Err(Failure::permanent(
             "the server does not know the password, so it is not the right one: check the host",
         ));
     }
@@ -201,7 +205,7 @@ async fn request(server: &mut dyn Stream) -> Result<(u32, Vec<u8>), Failure> {
             (b'R', Some((kind, data))) => return Ok((u32::from_be_bytes(*kind), data.to_vec())),
             // Some proxies send a notice while they wake their server.
             (b'N', _) => {}
-            _ => return Err(Failure::lasting(wire::NO_POSTGRES)),
+            _ => return Err(Failure::permanent(wire::NO_POSTGRES)),
         }
     }
 }
@@ -211,12 +215,12 @@ async fn expect(server: &mut dyn Stream, expected: u32) -> Result<Vec<u8>, Failu
     if kind == expected {
         Ok(data)
     } else {
-        Err(out_of_turn())
+        Err(unexpected_message())
     }
 }
 
-fn out_of_turn() -> Failure {
-    Failure::lasting("the server does not keep to the steps of the login")
+fn unexpected_message() -> Failure {
+    Failure::permanent("the server does not keep to the steps of the login")
 }
 
 /// Finds [`Session::primary`]. Asks by a query, because a pooler repeats what some earlier server reported at its login.

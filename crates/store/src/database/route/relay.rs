@@ -22,10 +22,10 @@ const IS_ABSTRACT: bool = cfg!(target_os = "linux");
 /// Only a part of the socket's name.
 const PORT: u16 = 5432;
 /// How long a client may take to name the key.
-const GREETING: Duration = Duration::from_secs(10);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause after `accept` failed, as it does when the process is out of file descriptors.
-const PAUSE: Duration = Duration::from_millis(50);
-const BUFFER: usize = 64 * 1024;
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
+const BUFFER_BYTES: usize = 64 * 1024;
 
 /// Accepts connections until it is dropped. Sessions that have begun go on.
 pub(super) struct Relay {
@@ -109,7 +109,7 @@ async fn accept(
                 Arc::clone(&search),
                 Arc::clone(&primary),
             ))),
-            Err(_) => tokio::time::sleep(PAUSE).await,
+            Err(_) => tokio::time::sleep(ACCEPT_RETRY_DELAY).await,
         }
     }
 }
@@ -120,7 +120,7 @@ async fn serve(
     search: Arc<Search>,
     primary: Arc<Primary>,
 ) -> io::Result<()> {
-    let mut startup = tokio::time::timeout(GREETING, wire::startup(&mut client)).await??;
+    let mut startup = tokio::time::timeout(STARTUP_TIMEOUT, wire::startup(&mut client)).await??;
     let user = startup
         .iter()
         .position(|(name, _)| name == "user")
@@ -156,7 +156,7 @@ async fn serve(
 }
 
 async fn copy(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin) -> io::Result<()> {
-    let mut buffer = Vec::with_capacity(BUFFER);
+    let mut buffer = Vec::with_capacity(BUFFER_BYTES);
     while from.read_buf(&mut buffer).await? > 0 {
         to.write_all(&buffer).await?;
         to.flush().await?;

@@ -107,7 +107,8 @@ impl Search {
         step: impl Future<Output = Result<T, Failure>>,
     ) -> Result<T, Failure> {
         let limit = self.target.connect_timeout;
-        let late = |_| Failure::passing(format!("no answer within {limit:?} (`connect_timeout`)"));
+        let late =
+            |_| Failure::transient(format!("no answer within {limit:?} (`connect_timeout`)"));
         tokio::time::timeout(limit, step).await.map_err(late)?
     }
 
@@ -147,13 +148,13 @@ impl Search {
                     Err(failure) => (failure, false),
                 };
             let is_last =
-                failure.is_passing() || (was_plain && *encryption == Encryption::IfOffered);
+                failure.is_retriable() || (was_plain && *encryption == Encryption::IfOffered);
             failures.push(failure);
             if is_last {
                 break;
             }
         }
-        Err(Failure::of_all(&failures))
+        Err(Failure::combine(&failures))
     }
 }
 
@@ -170,7 +171,7 @@ async fn look_up_allowed(host: &Host, allowed: &Addresses) -> Result<Vec<Address
         .map_or_else(|| host.name.clone(), |ip| ip.to_string());
     Ok(allowed(name, host.port)
         .await
-        .map_err(Failure::no_way)?
+        .map_err(Failure::network)?
         .into_iter()
         .map(Address::Tcp)
         .collect())
@@ -191,7 +192,7 @@ where
             ended = running.next() => match ended {
                 Some(Ok(found)) => return Ok(found),
                 Some(Err(failure)) => failures.push(failure),
-                None => return Err(Failure::of_all(&failures)),
+                None => return Err(Failure::combine(&failures)),
             },
             () = tokio::time::sleep(HEAD_START), if waiting.len() > 0 => {}
         }

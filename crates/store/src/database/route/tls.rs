@@ -21,7 +21,7 @@ use super::failure::Failure;
 use super::wire::Stream;
 
 /// The authorities of the operating system, or those in `SSL_CERT_FILE` and `SSL_CERT_DIR`.
-static SYSTEM: LazyLock<RootCertStore> = LazyLock::new(|| {
+static SYSTEM_ROOTS: LazyLock<RootCertStore> = LazyLock::new(|| {
     let mut store = RootCertStore::empty();
     store.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     store
@@ -54,7 +54,7 @@ pub enum FileError {
 }
 
 /// What the login needs to know of the handshake.
-pub(super) struct Secured {
+pub(super) struct HandshakeInfo {
     pub(super) certificate: CertificateDer<'static>,
     /// Whether the server asked for the client's certificate, and got it.
     pub(super) has_identified: bool,
@@ -64,7 +64,7 @@ pub(super) async fn handshake(
     target: &Arc<Target>,
     host: &Host,
     stream: Box<dyn Stream>,
-) -> Result<(Box<dyn Stream>, Secured), Failure> {
+) -> Result<(Box<dyn Stream>, HandshakeInfo), Failure> {
     let name = match ServerName::try_from(host.name.clone()) {
         Ok(name) => name,
         // An address is not sent to the server, and nothing is compared with it.
@@ -72,7 +72,7 @@ pub(super) async fn handshake(
             std::net::IpAddr::from([0, 0, 0, 0]).into()
         }
         Err(_) => {
-            return Err(Failure::lasting(
+            return Err(Failure::permanent(
                 "no certificate can have this name: put it into `hostaddr`, and name a `host`",
             ));
         }
@@ -81,8 +81,8 @@ pub(super) async fn handshake(
     let loading = tokio::task::spawn_blocking(move || configuration(&target.protection));
     let (config, identity) = loading
         .await
-        .map_err(Failure::lasting)?
-        .map_err(Failure::lasting)?;
+        .map_err(Failure::permanent)?
+        .map_err(Failure::permanent)?;
     let stream = TlsConnector::from(Arc::new(config))
         .connect(name, stream)
         .await
@@ -93,10 +93,10 @@ pub(super) async fn handshake(
         .peer_certificates()
         .and_then(|chain| chain.first().cloned());
     let certificate =
-        certificate.ok_or_else(|| Failure::lasting("the server sent no certificate"))?;
+        certificate.ok_or_else(|| Failure::permanent("the server sent no certificate"))?;
     Ok((
         Box::new(stream),
-        Secured {
+        HandshakeInfo {
             certificate,
             has_identified: identity.is_sent.load(Ordering::Relaxed),
         },
@@ -159,7 +159,7 @@ fn trust(
         own = certificates("sslrootcert", pem)?;
         store.add_parsable_certificates(own.iter().cloned());
     } else {
-        store.clone_from(&SYSTEM);
+        store.clone_from(&SYSTEM_ROOTS);
         // A small container image has no authorities of its own.
         if store.is_empty() || matches!(roots, Roots::Public) {
             store.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
@@ -287,8 +287,8 @@ fn explain(error: io::Error) -> Failure {
         ),
     };
     if inner.is_some() {
-        Failure::lasting(text)
+        Failure::permanent(text)
     } else {
-        Failure::no_way(text)
+        Failure::network(text)
     }
 }

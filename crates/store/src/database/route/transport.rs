@@ -13,7 +13,7 @@ use tokio::io::AsyncReadExt;
 use tokio::net::{TcpStream, UnixStream};
 
 use super::failure::Failure;
-use super::tls::{self, Secured};
+use super::tls::{self, HandshakeInfo};
 use super::wire::{self, Stream};
 
 const SSL_REQUEST: u32 = 80_877_103;
@@ -33,7 +33,7 @@ pub(super) enum Encryption {
 /// A connection on which the login can begin.
 pub(super) struct Channel {
     pub(super) stream: Box<dyn Stream>,
-    pub(super) tls: Option<Secured>,
+    pub(super) tls: Option<HandshakeInfo>,
 }
 
 /// With `resets`, closing discards what the server has not received, so that a commit which was given up never arrives.
@@ -49,7 +49,7 @@ pub(super) async fn connect(
                 stream.set_zero_linger()?;
             }
             tune(&stream, &target.tcp).map_err(|error| {
-                Failure::lasting(format!(
+                Failure::permanent(format!(
                     "the system refuses `keepalives_*` or `tcp_user_timeout`: {error}"
                 ))
             })?;
@@ -64,7 +64,7 @@ pub(super) async fn connect(
                     |(name, _)| name,
                 );
                 if name != *wanted {
-                    return Err(Failure::lasting(format!(
+                    return Err(Failure::permanent(format!(
                         "the server runs as {name}, and `requirepeer` names another"
                     )));
                 }
@@ -109,7 +109,11 @@ pub(super) async fn secure(
         return Ok(Channel { stream, tls: None });
     }
     if !target.protection.is_direct {
-        wire::send(&mut *stream, &wire::counted(&SSL_REQUEST.to_be_bytes())).await?;
+        wire::send(
+            &mut *stream,
+            &wire::length_prefixed(&SSL_REQUEST.to_be_bytes()),
+        )
+        .await?;
         // One byte, unbuffered: nothing that was sent before the handshake may pass as protected by it.
         match stream.read_u8().await? {
             b'S' => {}
@@ -117,16 +121,16 @@ pub(super) async fn secure(
                 return Ok(Channel { stream, tls: None });
             }
             b'N' => {
-                return Err(Failure::lasting(
+                return Err(Failure::permanent(
                     "the server has no TLS: turn `ssl` on there, or lower `sslmode`",
                 ));
             }
             b'E' => {
-                return Err(Failure::passing(
+                return Err(Failure::transient(
                     "the server can't start a session now: see its log",
                 ));
             }
-            _ => return Err(Failure::lasting(wire::NO_POSTGRES)),
+            _ => return Err(Failure::permanent(wire::NO_POSTGRES)),
         }
     }
     let (stream, secured) = tls::handshake(target, host, stream).await?;

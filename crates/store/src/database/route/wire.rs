@@ -8,7 +8,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use super::failure::Failure;
 
 /// No message of a login is nearly this long.
-const LONGEST: usize = 64 * 1024;
+const MAX_MESSAGE_BYTES: usize = 64 * 1024;
 pub(super) const NO_POSTGRES: &str = "what answers is not Postgres: check the port";
 
 /// A connection of any kind.
@@ -20,7 +20,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 async fn body(stream: &mut dyn Stream) -> io::Result<Vec<u8>> {
     let length = (stream.read_u32().await? as usize)
         .checked_sub(4)
-        .filter(|length| *length <= LONGEST);
+        .filter(|length| *length <= MAX_MESSAGE_BYTES);
     let mut body =
         vec![0; length.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, NO_POSTGRES))?];
     stream.read_exact(&mut body).await?;
@@ -75,7 +75,7 @@ pub(super) async fn send(to: &mut dyn Stream, message: &[u8]) -> io::Result<()> 
 }
 
 /// A body behind its length, as in a client's first message. The length counts itself.
-pub(super) fn counted(body: &[u8]) -> Vec<u8> {
+pub(super) fn length_prefixed(body: &[u8]) -> Vec<u8> {
     [&length(body.len() + 4), body].concat()
 }
 
@@ -84,7 +84,7 @@ pub(super) fn length(bytes: usize) -> [u8; 4] {
 }
 
 pub(super) fn message(tag: u8, body: &[u8]) -> Vec<u8> {
-    [vec![tag], counted(body)].concat()
+    [vec![tag], length_prefixed(body)].concat()
 }
 
 /// The failure as a server's error message.

@@ -42,7 +42,7 @@ pub struct Picked {
 }
 
 /// A key that sorts before all real job keys. Pagination starts from it.
-pub const FIRST: JobKey = JobKey {
+pub const MIN_JOB_KEY: JobKey = JobKey {
     delivery: Uuid::nil(),
     event: i32::MIN,
     subscription: 0,
@@ -57,7 +57,7 @@ pub async fn pick(
     after: JobKey,
     limit: i64,
 ) -> sqlx::Result<Vec<Picked>> {
-    picking(
+    pick_sql(
         wanted,
         after,
         limit,
@@ -79,13 +79,13 @@ pub async fn pick_in(
 ) -> sqlx::Result<Vec<Picked>> {
     let jobs = "(select j.* from (select distinct unnest($13::bytea[])) l(lane),
                         lateral (select * from hookgate.jobs j where j.lane = l.lane offset 0) j)";
-    picking(wanted, after, limit, (jobs, ""))
+    pick_sql(wanted, after, limit, (jobs, ""))
         .bind(lanes)
         .all(conn)
         .await
 }
 
-fn picking(
+fn pick_sql(
     wanted: &JobSelection,
     after: JobKey,
     limit: i64,
@@ -253,7 +253,7 @@ pub async fn cancel(
 }
 
 /// Adds what a program printed to the record of the attempt that was cancelled, or taken for lost, while it ran.
-pub async fn keep_output(conn: &mut PgConnection, job: &Job, output: &str) -> sqlx::Result<()> {
+pub async fn store_output(conn: &mut PgConnection, job: &Job, output: &str) -> sqlx::Result<()> {
     let query = "\
          update hookgate.attempts set output = $7
           where (delivery, event, subscription, run) = ($1, $2, $3, $4) and attempt = $5 and retention = $6

@@ -28,7 +28,7 @@ pub struct Incident {
 
 /// A source's activity, as seen by the process that receives its requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Heard {
+pub struct SourceActivity {
     pub source: String,
     /// When the source's last verified event arrived.
     pub at: Option<DateTime<Utc>>,
@@ -55,7 +55,7 @@ pub(crate) fn has_subscriber(name: &str) -> String {
 }
 
 /// Records the current problems. If a problem is already recorded, only its `seen_at` is updated.
-pub async fn note(conn: &mut PgConnection, found: &[Problem]) -> sqlx::Result<()> {
+pub async fn record(conn: &mut PgConnection, found: &[Problem]) -> sqlx::Result<()> {
     let query = "\
          insert into hookgate.incidents as i (kind, about, detail, text)
          select * from unnest($1::text[], $2::text[], $3::jsonb[], $4::text[]) order by 1, 2
@@ -70,7 +70,7 @@ pub async fn note(conn: &mut PgConnection, found: &[Problem]) -> sqlx::Result<()
 }
 
 /// Deletes problems that have not been seen for 30 minutes. If such a problem recurs, it is reported again.
-pub async fn forget(conn: &mut PgConnection) -> sqlx::Result<()> {
+pub async fn delete_resolved(conn: &mut PgConnection) -> sqlx::Result<()> {
     sql!("delete from hookgate.incidents where seen_at < clock_timestamp() - interval '30 minutes'")
         .run(conn)
         .await
@@ -83,7 +83,7 @@ pub async fn unreported(conn: &mut PgConnection) -> sqlx::Result<Vec<Incident>> 
 }
 
 /// Marks a problem as reported.
-pub async fn reported(conn: &mut PgConnection, id: i64) -> sqlx::Result<()> {
+pub async fn mark_reported(conn: &mut PgConnection, id: i64) -> sqlx::Result<()> {
     sql!(
         "update hookgate.incidents set reported = true where id = $1",
         id
@@ -94,7 +94,10 @@ pub async fn reported(conn: &mut PgConnection, id: i64) -> sqlx::Result<()> {
 
 /// Stores when each source received its last event, and its longest gap between events. The stored gap shrinks
 /// gradually over a month. Otherwise, after one long outage, equally long gaps would look normal forever.
-pub async fn hear(conn: &mut PgConnection, heard: &[Heard]) -> sqlx::Result<()> {
+pub async fn record_activity(
+    conn: &mut PgConnection,
+    heard: &[SourceActivity],
+) -> sqlx::Result<()> {
     let (names, times): (Vec<&str>, Vec<DateTime<Utc>>) = heard
         .iter()
         .filter_map(|one| Some((one.source.as_str(), one.at?)))

@@ -3,7 +3,7 @@
 
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
-use crate::job::Death;
+use crate::job::DeadReason;
 use crate::sql::{JobKey, LaneKey, sql};
 
 /// The state of a lane whose row is locked.
@@ -73,7 +73,7 @@ pub async fn dead_head(conn: &mut PgConnection, lane: &LaneKey) -> sqlx::Result<
     sql!(
         AssertSqlSafe(query),
         lane.as_slice(),
-        Death::TransactionEscaped.as_str()
+        DeadReason::TransactionEscaped.as_str()
     )
     .optional(conn)
     .await
@@ -181,7 +181,7 @@ pub async fn mark_dead(
         only.map(|key| key.event),
         only.map(|key| key.subscription),
         only.map(|key| key.run),
-        Death::Cancelled.as_str(),
+        DeadReason::Cancelled.as_str(),
         why
     )
     .value(conn)

@@ -7,7 +7,7 @@ use crate::sql::sql;
 /// A request was sent again on the word of a lookup. The detail is its downstream key.
 pub const RESENT: &str = "lookup.resent";
 /// A late answer speaks against how its request was settled. The detail says what it was.
-pub const LATE_ANSWER: &str = "proxy.late_answer";
+pub const LATE_RESPONSE: &str = "proxy.late_answer";
 /// A request got 409 because it may be another caller's. The detail is its route.
 pub const OTHER_CALLER: &str = "proxy.other_caller";
 /// A key came again with other headers of unknown meaning. The detail has their names.
@@ -19,7 +19,7 @@ pub const EDITED: &str = "repair.edited";
 /// Repair has taken events for the source's, and the provider can't confirm that. The detail says what it assumed.
 pub const ASSUMED: &str = "repair.assumed";
 /// An event that was recorded late became stale, though it may be the newest of its version. The detail is its delivery.
-pub const UNTOLD_TIE: &str = "lane.untold_tie";
+pub const UNRESOLVED_TIE: &str = "lane.untold_tie";
 /// A newer event has replaced a job that was held for a call with an unknown effect. The detail is its delivery.
 pub const UNDECIDED: &str = "lane.undecided";
 /// A newer event has replaced a job that was to be tried again. The detail is its delivery.
@@ -41,7 +41,7 @@ pub struct Notice {
 }
 
 /// `detail` is stored in the clear, so it must quote nothing of a request or a response.
-pub async fn note(
+pub async fn record(
     conn: &mut PgConnection,
     kind: &str,
     about: &str,
@@ -54,7 +54,7 @@ pub async fn note(
 }
 
 /// Logs and notes [`RESENT`].
-pub async fn note_resent(
+pub async fn record_resent(
     conn: &mut PgConnection,
     handler: &str,
     downstream_key: &str,
@@ -64,7 +64,7 @@ pub async fn note_resent(
         downstream_key,
         "lookup.resent: `lookup` found nothing, so the request is sent again"
     );
-    note(conn, RESENT, handler, downstream_key).await
+    record(conn, RESENT, handler, downstream_key).await
 }
 
 /// Those of the last day.

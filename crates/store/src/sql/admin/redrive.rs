@@ -22,13 +22,13 @@ pub struct Movable {
     pub lane: Option<Vec<u8>>,
     pub elements: Option<Vec<i32>>,
     pub is_dead: bool,
-    /// Whether the job must stay with its current handler: see [`STAYS`]. So must an uncertain one.
+    /// Whether the job must stay with its current handler: see [`IS_UNMOVABLE`]. So must an uncertain one.
     pub stays: bool,
 }
 
 /// SQL condition: the job `j` awaits approval, was rejected, or has made calls that a compensation may have to undo.
 /// Such a job is not handed over, because the target handler would skip the approval and repeat the calls.
-const STAYS: &str = "(exists (select from hookgate.compensations c
+const IS_UNMOVABLE: &str = "(exists (select from hookgate.compensations c
                 where (c.delivery, c.event, c.subscription, c.run) = (j.delivery, j.event, j.subscription, j.run)
                   and c.given_up_at is null
                   and exists (select from hookgate.compensations u where u.step = c.step and u.topic <> ''))
@@ -81,7 +81,7 @@ pub async fn pick(
         };
         let query = format!(
             "select delivery, event, subscription, run, lane, elements, {is_dead} as is_dead,
-                    {is_uncertain} or {STAYS} as stays
+                    {is_uncertain} or {IS_UNMOVABLE} as stays
                from hookgate.{table} j
               where (delivery, event, subscription, run) > ($1, $2, $3, $4) and {is_selected}
                 and {may_move}
@@ -97,7 +97,7 @@ pub async fn pick(
 
 /// The jobs of a subscription of the file, with those of its endpoints.
 #[derive(Debug, Clone, Copy, FromRow)]
-pub struct Counted {
+pub struct JobCounts {
     pub subscription: i32,
     /// How many can be moved to another handler.
     pub movable: i64,
@@ -110,7 +110,7 @@ pub struct Counted {
 }
 
 /// Counts the jobs of those of these subscriptions that have any.
-pub async fn count(conn: &mut PgConnection, subscriptions: &[i32]) -> sqlx::Result<Vec<Counted>> {
+pub async fn count(conn: &mut PgConnection, subscriptions: &[i32]) -> sqlx::Result<Vec<JobCounts>> {
     let is_uncertain = is_uncertain("x");
     let query = format!(
         "\
@@ -193,7 +193,7 @@ pub async fn already_covered(
 }
 
 /// Marks dead jobs as handed over, and returns their keys. Skips jobs that are no longer dead or are already marked.
-pub async fn hand_over(
+pub async fn mark_redriven(
     conn: &mut PgConnection,
     jobs: &[JobKey],
     to: &str,
@@ -238,7 +238,7 @@ pub async fn mark_overtaken(conn: &mut PgConnection, key: JobKey, from: &str) ->
 
 /// Preserves a job's attempt count when the job is moved back to a handler that had it before. The count is taken from
 /// the job's old row in `dead`, if there is one.
-pub async fn take_back(conn: &mut PgConnection, key: JobKey) -> sqlx::Result<()> {
+pub async fn restore_attempt_counts(conn: &mut PgConnection, key: JobKey) -> sqlx::Result<()> {
     let query = "\
          with left_here as (
              delete from hookgate.dead

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
-use crate::sql::ordering::place::{self, FIRST, Place};
+use crate::sql::ordering::place::{self, FIRST_SEQ, Place};
 use crate::sql::queue::attempts::{SKIPPED, is_unhandled};
 use crate::sql::queue::dead::is_uncertain;
 use crate::sql::record::NewJob;
@@ -155,7 +155,7 @@ pub async fn asked_at(
 }
 
 /// The first `limit` replays of a delivery.
-pub async fn of(
+pub async fn for_delivery(
     conn: &mut PgConnection,
     delivery: Uuid,
     limit: i64,
@@ -191,13 +191,13 @@ impl<'a> Queued<'a> {
 
 /// The maximum number of jobs per statement. Kept small, because Postgres may join the new jobs to their lanes with a
 /// nested loop, which compares every job with every lane.
-const AT_ONCE: usize = 250;
+const MAX_BATCH_SIZE: usize = 250;
 
 /// Queues jobs in the given order, skipping any that are already queued, and returns how many were added. `jobs` must
 /// contain no duplicates, and the caller must have locked the jobs' lanes.
 pub async fn queue(conn: &mut PgConnection, jobs: &[Queued<'_>]) -> sqlx::Result<u64> {
     let mut queued = 0;
-    for jobs in jobs.chunks(AT_ONCE) {
+    for jobs in jobs.chunks(MAX_BATCH_SIZE) {
         let rows = jobs.iter().enumerate().map(|(n, Queued { job, run, seq, place })| {
             let (lane, label) =
                 job.lane.as_ref().map(|(lane, label)| (format!("\\x{}", hex::encode(lane)), label)).unzip();
@@ -217,7 +217,7 @@ pub async fn queue(conn: &mut PgConnection, jobs: &[Queued<'_>]) -> sqlx::Result
 }
 
 fn queue_sql() -> String {
-    let (seq, out_of_order) = place::of_job("l.next_seq - j.from_end");
+    let (seq, out_of_order) = place::position_sql("l.next_seq - j.from_end");
     format!("
     with wanted as (
         select w.*, row_number() over (partition by w.lane order by w.n desc) as from_end
@@ -230,7 +230,7 @@ fn queue_sql() -> String {
     ), lane as (
         insert into hookgate.lanes as l (lane, subscription, label, state, class, pending, next_seq, due, tenant_key)
         select lane, min(subscription), min(label), 'ready', 2, count(*),
-               {FIRST} + count(*), now(), min(tenant_key)
+               {FIRST_SEQ} + count(*), now(), min(tenant_key)
           from wanted j where lane is not null group by lane order by lane
             on conflict (lane) do update
            set pending = l.pending + excluded.pending, next_seq = greatest(l.next_seq + excluded.pending, excluded.next_seq),

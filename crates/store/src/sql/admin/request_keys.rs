@@ -75,14 +75,14 @@ pub async fn finish(
 }
 
 /// Releases the idempotency key of a request that changed nothing, so that the key can be used again.
-pub async fn free(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<()> {
+pub async fn release(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<()> {
     sql!("delete from hookgate.request_keys where id = $1", id)
         .run(conn)
         .await
 }
 
 /// Deletes the headers and bodies of stored responses older than `age`. The idempotency keys remain marked as used.
-pub async fn forget_answers(conn: &mut PgConnection, age: Duration) -> sqlx::Result<()> {
+pub async fn clear_responses(conn: &mut PgConnection, age: Duration) -> sqlx::Result<()> {
     let query = "\
          update hookgate.request_keys set headers = null, body = null, data_key = null
           where body is not null and began_at <= now() - make_interval(secs => $1)";

@@ -69,7 +69,7 @@ impl Limits {
 
     /// The inverse of [`Self::into_rows`]. Also reads the rows of the previous release, which stores an endless
     /// retention as a placeholder and the real one under [`BEFORE_ARCHIVE`].
-    fn of_rows(mut rows: BTreeMap<String, i64>) -> Self {
+    fn from_rows(mut rows: BTreeMap<String, i64>) -> Self {
         for setting in [SHORT, STANDARD, LONG] {
             let value = rows.remove(&format!("{BEFORE_ARCHIVE}{setting}"));
             if let Some(value) =
@@ -109,7 +109,7 @@ pub async fn limits(conn: &mut PgConnection) -> sqlx::Result<Limits> {
     let rows: Vec<(String, i64)> = sql!("select setting, value from hookgate.limits")
         .all(conn)
         .await?;
-    Ok(Limits::of_rows(rows.into_iter().collect()))
+    Ok(Limits::from_rows(rows.into_iter().collect()))
 }
 
 /// Puts limits in force, and leaves the others. Returns whether anything changed.
@@ -163,7 +163,7 @@ pub async fn lead(conn: &mut PgConnection, release: i64, fingerprint: &str) -> s
 }
 
 /// Notes which file is being declared.
-pub async fn note_declared(conn: &mut PgConnection, fingerprint: &str) -> sqlx::Result<()> {
+pub async fn record_declared(conn: &mut PgConnection, fingerprint: &str) -> sqlx::Result<()> {
     let query = "\
          update hookgate.configuration
             set declared = $1, declared_at = clock_timestamp(), put_back_at = case when declared = $1 then put_back_at end";
@@ -263,7 +263,7 @@ pub async fn set_digests(
 }
 
 /// Notes that these sources were removed on purpose. Their rows in `sources` stay, because deliveries refer to them.
-pub async fn give_up(conn: &mut PgConnection, sources: &[String]) -> sqlx::Result<()> {
+pub async fn mark_removed(conn: &mut PgConnection, sources: &[String]) -> sqlx::Result<()> {
     let query = "delete from hookgate.setting_digests where kind = 'source' and name = any($1)";
     sql!(query, sources).run(conn).await
 }

@@ -13,7 +13,7 @@ use crate::endpoint::{Credentials, EndpointState};
 use crate::sql::sql;
 
 /// How many endpoints one transaction changes. Sign-ups wait for it, and its session is idle while they are sealed.
-pub const AT_ONCE: usize = 200;
+pub const MAX_BATCH_SIZE: usize = 200;
 
 /// An endpoint as a gateway needs it to receive requests.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow)]
@@ -128,7 +128,7 @@ pub async fn mark_changed(conn: &mut PgConnection, name: &str) -> sqlx::Result<(
 
 /// The state in which [`write()`] leaves an endpoint.
 #[derive(Debug)]
-pub struct Written {
+pub struct EndpointUpdate {
     pub name: String,
     /// The id of the template's row in `sources`.
     pub template: i32,
@@ -147,7 +147,7 @@ pub struct Written {
 ///
 /// Rows are inserted only where they are missing, because a conflict would use up an id. `offset 0` keeps the lookups by
 /// the right index while the tables grow faster than their statistics.
-pub async fn write(conn: &mut PgConnection, endpoints: &[Written]) -> sqlx::Result<()> {
+pub async fn write(conn: &mut PgConnection, endpoints: &[EndpointUpdate]) -> sqlx::Result<()> {
     let query = "\
          insert into hookgate.sources (name, template, tenant, provider, retention, on_conflict, weight, release,
                                        tenant_paused)

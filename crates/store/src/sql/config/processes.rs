@@ -48,7 +48,7 @@ pub struct ProcessRow {
 /// Stores a process with the sources that it receives, the lower limits that it asks for, and its `intake.log` with
 /// whether that holds requests, and the ids of its secrets with its own marks. Deletes
 /// the rows of processes that have ended: those that have long been silent, and the one that had this address before.
-pub async fn put(
+pub async fn upsert(
     conn: &mut PgConnection,
     process: &ProcessRow,
     sources: &[&str],
@@ -111,7 +111,11 @@ pub async fn put(
 
 /// Notes that a process still runs, and the state of its intake log. Returns whether it [was overruled](overrule), or
 /// no row if it has none.
-pub fn beating(id: Uuid, holds_requests: bool, intake_fault: Option<String>) -> Statement {
+pub fn heartbeat_statement(
+    id: Uuid,
+    holds_requests: bool,
+    intake_fault: Option<String>,
+) -> Statement {
     let query = "\
          update hookgate.processes set seen_at = clock_timestamp(), holds_requests = $2, intake_fault = $3
           where id = $1 returning is_overruled";

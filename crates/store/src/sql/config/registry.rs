@@ -131,14 +131,14 @@ pub async fn lock(conn: &mut PgConnection) -> sqlx::Result<()> {
 
 /// Increments the registry's generation. After the commit, recording refuses any batch of deliveries that was prepared
 /// for the old generation. The gateway then decides again which jobs to create for that batch.
-pub async fn raise(conn: &mut PgConnection) -> sqlx::Result<()> {
+pub async fn increment_generation(conn: &mut PgConnection) -> sqlx::Result<()> {
     sql!("update hookgate.registry set generation = generation + 1")
         .run(conn)
         .await
 }
 
-/// Like [`raise`], to a number that the database had in no state that it has lost.
-pub async fn raise_beyond_all(conn: &mut PgConnection) -> sqlx::Result<()> {
+/// Like [`increment_generation`], to a number that the database had in no state that it has lost.
+pub async fn advance_generation_after_restore(conn: &mut PgConnection) -> sqlx::Result<()> {
     let query = "\
          update hookgate.registry set generation = greatest(generation + 1, extract(epoch from clock_timestamp()) * 1000)";
     sql!(query).run(conn).await
@@ -317,7 +317,7 @@ pub struct SubscriptionIds {
 ///
 /// A template's subscription stands for those of all its endpoints, so select jobs with [`super::sources::is_among`].
 /// Only if `source` names an endpoint are its own subscriptions returned, as far as it has them yet.
-pub async fn places(
+pub async fn subscription_ids(
     conn: &mut PgConnection,
     handler: Option<&str>,
     source: Option<&str>,

@@ -7,7 +7,7 @@ use crate::sql::sql;
 
 /// Notes that `new` is a new name of `old`, and so of all its other names. Returns both names. The caller has locked the
 /// registry.
-pub(crate) async fn connect(
+pub(crate) async fn add_alias(
     conn: &mut PgConnection,
     old: i32,
     new: i32,

@@ -13,7 +13,7 @@ use crate::sql::effects::derived_keys::derived;
 use crate::sql::sql;
 
 /// How often a script in use is written again. That renews `used_at`.
-const RENEWAL: Duration = Duration::from_secs(600);
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(600);
 
 /// A row of `scripts`, as a forward holds it.
 pub struct ScriptRow {
@@ -41,10 +41,11 @@ impl ScriptRow {
 
     /// Whether the row must be written before an attempt names it. What was written before `joined_at` may be gone.
     pub fn is_due(&self, joined_at: Option<Instant>) -> bool {
-        locked(&self.written_at).is_none_or(|at| at.elapsed() >= RENEWAL || Some(at) < joined_at)
+        locked(&self.written_at)
+            .is_none_or(|at| at.elapsed() >= RENEWAL_INTERVAL || Some(at) < joined_at)
     }
 
-    pub fn note_written(&self) {
+    pub fn record_written(&self) {
         *locked(&self.written_at) = Some(Instant::now());
     }
 }
@@ -72,7 +73,7 @@ pub async fn definition(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<Optio
 
 /// Deletes the scripts that no attempt can name, because they were last used before the oldest day that Postgres or the
 /// archive has. A delivery is received before its attempts, and two days cover the renewal and any wrong clock.
-pub async fn forget_unused(conn: &mut PgConnection) -> sqlx::Result<()> {
+pub async fn delete_unused(conn: &mut PgConnection) -> sqlx::Result<()> {
     let query = "\
          delete from hookgate.scripts
           where (used_at at time zone 'UTC')::date + 2 < least(

@@ -8,7 +8,7 @@ use sqlx::PgConnection;
 use crate::sql::sql;
 
 /// SQL condition: the subscription whose id is `column` is in the array `ids`, or is an endpoint's and has its parent
-/// there. `column` must name its table. This is how the ids from [`super::registry::places`] select jobs.
+/// there. `column` must name its table. This is how the ids from [`super::registry::subscription_ids`] select jobs.
 pub(crate) fn is_among(column: &str, ids: &str) -> String {
     format!(
         "({column} = any({ids})
@@ -26,13 +26,13 @@ pub fn under(column: &str, id: &str) -> String {
 
 /// The ids of an endpoint's rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct OwnIds {
+pub struct EndpointRowIds {
     pub source: i32,
     /// Pairs of a subscription of the template and the endpoint's own.
     pub subscriptions: Box<[(i32, i32)]>,
 }
 
-impl OwnIds {
+impl EndpointRowIds {
     /// The endpoint's subscription that has the settings of the template's subscription `parent`.
     pub fn subscription(&self, parent: i32) -> Option<i32> {
         self.subscriptions
@@ -43,10 +43,10 @@ impl OwnIds {
 }
 
 /// The ids of these endpoints by name, with the subscriptions that they have so far. Deleted ones are included.
-pub async fn own_ids(
+pub async fn endpoint_row_ids(
     conn: &mut PgConnection,
     names: &[String],
-) -> sqlx::Result<HashMap<String, OwnIds>> {
+) -> sqlx::Result<HashMap<String, EndpointRowIds>> {
     // No condition on `template` or `parent` is in a `where`. Statistics from before the first endpoints would make their
     // partial indexes look empty, and Postgres would read them whole.
     let query = "\
@@ -61,7 +61,7 @@ pub async fn own_ids(
     let ids = rows.into_iter().map(|(name, source, parents, ids)| {
         (
             name,
-            OwnIds {
+            EndpointRowIds {
                 source,
                 subscriptions: parents.into_iter().zip(ids).collect(),
             },

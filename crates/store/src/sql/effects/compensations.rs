@@ -13,7 +13,11 @@ use crate::sql::requests::outbox::Message;
 use crate::sql::{JobKey, sql};
 
 /// Whether the named handler subscribes to outbox messages with this topic.
-pub async fn is_taken(conn: &mut PgConnection, handler: &str, topic: &str) -> sqlx::Result<bool> {
+pub async fn has_subscriber(
+    conn: &mut PgConnection,
+    handler: &str,
+    topic: &str,
+) -> sqlx::Result<bool> {
     let query = r"select exists (select from hookgate.handlers h
                           where h.name = $1 and h.sources = $3 and h.retired_at is null
                             and exists (select from unnest(h.patterns) p where $2 like replace(replace(p, '_', '\_'), '*', '%')))";
@@ -22,7 +26,7 @@ pub async fn is_taken(conn: &mut PgConnection, handler: &str, topic: &str) -> sq
 
 /// Counts the durable steps that this handler may still have to undo. The count includes steps of unfinished jobs, and
 /// steps whose undo message is already queued.
-pub async fn awaited(conn: &mut PgConnection, handler: &str) -> sqlx::Result<i64> {
+pub async fn count_pending(conn: &mut PgConnection, handler: &str) -> sqlx::Result<i64> {
     let query = "\
          select (select count(*) from hookgate.compensations c
                   where c.topic = 'compensate.' || $1 and c.given_up_at is null
@@ -99,7 +103,7 @@ pub async fn insert(
 
 /// How far the compensation of an undone step has come. If it is neither unfinished nor dead, it has succeeded.
 #[derive(Debug, Clone, Copy, Default, FromRow)]
-pub struct Undoing {
+pub struct CompensationProgress {
     pub is_unfinished: bool,
     /// The delivery of the compensation, if its job is dead.
     pub dead: Option<Uuid>,
@@ -109,7 +113,11 @@ pub struct Undoing {
 
 /// Looks for the compensation `message` in the outbox, the queue and the dead jobs. This is one statement, so that a
 /// message that moves from one to the next is not missed.
-pub async fn undoing(conn: &mut PgConnection, step: Uuid, message: Uuid) -> sqlx::Result<Undoing> {
+pub async fn progress(
+    conn: &mut PgConnection,
+    step: Uuid,
+    message: Uuid,
+) -> sqlx::Result<CompensationProgress> {
     let query = "\
          with job as (
              select r.delivery, u.id as subscription
@@ -140,7 +148,7 @@ pub async fn undoing(conn: &mut PgConnection, step: Uuid, message: Uuid) -> sqlx
 /// Locks jobs that died in the last 24 hours and still have unpublished compensations. This can happen in two ways. A
 /// worker that had lost its claim may have finished a step after the job died. Or a gateway of an earlier release may
 /// have marked the job dead without publishing its compensations.
-pub async fn left_behind(conn: &mut PgConnection, limit: i64) -> sqlx::Result<Vec<JobKey>> {
+pub async fn lock_unpublished(conn: &mut PgConnection, limit: i64) -> sqlx::Result<Vec<JobKey>> {
     let query = "\
          select d.delivery, d.event, d.subscription, d.run from hookgate.dead d
           where d.died_at > now() - interval '1 day' and d.reason <> 'cancelled' and not d.erased

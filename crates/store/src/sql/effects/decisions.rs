@@ -4,7 +4,7 @@ use hookgate_base::sealing::DataKeys;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
-use crate::sql::queue::holds::{Hold, OUTLIVED};
+use crate::sql::queue::holds::{Hold, IS_STALE_APPROVAL};
 use crate::sql::requests::data_keys;
 use crate::sql::{JobKey, sql};
 
@@ -50,14 +50,14 @@ impl DecisionRow {
 
 /// Returns the decision on the newest hold that showed this step's call. A hold from before the call began was about an
 /// earlier call, and does not count.
-pub async fn about_step(
+pub async fn for_step(
     conn: &mut PgConnection,
     keys: &DataKeys,
     job: JobKey,
     step: Uuid,
 ) -> sqlx::Result<Option<Decided<Vec<u8>>>> {
     let query = format!(
-        "select case when not {OUTLIVED} then decision end as decision, step, why, result, data_key from hookgate.holds
+        "select case when not {IS_STALE_APPROVAL} then decision end as decision, step, why, result, data_key from hookgate.holds
           where (delivery, event, subscription) = ($1, $2, $3) and (step = $4 or step is null and why is not null)
             and held_at > (select started_at from hookgate.durable_steps where key = $4)
           order by id desc"
@@ -89,30 +89,34 @@ pub async fn about_step(
 }
 
 /// How many of a job's answered questions its handler is told.
-const TOLD: i64 = 8;
+const MAX_DECISIONS_IN_HEADER: i64 = 8;
 /// The most bytes of an earlier decision's result.
-const SHORT: usize = 100;
+const MAX_EARLIER_RESULT_BYTES: usize = 100;
 
 /// The JSON of the header `hookgate-decisions`. Only the newest decision can have a long result, so that the header
 /// stays small: a handler stores a result before it asks again.
-pub async fn about_questions(
+pub async fn header_json(
     conn: &mut PgConnection,
     keys: &DataKeys,
     job: JobKey,
 ) -> sqlx::Result<Option<String>> {
     let query = format!(
-        "select case when not {OUTLIVED} then decision end as decision, step, null::text as why, result, data_key
+        "select case when not {IS_STALE_APPROVAL} then decision end as decision, step, null::text as why, result, data_key
            from (select distinct on (step) * from hookgate.holds
                   where (delivery, event, subscription, run) = ($1, $2, $3, $4) and step is not null order by step, id desc) h
           order by id desc limit $5"
     );
-    let rows: Vec<DecisionRow> = sql!(AssertSqlSafe(query), job, TOLD).all(conn).await?;
+    let rows: Vec<DecisionRow> = sql!(AssertSqlSafe(query), job, MAX_DECISIONS_IN_HEADER)
+        .all(conn)
+        .await?;
     let mut members = Vec::new();
     for (age, row) in rows.into_iter().enumerate() {
         let question = row.step.unwrap_or_default();
         match row.open(conn, keys, job).await? {
             Some(Decided::Repeat) => members.push(format!(r#""{question}":{{"happened":false}}"#)),
-            Some(Decided::Happened(result)) if age == 0 || result.len() <= SHORT => {
+            Some(Decided::Happened(result))
+                if age == 0 || result.len() <= MAX_EARLIER_RESULT_BYTES =>
+            {
                 members.push(format!(
                     r#""{question}":{{"happened":true,"result":{}}}"#,
                     String::from_utf8_lossy(&result)
@@ -125,7 +129,7 @@ pub async fn about_questions(
 }
 
 /// Stores the result that a person gave for a step's call. The step takes it when its job runs again.
-pub async fn keep_result(
+pub async fn store_result(
     conn: &mut PgConnection,
     keys: &DataKeys,
     hold: &Hold,

@@ -5,7 +5,7 @@ use uuid::Uuid;
 
 /// The maximum stored length of an event's id, type or ordering key, in bytes. Deduplication is not affected by this
 /// limit, because it uses a hash of the full id.
-pub const READABLE: usize = 512;
+pub const MAX_READABLE_BYTES: usize = 512;
 
 /// Derives a key from the parts that identify the work. `kind` is a namespace that prevents collisions between
 /// different uses. Never change an existing `kind`, because all its keys would change.
@@ -25,13 +25,13 @@ pub fn downstream(
     intent: u32,
 ) -> Uuid {
     origin.map_or_else(
-        || of_job(delivery, event, handler, intent),
-        |origin| of_work(origin, handler, intent),
+        || for_job(delivery, event, handler, intent),
+        |origin| for_work(origin, handler, intent),
     )
 }
 
 /// The downstream key of a job whose event has an origin (see `receipts/origins.rs`).
-pub(crate) fn of_work(origin: Uuid, handler: &str, intent: u32) -> Uuid {
+pub(crate) fn for_work(origin: Uuid, handler: &str, intent: u32) -> Uuid {
     derived(
         "hookgate downstream key 2",
         &[origin.as_bytes(), handler.as_bytes(), &intent.to_be_bytes()],
@@ -40,7 +40,7 @@ pub(crate) fn of_work(origin: Uuid, handler: &str, intent: u32) -> Uuid {
 
 /// Identifies a job in the `owner` column of its durable steps. It is also the job's downstream key, if its event has
 /// no origin.
-pub fn of_job(delivery: Uuid, event: i32, handler: &str, intent: u32) -> Uuid {
+pub fn for_job(delivery: Uuid, event: i32, handler: &str, intent: u32) -> Uuid {
     let digest = Sha256::new()
         .chain_update(b"hookgate downstream key 1\0")
         .chain_update(delivery.as_bytes())
@@ -52,11 +52,11 @@ pub fn of_job(delivery: Uuid, event: i32, handler: &str, intent: u32) -> Uuid {
 }
 
 /// The key of a job's step. The packages for TypeScript and Python derive the same: `packages/vectors.json`.
-pub fn of_step(downstream: Uuid, name: &str) -> Uuid {
+pub fn for_step(downstream: Uuid, name: &str) -> Uuid {
     derived("hookgate step 1", &[downstream.as_bytes(), name.as_bytes()])
 }
 
-pub fn of_once(scope: &str, business_key: &str) -> Uuid {
+pub fn for_once(scope: &str, business_key: &str) -> Uuid {
     derived(
         "hookgate once 1",
         &[scope.as_bytes(), business_key.as_bytes()],

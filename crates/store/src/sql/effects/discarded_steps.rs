@@ -29,7 +29,7 @@ pub async fn record(
 }
 
 /// Returns the JSON for the header `hookgate-discarded-steps`, if the job has any.
-pub async fn of_job(conn: &mut PgConnection, job: JobKey) -> sqlx::Result<Option<String>> {
+pub async fn header_json(conn: &mut PgConnection, job: JobKey) -> sqlx::Result<Option<String>> {
     let query = "\
          select jsonb_object_agg(name, token::text)::text
            from (select name, (extract(epoch from max(asked_at)) * 1000000)::bigint as token

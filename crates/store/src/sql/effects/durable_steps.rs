@@ -35,7 +35,7 @@ pub struct StepRequest<'a> {
 
 /// An external call that the job has reserved and may now make.
 #[derive(Debug, Clone, Copy, PartialEq, FromRow)]
-pub struct Begun {
+pub struct ReservedCall {
     /// How many times the call has been started, including this time.
     pub starts: i32,
     /// Seconds since the call was first started.
@@ -46,7 +46,7 @@ pub struct Begun {
 
 /// How an attempt leaves a step without a result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Left {
+pub enum ReleaseReason {
     /// The attempt made no call.
     Uncalled,
     /// The call failed, and may have taken effect.
@@ -59,7 +59,7 @@ pub enum Left {
 #[derive(Debug)]
 pub enum StepState {
     /// This job has claimed the step and may make the call now.
-    Begun(Begun),
+    Begun(ReservedCall),
     /// The call was made. The bytes are its result as JSON.
     Ended(Vec<u8>),
     /// The call was made, and a compensation undid its effect.
@@ -83,7 +83,7 @@ pub async fn begin(
     conn: &mut PgConnection,
     wanted: StepRequest<'_>,
     at_most: Duration,
-) -> sqlx::Result<Option<Begun>> {
+) -> sqlx::Result<Option<ReservedCall>> {
     let query = "\
          with step as (
              insert into hookgate.durable_steps as s (key, owner, delivery, name, busy_until, input)
@@ -231,7 +231,7 @@ pub async fn release(
     conn: &mut PgConnection,
     key: Uuid,
     starts: i32,
-    left: Left,
+    left: ReleaseReason,
 ) -> sqlx::Result<()> {
     let query = "\
          with step as (
@@ -243,8 +243,8 @@ pub async fn release(
         query,
         key,
         starts,
-        left == Left::Uncalled,
-        left == Left::Refused
+        left == ReleaseReason::Uncalled,
+        left == ReleaseReason::Refused
     )
     .run(conn)
     .await

@@ -8,7 +8,7 @@ use hookgate_base::sqlstate::ErrorClass;
 use sqlx::{AssertSqlSafe, PgConnection, Row};
 
 use crate::sql::job_updates::{AttemptRow, JobUpdate};
-use crate::sql::system::session::ONCE_BY_INDEX;
+use crate::sql::system::session::GENERIC_PLANS_BY_INDEX;
 use crate::sql::{JobKey, Token, sql};
 
 /// The idle-in-transaction timeout is the job's remaining time plus this margin, so that the job times out first.
@@ -22,9 +22,9 @@ const STATEMENT_MARGIN: Duration = Duration::from_millis(200);
 /// job's remaining time. Server-side timeouts are needed because dropping a handler does not cancel its running
 /// statement.
 ///
-/// The settings are local to the transaction and vanish with it. So [`is_marked`] notices if user SQL ran `COMMIT`, and
+/// The settings are local to the transaction and vanish with it. So [`is_tagged`] notices if user SQL ran `COMMIT`, and
 /// nothing leaks through a connection pooler.
-pub fn mark(token: Token, left: Duration) -> String {
+pub fn tag_sql(token: Token, left: Duration) -> String {
     format!(
         "set local idle_in_transaction_session_timeout = {}; set local statement_timeout = {}; \
          set local hookgate.claim = '{}'",
@@ -34,8 +34,8 @@ pub fn mark(token: Token, left: Duration) -> String {
     )
 }
 
-/// Whether the transaction that [`mark`] tagged is still open.
-pub async fn is_marked(conn: &mut PgConnection, token: Token) -> sqlx::Result<bool> {
+/// Whether the transaction that [`tag_sql`] tagged is still open.
+pub async fn is_tagged(conn: &mut PgConnection, token: Token) -> sqlx::Result<bool> {
     sql!(
         "select current_setting('hookgate.claim', true) is not distinct from $1",
         token_text(token)
@@ -44,16 +44,16 @@ pub async fn is_marked(conn: &mut PgConnection, token: Token) -> sqlx::Result<bo
     .await
 }
 
-/// Prepares the handler's transaction for storing the job's result. Returns whether the transaction that [`mark`]
+/// Prepares the handler's transaction for storing the job's result. Returns whether the transaction that [`tag_sql`]
 /// tagged is still open. Removes the job's statement timeout and makes the planner prefer indexes. Also sets the idle
 /// timeout to `idle_at_most`, because the next statements lock the lane or the job, and a frozen process must not keep
 /// that lock for long.
-pub async fn take_back(
+pub async fn prepare_for_result(
     conn: &mut PgConnection,
     token: Token,
     idle_at_most: Duration,
 ) -> sqlx::Result<bool> {
-    let planning = ONCE_BY_INDEX
+    let planning = GENERIC_PLANS_BY_INDEX
         .map(|(name, value)| format!("set local {name} = {value}; "))
         .concat();
     // Send all statements in one simple-protocol message. SET is not planned, so nothing needs to be prepared.
@@ -69,7 +69,7 @@ pub async fn take_back(
 
 /// Returns statements that check the tag and apply `update`, or else fail, so that a commit can follow them in the same
 /// message. Returns `None` unless the update is the bare success of a job outside lanes.
-pub fn finishing(update: &JobUpdate, lock_wait: Duration) -> Option<[String; 3]> {
+pub fn finish_statements(update: &JobUpdate, lock_wait: Duration) -> Option<[String; 3]> {
     let (
         JobKey {
             delivery,
@@ -108,7 +108,7 @@ pub fn finishing(update: &JobUpdate, lock_wait: Duration) -> Option<[String; 3]>
     ])
 }
 
-/// Leaves the session ready for [`take_back`] after the statement `step` of [`finishing`] failed with `error`. Returns
+/// Leaves the session ready for [`prepare_for_result`] after the statement `step` of [`finish_statements`] failed with `error`. Returns
 /// that error if the handler's writes are lost.
 pub async fn undo_finishing(
     conn: &mut PgConnection,

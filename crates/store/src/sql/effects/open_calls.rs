@@ -14,8 +14,8 @@ use crate::sql::{sql, storable};
 
 /// How much of a dead job's error is kept when a note is added, and the limit for the note, in bytes. Together they
 /// stay below the limit for encrypted text.
-const ERROR_KEPT: usize = 1800;
-const LONGEST_NOTE: usize = 1000;
+const MAX_ERROR_LENGTH: usize = 1800;
+const MAX_NOTE_LENGTH: usize = 1000;
 
 /// A call that a dead job has left without a result.
 #[derive(Debug, Clone, FromRow)]
@@ -43,7 +43,7 @@ pub struct Abandoned {
 
 /// Reserves up to `limit` calls of dead jobs for the time `lease`. It takes the calls of `handlers` that are not
 /// paused, and any call that nobody has taken for the time `overdue`.
-pub async fn take(
+pub async fn reserve(
     conn: &mut PgConnection,
     handlers: &[String],
     (lease, overdue): (Duration, Duration),
@@ -114,13 +114,13 @@ pub async fn postpone(
 }
 
 /// Deletes a step whose call is proven to have had no effect. The next job that reaches the step begins it afresh.
-pub async fn forget(conn: &mut PgConnection, step: Uuid) -> sqlx::Result<()> {
+pub async fn delete_step(conn: &mut PgConnection, step: Uuid) -> sqlx::Result<()> {
     let query = "with call as (delete from hookgate.open_calls where step = $1) delete from hookgate.durable_steps where key = $1";
     sql!(query, step).run(conn).await
 }
 
 /// Leaves the call to a person. It is not checked again, or it could be undone both by the person and by hookgate.
-pub async fn hand_over(conn: &mut PgConnection, call: &Abandoned) -> sqlx::Result<()> {
+pub async fn escalate(conn: &mut PgConnection, call: &Abandoned) -> sqlx::Result<()> {
     let job = call.job.key();
     let query = "\
          insert into hookgate.open_calls (step, delivery, event, subscription, run, verifies, told_at)
@@ -170,7 +170,7 @@ pub async fn annotate(
     let mut error: Option<String> = sql!(query, job).value(conn).await?;
     data_keys::open_text(&mut *conn, keys, job.delivery, &mut error).await;
     let before = error
-        .map(|error| format!("{}; then: ", storable(&error, ERROR_KEPT)))
+        .map(|error| format!("{}; then: ", storable(&error, MAX_ERROR_LENGTH)))
         .unwrap_or_default();
     let query = "update hookgate.dead set error = $5 where (delivery, event, subscription, run) = ($1, $2, $3, $4)";
     sql!(
@@ -178,7 +178,7 @@ pub async fn annotate(
         job,
         keys.seal_text(
             job.delivery,
-            &format!("{before}{}", storable(note, LONGEST_NOTE))
+            &format!("{before}{}", storable(note, MAX_NOTE_LENGTH))
         )
     )
     .run(conn)

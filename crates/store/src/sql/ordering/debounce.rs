@@ -10,7 +10,7 @@ use sqlx::PgConnection;
 use crate::sql::{LaneKey, sql};
 
 /// SQL condition: the job `j` still waits on purpose. All statements of a claim agree on that.
-pub(crate) const WAITS: &str = "(j.waits_since is not null and j.due > now())";
+pub(crate) const IS_DELAYED: &str = "(j.waits_since is not null and j.due > now())";
 
 /// Makes the jobs due in those of these locked lanes that are quiet, or whose oldest job has reached its bound. For each of the
 /// others that has such jobs, returns the seconds until then. Unless they `are_debounced` now, only those count whose first job was.

@@ -16,7 +16,7 @@ const OBJECTS: &str = "\
              where k.value is not null and k.key !~ '^(..)?tenant'";
 
 /// Notes the order of listed events, which are pairs of a receipt key and a time that no other has.
-pub async fn note(
+pub async fn record(
     conn: &mut PgConnection,
     source: i32,
     events: &[([u8; 16], DateTime<Utc>)],
@@ -46,7 +46,7 @@ pub async fn note(
 }
 
 /// Forgets what no missing event of the source needs.
-pub async fn forget(conn: &mut PgConnection, source: i32) -> sqlx::Result<()> {
+pub async fn delete_unneeded(conn: &mut PgConnection, source: i32) -> sqlx::Result<()> {
     let query = "\
          delete from hookgate.repair_order o
           where o.source = $1 and not exists (select from hookgate.missing_events where source = $1 and gap is null)

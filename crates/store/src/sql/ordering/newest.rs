@@ -10,11 +10,11 @@
 
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
-use super::debounce::WAITS;
+use super::debounce::IS_DELAYED;
 use super::superseded;
 use crate::hashes::NO_KEY;
 use crate::object::{UNKNOWN, WHOLE_LANE};
-use crate::sql::admin::notices::{UNDECIDED, UNFINISHED, UNTOLD_TIE};
+use crate::sql::admin::notices::{UNDECIDED, UNFINISHED, UNRESOLVED_TIE};
 use crate::sql::queue::jobs::Job;
 use crate::sql::{LaneKey, sql};
 
@@ -88,7 +88,7 @@ const FOLLOWS_REPLAYED_MARK: &str = "
 /// replay goes by arrival, so it can reach an older event after the newest. Only then is a forced replay `stale`.
 ///
 /// For the `overlapping` providers, a job is ambiguous if its lane has handled a higher version of any object.
-pub async fn take(
+pub async fn select_next(
     conn: &mut PgConnection,
     lanes: &[LaneKey],
     overlapping: &[&str],
@@ -97,7 +97,7 @@ pub async fn take(
     let remembered = superseded::remembered();
     let query = format!("\
          with every as materialized (
-             select j.*, l.pending, m.version as mark, m.seq as mark_seq, m.lacks_version, r.is_replaceable, {WAITS} as waits,
+             select j.*, l.pending, m.version as mark, m.seq as mark_seq, m.lacks_version, r.is_replaceable, {IS_DELAYED} as waits,
                     f.is_older_replay, j.version < l.version and l.label <> $3 as is_behind_lane,
                     -- A job that awaits approval has no real due time, so report it as due in an hour.
                     case when j.state = 'held' then 3600
@@ -173,7 +173,7 @@ pub async fn take(
          ), untold as (
              insert into hookgate.notices (kind, about, detail)
              select distinct on (1, 2) case when is_undecided then '{UNDECIDED}'
-                                            when is_begun then '{UNFINISHED}' else '{UNTOLD_TIE}' end,
+                                            when is_begun then '{UNFINISHED}' else '{UNRESOLVED_TIE}' end,
                     (select name from hookgate.handlers
                       where id = (select handler from hookgate.subscriptions where id = g.subscription)), delivery
                from gone g
@@ -218,7 +218,7 @@ pub async fn take(
 
 /// The maximum number of jobs in a lane that are sorted at a time. Sorting is meant to fix the order of events that
 /// arrive close together, so it need not cover a whole backlog.
-pub(crate) const SORTED: i64 = 500;
+pub(crate) const MAX_SORTED_JOBS: i64 = 500;
 
 /// Reorders the jobs of these lanes by version. Jobs of one object in an unsettled tie stay in order of arrival and are
 /// marked as ambiguous. Only jobs that have a version and have never started are moved.
@@ -254,5 +254,5 @@ pub async fn sort(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Result<()
            from queued w
           where (j.delivery, j.event, j.subscription, j.run) = (w.delivery, w.event, w.subscription, w.run)
             and (w.seq <> w.place or w.ambiguous <> w.is_tied or w.is_overtaken and not j.out_of_order)";
-    sql!(query, lanes, SORTED, UNKNOWN).run(conn).await
+    sql!(query, lanes, MAX_SORTED_JOBS, UNKNOWN).run(conn).await
 }

@@ -64,7 +64,10 @@ pub async fn unread_jobs(
 }
 
 /// Returns the marks of these lanes that an earlier release has set.
-pub async fn unread_marks(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Result<Vec<Unread>> {
+pub async fn unread_watermarks(
+    conn: &mut PgConnection,
+    lanes: &[LaneKey],
+) -> sqlx::Result<Vec<Unread>> {
     let query = format!(
         "select l.lane, coalesce(a.delivery, $2) as delivery, coalesce(a.event, 0) as event, l.subscription, 0 as run,
                 l.version, null::int[] as elements, l.tenant_key, o.*
@@ -84,7 +87,7 @@ pub async fn unread_marks(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::R
 
 /// What was read for an [`Unread`].
 #[derive(Debug)]
-pub struct Read {
+pub struct ExtractedObject {
     pub lane: LaneKey,
     pub job: JobKey,
     /// `None` if the request is no longer readable.
@@ -96,7 +99,7 @@ pub struct Read {
 
 /// Gives jobs their objects and versions. A job can't be ordered if its request was unreadable or if it has several objects,
 /// so it is ambiguous.
-pub async fn assign_jobs(conn: &mut PgConnection, jobs: &[Read]) -> sqlx::Result<()> {
+pub async fn assign_jobs(conn: &mut PgConnection, jobs: &[ExtractedObject]) -> sqlx::Result<()> {
     if jobs.is_empty() {
         return Ok(());
     }
@@ -126,11 +129,11 @@ pub async fn assign_jobs(conn: &mut PgConnection, jobs: &[Read]) -> sqlx::Result
         .await
 }
 
-/// Stores the highest [bundled](Read::bundled) version of each lane, without an object. It makes events with no higher version
-/// ambiguous (see [`super::newest::take`]), and never stale, because the job may yet fail.
+/// Stores the highest [bundled](ExtractedObject::bundled) version of each lane, without an object. It makes events with no higher version
+/// ambiguous (see [`super::newest::select_next`]), and never stale, because the job may yet fail.
 ///
 /// The caller has not locked these lanes, so the rows are written in a fixed order.
-pub async fn record_bundled(conn: &mut PgConnection, jobs: &[Read]) -> sqlx::Result<()> {
+pub async fn record_bundled(conn: &mut PgConnection, jobs: &[ExtractedObject]) -> sqlx::Result<()> {
     let bundled: Vec<(LaneKey, Option<i64>)> = jobs
         .iter()
         .flat_map(|read| read.bundled.iter().copied())
@@ -152,8 +155,8 @@ pub async fn record_bundled(conn: &mut PgConnection, jobs: &[Read]) -> sqlx::Res
 }
 
 /// Copies a lane's mark to its object. If the request was unreadable, the version is kept without an object, and makes
-/// events with no higher version ambiguous (see [`super::newest::take`]).
-pub async fn assign_mark(conn: &mut PgConnection, mark: &Read) -> sqlx::Result<()> {
+/// events with no higher version ambiguous (see [`super::newest::select_next`]).
+pub async fn assign_watermark(conn: &mut PgConnection, mark: &ExtractedObject) -> sqlx::Result<()> {
     let query = format!(
         "with lane as (
              update hookgate.lanes
@@ -185,7 +188,7 @@ pub async fn assign_mark(conn: &mut PgConnection, mark: &Read) -> sqlx::Result<(
 
 /// Scans a range of table pages, and deletes up to `limit` marks that have not changed for `age`. A mark is kept while
 /// its object may have a dead job, which a replay would compare with it.
-pub async fn purge_marks(
+pub async fn purge_watermarks(
     conn: &mut PgConnection,
     pages: Range<i64>,
     age: Duration,

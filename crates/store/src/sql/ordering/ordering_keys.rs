@@ -152,7 +152,10 @@ pub const KEYS: &str = "(select d.ordering_key
      union all select v #>> '{}' from jsonb_path_query(d.handler_keys, '$.*[*]') v) as k(key)";
 
 /// Returns every key of these deliveries, each with the id of its source.
-pub async fn of(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<Vec<(i32, String)>> {
+pub async fn for_deliveries(
+    conn: &mut PgConnection,
+    ids: &[Uuid],
+) -> sqlx::Result<Vec<(i32, String)>> {
     let query = format!(
         "select distinct d.source, k.key from hookgate.deliveries d, lateral {KEYS} where d.id = any($1) and k.key is not null"
     );
@@ -161,7 +164,7 @@ pub async fn of(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<Vec<(i32,
 
 /// What has been read of a refused request.
 #[derive(Debug, FromRow)]
-pub struct RefusalReading {
+pub struct RefusalKeys {
     pub id: Uuid,
     pub source: String,
     pub provider: String,
@@ -178,7 +181,7 @@ pub async fn refusals(
     after: Uuid,
     only: Option<&[Uuid]>,
     limit: i64,
-) -> sqlx::Result<Vec<RefusalReading>> {
+) -> sqlx::Result<Vec<RefusalKeys>> {
     let among = if only.is_some() {
         "id = any($2)"
     } else {

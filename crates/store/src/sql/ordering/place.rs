@@ -7,7 +7,7 @@
 
 use chrono::{DateTime, Utc};
 
-use crate::sql::queue::lanes::IDLE_LANE;
+use crate::sql::queue::lanes::IDLE_LANE_RETENTION;
 
 /// The time in which a request happened, as far as order is concerned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,12 +21,12 @@ pub struct Place {
 
 /// SQL for the first sequence number that the group of new jobs `j` needs in their lane. It is never ahead of the
 /// database's clock, which jobs without a [`Place`] use, also if the group has late ones.
-pub(crate) const FIRST: &str = "(extract(epoch from least(clock_timestamp(), max(coalesce(j.received_at, 'infinity')))) * 1000000)::bigint";
+pub(crate) const FIRST_SEQ: &str = "(extract(epoch from least(clock_timestamp(), max(coalesce(j.received_at, 'infinity')))) * 1000000)::bigint";
 
 /// SQL for the `seq` and the `out_of_order` of the new job `j`, which has the columns of a [`Place`] or nulls. `end` is
 /// its `seq` at the end of the lane.
-pub(crate) fn of_job(end: &str) -> (String, String) {
-    let idle = IDLE_LANE.as_secs();
+pub(crate) fn position_sql(end: &str) -> (String, String) {
+    let idle = IDLE_LANE_RETENTION.as_secs();
     (
         // A job that comes in time is never moved, even if the lane is ahead because the clock was set back.
         format!(

@@ -11,7 +11,7 @@ use crate::sql::{JobKey, sql};
 const MAX_REMEMBERED: i64 = 100;
 
 /// SQL for the column `jobs.superseded` of the job `n`, which is about to start. `queued` is the CTE of that name in
-/// [`super::newest::take`].
+/// [`super::newest::select_next`].
 pub(crate) fn remembered() -> String {
     format!(
         "(select jsonb_agg(entry)

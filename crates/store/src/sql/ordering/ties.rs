@@ -3,8 +3,8 @@
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
-use super::debounce::WAITS;
-use super::newest::{SORTED, competing_jobs};
+use super::debounce::IS_DELAYED;
+use super::newest::{MAX_SORTED_JOBS, competing_jobs};
 use crate::object::{ObjectKey, UNKNOWN, WHOLE_LANE};
 use crate::sql::{LaneKey, sql};
 
@@ -51,12 +51,12 @@ pub async fn find(
                   -- Events are named by their deliveries, so only the first of a request can be placed.
                   from (select delivery, object, version, tie_place, event = 0 as is_free
                           from ({competing}) j
-                         where s.is_latest and run = 0 and version is not null and not {WAITS}
+                         where s.is_latest and run = 0 and version is not null and not {IS_DELAYED}
                          union all
                         (select delivery, object, version, tie_place, event = 0 and attempt = 0 and state = 'ready'
                            from hookgate.jobs
                           where not s.is_latest and lane = l.lane and run = 0 and version is not null
-                          order by seq limit {SORTED})) j
+                          order by seq limit {MAX_SORTED_JOBS})) j
                  where object <> {UNKNOWN}
                  group by object, version) g
            left join lateral hookgate.mark_of(l.lane, g.object, l.subscription) m on true
@@ -73,7 +73,7 @@ pub async fn find(
 /// What is known of a queued event's place in its tie.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, sqlx::Type)]
 #[sqlx(type_name = "text", rename_all = "snake_case")]
-pub enum Verdict {
+pub enum TieResolution {
     /// It is in order with each of the others.
     Clear,
     /// A newer one has run.
@@ -86,7 +86,7 @@ pub struct Placed<'a> {
     pub delivery: Uuid,
     /// How many are surely older.
     pub place: i16,
-    pub verdict: Option<Verdict>,
+    pub verdict: Option<TieResolution>,
     /// Whether it is surely newer than its object's mark, which must then not make it stale for being recorded late.
     pub passes_mark: bool,
 }

@@ -3,7 +3,7 @@
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
-use super::holds::OUTLIVED;
+use super::holds::IS_STALE_APPROVAL;
 use crate::sql::{JobKey, sql};
 
 /// SQL condition: the attempt `a` may have taken effect. This is true if the attempt was interrupted, or if its HTTP
@@ -86,7 +86,7 @@ pub async fn earlier(conn: &mut PgConnection, key: JobKey) -> sqlx::Result<Earli
     let query = format!(
         "with approval as (
              select max(decided_at) as at, bool_or(run = $4) is true as is_own from hookgate.holds
-              where (delivery, event, subscription) = ($1, $2, $3) and why is not null and not {OUTLIVED}
+              where (delivery, event, subscription) = ($1, $2, $3) and why is not null and not {IS_STALE_APPROVAL}
                 and (decision = 'approved' or decision = 'confirmed' and step is not null)
          ), since as (
              select a.run, a.started_at, a.ended_at, a.outcome = 'ok' as is_ok, {UNCLEAR} and a.outcome <> 'snoozed' as is_unclear,

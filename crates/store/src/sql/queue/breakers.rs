@@ -57,7 +57,7 @@ pub struct Breaker {
 
 /// A breaker with its name, and the database time at which the row was read.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Named {
+pub struct NamedBreaker {
     pub name: String,
     pub breaker: Breaker,
     pub now: DateTime<Utc>,
@@ -66,7 +66,7 @@ pub struct Named {
 const COLUMNS: &str = "name, state, failures, counting_since, openings, opened_at, open_until, closed_at, probe_worker, \
                        probe_claim, probe_until, clock_timestamp() as now";
 
-impl FromRow<'_, PgRow> for Named {
+impl FromRow<'_, PgRow> for NamedBreaker {
     fn from_row(row: &PgRow) -> sqlx::Result<Self> {
         let state: &str = row.try_get("state")?;
         let probe = match (
@@ -102,13 +102,16 @@ impl FromRow<'_, PgRow> for Named {
 }
 
 /// Reads the named breakers, skipping any that have no row.
-pub(crate) async fn read(conn: &mut PgConnection, names: &[String]) -> sqlx::Result<Vec<Named>> {
+pub(crate) async fn read(
+    conn: &mut PgConnection,
+    names: &[String],
+) -> sqlx::Result<Vec<NamedBreaker>> {
     let query = format!("select {COLUMNS} from hookgate.breakers where name = any($1)");
     sql!(AssertSqlSafe(query), names).all(conn).await
 }
 
 /// Returns the names of the breakers that have the prefix `start`.
-pub async fn beginning_with(conn: &mut PgConnection, start: &str) -> sqlx::Result<Vec<String>> {
+pub async fn names_with_prefix(conn: &mut PgConnection, start: &str) -> sqlx::Result<Vec<String>> {
     sql!(
         "select name from hookgate.breakers where starts_with(name, $1)",
         start
@@ -118,7 +121,7 @@ pub async fn beginning_with(conn: &mut PgConnection, start: &str) -> sqlx::Resul
 }
 
 /// Locks a circuit breaker's row. If the row is missing, it is created in the closed state.
-pub async fn lock(conn: &mut PgConnection, name: &str) -> sqlx::Result<Named> {
+pub async fn lock(conn: &mut PgConnection, name: &str) -> sqlx::Result<NamedBreaker> {
     let query = format!(
         "insert into hookgate.breakers (name, state) values ($1, 'closed')
              on conflict (name) do update set name = excluded.name
@@ -128,7 +131,10 @@ pub async fn lock(conn: &mut PgConnection, name: &str) -> sqlx::Result<Named> {
 }
 
 /// Locks a breaker. Returns `None` if the breaker has no row.
-pub async fn lock_known(conn: &mut PgConnection, name: &str) -> sqlx::Result<Option<Named>> {
+pub async fn lock_existing(
+    conn: &mut PgConnection,
+    name: &str,
+) -> sqlx::Result<Option<NamedBreaker>> {
     let query =
         format!("select {COLUMNS} from hookgate.breakers where name = $1 for no key update");
     sql!(AssertSqlSafe(query), name).optional(conn).await
@@ -136,7 +142,7 @@ pub async fn lock_known(conn: &mut PgConnection, name: &str) -> sqlx::Result<Opt
 
 /// Locks the given circuit breakers. Skips any that another session has locked, because that session may be starting
 /// the breaker's probe.
-pub async fn lock_free(conn: &mut PgConnection, names: &[&str]) -> sqlx::Result<Vec<Named>> {
+pub async fn try_lock(conn: &mut PgConnection, names: &[&str]) -> sqlx::Result<Vec<NamedBreaker>> {
     let query = format!(
         "select {COLUMNS} from hookgate.breakers where name = any($1) order by name for no key update skip locked"
     );
@@ -173,7 +179,7 @@ pub async fn write(conn: &mut PgConnection, name: &str, breaker: &Breaker) -> sq
 ///
 /// A breaker becomes unused when its forward is removed or gets another destination. A breaker is also unused if an
 /// operator opened it for a host that matches no handler's dependency.
-pub async fn forget_unused(conn: &mut PgConnection, since: Duration) -> sqlx::Result<u64> {
+pub async fn delete_unused(conn: &mut PgConnection, since: Duration) -> sqlx::Result<u64> {
     let query = "\
          delete from hookgate.breakers where name in (
              select name from hookgate.breakers
@@ -185,8 +191,8 @@ pub async fn forget_unused(conn: &mut PgConnection, since: Duration) -> sqlx::Re
 
 /// Deletes the breakers of destinations that these forwards no longer use. `current` lists the breakers that are still
 /// in use, and `schemes` the URL schemes of destinations. A breaker is kept if it has no recorded failures, for example
-/// because an operator opened it. Skips locked rows. If a skipped breaker is open, [`forget_unused`] deletes it later.
-pub async fn forget_former(
+/// because an operator opened it. Skips locked rows. If a skipped breaker is open, [`delete_unused`] deletes it later.
+pub async fn delete_obsolete(
     conn: &mut PgConnection,
     forwards: &[&str],
     current: &[&str],

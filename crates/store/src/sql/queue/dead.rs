@@ -41,7 +41,7 @@ pub fn is_uncertain(x: &str) -> String {
 /// Describes how a local program ended, for the attempt's error.
 ///
 /// Release d1b99aa8 recognises a signal by these words. Keep them, unencrypted, while a rollback to it is supported.
-pub fn how_it_ended(exit: ExitStatus) -> String {
+pub fn describe_exit(exit: ExitStatus) -> String {
     match (exit.code(), exit.signal().unwrap_or_default()) {
         (Some(code), _) => format!("exited with status {code}"),
         (None, 9) => "was killed (signal 9), perhaps for lack of memory".to_owned(),
@@ -115,7 +115,7 @@ pub async fn redrive(
             runs_uncertain: true,
         } => ("true".to_owned(), bulk),
     };
-    let tenant_key = crate::sql::requests::tenants::key_of("x");
+    let tenant_key = crate::sql::requests::tenants::key_sql("x");
     let query = format!(
         "\
          with ticket as (

@@ -50,7 +50,7 @@ pub const START: Position = (i32::MIN, 0, 0);
 
 /// A queue that has due work, or that a hint has named.
 #[derive(Debug, Clone, Copy, FromRow)]
-pub struct Found {
+pub struct DueQueue {
     pub subscription: i32,
     pub tenant_key: Option<TenantKey>,
     pub class: i16,
@@ -60,7 +60,7 @@ pub struct Found {
     pub declared: Option<i32>,
 }
 
-impl Found {
+impl DueQueue {
     pub fn queue(&self) -> Queue {
         Queue {
             subscription: self.subscription,
@@ -82,7 +82,7 @@ pub async fn queues(
     after: [Option<Position>; 2],
     most: i32,
     hinted: &[Queue],
-) -> sqlx::Result<Vec<Found>> {
+) -> sqlx::Result<Vec<DueQueue>> {
     let query = "\
          with recursive alone(subscription, class, n) as (
              select $1::int, $2::smallint, 0 where $1 is not null
@@ -134,12 +134,12 @@ pub async fn queues(
 }
 
 /// Like [`queues`], for one index of tenants' queues. [`queues`] takes their work for the subscription's own.
-pub async fn of_tenants(
+pub async fn tenant_queues(
     conn: &mut PgConnection,
     in_lanes: bool,
     after: Position,
     most: i32,
-) -> sqlx::Result<Vec<Found>> {
+) -> sqlx::Result<Vec<DueQueue>> {
     let [lanes, jobs] = TENANT_INDEX_CONDITIONS;
     let rows = match in_lanes {
         true => format!("lanes w where {lanes}"),

@@ -10,7 +10,7 @@ use crate::sql::{JobKey, sql};
 
 /// SQL condition on a row of `holds`: it is an approval that may have been used, although the database does not know. That
 /// has since been restored, or has restarted or failed over without the gateways confirming that nothing was lost.
-pub(crate) const OUTLIVED: &str =
+pub(crate) const IS_STALE_APPROVAL: &str =
     "(decision = 'approved' and database_run <> (select hookgate.database_run())) is true";
 
 /// SQL condition: the job of the undecided hold `o` was held before a restore too, so it may have run.
@@ -57,7 +57,7 @@ pub async fn open(
 /// Whether the decision on the job's latest approval request lets the job run.
 pub async fn is_approved(conn: &mut PgConnection, key: JobKey) -> sqlx::Result<bool> {
     let query = format!(
-        "select decision in ('approved', 'confirmed') and not {OUTLIVED} from hookgate.holds
+        "select decision in ('approved', 'confirmed') and not {IS_STALE_APPROVAL} from hookgate.holds
           where (delivery, event, subscription, run) = ($1, $2, $3, $4) order by id desc limit 1"
     );
     let last: Option<Option<bool>> = sql!(AssertSqlSafe(query), key).optional_value(conn).await?;

@@ -17,7 +17,7 @@ use crate::sql::{LaneKey, Token, sql};
 
 /// How long an idle lane is kept. A lane that stores its object's latest version is kept for `retention.receipts`
 /// instead, so that outdated events are still recognised.
-pub const IDLE_LANE: Duration = Duration::from_secs(3600);
+pub const IDLE_LANE_RETENTION: Duration = Duration::from_secs(3600);
 
 /// A claimed lane.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow)]

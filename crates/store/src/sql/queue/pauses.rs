@@ -66,7 +66,7 @@ impl Scope<'_> {
 /// changes a pause. Creating a subscription also locks that row, so a new pause can't miss a subscription that is being
 /// created. The lock does not block the recording of webhooks, which does not lock that row. Older
 /// gateways on the same database reload their pauses when the counter changes.
-pub async fn raise(conn: &mut PgConnection) -> sqlx::Result<()> {
+pub async fn increment_counter(conn: &mut PgConnection) -> sqlx::Result<()> {
     sql!("update hookgate.registry set pauses = pauses + 1")
         .run(conn)
         .await
@@ -167,7 +167,7 @@ pub(crate) async fn inherit(
     handler: i32,
     whole_source: bool,
 ) -> sqlx::Result<()> {
-    raise(&mut *conn).await?;
+    increment_counter(&mut *conn).await?;
     let query = "\
          with of_source as (
              update hookgate.sources n

@@ -20,7 +20,7 @@ pub struct Streak {
 }
 
 /// Merges these with what other workers have written. Locks the rows in key order.
-pub async fn note(conn: &mut PgConnection, streaks: &[(String, Streak)]) -> sqlx::Result<()> {
+pub async fn record(conn: &mut PgConnection, streaks: &[(String, Streak)]) -> sqlx::Result<()> {
     let query = "\
          insert into hookgate.streaks as s (handler, succeeded_at, failed_at, failed_delivery, doubted, doubted_delivery,
                                             doubted_since, doubted_at)
@@ -60,7 +60,7 @@ pub async fn note(conn: &mut PgConnection, streaks: &[(String, Streak)]) -> sqlx
 
 /// A forward's answers that counted as successes against a sign in their body.
 #[derive(Debug, FromRow)]
-pub struct Doubted {
+pub struct SuspiciousSuccesses {
     pub handler: String,
     pub answers: i64,
     pub since: DateTime<Utc>,
@@ -70,7 +70,9 @@ pub struct Doubted {
 }
 
 /// The forwards that had such an answer within a week.
-pub async fn doubted(conn: &mut PgConnection) -> sqlx::Result<Vec<Doubted>> {
+pub async fn suspicious_successes(
+    conn: &mut PgConnection,
+) -> sqlx::Result<Vec<SuspiciousSuccesses>> {
     let query = "\
          select handler, doubted as answers, doubted_since as since, doubted_delivery as delivery,
                 doubted_at > now() - interval '1 hour' as is_recent

@@ -9,7 +9,7 @@ use crate::sql::sql;
 
 /// How long a handler may have no worker before this is reported. Short gaps are normal during a rolling deploy or
 /// after a crash.
-pub const TOLERATED: Duration = Duration::from_secs(60);
+pub const GRACE_PERIOD: Duration = Duration::from_secs(60);
 
 /// SQL condition: the handler `h` has a live worker, or needs none. `$1` is the lease in milliseconds. This form is planned
 /// as a hash table, however many handlers a worker has.
@@ -19,7 +19,7 @@ pub(crate) const IS_SERVED: &str = "\
                     where coalesce(w.leased_until, w.heartbeat_at + $1 * interval '1 millisecond') >= clock_timestamp())";
 
 /// Records when each handler was first found without a live worker. Writes only the rows that change.
-pub async fn note(conn: &mut PgConnection, lease: Duration) -> sqlx::Result<()> {
+pub async fn record(conn: &mut PgConnection, lease: Duration) -> sqlx::Result<()> {
     let query = format!(
         "update hookgate.handlers h
             set unserved_since = case when w.served then null else clock_timestamp() end, unserved_told = false
@@ -31,7 +31,7 @@ pub async fn note(conn: &mut PgConnection, lease: Duration) -> sqlx::Result<()> 
         .await
 }
 
-/// A handler with jobs that has had no worker for longer than [`TOLERATED`].
+/// A handler with jobs that has had no worker for longer than [`GRACE_PERIOD`].
 #[derive(Debug, Clone, PartialEq, FromRow)]
 pub struct Unserved {
     pub handler: String,
@@ -58,7 +58,7 @@ fn routes_with(table: &str, condition: &str) -> String {
 /// Returns the handlers that have jobs but no worker, and that have not been reported yet. Also marks them as reported,
 /// so that only one gateway reports each handler. Jobs are looked for only if there is such a handler, and counted only
 /// for the returned handlers.
-pub async fn tell(conn: &mut PgConnection) -> sqlx::Result<Vec<Unserved>> {
+pub async fn take_unreported(conn: &mut PgConnection) -> sqlx::Result<Vec<Unserved>> {
     let query = format!(
         "with busy as materialized (
              select handler from {} u
@@ -74,15 +74,17 @@ pub async fn tell(conn: &mut PgConnection) -> sqlx::Result<Vec<Unserved>> {
                      where (select handler from hookgate.subscriptions where id = j.subscription) = h.id) as jobs",
         routes_with("jobs", "lane is null")
     );
-    sql!(AssertSqlSafe(query), TOLERATED.as_millis() as f64)
+    sql!(AssertSqlSafe(query), GRACE_PERIOD.as_millis() as f64)
         .all(conn)
         .await
 }
 
-/// All handlers without a worker for longer than [`TOLERATED`], with or without jobs.
+/// All handlers without a worker for longer than [`GRACE_PERIOD`], with or without jobs.
 pub async fn names(conn: &mut PgConnection) -> sqlx::Result<Vec<String>> {
     let query = "select name from hookgate.handlers where unserved_since < clock_timestamp() - $1 * interval '1 millisecond'";
-    sql!(query, TOLERATED.as_millis() as f64).values(conn).await
+    sql!(query, GRACE_PERIOD.as_millis() as f64)
+        .values(conn)
+        .await
 }
 
 /// Returns which of these handlers have unclaimed jobs that have been due for longer than `by`.

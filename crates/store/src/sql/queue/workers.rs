@@ -11,7 +11,7 @@ use crate::sql::{ClaimTarget, JobKey, Statement, Token, sql};
 
 /// The data with which a worker registers.
 #[derive(Debug, Clone)]
-pub struct Introduction {
+pub struct Registration {
     pub id: Uuid,
     pub host: String,
     pub release: i64,
@@ -21,7 +21,7 @@ pub struct Introduction {
 
 /// Registers this process as a worker. A process registers again if its handlers change, or if maintenance considered
 /// the process dead and deleted its row.
-pub async fn introduce(conn: &mut PgConnection, worker: &Introduction) -> sqlx::Result<()> {
+pub async fn register(conn: &mut PgConnection, worker: &Registration) -> sqlx::Result<()> {
     let query = "\
          insert into hookgate.workers (id, host, release, config_hash, handlers, schema_version)
          values ($1, $2, $3, $4, $5, $6)
@@ -41,19 +41,23 @@ pub async fn introduce(conn: &mut PgConnection, worker: &Introduction) -> sqlx::
     .await
 }
 
-const BEAT: &str =
+const HEARTBEAT: &str =
     "update hookgate.workers set heartbeat_at = clock_timestamp(), handlers = $2 where id = $1";
 
 /// Updates the worker's heartbeat and handler list. Returns `false` if the row was deleted, in which case the worker
 /// must register again. Reads no other table, so that a lock on the queues can't make a worker appear dead.
-pub async fn beat(conn: &mut PgConnection, id: Uuid, handlers: &[String]) -> sqlx::Result<bool> {
-    Ok(sql!(BEAT, id, handlers).affected(conn).await? == 1)
+pub async fn heartbeat(
+    conn: &mut PgConnection,
+    id: Uuid,
+    handlers: &[String],
+) -> sqlx::Result<bool> {
+    Ok(sql!(HEARTBEAT, id, handlers).affected(conn).await? == 1)
 }
 
-/// Like [`beat`], for the lookout. Its row, if there is one, says whether the worker has any claim.
-pub fn beating(id: Uuid, handlers: &[String]) -> Statement {
+/// Like [`heartbeat`], for the poller. Its row, if there is one, says whether the worker has any claim.
+pub fn heartbeat_statement(id: Uuid, handlers: &[String]) -> Statement {
     let query = format!(
-        "{BEAT} returning exists (select from hookgate.lanes where worker = $1)
+        "{HEARTBEAT} returning exists (select from hookgate.lanes where worker = $1)
                           or exists (select from hookgate.jobs where worker = $1)"
     );
     sql!(sqlx::AssertSqlSafe(query), id, handlers)
@@ -61,7 +65,7 @@ pub fn beating(id: Uuid, handlers: &[String]) -> Statement {
 
 /// Deletes the row of a worker that is shutting down. If the worker still has claims, the row is kept so that crash
 /// recovery can find them.
-pub async fn leave(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<()> {
+pub async fn deregister(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<()> {
     let query = "\
          delete from hookgate.workers w
           where w.id = $1
@@ -83,7 +87,7 @@ pub struct Lease {
 
 /// Stores a lease. Returns `false` if the claim already has a lease. If another transaction is inserting the same
 /// lease, waits for that transaction to end.
-pub async fn lend(conn: &mut PgConnection, lease: &Lease) -> sqlx::Result<bool> {
+pub async fn insert_lease(conn: &mut PgConnection, lease: &Lease) -> sqlx::Result<bool> {
     let query = "\
          insert into hookgate.workers (id, host, release, config_hash, handlers, leased_until)
          values ($1, $2, 0, '', array[$3], clock_timestamp() + $4 * interval '1 millisecond') on conflict (id) do nothing";
@@ -139,7 +143,7 @@ pub async fn extend(
 }
 
 /// Deletes expired leases that have no jobs left. A lease with jobs is kept, so that crash recovery can find the jobs.
-pub async fn forget_leases(conn: &mut PgConnection) -> sqlx::Result<()> {
+pub async fn delete_expired_leases(conn: &mut PgConnection) -> sqlx::Result<()> {
     let query = "\
          delete from hookgate.workers w
           where w.leased_until < clock_timestamp()
@@ -154,7 +158,7 @@ pub async fn forget_leases(conn: &mut PgConnection) -> sqlx::Result<()> {
 /// Also returns workers that hold a claim but have no row, since nothing else would find their claims. This happens if
 /// a worker freezes, has its row deleted, and then resumes and claims a job. External (pull) workers are included if
 /// `leased` is true.
-pub async fn silent(
+pub async fn expired(
     conn: &mut PgConnection,
     lease: Duration,
     leased: bool,
@@ -190,7 +194,11 @@ pub async fn has_valid_lease(
 
 /// Deletes the row of a worker whose lease has expired. If the worker still has claims, the row is kept until crash
 /// recovery has released them.
-pub async fn remove_silent(conn: &mut PgConnection, id: Uuid, lease: Duration) -> sqlx::Result<()> {
+pub async fn remove_expired(
+    conn: &mut PgConnection,
+    id: Uuid,
+    lease: Duration,
+) -> sqlx::Result<()> {
     let query = "\
          delete from hookgate.workers w
           where w.id = $1

@@ -10,7 +10,7 @@ use uuid::Uuid;
 use crate::sql::sql;
 
 /// Returns the data keys, oldest first. If `within` is set, returns only keys younger than that.
-pub async fn made(conn: &mut PgConnection, within: Option<Duration>) -> sqlx::Result<Vec<DataKey>> {
+pub async fn list(conn: &mut PgConnection, within: Option<Duration>) -> sqlx::Result<Vec<DataKey>> {
     let query = "\
          select number, key_id, sealed from hookgate.data_keys
           where $1::float8 is null or made_at > now() - $1 * interval '1 second'
@@ -69,7 +69,7 @@ pub async fn insert(conn: &mut PgConnection, key: &Sealed) -> sqlx::Result<DataK
 }
 
 /// Restores a data key under its original number, if the key is missing from the database.
-pub async fn put_back(conn: &mut PgConnection, row: &DataKey) -> sqlx::Result<()> {
+pub async fn restore(conn: &mut PgConnection, row: &DataKey) -> sqlx::Result<()> {
     let query = "\
          insert into hookgate.data_keys (number, key_id, sealed) overriding system value values ($1, $2, $3)
          on conflict do nothing";
@@ -87,7 +87,7 @@ pub async fn replace(conn: &mut PgConnection, number: i32, key: &Sealed) -> sqlx
 }
 
 /// Deletes data keys. All data encrypted with them becomes unreadable.
-pub async fn forget(conn: &mut PgConnection, numbers: &[i32]) -> sqlx::Result<()> {
+pub async fn delete(conn: &mut PgConnection, numbers: &[i32]) -> sqlx::Result<()> {
     sql!(
         "delete from hookgate.data_keys where number = any($1)",
         numbers

@@ -107,7 +107,7 @@ impl PayloadRow {
     }
 
     /// What that function would return for a delivery whose job was handed over (`record.sql`).
-    pub fn of_new(new: &NewDelivery<'_>, source: &SourceLabels) -> Self {
+    pub fn from_new_delivery(new: &NewDelivery<'_>, source: &SourceLabels) -> Self {
         let stored = Stored {
             id: new.id,
             source: source.name.clone(),
@@ -206,7 +206,7 @@ pub async fn load(
     id: Uuid,
     retention: Option<&str>,
 ) -> sqlx::Result<Option<Stored>> {
-    let table = retention.and_then(|class| partitions::of("deliveries", class, id));
+    let table = retention.and_then(|class| partitions::name_for_delivery("deliveries", class, id));
     let reading = AssertSqlSafe(select_sql(table.as_deref()));
     let row: Option<Row> = match sql!(reading, [id]).optional(conn).await {
         Err(error) if table.is_some_and(|table| is_missing_table(&table, &error)) => None,
@@ -268,7 +268,7 @@ pub async fn load_many(
 
 /// Returns the size of a delivery's body in bytes, or `None` if the delivery was purged.
 pub async fn size(conn: &mut PgConnection, id: Uuid, retention: &str) -> sqlx::Result<Option<i32>> {
-    let table = partitions::of("deliveries", retention, id);
+    let table = partitions::name_for_delivery("deliveries", retention, id);
     let measuring = format!(
         "select octet_length(body) from hookgate.{} where id = $1",
         table.as_deref().unwrap_or("deliveries")
@@ -293,7 +293,7 @@ pub(crate) fn is_missing_table(table: &str, error: &sqlx::Error) -> bool {
 
 /// SQL that lists those rows of the CTE `delivery` in `late_deliveries` that are recorded late. Readers that follow
 /// `deliveries` find the others by searching ten seconds back (`cli/feed.rs`), which also covers a slow commit.
-pub(crate) const NOTE_LATE: &str = "insert into hookgate.late_deliveries (delivery)
+pub(crate) const RECORD_LATE: &str = "insert into hookgate.late_deliveries (delivery)
     select id from delivery where received_at < now() - interval '3 seconds' on conflict do nothing";
 
 /// Stores a conflicting delivery: `event` has the same id as an event in `original`, but a different
@@ -322,7 +322,7 @@ pub async fn insert_conflict(
             set own = kept.own || excluded.own, reused = coalesce(excluded.reused || kept.reused, kept.reused, excluded.reused)
           where excluded.own is not null and not kept.own @> excluded.own
          returning id, received_at
-         ) {NOTE_LATE}",
+         ) {RECORD_LATE}",
     );
     sql!(
         AssertSqlSafe(query),

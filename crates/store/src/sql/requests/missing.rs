@@ -68,7 +68,7 @@ pub async fn stop_awaiting(
 }
 
 /// Notes that events without a receipt were erased. They are remembered for longer than any provider lists them.
-pub async fn note_erased(
+pub async fn record_erased(
     conn: &mut PgConnection,
     source: &str,
     keys: &[[u8; 16]],
@@ -87,7 +87,7 @@ pub async fn note_erased(
 
 /// Notes that requests which can't be read were erased, of one source or of any. They were received by `until`, so any
 /// event from before that time may be among them.
-pub async fn note_erased_until(
+pub async fn record_erased_until(
     conn: &mut PgConnection,
     source: Option<&str>,
     until: DateTime<Utc>,
@@ -100,18 +100,18 @@ pub async fn note_erased_until(
 }
 
 /// Notes that a request which an intake log had set aside was erased.
-pub async fn note_erased_request(
+pub async fn record_erased_request(
     conn: &mut PgConnection,
     request: &Unrecorded,
 ) -> sqlx::Result<()> {
     match request.id {
-        Some(_) => note_erased(conn, &request.source, &request.receipt_keys).await,
-        None => note_erased_until(conn, Some(&request.source), request.received_at).await,
+        Some(_) => record_erased(conn, &request.source, &request.receipt_keys).await,
+        None => record_erased_until(conn, Some(&request.source), request.received_at).await,
     }
 }
 
 /// Deletes up to `limit` rows of `erased_events` whose time is over, and returns how many. Skips locked rows.
-pub async fn forget_erased(conn: &mut PgConnection, limit: i64) -> sqlx::Result<u64> {
+pub async fn purge_erased(conn: &mut PgConnection, limit: i64) -> sqlx::Result<u64> {
     let query = "\
          delete from hookgate.erased_events
           where ctid = any(array(select ctid from hookgate.erased_events where forget_at < now()

@@ -87,22 +87,22 @@ pub async fn add(
 
 /// What a poll of the outbox finds.
 #[derive(Debug, Clone, Copy, FromRow)]
-pub struct Look {
+pub struct OutboxStatus {
     pub has_messages: bool,
     /// Whether a handler subscribes to messages.
     pub has_takers: bool,
 }
 
-/// The SQL conditions of a [`Look`].
+/// The SQL conditions of a [`OutboxStatus`].
 pub(crate) const HAS_MESSAGES: &str = "(select min(at) from hookgate.outbox) is not null";
-pub(crate) fn has_takers() -> String {
+pub(crate) fn has_subscribers() -> String {
     crate::sql::admin::incidents::has_subscriber(&format!("'{OUTBOX}'"))
 }
 
-pub async fn look(conn: &mut PgConnection) -> sqlx::Result<Look> {
+pub async fn poll(conn: &mut PgConnection) -> sqlx::Result<OutboxStatus> {
     let query = format!(
         "select {HAS_MESSAGES} as has_messages, {} as has_takers",
-        has_takers()
+        has_subscribers()
     );
     sql!(AssertSqlSafe(query)).one(conn).await
 }
@@ -112,7 +112,7 @@ pub async fn look(conn: &mut PgConnection) -> sqlx::Result<Look> {
 ///
 /// Earlier releases lock only the oldest message, so that is locked too. It is not enough: a transaction that commits
 /// late adds an older one, and two gateways that then record the same messages can deadlock.
-pub async fn lead(conn: &mut PgConnection) -> sqlx::Result<Option<DateTime<Utc>>> {
+pub async fn lock_relay(conn: &mut PgConnection) -> sqlx::Result<Option<DateTime<Utc>>> {
     let query = "\
          select clock_timestamp() from hookgate.outbox
           where (select pg_try_advisory_xact_lock(hashtext('hookgate.outbox')))
@@ -182,7 +182,7 @@ pub async fn unhandled(conn: &mut PgConnection) -> sqlx::Result<(i64, Vec<String
                           and not exists (select from hookgate.published p where p.message = d.provider_id::uuid) end",
         search::state(None)
     );
-    sql!(AssertSqlSafe(query), OUTBOX, search::EXAMINED)
+    sql!(AssertSqlSafe(query), OUTBOX, search::MAX_EXAMINED_ROWS)
         .one(conn)
         .await
 }

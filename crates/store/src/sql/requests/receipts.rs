@@ -179,7 +179,7 @@ pub struct ReceiptBody {
 }
 
 impl ReceiptBody {
-    pub fn of(event: &NewReceipt) -> Self {
+    pub fn new(event: &NewReceipt) -> Self {
         Self {
             fingerprint: event.fingerprint,
             turn: event.turn,
@@ -270,7 +270,7 @@ pub async fn next_delivery(
 
 /// Whether a conflicting body has been seen before with the same dedup key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ConflictNote {
+pub enum ConflictStatus {
     /// This body is new for this dedup key. `bodies` counts the key's conflicting bodies so far, capped at 1,025.
     First { bodies: i64 },
     /// This body was received before. The fields identify the event that was stored then.
@@ -278,14 +278,14 @@ pub enum ConflictNote {
 }
 
 /// Records that a different body arrived with an existing dedup key. Each [`ReceiptBody`] is recorded only once.
-pub async fn note_conflict(
+pub async fn record_conflict(
     conn: &mut PgConnection,
     receipt: &NewReceipt,
-) -> sqlx::Result<ConflictNote> {
+) -> sqlx::Result<ConflictStatus> {
     let query = "\
          insert into hookgate.conflicts (source, key, fingerprint, delivery, event)
          values ($1, $2, $3, $4, $5) on conflict do nothing";
-    let body = ReceiptBody::of(receipt).stored();
+    let body = ReceiptBody::new(receipt).stored();
     let inserted = sql!(
         query,
         receipt.source,
@@ -303,12 +303,12 @@ pub async fn note_conflict(
         let bodies = sql!(query, receipt.source, receipt.key.as_slice())
             .value(conn)
             .await?;
-        return Ok(ConflictNote::First { bodies });
+        return Ok(ConflictStatus::First { bodies });
     }
     let (delivery, event) = find_conflict(conn, receipt)
         .await?
         .ok_or(sqlx::Error::RowNotFound)?;
-    Ok(ConflictNote::Known { delivery, event })
+    Ok(ConflictStatus::Known { delivery, event })
 }
 
 /// Returns the event that was stored as a conflict with this key and [`ReceiptBody`], if there is one.
@@ -321,7 +321,7 @@ pub async fn find_conflict(
         query,
         receipt.source,
         receipt.key,
-        ReceiptBody::of(receipt).stored()
+        ReceiptBody::new(receipt).stored()
     )
     .optional(conn)
     .await

@@ -93,7 +93,7 @@ pub async fn trim(
                    from {AS_DELIVERIES} d where source = (select id from hookgate.sources where name = $1)
                  window newest as (order by {} desc, id desc)) k
           where k.id = r.id and (k.requests > $2 or k.bytes > $3)",
-        RequestKind::Refusal.is_surely_held()
+        RequestKind::Refusal.is_known_held()
     );
     sql!(AssertSqlSafe(query), source, requests, bytes)
         .run(conn)

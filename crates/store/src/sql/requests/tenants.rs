@@ -5,13 +5,13 @@ use uuid::Uuid;
 
 use crate::hashes::NO_KEY;
 use crate::sql::queue::lanes::ClaimedLane;
-use crate::sql::search::lookup::{self, Clue, Lead};
+use crate::sql::search::lookup::{self, Prefilter, SearchHint};
 use crate::sql::search::scan::{Order, Range};
 use crate::sql::{LaneKey, sql};
-use crate::tenant::{self, NOBODY, TenantKey};
+use crate::tenant::{self, NO_TENANT, TenantKey};
 
 /// SQL for the tenant of the delivery `d`, whose source is `s`.
-pub const OF_DELIVERY: &str =
+pub const DELIVERY_TENANT: &str =
     "coalesce(s.tenant, hookgate.tenant_of(d.handler_keys -> s.tenant_place::text))";
 
 /// SQL for the ids of the sources that have or had `tenant_from`.
@@ -19,12 +19,12 @@ pub const SOURCES: &str = "array(select id from hookgate.sources where tenant_pl
 
 /// SQL for the key of the tenant that was read from the delivery of `row`, which has a job's columns. It is null if the source
 /// never had `tenant_from`.
-pub fn key_of(row: &str) -> String {
+pub fn key_sql(row: &str) -> String {
     format!(
         "(case when {row}.subscription = any(array(select id from hookgate.subscriptions where source = any({SOURCES})))
                then coalesce((select hookgate.tenant_key(hookgate.tenant_of(y.handler_keys -> z.tenant_place::text))
                                 from hookgate.deliveries y join hookgate.sources z on z.id = y.source
-                               where y.id = {row}.delivery limit 1), {NOBODY}) end)"
+                               where y.id = {row}.delivery limit 1), {NO_TENANT}) end)"
     )
 }
 
@@ -51,14 +51,18 @@ pub async fn keys(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<Vec<(Uu
                                     then hookgate.tenant_key(hookgate.tenant_of(d.handler_keys -> s.tenant_place::text)) end, $2)
            from hookgate.deliveries d join hookgate.sources s on s.id = d.source
           where d.id = any($1) and s.tenant_place is not null";
-    sql!(query, ids, NOBODY).all(conn).await
+    sql!(query, ids, NO_TENANT).all(conn).await
 }
 
 /// Those of these deliveries that belong to the tenant.
-pub async fn own(conn: &mut PgConnection, ids: &[Uuid], tenant: &str) -> sqlx::Result<Vec<Uuid>> {
+pub async fn filter_deliveries(
+    conn: &mut PgConnection,
+    ids: &[Uuid],
+    tenant: &str,
+) -> sqlx::Result<Vec<Uuid>> {
     let query = format!(
         "select d.id from hookgate.deliveries d join hookgate.sources s on s.id = d.source
-          where d.id = any($1) and {OF_DELIVERY} = $2 order by d.id desc"
+          where d.id = any($1) and {DELIVERY_TENANT} = $2 order by d.id desc"
     );
     sql!(AssertSqlSafe(query), ids, tenant).values(conn).await
 }
@@ -71,7 +75,7 @@ pub async fn is_known(conn: &mut PgConnection, tenant: &str) -> sqlx::Result<boo
     {
         return Ok(true);
     }
-    let lead = Lead::of(conn, Clue::None, None, Some(tenant)).await?;
+    let lead = Prefilter::new(conn, SearchHint::None, None, Some(tenant)).await?;
     let all = Range {
         after: Uuid::nil(),
         last: Uuid::max(),
@@ -80,11 +84,13 @@ pub async fn is_known(conn: &mut PgConnection, tenant: &str) -> sqlx::Result<boo
         .await?
         .ids
         .unwrap_or_default();
-    Ok(!own(conn, &candidates, tenant).await?.is_empty())
+    Ok(!filter_deliveries(conn, &candidates, tenant)
+        .await?
+        .is_empty())
 }
 
 /// The first and last that any tenant's form of a lane can be.
-fn forms(lane: LaneKey) -> [LaneKey; 2] {
+fn lane_key_range(lane: LaneKey) -> [LaneKey; 2] {
     let (lane, half) = (u128::from_be_bytes(lane), u128::from(u64::MAX));
     [lane & !half, lane | half].map(u128::to_be_bytes)
 }
@@ -95,8 +101,8 @@ pub async fn lanes(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Result<V
          select l.lane from unnest($1::bytea[], $2::bytea[]) as f(first, last)
           cross join lateral (select lane from hookgate.lanes where lane between f.first and f.last and tenant_key < 0 offset 0) l";
     sql!(query)
-        .bind_column(lanes, |it| forms(*it)[0])
-        .bind_column(lanes, |it| forms(*it)[1])
+        .bind_column(lanes, |it| lane_key_range(*it)[0])
+        .bind_column(lanes, |it| lane_key_range(*it)[1])
         .values(conn)
         .await
 }
@@ -144,8 +150,8 @@ pub async fn follow_change(
     let statement = sql!(query)
         .bind_column(lanes, |it| it.lane)
         .bind_column(lanes, |it| tenant::lane(it.lane, it.tenant_key))
-        .bind_column(lanes, |it| forms(it.lane)[0])
-        .bind_column(lanes, |it| forms(it.lane)[1])
+        .bind_column(lanes, |it| lane_key_range(it.lane)[0])
+        .bind_column(lanes, |it| lane_key_range(it.lane)[1])
         .bind_column(lanes, |it| it.tenants_since)
         .bind(NO_KEY);
     statement.values(conn).await

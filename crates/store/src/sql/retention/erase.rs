@@ -12,7 +12,7 @@ use hookgate_config::OUTBOX;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
-use super::scope::{COLUMNS, RequestKind, Scope, covers, given, is_held};
+use super::scope::{COLUMNS, RequestKind, Scope, covers, from_parameters, is_held};
 use crate::sql::requests::refusals::AS_DELIVERIES;
 use crate::sql::search::Stamp;
 use crate::sql::search::scan::Window;
@@ -49,7 +49,7 @@ pub async fn next(
     let query = format!(
         "select d.id from ({}) d, {} f where d.erased_at is null and {} order by d.id limit $11",
         window.rows(COLUMNS),
-        given(4),
+        from_parameters(4),
         covers("f")
     );
     sql!(AssertSqlSafe(query), window, scope, limit)
@@ -90,7 +90,7 @@ pub async fn members(
         covers("f"),
         is_held(),
         kind(),
-        given(2)
+        from_parameters(2)
     );
     sql!(AssertSqlSafe(query), ids, scope).all(conn).await
 }
@@ -176,12 +176,12 @@ pub async fn erase(conn: &mut PgConnection, ids: &[Uuid], lanes: &[LaneKey]) -> 
     sql!(query, ids).run(conn).await?;
     // Delete all cached API responses. They may contain erased ordering keys or error messages, and there is no way to
     // tell which delivery a response refers to.
-    crate::sql::admin::request_keys::forget_answers(conn, std::time::Duration::ZERO).await?;
-    unname(conn, lanes).await
+    crate::sql::admin::request_keys::clear_responses(conn, std::time::Duration::ZERO).await?;
+    clear_lane_labels(conn, lanes).await
 }
 
 /// Clears the labels of these lanes.
-pub async fn unname(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Result<()> {
+pub async fn clear_lane_labels(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Result<()> {
     // A lane's label shows its ordering key. Keep the label while the lane has pending jobs for other events. The label
     // is cleared when those events are erased.
     let query = "\
@@ -208,7 +208,7 @@ fn refused() -> String {
     let matches = RequestKind::Refusal.covers("f");
     format!(
         "select d.id, {held} as held from {AS_DELIVERIES} d, {} f where {matches}",
-        given(1)
+        from_parameters(1)
     )
 }
 
@@ -253,7 +253,7 @@ fn waiting() -> String {
                         where {} and not {held})
             and not exists (select from {MESSAGES} m join hookgate.deliveries d on d.id = m.delivery
                              where m.message = w.id and {held})",
-        given(1),
+        from_parameters(1),
         covers("f"),
         held = is_held()
     )

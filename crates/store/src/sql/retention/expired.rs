@@ -119,7 +119,7 @@ impl Day {
             Attachment::Detached => return Ok(()),
         };
         if parent == PARENTS[0] {
-            self.note_last_delivery(conn).await?;
+            self.record_last_delivery(conn).await?;
         }
         let table = name(parent, self.class, self.day);
         execute_raw(
@@ -133,7 +133,7 @@ impl Day {
     }
 
     /// Keeps the id of this day's last delivery for [`last_received`]. Call it before any of them goes out of sight.
-    async fn note_last_delivery(&self, conn: &mut PgConnection) -> sqlx::Result<()> {
+    async fn record_last_delivery(&self, conn: &mut PgConnection) -> sqlx::Result<()> {
         let statement = format!(
             "update hookgate.guard_horizon set last_expired = d.id
                from (select id from hookgate.{} order by id desc limit 1) d
@@ -209,7 +209,7 @@ impl Day {
     /// Deletes the deliveries `ids` from this day, together with their recorded duplicates, attempts, stored responses
     /// and dead jobs. Skips deliveries that have unfinished jobs.
     pub async fn delete(&self, conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<()> {
-        self.note_last_delivery(conn).await?;
+        self.record_last_delivery(conn).await?;
         let table = |parent| name(parent, self.class, self.day);
         // A replay locks the delivery before queuing a job. Taking the same lock waits for any such replay, so the
         // delete below sees the new job.
@@ -242,7 +242,7 @@ impl Day {
         Ok(())
     }
 
-    /// Deletes up to `limit` of this day's rows in `table`, which is one of [`COMPANIONS`], and returns how many.
+    /// Deletes up to `limit` of this day's rows in `table`, which is one of [`DEPENDENT_TABLES`], and returns how many.
     /// Call it after dropping the day's deliveries.
     pub async fn purge(
         &self,
@@ -293,7 +293,7 @@ async fn execute_raw(conn: &mut PgConnection, statement: String) -> sqlx::Result
 }
 
 /// The tables without partitions whose rows go with their deliveries.
-pub const COMPANIONS: [&str; 4] = ["dead", "answers", "restored_dead", "restored_events"];
+pub const DEPENDENT_TABLES: [&str; 4] = ["dead", "answers", "restored_dead", "restored_events"];
 
 /// The tables that track handlers' side effects: results of durable steps, business keys, compensations and approvals.
 /// The list of late deliveries expires in the same way. In each, the column `delivery` names the newest delivery that

@@ -59,7 +59,7 @@ pub fn name(parent: &str, class: &str, day: NaiveDate) -> String {
 
 /// Returns the name of the partition of `parent` that stores this delivery's rows. Returns `None` if the retention
 /// class is unknown or the id has no valid timestamp.
-pub(crate) fn of(parent: &str, class: &str, delivery: Uuid) -> Option<String> {
+pub(crate) fn name_for_delivery(parent: &str, class: &str, delivery: Uuid) -> Option<String> {
     let class = CLASSES.into_iter().find(|known| *known == class)?;
     Some(name(parent, class, stamped_at(delivery)?.date_naive()))
 }
@@ -75,11 +75,11 @@ fn names(day: NaiveDate) -> impl Iterator<Item = String> {
 /// Creates a day's partitions. Several gateways may call this at once, each in its own transaction. An advisory lock
 /// serialises the calls, and later callers skip the partitions that already exist.
 pub(crate) async fn create(conn: &mut PgConnection, day: NaiveDate) -> sqlx::Result<()> {
-    create_of(conn, &CLASSES, day).await
+    create_for_classes(conn, &CLASSES, day).await
 }
 
 /// Like [`create`], for some retention classes.
-pub async fn create_of(
+pub async fn create_for_classes(
     conn: &mut PgConnection,
     classes: &[&'static str],
     day: NaiveDate,

@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use crate::sql::ordering::ordering_keys::{has_key, hashed, is_unread};
 use crate::sql::requests::tenants::SOURCES;
-use crate::sql::search::scan::{Range, takes};
+use crate::sql::search::scan::{Range, matches_event_type};
 use crate::sql::sql;
 
 /// A filter on deliveries, with the source's name resolved to its id. A field that is `None` matches any value.
@@ -94,7 +94,7 @@ pub(crate) const COLUMNS: &str =
 
 /// Returns a subquery that turns seven parameters, numbered from `first`, into a row with the columns of a [`Scope`]. A
 /// [`Scope`] among the arguments of `sql!` fills the parameters.
-pub fn given(first: usize) -> String {
+pub fn from_parameters(first: usize) -> String {
     let columns = [
         "int as source",
         "text as event",
@@ -122,7 +122,7 @@ pub(crate) enum RequestKind {
 }
 
 impl RequestKind {
-    /// SQL condition: `d` matches the filter row whose alias is `scope`. Do not pass the alias `e`, because [`takes`]
+    /// SQL condition: `d` matches the filter row whose alias is `scope`. Do not pass the alias `e`, because [`matches_event_type`]
     /// uses that name internally.
     pub(crate) fn covers(self, scope: &str) -> String {
         self.covers_or(scope, ("false", "false"), false)
@@ -155,7 +155,7 @@ impl RequestKind {
              and ({key} is null or {} or {any_key})",
             selects("d.source", &format!("{scope}.source"), "null::text"),
             selects("d.source", "null::int", &format!("{scope}.tenant")),
-            takes(&format!("{scope}.event")),
+            matches_event_type(&format!("{scope}.event")),
             has_key(&stored(&key))
         )
     }
@@ -176,7 +176,7 @@ impl RequestKind {
     }
 
     /// SQL condition: what has been read of `d` puts it under an active legal hold.
-    pub(crate) fn is_surely_held(self) -> String {
+    pub(crate) fn is_known_held(self) -> String {
         under_a_hold(&self.covers_or("h", ("false", "false"), true))
     }
 }

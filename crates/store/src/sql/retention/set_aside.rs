@@ -6,7 +6,7 @@ use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
 use super::partitions::first_id_at;
-use super::scope::{RequestKind, Scope, covers, given};
+use super::scope::{RequestKind, Scope, covers, from_parameters};
 use crate::sql::requests::request_events::RequestEvents;
 use crate::sql::sql;
 
@@ -37,16 +37,16 @@ impl Unrecorded {
 
 /// How a request stands to a filter and to the legal holds.
 #[derive(Debug, Clone, Copy, FromRow)]
-pub struct Standing {
+pub struct ErasureMatch {
     pub matches: bool,
     pub held: bool,
 }
 
-pub async fn standing(
+pub async fn match_requests(
     conn: &mut PgConnection,
     request: &Unrecorded,
     scope: &Scope,
-) -> sqlx::Result<Standing> {
+) -> sqlx::Result<ErasureMatch> {
     let kind = if request.id.is_some() {
         RequestKind::Delivery
     } else {
@@ -59,7 +59,7 @@ pub async fn standing(
                         $6::jsonb as batch, $7::jsonb as handler_keys, null::timestamptz as erased_at) d, {} f",
         covers("f"),
         kind.is_held(),
-        given(8)
+        from_parameters(8)
     );
     let Unrecorded {
         id,

@@ -14,7 +14,7 @@ use crate::sql::retention::partitions::{CLASSES, first_id, name};
 use crate::sql::sql;
 
 /// A partition below this size in bytes gets no indexes and no summaries, because a scan of it is as quick.
-pub(super) const SMALL: i64 = 256 << 10;
+pub(super) const MIN_INDEXED_BYTES: i64 = 256 << 10;
 
 /// The SQL expression that the index of terms holds.
 pub(super) const TERMS: &str =
@@ -98,7 +98,7 @@ impl Partition {
 
     /// Whether it is large enough for this index, and does not have it.
     pub fn lacks(&self, index: Index) -> bool {
-        self.parent == index.parent() && self.bytes >= SMALL && !self.has(index)
+        self.parent == index.parent() && self.bytes >= MIN_INDEXED_BYTES && !self.has(index)
     }
 
     /// Builds the index, and first drops what an interrupted build has left. Must run outside a transaction. Neither

@@ -3,7 +3,7 @@
 use sqlx::{FromRow, PgConnection};
 use uuid::Uuid;
 
-use super::EXAMINED;
+use super::MAX_EXAMINED_ROWS;
 use crate::sql::sql;
 
 /// A delivery. If it came to an endpoint, the ids are those of the template and its subscriptions.
@@ -29,5 +29,5 @@ pub async fn recent(conn: &mut PgConnection, largest: i32) -> sqlx::Result<Vec<R
           where d.erased_at is null and d.bytes <= $2
             and exists (select from hookgate.subscriptions where parent is null and active and routing ? 'when')
           order by d.id desc";
-    sql!(query, EXAMINED, largest).all(conn).await
+    sql!(query, MAX_EXAMINED_ROWS, largest).all(conn).await
 }

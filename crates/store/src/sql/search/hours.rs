@@ -14,7 +14,7 @@ use chrono::{DateTime, Utc};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
-use super::days::SMALL;
+use super::days::MIN_INDEXED_BYTES;
 use super::scan::Range;
 use crate::sql::ordering::ordering_keys::PLACES_HASH;
 use crate::sql::sql;
@@ -120,7 +120,9 @@ pub async fn follow_days(conn: &mut PgConnection, settled: Duration) -> sqlx::Re
         id("start"),
         id("start + interval '1 hour'")
     );
-    sql!(AssertSqlSafe(query), SMALL, settled).run(conn).await
+    sql!(AssertSqlSafe(query), MIN_INDEXED_BYTES, settled)
+        .run(conn)
+        .await
 }
 
 /// An hour that may have changed, with the values to store after the check. They are read first, so that a change during

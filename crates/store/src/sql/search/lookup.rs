@@ -1,6 +1,6 @@
 //! Finds the next deliveries that a selection may match, without reading all of them.
 //!
-//! Promise: a [`Window`] has every delivery of its range that meets the [`Lead`], and may have others. The caller applies
+//! Promise: a [`Window`] has every delivery of its range that meets the [`Prefilter`], and may have others. The caller applies
 //! its whole filter to the window, so an index never decides what is selected, and a missing index only costs time.
 
 use std::ops::RangeInclusive;
@@ -15,29 +15,29 @@ use crate::sql::retention::restored::all_dead;
 use crate::sql::{Statement, sql};
 
 /// How many of the nearest deliveries are scanned first. What is frequent is found there sooner than in a whole day.
-const NEAR: i64 = 5_000;
+const FIRST_SCAN_ROWS: i64 = 5_000;
 /// The most rows without an index that one statement scans.
-const SCANNED: i64 = 500_000;
-/// A partition below this size in bytes can't have [`SCANNED`] rows.
-const FEW_ROWS: i64 = SCANNED * 100;
+const MAX_SCANNED_ROWS: i64 = 500_000;
+/// A partition below this size in bytes can't have [`MAX_SCANNED_ROWS`] rows.
+const SMALL_PARTITION_BYTES: i64 = MAX_SCANNED_ROWS * 100;
 /// A window ends with the day in which this many bytes without an index have been scanned.
-const SCANNED_BYTES: i64 = 1 << 30;
+const MAX_SCANNED_BYTES: i64 = 1 << 30;
 /// The most sources that are looked up in an index one by one.
-const SOURCES: usize = 1_000;
+const MAX_INDEXED_SOURCES: usize = 1_000;
 
 /// What all deliveries of a selection have in common.
 #[derive(Debug, Clone, Default)]
-pub struct Lead {
-    pub clue: Clue,
+pub struct Prefilter {
+    pub clue: SearchHint,
     /// They are of these sources: see [`sources`].
     pub sources: Option<Vec<i32>>,
 }
 
-impl Lead {
+impl Prefilter {
     /// The lead of a selection with this clue, source and tenant.
-    pub async fn of(
+    pub async fn new(
         conn: &mut PgConnection,
-        clue: Clue,
+        clue: SearchHint,
         source: Option<i32>,
         tenant: Option<&str>,
     ) -> sqlx::Result<Self> {
@@ -50,7 +50,7 @@ impl Lead {
         let own = own.unwrap_or_default();
         let sources = Some([&own[..], &shared].concat());
         let clue = match clue {
-            Clue::None if !shared.is_empty() => Clue::Term {
+            SearchHint::None if !shared.is_empty() => SearchHint::Term {
                 text: tenant.to_owned(),
                 or_ids: Vec::new(),
                 or_sources: own,
@@ -62,7 +62,7 @@ impl Lead {
 }
 
 #[derive(Debug, Clone, Default)]
-pub enum Clue {
+pub enum SearchHint {
     #[default]
     None,
     /// They are among these.
@@ -89,9 +89,9 @@ pub enum Clue {
     },
 }
 
-impl Clue {
+impl SearchHint {
     /// The clue of a selection by ids, ordering key and state, each of which may be missing.
-    pub fn of(ids: Option<&[Uuid]>, key: Option<&str>, state: Option<&str>) -> Self {
+    pub fn new(ids: Option<&[Uuid]>, key: Option<&str>, state: Option<&str>) -> Self {
         match (ids, key, state) {
             (Some(ids), ..) => Self::Ids(ids.to_vec()),
             (_, Some(key), _) => Self::Term {
@@ -107,7 +107,7 @@ impl Clue {
     }
 
     /// If the clue is in `attempts`, its SQL condition and the index for it.
-    fn of_attempts(&self) -> Option<(String, Index)> {
+    fn attempts_condition(&self) -> Option<(String, Index)> {
         match self {
             Self::Answered(of) => Some((
                 format!("status between {} and {}", of.start(), of.end()),
@@ -137,10 +137,10 @@ pub async fn sources(
         "select $1::int union all (select id from hookgate.sources where {} limit $2)",
         under("template", "$1")
     );
-    let found: Vec<i32> = sql!(AssertSqlSafe(query), source, SOURCES as i64)
+    let found: Vec<i32> = sql!(AssertSqlSafe(query), source, MAX_INDEXED_SOURCES as i64)
         .values(conn)
         .await?;
-    Ok((found.len() <= SOURCES).then_some(found))
+    Ok((found.len() <= MAX_INDEXED_SOURCES).then_some(found))
 }
 
 /// The sources to which this handler is or was subscribed, or `None` if they are many.
@@ -159,16 +159,20 @@ pub async fn sources_of_handler(
           limit $2",
         under("parent", "p.id")
     );
-    let found: Vec<i32> = sql!(AssertSqlSafe(query), handler, SOURCES as i64 + 1)
-        .values(conn)
-        .await?;
-    Ok((found.len() <= SOURCES).then_some(found))
+    let found: Vec<i32> = sql!(
+        AssertSqlSafe(query),
+        handler,
+        MAX_INDEXED_SOURCES as i64 + 1
+    )
+    .values(conn)
+    .await?;
+    Ok((found.len() <= MAX_INDEXED_SOURCES).then_some(found))
 }
 
 /// Returns the first window of the range, with up to `most` deliveries. It may have fewer although the range has more.
 pub async fn window(
     conn: &mut PgConnection,
-    lead: &Lead,
+    lead: &Prefilter,
     (range, order): (Range, Order),
     most: i64,
 ) -> sqlx::Result<Window> {
@@ -181,7 +185,7 @@ pub async fn window(
     };
     match &lead.clue {
         _ if lead.sources.as_ref().is_some_and(Vec::is_empty) => {}
-        Clue::None if lead.sources.is_none() => {
+        SearchHint::None if lead.sources.is_none() => {
             let end = scan::nth(conn, range, order, most).await?;
             return Ok(Window {
                 range: range.up_to(end, order),
@@ -190,9 +194,9 @@ pub async fn window(
                 end,
             });
         }
-        Clue::None | Clue::Answered(_) => search.deliveries(conn, range).await?,
-        Clue::Ids(ids) => search.ids.clone_from(ids),
-        Clue::Dead => {
+        SearchHint::None | SearchHint::Answered(_) => search.deliveries(conn, range).await?,
+        SearchHint::Ids(ids) => search.ids.clone_from(ids),
+        SearchHint::Dead => {
             search
                 .jobs(
                     conn,
@@ -202,15 +206,15 @@ pub async fn window(
                 )
                 .await?
         }
-        Clue::Dismissed => {
+        SearchHint::Dismissed => {
             search
                 .jobs(conn, range, &all_dead(), "dismissed_at is not null")
                 .await?
         }
-        Clue::Unfinished => search.jobs(conn, range, "hookgate.jobs", "true").await?,
-        Clue::Retrying => search.some_jobs(conn, range, "failures > 0").await?,
-        Clue::Held => search.some_jobs(conn, range, "state = 'held'").await?,
-        Clue::Failed => {
+        SearchHint::Unfinished => search.jobs(conn, range, "hookgate.jobs", "true").await?,
+        SearchHint::Retrying => search.some_jobs(conn, range, "failures > 0").await?,
+        SearchHint::Held => search.some_jobs(conn, range, "state = 'held'").await?,
+        SearchHint::Failed => {
             search.deliveries(conn, range).await?;
             search
                 .jobs(
@@ -221,7 +225,7 @@ pub async fn window(
                 )
                 .await?;
         }
-        Clue::Term { or_ids, .. } => {
+        SearchHint::Term { or_ids, .. } => {
             search.deliveries(conn, range).await?;
             search.ids.extend(or_ids);
         }
@@ -246,9 +250,9 @@ pub fn errors() -> String {
 }
 
 /// SQL condition: the delivery is of the lead's sources.
-const OF_SOURCES: &str = "($4::int[] is null or source = any($4))";
+const MATCHES_SOURCES: &str = "($4::int[] is null or source = any($4))";
 
-/// SQL condition: the delivery meets a [`Clue::Term`], apart from `or_ids`. The subqueries are computed only once.
+/// SQL condition: the delivery meets a [`SearchHint::Term`], apart from `or_ids`. The subqueries are computed only once.
 const HAS_TERM: &str = "(provider_id = $5 or ordering_key = $5 or source = any($6)
     or batch @> (select jsonb_build_array(jsonb_build_object('id', $5)))
     or batch @> (select jsonb_build_array(jsonb_build_object('key', $5)))
@@ -256,7 +260,7 @@ const HAS_TERM: &str = "(provider_id = $5 or ordering_key = $5 or source = any($
                          (select jsonb_build_object('key', $5, 'tenant', chr(1) || $5))))";
 
 /// A query for the deliveries that have such a row in a table of jobs or attempts.
-fn of_jobs(table: &str, condition: &str) -> String {
+fn deliveries_with_job_sql(table: &str, condition: &str) -> String {
     format!(
         "select delivery as id from {table} j
           where delivery > $1 and delivery <= $2 and {condition}
@@ -266,7 +270,7 @@ fn of_jobs(table: &str, condition: &str) -> String {
 
 /// A search for one window.
 struct Search<'l> {
-    lead: &'l Lead,
+    lead: &'l Prefilter,
     order: Order,
     most: i64,
     ids: Vec<Uuid>,
@@ -279,7 +283,7 @@ impl Search<'_> {
     /// ids as $3, the lead's sources as $4, and a term's text and `or_sources` as $5 and $6.
     fn first(&self, found: &str, range: Range) -> Statement {
         let (text, or_sources) = match &self.lead.clue {
-            Clue::Term {
+            SearchHint::Term {
                 text, or_sources, ..
             } => (Some(text.as_str()), or_sources.as_slice()),
             _ => (None, &[][..]),
@@ -328,7 +332,7 @@ impl Search<'_> {
         condition: &str,
     ) -> sqlx::Result<()> {
         self.ids.extend(
-            self.first(&of_jobs(table, condition), range)
+            self.first(&deliveries_with_job_sql(table, condition), range)
                 .values::<Uuid>(conn)
                 .await?,
         );
@@ -347,9 +351,14 @@ impl Search<'_> {
               order by delivery {} offset $3 limit 1",
             self.order.sql()
         );
-        let last: Option<Uuid> = sql!(AssertSqlSafe(query), range.after, range.last, SCANNED)
-            .optional_value(conn)
-            .await?;
+        let last: Option<Uuid> = sql!(
+            AssertSqlSafe(query),
+            range.after,
+            range.last,
+            MAX_SCANNED_ROWS
+        )
+        .optional_value(conn)
+        .await?;
         self.end = last.and_then(|id| range.border(id, self.order));
         self.jobs(
             conn,
@@ -362,7 +371,7 @@ impl Search<'_> {
 
     /// Searches the nearest deliveries, and then day by day.
     async fn deliveries(&mut self, conn: &mut PgConnection, range: Range) -> sqlx::Result<()> {
-        let near = scan::border(conn, range, self.order, NEAR).await?;
+        let near = scan::border(conn, range, self.order, FIRST_SCAN_ROWS).await?;
         self.ids = self
             .first(&self.scanning("true"), range.up_to(near, self.order))
             .values(conn)
@@ -374,7 +383,7 @@ impl Search<'_> {
         }
         let rest = range.past(near, self.order);
         let mut partitions = days::partitions(conn).await?;
-        let parent = if self.lead.clue.of_attempts().is_some() {
+        let parent = if self.lead.clue.attempts_condition().is_some() {
             "attempts"
         } else {
             "deliveries"
@@ -394,7 +403,7 @@ impl Search<'_> {
                 scanned += self.partition(conn, partition, part).await?;
             }
             self.tidy(range);
-            if scanned >= SCANNED_BYTES {
+            if scanned >= MAX_SCANNED_BYTES {
                 self.end_at(range.border(part.far_end(self.order), self.order));
             }
             if self.end.is_some() {
@@ -419,8 +428,8 @@ impl Search<'_> {
                 .extend(self.first(&found, part).values::<Uuid>(conn).await?);
             return Ok(0);
         }
-        if partition.bytes >= FEW_ROWS {
-            self.end_at(scan::border(conn, part, self.order, SCANNED).await?);
+        if partition.bytes >= SMALL_PARTITION_BYTES {
+            self.end_at(scan::border(conn, part, self.order, MAX_SCANNED_ROWS).await?);
         }
         let part = part.up_to(self.end, self.order);
         self.ids.extend(
@@ -433,22 +442,25 @@ impl Search<'_> {
 
     /// A query that needs no index. `offset 0` lets Postgres read the table in its own order, which is quicker.
     fn scanning(&self, class: &str) -> String {
-        if let Some((condition, _)) = self.lead.clue.of_attempts() {
-            return of_jobs("hookgate.attempts", &format!("{class} and {condition}")) + " offset 0";
+        if let Some((condition, _)) = self.lead.clue.attempts_condition() {
+            return deliveries_with_job_sql(
+                "hookgate.attempts",
+                &format!("{class} and {condition}"),
+            ) + " offset 0";
         }
-        let term = if matches!(self.lead.clue, Clue::Term { .. }) {
+        let term = if matches!(self.lead.clue, SearchHint::Term { .. }) {
             HAS_TERM
         } else {
             "true"
         };
         format!(
-            "select id from hookgate.deliveries where {class} and id > $1 and id <= $2 and {OF_SOURCES} and {term} offset 0"
+            "select id from hookgate.deliveries where {class} and id > $1 and id <= $2 and {MATCHES_SOURCES} and {term} offset 0"
         )
     }
 
     /// A query for the partition's indexes, if it has those that the lead needs.
     fn indexed(&self, partition: &Partition, class: &str) -> Option<String> {
-        if let Some((_, index)) = self.lead.clue.of_attempts() {
+        if let Some((_, index)) = self.lead.clue.attempts_condition() {
             return partition.has(index).then(|| self.scanning(class));
         }
         // `OF_SOURCES` stays outside the scans, or the planner would read a large source's whole index for it.
@@ -458,20 +470,20 @@ impl Search<'_> {
         let order = self.order.sql();
         let of = |parameter: &str, sources: &[i32]| {
             // Only the index of sources gives this order, so it is used whatever the statistics say.
-            (partition.has(Index::Sources) && sources.len() <= SOURCES).then(|| {
+            (partition.has(Index::Sources) && sources.len() <= MAX_INDEXED_SOURCES).then(|| {
                 format!(
-                    "select d.id from (select source as wanted from unnest({parameter}::int[]) source where {OF_SOURCES}) s
+                    "select d.id from (select source as wanted from unnest({parameter}::int[]) source where {MATCHES_SOURCES}) s
                       cross join lateral ({rows} and (source, id) > (wanted, $1) and (source, id) <= (wanted, $2)
                                            order by source {order}, id {order} limit $3) d"
                 )
             })
         };
-        let Clue::Term { or_sources, .. } = &self.lead.clue else {
+        let SearchHint::Term { or_sources, .. } = &self.lead.clue else {
             return of("$4", self.lead.sources.as_deref()?);
         };
         let by_term = format!(
             "select id from ({rows} and {TERMS} && array[hashtext($5), hashtext(chr(1) || $5)] offset 0) t
-              where {OF_SOURCES}"
+              where {MATCHES_SOURCES}"
         );
         match partition.has(Index::Terms) {
             true if or_sources.is_empty() => Some(by_term),

@@ -144,7 +144,7 @@ impl Window {
         tenant: &str,
     ) -> sqlx::Result<()> {
         if let Some(ids) = &mut self.ids {
-            *ids = crate::sql::requests::tenants::own(conn, ids, tenant).await?;
+            *ids = crate::sql::requests::tenants::filter_deliveries(conn, ids, tenant).await?;
         }
         Ok(())
     }
@@ -206,7 +206,7 @@ impl Argument<'_> for &Window {
 
 /// SQL condition: the LIKE pattern matches the type of any event in the delivery `d`. A missing type is treated as the
 /// empty string.
-pub fn takes(pattern: &str) -> String {
+pub fn matches_event_type(pattern: &str) -> String {
     format!(
         "case when d.batch is null then coalesce(d.event_type, '') like {pattern}
               else exists (select from jsonb_array_elements(d.batch) e

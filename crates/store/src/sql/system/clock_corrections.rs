@@ -52,6 +52,6 @@ pub const CORRECTIONS: [&str; 6] = [
 ];
 
 /// Runs one statement from `CORRECTIONS`, and returns how many rows it changed.
-pub async fn put_right(conn: &mut PgConnection, correction: &'static str) -> sqlx::Result<u64> {
+pub async fn apply(conn: &mut PgConnection, correction: &'static str) -> sqlx::Result<u64> {
     sql!(correction).affected(conn).await
 }

@@ -9,7 +9,7 @@ use crate::sql::sql;
 
 /// The state of replication, as one session sees it. A position is a byte of the write-ahead log.
 #[derive(Debug, Clone, FromRow)]
-pub(crate) struct Standing {
+pub(crate) struct ReplicationStatus {
     /// When the server started, which tells it from the others.
     pub(crate) server: DateTime<Utc>,
     /// The position up to which the server's own disk has the log. `None` if the server is a standby.
@@ -32,7 +32,7 @@ pub(crate) struct Standby {
 /// Without the role `pg_read_all_stats`, `pg_stat_replication` shows only a standby's name and process. But anybody may
 /// read a physical slot's `restart_lsn`, which follows the position that its standby has flushed
 /// (`ProcessStandbyReplyMessage` in <https://github.com/postgres/postgres/blob/master/src/backend/replication/walsender.c>).
-pub(crate) async fn standing(conn: &mut PgConnection) -> sqlx::Result<Standing> {
+pub(crate) async fn status(conn: &mut PgConnection) -> sqlx::Result<ReplicationStatus> {
     let query = "\
          select pg_postmaster_start_time() as server,
                 case when not pg_is_in_recovery() then (pg_current_wal_flush_lsn() - '0/0')::bigint end as flushed,

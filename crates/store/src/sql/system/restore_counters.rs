@@ -13,7 +13,7 @@ use crate::sql::{Statement, sql};
 
 /// One database in one run of one server. No copy, standby or restored backup on another server has the same place.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow, Serialize, Deserialize)]
-pub struct Whereabouts {
+pub struct ServerRun {
     /// When the server started, in microseconds.
     pub started: i64,
     pub database: String,
@@ -23,7 +23,7 @@ pub struct Whereabouts {
 #[derive(Debug, Clone, PartialEq, Eq, FromRow)]
 pub struct Incarnation {
     #[sqlx(flatten)]
-    pub place: Whereabouts,
+    pub place: ServerRun,
     /// The id of the table `registry`. It changes when the table is created again.
     pub table_id: Option<i64>,
     /// That table's file, which `VACUUM FULL` and `TRUNCATE` change too:
@@ -32,7 +32,7 @@ pub struct Incarnation {
 }
 
 /// Returns the same as [`super::session::is_usable`], and the incarnation.
-pub async fn look(conn: &mut PgConnection) -> sqlx::Result<(bool, Incarnation)> {
+pub async fn read_incarnation(conn: &mut PgConnection) -> sqlx::Result<(bool, Incarnation)> {
     let query = format!(
         "{IS_USABLE}, (extract(epoch from pg_postmaster_start_time()) * 1000000)::bigint as started,
          current_database()::text as database, pg_relation_filepath(to_regclass('hookgate.registry')) as file,
@@ -44,7 +44,7 @@ pub async fn look(conn: &mut PgConnection) -> sqlx::Result<(bool, Incarnation)> 
 
 /// The ids of the cluster and the database, which a restart and a failover keep. `None` if the role may not read them.
 pub async fn cluster(conn: &mut PgConnection) -> sqlx::Result<Option<String>> {
-    if !plain::<bool>(
+    if !query_unprepared::<bool>(
         conn,
         "select has_function_privilege('pg_control_system()', 'execute')".into(),
     )
@@ -54,13 +54,13 @@ pub async fn cluster(conn: &mut PgConnection) -> sqlx::Result<Option<String>> {
     }
     let query = "select system_identifier || '/' || d.oid from pg_control_system(), pg_database d
                   where datname = current_database()";
-    plain(conn, query.into()).await
+    query_unprepared(conn, query.into()).await
 }
 
 /// The timeline, which grows when a standby is promoted, but not when a copy of the files is started. It begins the name
 /// of a WAL file: <https://www.postgresql.org/docs/current/continuous-archiving.html#BACKUP-TIMELINES>
 pub async fn timeline(conn: &mut PgConnection) -> sqlx::Result<Option<u32>> {
-    match plain::<String>(
+    match query_unprepared::<String>(
         conn,
         "select left(pg_walfile_name(pg_current_wal_lsn()), 8)".into(),
     )
@@ -91,12 +91,12 @@ pub(crate) async fn is_being_restored(
                           and relname <> 'copies'
                           and not exists (select from pg_index where indrelid = t.oid and indisprimary and indisvalid)))"
     );
-    plain(conn, query).await
+    query_unprepared(conn, query).await
 }
 
 /// A process's mark, or 0 if it has none.
-pub async fn mark(conn: &mut PgConnection, process: Uuid) -> sqlx::Result<i64> {
-    plain(
+pub async fn read_counter(conn: &mut PgConnection, process: Uuid) -> sqlx::Result<i64> {
+    query_unprepared(
         conn,
         format!(
             "select coalesce((select mark from hookgate.marks where process = '{process}'), 0)"
@@ -106,7 +106,7 @@ pub async fn mark(conn: &mut PgConnection, process: Uuid) -> sqlx::Result<i64> {
 }
 
 pub(crate) async fn has_delivery(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<bool> {
-    plain(
+    query_unprepared(
         conn,
         format!("select exists (select from hookgate.deliveries where id = '{id}')"),
     )
@@ -114,7 +114,7 @@ pub(crate) async fn has_delivery(conn: &mut PgConnection, id: Uuid) -> sqlx::Res
 }
 
 pub(crate) async fn has_proxy_key(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<bool> {
-    plain(
+    query_unprepared(
         conn,
         format!("select exists (select from hookgate.proxy_keys where id = '{id}')"),
     )
@@ -126,9 +126,9 @@ pub(crate) async fn has_proxy_key(conn: &mut PgConnection, id: Uuid) -> sqlx::Re
 pub(crate) async fn confirm(
     conn: &mut PgConnection,
     process: Uuid,
-    previous: &Whereabouts,
+    previous: &ServerRun,
 ) -> sqlx::Result<bool> {
-    plain(
+    query_unprepared(
         conn,
         format!(
             "select hookgate.confirm_continuity('{process}', {})",
@@ -139,7 +139,7 @@ pub(crate) async fn confirm(
 }
 
 /// Records that the process has shut down, so that the others don't wait for its confirmation after a failover.
-pub(crate) async fn note_stopped(
+pub(crate) async fn record_stopped(
     conn: &mut PgConnection,
     process: Uuid,
     mark: i64,
@@ -154,7 +154,7 @@ pub(crate) async fn note_stopped(
 }
 
 /// `query` must contain no input but ids and numbers.
-async fn plain<T: crate::sql::DecodeValue>(
+async fn query_unprepared<T: crate::sql::DecodeValue>(
     conn: &mut PgConnection,
     query: String,
 ) -> sqlx::Result<T> {
@@ -165,7 +165,7 @@ async fn plain<T: crate::sql::DecodeValue>(
 }
 
 /// Raises a process's mark and returns it. Returns no row if the mark is below `at_least`.
-pub(crate) fn raising(process: Uuid, at_least: i64) -> Statement {
+pub(crate) fn increment_statement(process: Uuid, at_least: i64) -> Statement {
     let query = "\
          update hookgate.marks set mark = mark + 1, at = clock_timestamp() where process = $1 and mark >= $2
          returning mark";
@@ -180,11 +180,11 @@ pub(crate) async fn set(
     last: i64,
     lost_deliveries: Option<bool>,
 ) -> sqlx::Result<i64> {
-    note_files(conn, true).await?;
+    record_files(conn, true).await?;
     if lost_deliveries.is_some() {
-        note_restore(conn).await?;
+        record_restore(conn).await?;
     } else if last == 0 {
-        note_unwatched(conn).await?;
+        record_unwatched_start(conn).await?;
     }
     discount_downtime(conn).await?;
 
@@ -214,14 +214,14 @@ async fn discount_downtime(conn: &mut PgConnection) -> sqlx::Result<()> {
 }
 
 /// Notes that the database lacks what an earlier process has written, though it is not known since when.
-pub async fn note_behind(conn: &mut PgConnection, process: Uuid) -> sqlx::Result<()> {
+pub async fn record_behind(conn: &mut PgConnection, process: Uuid) -> sqlx::Result<()> {
     let query = "update hookgate.marks set went_back_at = clock_timestamp() where process = $1 and went_back_at is null";
     sql!(query, process).run(conn).await?;
-    note_restore(conn).await
+    record_restore(conn).await
 }
 
 /// Notes if the database's files are others. A process that `is_joining` can't tell whether that has lost commits.
-pub async fn note_files(conn: &mut PgConnection, is_joining: bool) -> sqlx::Result<()> {
+pub async fn record_files(conn: &mut PgConnection, is_joining: bool) -> sqlx::Result<()> {
     let query = "\
          insert into hookgate.files_seen as r (only_row)
          select true where not exists (select from hookgate.files_seen where files = (select hookgate.database_files()))
@@ -232,12 +232,12 @@ pub async fn note_files(conn: &mut PgConnection, is_joining: bool) -> sqlx::Resu
     sql!(query, is_joining).run(conn).await
 }
 
-async fn note_restore(conn: &mut PgConnection) -> sqlx::Result<()> {
+async fn record_restore(conn: &mut PgConnection) -> sqlx::Result<()> {
     sql!("select hookgate.note_restore()").run(conn).await
 }
 
 /// Only a process that outlives a start of Postgres can tell it from a restored snapshot. Commands and proxies depend on that.
-async fn note_unwatched(conn: &mut PgConnection) -> sqlx::Result<()> {
+async fn record_unwatched_start(conn: &mut PgConnection) -> sqlx::Result<()> {
     let query = "\
          select max(at) from hookgate.marks
          having max(at) < pg_postmaster_start_time()
@@ -246,7 +246,7 @@ async fn note_unwatched(conn: &mut PgConnection) -> sqlx::Result<()> {
     let Some::<DateTime<Utc>>(seen) = sql!(query).optional_value(&mut *conn).await? else {
         return Ok(());
     };
-    notices::note(
+    notices::record(
         conn,
         notices::UNWATCHED,
         "database",
@@ -257,7 +257,7 @@ async fn note_unwatched(conn: &mut PgConnection) -> sqlx::Result<()> {
 
 /// That processes have found the database behind.
 #[derive(Debug, FromRow)]
-pub struct WentBack {
+pub struct DataLoss {
     pub at: DateTime<Utc>,
     /// A time up to which the database has everything, if one is known.
     pub to: Option<DateTime<Utc>>,
@@ -266,7 +266,7 @@ pub struct WentBack {
 }
 
 /// What processes have found in the last day.
-pub async fn went_back(conn: &mut PgConnection) -> sqlx::Result<Option<WentBack>> {
+pub async fn recent_data_loss(conn: &mut PgConnection) -> sqlx::Result<Option<DataLoss>> {
     let query = "\
          select max(went_back_at) as at, min(went_back_to) as to, bool_or(lost_deliveries) as lost_deliveries,
                 max(went_back_at) > now() - interval '1 hour' as is_in_last_hour
@@ -288,14 +288,17 @@ mod tests {
         let mut conn = pool.acquire().await.unwrap();
         let process = Uuid::new_v4();
         set(&mut conn, process, 0, None).await.unwrap();
-        let (_, before) = look(&mut conn).await.unwrap();
+        let (_, before) = read_incarnation(&mut conn).await.unwrap();
 
         conn.execute(
             "vacuum (full, freeze) hookgate.migrations, hookgate.proxy_holds, hookgate.registry",
         )
         .await
         .unwrap();
-        assert_eq!(look(&mut conn).await.unwrap().1.table_id, before.table_id);
+        assert_eq!(
+            read_incarnation(&mut conn).await.unwrap().1.table_id,
+            before.table_id
+        );
         assert!(confirm(&mut conn, process, &before.place).await.unwrap());
 
         let reload = "create temporary table dumped as table hookgate.migrations;

@@ -21,7 +21,7 @@ pub(crate) async fn applied(conn: &mut PgConnection) -> sqlx::Result<Vec<i64>> {
 
 /// What the session's role lacks. Names are quoted for use in SQL.
 #[derive(Debug, Clone, FromRow)]
-pub(crate) struct Lacking {
+pub(crate) struct MissingPrivileges {
     pub(crate) role: String,
     /// Whether the role lacks USAGE or CREATE on the schema.
     pub(crate) schema: bool,
@@ -37,7 +37,9 @@ pub(crate) struct Lacking {
 }
 
 /// Returns `None` if the schema does not exist.
-pub(crate) async fn lacking(conn: &mut PgConnection) -> sqlx::Result<Option<Lacking>> {
+pub(crate) async fn missing_privileges(
+    conn: &mut PgConnection,
+) -> sqlx::Result<Option<MissingPrivileges>> {
     // Without the `case`, Postgres looks up the privileges of its own thousands of functions first:
     // https://www.postgresql.org/docs/current/sql-expressions.html#SYNTAX-EXPRESS-EVAL
     let query = "\
@@ -59,7 +61,7 @@ pub(crate) async fn lacking(conn: &mut PgConnection) -> sqlx::Result<Option<Lack
 
 /// Returns the statements that give the session role's tables, views and functions to the schema's owner. There are none if
 /// the role is that owner, or would lose its own access. A table's indexes and sequences follow their table.
-pub(crate) async fn handovers(conn: &mut PgConnection) -> sqlx::Result<Vec<String>> {
+pub(crate) async fn ownership_transfers(conn: &mut PgConnection) -> sqlx::Result<Vec<String>> {
     let query = "\
          select format('alter %s owner to %s', o.object, n.nspowner::regrole)
            from pg_namespace n, lateral (
@@ -86,9 +88,9 @@ pub(crate) async fn revocations(conn: &mut PgConnection) -> sqlx::Result<Vec<Str
     sql!(query).values(conn).await
 }
 
-/// Runs one of the [`revocations`] or [`handovers`], in the caller's transaction. It may lock one table exclusively
+/// Runs one of the [`revocations`] or [`ownership_transfers`], in the caller's transaction. It may lock one table exclusively
 /// until the commit.
-pub(crate) async fn hand_over(conn: &mut PgConnection, statement: String) -> sqlx::Result<()> {
+pub(crate) async fn execute_ddl(conn: &mut PgConnection, statement: String) -> sqlx::Result<()> {
     // No risk of SQL injection: Postgres has quoted the names.
     sql!(AssertSqlSafe(statement)).run(conn).await
 }

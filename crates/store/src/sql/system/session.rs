@@ -28,7 +28,7 @@ pub const BY_INDEX: [(&str, &str); 6] = [
 /// Planner settings for worker sessions: [`BY_INDEX`] plus generic plans, so that each statement is planned only once.
 /// Otherwise Postgres would replan statements with array parameters every time, which takes longer than executing them.
 /// Don't use these settings for partitioned tables: a generic plan locks all partitions.
-pub(crate) const ONCE_BY_INDEX: [(&str, &str); 7] = [
+pub(crate) const GENERIC_PLANS_BY_INDEX: [(&str, &str); 7] = [
     BY_INDEX[0],
     BY_INDEX[1],
     BY_INDEX[2],
@@ -80,15 +80,15 @@ pub(crate) async fn is_usable(conn: &mut PgConnection) -> sqlx::Result<bool> {
 /// SQL that resets the session's settings, temporary tables and advisory locks, and returns the same as [`IS_USABLE`].
 /// Avoids `discard all`, because that command would also drop the prepared statements. `reset all` does not reset the
 /// session's user and role.
-fn forgetting() -> String {
+fn reset_sql() -> String {
     format!(
         "reset session authorization; reset role; reset all; discard temp; {IS_USABLE}, pg_advisory_unlock_all()"
     )
 }
 
-/// Resets the session with [`forgetting`], and returns the same as [`is_usable`].
-pub(crate) async fn forget(conn: &mut PgConnection) -> sqlx::Result<bool> {
-    let mut rows = sqlx::raw_sql(AssertSqlSafe(forgetting()))
+/// Resets the session with [`reset_sql`], and returns the same as [`is_usable`].
+pub(crate) async fn reset(conn: &mut PgConnection) -> sqlx::Result<bool> {
+    let mut rows = sqlx::raw_sql(AssertSqlSafe(reset_sql()))
         .fetch_all(conn)
         .await?;
     rows.pop().ok_or(sqlx::Error::RowNotFound)?.try_get(0)
@@ -119,7 +119,7 @@ pub(crate) async fn commit_after(
     forgets: bool,
 ) -> sqlx::Result<Commit> {
     let check = if forgets {
-        forgetting()
+        reset_sql()
     } else {
         IS_USABLE.to_owned()
     };
@@ -167,7 +167,7 @@ pub async fn end_blocked(
 
 /// Limits the duration of each statement in this transaction. The setting ends with the transaction, so this also works
 /// behind a pooler.
-pub async fn bound_statements(conn: &mut PgConnection, longest: Duration) -> sqlx::Result<()> {
+pub async fn set_statement_timeout(conn: &mut PgConnection, longest: Duration) -> sqlx::Result<()> {
     sql!(
         "select set_config('statement_timeout', $1, true)",
         format!("{}ms", longest.as_millis())
@@ -178,7 +178,7 @@ pub async fn bound_statements(conn: &mut PgConnection, longest: Duration) -> sql
 
 /// The oldest open snapshot of this database, which keeps vacuum from removing dead rows.
 #[derive(Debug, Clone, PartialEq, FromRow)]
-pub struct Oldest {
+pub struct OldestSnapshot {
     /// Identifies the session or prepared transaction. The query text is omitted, because it may contain sensitive
     /// data.
     pub holder: String,
@@ -187,7 +187,7 @@ pub struct Oldest {
 
 /// Finds the session or prepared transaction with the oldest snapshot. Other users' sessions are visible only with the
 /// role `pg_read_all_stats`.
-pub async fn oldest_snapshot(conn: &mut PgConnection) -> sqlx::Result<Option<Oldest>> {
+pub async fn oldest_snapshot(conn: &mut PgConnection) -> sqlx::Result<Option<OldestSnapshot>> {
     let query = "\
          select holder, extract(epoch from clock_timestamp() - since)::float8 as seconds
            from (select format('session %s, user %s, application %s', pid, usename, application_name),

@@ -1,4 +1,4 @@
-//! The one statement with which the lookout finds out whether any background task may have something to do.
+//! The one statement with which the poller finds out whether any background task may have something to do.
 
 use std::time::Duration;
 
@@ -17,12 +17,12 @@ use crate::sql::sql;
 /// Something that a task waits for. A sign may show although its task then finds nothing to do. It must never be absent
 /// while the task would find something, so each condition is wider than the task's own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Sign {
+pub enum WorkFlag {
     /// Any job is ready, running or waiting for its time.
     Jobs,
     Messages,
     /// A handler subscribes to messages.
-    Takers,
+    MessageSubscribers,
     Replays,
     /// A change of the configuration may have kept events from a handler.
     Rescan,
@@ -38,15 +38,15 @@ pub enum Sign {
     Rescue,
     /// A handler has gained or lost its workers, or its loss may have to be reported.
     Unserved,
-    /// Asks for [`Sight::endpoints`].
+    /// Asks for [`PollResult::endpoints`].
     Endpoints,
 }
 
-impl Sign {
+impl WorkFlag {
     const ALL: [Self; 15] = [
         Self::Jobs,
         Self::Messages,
-        Self::Takers,
+        Self::MessageSubscribers,
         Self::Replays,
         Self::Rescan,
         Self::Erasures,
@@ -77,7 +77,7 @@ impl Sign {
                  or exists (select from hookgate.lanes where state = 'ready') or {CLAIMED_LANE}"
             ),
             Self::Messages => outbox::HAS_MESSAGES.to_owned(),
-            Self::Takers => outbox::has_takers(),
+            Self::MessageSubscribers => outbox::has_subscribers(),
             Self::Replays => running("bulk_replays"),
             Self::Rescan => history::needs_rescan_sql(),
             Self::Erasures => running("erasures"),
@@ -116,21 +116,21 @@ impl Sign {
 
 /// A set of signs.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Signs(i32);
+pub(crate) struct WorkFlags(i32);
 
-impl Signs {
-    pub(crate) fn with(self, signs: &[Sign]) -> Self {
-        Self(signs.iter().fold(self.0, |bits, sign| bits | sign.bit()))
+impl WorkFlags {
+    pub(crate) fn with(self, flags: &[WorkFlag]) -> Self {
+        Self(flags.iter().fold(self.0, |bits, flag| bits | flag.bit()))
     }
 
-    fn has(self, sign: Sign) -> bool {
-        self.0 & sign.bit() != 0
+    fn has(self, flag: WorkFlag) -> bool {
+        self.0 & flag.bit() != 0
     }
 }
 
 /// What one look has found.
 #[derive(Debug, Clone, FromRow)]
-pub struct Sight {
+pub struct PollResult {
     pub now: DateTime<Utc>,
     pub(crate) may_write: bool,
     /// That of the registry.
@@ -140,13 +140,13 @@ pub struct Sight {
     version: Option<i64>,
 }
 
-impl Sight {
+impl PollResult {
     /// Whether a sign shows. The answer holds only for a sign that was asked for.
-    pub fn shows(&self, sign: Sign) -> bool {
-        Signs(self.shown).has(sign)
+    pub fn has_flag(&self, flag: WorkFlag) -> bool {
+        WorkFlags(self.shown).has(flag)
     }
 
-    /// The `history` and the `version` of [`endpoints::LastChange`], if [`Sign::Endpoints`] was asked for.
+    /// The `history` and the `version` of [`endpoints::LastChange`], if [`WorkFlag::Endpoints`] was asked for.
     pub fn endpoints(&self) -> Option<(&str, i64)> {
         self.history.as_deref().zip(self.version)
     }
@@ -156,17 +156,17 @@ impl Sight {
 ///
 /// There are only two texts, so that a session keeps their plans. The short one is for the outbox's frequent looks,
 /// because behind a pooler each is planned anew.
-pub(crate) async fn look(
+pub(crate) async fn poll(
     conn: &mut PgConnection,
-    asked: Signs,
+    requested: WorkFlags,
     lease: Duration,
-) -> sqlx::Result<Sight> {
-    let of_outbox = Signs::default().with(&[Sign::Messages, Sign::Takers]);
-    let written = Sign::ALL
+) -> sqlx::Result<PollResult> {
+    let of_outbox = WorkFlags::default().with(&[WorkFlag::Messages, WorkFlag::MessageSubscribers]);
+    let written = WorkFlag::ALL
         .into_iter()
-        .filter(|sign| asked != of_outbox || of_outbox.has(*sign));
-    let shown = written.map(|sign| {
-        let (bit, condition) = (sign.bit(), sign.condition());
+        .filter(|flag| requested != of_outbox || of_outbox.has(*flag));
+    let shown = written.map(|flag| {
+        let (bit, condition) = (flag.bit(), flag.condition());
         format!("case when $2 & {bit} = 0 then 0 when {condition} then {bit} else 0 end")
     });
     let query = format!(
@@ -181,8 +181,8 @@ pub(crate) async fn look(
     sql!(
         AssertSqlSafe(query),
         lease.as_millis() as f64,
-        asked.0,
-        asked.has(Sign::Endpoints)
+        requested.0,
+        requested.has(WorkFlag::Endpoints)
     )
     .one(conn)
     .await

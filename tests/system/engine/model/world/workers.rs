@@ -98,7 +98,7 @@ impl World<'_> {
             Arc::clone(&self.processes[process].worker),
             self.stage.pool.clone(),
         );
-        if !workers::beat(&mut self.stage.observer, worker.id, &worker.handler_names())
+        if !workers::heartbeat(&mut self.stage.observer, worker.id, &worker.handler_names())
             .await
             .map_err(text)?
         {
@@ -175,7 +175,7 @@ impl World<'_> {
             let Work { held, token, .. } = slot.work;
             self.reference.stop(held, token);
         }
-        workers::leave(&mut self.stage.observer, worker.id)
+        workers::deregister(&mut self.stage.observer, worker.id)
             .await
             .map_err(text)?;
         // The stopped worker sends no more heartbeats, so crash recovery will revoke any claims left behind.

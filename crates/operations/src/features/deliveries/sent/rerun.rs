@@ -46,7 +46,7 @@ pub(super) async fn explain(
         return Ok(None);
     };
     let job = job(id, alike);
-    if origins::began_formerly(&mut reading, &job).await? {
+    if origins::began_with_legacy_key(&mut reading, &job).await? {
         stored.origins = None;
     }
     drop(reading);

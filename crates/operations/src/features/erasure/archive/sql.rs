@@ -4,7 +4,7 @@
 use chrono::{DateTime, Utc};
 use hookgate_config::OUTBOX;
 use hookgate_store::sql::retention::partitions::stamped_at;
-use hookgate_store::sql::retention::scope::{Scope, given, may_cover, selects_object};
+use hookgate_store::sql::retention::scope::{Scope, from_parameters, may_cover, selects_object};
 use hookgate_store::sql::sql;
 use sqlx::{AssertSqlSafe, PgConnection};
 use uuid::Uuid;
@@ -17,7 +17,7 @@ fn in_scope() -> String {
     format!(
         "from hookgate.archive_objects o
           where state in ('copied', 'stored') and erased < deliveries and exists (select from {} f where {})",
-        given(1),
+        from_parameters(1),
         may_cover("f")
     )
 }

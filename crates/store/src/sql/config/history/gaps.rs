@@ -14,7 +14,7 @@ use uuid::Uuid;
 use crate::rollback::MAX_HISTORY_AGE;
 use crate::sql::retention::partitions::first_id_at;
 use crate::sql::search::like;
-use crate::sql::search::scan::{self, Order, Range, takes};
+use crate::sql::search::scan::{self, Order, Range, matches_event_type};
 use crate::sql::sql;
 
 /// How far the time in a delivery's id can be from the time of its recording, unless it was late.
@@ -198,7 +198,7 @@ pub async fn candidates(
     let has_type = |patterns| {
         format!(
             "exists (select from unnest({patterns}::text[]) as p(type) where {})",
-            takes("p.type")
+            matches_event_type("p.type")
         )
     };
     let query = format!(

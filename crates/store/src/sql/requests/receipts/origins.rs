@@ -7,7 +7,7 @@
 //!
 //! - A former release recorded the delivery, and so stored no origins.
 //! - A former worker was running when the delivery was recorded, so no origins were stored.
-//! - A former worker started later, and made the job's first attempt ([`began_formerly`]).
+//! - A former worker started later, and made the job's first attempt ([`began_with_legacy_key`]).
 
 use sqlx::{AssertSqlSafe, PgConnection};
 use uuid::Uuid;
@@ -29,7 +29,7 @@ pub(in crate::sql) const KEEP_EXPIRED: &str = "insert into hookgate.expired_rece
          on conflict (source, key) do update set delivery = excluded.delivery, forget_at = excluded.forget_at";
 
 /// Derives an event's origin from its source's name, the key of its receipt, and its fingerprint.
-pub fn of_event(source: &str, key: &[u8; 16], content: &[u8]) -> [u8; 16] {
+pub fn for_event(source: &str, key: &[u8; 16], content: &[u8]) -> [u8; 16] {
     derived("hookgate origin 1", &[source.as_bytes(), key, content]).into_bytes()
 }
 
@@ -39,12 +39,12 @@ pub fn of_event(source: &str, key: &[u8; 16], content: &[u8]) -> [u8; 16] {
 ///
 /// A job that takes a whole batch covers the origins of all events in the request, because two batches may begin with
 /// the same event. It does not depend on which of those events the job lists, because a replay may list others.
-pub fn of_job(stored: &Stored, job: &Job) -> Option<Uuid> {
-    of_work(stored, job.event, job.elements.is_some())
+pub fn for_job(stored: &Stored, job: &Job) -> Option<Uuid> {
+    for_work(stored, job.event, job.elements.is_some())
 }
 
-/// Like [`of_job`], for a job that begins with `event`, and takes a whole batch or not.
-pub fn of_work(stored: &Stored, event: i32, is_whole: bool) -> Option<Uuid> {
+/// Like [`for_job`], for a job that begins with `event`, and takes a whole batch or not.
+pub fn for_work(stored: &Stored, event: i32, is_whole: bool) -> Option<Uuid> {
     let all = stored.origins.as_deref()?;
     let own = all.chunks_exact(16).nth(usize::try_from(event).ok()?)?;
     let before = stored
@@ -60,8 +60,8 @@ pub fn of_work(stored: &Stored, event: i32, is_whole: bool) -> Option<Uuid> {
 
 /// Whether a former worker made the first attempt of this handler on this event, in any run. Rows without a worker are
 /// ignored, because they record that the handler did not run.
-pub async fn began_formerly(conn: &mut PgConnection, job: &Job) -> sqlx::Result<bool> {
-    let table = partitions::of("attempts", &job.retention, job.delivery);
+pub async fn began_with_legacy_key(conn: &mut PgConnection, job: &Job) -> sqlx::Result<bool> {
+    let table = partitions::name_for_delivery("attempts", &job.retention, job.delivery);
     let query = format!(
         "select former_keys from hookgate.{}
           where (delivery, event, subscription) = ($1, $2, $3) and worker is not null
@@ -81,7 +81,7 @@ pub async fn began_formerly(conn: &mut PgConnection, job: &Job) -> sqlx::Result<
 }
 
 /// Deletes up to `limit` rows of `expired_receipts` whose time is over, and returns how many. Skips locked rows.
-pub async fn forget_expired(conn: &mut PgConnection, limit: i64) -> sqlx::Result<u64> {
+pub async fn purge_expired(conn: &mut PgConnection, limit: i64) -> sqlx::Result<u64> {
     let query = "\
          delete from hookgate.expired_receipts
           where ctid = any(array(select ctid from hookgate.expired_receipts where forget_at < now()
