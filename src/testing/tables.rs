@@ -8,7 +8,7 @@ use sqlx::{AssertSqlSafe, PgConnection};
 
 /// Lists the tables that hookgate's migrations create, to tell them from the user's tables. The schema's name is not
 /// enough for that: a database role named `hookgate` creates its tables in the schema `hookgate` by default.
-const OWN: &str = include_str!("../../migrations/schema.golden");
+const OWN: &str = include_str!("../../migrations/schema.sql");
 
 /// The rows of every table that is not hookgate's own.
 #[derive(Debug)]
@@ -89,9 +89,11 @@ impl Tables {
 
 /// Whether `name` is one of hookgate's own tables, rather than a user's table in the same schema.
 fn is_own(name: &str) -> bool {
-    let mut made = OWN
-        .lines()
-        .filter_map(|line| line.strip_prefix("table ")?.split(' ').next());
+    let mut made = OWN.lines().filter_map(|line| {
+        line.strip_prefix("create table hookgate.")?
+            .split(' ')
+            .next()
+    });
     name == "migrations" || made.any(|own| own == name)
 }
 

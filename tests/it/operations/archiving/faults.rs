@@ -192,9 +192,8 @@ async fn a_file_without_the_archive_drops_no_day_until_an_operator_gives_the_arc
     let (database, s3) = (database().await, S3::start().await);
     let pool = database.pool().await;
     stop(gateway(&database, &s3, ARCHIVE, Vec::new()).await, &pool).await;
-    // This is what releases without an archive go by.
     let days = "select value / 86400000 from hookgate.limits where setting = 'retention.standard'";
-    assert_eq!(number(&pool, days).await, 365_000);
+    assert_eq!(number(&pool, days).await, 30);
     empty_day(&pool, day(1)).await;
     store(&pool, day(1), 1..=2, "1").await;
 

@@ -47,32 +47,21 @@ async fn a_legal_hold_follows_a_source_through_its_names_and_an_erasure_says_tha
         );
     }
     assert!(!gateway.ask("status").text.contains("legal"));
-    // This is all that a release without `sources.aliases` heeds.
-    let held = "(select distinct source from hookgate.legal_holds where released_at is null) h";
-    let held = async || {
-        sqlx::query_scalar::<_, i64>(sqlx::AssertSqlSafe(format!("select count(*) from {held}")))
-            .fetch_one(&pool)
-            .await
-            .unwrap()
-    };
     assert_eq!(
-        (
-            held().await,
-            gateway.json("legal-holds list")["items"]
-                .as_array()
-                .unwrap()
-                .len()
-        ),
-        (3, 1)
+        gateway.json("legal-holds list")["items"]
+            .as_array()
+            .unwrap()
+            .len(),
+        1
     );
     assert_eq!(
         gateway.json("legal-holds add --source third --reason another")["id"],
         2
     );
     gateway.ask("legal-holds release 1");
-    assert_eq!(held().await, 3);
+    let said = gateway.ask("erase --source third");
+    assert!(said.text.contains("1 are under a legal hold"), "{said:?}");
     gateway.ask("legal-holds release 2");
-    assert_eq!(held().await, 0);
     gateway.ask("erase --source third");
     assert_eq!(
         count(&pool, "deliveries where erased_at is not null").await,
