@@ -239,6 +239,7 @@ create table hookgate.attempts (
   script uuid,
   sent uuid,
   output text,
+  ended_by_signal boolean,
   constraint attempts_pkey PRIMARY KEY (delivery, event, subscription, run, attempt, retention)
 ) partition by LIST (retention);
 create table hookgate.attempts_long partition of hookgate.attempts FOR VALUES IN ('long') partition by RANGE (delivery);
@@ -732,15 +733,40 @@ create table hookgate.setting_digests (
   constraint setting_digests_kind_check CHECK (kind = ANY (ARRAY['source'::text, 'handler'::text]))
 );
 
--- The filters that each handler had before.
-create table hookgate.former_selections (
+-- The history of the settings that can keep an event from a handler, for finding such events after a rollback.
+create table hookgate.config_revisions (
   id bigint not null generated always as identity,
-  handler integer not null,
-  selection jsonb not null,
-  ended_at timestamptz not null,
-  is_taken_back boolean not null,
-  constraint former_selections_pkey PRIMARY KEY (id)
+  kind text not null,
+  name text,
+  config_hash bigint,
+  began_at timestamptz,
+  ended_at timestamptz,
+  is_closed boolean not null default false,
+  has_conflict boolean not null default false,
+  handler integer,
+  filter jsonb,
+  is_reverted boolean,
+  provider text,
+  keys text,
+  versions text,
+  has_own_key boolean not null default false,
+  cursor uuid not null default '00000000-0000-0000-0000-000000000000'::uuid,
+  rule_hash bigint,
+  script uuid,
+  release bigint,
+  replaced_at timestamptz,
+  constraint config_revisions_pkey PRIMARY KEY (id),
+  constraint config_revisions_config_hash_key UNIQUE (config_hash),
+  constraint has_columns_of_kind CHECK (
+CASE kind
+    WHEN 'filter'::text THEN num_nulls(handler, filter, is_reverted, ended_at) = 0 AND is_closed
+    WHEN 'extraction'::text THEN num_nulls(name, config_hash, began_at, provider, keys, versions) = 0
+    ELSE num_nulls(name, config_hash, began_at, rule_hash, release) = 0
+END)
 );
+CREATE INDEX config_revisions_by_handler ON hookgate.config_revisions (handler) WHERE kind = 'filter'::text;
+CREATE INDEX config_revisions_by_name ON hookgate.config_revisions (name, kind);
+CREATE INDEX conflicting_config_revisions ON hookgate.config_revisions (name, kind) WHERE has_conflict;
 
 -- Time ranges that must still be searched for events which a reverted filter dropped.
 create table hookgate.selection_gaps (
@@ -771,39 +797,6 @@ create table hookgate.missed_jobs (
   event_type text,
   constraint missed_jobs_pkey PRIMARY KEY (delivery, event, handler)
 );
-
--- The rules by which each source has extracted event types, ordering keys and versions.
-create table hookgate.readings (
-  mark bigint not null,
-  source text not null,
-  provider text not null,
-  keys text not null,
-  versions text not null,
-  began_at timestamptz not null,
-  has_rival boolean not null default false,
-  ended_at timestamptz,
-  cursor uuid not null default '00000000-0000-0000-0000-000000000000'::uuid,
-  has_own_key boolean not null default false,
-  constraint readings_pkey PRIMARY KEY (mark)
-);
-CREATE INDEX rival_readings ON hookgate.readings (source) WHERE has_rival;
-
--- Past and present settings that can end a job without running it.
-create table hookgate.treatments (
-  mark bigint not null,
-  aspect text not null,
-  name text not null,
-  setting bigint not null,
-  script uuid,
-  release bigint not null,
-  began_at timestamptz not null,
-  is_ended boolean not null default false,
-  has_rival boolean not null default false,
-  left_at timestamptz,
-  constraint treatments_pkey PRIMARY KEY (mark)
-);
-CREATE INDEX rival_treatments ON hookgate.treatments (name, aspect) WHERE has_rival;
-CREATE INDEX treatments_by_name ON hookgate.treatments (name, aspect);
 
 -- ====================================================================================================
 -- Side effects and approvals
@@ -1164,217 +1157,172 @@ create type hookgate.proxied as (
   passed_as uuid
 );
 
--- Claims an idempotency key, and decides whether its request is sent.
-CREATE OR REPLACE FUNCTION hookgate.claim_request(r hookgate.proxied, OUT id uuid, OUT state text, OUT status smallint, OUT answer bytea, OUT location text, OUT downstream uuid, OUT hold bigint, OUT was_owner uuid, OUT was_until timestamp with time zone, OUT ago double precision, OUT is_done boolean, OUT is_former boolean, OUT generation integer)
+-- Locks an idempotency key, and inserts it if it is new. For a known key, returns its row for the gateway to decide.
+CREATE OR REPLACE FUNCTION hookgate.claim_new_proxy_key(r hookgate.proxied, _headers text[], OUT state text, OUT checked_at timestamp with time zone, OUT guards_version uuid, OUT active_guards text, OUT new_id uuid, OUT new_generation integer, OUT new_downstream uuid, OUT known hookgate.proxy_keys, OUT hold_id bigint, OUT hold_decision text, OUT uncertainty text, OUT siblings uuid[], OUT has_waiting_sibling boolean, OUT has_sent_sibling boolean, OUT was_rejected boolean)
  RETURNS record
+ LANGUAGE plpgsql
+AS $function$
+begin
+  -- A gateway that was frozen may not know yet that a route now needs approval.
+  select p.version, p.guards::text into guards_version, active_guards
+  from hookgate.proxies p where p.name = r.proxy and p.version is distinct from r.guards_seen;
+  if found then
+    state := 'stale';
+    return;
+  end if;
+
+  perform pg_advisory_xact_lock(('x' || left(replace(r.name::text, '-', ''), 16))::bit(64)::bigint);
+  checked_at := clock_timestamp();
+  new_generation := 0;
+  new_downstream := r.downstream;
+
+  -- Most requests are new, and skip this.
+  if exists (select from hookgate.proxy_keys k where k.name = r.name or k.id = r.id or k.twin = r.twin) then
+    known := hookgate.find_proxy_key(r, checked_at);
+
+    -- A retired key is new work. It needs a new downstream key, because the API may still know the old one.
+    select coalesce(max(k.generation) + 1, 0) into new_generation from hookgate.proxy_keys k where k.name = r.name and k.caller is null;
+    if new_generation > 0 then
+      new_downstream := md5(r.downstream || ' ' || new_generation)::uuid;
+    end if;
+  end if;
+
+  if known.id is null then
+    select * into new_id, hold_id from hookgate.insert_proxy_key(r, _headers, checked_at, new_generation, new_downstream, null, null);
+    state := case when new_id is null then 'contended' else 'inserted' end;
+    return;
+  end if;
+
+  -- A finished or running key is not locked, so that a replay writes nothing, and storing responses never waits for claims.
+  state := 'known';
+  if (known.status is null and (known.lease_until <= checked_at or known.lease_until = 'infinity')) is not true then
+    return;
+  end if;
+
+  -- An operator's decision takes the same locks.
+  siblings := hookgate.lock_kin(known.id);
+  perform from hookgate.proxy_keys k where k.id = known.id and k.owner is not distinct from known.owner for update;
+  if not found then
+    state := 'contended';
+    return;
+  end if;
+
+  -- An approval expires if the database may have been restored, or if the API was still working on the request when it was given
+  -- and no response has arrived since.
+  if known.lease_until = 'infinity' then
+    perform hookgate.doubt_parked(known.id, known.owner);
+
+    update hookgate.proxy_keys k
+    set owner = gen_random_uuid(), began_at = coalesce(k.received_at, h.held_at), lease_until = k.open_until, open_until = null,
+        listener = null, due_at = null, expires_at = null
+    from hookgate.proxy_holds h
+    where k.id = known.id and h.attempt = k.owner and h.decision = 'approved' and k.open_until between h.decided_at and checked_at;
+  end if;
+
+  select k.* into known from hookgate.proxy_keys k where k.id = known.id;
+  checked_at := clock_timestamp();
+
+  -- `Hold` in `crates/proxy/src/keys/known_key.rs` describes these values.
+  if known.lease_until = 'infinity' then
+    select h.id, h.decision, h.why into hold_id, hold_decision, uncertainty from hookgate.proxy_holds h where h.attempt = known.owner;
+
+    select coalesce(uncertainty, max(h.why)), bool_or(coalesce(h.decision, 'approved') = 'approved')
+    into uncertainty, has_waiting_sibling
+    from hookgate.proxy_keys k join hookgate.proxy_holds h on h.attempt = k.owner where k.id = any(siblings);
+
+    has_sent_sibling :=
+      exists (select from hookgate.proxy_keys k where k.id = any(siblings) and k.lease_until is distinct from 'infinity')
+      or known.name is null
+         and exists (select from hookgate.proxy_keys k
+                     where k.twin = r.twin and k.id <> known.id and (k.expires_at <= checked_at) is not true);
+
+    was_rejected := exists (select from hookgate.proxy_holds h
+                            where h.key = any(siblings || known.id) and h.decision = 'rejected' and h.request is not null);
+  end if;
+end
+$function$;
+
+-- Returns the row that a request repeats, after removing the expired rows of its key.
+CREATE OR REPLACE FUNCTION hookgate.find_proxy_key(r hookgate.proxied, _now timestamp with time zone)
+ RETURNS hookgate.proxy_keys
  LANGUAGE plpgsql
 AS $function$
 declare
   known hookgate.proxy_keys;
-  decided hookgate.proxy_holds;
-  moment timestamptz;
-  is_open boolean;
-  is_own boolean;
-  is_held boolean;
-  is_passed_alike boolean;
-  kindred uuid[];
-  has_live_kin boolean;
 begin
-  -- A gateway that was frozen does not know yet that an approval has been added. It gets the guards and their version.
-  select p.version, convert_to(p.guards::text, 'UTF8') into id, answer
-  from hookgate.proxies p where p.name = r.proxy and p.version is distinct from r.guards_seen;
-  if found then
-    state := 'stale';
-    is_former := false;
-    return;
-  end if;
-  perform pg_advisory_xact_lock(('x' || left(replace(r.name::text, '-', ''), 16))::bit(64)::bigint);
-  moment := clock_timestamp();
-  is_former := false;
-  generation := 0;
-  downstream := r.downstream;
+  perform hookgate.retire_keys(r.name, array_agg(k.id))
+  from hookgate.proxy_keys k where k.name = r.name and k.lapses_at <= _now having count(*) > 0;
 
-  -- Most requests are new, and skip all of this.
-  if exists (select from hookgate.proxy_keys k where k.name = r.name or k.id = r.id or k.twin = r.twin) then
-    perform hookgate.retire_keys(r.name, array_agg(k.id))
-    from hookgate.proxy_keys k where k.name = r.name and k.lapses_at <= moment having count(*) > 0;
-    -- The API may still know the key of the earlier work.
-    select coalesce(max(k.generation) + 1, 0) into generation from hookgate.proxy_keys k where k.name = r.name and k.caller is null;
-    if generation > 0 then
-      r.downstream := md5(r.downstream || ' ' || generation)::uuid;
-      downstream := r.downstream;
-    end if;
+  delete from hookgate.proxy_keys k
+  where (k.name = r.name and k.scope = r.scope and k.host is not distinct from r.host
+         or k.name is null and (k.id = r.id or k.twin = r.twin))
+    and (k.expires_at <= _now
+         -- A 404 may have come from a router during a deploy, so it expires after a minute.
+         or k.status = 404 and not k.is_done and k.received_at < _now - interval '1 minute'
+         -- A caller can't choose another derived key. So the API's rejection is replayed only for the same request from the same
+         -- caller, and only for a minute. In rows without `is_done`, 409 and 410 may mean success.
+         or r.is_derived and coalesce(not k.is_done, k.status between 400 and 499 and k.status not in (409, 410))
+            and (coalesce(k.caller <> r.caller, k.id <> r.id) or k.fingerprint <> r.fingerprint or k.answer is null
+                 or k.due_at <= _now or k.status = 402 or k.received_at < _now - interval '1 minute'));
 
-    -- A derived key names the thing itself. Its caller can't choose another, so a refusal must not keep it: not from a corrected
-    -- request, and not for long from the same one, whose cause may pass. In a row of an earlier release, 409 and 410 may mean done.
-    delete from hookgate.proxy_keys k
-    where (k.name = r.name and k.scope = r.scope and k.host is not distinct from r.host
-           or k.name is null and (k.id = r.id or k.twin = r.twin))
-      and (k.expires_at <= moment
-           -- Any 404 may have been a router's.
-           or k.status = 404 and not k.is_done and k.received_at < moment - interval '1 minute'
-           or r.is_derived and coalesce(not k.is_done, k.status between 400 and 499 and k.status not in (409, 410))
-              and (coalesce(k.caller <> r.caller, k.id <> r.id) or k.fingerprint <> r.fingerprint or k.answer is null
-                   or k.due_at <= moment or k.status = 402 or k.received_at < moment - interval '1 minute'));
+  -- Prefer the caller's own row. Otherwise take a row with other credentials that may belong to the same caller.
+  select k.* into known from hookgate.proxy_keys k
+  where k.name is null and (k.id = r.id or k.twin = r.twin)
+     or k.name = r.name and r.scope in (k.scope, k.moved_to)
+        and ((k.caller, k.context) = (r.caller, r.context)
+             or (k.status is not null or k.began_at is not null or k.lease_until > _now)
+                -- Two callers never choose the same random key.
+                and (r.is_random or coalesce(k.host = r.host, true))
+                and (k.caller = r.caller or k.anchor = r.anchor
+                     -- Other credentials may be a refreshed token. But a different request with a different anchor is another caller's.
+                     or r.rotates and (r.is_derived or k.fingerprint = r.fingerprint
+                                       or r.anchor is null and (r.is_random or coalesce(k.account = r.account, true)))))
+  order by coalesce((k.caller, k.context) = (r.caller, r.context), k.id = r.id) desc,
+           k.lease_until is distinct from 'infinity' desc,
+           (k.holder = r.holder) is true desc
+  limit 1;
 
-    -- The caller's own row comes first, and otherwise that of another who may be the same. No two choose one random key.
-    select k.* into known from hookgate.proxy_keys k
-    where k.name is null and (k.id = r.id or k.twin = r.twin)
-       or k.name = r.name and r.scope in (k.scope, k.moved_to)
-          and ((k.caller, k.context) = (r.caller, r.context)
-               or (k.status is not null or k.began_at is not null or k.lease_until > moment)
-                  and (r.is_random or coalesce(k.host = r.host, true))
-                  and (k.caller = r.caller or k.anchor = r.anchor
-                       -- Other credentials may be a refreshed token. But a different request with a different anchor is another caller's.
-                       or r.rotates and (r.is_derived or k.fingerprint = r.fingerprint
-                                         or r.anchor is null and (r.is_random or coalesce(k.account = r.account, true)))))
-    order by coalesce((k.caller, k.context) = (r.caller, r.context), k.id = r.id) desc, k.lease_until is distinct from 'infinity' desc,
-             (k.holder = r.holder) is true desc limit 1;
+  return known;
+end
+$function$;
 
-    -- A decision takes the same lock. A finished or running key is not locked, so that a replay or a rival writes nothing, and a batch
-    -- of responses never waits for a batch of claims.
-    if known.status is null and (known.lease_until <= moment or known.lease_until = 'infinity') then
-      kindred := hookgate.lock_kin(known.id);
-      perform from hookgate.proxy_keys k where k.id = known.id and k.owner is not distinct from known.owner for update;
-      if found and known.lease_until = 'infinity' then
-        perform hookgate.doubt_parked(known.id, known.owner);
-        -- It was approved while the API was still working, and nobody has heard how that ended.
-        update hookgate.proxy_keys k
-        set owner = gen_random_uuid(), began_at = coalesce(k.received_at, h.held_at), lease_until = k.open_until, open_until = null, listener = null,
-            due_at = null, expires_at = null
-        from hookgate.proxy_holds h
-        where k.id = known.id and h.attempt = k.owner and h.decision = 'approved' and k.open_until between h.decided_at and moment;
-      elsif not found then
-        state := 'running';
-        return;
-      end if;
-      select k.* into known from hookgate.proxy_keys k where k.id = known.id;
-      moment := clock_timestamp();
-    end if;
-  end if;
+-- Inserts the row of a new request, and begins its attempt or holds it for approval.
+CREATE OR REPLACE FUNCTION hookgate.insert_proxy_key(r hookgate.proxied, _headers text[], _now timestamp with time zone, _generation integer, _downstream uuid, _sibling uuid, _why text, OUT new_id uuid, OUT hold_id bigint)
+ RETURNS record
+ LANGUAGE plpgsql
+AS $function$
+declare
+  is_held boolean := r.body is not null or _sibling is not null;
+  candidate uuid;
+begin
+  -- The same key for another host or operation may have taken the usual id.
+  foreach candidate in array array[r.id, r.spare, gen_random_uuid()] loop
+    insert into hookgate.proxy_keys (
+      id, sealed_as, name, scope, host, fingerprint, generation, kin,
+      caller, context, account, holder, anchor, headers,
+      tenant, operation, key, downstream, passed_as, owner, received_at,
+      hold_for, keep_for,
+      lease_until, began_at, twin)
+    values (
+      candidate, nullif(r.id, candidate), r.name, r.scope, r.host, r.fingerprint, _generation, _sibling,
+      r.caller, r.context, r.account, r.holder, r.anchor, _headers,
+      r.proxy, r.route, r.request, _downstream, r.passed_as, r.owner, _now,
+      make_interval(secs => r.hold_for), make_interval(secs => r.keep_for),
+      case when is_held then 'infinity' else _now + make_interval(secs => r.lease) end,
+      case when not is_held then _now end,
+      case when not exists (select from hookgate.proxy_keys k where k.twin = r.twin and k.name is not null) then r.twin end)
+    on conflict do nothing
+    returning id into new_id;
 
-  if known.id is not null then
-    id := known.id;
-    is_former := known.name is null;
-    downstream := known.downstream;
-    is_open := coalesce(known.open_until > moment, false);
-    is_own := coalesce((known.caller, known.context) = (r.caller, r.context), known.id = r.id)
-              -- A renewed JWT gets no stored response, but may go on: the API verifies it.
-              or known.status is null and ((known.holder, known.context) = (r.holder, r.context)) is true;
-    if known.status is null and known.lease_until > moment and known.lease_until <> 'infinity' then
-      state := case when known.fingerprint <> r.fingerprint and is_own then 'reused' else 'running' end;
-    -- A hold belongs to the key, since tokens are renewed while a person decides.
-    elsif not is_own and (known.lease_until is distinct from 'infinity' or is_former
-                          or (known.account, known.context) is distinct from (r.account, r.context)) then
-      state := 'other_caller';
-    elsif known.lease_until = 'infinity' then
-      select h.id, h.decision, h.decided_at, h.why into decided.id, decided.decision, decided.decided_at, decided.why
-      from hookgate.proxy_holds h where h.attempt = known.owner;
-      hold := decided.id;
-      -- One request may have a hold for each of its tokens. They share their doubts, and the result.
-      select coalesce(decided.why, max(h.why)), bool_or(coalesce(h.decision, 'approved') = 'approved') is true
-      into decided.why, has_live_kin
-      from hookgate.proxy_keys k join hookgate.proxy_holds h on h.attempt = k.owner where k.id = any(kindred);
-      if exists (select from hookgate.proxy_keys k where k.id = any(kindred) and k.lease_until is distinct from 'infinity')
-         or is_former and exists (select from hookgate.proxy_keys k
-                                  where k.twin = r.twin and k.id <> known.id and (k.expires_at <= moment) is not true) then
-        state := 'other_caller';
-      elsif known.fingerprint = r.fingerprint then
-        state := case when decided.decision is null and decided.why is null then 'held'
-                      when decided.decision = 'approved' and is_open then 'open'
-                      when decided.decision = 'approved' and is_own then 'approved'
-                      -- Nothing shows that the approval is this caller's, so it gets a hold of its own.
-                      when decided.decision = 'approved' then 'beside'
-                      when decided.why is null and has_live_kin then 'other_caller'
-                      when decided.why is null then 'rejected'
-                      else 'uncertain' end;
-      elsif decided.why is null
-        and decided.decision in ('expired', 'rejected')
-        and not has_live_kin
-        and (not r.is_derived or r.body is not null
-             or not exists (select from hookgate.proxy_holds h
-                            where h.key = any(kindred || known.id) and h.decision = 'rejected' and h.request is not null)
-                and decided.decision = 'expired') then
-        -- Nothing was sent under this key, so a corrected request may use it. A derived key names the very thing that a person has
-        -- rejected, so only a request that is held again may.
-        state := 'new';
-        downstream := r.downstream;
-      else
-        state := case when decided.decision = 'approved' then 'approved_otherwise' else 'reused' end;
-      end if;
-    elsif known.fingerprint <> r.fingerprint then
-      state := 'reused';
-    elsif known.status is not null then
-      state := case when known.answer is not null and known.due_at > moment then 'finished' else 'gone' end;
-      status := known.status;
-      answer := case state when 'finished' then known.answer end;
-      location := known.location;
-      is_done := known.is_done;
-    else
-      -- The API can't recognise, or find, a key that the earlier attempt did not give it.
-      is_passed_alike := is_former or known.passed_as is not distinct from r.passed_as;
-      state := case when is_passed_alike and known.began_at + make_interval(secs => r.memory) > moment then 'again'
-                    -- While the database was away, no gateway could note that it still listens.
-                    when r.looks_up and pg_postmaster_start_time() > greatest(known.received_at, moment - interval '15 seconds')
-                         and not is_former then 'running'
-                    when is_passed_alike and r.looks_up then 'doubt'
-                    when is_open then 'open'
-                    else 'uncertain' end;
-    end if;
-
-    if state in ('approved', 'new') then
-      -- Of the holds that one request has under several tokens, only one is ever used.
-      delete from hookgate.proxy_keys k where k.id = any(kindred);
-    end if;
-    if state in ('approved', 'again', 'doubt') then
-      update hookgate.proxy_keys k
-      set owner = r.owner, lease_until = moment + make_interval(secs => r.lease), began_at = coalesce(k.began_at, moment),
-          due_at = null, expires_at = null, hold_for = make_interval(secs => r.hold_for),
-          passed_as = case when state = 'approved' then r.passed_as else k.passed_as end,
-          caller = case when state = 'approved' and not is_former then r.caller else k.caller end,
-          twin = coalesce(k.twin, (select r.twin where not exists (select from hookgate.proxy_keys t where t.twin = r.twin))),
-          listener = case when state = 'doubt' then k.listener end, open_until = case when state <> 'approved' then k.open_until end
-      where k.id = known.id;
-      was_owner := known.owner;
-      generation := known.generation;
-      was_until := case when state = 'approved' then known.expires_at else known.lease_until end;
-      ago := case when not is_open then extract(epoch from moment - was_until) end;
-    end if;
-    if state = 'new' then
-      delete from hookgate.proxy_keys k where k.id = known.id;
-    elsif state <> 'beside' then
-      return;
-    end if;
-    is_former := false;
-  end if;
-
-  is_held := r.body is not null or state is not distinct from 'beside';
-  -- Earlier releases look for `id` and `twin`. Another host or operation may have taken those, and an earlier release at this moment.
-  foreach id in array array[r.id, r.spare, gen_random_uuid()] loop
-    insert into hookgate.proxy_keys (id, fingerprint, owner, lease_until, began_at, tenant, operation, key, downstream, hold_for, twin,
-                                     name, scope, host, caller, context, account, holder, sealed_as, received_at, keep_for,
-                                     anchor, kin, generation, passed_as)
-    values (id, r.fingerprint, r.owner,
-            case when is_held then 'infinity' else moment + make_interval(secs => r.lease) end,
-            case when not is_held then moment end, r.proxy, r.route, r.request, downstream, make_interval(secs => r.hold_for),
-            case when not exists (select from hookgate.proxy_keys k where k.twin = r.twin and k.name is not null) then r.twin end,
-            r.name, r.scope, r.host, r.caller, r.context, r.account, r.holder, nullif(r.id, id), moment,
-            make_interval(secs => r.keep_for), r.anchor, case when state = 'beside' then coalesce(known.kin, known.id) end,
-            generation, r.passed_as)
-    on conflict do nothing;
-    exit when found;
-    if exists (select from hookgate.proxy_keys k where k.name is null and (k.id = r.id or k.twin = r.twin)) then
-      state := 'running';
-      return;
-    end if;
+    exit when new_id is not null;
+    exit when exists (select from hookgate.proxy_keys k where k.name is null and (k.id = r.id or k.twin = r.twin));
   end loop;
-  state := case when not found then 'running' when is_held then 'held' else 'claimed' end;
-  if state = 'held' then
-    insert into hookgate.proxy_holds as h (id, key, attempt, proxy, route, request, body, downstream, expires_at, sealed_as, run, why)
-    values (nextval('hookgate.holds_id_seq'), id, r.owner, r.proxy, r.route, r.request, r.body, downstream,
-            moment + make_interval(secs => r.hold_for), nullif(r.id, id), hookgate.database_run(), decided.why)
-    returning h.id into hold;
-    state := case when decided.why is null then 'held' else 'uncertain' end;
+
+  if new_id is not null and is_held then
+    insert into hookgate.proxy_holds (id, key, attempt, proxy, route, request, body, downstream, expires_at, sealed_as, run, why)
+    values (nextval('hookgate.holds_id_seq'), new_id, r.owner, r.proxy, r.route, r.request, r.body, _downstream,
+            _now + make_interval(secs => r.hold_for), nullif(r.id, new_id), hookgate.database_run(), _why)
+    returning id into hold_id;
   end if;
 end
 $function$;
@@ -2027,6 +1975,7 @@ create table hookgate.erasures (
   rescans bigint not null default 0,
   proxied bigint not null default 0,
   held_proxied bigint not null default 0,
+  archive_error text,
   constraint erasures_pkey PRIMARY KEY (id),
   constraint erasures_state_check CHECK (state = ANY (ARRAY['running'::text, 'done'::text, 'cancelled'::text])),
   constraint erasures_tenant_check CHECK (tenant IS NULL OR source IS NOT NULL)
@@ -2345,3 +2294,264 @@ CREATE OR REPLACE FUNCTION hookgate.widen_holds()
  RETURNS void
  LANGUAGE plpgsql
 AS $function$begin end$function$;
+
+-- The filters in config_revisions, as d1b99aa8 reads and writes them.
+create view hookgate.former_selections as
+ SELECT id,
+    handler,
+    filter AS selection,
+    ended_at,
+    is_reverted AS is_taken_back,
+    kind,
+    is_closed
+   FROM hookgate.config_revisions
+  WHERE kind = 'filter'::text;
+alter view hookgate.former_selections alter kind set default 'filter'::text;
+alter view hookgate.former_selections alter is_closed set default true;
+
+-- The extraction rules in config_revisions, as d1b99aa8 reads and writes them.
+create view hookgate.readings as
+ SELECT config_hash AS mark,
+    name AS source,
+    provider,
+    keys,
+    versions,
+    began_at,
+    has_conflict AS has_rival,
+    ended_at,
+    cursor,
+    has_own_key,
+    kind
+   FROM hookgate.config_revisions
+  WHERE kind = 'extraction'::text;
+alter view hookgate.readings alter kind set default 'extraction'::text;
+
+-- The skip rules in config_revisions, as d1b99aa8 reads and writes them.
+create view hookgate.treatments as
+ SELECT config_hash AS mark,
+    kind AS aspect,
+    name,
+    rule_hash AS setting,
+    script,
+    release,
+    began_at,
+    is_closed AS is_ended,
+    has_conflict AS has_rival,
+    replaced_at AS left_at
+   FROM hookgate.config_revisions
+  WHERE kind = ANY (ARRAY['order'::text, 'script'::text, 'source'::text]);
+
+-- Claims a proxy's key for d1b99aa8. The current release makes these decisions in Rust.
+CREATE OR REPLACE FUNCTION hookgate.claim_request(r hookgate.proxied, OUT id uuid, OUT state text, OUT status smallint, OUT answer bytea, OUT location text, OUT downstream uuid, OUT hold bigint, OUT was_owner uuid, OUT was_until timestamp with time zone, OUT ago double precision, OUT is_done boolean, OUT is_former boolean, OUT generation integer)
+ RETURNS record
+ LANGUAGE plpgsql
+AS $function$
+declare
+  known hookgate.proxy_keys;
+  decided hookgate.proxy_holds;
+  moment timestamptz;
+  is_open boolean;
+  is_own boolean;
+  is_held boolean;
+  is_passed_alike boolean;
+  kindred uuid[];
+  has_live_kin boolean;
+begin
+  -- A gateway that was frozen does not know yet that an approval has been added. It gets the guards and their version.
+  select p.version, convert_to(p.guards::text, 'UTF8') into id, answer
+  from hookgate.proxies p where p.name = r.proxy and p.version is distinct from r.guards_seen;
+  if found then
+    state := 'stale';
+    is_former := false;
+    return;
+  end if;
+  perform pg_advisory_xact_lock(('x' || left(replace(r.name::text, '-', ''), 16))::bit(64)::bigint);
+  moment := clock_timestamp();
+  is_former := false;
+  generation := 0;
+  downstream := r.downstream;
+
+  -- Most requests are new, and skip all of this.
+  if exists (select from hookgate.proxy_keys k where k.name = r.name or k.id = r.id or k.twin = r.twin) then
+    perform hookgate.retire_keys(r.name, array_agg(k.id))
+    from hookgate.proxy_keys k where k.name = r.name and k.lapses_at <= moment having count(*) > 0;
+    -- The API may still know the key of the earlier work.
+    select coalesce(max(k.generation) + 1, 0) into generation from hookgate.proxy_keys k where k.name = r.name and k.caller is null;
+    if generation > 0 then
+      r.downstream := md5(r.downstream || ' ' || generation)::uuid;
+      downstream := r.downstream;
+    end if;
+
+    -- A derived key names the thing itself. Its caller can't choose another, so a refusal must not keep it: not from a corrected
+    -- request, and not for long from the same one, whose cause may pass. In a row of an earlier release, 409 and 410 may mean done.
+    delete from hookgate.proxy_keys k
+    where (k.name = r.name and k.scope = r.scope and k.host is not distinct from r.host
+           or k.name is null and (k.id = r.id or k.twin = r.twin))
+      and (k.expires_at <= moment
+           -- Any 404 may have been a router's.
+           or k.status = 404 and not k.is_done and k.received_at < moment - interval '1 minute'
+           or r.is_derived and coalesce(not k.is_done, k.status between 400 and 499 and k.status not in (409, 410))
+              and (coalesce(k.caller <> r.caller, k.id <> r.id) or k.fingerprint <> r.fingerprint or k.answer is null
+                   or k.due_at <= moment or k.status = 402 or k.received_at < moment - interval '1 minute'));
+
+    -- The caller's own row comes first, and otherwise that of another who may be the same. No two choose one random key.
+    select k.* into known from hookgate.proxy_keys k
+    where k.name is null and (k.id = r.id or k.twin = r.twin)
+       or k.name = r.name and r.scope in (k.scope, k.moved_to)
+          and ((k.caller, k.context) = (r.caller, r.context)
+               or (k.status is not null or k.began_at is not null or k.lease_until > moment)
+                  and (r.is_random or coalesce(k.host = r.host, true))
+                  and (k.caller = r.caller or k.anchor = r.anchor
+                       -- Other credentials may be a refreshed token. But a different request with a different anchor is another caller's.
+                       or r.rotates and (r.is_derived or k.fingerprint = r.fingerprint
+                                         or r.anchor is null and (r.is_random or coalesce(k.account = r.account, true)))))
+    order by coalesce((k.caller, k.context) = (r.caller, r.context), k.id = r.id) desc, k.lease_until is distinct from 'infinity' desc,
+             (k.holder = r.holder) is true desc limit 1;
+
+    -- A decision takes the same lock. A finished or running key is not locked, so that a replay or a rival writes nothing, and a batch
+    -- of responses never waits for a batch of claims.
+    if known.status is null and (known.lease_until <= moment or known.lease_until = 'infinity') then
+      kindred := hookgate.lock_kin(known.id);
+      perform from hookgate.proxy_keys k where k.id = known.id and k.owner is not distinct from known.owner for update;
+      if found and known.lease_until = 'infinity' then
+        perform hookgate.doubt_parked(known.id, known.owner);
+        -- It was approved while the API was still working, and nobody has heard how that ended.
+        update hookgate.proxy_keys k
+        set owner = gen_random_uuid(), began_at = coalesce(k.received_at, h.held_at), lease_until = k.open_until, open_until = null, listener = null,
+            due_at = null, expires_at = null
+        from hookgate.proxy_holds h
+        where k.id = known.id and h.attempt = k.owner and h.decision = 'approved' and k.open_until between h.decided_at and moment;
+      elsif not found then
+        state := 'running';
+        return;
+      end if;
+      select k.* into known from hookgate.proxy_keys k where k.id = known.id;
+      moment := clock_timestamp();
+    end if;
+  end if;
+
+  if known.id is not null then
+    id := known.id;
+    is_former := known.name is null;
+    downstream := known.downstream;
+    is_open := coalesce(known.open_until > moment, false);
+    is_own := coalesce((known.caller, known.context) = (r.caller, r.context), known.id = r.id)
+              -- A renewed JWT gets no stored response, but may go on: the API verifies it.
+              or known.status is null and ((known.holder, known.context) = (r.holder, r.context)) is true;
+    if known.status is null and known.lease_until > moment and known.lease_until <> 'infinity' then
+      state := case when known.fingerprint <> r.fingerprint and is_own then 'reused' else 'running' end;
+    -- A hold belongs to the key, since tokens are renewed while a person decides.
+    elsif not is_own and (known.lease_until is distinct from 'infinity' or is_former
+                          or (known.account, known.context) is distinct from (r.account, r.context)) then
+      state := 'other_caller';
+    elsif known.lease_until = 'infinity' then
+      select h.id, h.decision, h.decided_at, h.why into decided.id, decided.decision, decided.decided_at, decided.why
+      from hookgate.proxy_holds h where h.attempt = known.owner;
+      hold := decided.id;
+      -- One request may have a hold for each of its tokens. They share their doubts, and the result.
+      select coalesce(decided.why, max(h.why)), bool_or(coalesce(h.decision, 'approved') = 'approved') is true
+      into decided.why, has_live_kin
+      from hookgate.proxy_keys k join hookgate.proxy_holds h on h.attempt = k.owner where k.id = any(kindred);
+      if exists (select from hookgate.proxy_keys k where k.id = any(kindred) and k.lease_until is distinct from 'infinity')
+         or is_former and exists (select from hookgate.proxy_keys k
+                                  where k.twin = r.twin and k.id <> known.id and (k.expires_at <= moment) is not true) then
+        state := 'other_caller';
+      elsif known.fingerprint = r.fingerprint then
+        state := case when decided.decision is null and decided.why is null then 'held'
+                      when decided.decision = 'approved' and is_open then 'open'
+                      when decided.decision = 'approved' and is_own then 'approved'
+                      -- Nothing shows that the approval is this caller's, so it gets a hold of its own.
+                      when decided.decision = 'approved' then 'beside'
+                      when decided.why is null and has_live_kin then 'other_caller'
+                      when decided.why is null then 'rejected'
+                      else 'uncertain' end;
+      elsif decided.why is null
+        and decided.decision in ('expired', 'rejected')
+        and not has_live_kin
+        and (not r.is_derived or r.body is not null
+             or not exists (select from hookgate.proxy_holds h
+                            where h.key = any(kindred || known.id) and h.decision = 'rejected' and h.request is not null)
+                and decided.decision = 'expired') then
+        -- Nothing was sent under this key, so a corrected request may use it. A derived key names the very thing that a person has
+        -- rejected, so only a request that is held again may.
+        state := 'new';
+        downstream := r.downstream;
+      else
+        state := case when decided.decision = 'approved' then 'approved_otherwise' else 'reused' end;
+      end if;
+    elsif known.fingerprint <> r.fingerprint then
+      state := 'reused';
+    elsif known.status is not null then
+      state := case when known.answer is not null and known.due_at > moment then 'finished' else 'gone' end;
+      status := known.status;
+      answer := case state when 'finished' then known.answer end;
+      location := known.location;
+      is_done := known.is_done;
+    else
+      -- The API can't recognise, or find, a key that the earlier attempt did not give it.
+      is_passed_alike := is_former or known.passed_as is not distinct from r.passed_as;
+      state := case when is_passed_alike and known.began_at + make_interval(secs => r.memory) > moment then 'again'
+                    -- While the database was away, no gateway could note that it still listens.
+                    when r.looks_up and pg_postmaster_start_time() > greatest(known.received_at, moment - interval '15 seconds')
+                         and not is_former then 'running'
+                    when is_passed_alike and r.looks_up then 'doubt'
+                    when is_open then 'open'
+                    else 'uncertain' end;
+    end if;
+
+    if state in ('approved', 'new') then
+      -- Of the holds that one request has under several tokens, only one is ever used.
+      delete from hookgate.proxy_keys k where k.id = any(kindred);
+    end if;
+    if state in ('approved', 'again', 'doubt') then
+      update hookgate.proxy_keys k
+      set owner = r.owner, lease_until = moment + make_interval(secs => r.lease), began_at = coalesce(k.began_at, moment),
+          due_at = null, expires_at = null, hold_for = make_interval(secs => r.hold_for),
+          passed_as = case when state = 'approved' then r.passed_as else k.passed_as end,
+          caller = case when state = 'approved' and not is_former then r.caller else k.caller end,
+          twin = coalesce(k.twin, (select r.twin where not exists (select from hookgate.proxy_keys t where t.twin = r.twin))),
+          listener = case when state = 'doubt' then k.listener end, open_until = case when state <> 'approved' then k.open_until end
+      where k.id = known.id;
+      was_owner := known.owner;
+      generation := known.generation;
+      was_until := case when state = 'approved' then known.expires_at else known.lease_until end;
+      ago := case when not is_open then extract(epoch from moment - was_until) end;
+    end if;
+    if state = 'new' then
+      delete from hookgate.proxy_keys k where k.id = known.id;
+    elsif state <> 'beside' then
+      return;
+    end if;
+    is_former := false;
+  end if;
+
+  is_held := r.body is not null or state is not distinct from 'beside';
+  -- Earlier releases look for `id` and `twin`. Another host or operation may have taken those, and an earlier release at this moment.
+  foreach id in array array[r.id, r.spare, gen_random_uuid()] loop
+    insert into hookgate.proxy_keys (id, fingerprint, owner, lease_until, began_at, tenant, operation, key, downstream, hold_for, twin,
+                                     name, scope, host, caller, context, account, holder, sealed_as, received_at, keep_for,
+                                     anchor, kin, generation, passed_as)
+    values (id, r.fingerprint, r.owner,
+            case when is_held then 'infinity' else moment + make_interval(secs => r.lease) end,
+            case when not is_held then moment end, r.proxy, r.route, r.request, downstream, make_interval(secs => r.hold_for),
+            case when not exists (select from hookgate.proxy_keys k where k.twin = r.twin and k.name is not null) then r.twin end,
+            r.name, r.scope, r.host, r.caller, r.context, r.account, r.holder, nullif(r.id, id), moment,
+            make_interval(secs => r.keep_for), r.anchor, case when state = 'beside' then coalesce(known.kin, known.id) end,
+            generation, r.passed_as)
+    on conflict do nothing;
+    exit when found;
+    if exists (select from hookgate.proxy_keys k where k.name is null and (k.id = r.id or k.twin = r.twin)) then
+      state := 'running';
+      return;
+    end if;
+  end loop;
+  state := case when not found then 'running' when is_held then 'held' else 'claimed' end;
+  if state = 'held' then
+    insert into hookgate.proxy_holds as h (id, key, attempt, proxy, route, request, body, downstream, expires_at, sealed_as, run, why)
+    values (nextval('hookgate.holds_id_seq'), id, r.owner, r.proxy, r.route, r.request, r.body, downstream,
+            moment + make_interval(secs => r.hold_for), nullif(r.id, id), hookgate.database_run(), decided.why)
+    returning h.id into hold;
+    state := case when decided.why is null then 'held' else 'uncertain' end;
+  end if;
+end
+$function$;

@@ -63,7 +63,15 @@ definition (name, text) as (
     from relation r join column_list using (oid) left join constraint_list using (oid)
    where r.relkind in ('r', 'p')
    union all
-  select relname, format(E'create view %s as\n%s', oid::regclass, pg_get_viewdef(oid, true)) from relation where relkind = 'v'
+  -- Before Postgres 16, each column has its table's name as a prefix even if the view has only one table.
+  select r.relname,
+         concat('create view ', r.oid::regclass, E' as\n', coalesce(replace(query, only_table || '.', ''), query),
+                (select string_agg(format(E'\nalter view %s alter %s set default %s;', r.oid::regclass, attname, pg_get_expr(adbin, adrelid)),
+                                   '' order by attnum)
+                   from pg_attrdef join pg_attribute on attrelid = adrelid and attnum = adnum
+                  where adrelid = r.oid))
+    from relation r, pg_get_viewdef(r.oid, true) as query, substring(query from '\n   FROM hookgate\.(\w+)(?:\n  WHERE|;)') as only_table
+   where r.relkind = 'v'
    union all
   select relname, format(E'create type %s as (\n%s\n);', oid::regclass, column_list.text)
     from relation join column_list using (oid) where relkind = 'c'

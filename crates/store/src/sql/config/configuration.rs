@@ -383,3 +383,20 @@ pub async fn announced(conn: &mut PgConnection) -> sqlx::Result<Vec<Announced>> 
     );
     sql!(AssertSqlSafe(query)).all(conn).await
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_previous_releases_placeholder_is_read_but_not_written_back() {
+        let stored = BTreeMap::from([
+            (ARCHIVE.to_owned(), 1),
+            (SHORT.to_owned(), 31_536_000_000_000),
+            ("before_archive.retention.short".to_owned(), 10),
+        ]);
+        let expected = BTreeMap::from([(ARCHIVE.to_owned(), 1), (SHORT.to_owned(), 10)]);
+
+        assert_eq!(Limits::from_rows(stored).into_rows(), expected);
+    }
+}
