@@ -16,8 +16,8 @@ use hookgate_config::{
 };
 use hookgate_deliver::handler::{Handler, SharedState};
 use hookgate_embedded::{Embedded, Options};
-use hookgate_operations::maintenance::key_rotation::{self, Rewrapped};
-use hookgate_operations::maintenance::watching_standbys;
+use hookgate_maintenance::key_rotation::{self, Rewrapped};
+use hookgate_maintenance::watching_standbys;
 use hookgate_receive::credentials::public_keys::TestServer;
 use hookgate_receive::intake::bucket::{Resealed, reseal};
 use hookgate_store::database::{self, Pools, Route};

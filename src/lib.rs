@@ -38,7 +38,7 @@ pub mod telemetry;
 pub mod testing;
 
 #[doc(hidden)]
-pub use hookgate_operations::admin;
+pub use hookgate_admin::listener as admin;
 
 #[cfg(fuzzing)]
 #[doc(hidden)]

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use hookgate_base::{git_ignore, with_causes};
+use hookgate_client::{Exit, Failure, Invocation, print_stderr};
 use hookgate_config::{LoadOptions, Mode, Settings};
 use hookgate_embedded::{Embedded, EmbeddedError, Options, Restore};
-use hookgate_operations::terminal::{Exit, Failure, Invocation, print_stderr};
 use serde_json::json;
 use sqlx::postgres::PgPoolOptions;
 

@@ -1,9 +1,9 @@
 //! `check`: prints the options that are set, and reports what is wrong with them.
 
+use hookgate_client::{Exit, Failure, Invocation};
 use hookgate_config::{
     ConfigError, LoadOptions, Mode, Problem, ProcessRole, Settings, Severity, env_file,
 };
-use hookgate_operations::terminal::{Exit, Failure, Invocation};
 use serde_json::json;
 
 use crate::gateway::Builder;

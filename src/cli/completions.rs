@@ -1,7 +1,7 @@
 //! `completions`: prints a script that lets a shell complete commands and options.
 
 use clap_complete::Shell;
-use hookgate_operations::terminal::{Exit, Failure, Invocation};
+use hookgate_client::{Exit, Failure, Invocation};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\

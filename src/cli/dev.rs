@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use hookgate_client::{Exit, Failure, Invocation};
 use hookgate_config::{LogFormat, Mode, ProcessRole, Settings};
-use hookgate_operations::terminal::{Exit, Failure, Invocation};
 
 use super::saved::Watched;
 use super::{demo, serve};

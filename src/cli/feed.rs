@@ -6,9 +6,9 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
-use hookgate_operations::features::deliveries::api::{Delivery, DeliverySummary};
-use hookgate_operations::terminal::format::expand_date;
-use hookgate_operations::terminal::{ApiResponse, Client, Exit, Failure, print_stderr};
+use hookgate_api::date::expand_date;
+use hookgate_client::{ApiResponse, Client, Exit, Failure, print_stderr};
+use hookgate_operations::deliveries::api::{Delivery, DeliverySummary};
 use uuid::Uuid;
 
 /// Time between two requests to the API.
@@ -216,7 +216,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use hookgate_operations::features::deliveries::samples;
+    use hookgate_operations::deliveries::samples;
 
     #[test]
     fn each_delivery_comes_once_in_the_order_received_also_one_that_appears_late() {

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hookgate_base::with_causes;
+use hookgate_client::{Exit, Failure, Invocation, caller, local_url, sanitize};
 use hookgate_config::{ServerSettings, Settings};
 use hookgate_net::Dialer;
 use hookgate_net::http::caller::{Limits, request};
-use hookgate_operations::terminal::{Exit, Failure, Invocation, caller, local_url, sanitize};
 use http::{Method, Response};
 use reqwest::Url;
 use serde_json::{Value, json};

@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 
-use hookgate_operations::terminal::Exit;
+use hookgate_client::Exit;
 
 /// With the shell's next prompt, this fits 24 lines of 80 columns.
 const EVERYDAY: &str = "\

@@ -7,18 +7,18 @@
 use std::time::Instant;
 
 use chrono::{TimeDelta, Utc};
+use hookgate_admin::sources::api::SourceDetail;
+use hookgate_api::masking::HeaderLine;
 use hookgate_base::headers::{HeaderPattern, is_kept};
 use hookgate_base::with_causes;
+use hookgate_client::format::text;
+use hookgate_client::{
+    Api, ApiResponse, Client, Exit, Failure, Invocation, http_client, print_stderr,
+};
 use hookgate_config::internal::*;
 use hookgate_config::{Name, is_hop_by_hop, parse_duration};
 use hookgate_net::http::caller::{Caller, request};
-use hookgate_operations::api::masking::HeaderLine;
-use hookgate_operations::features::deliveries::api::{Delivery, DeliveryState};
-use hookgate_operations::features::sources::api::SourceDetail;
-use hookgate_operations::terminal::format::text;
-use hookgate_operations::terminal::{
-    Api, ApiResponse, Client, Exit, Failure, Invocation, http_client, print_stderr,
-};
+use hookgate_operations::deliveries::api::{Delivery, DeliveryState};
 use hookgate_providers::{Headers, Provider, Secret, Unsigned, find, resign};
 use hookgate_store::envelope::{Envelope, FORM};
 use http::Method;

@@ -6,7 +6,7 @@ use std::collections::HashSet;
 use clap::{Arg, Command};
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, bold, roman};
-use hookgate_operations::terminal::{Exit, Failure, Invocation};
+use hookgate_client::{Exit, Failure, Invocation};
 
 use super::help;
 

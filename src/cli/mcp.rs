@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hookgate_base::{Backoff, with_causes};
+use hookgate_client::{Exit, Failure, Invocation, caller, print_stderr};
 use hookgate_net::Dialer;
 use hookgate_net::http::caller::{CallError, Caller, Limits, request};
-use hookgate_operations::terminal::{Exit, Failure, Invocation, caller, print_stderr};
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use reqwest::Url;

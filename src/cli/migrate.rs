@@ -1,7 +1,7 @@
 //! `migrate`: updates the database's schema before a rolling deploy starts new gateways.
 
+use hookgate_client::{Exit, Failure, Invocation};
 use hookgate_config::Mode;
-use hookgate_operations::terminal::{Exit, Failure, Invocation};
 use hookgate_telemetry as telemetry;
 use serde_json::json;
 
@@ -21,7 +21,7 @@ pub(super) async fn run(invocation: &Invocation, builder: Builder) -> Result<Exi
 /// sends later warnings, such as what a migration waits for, to standard error.
 pub(super) fn print_warnings(builder: &Builder) {
     if let Some(warning) = builder.unused_database() {
-        hookgate_operations::terminal::print_stderr(warning);
+        hookgate_client::print_stderr(warning);
     }
     // sqlx would warn of each migration that takes over a second. If the program has a logger, that one stays.
     let _ = telemetry::init(telemetry::Format::Text, "warn,sqlx=error");

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use hookgate_operations::terminal::{Exit, Failure, Invocation, sanitize};
+use hookgate_client::{Exit, Failure, Invocation, sanitize};
 use hookgate_probe::{Call, Mock, Routes};
 use serde_json::json;
 

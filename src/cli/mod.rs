@@ -38,8 +38,8 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
-use hookgate_operations::features::{self as operations, FEATURES};
-use hookgate_operations::terminal::{Exit, Failure, Invocation, print_stderr};
+use hookgate_client::commands::{self, COMMANDS};
+use hookgate_client::{Exit, Failure, Invocation, print_stderr};
 
 use crate::gateway::Builder;
 
@@ -66,7 +66,7 @@ struct Cli {
     as_subcommand: Option<String>,
 }
 
-// The commands that run a gateway or need none. Those for operators are in `operations/`.
+// The commands that run a gateway or need none. Those for operators are in `crates/client`.
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Add a source to hookgate.toml and a line to .env, and print the webhook URL
@@ -236,8 +236,8 @@ fn file_or_stdin(file: &Path) -> io::Result<Vec<u8>> {
     io::stdin().read_to_end(&mut bytes).map(|_| bytes)
 }
 
-fn operator_commands() -> impl Iterator<Item = &'static operations::Command> {
-    FEATURES.iter().flat_map(|feature| feature.commands)
+fn operator_commands() -> impl Iterator<Item = &'static commands::Command> {
+    COMMANDS.iter()
 }
 
 /// The whole command line.

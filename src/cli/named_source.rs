@@ -1,7 +1,7 @@
 //! Finds the source that `send` or `explain` is given, with the secrets that sign its requests.
 
+use hookgate_client::{Exit, Failure, Invocation};
 use hookgate_config::{Name, Settings, SourceSettings, declared_name, is_endpoint};
-use hookgate_operations::terminal::{Exit, Failure, Invocation};
 
 /// The configured source of this name. For an endpoint, it is its template with the secret in the variable `secret_env`.
 pub(super) fn with_secrets(

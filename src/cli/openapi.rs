@@ -1,7 +1,7 @@
 //! `openapi`: prints the description of the operator API.
 
-use hookgate_operations::admin::openapi;
-use hookgate_operations::terminal::{Exit, Failure, Invocation};
+use hookgate_admin::listener::openapi;
+use hookgate_client::{Exit, Failure, Invocation};
 
 pub(super) fn run(invocation: &Invocation) -> Result<Exit, Failure> {
     // The output is JSON even without `--json`.

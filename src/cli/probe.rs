@@ -4,8 +4,8 @@ use std::fs::File;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
+use hookgate_client::{Exit, Failure, Invocation, Table, print_stderr};
 use hookgate_config::{from_other_toml, read_utf8};
-use hookgate_operations::terminal::{Exit, Failure, Invocation, Table, print_stderr};
 use hookgate_probe::{Finding, Outcome, Refused, Scenario, Surroundings};
 use tokio::signal::unix::{SignalKind, signal};
 

@@ -1,7 +1,7 @@
 //! `rewrap`: re-encrypts stored keys and secrets with a new `secrets.sealing_key`, so that the old key can be removed.
 
+use hookgate_client::{Exit, Failure, Invocation};
 use hookgate_config::Mode;
-use hookgate_operations::terminal::{Exit, Failure, Invocation};
 use serde_json::json;
 
 use crate::gateway::Builder;

@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use hookgate_base::with_causes;
+use hookgate_client::{Invocation, print_stderr};
 use hookgate_config::env_file::found;
 use hookgate_config::internal::*;
-use hookgate_operations::terminal::{Invocation, print_stderr};
 use toml::Value;
 
 use super::watch::clock;

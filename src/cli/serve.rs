@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use hookgate_base::{Stage, with_causes};
+use hookgate_client::{Client, Exit, Failure, Invocation, local_url, print_stderr};
 use hookgate_config::{ConfigError, LogFormat, Mode, ProcessRole, Settings, TokenHash};
-use hookgate_operations::terminal::{Client, Exit, Failure, Invocation, local_url, print_stderr};
 use hookgate_telemetry as telemetry;
 use serde_json::json;
 use tokio::signal::unix::{Signal, SignalKind};

@@ -10,7 +10,7 @@ use std::time::Duration;
 use sd_notify::NotifyState;
 
 use hookgate_base::with_causes;
-use hookgate_operations::terminal::Invocation;
+use hookgate_client::Invocation;
 
 /// How long a notification may wait if the manager's socket is full.
 const TIME_LIMIT: Duration = Duration::from_secs(5);

@@ -1,8 +1,8 @@
 //! `tail`: prints a gateway's events as they arrive.
 
 use chrono::Utc;
-use hookgate_operations::features::Arriving;
-use hookgate_operations::terminal::{Api, Client, Exit, Failure, Invocation};
+use hookgate_client::commands::filter::Arriving;
+use hookgate_client::{Api, Client, Exit, Failure, Invocation};
 
 use super::feed::{Feed, Start};
 use super::watch;

@@ -1,6 +1,6 @@
 //! Tests of command-line parsing and of local URLs.
 
-use hookgate_operations::terminal::local_url;
+use hookgate_client::local_url;
 
 use super::*;
 

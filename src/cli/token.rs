@@ -2,8 +2,8 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use hookgate_client::{Exit, Failure, Invocation};
 use hookgate_config::TokenHash;
-use hookgate_operations::terminal::{Exit, Failure, Invocation};
 use serde_json::json;
 
 pub(super) fn run(invocation: &Invocation) -> Result<Exit, Failure> {

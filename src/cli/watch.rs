@@ -9,15 +9,16 @@ use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
+use hookgate_api::cursor::Page;
+use hookgate_client::commands::deliveries::lane_advice;
+use hookgate_client::commands::quarantine::advice::advice as refusal_advice;
+use hookgate_client::format::text;
+use hookgate_client::{Client, Failure, Screen, print_stderr};
 use hookgate_config::declared_name;
-use hookgate_operations::api::cursor::Page;
-use hookgate_operations::features::deliveries::api::{
+use hookgate_operations::deliveries::api::{
     Attempt, AttemptOutcome, Delivery, DeliveryState, DeliverySummary, Job, JobState,
 };
-use hookgate_operations::features::quarantine;
-use hookgate_operations::features::quarantine::api::RecentRefusals;
-use hookgate_operations::terminal::format::text;
-use hookgate_operations::terminal::{Client, Failure, Screen, print_stderr};
+use hookgate_operations::quarantine::api::RecentRefusals;
 use uuid::Uuid;
 
 use super::feed::{Contact, Feed};
@@ -169,11 +170,7 @@ impl Watch {
             let number = alike.entry(key.clone()).or_default();
             *number += 1;
             if self.refusals.insert((key, *number)) {
-                let what = format!(
-                    "rejected, {}: {}",
-                    text(&item.reason),
-                    quarantine::advice(item)
-                );
+                let what = format!("rejected, {}: {}", text(&item.reason), refusal_advice(item));
                 lines.push(line(at, &text(&item.source), "", &what));
             }
         }
@@ -366,7 +363,7 @@ fn describe_attempt(attempt: &Attempt, delivery: &Delivery) -> String {
         .jobs
         .iter()
         .find(same)
-        .map(|job| match (&job.state, job.advice()) {
+        .map(|job| match (&job.state, lane_advice(job)) {
             (JobState::Dead, _) => format!(
                 "; dead: `hookgate replay {}` tries again",
                 delivery.summary.id
@@ -391,7 +388,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use hookgate_operations::features::deliveries::samples::{self, ID};
+    use hookgate_operations::deliveries::samples::{self, ID};
 
     #[test]
     fn a_delivery_is_told_once_and_its_copy_too() {

@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use futures_util::FutureExt;
 use hookgate_base::supervisor::Supervisor;
-use hookgate_operations::features::handlers::rescan;
-use hookgate_operations::features::status::health::Vitals;
-use hookgate_operations::features::{archive, bulk_replay, erasure};
-use hookgate_operations::maintenance::key_rotation;
-use hookgate_operations::{alerts, maintenance};
+use hookgate_health::alerts;
+use hookgate_health::readiness::Vitals;
+use hookgate_maintenance::key_rotation;
+use hookgate_operations::handlers::rescan;
+use hookgate_operations::{archive, bulk_replay, erasure};
 use hookgate_receive::producers::outbox;
 use hookgate_store::{outage, wake};
 
@@ -47,7 +47,11 @@ fn start_coordination(tasks: &mut Supervisor, process: &Arc<ProcessState>) {
         });
     }
     if process.config.database.replicated {
-        tasks.spawn_after_startup("standbys", &process.pools, maintenance::watch_standbys);
+        tasks.spawn_after_startup(
+            "standbys",
+            &process.pools,
+            hookgate_maintenance::watch_standbys,
+        );
     }
 }
 
@@ -71,7 +75,7 @@ fn start_alerts(tasks: &mut Supervisor, reload: &Arc<Reload>, vitals: &Vitals) {
         let pool = reload.process.pools.operator.clone();
         let poller = reload.process.wake.poller.clone();
         let dashboard_url = async move || reload.dashboard_url().await;
-        maintenance::approval_alerts::watch(pool, receiving, poller, dashboard_url)
+        hookgate_maintenance::approval_alerts::watch(pool, receiving, poller, dashboard_url)
     });
 }
 
@@ -148,7 +152,7 @@ fn start_maintenance(tasks: &mut Supervisor, reload: &Reload) {
             Arc::clone(&process.pools.continuity),
         )
     });
-    maintenance::start_job_recovery(
+    hookgate_maintenance::start_job_recovery(
         tasks,
         &process.pools.operator,
         &process.wake.poller,
@@ -158,7 +162,7 @@ fn start_maintenance(tasks: &mut Supervisor, reload: &Reload) {
     );
 
     if !reload.program.skips_housekeeping {
-        maintenance::start_housekeeping(
+        hookgate_maintenance::start_housekeeping(
             tasks,
             process.pools.clone(),
             worker.lease,

@@ -14,9 +14,9 @@ use futures_util::stream::FuturesUnordered;
 use hookgate_base::internal::*;
 use hookgate_base::{Stage, with_causes};
 use hookgate_config::Settings;
+use hookgate_config_history::FileSettings;
 use hookgate_deliver as deliver;
-use hookgate_operations::in_force::{self, FileSettings};
-use hookgate_operations::maintenance::key_rotation::{self, Unusable};
+use hookgate_maintenance::key_rotation::{self, Unusable};
 use hookgate_receive::credentials::pairing_handshake::Pairing;
 use hookgate_receive::record::write::Writer;
 use hookgate_receive::sources::directory::Directory;
@@ -216,8 +216,7 @@ impl Completion {
 
         // If this fails, so does the next step, with a better message.
         let _ =
-            database::with_poll_timeout(hookgate_operations::alerts::resolve_interrupted(pools))
-                .await;
+            database::with_poll_timeout(hookgate_health::alerts::resolve_interrupted(pools)).await;
         self.abort_on_outage(self.join()).await
     }
 
@@ -458,7 +457,7 @@ impl Completion {
         // Transaction: the sources, handlers and limits commit together.
         let declared = async {
             let mut tx = begin(pool).await?;
-            in_force::put(&mut tx, file, false).await?;
+            hookgate_config_history::put(&mut tx, file, false).await?;
             if is_rejoin {
                 registry::advance_generation_after_restore(&mut tx).await?;
                 filters::record_reactivation(&mut tx, &file.fingerprint).await?;

@@ -4,12 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use hookgate_admin::endpoints::api::{Effect, EndpointChanged, EndpointShown};
+use hookgate_admin::endpoints::{self as actions, Asked, Change, Refusal, Selection, Values};
+use hookgate_admin::listener::Settings;
 use hookgate_base::Startup;
-use hookgate_operations::admin::Settings;
-use hookgate_operations::features::endpoints::api::{Effect, EndpointChanged, EndpointShown};
-use hookgate_operations::features::endpoints::{
-    self as actions, Asked, Change, Refusal, Selection, Values,
-};
 use hookgate_store::database::single;
 use hookgate_store::endpoint::{EndpointName, EndpointState, RepairOptions};
 use serde_json::{Map, Value};

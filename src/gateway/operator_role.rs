@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use axum::Router;
+use hookgate_admin::listener::{self as admin, Operator, ReloadRequest, Reloader, Searches};
 use hookgate_config::ProcessRole;
 use hookgate_deliver::Pulls;
-use hookgate_operations::admin::{self, Operator, ReloadRequest, Reloader, Searches};
 use hookgate_receive::intake::Occupancy;
 use hookgate_receive::record::readiness::Recording;
 use hookgate_receive::rejected::log::Refusals;

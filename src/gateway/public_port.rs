@@ -5,8 +5,8 @@ use std::sync::{Arc, Weak};
 
 use axum::Router;
 use axum::middleware::from_fn_with_state;
-use hookgate_operations::admin::{probes, shared_port};
-use hookgate_operations::features::status::health::Vitals;
+use hookgate_admin::listener::{probes, shared_port};
+use hookgate_health::readiness::Vitals;
 use hookgate_receive as receive;
 use hookgate_receive::serve::{self, Certificates};
 use tokio::net::TcpListener;

@@ -8,16 +8,16 @@ use std::panic::resume_unwind;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hookgate_admin::listener as admin;
+use hookgate_admin::listener::{ReloadRequest, Reloaded};
 use hookgate_base::outbound::Resolver;
 use hookgate_config::{Changes, ProcessRole, Settings, builtin_source};
+use hookgate_config_history::FileSettings;
+use hookgate_config_history::report::{self, Notice};
 use hookgate_deliver::Worker;
 use hookgate_deliver::handler::Handler;
 use hookgate_deliver::internal::*;
 use hookgate_destination::forward;
-use hookgate_operations::admin;
-use hookgate_operations::admin::{ReloadRequest, Reloaded};
-use hookgate_operations::in_force::report::{self, Notice};
-use hookgate_operations::in_force::{self, FileSettings};
 use hookgate_repair::scheduler;
 use hookgate_store::database::{begin, single, with_poll_timeout, with_timeout};
 use hookgate_store::sql::admin::audit::audit;
@@ -320,7 +320,7 @@ impl Reload {
             former_fingerprint,
         } = prepared;
         let mut tx = begin(&self.process.pools.operator).await?;
-        in_force::put(&mut tx, file, force).await?;
+        hookgate_config_history::put(&mut tx, file, force).await?;
         let mut removed = if force {
             report::lost_sources(&mut tx).await?
         } else {

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use axum::Router;
+use hookgate_admin::listener::{self as admin, ReloadRequest};
 use hookgate_base::internal::*;
 use hookgate_base::supervisor::Supervisor;
 use hookgate_base::{Stage, Startup};
 use hookgate_config::Name;
 use hookgate_deliver::Worker;
-use hookgate_operations::admin::{self, ReloadRequest};
 use hookgate_store::database::{query, with_timeout};
 use hookgate_store::sql::queue::workers;
 use tokio::task::JoinHandle;

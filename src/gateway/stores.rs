@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
+use hookgate_archive::{Archive, catalog};
 use hookgate_base::internal::*;
 use hookgate_config::{BucketUrl, ProcessRole, Settings};
 use hookgate_net::bucket::{Bucket, OWNER_RECORD};
-use hookgate_operations::archive::{Archive, catalog};
 use hookgate_receive::ownership::{Location, Ownership, Stores};
 use hookgate_store::database::{Pools, query, with_poll_timeout};
 

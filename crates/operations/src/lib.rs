@@ -1,16 +1,16 @@
-//! What operators see and do: the API, its commands, the dashboard, the archive and the background maintenance.
+//! What operators do with stored events and their jobs: search, replay, cancel, approve, pause, erase and restore.
 //!
 //! Promises:
 //!
 //! - A change commits together with its audit record.
 //! - A plan and its action use the same selection.
-//! - A bulk replay, an erasure or a restore survives a crash. Any gateway goes on with it, and no batch is applied
-//!   twice.
-//! - `status`, the dashboard, alerts and metrics show one list of findings (`attention/`).
-//! - Expiry keeps what unfinished jobs need and what a legal hold protects.
+//! - A bulk replay, an erasure or a restore survives a crash. Any gateway continues it, and no batch is applied twice.
+//! - An action on many jobs works in batches of limited size. If jobs are left, the result says so, and the action can
+//!   be repeated.
 //!
-//! Each feature is a folder of `features/`. A command passes its files in this order: `cli.rs` → `routes.rs` → `mod.rs`
-//! → `sql.rs`. They share the types in `api.rs`.
+//! Each feature is a folder. A request passes through `routes.rs`, `mod.rs` (the action) and `sql.rs`, in this order.
+//! `api.rs` has the request and response types, which the feature's command in `hookgate-client` also uses. Statements
+//! that lock jobs or lanes are in `hookgate-store`.
 
 #![allow(
     missing_docs,
@@ -21,14 +21,67 @@
 #[macro_use(module_path)]
 extern crate hookgate_base;
 
-pub mod admin;
-pub mod alerts;
-pub mod api;
+pub mod approval;
 pub mod archive;
-mod attention;
-pub mod features;
-pub mod in_force;
-pub mod maintenance;
-pub mod sample;
-mod sql;
-pub mod terminal;
+pub mod breakers;
+pub mod bulk;
+pub mod bulk_replay;
+pub mod deliveries;
+pub mod erasure;
+pub mod filter;
+pub mod handlers;
+pub mod intake;
+pub mod jobs;
+pub mod lanes;
+pub mod legal_hold;
+pub mod numbered;
+pub mod pauses;
+pub mod pull;
+pub mod quarantine;
+pub mod replay;
+pub mod runs;
+pub mod traffic;
+
+use hookgate_config::declared_name;
+use hookgate_store::sql::config::registry;
+use sqlx::PgConnection;
+
+use hookgate_api::ApiError;
+
+/// The maximum number of jobs per transaction.
+const BATCH: i64 = 500;
+
+/// The maximum number of transactions per call, so that a call returns within seconds. If jobs remain, the caller
+/// repeats the call.
+const BATCHES: usize = 40;
+
+/// Returns an error if the handler or the source is unknown, or if the handler was never subscribed to the source.
+pub async fn must_exist(
+    conn: &mut PgConnection,
+    handler: Option<&str>,
+    source: Option<&str>,
+) -> Result<(), ApiError> {
+    let (is_handler, is_source) = registry::known(
+        &mut *conn,
+        handler.unwrap_or_default(),
+        source.unwrap_or_default(),
+    )
+    .await?;
+    let missing = match (handler, source) {
+        (Some(_), _) if !is_handler => {
+            "there is no handler of this name; GET /api/v1/handlers lists them"
+        }
+        (_, Some(_)) if !is_source => {
+            "there is no source of this name; GET /api/v1/sources lists them"
+        }
+        (Some(_), Some(source))
+            if registry::subscription_ids(conn, handler, Some(declared_name(source)))
+                .await?
+                .is_empty() =>
+        {
+            "this handler is not subscribed to this source; GET /api/v1/handlers lists its sources"
+        }
+        _ => return Ok(()),
+    };
+    Err(ApiError::NotFound(missing))
+}

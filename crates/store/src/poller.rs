@@ -84,6 +84,21 @@ pub struct CompletedPoll {
 }
 
 impl Poller {
+    /// Waits for the end of the `period` that `began` with a task's last run, and then for as long as no sign shows.
+    pub async fn wait_for_next_run(
+        &self,
+        flags: &'static [WorkFlag],
+        began: Instant,
+        period: Duration,
+    ) {
+        if self
+            .finds_no_work(flags, period.saturating_sub(began.elapsed()))
+            .await
+        {
+            self.wait(flags, period).await;
+        }
+    }
+
     pub fn is_degraded(&self) -> bool {
         !*self.0.is_healthy.borrow()
     }

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 
+use hookgate_client::Failure;
 use hookgate_config::{DatabaseSettings, LoadOptions, Mode, Settings};
-use hookgate_operations::terminal::Failure;
 
 /// The demo's Postgres data directory, separate from that of `hookgate dev`. The demo's handlers stay registered in the
 /// database after the demo ends. In a shared database, they would keep getting jobs that no worker can run.

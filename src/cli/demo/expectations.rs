@@ -1,6 +1,6 @@
 //! Compares the demo's results with the expected results. This module does no I/O.
 
-use hookgate_operations::features::deliveries::api::{Attempt, Delivery, DeliveryState};
+use hookgate_operations::deliveries::api::{Attempt, Delivery, DeliveryState};
 use serde::Serialize;
 
 use super::fixtures::FAILS_ONCE;
@@ -174,7 +174,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use hookgate_operations::features::deliveries::samples;
+    use hookgate_operations::deliveries::samples;
 
     fn attempt(handler: &str, attempt: u32, outcome: &str) -> Attempt {
         samples::attempt(json!({"handler": handler, "attempt": attempt, "outcome": outcome}))

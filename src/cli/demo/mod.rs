@@ -11,7 +11,7 @@ mod scenario;
 
 use std::path::Path;
 
-use hookgate_operations::terminal::{Client, Exit, Failure, Invocation, Screen, local_url};
+use hookgate_client::{Client, Exit, Failure, Invocation, Screen, local_url};
 use serde_json::json;
 
 use super::serve::{self, Stop};

@@ -4,14 +4,12 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
+use hookgate_admin::sample::{Signed, Wish, signed};
+use hookgate_client::format::text;
+use hookgate_client::{Client, Failure, Screen, http_client};
 use hookgate_net::http::caller::Caller;
-use hookgate_operations::features::deliveries::api::{
-    Attempt, AttemptOutcome, Delivery, DeliveryState,
-};
-use hookgate_operations::features::quarantine::api::RecentRefusals;
-use hookgate_operations::sample::{Signed, Wish, signed};
-use hookgate_operations::terminal::format::text;
-use hookgate_operations::terminal::{Client, Failure, Screen, http_client};
+use hookgate_operations::deliveries::api::{Attempt, AttemptOutcome, Delivery, DeliveryState};
+use hookgate_operations::quarantine::api::RecentRefusals;
 use hookgate_repair::report::Completeness;
 use reqwest::Url;
 use serde::de::IgnoredAny;
@@ -305,7 +303,7 @@ fn describe_attempt(attempt: &Attempt) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hookgate_operations::features::deliveries::samples;
+    use hookgate_operations::deliveries::samples;
 
     #[test]
     fn an_attempt_is_told_with_its_number_and_its_error() {

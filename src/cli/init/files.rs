@@ -7,8 +7,8 @@ use std::net::SocketAddr;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
+use hookgate_client::Failure;
 use hookgate_config::{env_file, is_utf16, read_utf8};
-use hookgate_operations::terminal::Failure;
 use reqwest::Url;
 
 /// The parts of an existing configuration that `init` needs. `init` does not use `Config::load`, which fails if a

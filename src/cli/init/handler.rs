@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use hookgate_operations::terminal::{Failure, Screen};
+use hookgate_client::{Failure, Screen};
 use hookgate_providers::{Events, Provider};
 use serde_json::{Value, json};
 

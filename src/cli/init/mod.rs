@@ -14,8 +14,8 @@ use std::path::{Path, PathBuf};
 
 use clap::ArgMatches;
 use hookgate_base::git_ignore;
+use hookgate_client::{Exit, Failure, Invocation, local_url};
 use hookgate_config::Name;
-use hookgate_operations::terminal::{Exit, Failure, Invocation, local_url};
 use hookgate_providers::{Scheme, find};
 use serde_json::json;
 

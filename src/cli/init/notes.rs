@@ -1,7 +1,7 @@
 //! Generates the notes that users should read before they enable a provider's webhooks. Each note is one sentence,
 //! derived from the provider's definition.
 
-use hookgate_operations::sample::token_parameter;
+use hookgate_admin::sample::token_parameter;
 use hookgate_providers::handshake::{Answer, Handshake, Proof};
 use hookgate_providers::scheme::jwt::{JwtAlgorithm, Signer};
 use hookgate_providers::scheme::standard_webhooks::SharedSecret;

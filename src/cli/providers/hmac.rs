@@ -1,6 +1,6 @@
 //! `providers show hmac`: how to describe a sender that is not built in.
 
-use hookgate_operations::terminal::Screen;
+use hookgate_client::Screen;
 use serde_json::{Value, json};
 
 /// The options of `[source.NAME.hmac]`, as tuples of name, default value and description.

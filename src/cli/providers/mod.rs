@@ -3,7 +3,7 @@
 mod hmac;
 mod properties;
 
-use hookgate_operations::terminal::{Exit, Failure, Invocation, Table};
+use hookgate_client::{Exit, Failure, Invocation, Table};
 use hookgate_providers::{ALL, Provider, Warning, find};
 
 use properties::LABEL_WIDTH;

@@ -1,8 +1,8 @@
 //! Builds a provider's handshake requests, so that users can test the gateway's responses before they connect the
 //! provider.
 
-use hookgate_operations::sample::{Signed, put, query, unsignable};
-use hookgate_operations::terminal::Failure;
+use hookgate_admin::sample::{Signed, put, query, unsignable};
+use hookgate_client::Failure;
 use hookgate_providers::handshake::{Answer, Handshake, Member, Proof, When};
 use hookgate_providers::{Headers, Locate, Provider, Secret, Unsigned, sign};
 use serde_json::{Value, json};

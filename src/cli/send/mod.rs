@@ -6,16 +6,14 @@ mod saved_body;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use hookgate_admin::endpoints::api::EndpointShown;
+use hookgate_admin::sample::{HandshakeOptions, Signed, signed, signed_as_written, unsignable};
 use hookgate_base::with_causes;
-use hookgate_config::{Mode, Settings, SourceSettings, declared_name, is_endpoint};
-use hookgate_net::http::caller::{self, CallError, Caller};
-use hookgate_operations::features::endpoints::api::EndpointShown;
-use hookgate_operations::sample::{
-    HandshakeOptions, Signed, signed, signed_as_written, unsignable,
-};
-use hookgate_operations::terminal::{
+use hookgate_client::{
     Api, Client, Exit, Failure, Invocation, Table, http_client, local_url, sanitize,
 };
+use hookgate_config::{Mode, Settings, SourceSettings, declared_name, is_endpoint};
+use hookgate_net::http::caller::{self, CallError, Caller};
 use hookgate_providers::{Locate, Provider, Secret as Key, SignError};
 use http::{Method, StatusCode};
 use reqwest::Url;
@@ -314,6 +312,7 @@ impl Plan<'_> {
             }
         });
         made.ok_or_else(|| Failure::no(format!("source {} has no secret", self.source.name)))?
+            .map_err(Failure::from)
     }
 
     async fn send_handshake(&self, invocation: &Invocation) -> Result<Exit, Failure> {

@@ -1,6 +1,6 @@
 //! Notices what an editor or a shell did to the file of `--data`.
 
-use hookgate_operations::sample::{HandshakeOptions, unsigned};
+use hookgate_admin::sample::{HandshakeOptions, unsigned};
 use hookgate_providers::Provider;
 
 /// Takes the final line break off a form, where it would be part of the last value. Returns what the user must know.

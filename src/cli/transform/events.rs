@@ -3,15 +3,15 @@
 use std::path::Path;
 
 use bytes::Bytes;
+use hookgate_admin::sample::{Wish, unsigned};
+use hookgate_api::Page;
 use hookgate_base::headers;
+use hookgate_client::{Api, Client, Failure, Id, Invocation};
 use hookgate_config::{ForwardSettings, Settings, is_utf16};
 use hookgate_deliver::handler::Delivery;
 use hookgate_deliver::internal::*;
-use hookgate_operations::api::Page;
-use hookgate_operations::features::deliveries::api;
-use hookgate_operations::features::deliveries::events::DeliveryEvent;
-use hookgate_operations::sample::{Wish, unsigned};
-use hookgate_operations::terminal::{Api, Client, Failure, Id, Invocation};
+use hookgate_operations::deliveries::api;
+use hookgate_operations::deliveries::events::DeliveryEvent;
 use hookgate_providers::{ALL, Headers, Provider, Request, find};
 use hookgate_store::envelope::Envelope;
 use hookgate_store::registry::{Placement, RequestParts};

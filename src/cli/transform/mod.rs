@@ -5,9 +5,9 @@ mod report;
 
 use std::path::{Path, PathBuf};
 
+use hookgate_client::{Api, Exit, Failure, Id, Invocation};
 use hookgate_config::{ForwardSettings, Mode, Reference, ScriptSource, Settings};
 use hookgate_destination::compose::{Composer, OwnSchemes, Verdict, stand_in};
-use hookgate_operations::terminal::{Api, Exit, Failure, Id, Invocation};
 use serde_json::json;
 
 #[derive(Debug, clap::Args)]

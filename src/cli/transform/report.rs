@@ -2,10 +2,10 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use hookgate_client::{Screen, sanitize};
 use hookgate_deliver::handler::Delivery;
 use hookgate_deliver::internal::*;
 use hookgate_destination::compose::{Preview, Shown, Verdict};
-use hookgate_operations::terminal::{Screen, sanitize};
 use serde_json::{Map, Value, json};
 
 /// Prints an event's message in the form of an HTTP request. All else is a comment that begins with `#`.

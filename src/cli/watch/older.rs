@@ -6,9 +6,9 @@
 use std::collections::HashMap;
 
 use chrono::{DateTime, Utc};
-use hookgate_operations::api::cursor::Page;
-use hookgate_operations::features::deliveries::api::DeliverySummary;
-use hookgate_operations::terminal::{Client, Failure};
+use hookgate_api::cursor::Page;
+use hookgate_client::{Client, Failure};
+use hookgate_operations::deliveries::api::DeliverySummary;
 use serde::Deserialize;
 use uuid::Uuid;
 
@@ -130,7 +130,7 @@ impl Snapshot {
 
 #[cfg(test)]
 mod tests {
-    use hookgate_operations::features::deliveries::samples;
+    use hookgate_operations::deliveries::samples;
     use serde_json::json;
 
     use super::*;

@@ -2,7 +2,7 @@
 //! `secrets.sealing_key`.
 //!
 //! Rotating the sealing key therefore re-encrypts only the few data keys, not the payloads.
-//! `operations/maintenance/key_rotation.rs` creates a new data key each day.
+//! `maintenance/key_rotation.rs` creates a new data key each day.
 
 use std::collections::HashMap;
 use std::sync::{PoisonError, RwLock};

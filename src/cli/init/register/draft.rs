@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use hookgate_client::{Failure, Invocation};
 use hookgate_config::OneSource;
-use hookgate_operations::terminal::{Failure, Invocation};
 use reqwest::Url;
 
 use super::super::files::{self, Existing};

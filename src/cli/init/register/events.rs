@@ -1,9 +1,9 @@
 //! Chooses the event types that an endpoint must have. This module does no I/O.
 
 use hookgate_base::condition::Pattern;
+use hookgate_client::Failure;
 use hookgate_config::events::{PatternProblem, pattern_problem};
 use hookgate_config::{HandlerEvents, Source};
-use hookgate_operations::terminal::Failure;
 
 /// The patterns to subscribe to: those that are `given` on the command line, and those of the source's handlers.
 /// `notes` gets a sentence for each that is left out.

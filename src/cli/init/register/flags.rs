@@ -1,8 +1,8 @@
 //! The flags of `--register`, and the options of the source that they become.
 
 use hookgate_base::condition::Pattern;
+use hookgate_client::{Failure, Invocation};
 use hookgate_config::{Reference, RepairSettings, has_credentials};
-use hookgate_operations::terminal::{Failure, Invocation};
 use reqwest::Url;
 
 use super::edit::quoted;

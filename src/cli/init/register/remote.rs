@@ -1,9 +1,9 @@
 //! The provider's side of registering: which endpoints are the source's, and the requests that change them.
 
 use hookgate_base::outbound::{Resolver, is_public};
+use hookgate_client::Failure;
+use hookgate_client::format::text;
 use hookgate_config::{OneSource, Reference, Severity, Source, has_credentials};
-use hookgate_operations::terminal::Failure;
-use hookgate_operations::terminal::format::text;
 use hookgate_repair::PacedApi;
 use hookgate_repair::api::client::{ApiError, ErrorKind};
 use hookgate_repair::api::{Endpoint, Registered, Wanted};

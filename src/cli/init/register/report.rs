@@ -1,7 +1,7 @@
 //! Says what registering has done, and what is left to do.
 
+use hookgate_client::format::text;
 use hookgate_config::{OneSource, Reference, env_file};
-use hookgate_operations::terminal::format::text;
 use hookgate_repair::api::Endpoint;
 use serde_json::json;
 

@@ -6,7 +6,7 @@ use std::io::{self, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-use hookgate_operations::terminal::Failure;
+use hookgate_client::Failure;
 
 use super::super::files::cannot;
 

@@ -5,8 +5,8 @@ use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
+use hookgate_client::{Failure, Invocation};
 use hookgate_config::{OneSource, Reference, env_file};
-use hookgate_operations::terminal::{Failure, Invocation};
 use hookgate_providers::MAX_SECRETS;
 
 use super::super::block::variable_for;

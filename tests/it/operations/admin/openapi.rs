@@ -21,12 +21,12 @@ fn operations() -> impl Iterator<Item = (String, &'static str, &'static Value)> 
     })
 }
 
-/// The routes that serve web pages. Every other route must be listed in `crates/operations/src/admin/route_table.rs`.
+/// The routes that serve web pages. Every other route must be listed in `crates/admin/src/listener/route_table.rs`.
 const PAGES: [&str; 2] = ["/", "/dashboard/{*path}"];
 
 #[test]
 fn every_route_of_the_listener_is_described() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/operations/src/admin");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/admin/src/listener");
     let files = fs::read_dir(folder)
         .unwrap()
         .map(|file| file.unwrap().path())
@@ -41,7 +41,7 @@ fn every_route_of_the_listener_is_described() {
             assert!(
                 PAGES.contains(&path) || operations().any(|(_, known, _)| known == path),
                 "{}: the route {path} is missing in /openapi.json. Remove the `.route(…)`, and add a line to \
-                 crates/operations/src/admin/route_table.rs: `.get(\"/things\", \"Lists the things\", &[LIMIT, CURSOR], things::list)` or \
+                 crates/admin/src/listener/route_table.rs: `.get(\"/things\", \"Lists the things\", &[LIMIT, CURSOR], things::list)` or \
                  `.post(Operate, …)`. The handler's types describe the rest; see \"Adding an operator command\" in \
                  docs/contributing/recipes.md",
                 file.display()

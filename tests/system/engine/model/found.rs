@@ -14,7 +14,7 @@ use super::{history, reference};
 use hookgate_deliver::Worker;
 use hookgate_deliver::attempt::{Attempt, AttemptResult};
 use hookgate_deliver::claim::Claim;
-use hookgate_operations::features::lanes::LaneAction;
+use hookgate_operations::lanes::LaneAction;
 use hookgate_store::job::{Outcome, Transition};
 use hookgate_store::sql::job_updates::Applied;
 use hookgate_testkit::postgres;

@@ -4,7 +4,7 @@
 //! stays valid when other operations are removed. This makes it possible to shrink a failing history.
 
 use super::reference::Key;
-use hookgate_operations::features::lanes::LaneAction;
+use hookgate_operations::lanes::LaneAction;
 
 /// A single step in a randomly generated test case.
 #[derive(Debug, Clone, PartialEq, Eq)]

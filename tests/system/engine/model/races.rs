@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::operation::{End, Operation, Sending, Subscribers};
 use super::reference::{self, EventState, Handler, Held, Key, State, Violation, When, Work};
 use super::world::{Beside, Doing, Message, Observed, World, text};
-use hookgate_operations::features::lanes::LaneAction;
+use hookgate_operations::lanes::LaneAction;
 use hookgate_receive::arrival::Arrival;
 use hookgate_receive::response::Status;
 use hookgate_store::registry::RoutingTable;

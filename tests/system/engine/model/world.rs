@@ -22,9 +22,9 @@ use super::reference::{
 use super::rows::{self, Rows};
 use super::stage::Stage;
 use hookgate_deliver::introduce;
-use hookgate_operations::features::lanes::{self, LaneError};
-use hookgate_operations::features::replay::ReplayError;
-use hookgate_operations::features::replay::api::Replayed;
+use hookgate_operations::lanes::{self, LaneError};
+use hookgate_operations::replay::ReplayError;
+use hookgate_operations::replay::api::Replayed;
 use hookgate_receive::record::recorder::{NotDurable, Recorded};
 use hookgate_store::sql as store;
 

@@ -1,7 +1,7 @@
 //! Models operators' actions, such as pausing a lane or approving a job.
 
 use super::{Attempt, JobId, Key, LaneState, Reference, State, When};
-use hookgate_operations::features::lanes::{LaneAction, LaneError};
+use hookgate_operations::lanes::{LaneAction, LaneError};
 
 /// The reason stored with a dead job that an operator removed from its lane. A redelivery does not requeue such a job.
 pub(super) const CANCELLED: &str = "cancelled";

@@ -6,7 +6,7 @@ use super::{
     Act, Beside, End, Event, EventState, Handler, Held, Key, Kind, Message, Observed, Sending,
     Slot, Started, State, Subscribers, Violation, Went, World, reference,
 };
-use hookgate_operations::features::replay::api::Replayed;
+use hookgate_operations::replay::api::Replayed;
 use hookgate_receive::arrival::Arrival;
 use hookgate_receive::record::recorder::{NotDurable, Recorded};
 use hookgate_receive::response::Status;

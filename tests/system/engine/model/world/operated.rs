@@ -1,9 +1,9 @@
 //! Executes operators' actions in the model-based test, such as pausing a handler or approving a job.
 
 use super::{Key, Operation, Violation, World, text};
-use hookgate_operations::features::approval::{self, Decision};
-use hookgate_operations::features::lanes::{self, LaneError};
-use hookgate_operations::features::pauses;
+use hookgate_operations::approval::{self, Decision};
+use hookgate_operations::lanes::{self, LaneError};
+use hookgate_operations::pauses;
 use hookgate_store::sql::queue::pauses::Scope;
 
 impl World<'_> {

@@ -6,8 +6,8 @@ use super::{
 };
 use hookgate_base::sealing::DataKeys;
 use hookgate_deliver::recovery::rescue;
-use hookgate_operations::features::replay::api::ReplayRequest;
-use hookgate_operations::features::{lanes, replay};
+use hookgate_operations::replay::api::ReplayRequest;
+use hookgate_operations::{lanes, replay};
 use hookgate_store::sql as store;
 
 impl World<'_> {

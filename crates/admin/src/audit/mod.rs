@@ -1,0 +1,5 @@
+//! Lists what operators changed.
+
+pub mod api;
+pub(crate) mod routes;
+mod sql;

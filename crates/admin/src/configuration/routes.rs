@@ -1,0 +1,101 @@
+//! `/configuration`: shows which configuration is in force, and confirms a shorter retention.
+
+use hookgate_receive::ownership::OwnershipError;
+use hookgate_store::database::begin;
+use hookgate_store::sql::admin::audit::audit;
+use hookgate_store::sql::config::{configuration as store, processes};
+
+use super::api::{Configuration, ConfirmRequest, KeptLimits, TakeOverRequest, TakenOver};
+use hookgate_api::{ApiError, Body, Caller, Json, JsonResult, OperatorState, Role, Routes};
+use hookgate_config_history::announcement::{self, Announcement};
+use hookgate_config_history::report::{self, Notice};
+
+#[rustfmt::skip]
+pub(crate) fn table(routes: Routes) -> Routes {
+    routes
+        .get("/configuration", "Shows the active configuration, and whether each process's configuration file matches it", &[], show)
+        .post(Role::Admin, "/configuration/confirm", "Confirms a pending reduction of the retention period", confirm)
+        .post(Role::Admin, "/configuration/take-over", "Transfers ownership of another database's intake log and archive to this database", take_over)
+}
+
+/// A store has no transactions, so each audit record follows its change.
+async fn take_over(
+    operator: OperatorState,
+    caller: Caller,
+    Body(asked): Body<TakeOverRequest>,
+) -> JsonResult<TakenOver> {
+    let foreign: Vec<_> = operator.receiving.stores.foreign().collect();
+    for (store, sentence) in foreign.iter().filter(|_| !asked.plan) {
+        store.take_over().await.map_err(|why| match why {
+            OwnershipError::Database(error) => error.into(),
+            OwnershipError::Store(error) => {
+                ApiError::Conflict(format!("`{}` was not taken over: {error}", store.option))
+            }
+        })?;
+        let mut tx = begin(&operator.pool).await?;
+        audit(
+            &mut tx,
+            &caller.name,
+            "config.take_over",
+            store.option,
+            &serde_json::json!({ "was": **sentence }),
+        )
+        .await?;
+        tx.commit().await?;
+    }
+    Ok(Json(TakenOver {
+        stores: foreign
+            .iter()
+            .map(|(_, sentence)| sentence.to_string())
+            .collect(),
+    }))
+}
+
+async fn show(operator: OperatorState) -> JsonResult<Configuration> {
+    let mut reading = operator.read().await?;
+    let (leading, limits) = (
+        store::leading(&mut reading).await?,
+        store::limits(&mut reading).await?,
+    );
+    let (kept, (quarantine_requests, quarantine_bytes)) = (limits.retention(), limits.quarantine());
+    Ok(Json(Configuration {
+        release: leading.release,
+        fingerprint: leading.fingerprint,
+        since: leading.since,
+        retention: limits.are_set().then_some(KeptLimits {
+            receipts_seconds: kept.receipts.as_secs(),
+            short_seconds: kept.short.as_secs(),
+            standard_seconds: kept.standard.as_secs(),
+            long_seconds: kept.long.as_secs(),
+            quarantine_requests,
+            quarantine_bytes,
+        }),
+        announced: announcement::current(&mut reading).await?,
+        processes: processes::running(&mut reading).await?,
+        warnings: report::notices(&mut reading)
+            .await?
+            .iter()
+            .map(Notice::line)
+            .collect(),
+    }))
+}
+
+async fn confirm(
+    operator: OperatorState,
+    caller: Caller,
+    Body(asked): Body<ConfirmRequest>,
+) -> JsonResult<Announcement> {
+    let confirmed = announcement::confirm(&operator.pool, &asked.code, &caller.name).await?;
+    confirmed.map(Json).map_err(|instead| {
+        ApiError::Conflict(match instead {
+            Some(other) => format!(
+                "code: it is not that of the announcement, so nothing was changed: {}. {}",
+                other.sentence(),
+                other.step()
+            ),
+            None => {
+                "no running process asks for a shorter retention, so nothing was changed".to_owned()
+            }
+        })
+    })
+}

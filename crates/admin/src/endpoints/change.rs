@@ -1,0 +1,331 @@
+//! Decides what a change makes of an endpoint. This file reads no clock and no database.
+
+use std::time::Duration;
+
+use chrono::{DateTime, TimeDelta, Utc};
+use hookgate_base::sealing::Sealed;
+use hookgate_config::{SourceSettings, check_tenant, endpoint_key};
+use hookgate_store::endpoint::{
+    Credentials, EndpointName, EndpointState, Hidden, RepairOptions, TooMany, check_metadata,
+};
+use hookgate_store::sql::config::endpoints::EndpointUpdate;
+use hookgate_store::sql::search::Stamp;
+use serde_json::{Map, Value, json};
+
+use super::api::SecretShown;
+use super::sql::Stored;
+use hookgate_api::ApiError;
+use hookgate_api::configured::Configured;
+
+/// How long a replaced secret or URL stays valid, unless the request says otherwise.
+const OVERLAP: Duration = Duration::from_secs(86_400);
+const LONGEST_OVERLAP: Duration = Duration::from_secs(30 * 86_400);
+
+/// What an operator or a program asks of one endpoint.
+#[derive(Debug, Clone)]
+pub enum Change {
+    /// Creates the endpoint if it does not exist.
+    Put(Values),
+    /// Like `Put`, for an endpoint that must exist.
+    Update(Values),
+    RotateUrl(Option<Duration>),
+    Enable,
+    Disable,
+    Delete,
+}
+
+/// What is `None` stays as it is.
+#[derive(Debug, Clone, Default)]
+pub struct Values {
+    pub tenant: Option<String>,
+    pub metadata: Option<Map<String, Value>>,
+    pub secret: Option<Hidden>,
+    pub overlap: Option<Duration>,
+    /// `Some(None)` turns repair off.
+    pub repair: Option<Option<RepairOptions>>,
+}
+
+/// Why a change of one endpoint is refused. The text quotes no secret.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    #[error("{0}")]
+    Invalid(String),
+    #[error("there is no such endpoint; `hookgate endpoints list` shows them")]
+    NotFound,
+    #[error("{0}")]
+    Conflict(String),
+}
+
+impl From<Refusal> for ApiError {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::Invalid(why) => Self::Invalid(why),
+            Refusal::NotFound => Self::Unknown(refusal.to_string()),
+            Refusal::Conflict(why) => Self::Conflict(why),
+        }
+    }
+}
+
+impl From<TooMany> for Refusal {
+    fn from(error: TooMany) -> Self {
+        Self::Conflict(error.to_string())
+    }
+}
+
+/// A change that has an effect.
+#[derive(Debug)]
+pub(super) struct Decided {
+    pub(super) row: EndpointUpdate,
+    pub(super) is_new: bool,
+    /// The action and the detail for the audit trail. The detail names what changed, but not its values.
+    pub(super) action: &'static str,
+    pub(super) detail: Value,
+}
+
+/// One endpoint, and what a decision about it depends on.
+pub(super) struct Case<'a> {
+    pub(super) name: &'a EndpointName,
+    pub(super) stored: Option<&'a Stored>,
+    /// The id of the template's row, if the configuration in force has the template.
+    pub(super) template: Option<i32>,
+    pub(super) configured: &'a Configured,
+    pub(super) now: DateTime<Utc>,
+}
+
+impl Case<'_> {
+    /// Returns `None` if the endpoint already is as the change asks.
+    pub(super) fn decide(&self, change: &Change) -> Result<Option<Decided>, Refusal> {
+        match change {
+            Change::Put(values) => self.put(values),
+            Change::Update(values) => self.existing().and_then(|_| self.put(values)),
+            Change::RotateUrl(overlap) => self.rotate_url(*overlap).map(Some),
+            Change::Enable => Ok(switched(
+                self.existing()?,
+                EndpointState::Enabled,
+                "endpoint.enable",
+            )),
+            Change::Disable => Ok(switched(
+                self.existing()?,
+                EndpointState::Disabled,
+                "endpoint.disable",
+            )),
+            Change::Delete => Ok(deleted(self.stored.ok_or(Refusal::NotFound)?)),
+        }
+    }
+
+    fn existing(&self) -> Result<&Stored, Refusal> {
+        let stored = self.stored.ok_or(Refusal::NotFound)?;
+        if stored.state == EndpointState::Deleted {
+            return Err(Refusal::Conflict(
+                "the endpoint is deleted: create it again, which gives a new URL".into(),
+            ));
+        }
+        Ok(stored)
+    }
+
+    fn put(&self, values: &Values) -> Result<Option<Decided>, Refusal> {
+        let (settings, template) = self.template()?;
+        check(settings, values)?;
+        let until = self.end_of(values.overlap)?;
+        let live = self
+            .stored
+            .filter(|stored| stored.state != EndpointState::Deleted);
+        let tenant = values
+            .tenant
+            .as_deref()
+            .or(live.map(|live| live.tenant.as_str()))
+            .unwrap_or(self.name.id());
+        check_tenant(tenant).map_err(|why| Refusal::Invalid(format!("tenant: {why}")))?;
+        // Clients remove these from a URL's path, so they could not delete the tenant:
+        // <https://www.rfc-editor.org/rfc/rfc3986#section-5.2.4>.
+        if self.stored.is_none() && matches!(tenant, "." | "..") {
+            return Err(Refusal::Invalid(
+                "tenant: a tenant can't be `.` or `..`: choose another name".into(),
+            ));
+        }
+        if let Some(stored) = self.stored.filter(|stored| stored.tenant != tenant) {
+            return Err(Refusal::Conflict(format!(
+                "tenant: this name and its deliveries belong to {}, even after a deletion: choose another ID",
+                stored.tenant
+            )));
+        }
+        let mut credentials =
+            live.map_or_else(|| Ok(Credentials::new()), |live| self.open(live))?;
+        let mut changed = Vec::new();
+        if let Some(secret) = &values.secret
+            && credentials.set_secret(secret, self.now, until)?
+        {
+            changed.push("secret");
+        }
+        if let Some(repair) = values
+            .repair
+            .as_ref()
+            .filter(|repair| **repair != credentials.repair)
+        {
+            credentials.repair.clone_from(repair);
+            changed.push("repair");
+        }
+        let mut row = live.map(Stored::written).unwrap_or_else(|| EndpointUpdate {
+            name: self.name.to_string(),
+            template,
+            tenant: tenant.to_owned(),
+            state: EndpointState::Enabled,
+            metadata: json!({}),
+            sealed: None,
+            secrets: json!([]),
+            has_repair: false,
+        });
+        if let Some(metadata) = values
+            .metadata
+            .as_ref()
+            .filter(|metadata| Some(*metadata) != row.metadata.as_object())
+        {
+            row.metadata = Value::Object(metadata.clone());
+            changed.push("metadata");
+        }
+        let is_new = live.is_none();
+        if changed.is_empty() && !is_new {
+            return Ok(None);
+        }
+        let action = if is_new {
+            "endpoint.create"
+        } else {
+            "endpoint.change"
+        };
+        let detail = json!({ "tenant": tenant, "set": changed });
+        Ok(Some(Decided {
+            row: self.with(row, &credentials)?,
+            is_new,
+            action,
+            detail,
+        }))
+    }
+
+    fn rotate_url(&self, overlap: Option<Duration>) -> Result<Decided, Refusal> {
+        let until = self.end_of(overlap)?;
+        let stored = self.existing()?;
+        let mut credentials = self.open(stored)?;
+        credentials.rotate_url(self.now, until)?;
+        let detail = json!({ "tenant": stored.tenant, "former_url_expires_at": Stamp(until) });
+        let row = self.with(stored.written(), &credentials)?;
+        Ok(Decided {
+            row,
+            is_new: false,
+            action: "endpoint.rotate_url",
+            detail,
+        })
+    }
+
+    fn template(&self) -> Result<(&SourceSettings, i32), Refusal> {
+        let name = self.name.template();
+        let settings = self.configured.templates.get(name).ok_or_else(|| {
+            Refusal::Invalid(format!(
+                "name: there is no template {name}: declare [source.{name}] with template = true"
+            ))
+        })?;
+        let id = self.template.ok_or_else(|| {
+            Refusal::Conflict(format!(
+                "the template {name} is in this gateway's file, but not in force: run `hookgate reload`"
+            ))
+        })?;
+        Ok((settings, id))
+    }
+
+    fn end_of(&self, overlap: Option<Duration>) -> Result<DateTime<Utc>, Refusal> {
+        let overlap =
+            Some(overlap.unwrap_or(OVERLAP)).filter(|overlap| *overlap <= LONGEST_OVERLAP);
+        let overlap = overlap.and_then(|overlap| TimeDelta::from_std(overlap).ok());
+        Ok(self.now
+            + overlap.ok_or_else(|| Refusal::Invalid("overlap: it may be at most 30d".into()))?)
+    }
+
+    fn open(&self, stored: &Stored) -> Result<Credentials, Refusal> {
+        stored.credentials(&self.configured.endpoint_keys).ok_or(Refusal::NotFound)?.map_err(|why| {
+            Refusal::Conflict(format!(
+                "the endpoint can't be read: {why}. If the key is lost, delete the endpoint and create it again"
+            ))
+        })
+    }
+
+    /// Puts the credentials into the row.
+    fn with(
+        &self,
+        row: EndpointUpdate,
+        credentials: &Credentials,
+    ) -> Result<EndpointUpdate, Refusal> {
+        let sealed: Sealed = credentials
+            .seal(&self.configured.endpoint_keys, &row.name)
+            .ok_or_else(|| {
+                Refusal::Conflict(
+                    "`secrets.sealing_key` is not set: start every gateway with the same key"
+                        .into(),
+                )
+            })?;
+        let secrets = credentials.secrets.iter().map(|secret| SecretShown {
+            number: secret.number,
+            added_at: Stamp(secret.added_at),
+            expires_at: secret.expires_at.map(Stamp),
+        });
+        let secrets = json!(secrets.collect::<Vec<_>>());
+        Ok(EndpointUpdate {
+            sealed: Some(sealed),
+            secrets,
+            has_repair: credentials.repair.is_some(),
+            ..row
+        })
+    }
+}
+
+fn check(template: &SourceSettings, values: &Values) -> Result<(), Refusal> {
+    let invalid = |member: &str, why: &str| Refusal::Invalid(format!("{member}: {why}"));
+    if let Some(metadata) = &values.metadata {
+        check_metadata(metadata).map_err(|why| invalid("metadata", &why.to_string()))?;
+    }
+    match &values.secret {
+        Some(secret) if secret.expose().len() > Credentials::MAX_SECRET_BYTES => {
+            return Err(invalid(
+                "secret",
+                "it is longer than 8 kB: copy only the value that the provider shows",
+            ));
+        }
+        Some(secret) => {
+            endpoint_key(&template.provider, secret.expose())
+                .map_err(|why| invalid("secret", &why.to_string()))?;
+        }
+        None if values.overlap.is_some() => {
+            return Err(invalid("overlap", "it applies only together with a secret"));
+        }
+        None => {}
+    }
+    if let Some(Some(repair)) = &values.repair {
+        template
+            .repair_of_endpoint(repair.expose())
+            .map_err(|why| Refusal::Invalid(why.into()))?;
+    }
+    Ok(())
+}
+
+/// The credentials stay sealed, so this works without their key.
+fn switched(stored: &Stored, state: EndpointState, action: &'static str) -> Option<Decided> {
+    (stored.state != state).then(|| Decided {
+        row: EndpointUpdate {
+            state,
+            ..stored.written()
+        },
+        is_new: false,
+        action,
+        detail: json!({ "tenant": stored.tenant }),
+    })
+}
+
+fn deleted(stored: &Stored) -> Option<Decided> {
+    let decided = switched(stored, EndpointState::Deleted, "endpoint.delete")?;
+    let row = EndpointUpdate {
+        metadata: json!({}),
+        sealed: None,
+        secrets: json!([]),
+        has_repair: false,
+        ..decided.row
+    };
+    Some(Decided { row, ..decided })
+}

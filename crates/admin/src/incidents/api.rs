@@ -1,0 +1,41 @@
+//! The requests and responses of `/incidents`.
+
+use hookgate_store::sql::search::Stamp;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::status::api::IncidentState;
+use hookgate_api::RequestBody;
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct IncidentRequest {
+    /// The id of an incident in GET /api/v1/attention.
+    pub id: String,
+}
+
+impl RequestBody for IncidentRequest {
+    const EXAMPLE: &'static str = r#"{"id": "dead_jobs:billing"}"#;
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct MuteRequest {
+    /// The id of an incident in GET /api/v1/attention.
+    pub id: String,
+    /// How long to mute it: 1s to 30d.
+    pub(crate) r#for: String,
+}
+
+impl RequestBody for MuteRequest {
+    const EXAMPLE: &'static str = r#"{"id": "dead_jobs:billing", "for": "2h"}"#;
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct IncidentChange {
+    pub id: String,
+    pub state: IncidentState,
+    pub muted_until: Option<Stamp>,
+    /// False if the request had no effect in the incident's current state.
+    pub changed: bool,
+}

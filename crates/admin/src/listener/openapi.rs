@@ -1,0 +1,44 @@
+//! Serves the API's OpenAPI description.
+
+use std::sync::LazyLock;
+
+use axum::response::IntoResponse;
+use http::{StatusCode, header};
+use serde_json::{Value, json};
+
+use super::route_table;
+use hookgate_api::openapi::{Answers, Description, document};
+
+/// Returns the OpenAPI document of the operator API.
+pub fn openapi() -> &'static Value {
+    static DOCUMENT: LazyLock<Value> = LazyLock::new(|| document(&route_table::all()));
+    &DOCUMENT
+}
+
+/// The response to `GET /openapi.json`.
+#[derive(Debug)]
+pub(super) struct File;
+
+pub(super) async fn show() -> File {
+    File
+}
+
+impl IntoResponse for File {
+    fn into_response(self) -> axum::response::Response {
+        (
+            [(header::CONTENT_TYPE, "application/json")],
+            openapi().to_string(),
+        )
+            .into_response()
+    }
+}
+
+impl Answers for File {
+    fn describe(route: &mut Description<'_>) {
+        route.answers(
+            StatusCode::OK,
+            "This document",
+            Some(("application/json", json!({"type": "object"}))),
+        );
+    }
+}

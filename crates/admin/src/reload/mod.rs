@@ -1,0 +1,4 @@
+//! Reloads a running gateway's configuration.
+
+pub mod api;
+pub(crate) mod routes;

@@ -1,0 +1,514 @@
+//! Makes a signed request as a provider would send it, for test events, `send` and the demo.
+
+pub mod error;
+mod own_body;
+pub mod unsignable;
+
+use hookgate_providers::scheme::{Scheme, Token};
+use hookgate_providers::{
+    Event, Headers, Locate, Provider, Request, Secret, Unsigned, sign, signature_headers,
+};
+use hookgate_transform::input::tokens;
+use serde_json::{Value, json};
+
+use error::SampleError;
+
+/// The parameters for building a sample webhook request.
+#[derive(Debug, Clone, Copy)]
+pub struct Wish<'a> {
+    pub provider: &'a Provider,
+    pub event: &'a str,
+    /// The provider's id of the event, by which the gateway detects duplicates.
+    pub id: &'a str,
+    /// The body to send instead of the sample's.
+    pub data: Option<&'a [u8]>,
+    /// The source's public URL, for the providers that sign it.
+    pub url: &'a str,
+    /// The secret in plain text, for providers that send it in the body or the URL.
+    pub token: Option<&'a str>,
+    /// The current time in Unix seconds.
+    pub now: i64,
+}
+
+impl<'a> Wish<'a> {
+    /// The event's sample as of now, without a token.
+    pub fn new(provider: &'a Provider, event: &'a str, id: &'a str, url: &'a str) -> Self {
+        Self {
+            provider,
+            event,
+            id,
+            data: None,
+            url,
+            token: None,
+            now: chrono::Utc::now().timestamp(),
+        }
+    }
+}
+
+/// A signed request, ready to send.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Signed {
+    pub method: &'static str,
+    /// The URL's query string, including the `?`. Empty if there is no query.
+    pub query: String,
+    pub headers: Headers,
+    pub body: Vec<u8>,
+}
+
+impl Signed {
+    /// The events that a gateway finds in this request.
+    pub fn events(&self, provider: &Provider) -> Vec<Event> {
+        let url = format!("/{}", self.query);
+        provider.claimed_events(&Request {
+            method: self.method,
+            url: &url,
+            headers: &self.headers,
+            body: &self.body,
+        })
+    }
+
+    /// The id of the first of them.
+    pub fn id(&self, provider: &Provider) -> Option<String> {
+        self.events(provider).into_iter().next()?.delivery_id
+    }
+
+    /// Changes the request after signing, as a forger would. If a signature covers the body, the body is changed.
+    /// Otherwise the signature or the token is changed, whether it is in a header, the URL or the body.
+    #[must_use]
+    pub fn tampered(mut self, provider: &Provider) -> Self {
+        let tokens = tokens(&provider.scheme);
+        // Some providers authenticate a request either by a signature or by a plain token. A token does not protect the
+        // body, so a changed body would still be accepted. If the request has a token, change the token instead.
+        let is_token = |name: &str| {
+            tokens
+                .iter()
+                .any(|token| matches!(token.at, Locate::Header(at) if at == name))
+        };
+        let names = signature_headers(provider, &self.headers);
+        let header = names
+            .into_iter()
+            .find(|name| !provider.covers.body || is_token(name))
+            .map(str::to_owned);
+        if let Some(header) = header {
+            let line = |(name, value): (&str, &[u8])| {
+                (
+                    name.to_owned(),
+                    if name == header {
+                        changed(value)
+                    } else {
+                        value.to_vec()
+                    },
+                )
+            };
+            self.headers = self.headers.iter().map(line).collect();
+        } else if !self.query.is_empty() {
+            // The query string contains only the token, so appending a character makes the token wrong.
+            self.query.push('x');
+        } else {
+            let forged = tokens
+                .iter()
+                .find_map(|token| with_wrong_token(&self.body, token));
+            self.body = forged.unwrap_or_else(|| changed(&self.body));
+        }
+        self
+    }
+}
+
+/// Returns `bytes` with one byte changed.
+fn changed(bytes: &[u8]) -> Vec<u8> {
+    let mut bytes = bytes.to_vec();
+    let middle = bytes.len() / 2;
+    match bytes.get_mut(middle) {
+        Some(byte) => *byte ^= 1,
+        None => bytes.push(b' '),
+    }
+    bytes
+}
+
+/// Returns the JSON body with its token changed, or `None` if the token is not in the body.
+fn with_wrong_token(body: &[u8], token: &Token) -> Option<Vec<u8>> {
+    let Locate::Json(pointer) = token.at else {
+        return None;
+    };
+    let element = token
+        .in_each
+        .map(|array| format!("{array}/0"))
+        .unwrap_or_default();
+    let mut document: Value = serde_json::from_slice(body).ok()?;
+    let place = document.pointer_mut(&format!("{element}{pointer}"))?;
+    *place = format!("{}x", place.as_str()?).into();
+    Some(document.to_string().into_bytes())
+}
+
+/// Makes and signs the request. The id in `wish.data` is replaced, unless the provider has no single place for one:
+/// [`Signed::id`] has the result.
+pub fn signed(wish: &Wish<'_>, secret: &Secret) -> Result<Signed, SampleError> {
+    let provider = wish.provider;
+    let has_id = |request: &Signed| request.id(provider).as_deref() == Some(wish.id);
+    let written = signed_as_written(wish, secret)?;
+    if has_id(&written) {
+        return Ok(written);
+    }
+    let in_header = provider.delivery_id.iter().filter_map(|place| {
+        let (mut headers, body) = unsigned(wish).ok()?;
+        name_in_header(&mut headers, provider, place, wish.id);
+        with_signature(wish, headers, body, secret).ok()
+    });
+    let bodies = provider
+        .delivery_id
+        .iter()
+        .filter(|_| wish.data.is_some())
+        .filter_map(|place| own_body::with_id(provider, &written, place, wish.id));
+    let requests = bodies.filter_map(|body| {
+        signed_as_written(
+            &Wish {
+                data: Some(&body),
+                ..*wish
+            },
+            secret,
+        )
+        .ok()
+    });
+    // The shortest has replaced an id, where others have added a second.
+    let changed = requests
+        .chain(in_header)
+        .filter(has_id)
+        .min_by_key(|request| request.body.len());
+    Ok(changed.unwrap_or(written))
+}
+
+/// Like [`signed`], but `wish.data` is sent byte for byte, and so keeps an id that is in it.
+pub fn signed_as_written(wish: &Wish<'_>, secret: &Secret) -> Result<Signed, SampleError> {
+    let (headers, body) = unsigned(wish)?;
+    with_signature(wish, headers, body, secret)
+}
+
+fn with_signature(
+    wish: &Wish<'_>,
+    mut headers: Headers,
+    body: Vec<u8>,
+    secret: &Secret,
+) -> Result<Signed, SampleError> {
+    let query = token_query(wish);
+    let url = format!("{}{query}", wish.url);
+    let method = wish.provider.methods.first().copied().unwrap_or("POST");
+    let request = Unsigned {
+        method,
+        url: &url,
+        headers: &headers,
+        body: &body,
+        id: wish.id,
+        now: wish.now,
+    };
+    let added = sign(wish.provider, &request, secret)
+        .map_err(|error| unsignable::failure(wish.provider, error))?;
+    headers.extend(added.iter());
+    // If a header already authenticates the request, leave the token out of the URL. A CloudEvents source accepts its
+    // token in a header or in the URL, but refuses a request that has it in both.
+    let query = if signature_headers(wish.provider, &headers).is_empty() {
+        query
+    } else {
+        String::new()
+    };
+    Ok(Signed {
+        method,
+        query,
+        headers,
+        body,
+    })
+}
+
+/// Returns a query string containing the secret token, for providers that send the token in the URL. Empty for other
+/// providers.
+fn token_query(wish: &Wish<'_>) -> String {
+    match (token_parameter(&wish.provider.scheme), wish.token) {
+        (Some(name), Some(token)) => format!("?{}", query(&[(name, token)])),
+        _ => String::new(),
+    }
+}
+
+/// The query parameter in which senders with this scheme put the token.
+pub fn token_parameter(scheme: &Scheme) -> Option<&'static str> {
+    tokens(scheme).into_iter().find_map(|token| match token.at {
+        Locate::Query(name) => Some(name),
+        _ => None,
+    })
+}
+
+/// Encodes name-value pairs as a URL query string.
+pub fn query(pairs: &[(&str, &str)]) -> String {
+    form_urlencoded::Serializer::new(String::new())
+        .extend_pairs(pairs)
+        .finish()
+}
+
+/// The headers and the body of the request, before it is signed.
+pub fn unsigned(wish: &Wish<'_>) -> Result<(Headers, Vec<u8>), SampleError> {
+    let provider = wish.provider;
+    let (headers, body) = match provider.sample(wish.event) {
+        Some(sample) => {
+            let (headers, body) = sample.render(wish.id, wish.now);
+            (headers, filled(body, wish.token))
+        }
+        None if wish.data.is_some() || provider.samples.is_empty() || provider.is_plain_token() => {
+            described(wish)
+        }
+        None => {
+            let known: Vec<&str> = provider.samples.iter().map(|sample| sample.event).collect();
+            return Err(SampleError::usage(format!(
+                "{} has no sample of \"{}\"",
+                provider.name, wish.event
+            ))
+            .with_advice(format!(
+                "use one of {}, or give the body with --data FILE",
+                known.join(", ")
+            )));
+        }
+    };
+    Ok(match wish.data {
+        Some(data) => (own_body::headers(provider, headers, data), data.to_vec()),
+        None => (headers, body),
+    })
+}
+
+/// Puts the secret into the body, for providers that write it there.
+pub(crate) fn filled(body: Vec<u8>, token: Option<&str>) -> Vec<u8> {
+    const PLACE: &str = "{{secret}}";
+    match (String::from_utf8(body), token) {
+        (Ok(text), Some(token)) if text.contains(PLACE) => {
+            let quoted = Value::from(token).to_string();
+            text.replace(PLACE, &quoted[1..quoted.len() - 1])
+                .into_bytes()
+        }
+        (Ok(text), _) => text.into_bytes(),
+        (Err(bytes), _) => bytes.into_bytes(),
+    }
+}
+
+/// Builds a generic JSON event. The id and event type go into the locations that the provider's rules specify.
+fn described(wish: &Wish<'_>) -> (Headers, Vec<u8>) {
+    let mut headers = Headers::new();
+    headers.push("content-type", "application/json");
+    let mut body = json!({"id": wish.id, "type": wish.event, "created_at": wish.now, "data": {"note": "sent by hookgate"}});
+    if let Some(
+        Locate::Json(pointer) | Locate::Root(pointer) | Locate::If(_, Locate::Json(pointer)),
+    ) = wish.provider.delivery_id.first()
+    {
+        put(&mut body, pointer, wish.id);
+    }
+    if let Some(place) = wish
+        .provider
+        .delivery_id
+        .first()
+        .filter(|_| wish.provider.is_plain_token())
+    {
+        name_in_header(&mut headers, wish.provider, place, wish.id);
+    }
+    match wish
+        .provider
+        .event_type
+        .iter()
+        .find(|place| !matches!(place, Locate::If(..)))
+    {
+        Some(Locate::Json(pointer) | Locate::Root(pointer)) => put(&mut body, pointer, wish.event),
+        // The event type can have several parts. For GitHub's `issues.opened`, `issues` comes from a header and
+        // `opened` from the body's `action`. Put only the first part in the header.
+        Some(Locate::Join(between, [first, ..])) => {
+            let head = wish.event.split(between).next().unwrap_or(wish.event);
+            name_in_header(&mut headers, wish.provider, first, head);
+        }
+        Some(place) => name_in_header(&mut headers, wish.provider, place, wish.event),
+        None => {}
+    }
+    (headers, body.to_string().into_bytes())
+}
+
+fn name_in_header(headers: &mut Headers, provider: &Provider, place: &Locate, event: &str) {
+    match place {
+        Locate::Header(name) => headers.push(name, event),
+        Locate::Family(name) => {
+            let family = provider.families.last().copied().unwrap_or_default();
+            headers.push(&format!("{family}{name}"), event);
+        }
+        _ => {}
+    }
+}
+
+/// Writes `text` at a JSON pointer, creating missing parent objects and arrays. Does nothing if a parent is a scalar.
+pub fn put(document: &mut Value, pointer: &str, text: &str) {
+    let mut place = document;
+    for key in hookgate_providers::fields::steps(pointer) {
+        let index = key.parse::<usize>().ok().filter(|index| *index < 16);
+        if place.is_null() {
+            *place = if index.is_some() {
+                json!([])
+            } else {
+                json!({})
+            };
+        }
+        place = match (place, index) {
+            (Value::Array(elements), Some(index)) => {
+                elements.resize(elements.len().max(index + 1), Value::Null);
+                &mut elements[index]
+            }
+            (Value::Object(object), _) => object.entry(key).or_insert(Value::Null),
+            _ => return,
+        };
+    }
+    *place = text.into();
+}
+
+#[cfg(test)]
+mod tests {
+    use hookgate_providers::{CustomHmac, Verdict, custom, find, verify};
+
+    use super::*;
+
+    const NOW: i64 = 1_764_530_000;
+    const URL: &str = "http://127.0.0.1/in/x";
+    const SECRET: &str = "whsec_aG9va2dhdGUgdGVzdCBrZXksIDI0IGJ5dGVz";
+
+    fn wish<'a>(provider: &'a Provider, event: &'a str) -> Wish<'a> {
+        Wish {
+            provider,
+            event,
+            id: "0198-1",
+            data: None,
+            url: URL,
+            token: Some(SECRET),
+            now: NOW,
+        }
+    }
+
+    fn verdict(
+        provider: &Provider,
+        signed: &Signed,
+        secret: &Secret,
+    ) -> Result<(String, String), String> {
+        let url = format!("{URL}{}", signed.query);
+        let request = Request {
+            method: signed.method,
+            url: &url,
+            headers: &signed.headers,
+            body: &signed.body,
+        };
+        match verify(provider, &request, std::slice::from_ref(secret), NOW) {
+            Ok(Verdict::Delivery(verified)) => {
+                let event = &verified.events()[0];
+                Ok((
+                    event.delivery_id.clone().unwrap_or_default(),
+                    event.event_type.clone().unwrap_or_default(),
+                ))
+            }
+            Ok(_) => Err("answered as a handshake".into()),
+            Err(reject) => Err(format!("{reject:?}")),
+        }
+    }
+
+    fn secret() -> Secret {
+        Secret::new(SECRET).expect("not empty")
+    }
+
+    #[test]
+    fn the_samples_of_the_best_known_providers_verify_and_tampering_with_them_is_noticed() {
+        // This test checks only a few providers. The conformance test in `providers/` checks the samples of all
+        // providers, each with a secret in that provider's format.
+        for name in ["github", "shopify", "slack", "standard-webhooks", "stripe"] {
+            let provider = find(name).expect("built in");
+            assert!(!provider.samples.is_empty(), "{name}");
+            for sample in provider.samples {
+                let signed = signed(&wish(provider, sample.event), &secret()).expect("signable");
+                let (id, event) = verdict(provider, &signed, &secret()).expect("accepted");
+                assert_eq!(
+                    (id.as_str(), event.as_str()),
+                    ("0198-1", sample.event),
+                    "{}",
+                    provider.name
+                );
+                let refused = verdict(provider, &signed.tampered(provider), &secret());
+                assert!(
+                    refused.is_err(),
+                    "{} {}: {refused:?}",
+                    provider.name,
+                    sample.event
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn a_described_provider_gets_id_and_type_where_it_looks_for_them() {
+        for (id_at, type_at) in [
+            ("header:x-id", "header:x-type"),
+            ("json:/meta/id", "json:/meta/kind"),
+        ] {
+            let description: CustomHmac = toml::from_str(&format!(
+                "header = \"x-signature\"\ndelivery_id = \"{id_at}\"\nevent_type = \"{type_at}\""
+            ))
+            .expect("a description");
+            let provider = custom(&description).expect("a provider");
+            let signed = signed(&wish(&provider, "thing.done"), &secret()).expect("signable");
+            assert_eq!(
+                verdict(&provider, &signed, &secret()),
+                Ok(("0198-1".into(), "thing.done".into()))
+            );
+        }
+    }
+
+    #[test]
+    fn an_unknown_event_names_the_known_ones() {
+        let stripe = find("stripe").expect("built in");
+        let Err(failure) = signed(&wish(stripe, "invoice.payed"), &secret()) else {
+            panic!("no such sample");
+        };
+        assert!(failure.to_string().contains("invoice.paid"), "{failure}");
+    }
+
+    #[test]
+    fn a_token_in_the_body_or_the_url_is_put_there_and_a_forger_guesses_another() {
+        for name in [
+            "aircall",
+            "figma",
+            "docker-hub",
+            "azure-event-grid",
+            "gitlab",
+            "alertmanager",
+        ] {
+            let provider = find(name).expect("built in");
+            let token = if name == "alertmanager" {
+                "user:password"
+            } else {
+                SECRET
+            };
+            let secret = Secret::new(token).expect("not empty");
+            let wish = Wish {
+                token: Some(token),
+                ..wish(provider, provider.samples[0].event)
+            };
+            let signed = signed(&wish, &secret).expect("signable");
+            assert!(
+                verdict(provider, &signed, &secret).is_ok(),
+                "{name}: {:?}",
+                verdict(provider, &signed, &secret)
+            );
+            assert!(
+                verdict(provider, &signed.tampered(provider), &secret).is_err(),
+                "{name}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_text_is_put_where_a_pointer_points_through_objects_and_arrays() {
+        let mut document = Value::Null;
+        for (pointer, text) in [
+            ("/0/type", "a"),
+            ("/0/data/code", "b"),
+            ("/1", "c"),
+            ("/0/type/x", "lost"),
+        ] {
+            put(&mut document, pointer, text);
+        }
+        assert_eq!(document, json!([{"type": "a", "data": {"code": "b"}}, "c"]));
+    }
+}

@@ -1,0 +1,19 @@
+//! `/attention`: lists what needs an operator.
+
+use super::Snapshot;
+use super::api::Attention;
+use hookgate_api::{Json, JsonResult, OperatorState, Routes};
+
+pub(crate) fn table(routes: Routes) -> Routes {
+    routes.get(
+        "/attention",
+        "Lists the current incidents and notices",
+        &[],
+        show,
+    )
+}
+
+pub(crate) async fn show(operator: OperatorState) -> JsonResult<Attention> {
+    operator.receiving.logs.refresh().await;
+    Ok(Json(Snapshot::read(&operator).await?.into_response()))
+}

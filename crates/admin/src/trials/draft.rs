@@ -1,0 +1,359 @@
+//! Judges an event by the condition and the script that are tried, and by those that are deployed.
+
+use chrono::Utc;
+use hookgate_base::condition::{Condition, Filter, HoldWhen, Pattern};
+use hookgate_base::internal::*;
+use hookgate_base::unpack::run_blocking_if;
+use hookgate_config::events::widened;
+use hookgate_config::{ScriptSource, declared_name};
+use hookgate_deliver::internal::*;
+use hookgate_deliver::{meets_hold, placed_delivery};
+use hookgate_destination::compose::stand_in;
+use hookgate_providers::{Provider, find};
+use hookgate_receive::routing::matching;
+use hookgate_store::sql::queue::jobs::Job;
+use hookgate_store::sql::requests::deliveries::Stored;
+
+use super::api::{DeployedText, Trial, TrialOutcome, TrialRequest, TrialResult};
+use super::message::{Maker, without_secret};
+use super::written;
+use hookgate_api::configured::Configured;
+use hookgate_api::deployed::Handler;
+
+/// A delivery, and what became of it when it arrived.
+pub(super) struct Arrived<'a> {
+    pub(super) stored: &'a Stored,
+    pub(super) provider: &'a Provider,
+    /// The events that are no duplicates.
+    pub(super) own: Vec<i32>,
+    pub(super) is_batch: bool,
+    pub(super) is_parked: bool,
+}
+
+pub(super) struct Draft {
+    /// The handler's `from` and `events`. `None` without a handler.
+    takes: Option<(Pattern, Vec<Pattern>)>,
+    tried: Option<Filter>,
+    /// The handler's conditions that compare a credential.
+    hidden: Option<Filter>,
+    /// Its other conditions.
+    deployed: Option<Filter>,
+    /// `None` if there is neither a forward nor a script.
+    maker: Option<Maker>,
+    /// The forward as it is deployed, if another script is tried.
+    deployed_maker: Option<Maker>,
+    hold_when: Option<HoldWhen>,
+    /// The forward's `hold`.
+    holds: bool,
+}
+
+impl Draft {
+    /// Compiles what is asked, and notes its texts in `trial`. The error is the mistake in the condition or the script.
+    pub(super) async fn new(
+        asked: &TrialRequest,
+        handler: Option<&Handler>,
+        configured: &Configured,
+        trial: &mut Trial,
+    ) -> Result<Self, String> {
+        let providers = providers(asked, handler, configured);
+        let is_hidden = |condition: &Condition| {
+            let Ok(filter) = Filter::new("when", std::slice::from_ref(condition)) else {
+                return false;
+            };
+            filter.compared_credential(&Provider::DEFAULT).is_some()
+                || providers
+                    .iter()
+                    .any(|provider| filter.compared_credential(provider).is_some())
+        };
+        let (hidden, deployed): (Vec<_>, Vec<_>) = handler
+            .iter()
+            .flat_map(|it| it.when.clone())
+            .partition(is_hidden);
+        let forward = handler.and_then(|handler| handler.forward.as_ref());
+        let own = forward.and_then(|forward| forward.transform.as_ref());
+        let own_text = own.map_or("", |script| script.text.as_str());
+        if let Some(handler) = handler {
+            trial.deployed = Some(DeployedText {
+                when: written::when(&deployed)?,
+                hidden_conditions: hidden.len(),
+                script: forward.map(|_| own_text.to_owned()),
+                secrets: handler.secrets.clone(),
+            });
+        }
+
+        let when = asked
+            .when
+            .as_deref()
+            .map_or_else(|| Ok(deployed.clone()), written::read_when)?;
+        let tried = filter(&when, &providers)?;
+        let text = asked.script.as_deref().unwrap_or(own_text);
+        // The text is never taken for the name of a file, as it is in the configuration.
+        let name = own
+            .map_or("transform", |script| script.name.as_str())
+            .to_owned();
+        let script = (!text.trim().is_empty()).then(|| ScriptSource {
+            name,
+            text: text.to_owned(),
+        });
+        let settings = match forward {
+            Some(forward) => Some(forward.clone()),
+            None if script.is_none() => None,
+            None if handler.is_some() => return Err("only a forward can have a script".to_owned()),
+            None => Some(stand_in().map_err(|error| error.to_string())?),
+        };
+        let (schemes, now) = (&configured.deployed.schemes, Utc::now().timestamp());
+        let (mut maker, mut deployed_maker) = (None, None);
+        if let Some(mut settings) = settings {
+            settings.transform = script;
+            maker = Some(Maker::new(settings, schemes.clone(), forward.is_none(), now).await?);
+        }
+        if let Some(forward) = forward.filter(|_| text != own_text) {
+            let made = Maker::new(forward.clone(), schemes.clone(), false, now).await;
+            deployed_maker = Some(made.map_err(|why| format!("the deployed script fails: {why}"))?);
+        }
+        trial.toml = written::settings(&when, !hidden.is_empty(), text)?;
+        let takes = handler.map(|handler| {
+            let events = widened(&handler.events, &providers)
+                .into_iter()
+                .filter_map(|text| text.parse().ok());
+            (handler.from.clone(), events.collect())
+        });
+        let (hidden, deployed) = (filter(&hidden, &providers)?, filter(&deployed, &providers)?);
+        let hold_when = handler.and_then(|handler| handler.hold_when.clone());
+        let holds = forward.is_some_and(|forward| forward.repeats.hold);
+        Ok(Self {
+            takes,
+            tried,
+            hidden,
+            deployed,
+            maker,
+            deployed_maker,
+            hold_when,
+            holds,
+        })
+    }
+
+    pub(super) fn takes_source(&self, source: &str) -> bool {
+        self.takes
+            .as_ref()
+            .is_none_or(|(from, _)| from.matches(declared_name(source)))
+    }
+
+    pub(super) fn takes_type(&self, event_type: Option<&str>) -> bool {
+        let event_type = event_type.unwrap_or_default();
+        self.takes
+            .as_ref()
+            .is_none_or(|(_, events)| events.iter().any(|pattern| pattern.matches(event_type)))
+    }
+
+    /// Refuses a condition with which a caller could guess a masked value, one character after another.
+    pub(super) fn refuse_guessing(&self, provider: &Provider) -> Result<(), String> {
+        self.tried
+            .as_ref()
+            .and_then(|tried| tried.compared_credential(provider))
+            .map_or(Ok(()), |field| {
+                Err(format!(
+                    "when: {field} may be a credential, so a trial can only test it with `exists`"
+                ))
+            })
+    }
+
+    /// The result of what is tried, and that of the deployed handler if it differs.
+    pub(super) async fn judge(
+        &self,
+        arrived: &Arrived<'_>,
+        event: i32,
+    ) -> (TrialResult, Option<TrialResult>) {
+        let stored = arrived.stored;
+        let filtered = |reasons| TrialResult::of(TrialOutcome::Filtered, reasons);
+        if !self.takes_source(&stored.source) {
+            return (
+                filtered(vec![
+                    "the handler's `from` does not match this source".to_owned(),
+                ]),
+                None,
+            );
+        }
+        if !self.takes_type(matching::type_of(stored, event)) {
+            return (
+                filtered(vec![
+                    "the handler's `events` do not match this type".to_owned(),
+                ]),
+                None,
+            );
+        }
+        if !arrived.own.contains(&event) {
+            let why = "this event is a duplicate, so it gets no job".to_owned();
+            return (TrialResult::of(TrialOutcome::Duplicate, vec![why]), None);
+        }
+        let maker = self.maker.as_ref();
+        let deployed_maker = self.deployed_maker.as_ref().or(maker);
+        let routed = run_blocking_if(true, || {
+            self.route(arrived, event, self.tried.as_ref(), maker)
+        });
+        let as_deployed = run_blocking_if(true, || {
+            self.route(arrived, event, self.deployed.as_ref(), deployed_maker)
+        });
+        let is_alike = routed.passing == as_deployed.passing && self.deployed_maker.is_none();
+        let tried = self.result(routed, maker, arrived, event).await;
+        if is_alike || self.takes.is_none() {
+            return (tried, None);
+        }
+        let deployed = self
+            .result(as_deployed, deployed_maker, arrived, event)
+            .await;
+        let differs = deployed.outcome != tried.outcome || deployed.message != tried.message;
+        (tried, differs.then_some(deployed))
+    }
+
+    /// Applies a condition to the event, and to those that may share its job.
+    fn route(
+        &self,
+        arrived: &Arrived<'_>,
+        event: i32,
+        when: Option<&Filter>,
+        maker: Option<&Maker>,
+    ) -> Routed {
+        let Arrived {
+            stored, provider, ..
+        } = *arrived;
+        let is_whole = arrived.is_batch && maker.is_some_and(Maker::sends_whole);
+        let mut passing = if is_whole {
+            arrived.own.clone()
+        } else {
+            vec![event]
+        };
+        passing.retain(|event| self.takes_type(matching::type_of(stored, *event)));
+        passing.sort_unstable();
+        let masked = without_secret(stored, provider);
+        let mut misses: Option<Vec<String>> = None;
+        for (stored, filter) in [(&masked, when), (stored, self.hidden.as_ref())] {
+            let Some(filter) = filter else { continue };
+            let asked: Vec<_> = passing.iter().map(|event| (*event, filter)).collect();
+            passing.clear();
+            for (&(judged, _), found) in
+                asked.iter().zip(matching::misses(provider, stored, &asked))
+            {
+                match found {
+                    None => passing.push(judged),
+                    Some(found) if judged == event => {
+                        misses = Some(found.iter().map(ToString::to_string).collect())
+                    }
+                    Some(_) => {}
+                }
+            }
+        }
+        Routed {
+            misses,
+            passing,
+            is_whole,
+        }
+    }
+
+    async fn result(
+        &self,
+        routed: Routed,
+        maker: Option<&Maker>,
+        arrived: &Arrived<'_>,
+        event: i32,
+    ) -> TrialResult {
+        let Routed {
+            misses,
+            passing,
+            is_whole,
+        } = routed;
+        let first = passing.first().copied().unwrap_or(event);
+        let whole = format!(
+            "the batch is sent whole, in the one request shown at event {}",
+            first + 1
+        );
+        if let Some(mut reasons) = misses {
+            if !passing.is_empty() {
+                reasons.push(format!("the destination still gets it: {whole}"));
+            }
+            return TrialResult::of(TrialOutcome::Filtered, reasons);
+        }
+        let job = Job {
+            elements: is_whole.then_some(passing),
+            ..Job::first_attempt(arrived.stored.id, first)
+        };
+        let mut result = match maker {
+            Some(maker) => maker.make(arrived.stored, &job, arrived.provider).await,
+            None => TrialResult::of(TrialOutcome::Matched, Vec::new()),
+        };
+        if is_whole && result.message.is_some() {
+            result.reasons.push(whole);
+            result.message = result.message.filter(|_| event == first);
+        }
+        let (outcome, why) = if arrived.is_parked {
+            (
+                TrialOutcome::Parked,
+                "an earlier event has this id and another body, so only a replay runs this one",
+            )
+        } else if run_blocking_if(true, || self.is_held(arrived.stored, &job)) {
+            (TrialOutcome::Held, "its job would wait for approval first")
+        } else {
+            return result;
+        };
+        // What a script skips or fails on is still worth knowing.
+        if matches!(result.outcome, TrialOutcome::Sent | TrialOutcome::Matched) {
+            result.outcome = outcome;
+        }
+        result.reasons.push(why.to_owned());
+        result
+    }
+
+    fn is_held(&self, stored: &Stored, job: &Job) -> bool {
+        let delivery = placed_delivery(stored.clone(), job, None);
+        (self.holds && !delivery.is_command())
+            || delivery.facts().asks_approval
+            || self
+                .hold_when
+                .as_ref()
+                .is_some_and(|when| meets_hold(&delivery, when))
+    }
+}
+
+/// What a condition makes of an event.
+struct Routed {
+    /// Why it excludes the event, if it does.
+    misses: Option<Vec<String>>,
+    /// The events of the job.
+    passing: Vec<i32>,
+    is_whole: bool,
+}
+
+/// The providers whose shorthands for event types apply: those of the handler's sources, or else of the chosen ones.
+fn providers<'c>(
+    asked: &TrialRequest,
+    handler: Option<&Handler>,
+    configured: &'c Configured,
+) -> Vec<&'c Provider> {
+    let is_meant = |name: &str| match handler {
+        Some(handler) => handler.from.matches(name),
+        None => asked
+            .source
+            .as_deref()
+            .is_none_or(|source| declared_name(source) == name),
+    };
+    let meant = configured.sources.iter().filter(|(name, _)| is_meant(name));
+    let meant: Vec<_> = meant.map(|(_, source)| &source.provider).collect();
+    if meant.is_empty() {
+        handler
+            .and_then(|it| find(it.from.as_str()))
+            .into_iter()
+            .collect()
+    } else {
+        meant
+    }
+}
+
+fn filter(when: &[Condition], providers: &[&Provider]) -> Result<Option<Filter>, String> {
+    let mut when = when.to_vec();
+    when.iter_mut()
+        .for_each(|condition| condition.widen(&|patterns| widened(patterns, providers)));
+    (!when.is_empty())
+        .then(|| Filter::new("when", &when))
+        .transpose()
+        .map_err(|error| error.to_string())
+}

@@ -1,0 +1,211 @@
+//! Holds what the API shows of this process's own sources and forwards.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use hookgate_base::sealing::SealingKeys;
+use hookgate_config::internal::*;
+use hookgate_config::{self as config, ForwardSettings, Settings};
+use hookgate_providers::Provider;
+use hookgate_receive::credentials::secret_usage::usage_id_for;
+use hookgate_store::breaker;
+use reqwest::Url;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::deployed::Deployed;
+use crate::login::SignIn;
+use hookgate_archive::Archive;
+
+/// The parts of this process's configuration that the API needs: the sources, the encryption keys, the archive, and each
+/// forward's destination and circuit breaker.
+#[derive(Debug, Default)]
+pub struct Configured {
+    pub sources: BTreeMap<String, ConfiguredSource>,
+    pub sealing: SealingKeys,
+    /// The keys for the credentials of endpoints.
+    pub endpoint_keys: SealingKeys,
+    /// The templates, against which the secrets and options of endpoints are checked.
+    pub templates: BTreeMap<String, config::SourceSettings>,
+    /// Changes of endpoints run one at a time. They wait here, so that they leave the pool's connections to heartbeats.
+    pub changing_endpoints: tokio::sync::Mutex<()>,
+    pub(crate) sign_in: SignIn,
+    pub tenant_tokens: crate::tenant_tokens::InFile,
+    pub archive: Option<Archive>,
+    /// Why the buckets may keep what an erasure deletes.
+    pub erasure_caveat: Option<&'static str>,
+    /// The names of the circuit breakers that the configured forwards use.
+    pub breakers: BTreeSet<String>,
+    /// Where each configured forward leads, by its name.
+    pub destinations: BTreeMap<String, Leads>,
+    pub deployed: Deployed,
+}
+
+#[derive(Debug)]
+pub struct Leads {
+    /// The URL, or those of all servers, without credentials and query.
+    pub to: String,
+    /// Where within the server, such as `topic hooks`.
+    pub place: Option<String>,
+    /// The name of the forward's script.
+    pub transform: Option<String>,
+}
+
+impl Leads {
+    fn of(forward: &ForwardSettings) -> Self {
+        let first = forward.shown_to();
+        let servers: Vec<String> = [&first]
+            .into_iter()
+            .chain(forward.servers().iter().skip(1))
+            .map(plain)
+            .collect();
+        let mut places: Vec<String> = forward
+            .places()
+            .map(|(option, value)| format!("{option} {value}"))
+            .collect();
+        places.extend(forward.table.as_ref().map(|table| format!("table {table}")));
+        places.extend(
+            forward
+                .command
+                .as_ref()
+                .map(|program| format!("command {program}")),
+        );
+        let transform = forward.transform.as_ref().map(|script| script.name.clone());
+        Self {
+            to: servers.join(","),
+            place: (!places.is_empty()).then(|| places.join(", ")),
+            transform,
+        }
+    }
+}
+
+#[derive(Debug)]
+pub struct ConfiguredSource {
+    /// The name and id of each secret. The database uses the id to record when the secret was last used.
+    pub secrets: Vec<(Option<String>, i32)>,
+    pub provider: Provider,
+    pub address: Address,
+    /// How long the source's payloads are kept.
+    pub kept: Duration,
+    pub is_template: bool,
+    /// The URL in front of `/in/`, without a trailing slash, if the source or the server has a `public_url`.
+    pub public_url: Option<String>,
+}
+
+/// Where providers send their webhooks.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct Address {
+    /// The source's public URL. Null if neither the source nor the server has a `public_url`.
+    url: Option<String>,
+    /// The path of the source's URL, with any `url_key` masked.
+    path: String,
+}
+
+impl Address {
+    fn of(source: &config::Source, server: &config::Server) -> Self {
+        let key = if source.url_key.is_some() { "/***" } else { "" };
+        let path = format!("/in/{}{key}", source.name);
+        Self {
+            url: public_url(source, server).map(|base| format!("{base}{path}")),
+            path,
+        }
+    }
+}
+
+fn public_url(source: &config::Source, server: &config::Server) -> Option<String> {
+    source
+        .public_url
+        .as_ref()
+        .or(server.public_url.as_ref())
+        .map(|base| base.trim_end_matches('/').to_owned())
+}
+
+impl Configured {
+    /// The provider that this process has for a source, with the source's own settings applied.
+    pub fn provider_of(&self, source: &str) -> Option<Provider> {
+        self.sources
+            .get(config::declared_name(source))
+            .map(|source| source.provider)
+    }
+
+    /// The template of this name, if this process's file has it.
+    pub fn template(&self, name: &str) -> Option<&ConfiguredSource> {
+        self.sources.get(name).filter(|source| source.is_template)
+    }
+
+    pub fn of(config: &Settings) -> Self {
+        let sources = config.sources.iter().map(|(name, source)| {
+            let names = source
+                .secrets
+                .iter()
+                .map(|secret| secret.name().map(ToString::to_string));
+            let secrets = names.zip(source.keys.iter().map(usage_id_for)).collect();
+            let address = Address::of(source, &config.server);
+            let kept = config.retention.of(source.retention);
+            let is_template = source.template;
+            let public_url = public_url(source, &config.server);
+            (
+                name.to_string(),
+                ConfiguredSource {
+                    secrets,
+                    provider: source.provider,
+                    address,
+                    kept,
+                    is_template,
+                    public_url,
+                },
+            )
+        });
+        let destinations = config
+            .forwards
+            .iter()
+            .map(|forward| (forward.name.to_string(), Leads::of(forward)));
+        let breakers = config
+            .forwards
+            .iter()
+            .filter_map(breaker::names::configured)
+            .collect();
+        let templates = config.sources.iter().filter(|(_, source)| source.template);
+        let sealing = config.secrets.keys().clone();
+        // A gateway does not start with an archive that can't be opened.
+        let archive = Archive::of(config).ok().flatten();
+        let store = config
+            .intake
+            .bucket()
+            .or(config.archive.url.as_ref())
+            .and_then(|_| config.s3.access().ok());
+        Self {
+            sources: sources.collect(),
+            sealing,
+            endpoint_keys: config.secrets.endpoint_keys().clone(),
+            templates: templates
+                .map(|(name, source)| (name.to_string(), source.clone()))
+                .collect(),
+            changing_endpoints: tokio::sync::Mutex::default(),
+            sign_in: SignIn::of(config),
+            tenant_tokens: crate::tenant_tokens::InFile::of(config),
+            archive,
+            erasure_caveat: store.as_ref().and_then(config::S3Settings::keeps_deleted),
+            breakers,
+            destinations: destinations.collect(),
+            deployed: Deployed::of(config),
+        }
+    }
+
+    /// Returns the provider's rules. If `source` is configured in this process, the rules include that source's
+    /// overrides.
+    pub fn provider(&self, source: &str, provider: &str) -> Option<Provider> {
+        self.provider_of(source)
+            .or_else(|| hookgate_providers::find(provider).copied())
+    }
+}
+
+/// Returns only the scheme, host, port and path of a URL, because the rest may hold credentials.
+fn plain(url: &Url) -> String {
+    let host = url.host_str().unwrap_or_default();
+    let port = url
+        .port()
+        .map(|port| format!(":{port}"))
+        .unwrap_or_default();
+    format!("{}://{host}{port}{}", url.scheme(), url.path())
+}

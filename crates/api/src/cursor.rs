@@ -1,0 +1,105 @@
+//! Encodes and decodes the cursors of paginated lists. A cursor is opaque to clients, and holds the key after which the
+//! next page starts.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use hookgate_store::sql::{JobKey, LaneKey};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use crate::error::ApiError;
+
+/// A page of a list. If `next` is set there may be more rows, even if this page is short or empty.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[schemars(inline)]
+pub struct Page<T> {
+    pub items: Vec<T>,
+    pub next: Option<String>,
+}
+
+impl<T> Page<T> {
+    /// Builds a page from up to `limit` + 1 rows. The extra row only shows that there is a next page.
+    pub fn cut(mut items: Vec<T>, limit: i64, cursor: impl Fn(&T) -> String) -> Self {
+        let more = items.len() as i64 > limit;
+        items.truncate(limit as usize);
+        let next = items.last().filter(|_| more).map(cursor);
+        Self { items, next }
+    }
+}
+
+pub fn of_delivery(id: Uuid) -> String {
+    URL_SAFE_NO_PAD.encode(id.as_bytes())
+}
+
+pub fn delivery(cursor: &str) -> Result<Uuid, ApiError> {
+    Ok(Uuid::from_bytes(bytes(cursor)?))
+}
+
+pub fn of_lane(lane: &[u8]) -> String {
+    URL_SAFE_NO_PAD.encode(lane)
+}
+
+pub fn lane(cursor: &str) -> Result<LaneKey, ApiError> {
+    bytes(cursor)
+}
+
+pub fn of_job(key: JobKey) -> String {
+    let numbers = [key.event, key.subscription, key.run]
+        .map(i32::to_be_bytes)
+        .concat();
+    URL_SAFE_NO_PAD.encode([key.delivery.as_bytes().as_slice(), &numbers].concat())
+}
+
+pub fn job(cursor: &str) -> Result<JobKey, ApiError> {
+    let bytes: [u8; 28] = bytes(cursor)?;
+    let number =
+        |at: usize| i32::from_be_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);
+    let delivery = Uuid::from_bytes(std::array::from_fn(|at| bytes[at]));
+    Ok(JobKey {
+        delivery,
+        event: number(16),
+        subscription: number(20),
+        run: number(24),
+    })
+}
+
+pub fn of_number(id: i64) -> String {
+    URL_SAFE_NO_PAD.encode(id.to_be_bytes())
+}
+
+pub fn number(cursor: &str) -> Result<i64, ApiError> {
+    Ok(i64::from_be_bytes(bytes(cursor)?))
+}
+
+fn bytes<const N: usize>(cursor: &str) -> Result<[u8; N], ApiError> {
+    let decoded = URL_SAFE_NO_PAD
+        .decode(cursor)
+        .ok()
+        .and_then(|bytes| bytes.try_into().ok());
+    decoded.ok_or_else(invalid)
+}
+
+/// The error for a cursor that can't be decoded.
+pub fn invalid() -> ApiError {
+    ApiError::invalid("cursor is not valid for this list; use the 'next' of the previous page")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cursor_leads_back_to_its_key_and_no_other_text_does() {
+        let key = JobKey {
+            delivery: Uuid::from_u128(7),
+            event: -1,
+            subscription: 2,
+            run: i32::MAX,
+        };
+        assert_eq!(job(&of_job(key)).unwrap(), key);
+        assert_eq!(delivery(&of_delivery(key.delivery)).unwrap(), key.delivery);
+        assert!(delivery(&of_job(key)).is_err());
+        assert!(delivery("?").is_err());
+    }
+}

@@ -1,0 +1,90 @@
+//! Keeps the handlers of this process's file as trials need them.
+
+use std::collections::BTreeMap;
+
+use hookgate_base::condition::{Condition, HoldWhen, Pattern};
+use hookgate_config::{ForwardSettings, Reference, Settings};
+use hookgate_destination::compose::OwnSchemes;
+
+#[derive(Debug, Default)]
+pub struct Deployed {
+    pub handlers: BTreeMap<String, Handler>,
+    pub schemes: OwnSchemes,
+}
+
+#[derive(Debug)]
+pub struct Handler {
+    pub from: Pattern,
+    pub events: Vec<String>,
+    pub when: Vec<Condition>,
+    pub hold_when: Option<HoldWhen>,
+    /// Its `transform_env` has `***` for each secret, so that no script can show one, however it encodes it.
+    pub forward: Option<ForwardSettings>,
+    /// The names of those secrets.
+    pub secrets: Vec<String>,
+}
+
+impl Deployed {
+    pub fn of(config: &Settings) -> Self {
+        let forwards = config
+            .forwards
+            .iter()
+            .map(|it| (it.name.to_string(), Handler::of_forward(it)));
+        let pulls = config.pulls.iter().map(|it| {
+            (
+                it.name.to_string(),
+                Handler::of(&it.from, &it.events, &it.when, it.hold_when.clone()),
+            )
+        });
+        Self {
+            handlers: forwards.chain(pulls).collect(),
+            schemes: OwnSchemes::from_config(config),
+        }
+    }
+}
+
+impl Handler {
+    fn of(
+        from: &Pattern,
+        events: &[Pattern],
+        when: &[Condition],
+        hold_when: Option<HoldWhen>,
+    ) -> Self {
+        let events = events.iter().map(ToString::to_string).collect();
+        Self {
+            from: from.clone(),
+            events,
+            when: when.to_vec(),
+            hold_when,
+            forward: None,
+            secrets: Vec::new(),
+        }
+    }
+
+    fn of_forward(forward: &ForwardSettings) -> Self {
+        let (mut masked, mut secrets) = (forward.clone(), Vec::new());
+        let env = forward
+            .transform_env
+            .entries()
+            .map(|(name, value, reference)| {
+                let is_secret = *reference != Reference::Literal;
+                secrets.extend(is_secret.then(|| name.to_owned()));
+                (
+                    name.to_owned(),
+                    if is_secret { "***" } else { value }.to_owned(),
+                    Reference::Literal,
+                )
+            });
+        masked.transform_env = env.collect();
+        Self {
+            forward: Some(masked),
+            secrets,
+            ..Self::of(
+                &forward.from,
+                &forward.events,
+                &forward.when,
+                forward.hold_when.clone(),
+            )
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! What both ways to sign in share: a person's name, and the role that their groups give them.
+
+use std::collections::BTreeMap;
+
+use hookgate_config as config;
+use http::request::Parts;
+
+use super::oidc::Oidc;
+use super::proxy::TrustedProxy;
+use crate::{ApiError, Caller, Role};
+
+/// The most characters of a person's name.
+const LONGEST_NAME: usize = 255;
+/// The most groups that a refusal lists.
+const LISTED: usize = 30;
+
+/// The configured ways for people to sign in.
+#[derive(Debug, Default)]
+pub(crate) struct SignIn {
+    pub(super) oidc: Option<Oidc>,
+    pub(super) proxy: Option<TrustedProxy>,
+    /// The highest role of each group.
+    roles: BTreeMap<String, Role>,
+}
+
+/// Somebody for whom the provider or the proxy vouches.
+#[derive(Debug)]
+pub(super) struct Person {
+    pub(super) name: String,
+    pub(super) groups: Vec<String>,
+}
+
+impl Person {
+    /// A name without `@` gets `@` and `way`. No token's name has that character, so a person is never taken for a
+    /// token or for `local`. Returns `None` if the text can't serve as a name.
+    pub(super) fn new(name: &str, way: &str, groups: Vec<String>) -> Option<Self> {
+        let is_name =
+            (1..=LONGEST_NAME).contains(&name.chars().count()) && !name.contains(char::is_control);
+        is_name.then(|| Self {
+            name: if name.contains('@') {
+                name.to_owned()
+            } else {
+                format!("{name}@{way}")
+            },
+            groups,
+        })
+    }
+}
+
+impl SignIn {
+    pub(crate) fn of(config: &config::Settings) -> Self {
+        let operator = &config.operator;
+        // The roles come in ascending order, so the highest stays.
+        let roles = operator.groups.iter().flat_map(|groups| groups.roles());
+        Self {
+            oidc: operator.oidc.as_ref().map(|oidc| Oidc::new(oidc, config)),
+            proxy: operator.proxy.clone().map(TrustedProxy::new),
+            roles: roles
+                .map(|(group, role)| (group.to_owned(), Role::of(role)))
+                .collect(),
+        }
+    }
+
+    pub(crate) fn is_configured(&self) -> bool {
+        self.oidc.is_some() || self.proxy.is_some()
+    }
+
+    /// The person whom a trusted proxy names in this request, if any.
+    pub(crate) fn by_proxy(&self, request: &Parts) -> Result<Option<Caller>, ApiError> {
+        self.proxy
+            .as_ref()
+            .map_or(Ok(None), |proxy| proxy.caller(self, request))
+    }
+
+    pub(super) fn role_of(&self, group: &str) -> Option<Role> {
+        self.roles.get(group).copied()
+    }
+
+    /// Gives a person the highest role of their groups. `origin` says where the groups were looked for.
+    pub(super) fn caller(&self, person: &Person, origin: &str) -> Result<Caller, ApiError> {
+        let Person { name, groups } = person;
+        if let Some(role) = groups.iter().filter_map(|group| self.role_of(group)).max() {
+            return Ok(Caller::named(name, role));
+        }
+        let listed = groups
+            .iter()
+            .take(LISTED)
+            .map(String::as_str)
+            .collect::<Vec<_>>()
+            .join(", ");
+        Err(ApiError::no_role(match groups.len() {
+            0 => format!("You are signed in as {name}, but {origin} names no group"),
+            1..=LISTED => format!(
+                "You are signed in as {name}, but none of your groups has a role here: {listed}"
+            ),
+            all => format!(
+                "You are signed in as {name}, but none of your {all} groups has a role here: {listed}, …"
+            ),
+        }))
+    }
+}

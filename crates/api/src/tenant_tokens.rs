@@ -1,0 +1,105 @@
+//! Recognises tokens that are confined to a tenant: those of the file, and those that were made at run time.
+//!
+//! The database is asked about a stored token for each request, so a revocation holds at once on every gateway. Tokens
+//! are looked up by their hashes, so the time that this takes tells nothing about a token.
+
+pub mod sql;
+
+use std::collections::HashMap;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use hookgate_config::{self as config, TokenHash};
+
+use crate::{Caller, Operator, Role};
+use sql as store;
+
+/// How the tokens begin that are made at run time. No other text causes a query.
+const PREFIX: &str = "hgc_";
+
+/// Makes a token to store.
+pub fn make() -> String {
+    format!(
+        "{PREFIX}{}",
+        BASE64_URL_SAFE_NO_PAD.encode(rand::random::<[u8; 32]>())
+    )
+}
+
+/// Whether the text has the form of a token that was made at run time.
+pub(super) fn is_made(given: &[u8]) -> bool {
+    given.starts_with(PREFIX.as_bytes())
+}
+
+/// The holders of the file's `[[operator.tenant_token]]`, by their tokens' hashes.
+#[derive(Default)]
+pub struct InFile(HashMap<[u8; 32], Caller>);
+
+impl InFile {
+    pub(super) fn of(config: &config::Settings) -> Self {
+        let tokens = config.operator.tenant_token.iter().flatten();
+        let holders = tokens.map(|token| {
+            let holder = caller(&token.tenant, token.name.as_str(), Role::of(token.role));
+            (TokenHash::from_secret(token.secret.0.expose()).0, holder)
+        });
+        Self(holders.collect())
+    }
+
+    pub fn count(&self, tenant: &str) -> usize {
+        self.0
+            .values()
+            .filter(|caller| caller.tenant.as_deref() == Some(tenant))
+            .count()
+    }
+}
+
+/// `Debug` is written by hand, so that its output contains no hash.
+impl std::fmt::Debug for InFile {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("InFile").field(&self.0.len()).finish()
+    }
+}
+
+/// The token appears in the audit trail as `TENANT/NAME`.
+fn caller(tenant: &str, name: &str, role: Role) -> Caller {
+    Caller {
+        tenant: Some(tenant.into()),
+        ..Caller::named(&format!("{tenant}/{name}"), role)
+    }
+}
+
+/// Finds the holder of the token that a request gives.
+pub(super) async fn holder(operator: &Operator, given: &[u8]) -> sqlx::Result<Option<Caller>> {
+    let hash = TokenHash::from_token(given);
+    match given {
+        [] => Ok(None),
+        _ if is_made(given) => by_hash(operator, hash).await,
+        _ => Ok(in_file(operator, hash)),
+    }
+}
+
+/// Finds the holder of the token with this hash. A hash proves nothing, so it must come from a token or a signed cookie.
+pub(super) async fn by_hash(operator: &Operator, hash: TokenHash) -> sqlx::Result<Option<Caller>> {
+    if let Some(holder) = in_file(operator, hash) {
+        return Ok(Some(holder));
+    }
+    // Strangers can cause this query, so it counts as a search and leaves the other connections free.
+    let found = store::valid(&mut *operator.read().await?, &hash.0).await?;
+    Ok(found.map(|token| {
+        let role = if token.role == Role::Operate.as_str() {
+            Role::Operate
+        } else {
+            Role::Read
+        };
+        caller(&token.tenant, &token.name, role)
+    }))
+}
+
+fn in_file(operator: &Operator, hash: TokenHash) -> Option<Caller> {
+    operator
+        .settings()
+        .configured
+        .tenant_tokens
+        .0
+        .get(&hash.0)
+        .cloned()
+}

@@ -1,0 +1,103 @@
+//! `incidents`: lists, acknowledges and mutes incidents.
+
+use std::time::Duration;
+
+use hookgate_config::{parse_duration, show_duration};
+use serde_json::json;
+
+use crate::format::text;
+use crate::{ApiResponse, Client, Columns, Context, Exit, Failure, Run, Screen};
+use hookgate_admin::incidents::api::{IncidentChange, IncidentRequest, MuteRequest};
+use hookgate_admin::status::api::Attention;
+
+/// List, acknowledge and mute incidents
+#[derive(Debug, clap::Parser)]
+#[command(
+    name = "incidents",
+    after_help = "An incident resolves automatically when its causes are gone."
+)]
+pub(crate) enum Command {
+    /// List the unresolved incidents
+    List,
+    /// Acknowledge an incident, to show that you are working on it
+    #[command(alias = "acknowledge")]
+    Ack {
+        /// The incident's id, such as dead_jobs:billing
+        id: String,
+    },
+    /// Mute an incident: it sends no alerts, and does not affect the exit code of `status`
+    Mute {
+        /// The incident's id, such as dead_jobs:billing
+        id: String,
+        /// How long to mute it, up to 30d
+        #[arg(long = "for", value_name = "DURATION", default_value = "1h", value_parser = parse_duration)]
+        duration: Duration,
+    },
+    /// Let a muted incident alert again
+    Unmute {
+        /// The incident's id, such as dead_jobs:billing
+        id: String,
+    },
+}
+
+impl Run for Command {
+    async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
+        let change: ApiResponse<IncidentChange> = match self {
+            Self::List => return list(screen, client).await,
+            Self::Ack { id } => {
+                client
+                    .post("incidents/acknowledge", &IncidentRequest { id })
+                    .await?
+            }
+            Self::Mute { id, duration } => {
+                client
+                    .post(
+                        "incidents/mute",
+                        &MuteRequest {
+                            id,
+                            r#for: show_duration(duration),
+                        },
+                    )
+                    .await?
+            }
+            Self::Unmute { id } => {
+                client
+                    .post("incidents/unmute", &IncidentRequest { id })
+                    .await?
+            }
+        };
+
+        let id = text(&change.id);
+        let until = change
+            .muted_until
+            .map(|until| format!(" until {}", text(&until)))
+            .unwrap_or_default();
+        if change.changed {
+            screen.line(format!("{id} is now {}{until}.", change.state));
+        } else {
+            screen.line(format!(
+                "Nothing changed: {id} is already {}{until}.",
+                change.state
+            ));
+        }
+        Ok(screen.done(&change))
+    }
+}
+
+async fn list(screen: Screen, client: &Client) -> Result<Exit, Failure> {
+    let attention: ApiResponse<Attention> = client.get("attention", &[]).await?;
+    let table = Columns::of(&attention.incidents)
+        .column("ID", |incident| text(&incident.id))
+        .column("SEVERITY", |incident| text(&incident.severity))
+        .column("STATE", |incident| text(&incident.state_text()))
+        .column("CAUSE", |incident| {
+            let cause = incident
+                .findings
+                .first()
+                .and_then(|position| attention.findings.get(*position));
+            text(&cause.map(|finding| &finding.summary))
+        })
+        .table();
+    screen.table_or(&table, "No open incidents.");
+    Ok(screen.done(&json!({ "items": attention.incidents, "findings": attention.findings })))
+}

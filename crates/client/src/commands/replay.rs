@@ -1,0 +1,331 @@
+//! `replay`: runs a delivery's handlers again. With a filter instead of an id, it starts a bulk replay.
+
+use std::collections::BTreeSet;
+
+use hookgate_store::sql::queue::pauses::PauseRow;
+use serde::Serialize;
+use uuid::Uuid;
+
+use crate::commands::bulk_replay::{Command, StartArgs};
+use crate::commands::deliveries::lane_advice;
+use crate::commands::filter::DeliveryArgs;
+use crate::format::text;
+use crate::{ApiResponse, Client, Context, Exit, Failure, Id, Run, Table, print_stderr};
+use hookgate_operations::breakers::api::{Breaker, BreakerState};
+use hookgate_operations::deliveries::api::{DeliverySummary, Job};
+use hookgate_operations::handlers::api::Handler;
+use hookgate_operations::replay::api::{ReplayRequest, Replayed};
+use hookgate_operations::replay::{DONE, OTHER_TYPE, QUEUED};
+
+/// Replay one delivery, or all deliveries that match a filter
+#[derive(Debug, clap::Parser)]
+#[command(
+    name = "replay",
+    args_conflicts_with_subcommands = true,
+    subcommand_negates_reqs = true,
+    disable_help_subcommand = true,
+    override_usage = "hookgate replay [OPTIONS] <ID|FILTERS>\n       hookgate replay <COMMAND>",
+    after_help = "A replay runs dead jobs, waiting jobs (such as retries), and handlers that never received the \
+                  event. Add --force to run finished jobs again. A delivery restored from the archive also needs \
+                  --force if the records that prevent repeated side effects have expired (`retention.receipts`).\n\n\
+                  A replay skips events that do not match the handler's current `when` condition. To run them \
+                  anyway, use --handler or --force for one delivery, or --run-filtered for a bulk replay. Events \
+                  that a transformation script skipped need --handler or --force."
+)]
+pub(super) struct Args {
+    #[command(subcommand)]
+    command: Option<Command>,
+    /// A delivery id, or the provider's event id
+    #[arg(required_unless_present_any = DeliveryArgs::ids(), conflicts_with_all = DeliveryArgs::ids())]
+    id: Option<Id>,
+    /// Run only this handler, and apply --state to its jobs; can be repeated
+    #[arg(long = "handler", value_name = "HANDLER")]
+    handlers: Vec<String>,
+    /// Also run finished handlers again; this repeats their side effects, unless they use a guard such as cx.once or
+    /// cx.step
+    #[arg(long)]
+    force: bool,
+    /// Discard the stored result of this step of a TypeScript or Python handler, so that the step runs again with the same
+    /// idempotency key; can be repeated
+    #[arg(long = "discard-step", value_name = "NAME", conflicts_with_all = DeliveryArgs::ids())]
+    discard_steps: Vec<String>,
+    #[command(flatten)]
+    many: StartArgs,
+}
+
+/// What `--json` prints.
+#[derive(Serialize)]
+struct Output<'a> {
+    #[serde(flatten)]
+    done: &'a ApiResponse<Replayed>,
+    delivery: Uuid,
+    /// Why the jobs can't start yet.
+    held: Vec<String>,
+}
+
+impl Run for Args {
+    async fn run(self, context: Context<'_>) -> Result<Exit, Failure> {
+        let Context { screen, client, .. } = context;
+        let id = match self.command {
+            // A script that replays an event with this id must not succeed by listing.
+            Some(Command::List) if is_an_id(client, "list").await => {
+                print_stderr(
+                    "note: an event has the id list, so it is replayed; `hookgate replays list` lists replays",
+                );
+                "list".parse().ok()
+            }
+            Some(command) => return command.run(context).await,
+            None => self.id,
+        };
+        let handlers = (!self.handlers.is_empty()).then_some(self.handlers);
+        let request = ReplayRequest {
+            handlers,
+            force: self.force,
+            discard_steps: self.discard_steps,
+            ..ReplayRequest::default()
+        };
+        let Some(named) = &id else {
+            return self.many.run(screen, client, request).await;
+        };
+        if self.many.plan {
+            return Err(Failure::usage("--plan needs a filter")
+                .advise("use `hookgate replay --id ID --plan`"));
+        }
+        let id = named.delivery(client).await?;
+        // The replay says best why a delivery's events can't be read.
+        if let Ok(Some((_, events))) = named.in_batch(client, id).await {
+            print_stderr(format!(
+                "note: this event came in a request with {events} events, and the replay covers them all"
+            ));
+        }
+        let done = client
+            .post::<Replayed>(&format!("deliveries/{id}/replay"), &request)
+            .await?;
+        screen.line(format!("delivery {id}"));
+        if is_empty(&done) {
+            screen.line(NOBODY);
+        } else {
+            screen.table(&table(&done));
+        }
+        for step in &request.discard_steps {
+            screen.line(format!(
+                "If the application has stored a result for the step \"{}\", it discards it on the next attempt.",
+                text(step)
+            ));
+        }
+        let reasons = blockers(client, id, &done).await.unwrap_or_default();
+        screen.lines(&reasons);
+        if reasons.is_empty() && !to_run(&done).is_empty() {
+            screen.line(format!(
+                "To see the result, run `hookgate deliveries show {id}`."
+            ));
+        }
+        Ok(screen.done(&Output {
+            done: &done,
+            delivery: id,
+            held: reasons,
+        }))
+    }
+}
+
+async fn is_an_id(client: &Client, text: &str) -> bool {
+    let found = client
+        .list::<DeliverySummary>("deliveries", &[("id", text.to_owned())], 1)
+        .await;
+    found.is_ok_and(|(found, _)| !found.is_empty())
+}
+
+const NOBODY: &str = "Nothing was queued: no handler subscribes to this event. Add one whose source and events match, then replay it again.";
+
+/// The handlers that the replay runs.
+fn to_run(done: &Replayed) -> Vec<&str> {
+    [&done.queued, &done.redriven, &done.hastened]
+        .into_iter()
+        .flatten()
+        .map(String::as_str)
+        .collect()
+}
+
+/// Whether the replay's response shows that no handler subscribes to the event.
+fn is_empty(done: &Replayed) -> bool {
+    to_run(done).is_empty() && done.skipped.iter().all(|one| one.why == OTHER_TYPE)
+}
+
+/// Returns messages that explain why the delivery's queued jobs can't start yet, and which command unblocks them.
+async fn blockers(client: &Client, id: Uuid, done: &Replayed) -> Result<Vec<String>, Failure> {
+    let queued = to_run(done);
+    // Look for halted or paused lanes among all of the delivery's jobs, not only those in `queued`. A job that was
+    // queued before this replay can be blocked too.
+    let jobs = client.all::<Job>(&format!("deliveries/{id}/jobs")).await?;
+    let stopped: BTreeSet<String> = jobs.iter().filter_map(|job| lane_advice(job)).collect();
+    let mut reasons: Vec<String> = stopped.into_iter().collect();
+    if queued.is_empty() {
+        return Ok(reasons);
+    }
+    let found = client
+        .all::<DeliverySummary>(&format!("deliveries?id={id}"))
+        .await?;
+    let source = found
+        .first()
+        .map_or("", |delivery| delivery.source.as_str());
+    let tenant = found.first().and_then(|delivery| delivery.tenant.as_ref());
+    for pause in client.all::<PauseRow>("pauses").await? {
+        reasons.extend(match &pause.tenant {
+            None => paused(pause.source.as_deref(), pause.handler.as_deref(), source, &queued),
+            Some(name) => (Some(name) == tenant).then(|| {
+                format!(
+                    "The job can't start yet: tenant {name} is paused. `hookgate resume --tenant {name}` starts it."
+                )
+            }),
+        });
+    }
+    for breaker in client.all::<Breaker>("breakers").await? {
+        reasons.extend(breaker_warning(&breaker, &queued));
+    }
+    for handler in client.all::<Handler>("handlers").await? {
+        reasons.extend(unserved(
+            &handler.row.name,
+            handler.row.live_workers,
+            &queued,
+        ));
+    }
+    Ok(reasons)
+}
+
+/// Returns a warning if the pause of this source and handler covers one of the `queued` handlers on `source`.
+fn paused(
+    of_source: Option<&str>,
+    of_handler: Option<&str>,
+    source: &str,
+    queued: &[&str],
+) -> Option<String> {
+    let is_about = of_source
+        .is_none_or(|paused| paused == source || paused == hookgate_config::declared_name(source))
+        && of_handler.is_none_or(|handler| queued.contains(&handler));
+    let (what, scope) = match (of_source, of_handler) {
+        (None, None) => ("everything is paused".to_owned(), "--all".to_owned()),
+        (Some(source), None) => (
+            format!("source {source} is paused"),
+            format!("--source {source}"),
+        ),
+        (None, Some(handler)) => (
+            format!("handler {handler} is paused"),
+            format!("--handler {handler}"),
+        ),
+        (Some(source), Some(handler)) => (
+            format!("handler {handler} is paused on {source}"),
+            format!("--source {source} --handler {handler}"),
+        ),
+    };
+    is_about
+        .then(|| format!("The job can't start yet: {what}. `hookgate resume {scope}` starts it."))
+}
+
+/// Returns a warning if this breaker blocks one of the `queued` forwards. A forward's breaker is named `HOST#FORWARD`.
+fn breaker_warning(breaker: &Breaker, queued: &[&str]) -> Option<String> {
+    let (_, forward) = breaker.name.rsplit_once('#')?;
+    (breaker.state != BreakerState::Closed && queued.contains(&forward)).then(|| {
+        let name = text(&breaker.name);
+        format!(
+            "The job can't start yet: the destination of {forward} is failing and gets no calls until \
+             {}. `hookgate breakers close \
+             '{name}'` retries immediately.",
+            text(&breaker.open_until)
+        )
+    })
+}
+
+fn unserved(name: &str, live_workers: i64, queued: &[&str]) -> Option<String> {
+    (queued.contains(&name) && live_workers == 0)
+        .then(|| format!("The job can't start yet: no running worker has the handler {name}."))
+}
+
+fn table(done: &Replayed) -> Table {
+    let mut table = Table::new(["HANDLER", "RESULT"]);
+    for (handlers, what) in [
+        (&done.queued, "queued"),
+        (&done.redriven, "dead job requeued"),
+        (&done.hastened, "waiting job will run now"),
+    ] {
+        for handler in handlers {
+            let doubt = if done.uncertain.contains(handler) {
+                "; an earlier run may have taken effect"
+            } else {
+                ""
+            };
+            table.row([text(handler), format!("{what}{doubt}")]);
+        }
+    }
+    for skipped in &done.skipped {
+        let reason = match skipped.why.as_str() {
+            DONE => "already finished; use --force to run it again",
+            QUEUED => "already queued or running",
+            OTHER_TYPE => "not subscribed to this event type",
+            other => other.strip_prefix("filtered: ").unwrap_or(other),
+        };
+        table.row([
+            text(&skipped.handler),
+            format!("skipped: {}", text(&reason)),
+        ]);
+    }
+    table
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, from_value, json};
+
+    use super::*;
+
+    #[test]
+    fn every_handler_is_listed_with_what_was_done_about_it() {
+        let done = json!({
+            "run": 4, "queued": ["a"], "redriven": ["b"], "hastened": ["c"],
+            "skipped": [{"handler": "d", "why": "done"}],
+        });
+        assert_eq!(
+            table(&from_value(done).unwrap()).lines(None),
+            [
+                "HANDLER  RESULT",
+                "a        queued",
+                "b        dead job requeued",
+                "c        waiting job will run now",
+                "d        skipped: already finished; use --force to run it again",
+            ]
+        );
+    }
+
+    #[test]
+    fn what_keeps_a_job_from_starting_is_told_with_the_command_that_helps() {
+        let told =
+            |source, handler| paused(source, handler, "stripe", &["billing"]).unwrap_or_default();
+        assert!(told(None, None).contains("hookgate resume --all"));
+        assert!(told(Some("stripe"), None).contains("hookgate resume --source stripe"));
+        assert!(told(None, Some("billing")).contains("hookgate resume --handler billing"));
+        assert_eq!(told(None, Some("mail")) + &told(Some("github"), None), "");
+        let breaker = |state: &str| -> Breaker {
+            from_value(json!({"name": "http://a:80#billing", "state": state, "failures": 5, "openings": 1})).unwrap()
+        };
+        let told = breaker_warning(&breaker("open"), &["billing"]).unwrap_or_default();
+        assert!(
+            told.contains("hookgate breakers close 'http://a:80#billing'"),
+            "{told}"
+        );
+        assert_eq!(breaker_warning(&breaker("open"), &["mail"]), None);
+        assert_eq!(breaker_warning(&breaker("closed"), &["billing"]), None);
+        assert!(unserved("billing", 0, &["billing"]).is_some());
+    }
+
+    #[test]
+    fn a_delivery_that_no_handler_takes_is_told_from_one_whose_handlers_are_done() {
+        let done = |skipped: Value| Replayed {
+            skipped: from_value(skipped).unwrap(),
+            ..Replayed::default()
+        };
+        assert!(is_empty(&done(json!([]))));
+        assert!(is_empty(&done(
+            json!([{"handler": "a", "why": OTHER_TYPE}])
+        )));
+        assert!(!is_empty(&done(json!([{"handler": "a", "why": "done"}]))));
+    }
+}

@@ -1,0 +1,143 @@
+//! `search`: finds deliveries and refused requests by an id, a key, a tenant or any text.
+
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+
+use crate::commands::filter::Filters;
+use crate::format::at_least_one;
+use crate::{Context, Exit, Failure, Run, archived_days, refuse_unknown_source};
+use hookgate_operations::deliveries::api::DeliverySummary;
+use hookgate_operations::filter::DeliveryFilter;
+use hookgate_operations::quarantine::api::RefusalSummary;
+
+/// The time limit for reading bodies, unless `--all` is given.
+const TIME_LIMIT: Duration = Duration::from_secs(10);
+
+/// Find deliveries and rejected requests by id, ordering key, tenant or text
+#[derive(Debug, clap::Parser)]
+#[command(
+    name = "search",
+    mut_arg("with_id", |arg| arg.hide(true)),
+    mut_arg("operation", |arg| arg.hide(true)),
+    after_help = "If no delivery has exactly this id, ordering key or tenant, event types and bodies are \
+                  searched for the text, newest first and ignoring case."
+)]
+pub(super) struct Args {
+    /// A delivery id, a provider's event id, an ordering key, a tenant, or text in a request
+    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    text: String,
+    #[command(flatten)]
+    filters: Filters,
+    /// Search event types and bodies even if something matches exactly
+    #[arg(long)]
+    bodies: bool,
+    /// Keep searching bodies beyond the limit of 10 seconds
+    #[arg(long)]
+    all: bool,
+    /// How many deliveries, and how many rejected requests, to show
+    #[arg(long, value_name = "N", default_value_t = 50, value_parser = at_least_one)]
+    limit: usize,
+}
+
+impl Run for Args {
+    async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
+        let asked = self.filters.filter();
+        if asked.id.is_some() || asked.operation.is_some() {
+            let advice = "pass the id as the search text, or use `hookgate deliveries list`";
+            return Err(Failure::usage("search does not take --id or --operation").advise(advice));
+        }
+
+        let exact = DeliveryFilter {
+            exact: Some(self.text.clone()),
+            ..asked.clone()
+        }
+        .query();
+        let text = DeliveryFilter {
+            search: Some(self.text.clone()),
+            ..asked.clone()
+        }
+        .query();
+        let limit = self.limit;
+        // A refused request has no event, no key and no job.
+        let (refusals, more_refusals) = match text
+            .iter()
+            .all(|(name, _)| ["search", "source", "tenant", "after", "before"].contains(name))
+        {
+            true => {
+                client
+                    .list::<RefusalSummary>("refusals/kept", &text, limit)
+                    .await?
+            }
+            false => (Vec::new(), None),
+        };
+        let (mut found, next) = client
+            .list::<DeliverySummary>("deliveries", &exact, limit)
+            .await?;
+        let mut more = next.is_some() || more_refusals.is_some();
+        let mut is_cut = false;
+        // A filter must never add matches, as it would if it excluded all exact ones.
+        let is_a_name = !found.is_empty()
+            || exact.len() > 1
+                && !client
+                    .list::<DeliverySummary>("deliveries", &[("exact", self.text.clone())], 1)
+                    .await?
+                    .0
+                    .is_empty();
+        let reads_bodies = self.bodies || !is_a_name;
+        if reads_bodies {
+            let text: Vec<_> = text
+                .into_iter()
+                .chain(self.bodies.then(|| ("bodies", "true".to_owned())))
+                .collect();
+            let began = Instant::now();
+            let goes_on = || self.all || began.elapsed() < TIME_LIMIT;
+            let (others, next) = client
+                .list_while::<DeliverySummary>("deliveries", &text, limit, goes_on)
+                .await?;
+            is_cut = next.is_some() && others.len() < limit;
+            found.extend(others);
+            found.sort_by_key(|delivery| std::cmp::Reverse(delivery.id));
+            found.dedup_by_key(|delivery| delivery.id);
+            more |= next.is_some() || found.len() > limit;
+            found.truncate(limit);
+        }
+        if found.is_empty() && refusals.is_empty() {
+            refuse_unknown_source(client, asked.source.as_deref()).await?;
+            screen.line(if is_cut {
+                "Nothing is found so far."
+            } else {
+                "No delivery and no stored refused request matches."
+            });
+        }
+        if !found.is_empty() {
+            screen.table(&super::deliveries::table(&found));
+        }
+        if !refusals.is_empty() {
+            screen.line(if found.is_empty() {
+                "No delivery matches, but these requests were refused:"
+            } else {
+                "\nRefused:"
+            });
+            screen.table(&super::quarantine::kept_table(&refusals));
+            screen.line("\n`hookgate refusals show ID` says why.");
+        }
+        if is_cut {
+            screen.line(format!(
+                "\nOnly the newest bodies were read in {} s. Narrow the search with --source or --since, or let --all read them all.",
+                TIME_LIMIT.as_secs()
+            ));
+        } else if more {
+            screen.line("\nThere may be more: --limit N shows them.");
+        }
+        if found.is_empty() {
+            if !reads_bodies {
+                screen.line("Other deliveries have this id, key or tenant, so no body was read: --bodies reads them.");
+            }
+            archived_days::mention(client, &exact).await;
+        }
+        screen
+            .value(&json!({"deliveries": found, "refusals": refusals, "searched_bodies": reads_bodies, "more": more}));
+        Ok(Exit::Done)
+    }
+}

@@ -1,0 +1,211 @@
+//! `status`: summarizes whether webhooks are being processed, and suggests commands that show details.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use chrono::Utc;
+use hookgate_config::show_duration;
+use hookgate_receive::intake::Report;
+use serde_json::json;
+
+use crate::format::text;
+use crate::{ApiResponse, Client, Columns, Context, Exit, Failure, Run, Table};
+use hookgate_admin::status::api::Attention;
+use hookgate_operations::breakers::api::{Breaker, BreakerState};
+use hookgate_operations::traffic::api::Backlog;
+
+/// How long to wait for a gateway that has already failed to answer.
+const LAST_QUESTION: Duration = Duration::from_secs(5);
+
+/// Show queues, open incidents and notices
+#[derive(Debug, clap::Parser)]
+#[command(
+    name = "status",
+    after_help = "Exits with 1 if there is an incident that is not muted. Notices do not count."
+)]
+pub(crate) struct Args;
+
+impl Run for Args {
+    async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
+        let (attention, backlog, breakers, repaired) = tokio::join!(
+            attention(client),
+            client.all::<Backlog>("backlog"),
+            client.all::<Breaker>("breakers"),
+            super::repair::first_sources(client)
+        );
+        // The intake log is known without the database.
+        if attention
+            .as_ref()
+            .is_err_and(|failure| failure.exit == Exit::Unreachable)
+            && let Ok(Ok(log)) =
+                tokio::time::timeout(LAST_QUESTION, client.get::<Report>("intake", &[])).await
+        {
+            screen.lines(&super::intake::summary(&log));
+        }
+        let attention = attention?;
+        let findings = &attention.findings;
+        let show_findings = || screen.lines(&lines(&attention));
+        // A finding may say why the rest can't be read.
+        let (backlog, breakers, (repaired, has_more)) = backlog
+            .and_then(|backlog| Ok((backlog, breakers?, repaired?)))
+            .inspect_err(|_| show_findings())?;
+        screen.table_or(&table(&backlog), "No pending or dead jobs.");
+        screen.line("");
+        for state in &repaired {
+            screen.line(format!(
+                "{}: {}",
+                text(&state.source),
+                super::repair::words::summary(state, Utc::now())
+            ));
+        }
+        if !repaired.is_empty() {
+            screen.line(if has_more {
+                "`hookgate repair` shows the other sources.\n"
+            } else {
+                ""
+            });
+        }
+        show_findings();
+        if attention.ok {
+            screen.line("Nothing needs attention.");
+        }
+        let of = |kind: &'static str| findings.iter().filter(move |finding| finding.kind == kind);
+        let count = |kind| of(kind).map(|finding| finding.count).sum::<i64>();
+        let dead: i64 = backlog.iter().map(|handler| handler.dead).sum();
+        let open: Vec<_> = breakers
+            .iter()
+            .filter(|breaker| breaker.state != BreakerState::Closed)
+            .collect();
+        let more = of("pause.more")
+            .filter_map(|finding| finding.detail["pauses"].as_array())
+            .flatten();
+        let pauses: Vec<_> = of("pause.active")
+            .map(|finding| &finding.detail)
+            .chain(more)
+            .collect();
+        screen.value(&json!({
+            "ok": attention.ok, "findings": findings, "handlers": backlog, "retrying": count("job.retrying"), "dead": dead,
+            "held": count("job.held"), "refused": count("request.refused") + count("refusals.burst"),
+            "halted_lanes": count("lane.halted"), "paused_lanes": count("lane.paused"),
+            "open_breakers": open, "pauses": pauses, "repair": repaired, "problems": attention.problems,
+            "incidents": attention.incidents,
+        }));
+        Ok(if attention.ok { Exit::Done } else { Exit::No })
+    }
+}
+
+async fn attention(client: &Client) -> Result<ApiResponse<Attention>, Failure> {
+    client
+        .get("attention", &[])
+        .await
+        .map_err(|failure| match failure.exit {
+            Exit::NotFound => failure.advise(
+                "check --api; if that gateway is older than this command, use its own binary",
+            ),
+            _ => failure,
+        })
+}
+
+/// Each incident with its causes and the advice for each kind of cause, followed by the remaining notices.
+fn lines(
+    Attention {
+        incidents,
+        findings,
+        ..
+    }: &Attention,
+) -> Vec<String> {
+    let mut lines = Vec::new();
+    for incident in incidents {
+        lines.push(text(&format!(
+            "{} ({}, {})",
+            incident.title,
+            incident.id,
+            incident.state_text()
+        )));
+        let mut advised_kinds = HashSet::new();
+        for finding in incident
+            .findings
+            .iter()
+            .filter_map(|position| findings.get(*position))
+        {
+            lines.push(format!("  {}.", text(&finding.summary)));
+            if finding.needs_attention() && advised_kinds.insert(&finding.kind) {
+                lines.push(format!("    {}.", text(&finding.advice)));
+            }
+        }
+        lines.push(String::new());
+    }
+
+    for (position, finding) in findings.iter().enumerate() {
+        if !incidents
+            .iter()
+            .any(|incident| incident.findings.contains(&position))
+        {
+            // An older gateway reports no incidents, so its problems are listed here too.
+            let label = if finding.needs_attention() {
+                ""
+            } else {
+                "Notice: "
+            };
+            lines.push(format!("{label}{}.", text(&finding.text())));
+        }
+    }
+    lines
+}
+
+fn table(backlog: &[ApiResponse<Backlog>]) -> Table {
+    let jobs = |handler: &Backlog, state: &str| handler.jobs.get(state).unwrap_or(&0).to_string();
+    let late =
+        |seconds: f64| (seconds >= 1.0).then(|| show_duration(Duration::from_secs(seconds as u64)));
+    Columns::of(backlog)
+        .column("HANDLER", |handler| text(&handler.handler))
+        .column("READY", |handler| jobs(handler, "ready"))
+        .column("RUNNING", |handler| jobs(handler, "running"))
+        .column("WAITING", |handler| jobs(handler, "waiting"))
+        .column("DEAD", |handler| text(&handler.dead))
+        .column("LATE BY", |handler| {
+            handler.overdue_seconds.and_then(late).unwrap_or_default()
+        })
+        .table()
+}
+
+#[cfg(test)]
+mod tests {
+    use hookgate_config::findings::kinds;
+
+    use super::*;
+    use crate::samples::{answer, cells};
+    use hookgate_admin::status::Snapshot;
+    use hookgate_health::findings::Finding;
+
+    #[test]
+    fn causes_are_listed_under_their_incident_and_notices_last() {
+        let findings = vec![
+            Finding::new(&kinds::PAUSE_ACTIVE, "handler pay", "Paused").advice("Resume"),
+            Finding::new(&kinds::JOB_RETRYING, "mail", "Retrying").notice(),
+            Finding::new(&kinds::DESTINATION_OPEN, "https://app.example#mail", "Open")
+                .advice("Fix it"),
+        ];
+        let title = "A handler is failing or behind (handler_failing:mail, open)";
+        assert_eq!(
+            lines(&Snapshot::new(findings, Vec::new()).into_response()),
+            [
+                title,
+                "  Open.",
+                "    Fix it.",
+                "  Retrying.",
+                "",
+                "Notice: Paused. Resume."
+            ]
+        );
+    }
+
+    #[test]
+    fn each_handler_with_work_is_a_row() {
+        let backlog = json!({"handler": "mail", "jobs": {"ready": 3, "running": 1}, "failing": 0, "dead": 2, "cancelled": 0, "overdue_seconds": 90.5});
+        assert_eq!(
+            cells(&table(&[answer(backlog, json!({}))]))[1],
+            "mail|3|1|0|2|90s"
+        );
+    }
+}

@@ -1,0 +1,244 @@
+//! Decides which configuration is in force. The database holds it, and every process compares its own file with it.
+//!
+//! Promise: data is deleted only by the limits in force, whichever process deletes it. A file can raise a limit at
+//! once. A lower limit is only announced, and takes effect through [`announcement`]. What no running
+//! process has any more goes back to the others, through [`taking_back`].
+
+#![allow(
+    missing_docs,
+    rustdoc::private_intra_doc_links,
+    reason = "most items are public only to the other crates"
+)]
+
+#[macro_use(module_path)]
+extern crate hookgate_base;
+
+pub mod announcement;
+mod comparison;
+pub mod missed;
+pub mod own_process;
+mod proxies;
+pub mod removed_sources;
+pub mod report;
+mod revisions;
+mod stored_locations;
+mod taking_back;
+mod written;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use chrono::TimeDelta;
+use hookgate_config::{OUTBOX, ProcessRole, RetentionClass};
+use hookgate_store::registry;
+use hookgate_store::sql::config::configuration::{self as store, Limits};
+use hookgate_store::sql::config::history::filters;
+use hookgate_store::sql::config::registry::{self as registry_rows, HandlerRow, SourceRow};
+use hookgate_store::sql::retention::partitions;
+use sqlx::PgConnection;
+
+use taking_back::Part;
+pub use written::FileSettings;
+
+/// How long a lower limit is announced before it takes effect by itself. The time covers a weekend.
+const NOTICE: Duration = Duration::from_secs(3 * 86_400);
+
+/// By what right a file is put in force.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Claim<'a> {
+    /// Its process starts or reloads.
+    Declared,
+    Forced,
+    /// No running process has these parts as they are in force. The others stay as they are.
+    Back(&'a BTreeSet<Part>),
+}
+
+impl Claim<'_> {
+    fn covers(self, part: &Part) -> bool {
+        if let Self::Back(parts) = self {
+            parts.contains(part)
+        } else {
+            true
+        }
+    }
+}
+
+/// Puts a file in force as far as it may: the sources and limits if its process receives webhooks, and the handlers if
+/// it runs them, unless a higher release has set them. With `force`, neither roles nor releases matter.
+///
+/// The caller's transaction holds the registry's lock until it ends.
+pub async fn put(tx: &mut PgConnection, file: &FileSettings, force: bool) -> sqlx::Result<()> {
+    claim(
+        tx,
+        file,
+        if force {
+            Claim::Forced
+        } else {
+            Claim::Declared
+        },
+    )
+    .await
+}
+
+async fn claim(tx: &mut PgConnection, file: &FileSettings, claim: Claim<'_>) -> sqlx::Result<()> {
+    let force = claim == Claim::Forced;
+    let (has_sources, has_handlers) = (
+        force || file.runs(ProcessRole::Ingest),
+        force || file.runs(ProcessRole::Worker),
+    );
+    // Look before taking the lock, which stops the recording of webhooks.
+    let is_new_to_limits = has_sources && !store::limits(tx).await?.are_set();
+    let may_be_shorter = is_new_to_limits
+        && store::leading(tx).await?.release.is_some()
+        && would_delete(tx, &file.limits).await?;
+    let has_source = |name: &String| has_sources && claim.covers(&Part::Source(name.clone()));
+    let has_handler = |name: &String| has_handlers && claim.covers(&Part::Handler(name.clone()));
+    let names: Vec<&str> = file
+        .sources
+        .iter()
+        .map(|it| &it.name)
+        .filter(|it| has_source(it))
+        .map(|it| &**it)
+        .collect();
+    let handlers: Vec<HandlerRow> = file
+        .handlers
+        .iter()
+        .filter(|it| has_handler(&it.name))
+        .cloned()
+        .collect();
+    let (mut source_digests, mut handler_digests) =
+        (file.source_digests.clone(), file.handler_digests.clone());
+    source_digests.retain(|name, _| has_source(name));
+    handler_digests.retain(|name, _| has_handler(name));
+    registry_rows::lock(tx).await?;
+    store::record_declared(tx, &file.fingerprint).await?;
+    if claim != Claim::Declared {
+        let handlers: Vec<&str> = handlers.iter().map(|handler| &*handler.name).collect();
+        store::lower_release(tx, &names, &handlers, file.release).await?;
+    }
+    let (mut sources, mut changed) = match has_sources {
+        true => put_limits(tx, file, claim, may_be_shorter).await?,
+        false => (Vec::new(), false),
+    };
+    sources.retain(|source| has_source(&source.name));
+    if handlers.iter().any(|handler| handler.from == OUTBOX) {
+        sources.push(registry::internal_source(OUTBOX));
+    }
+    filters::record_changes(
+        tx,
+        &handlers,
+        file.release,
+        &file.fingerprint,
+        matches!(claim, Claim::Back(_)),
+    )
+    .await?;
+    registry::declare_on(tx, &sources, &handlers, file.release, &file.sources).await?;
+    filters::open_gaps_after_restore(tx).await?;
+    if has_sources {
+        removed_sources::unmark(tx, &names).await?;
+        changed |= proxies::put(tx, file, claim).await?;
+        changed |= store::set_digests(tx, "source", &source_digests, file.release).await?;
+    }
+    if has_handlers {
+        changed |= store::set_digests(tx, "handler", &handler_digests, file.release).await?;
+    }
+    // A release that was only lowered changes no row of the registry, and the processes must compare again.
+    if changed || claim != Claim::Declared {
+        registry_rows::increment_generation(tx).await?;
+    }
+    Ok(())
+}
+
+/// Raises the limits that the file wants higher, and announces those that it wants lower. Returns the file's sources,
+/// each with the retention class that may apply now, and whether anything changed.
+///
+/// A database from before the limits were stored has none. If the file's would delete something there
+/// (`may_be_shorter`), they may be lower than those that applied so far, so they are announced too.
+async fn put_limits(
+    tx: &mut PgConnection,
+    file: &FileSettings,
+    claim: Claim<'_>,
+    may_be_shorter: bool,
+) -> sqlx::Result<(Vec<SourceRow>, bool)> {
+    let before = store::leading(tx).await?.release;
+    let mut limits = store::limits(tx).await?;
+    let leads = match claim {
+        Claim::Declared => before.is_none_or(|release| release <= file.release),
+        Claim::Forced | Claim::Back(_) => claim.covers(&Part::Limits),
+    };
+    let mut changed = false;
+    if leads {
+        store::lead(tx, file.release, &file.fingerprint).await?;
+        if limits.are_set() || !may_be_shorter {
+            for (setting, value) in &file.limits.0 {
+                let kept = limits.0.entry(setting.clone()).or_insert(*value);
+                *kept = (*kept).max(*value);
+            }
+            changed |= store::set_limits(tx, &limits).await?;
+        }
+    }
+    let stored = store::sources(tx).await?;
+    let lower = file.lower_than(&limits, &stored);
+    let mut announced: BTreeMap<String, i64> = lower.clone();
+    announced.retain(|setting, _| leads || !file.limits.0.contains_key(setting));
+    let mut sources = file.sources.clone();
+    for source in &mut sources {
+        let setting = written::class_setting(&source.name);
+        if let Some(in_force) = stored
+            .get(&source.name)
+            .filter(|_| lower.contains_key(&setting))
+        {
+            source.retention.clone_from(&in_force.retention);
+            if in_force.release > file.release {
+                announced.remove(&setting);
+            }
+        }
+    }
+    // Raising the release is a deliberate act. With an equal one, this may be a stray process with the wrong file.
+    let is_raised = before.is_some_and(|release| release < file.release);
+    let is_deliberate = !matches!(claim, Claim::Back(_)) && (is_raised || !limits.are_set());
+    changed |= store::announce(
+        tx,
+        &announced,
+        file.release,
+        is_deliberate.then_some(NOTICE),
+    )
+    .await?;
+    // A file of any release takes an announcement back, so that going back to the earlier file saves the data.
+    let content: Vec<String> = file
+        .settings()
+        .filter(|setting| !lower.contains_key(setting))
+        .collect();
+    changed |= store::withdraw(tx, &content).await?;
+    Ok((sources, changed))
+}
+
+/// Whether the database holds anything that these limits would delete now.
+async fn would_delete(conn: &mut PgConnection, limits: &Limits) -> sqlx::Result<bool> {
+    let now = partitions::now(conn).await?;
+    let retention = limits.retention();
+    let before = |age: Duration| now.checked_sub_signed(TimeDelta::from_std(age).ok()?);
+    for class in RetentionClass::ALL {
+        if let Some(end) = before(retention.of(class))
+            && store::has_payloads_before(
+                conn,
+                class.as_str(),
+                partitions::first_id(end.date_naive()),
+                end,
+            )
+            .await?
+        {
+            return Ok(true);
+        }
+    }
+    // Receipts expire all the time, so a few have always outlived their limit.
+    if let Some(end) = before(
+        retention
+            .receipts
+            .saturating_add(Duration::from_secs(86_400)),
+    ) && store::has_receipts_before(conn, partitions::first_id_at(end)).await?
+    {
+        return Ok(true);
+    }
+    store::quarantine_exceeds(conn, limits.quarantine()).await
+}

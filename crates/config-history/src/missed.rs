@@ -1,0 +1,200 @@
+//! Queries for the table `missed_jobs`: the events that missed a handler while another file was in force.
+
+use chrono::{DateTime, Utc};
+use hookgate_store::sql::admin::replays::Queued;
+use hookgate_store::sql::config::history::gaps::{Candidate, Gap};
+use hookgate_store::sql::ordering::place::Place;
+use hookgate_store::sql::search::Stamp;
+use hookgate_store::sql::sql;
+use sqlx::{AssertSqlSafe, FromRow, PgConnection};
+use uuid::Uuid;
+
+/// An event that missed a handler, with the type that it is to get, if that is not the stored one.
+pub type Found<'a> = (&'a Candidate, i32, Option<&'a str>);
+
+/// Notes that these events missed a gap's handler.
+pub async fn add(conn: &mut PgConnection, gap: &Gap, events: &[Found<'_>]) -> sqlx::Result<()> {
+    let query = "\
+         insert into hookgate.missed_jobs (handler, delivery, event, received_at, is_doubtful, event_type)
+         select $1, * from unnest($2::uuid[], $3::int[], $4::timestamptz[], $5::bool[], $6::text[]) on conflict do nothing";
+    sql!(query, gap.handler_id)
+        .bind_column(events, |(delivery, ..)| delivery.id)
+        .bind_column(events, |(_, event, _)| *event)
+        .bind_column(events, |(delivery, ..)| delivery.received_at)
+        .bind_column(events, |(delivery, ..)| delivery.is_doubtful)
+        .bind_column(events, |(.., event_type)| *event_type)
+        .run(conn)
+        .await
+}
+
+/// Takes those events of these deliveries off the lists that an earlier file has put there by its own types.
+pub async fn forget_retyped(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<()> {
+    let query = "delete from hookgate.missed_jobs where delivery = any($1) and event_type is not null and closed_at is null";
+    sql!(query, ids).run(conn).await
+}
+
+/// Lists those events of the deliveries `$1` that have never been handled, and whose last attempt `a` for the subscription `u`
+/// meets a condition. An event that was taken off the list before that attempt returns to it.
+fn adding_dropped(condition: &str) -> AssertSqlSafe<String> {
+    AssertSqlSafe(format!(
+        "with found as materialized (
+             select u.handler, a.delivery, e.event, d.received_at, a.ended_at
+               from hookgate.deliveries d
+               join hookgate.attempts a on (a.retention, a.delivery) = (d.retention, d.id)
+              cross join lateral (select handler from hookgate.subscriptions where id = a.subscription offset 0) u
+              cross join unnest(coalesce(a.elements, array[a.event])) as e(event)
+              where d.id = any($1) and a.delivery = any($1) and d.erased_at is null and {condition}
+                and (select true from hookgate.attempts x
+                      where (x.retention, x.delivery, x.subscription) = (a.retention, a.delivery, a.subscription)
+                        and (x.event = e.event or e.event = any(x.elements))
+                        and (x.outcome = 'ok' or x.ended_at > a.ended_at) limit 1) is null
+                and (select true from hookgate.jobs j
+                      where (j.delivery, j.subscription) = (a.delivery, a.subscription)
+                        and (j.event = e.event or e.event = any(j.elements)) limit 1) is null
+         ), returned as (
+             update hookgate.missed_jobs m set closed_at = null, is_doubtful = true, is_dropped = true
+               from found f
+              where (m.delivery, m.event, m.handler) = (f.delivery, f.event, f.handler) and m.closed_at < f.ended_at
+         )
+         insert into hookgate.missed_jobs (handler, delivery, event, received_at, is_doubtful, is_dropped)
+         select handler, delivery, event, received_at, true, true from found on conflict do nothing"
+    ))
+}
+
+/// Lists the events of these deliveries that rolled back skip rules have dropped for a gap's handler.
+pub async fn add_dropped(conn: &mut PgConnection, gap: &Gap, ids: &[Uuid]) -> sqlx::Result<()> {
+    let query = adding_dropped(
+        "exists (select from hookgate.selection_gaps g
+                  where g.id = $2 and g.handler = u.handler and a.ended_at >= g.dropped_since
+                    and case g.aspect when 'script' then a.outcome = 'skipped' and a.script <> all(g.scripts)
+                                      else a.outcome in ('superseded', 'stale') and a.ended_at <= g.ended_at end
+                    and (g.aspect <> 'source'
+                         or (select coalesce(template, id) from hookgate.sources where id = d.source) = any(g.sources)))",
+    );
+    sql!(query, ids, gap.id).run(conn).await
+}
+
+/// Lists the events of these deliveries that have given way to a newer one since this time.
+pub async fn add_replaced(
+    conn: &mut PgConnection,
+    ids: &[Uuid],
+    since: DateTime<Utc>,
+) -> sqlx::Result<()> {
+    sql!(
+        adding_dropped("a.outcome in ('superseded', 'stale') and a.ended_at >= $2"),
+        ids,
+        since
+    )
+    .run(conn)
+    .await
+}
+
+/// SQL condition: the row is an open one of the handler named `$1`.
+const OPEN: &str =
+    "handler = (select id from hookgate.handlers where name = $1) and closed_at is null";
+
+/// The oldest `limit` deliveries that missed a handler. Only a replay runs those that were dropped.
+pub async fn oldest(
+    conn: &mut PgConnection,
+    handler: &str,
+    (with_doubtful, with_dropped): (bool, bool),
+    limit: i64,
+) -> sqlx::Result<Vec<Uuid>> {
+    let query = format!(
+        "select distinct delivery from hookgate.missed_jobs where {OPEN} and ($2 or not is_doubtful) and ($4 or not is_dropped)
+          order by 1 limit $3"
+    );
+    sql!(
+        AssertSqlSafe(query),
+        handler,
+        with_doubtful,
+        limit,
+        with_dropped
+    )
+    .values(conn)
+    .await
+}
+
+/// Takes these deliveries off a handler's list, and returns their events in order, with any new type. The caller has locked them.
+pub async fn take(
+    conn: &mut PgConnection,
+    handler: &str,
+    ids: &[Uuid],
+) -> sqlx::Result<Vec<(Uuid, i32, DateTime<Utc>, Option<String>)>> {
+    let query = format!(
+        "with taken as (update hookgate.missed_jobs set closed_at = now() where {OPEN} and not is_dropped and delivery = any($2)
+                        returning delivery, event, received_at, event_type)
+         select * from taken order by delivery, event"
+    );
+    sql!(AssertSqlSafe(query), handler, ids).all(conn).await
+}
+
+/// Takes the dropped events off a handler's list that have expired or were erased. Returns their number.
+pub async fn close_gone(conn: &mut PgConnection, handler: &str) -> sqlx::Result<u64> {
+    let query = format!(
+        "update hookgate.missed_jobs m set closed_at = now()
+          where {OPEN} and is_dropped
+            and (select true from hookgate.deliveries d where d.id = m.delivery and d.erased_at is null limit 1) is null"
+    );
+    sql!(AssertSqlSafe(query), handler).affected(conn).await
+}
+
+/// The place of a missed event's job: that of its receipt.
+pub fn place(received_at: DateTime<Utc>) -> Place {
+    Place {
+        received_at,
+        answered_at: received_at,
+        is_unsure: true,
+    }
+}
+
+/// Takes the events of these new jobs off the list.
+pub async fn settle(conn: &mut PgConnection, jobs: &[Queued<'_>]) -> sqlx::Result<()> {
+    let mut events: Vec<(Uuid, i32, i32)> = Vec::new();
+    for Queued { job, .. } in jobs {
+        let all = job.elements.iter().flatten().chain([&job.event]);
+        events.extend(all.map(|event| (job.delivery, *event, job.subscription)));
+    }
+    if events.is_empty() {
+        return Ok(());
+    }
+    let query = "\
+         update hookgate.missed_jobs m set closed_at = coalesce(m.closed_at, now())
+           from unnest($1::uuid[], $2::int[], $3::int[]) as j(delivery, event, subscription)
+          where (m.delivery, m.event) = (j.delivery, j.event)
+            and m.handler = (select handler from hookgate.subscriptions where id = j.subscription)";
+    sql!(query)
+        .bind_column(&events, |event| event.0)
+        .bind_column(&events, |event| event.1)
+        .bind_column(&events, |event| event.2)
+        .run(conn)
+        .await
+}
+
+/// Notes that a handler is not to get the events that it missed. Returns their number.
+pub async fn dismiss(conn: &mut PgConnection, handler: &str) -> sqlx::Result<u64> {
+    let query = format!("update hookgate.missed_jobs set closed_at = now() where {OPEN}");
+    sql!(AssertSqlSafe(query), handler).affected(conn).await
+}
+
+/// The events that one handler has missed.
+#[derive(Debug, Clone, FromRow)]
+pub struct Missed {
+    pub handler: String,
+    pub events: i64,
+    pub doubtful: i64,
+    pub dropped: i64,
+    pub oldest: Stamp,
+    pub newest: Stamp,
+}
+
+/// The missed events of each handler that is not retired.
+pub async fn by_handler(conn: &mut PgConnection) -> sqlx::Result<Vec<Missed>> {
+    let query = "\
+         select h.name as handler, count(*) as events, count(*) filter (where m.is_dropped) as dropped,
+                count(*) filter (where m.is_doubtful and not m.is_dropped) as doubtful,
+                min(m.received_at) as oldest, max(m.received_at) as newest
+           from hookgate.missed_jobs m join hookgate.handlers h on h.id = m.handler
+          where m.closed_at is null and h.retired_at is null group by h.name order by h.name";
+    sql!(query).all(conn).await
+}

@@ -1,0 +1,84 @@
+//! Puts the guards of a file's proxies in force, and says when that gives requests other keys.
+
+use hookgate_config::Guards;
+use hookgate_proxy::sql::proxies as store;
+use hookgate_store::sql::admin::audit::audit;
+use serde_json::json;
+use sqlx::PgConnection;
+
+use crate::taking_back::Part;
+use crate::{Claim, FileSettings};
+
+/// Returns whether anything changed. The caller has locked the registry.
+pub(super) async fn put(
+    tx: &mut PgConnection,
+    file: &FileSettings,
+    claim: Claim<'_>,
+) -> sqlx::Result<bool> {
+    if file.proxies.is_empty() {
+        return Ok(false);
+    }
+    let stored = store::in_force(tx).await?;
+    let mut changed = false;
+    for (name, guards) in file
+        .proxies
+        .iter()
+        .filter(|(name, _)| claim.covers(&Part::Proxy((*name).clone())))
+    {
+        let rekeyed: Vec<String> = match stored.get(name) {
+            Some((release, _)) if *release > file.release && claim == Claim::Declared => continue,
+            Some((release, before)) if *release == file.release && !before.differs_from(guards) => {
+                continue;
+            }
+            Some((_, before)) => {
+                let of_tools = before
+                    .tools_rekeyed_by(guards)
+                    .map(|route| format!("route.{route} (its tools)"));
+                // Nobody has asked for this, if the newer gateway has only crashed.
+                let how = if matches!(claim, Claim::Back(_)) {
+                    " (an earlier file is in force again)"
+                } else {
+                    store::DECLARED
+                };
+                let unheld = before
+                    .approvals_removed_by(guards)
+                    .map(|route| format!("route.{route}.hold_when{how}"));
+                before
+                    .rekeyed_by(guards)
+                    .into_iter()
+                    .chain(of_tools)
+                    .chain(unheld)
+                    .collect()
+            }
+            None => {
+                let is_replaced = |(other, (_, before)): &(&String, &(i64, Guards))| {
+                    !file.proxies.contains_key(*other) && before.has_api_of(guards)
+                };
+                stored
+                    .iter()
+                    .filter(is_replaced)
+                    .map(|(other, _)| format!("its name (it was {other})"))
+                    .collect()
+            }
+        };
+        store::put(tx, name, (file.release, guards), &rekeyed).await?;
+        changed = true;
+        if !rekeyed.is_empty() {
+            audit(
+                tx,
+                "maintenance",
+                "proxy.rekey",
+                name,
+                &json!({ "options": rekeyed }),
+            )
+            .await?;
+            let options = rekeyed.join(", ");
+            tracing::warn!(
+                proxy = name,
+                options,
+                "proxy.rekeyed: the repeat of an earlier request can take effect again, or a new one unasked"
+            );
+        }
+    }
+    Ok(changed)
+}

@@ -1,0 +1,202 @@
+//! Alerts while the database accepts no writes, and records the outage afterwards.
+//!
+//! Gateways can't coordinate without the database. Each keeps this incident in memory and sends its own alert, and all
+//! derive the same `dedup_key` from the database's address.
+
+use std::time::{Duration, Instant};
+
+use chrono::{DateTime, Utc};
+use hookgate_config::builtin_source::SOURCE;
+use hookgate_config::findings::{IncidentKind, kinds};
+use hookgate_store::database::{Pools, begin, single, with_poll_timeout};
+use hookgate_store::sql::admin::incidents;
+use sha2::{Digest, Sha256};
+use sqlx::PgPool;
+use uuid::Uuid;
+
+use super::event::{Alert, Change};
+use super::lifecycle::{Poll, Record};
+use super::{Monitor, direct, sql};
+use crate::findings::Finding;
+use crate::findings::incident::Detected;
+
+const INTERVAL: Duration = Duration::from_secs(3);
+/// An outage is over when nothing has failed for this long.
+const RECOVERY: Duration = Duration::from_secs(5);
+/// How long a failed write counts if no other write follows it.
+const MAX_FAILURE_AGE: Duration = Duration::from_secs(300);
+const RESEND_INTERVAL: Duration = Duration::from_secs(15);
+const TIME_FORMAT: &str = "%Y-%m-%d %H:%M:%S UTC";
+
+struct Outage {
+    record: Record,
+    first_failure: Instant,
+    last_failure: Instant,
+    cause: Finding,
+    alert: Option<Alert>,
+    /// When to send the alert to the forwards that don't have it. `None` once all have it.
+    send_at: Option<Instant>,
+}
+
+/// An outage shorter than this, such as a restart, is not reported.
+fn min_duration() -> Duration {
+    Duration::from_secs(
+        kinds::NOT_STORING
+            .event_after
+            .unwrap_or_default()
+            .unsigned_abs(),
+    )
+}
+
+impl Monitor {
+    /// Watches for outages until the future is dropped. Runs no statement while other database operations succeed.
+    pub(super) async fn watch_database(&self) {
+        let mut current: Option<Outage> = None;
+        let mut probe_failed_at = None;
+        loop {
+            tokio::time::sleep(INTERVAL).await;
+            if let Some((failed_at, cause)) =
+                self.failure(current.is_some(), &mut probe_failed_at).await
+            {
+                let outage = current.get_or_insert_with(|| Outage {
+                    record: record(&self.pools, Utc::now()),
+                    first_failure: failed_at,
+                    last_failure: failed_at,
+                    cause: cause.clone(),
+                    alert: None,
+                    send_at: Some(failed_at),
+                });
+                outage.last_failure = failed_at;
+                if outage.alert.is_none() {
+                    outage.cause = cause;
+                }
+                self.alert_if_due(outage).await;
+            } else if let Some(outage) = &current
+                && outage.last_failure.elapsed() >= RECOVERY
+                && with_poll_timeout(self.resolve(outage)).await.is_ok()
+            {
+                current = None;
+                self.vitals.recording.set_in_outage(false);
+            }
+        }
+    }
+
+    /// Returns why the database can't store webhooks, and when that was last observed.
+    async fn failure(
+        &self,
+        is_suspect: bool,
+        probe_failed_at: &mut Option<Instant>,
+    ) -> Option<(Instant, Finding)> {
+        let recording = &self.vitals.recording;
+        let needs_probe =
+            is_suspect || self.poller.is_degraded() || recording.replication.is_failing();
+        if needs_probe && let Some((check, why)) = self.vitals.database_fault().await {
+            *probe_failed_at = Some(Instant::now());
+            let why = format!("{why}; {}", self.vitals.effect_on_senders());
+            return Some((Instant::now(), Finding::not_storing(check, &why)));
+        }
+
+        // With a full disk or a locked table, the probe passes and only real writes fail.
+        let failed_at = recording
+            .failed_at()
+            .filter(|at| at.elapsed() < MAX_FAILURE_AGE)?;
+        let is_explained_by_probe =
+            probe_failed_at.is_some_and(|probe| failed_at < probe + INTERVAL + RECOVERY);
+        (!is_explained_by_probe).then(|| {
+            (
+                failed_at,
+                Finding::not_storing("recording", &self.vitals.write_failure()),
+            )
+        })
+    }
+
+    async fn alert_if_due(&self, outage: &mut Outage) {
+        let is_long = outage.last_failure - outage.first_failure >= min_duration();
+        if !is_long || outage.send_at.is_none_or(|at| at > Instant::now()) {
+            return;
+        }
+        self.vitals.recording.set_in_outage(true);
+
+        let forwards = (self.forwards)().await;
+        let alert = outage
+            .alert
+            .get_or_insert_with(|| Alert::trigger(&outage.record, &outage.cause, true, Utc::now()));
+        let is_delivered = direct::send(alert, &forwards).await;
+        outage.send_at = (!is_delivered).then(|| Instant::now() + RESEND_INTERVAL);
+    }
+
+    async fn resolve(&self, outage: &Outage) -> sqlx::Result<()> {
+        let Some(alert) = &outage.alert else {
+            return Ok(());
+        };
+        let began = outage.record.opened_at;
+        let ended = began + (outage.last_failure - outage.first_failure);
+        let summary = format!(
+            "Database outage from {} to {}. The alert was: {}",
+            began.format(TIME_FORMAT),
+            ended.format(TIME_FORMAT),
+            outage.cause.summary
+        );
+        store(&self.pools.operator, &outage.record, Some(alert), &summary).await
+    }
+}
+
+/// Resolves an outage that earlier processes could not, because they were stopped during it, for example to change the
+/// database password. Call this before the process registers itself.
+pub async fn resolve_interrupted(pools: &Pools) -> sqlx::Result<()> {
+    let last_seen =
+        sql::stale_heartbeat(&mut *single(&pools.operator).await?, min_duration()).await?;
+    let Some(last_seen) = last_seen else {
+        return Ok(());
+    };
+    let summary = format!(
+        "A gateway crashed or lost its database connection at {}, and a new one connected at {}",
+        last_seen.format(TIME_FORMAT),
+        Utc::now().format(TIME_FORMAT)
+    );
+    store(&pools.operator, &record(pools, last_seen), None, &summary).await
+}
+
+/// Transaction: the notice, the alert and its resolution commit together.
+async fn store(
+    pool: &PgPool,
+    record: &Record,
+    alert: Option<&Alert>,
+    summary: &str,
+) -> sqlx::Result<()> {
+    let mut tx = begin(pool).await?;
+    sql::lock(&mut tx).await?;
+    sql::note_outage(&mut tx, record.opened_at, summary).await?;
+    if incidents::are_wanted(&mut tx, SOURCE).await? {
+        if let Some(alert) = alert {
+            sql::enqueue(&mut tx, alert).await?;
+        }
+        sql::enqueue(
+            &mut tx,
+            &Alert::change(record, Change::Resolved, summary, Utc::now()),
+        )
+        .await?;
+    }
+    tx.commit().await
+}
+
+fn record(pools: &Pools, began: DateTime<Utc>) -> Record {
+    let incident = Detected {
+        kind: IncidentKind::Storage,
+        about: "database".to_owned(),
+        findings: Vec::new(),
+    };
+    let mut record = Record::new(
+        &incident,
+        &[],
+        Poll {
+            now: began,
+            process: Uuid::nil(),
+        },
+    );
+    record.dedup_key = format!(
+        "incident_database_{}",
+        hex::encode(&Sha256::digest(pools.addresses.join(","))[..8])
+    );
+    record
+}

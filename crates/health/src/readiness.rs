@@ -1,0 +1,320 @@
+//! Checks whether this process can do its work. `/readyz`, `status` and the outage alert all use these checks.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use hookgate_base::sqlstate::is_login_refused;
+use hookgate_base::{Stage, Startup};
+use hookgate_deliver::recovery::stall;
+use hookgate_receive::intake::{LogStatus, Occupancy};
+use hookgate_receive::record::readiness::Recording;
+use hookgate_receive::rejected::release::Receiving;
+use hookgate_store::database::{self, Unreplicated};
+use hookgate_store::outage;
+use hookgate_store::sql::queue::workers;
+use hookgate_store::sql::retention::partitions;
+use hookgate_store::sql::system::session;
+use schemars::JsonSchema;
+use serde::Serialize;
+use sqlx::PgPool;
+
+/// The total timeout for the database queries of a readiness check. If the database hangs, `/readyz` fails after this
+/// time.
+pub const TIME_LIMIT: Duration = Duration::from_secs(1);
+
+/// A check that readiness depends on.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
+struct Check {
+    name: &'static str,
+    ok: bool,
+    detail: String,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct Readiness {
+    pub ready: bool,
+    checks: Vec<Check>,
+}
+
+/// What the readiness of a process depends on.
+#[derive(Debug, Clone)]
+pub struct Vitals {
+    pub pool: PgPool,
+    pub recording: Arc<Recording>,
+    pub intake: Option<Arc<Occupancy>>,
+    pub receiving: Receiving,
+    /// How long a worker may go without a heartbeat. `None` if readiness does not depend on workers.
+    pub worker_lease: Option<Duration>,
+    pub startup: Startup,
+}
+
+impl Vitals {
+    /// Whether there is an intake log that takes more requests, also those of endpoints.
+    pub fn can_buffer(&self) -> bool {
+        self.intake_check().is_some_and(|check| check.ok) && self.endpoints_check().is_none()
+    }
+
+    fn intake_check(&self) -> Option<Check> {
+        let log = self.intake.as_ref()?;
+        let bucket = self.receiving.logs.bucket.as_ref();
+        if bucket.is_some()
+            && self
+                .receiving
+                .stores
+                .bucket
+                .as_ref()
+                .is_some_and(|store| store.is_foreign())
+        {
+            return Some(failed(
+                "intake",
+                "its bucket belongs to another database; `hookgate status` says which",
+            ));
+        }
+        let is_away =
+            log.append_fault().is_some() || bucket.is_some_and(|it| it.latest().fault.is_some());
+        Some(match (is_away, bucket) {
+            (true, Some(_)) => failed(
+                "intake",
+                "its bucket can't be used; `hookgate intake` says why",
+            ),
+            (true, None) => failed(
+                "intake",
+                "its disk can't be written; `hookgate intake` says why",
+            ),
+            (false, _) => spooling(&log.status()),
+        })
+    }
+
+    fn endpoints_check(&self) -> Option<Check> {
+        self.receiving
+            .obstacle_to_endpoints()
+            .map(|why| failed("endpoints", why))
+    }
+
+    /// What happens to webhooks while the database accepts no writes.
+    pub(crate) fn effect_on_senders(&self) -> &'static str {
+        match (self.receiving.is_on(), self.can_buffer()) {
+            (false, _) => "this process can't do its work",
+            (true, true) => "the intake log is buffering webhooks",
+            (true, false) => "webhooks get 503",
+        }
+    }
+
+    pub(crate) fn write_failure(&self) -> String {
+        format!(
+            "Postgres rejects writes or is too slow; {}",
+            self.effect_on_senders()
+        )
+    }
+
+    /// The name and detail of a check that finds the database unusable.
+    pub(crate) async fn database_fault(&self) -> Option<(&'static str, String)> {
+        let vitals = Self {
+            worker_lease: None,
+            ..self.clone()
+        };
+        let checks = vitals.database_checks(5 * TIME_LIMIT).await;
+        checks
+            .into_iter()
+            .find(|check| !check.ok && check.name != "recording")
+            .map(|check| (check.name, check.detail))
+    }
+
+    async fn database_checks(&self, timeout: Duration) -> Vec<Check> {
+        match self.startup.stage() {
+            Stage::Begun | Stage::Waiting(_) => {
+                return vec![failed(
+                    "database",
+                    "the gateway can't finish starting without it",
+                )];
+            }
+            Stage::Failed(_) => return vec![failed("start", "has failed; the log says why")],
+            Stage::Complete => {}
+        }
+
+        let began = Instant::now();
+        let checked = database::with_timeout(timeout, run_checks(self)).await;
+        outage::record_result("readiness", &checked);
+        match checked {
+            Ok(checks) => checks,
+            Err(error) if is_login_refused(&error) => {
+                vec![failed(
+                    "database",
+                    "Postgres rejects the user, password or database name in `database.url`",
+                )]
+            }
+            // The checks share a pool with the dashboard and maintenance, which may be busy while webhooks are stored.
+            Err(_) if self.recording.has_worked_since(began) => {
+                vec![passed("database", "stores webhooks")]
+            }
+            Err(_) => vec![failed(
+                "database",
+                "Postgres is unreachable or does not respond in time",
+            )],
+        }
+    }
+
+    pub async fn readiness(&self) -> Readiness {
+        let mut checks = self.database_checks(TIME_LIMIT).await;
+        checks.extend(self.intake_check());
+        checks.extend(self.endpoints_check());
+        // Once readiness rests on the bucket, what is known of it must be recent.
+        if let Some(bucket) = self
+            .receiving
+            .logs
+            .bucket
+            .as_ref()
+            .filter(|_| checks.iter().any(|check| !check.ok))
+        {
+            bucket.look_again();
+        }
+        // If the database is unreachable but the intake log can still buffer requests, report the process as ready.
+        // Otherwise a load balancer would stop sending requests to this process, although the process can still accept
+        // them.
+        let is_spooled =
+            |check: &Check| self.can_buffer() && ["database", "recording"].contains(&check.name);
+        // All gateways share the bucket. If its failure made them unready, none would be left for a working database.
+        // Nor does a failing disk keep requests from the database.
+        let is_dispensable =
+            self.receiving.logs.bucket.is_some() || self.receiving.logs.fault().is_some();
+        let is_spared = |check: &Check| is_dispensable && check.name == "intake";
+        // A load balancer that dropped a gateway because of its worker would turn late webhooks into lost ones.
+        let is_advisory =
+            |check: &Check| self.receiving.is_on() && ["workers", "work"].contains(&check.name);
+        let ready = checks
+            .iter()
+            .all(|check| check.ok || is_spooled(check) || is_spared(check) || is_advisory(check));
+        Readiness { ready, checks }
+    }
+}
+
+/// Returns the failed checks that keep this process from recording requests, each as its name and its detail.
+pub async fn obstacles_to_recording(vitals: Vitals) -> sqlx::Result<Vec<(&'static str, String)>> {
+    let vitals = Vitals {
+        worker_lease: None,
+        ..vitals
+    };
+    let mut checks = database::with_timeout(5 * TIME_LIMIT, run_checks(&vitals)).await?;
+    // Readiness soon forgets a failed write, so that a load balancer sends requests again. The incident must stay open.
+    let is_still_failing =
+        vitals.recording.is_in_outage() && vitals.recording.failed_at().is_some();
+    if is_still_failing && checks.iter().all(|check| check.ok) {
+        checks.push(failed("recording", &vitals.write_failure()));
+    }
+    checks.extend(
+        vitals
+            .intake
+            .as_ref()
+            .map(|occupancy| spooling(&occupancy.status())),
+    );
+    checks.extend(vitals.endpoints_check());
+    Ok(checks
+        .into_iter()
+        .filter(|check| !check.ok)
+        .map(|check| (check.name, check.detail))
+        .collect())
+}
+
+impl Readiness {
+    /// The failed checks in one line.
+    pub fn failures(&self) -> String {
+        let failed = self.checks.iter().filter(|check| !check.ok);
+        failed
+            .map(|check| format!("{}: {}", check.name, check.detail))
+            .collect::<Vec<_>>()
+            .join("; ")
+    }
+}
+
+/// Runs the checks in order. Stops early if the database is read-only or lacks migrations, because the later checks
+/// need a writable database with the current schema.
+async fn run_checks(vitals: &Vitals) -> sqlx::Result<Vec<Check>> {
+    let mut checks = Vec::new();
+    // This comes first, because commits that wait for a standby may hold all connections of the pool.
+    let replicated = vitals.recording.replication.require(&vitals.pool).await;
+    if let Some(fault) = replicated.as_ref().err().and_then(Unreplicated::from_error) {
+        return Ok(vec![failed("database", &fault.to_string())]);
+    }
+    // One transaction for all checks, which only read.
+    let mut conn = database::begin(&vitals.pool).await?;
+    if !session::may_write(&mut conn).await? {
+        return Ok(vec![failed(
+            "database",
+            "Postgres is read-only, or is a standby",
+        )]);
+    }
+    replicated?;
+    let pending = database::pending_on(&mut conn).await?;
+    checks.push(passed("database", "answers"));
+    if pending > 0 {
+        checks.push(failed(
+            "migrations",
+            &format!("{pending} missing; run `hookgate migrate`"),
+        ));
+        return Ok(checks);
+    }
+    checks.push(passed("migrations", "current"));
+
+    let today = partitions::now(&mut conn).await?.date_naive();
+    checks.push(
+        match partitions::missing(&mut conn, today, today)
+            .await?
+            .is_empty()
+        {
+            true => passed("partitions", "today's exist"),
+            false => failed(
+                "partitions",
+                "today's are missing; maintenance makes them, see its log",
+            ),
+        },
+    );
+    checks.push(match vitals.recording.is_failing() {
+        false => passed("recording", "works"),
+        true => failed("recording", &vitals.write_failure()),
+    });
+    if let Some(lease) = vitals.worker_lease {
+        checks.push(match workers::alive(&mut conn, lease).await? {
+            0 => failed(
+                "workers",
+                "no worker sent a heartbeat within its lease; start one with the worker role",
+            ),
+            alive => passed("workers", &format!("{alive} alive")),
+        });
+        checks.push(match stall::why() {
+            None => passed("work", "not stalled"),
+            Some(why) => failed("work", &format!("jobs are due, but none finishes: {why}")),
+        });
+    }
+    Ok(checks)
+}
+
+/// Returns the intake log's readiness check, which passes if the log has room to buffer more requests.
+fn spooling(log: &LogStatus) -> Check {
+    let LogStatus {
+        deliveries,
+        set_aside,
+        ..
+    } = log;
+    let detail =
+        format!("{deliveries} deliveries wait for the database, {set_aside} were set aside");
+    match log.bytes < log.limit {
+        true => passed("intake", &detail),
+        false => failed("intake", &format!("full: {detail}")),
+    }
+}
+
+fn passed(name: &'static str, detail: &str) -> Check {
+    Check {
+        name,
+        ok: true,
+        detail: detail.to_owned(),
+    }
+}
+
+fn failed(name: &'static str, detail: &str) -> Check {
+    Check {
+        name,
+        ok: false,
+        detail: detail.to_owned(),
+    }
+}

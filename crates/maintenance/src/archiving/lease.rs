@@ -1,0 +1,52 @@
+//! Lets one gateway at a time archive and drop days.
+
+use std::time::Duration;
+
+use hookgate_store::database::{begin_with, query};
+use hookgate_store::lease::{Lease, LeaseRow};
+use sqlx::{PgPool, Postgres, Transaction};
+use uuid::Uuid;
+
+use hookgate_archive::catalog;
+
+/// Takes the lease if it is free. `is_equipped` says that this process has `[archive]` in its file. A process without it
+/// leaves the lease to those that have one, while there are any.
+pub(super) async fn take(
+    pool: &PgPool,
+    time: Duration,
+    is_equipped: bool,
+) -> sqlx::Result<Option<Lease>> {
+    let stamp = is_equipped.then_some("equipped_at");
+    let row = LeaseRow {
+        table: "hookgate.archive_writer",
+        key: Vec::new(),
+        holder: "token",
+        stamp,
+    };
+    let lease = Lease::new(row, Uuid::now_v7(), time);
+    let none_is_equipped =
+        "equipped_at is null or equipped_at < clock_timestamp() - interval '5 minutes'";
+    query(pool, async |conn| catalog::deployment(conn).await).await?;
+    Ok(lease
+        .take(
+            pool,
+            if is_equipped {
+                "true"
+            } else {
+                none_is_equipped
+            },
+        )
+        .await?
+        .then_some(lease))
+}
+
+/// Begins a transaction that has checked the lease. The planner would spend longer on compiling its statements than on
+/// running them.
+pub(super) async fn begin(
+    pool: &PgPool,
+    lease: &Lease,
+) -> sqlx::Result<Transaction<'static, Postgres>> {
+    let mut tx = begin_with(pool, "set local jit = off").await?;
+    lease.check(&mut tx).await?;
+    Ok(tx)
+}

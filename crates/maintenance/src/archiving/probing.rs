@@ -1,0 +1,32 @@
+//! Tries the archive's bucket regularly. Weeks can pass without a day to write, and a restore or an erasure needs the
+//! bucket at any time.
+
+use hookgate_net::bucket::Probe;
+use sqlx::PgPool;
+
+use crate::round::Round;
+use hookgate_archive::Archive;
+use hookgate_health::failing_steps::ARCHIVE_BUCKET;
+
+/// Stores each failure, and its end, so that every process can report it. Runs until the future is dropped.
+pub(crate) async fn watch(pool: &PgPool, archive: Option<&Archive>) {
+    let Some(archive) = archive else { return };
+    // An earlier process may have left a failure behind.
+    let mut probe = Probe::new(archive.bucket().clone());
+    let mut is_cleared = false;
+    loop {
+        tokio::time::sleep(probe.pause()).await;
+        let error = probe
+            .check(false)
+            .await
+            .err()
+            .map(|error| error.to_string());
+        let is_well = error.is_none();
+        if is_well && is_cleared {
+            continue;
+        }
+        let mut round = Round::default();
+        round.note_failure(ARCHIVE_BUCKET, error);
+        is_cleared = round.end(pool).await && is_well;
+    }
+}

@@ -1,0 +1,173 @@
+//! Keeps searches quick: indexes closed days, and sums up past hours.
+//!
+//! Promise: neither blocks recording, and any number of gateways may do both at once. Searches give the same answers
+//! while something is missing, only later.
+
+use std::time::{Duration, Instant};
+
+use chrono::TimeDelta;
+use hookgate_base::supervisor::Supervisor;
+use hookgate_store::database::{
+    acquire, begin, is_pooled, query, single, with_timeout, without_release_checks,
+};
+use hookgate_store::sql::ordering::ordering_keys;
+use hookgate_store::sql::retention::partitions;
+use hookgate_store::sql::search::days::{self, Index, Partition};
+use hookgate_store::sql::search::hours::{self, Due};
+use hookgate_store::sql::system::session;
+use sqlx::PgPool;
+use tokio::time::{MissedTickBehavior, interval, sleep};
+
+use crate::TIME_LIMIT;
+use crate::round::Round;
+use hookgate_operations::traffic;
+
+/// The interval between two looks for work.
+const ROUND: Duration = Duration::from_secs(60);
+/// How long after its end a day or an hour counts as closed.
+const SETTLED: Duration = Duration::from_secs(5 * 60);
+/// How long a gateway has to begin the build that it has reserved.
+const RESERVED: Duration = Duration::from_secs(30);
+/// The time limit for building one index.
+const BUILDING: Duration = Duration::from_secs(3600);
+/// How long one round looks for later attempts and duplicates in hours that are summed up.
+const RECOUNTING: Duration = Duration::from_secs(2);
+/// How often an hour is checked if nothing suggests a change.
+const RECHECK: Duration = Duration::from_secs(24 * 3600);
+
+pub(super) fn start(tasks: &mut Supervisor, pool: &PgPool) {
+    tasks.spawn_after_startup("search_indexes", pool, |pool| async move {
+        without_release_checks(repeat(&pool, "indexes", || index_days(&pool))).await;
+    });
+    tasks.spawn_after_startup("traffic_sums", pool, |pool| async move {
+        without_release_checks(repeat(&pool, "sums", || sum_hours(&pool))).await;
+    });
+}
+
+async fn repeat<Work>(pool: &PgPool, step: &'static str, work: impl Fn() -> Work)
+where
+    Work: Future<Output = sqlx::Result<()>>,
+{
+    let mut tick = interval(ROUND);
+    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        tick.tick().await;
+        let mut round = Round::default();
+        round.note(step, &work().await);
+        round.end(pool).await;
+    }
+}
+
+/// Builds the missing indexes, the newest day first. If one can't be built, goes on with the others and then returns
+/// that error.
+async fn index_days(pool: &PgPool) -> sqlx::Result<()> {
+    let mut outcome = Ok(());
+    for (partition, index) in with_timeout(TIME_LIMIT, missing_indexes(pool)).await? {
+        if !with_timeout(
+            TIME_LIMIT,
+            query(pool, async |conn| days::reserve(conn, RESERVED).await),
+        )
+        .await?
+        {
+            break;
+        }
+        let began = Instant::now();
+        outcome =
+            outcome.and(with_timeout(BUILDING + TIME_LIMIT, build(pool, &partition, index)).await);
+        with_timeout(
+            TIME_LIMIT,
+            query(pool, async |conn| days::release(conn).await),
+        )
+        .await?;
+        rest(began).await;
+    }
+    outcome
+}
+
+async fn missing_indexes(pool: &PgPool) -> sqlx::Result<Vec<(Partition, Index)>> {
+    let mut conn = single(pool).await?;
+    let now = partitions::now(&mut conn).await?;
+    let open = now
+        .checked_sub_signed(TimeDelta::from_std(SETTLED).unwrap_or_default())
+        .unwrap_or(now)
+        .date_naive();
+    let closed = days::partitions(&mut conn)
+        .await?
+        .into_iter()
+        .rev()
+        .filter(|partition| partition.day < open);
+    let all = closed.flat_map(|partition| Index::ALL.map(|index| (partition.clone(), index)));
+    Ok(all
+        .filter(|(partition, index)| partition.lacks(*index))
+        .collect())
+}
+
+/// Builds an index on a connection that leaves the pool, so that heartbeats and the API do not wait for it.
+async fn build(pool: &PgPool, partition: &Partition, index: Index) -> sqlx::Result<()> {
+    // Another gateway may have built it, or dropped the day.
+    let is_it = |(other, its): &(Partition, Index)| {
+        (&other.class, other.day, *its) == (&partition.class, partition.day, index)
+    };
+    if !missing_indexes(pool).await?.iter().any(is_it) {
+        return Ok(());
+    }
+    let mut conn = acquire(pool).await?.detach();
+    if !is_pooled(pool) {
+        days::allow_time(&mut conn, BUILDING).await?;
+    }
+    partition.build(&mut conn, index).await?;
+    tracing::debug!(class = partition.class, day = %partition.day, ?index, "search.indexed");
+    sqlx::Connection::close(conn).await
+}
+
+/// Checks the hours that are new or may have changed. If one fails, goes on with the others and then returns that error.
+async fn sum_hours(pool: &PgPool) -> sqlx::Result<()> {
+    let listing = query(pool, async |conn| {
+        hours::follow_days(conn, SETTLED).await?;
+        hours::due(conn, RECHECK).await
+    });
+    let mut outcome = Ok(());
+    let mut recounted = Duration::ZERO;
+    for due in with_timeout(TIME_LIMIT, listing).await? {
+        if recounted > RECOUNTING {
+            break;
+        }
+        let began = Instant::now();
+        match with_timeout(4 * TIME_LIMIT, check(pool, &due)).await {
+            // The database is away.
+            Err(error) if error.as_database_error().is_none() => return Err(error),
+            checked => outcome = outcome.and(checked),
+        }
+        if !due.is_invalid && !due.has_new_places {
+            recounted += began.elapsed();
+        }
+        rest(began).await;
+    }
+    outcome
+}
+
+/// Sums up an hour again if its rows have changed. Transaction: the sums commit together with the hour's state.
+async fn check(pool: &PgPool, due: &Due) -> sqlx::Result<()> {
+    let mut tx = begin(pool).await?;
+    if !due.lock(&mut tx).await? {
+        return Ok(());
+    }
+    session::set_statement_timeout(&mut tx, TIME_LIMIT).await?;
+    let counts = hours::counts(&mut tx, due.hour).await?;
+    let was_always_empty = counts.iter().chain(&due.counts).all(|count| *count == 0);
+    if !was_always_empty && (due.is_invalid || counts != due.counts) {
+        traffic::sums::store(&mut tx, due.hour).await?;
+    }
+    let has_other_deliveries = due.is_invalid || counts.first() != due.counts.first();
+    let may_lack_keys =
+        !was_always_empty && (has_other_deliveries || due.has_new_places || due.has_unread_keys);
+    let has_unread_keys =
+        may_lack_keys && ordering_keys::any_unread(&mut tx, due.hour.range()).await?;
+    due.checked(&mut tx, &counts, has_unread_keys).await?;
+    tx.commit().await
+}
+
+/// Pauses for as long as the work since `began` took, so that catching up leaves the database time for recording.
+async fn rest(began: Instant) {
+    sleep(began.elapsed().min(ROUND)).await;
+}

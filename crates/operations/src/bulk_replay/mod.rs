@@ -1,0 +1,376 @@
+//! Replays many deliveries, in small batches.
+//!
+//! Promise: each delivery is replayed once, oldest first, even if gateways crash or work on the same replay
+//! concurrently. One transaction queues a delivery's jobs and advances the replay's cursor.
+//!
+//! The replay goes by what had happened when it was counted. A job that ends later was not in its plan, and is left alone. So is a
+//! handler that subscribes later.
+
+pub mod api;
+mod conditions;
+mod plan;
+pub mod routes;
+mod sql;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use hookgate_base::sealing::DataKeys;
+use hookgate_store::database::{begin, single};
+use hookgate_store::poller::WorkFlag;
+use hookgate_store::sql::admin::audit::audit;
+use hookgate_store::sql::retention::scope;
+use hookgate_store::sql::search::like;
+use hookgate_store::sql::search::scan::Range;
+use hookgate_store::sql::system::session;
+use hookgate_store::wake::Wake;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use sqlx::{PgConnection, PgPool};
+use uuid::Uuid;
+
+use crate::bulk::{self, BulkOperation, BulkState, EXAMINED};
+use crate::deliveries::Filter;
+use crate::deliveries::Matches;
+use crate::deliveries::api::DeliveryState;
+use crate::filter::DeliveryFilter;
+use crate::replay::api::{Only, ReplayRequest};
+use crate::replay::{Bulk, PartState, ReplayError, replay_in_transaction, states_to_run};
+use api::BulkReplay;
+use hookgate_api::ApiError;
+use sql::{Counted, Criteria, Found, NewBulkReplay, RunningReplay};
+
+/// The pause between two rounds while a replay is running.
+const TICK: Duration = Duration::from_millis(100);
+/// The maximum number of deliveries per replay and round, so that a large replay does not starve the others.
+const PER_ROUND: i64 = 1_000;
+/// The maximum number of events replayed per transaction. Their lanes stay locked until the commit, which delays new
+/// events in those lanes.
+const PER_BATCH: i32 = 50;
+
+impl BulkOperation for BulkReplay {
+    const NOUN: &str = "replay";
+    const PATH: &str = "replays";
+    const SAME: &str = "an identical replay that was started earlier";
+
+    fn state(&self) -> &BulkState {
+        &self.state
+    }
+}
+
+/// Describes which deliveries and jobs a bulk replay covers. It is stored as JSON, and two replay requests are
+/// duplicates if these values are equal.
+#[derive(Debug, Serialize, Deserialize)]
+struct ReplaySelection {
+    filter: DeliveryFilter,
+    only: Only,
+    handlers: Option<Vec<String>>,
+    force: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    run_uncertain: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    run_filtered: bool,
+}
+
+impl ReplaySelection {
+    /// The replay of each delivery. Without `handlers`, it runs the handler that the filter names, or else all.
+    fn of_each(&self) -> ReplayRequest {
+        let handlers = self
+            .handlers
+            .clone()
+            .or_else(|| Some(vec![self.filter.handler.clone()?]));
+        ReplayRequest {
+            handlers,
+            force: self.force,
+            leaves_uncertain: !self.run_uncertain,
+            discard_steps: Vec::new(),
+        }
+    }
+
+    /// An operator has decided against running a dismissed job, so it runs only if the replay asks for it.
+    fn runs_dismissed(&self) -> bool {
+        let DeliveryFilter { state, id, ids, .. } = &self.filter;
+        self.force || *state == Some(DeliveryState::Dismissed) || id.is_some() || ids.is_some()
+    }
+
+    /// Refuses the first unknown name of a source or handler.
+    async fn check_names(&self, conn: &mut PgConnection) -> Result<(), ApiError> {
+        let unknown = |field: &str, name: &str| {
+            ApiError::Invalid(format!(
+                "{field}: no subscribed handler has this name: '{}'",
+                name.escape_debug()
+            ))
+        };
+        self.filter.source_id(conn).await?;
+        if let Some(name) = &self.filter.handler
+            && !sql::subscribes(conn, name, true).await?
+        {
+            return Err(unknown("filter.handler", name));
+        }
+        for name in self.handlers.iter().flatten() {
+            if !sql::subscribes(conn, name, false).await? {
+                return Err(unknown("handlers", name));
+            }
+        }
+        Ok(())
+    }
+
+    /// A name that no longer exists matches nothing. Reads no list of sources or subscriptions, which may be long.
+    async fn criteria(
+        &self,
+        conn: &mut PgConnection,
+        counted: Option<Counted>,
+    ) -> sqlx::Result<Criteria> {
+        let filter = &self.filter;
+        let of = filter.handler.clone();
+        let received = [
+            DeliveryState::Dead,
+            DeliveryState::Pending,
+            DeliveryState::Dismissed,
+            DeliveryState::Done,
+        ];
+        let states = match &filter.state {
+            Some(state) => Some(vec![state.to_string()]),
+            None => of.is_some().then(|| received.map(String::from).to_vec()),
+        };
+        let request = self.of_each();
+        // A conflict (same event id, different body) may be forged or a duplicate. Replay conflicts only if the filter
+        // asks for the state `conflict` or lists delivery ids.
+        let runs_conflicts = filter.state == Some(DeliveryState::Conflict) || filter.ids.is_some();
+        let source = match &filter.source {
+            Some(name) => Some(scope::source_id(conn, name, None).await?.unwrap_or(0)),
+            None => None,
+        };
+        // A handler's job can be done while the delivery as a whole is not, so the search must not check that state.
+        // A dead job always makes its delivery dead, and that state has an index.
+        let mut searched = filter.clone();
+        if of.is_none() && self.handlers.is_some() && filter.state != Some(DeliveryState::Dead) {
+            searched.state = None;
+        }
+        let search = match filter.is_a_search().then(|| Filter::of(&searched)) {
+            Some(search) => {
+                let mut search =
+                    search.map_err(|error| sqlx::Error::Protocol(error.to_string()))?;
+                search.as_of = counted.map(|counted| counted.asked_at);
+                Some(search.resolve(conn).await?)
+            }
+            None => None,
+        };
+
+        // These states ask for existing jobs, so other handlers get a first job only in an explicit backfill.
+        let mut replayed = states_to_run(&request, self.only, runs_conflicts);
+        if matches!(
+            filter.state,
+            Some(DeliveryState::Dead | DeliveryState::Pending)
+        ) && self.only != Only::Unhandled
+        {
+            replayed.retain(|state| !matches!(state, PartState::Unhandled | PartState::Filtered));
+        }
+
+        Ok(Criteria {
+            search,
+            among: None,
+            delays: self.only.delays(),
+            conditions: conditions::ConditionResults::default(),
+            counted,
+            source,
+            tenant: filter.tenant.clone(),
+            event: filter.event.as_deref().map(like),
+            ordering_key: filter.ordering_key.clone(),
+            ids: filter.ids.clone(),
+            states,
+            of,
+            replayed: replayed.into_iter().map(String::from).collect(),
+            handlers: request.handlers,
+            force: self.force,
+            runs_dismissed: self.runs_dismissed(),
+        })
+    }
+}
+
+/// Starts a replay, or returns `None` if the same replay already exists. Transaction: the replay and its audit record
+/// commit together.
+async fn start(pool: &PgPool, new: &NewBulkReplay<'_>) -> sqlx::Result<Option<BulkReplay>> {
+    let mut tx = begin(pool).await?;
+    let started = sql::insert(&mut tx, new).await?;
+    if let Some(replay) = &started {
+        let detail = json!({"request": new.request, "reason": new.reason, "rate": new.rate, "expected": new.expected});
+        audit(
+            &mut tx,
+            new.asked_by,
+            "replay.start",
+            &replay.id.to_string(),
+            &detail,
+        )
+        .await?;
+    }
+    tx.commit().await?;
+    Ok(started)
+}
+
+/// Works on the running replays until the future is dropped.
+pub async fn run(pool: PgPool, keys: Arc<DataKeys>, wake: Arc<Wake>) {
+    bulk::run::<BulkReplay, _, _>(
+        &pool,
+        sql::RUNNING,
+        (&wake.poller, &[WorkFlag::Replays]),
+        TICK,
+        |running| advance(&pool, &keys, &wake, running),
+    )
+    .await;
+}
+
+/// Replays as many further deliveries as the rate limit allows. Returns `false` if another gateway advanced the cursor
+/// first, or the replay was stopped.
+async fn advance(
+    pool: &PgPool,
+    keys: &DataKeys,
+    wake: &Wake,
+    running: RunningReplay,
+) -> sqlx::Result<bool> {
+    let limit = running.allowed.min(PER_ROUND);
+    // `allowed` depends on the elapsed time, so it can be negative if the database's clock was set back.
+    if limit <= 0 {
+        return Ok(true);
+    }
+    let selection: ReplaySelection = serde_json::from_value(running.request.clone())
+        .map_err(|error| sqlx::Error::Decode(error.into()))?;
+    let range = Range {
+        after: running.cursor,
+        last: running.last,
+    };
+    let mut criteria = selection
+        .criteria(&mut *single(pool).await?, Some(running.counted))
+        .await?;
+    let (found, end) = search(pool, keys, &selection, &mut criteria, range, limit).await?;
+    let ids: Vec<_> = found.iter().map(|one| (one.id, one.events)).collect();
+    let among: Matches = found
+        .into_iter()
+        .flat_map(|one| one.handlers.into_iter().map(move |name| (one.id, name)))
+        .collect();
+    let bulk = Bulk {
+        only: selection.only,
+        run_filtered: selection.run_filtered,
+        runs_dismissed: selection.runs_dismissed(),
+        among: &among,
+        counted_at: running.counted.asked_at,
+    };
+    let request = selection.of_each();
+    let mut cursor = running.cursor;
+    for batch in batches(&ids) {
+        let Some(&last) = batch.last() else { continue };
+        if !replay(
+            pool,
+            keys,
+            &running,
+            (cursor, last),
+            &batch,
+            (&request, &bulk),
+        )
+        .await?
+        {
+            return Ok(false);
+        }
+        wake.notify();
+        cursor = last;
+    }
+    if (ids.len() as i64) < limit {
+        let mut tx = begin(pool).await?;
+        bulk::move_cursor::<BulkReplay>(&mut tx, running.id, cursor, end).await?;
+        tx.commit().await?;
+    }
+    Ok(true)
+}
+
+/// Splits deliveries into batches of at most [`PER_BATCH`] events. A delivery with more events than that gets its own
+/// batch.
+fn batches(deliveries: &[(Uuid, i32)]) -> Vec<Vec<Uuid>> {
+    let mut batches = Vec::<Vec<Uuid>>::new();
+    let mut room = 0;
+    for &(id, events) in deliveries {
+        match batches.last_mut() {
+            Some(batch) if events <= room => batch.push(id),
+            _ => {
+                batches.push(vec![id]);
+                room = PER_BATCH;
+            }
+        }
+        room -= events;
+    }
+    batches
+}
+
+/// Returns the next matching deliveries, and the id of the last delivery examined. That id is `None` if the search
+/// reached the end of the range. Transaction: reads only.
+async fn search(
+    pool: &PgPool,
+    keys: &DataKeys,
+    selection: &ReplaySelection,
+    criteria: &mut Criteria,
+    range: Range,
+    limit: i64,
+) -> sqlx::Result<(Vec<Found>, Option<Uuid>)> {
+    // The next `limit` candidates often all match, which makes a wider search unnecessary.
+    let mut found = (Vec::new(), None);
+    for most in [limit, EXAMINED] {
+        let mut tx = begin(pool).await?;
+        let mut window = criteria.window(&mut tx, keys, range, most).await?;
+        // Only now, because these settings rule out the index of terms.
+        session::plan_by_index(&mut tx).await?;
+        criteria.conditions =
+            conditions::check(&mut tx, keys, selection, criteria, &mut window, limit).await?;
+        found = (
+            sql::next(&mut tx, &window, criteria, limit).await?,
+            window.end,
+        );
+        if found.0.len() as i64 == limit || window.end.is_none() {
+            break;
+        }
+    }
+    Ok(found)
+}
+
+/// Replays one batch. Returns `false` if the cursor is not at `from` any more, or the replay was stopped.
+/// Transaction: the cursor, the jobs and the progress commit together.
+async fn replay(
+    pool: &PgPool,
+    keys: &DataKeys,
+    running: &RunningReplay,
+    (from, to): (Uuid, Uuid),
+    batch: &[Uuid],
+    (request, bulk): (&ReplayRequest, &Bulk<'_>),
+) -> sqlx::Result<bool> {
+    let mut tx = begin(pool).await?;
+    if !bulk::move_cursor::<BulkReplay>(&mut tx, running.id, from, Some(to)).await? {
+        return Ok(false);
+    }
+    let done =
+        match replay_in_transaction(&mut tx, keys, batch, request, Some(bulk), &running.asked_by)
+            .await
+        {
+            Ok(done) => done,
+            Err(ReplayError::Database(error)) => return Err(error),
+            Err(refused) => return Err(sqlx::Error::Protocol(refused.to_string())),
+        };
+    sql::tally(&mut tx, running.id, batch.len(), &done).await?;
+    tx.commit().await?;
+    done.count();
+    Ok(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn batches_keep_the_order_and_a_large_delivery_is_alone() {
+        let events = [1, PER_BATCH - 1, 1, 25_000, 1, 1];
+        let deliveries: Vec<_> = (0..).map(Uuid::from_u128).zip(events).collect();
+        let batches = batches(&deliveries);
+        let numbers: Vec<Vec<u128>> = batches
+            .iter()
+            .map(|batch| batch.iter().map(Uuid::as_u128).collect())
+            .collect();
+        assert_eq!(numbers, [vec![0, 1], vec![2], vec![3], vec![4, 5]]);
+    }
+}

@@ -1,0 +1,94 @@
+//! Counts the deliveries that a bulk replay would cover, without changing anything.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use hookgate_base::sealing::DataKeys;
+use hookgate_store::sql::ordering::ordering_keys::without_jit;
+use hookgate_store::sql::search::scan::Range;
+use sqlx::PgConnection;
+
+use super::api::{ReplayPart, ReplayPlan};
+use super::{ReplaySelection, conditions, sql};
+use crate::bulk::EXAMINED;
+use crate::filter::COUNTING;
+use crate::replay::PartState;
+
+/// Counts the deliveries that a bulk replay would cover. Returns `None` if counting times out.
+pub(super) async fn plan(
+    conn: &mut PgConnection,
+    keys: &DataKeys,
+    selection: &ReplaySelection,
+    mut range: Range,
+    rate: i32,
+) -> sqlx::Result<Option<ReplayPlan>> {
+    let started = Instant::now();
+    without_jit(&mut *conn).await?;
+    let mut criteria = selection.criteria(&mut *conn, None).await?;
+    let runs_dead = criteria
+        .replayed
+        .iter()
+        .any(|state| state == PartState::Dead.as_str());
+    let mut plan = ReplayPlan::default();
+    let mut parts = BTreeMap::new();
+    loop {
+        let mut window = criteria.window(&mut *conn, keys, range, EXAMINED).await?;
+        criteria.conditions = conditions::check(
+            &mut *conn,
+            keys,
+            selection,
+            &criteria,
+            &mut window,
+            EXAMINED,
+        )
+        .await?;
+        for count in sql::count(&mut *conn, &window, &criteria).await? {
+            match (count.handler, count.state) {
+                (Some(handler), Some(state)) => {
+                    let unguarded = count.is_unguarded.unwrap_or_default();
+                    let excluded = count.is_excluded.unwrap_or_default();
+                    let part = parts
+                        .entry((handler.clone(), state.to_string(), unguarded, excluded))
+                        .or_insert_with(|| ReplayPart {
+                            handler,
+                            state,
+                            deliveries: 0,
+                            replayed: false,
+                            unguarded,
+                            excluded,
+                        });
+                    part.deliveries += count.deliveries;
+                    part.replayed |= count.replayed > 0;
+                }
+                _ => {
+                    plan.deliveries += count.replayed;
+                    plan.cancelled =
+                        Some(plan.cancelled.unwrap_or(0) + count.cancelled).filter(|all| *all > 0);
+                    plan.unguarded += count.unguarded;
+                    if runs_dead {
+                        plan.uncertain += count.uncertain;
+                        plan.uncertain_ids
+                            .extend(count.uncertain_ids.into_iter().flatten());
+                        plan.uncertain_ids.truncate(sql::NAMED);
+                    }
+                    plan.oldest = plan.oldest.or(count.oldest);
+                    plan.newest = count.newest.or(plan.newest);
+                }
+            }
+        }
+        match window.end {
+            Some(_) if started.elapsed() > COUNTING => return Ok(None),
+            Some(end) => range.after = end,
+            None => break,
+        }
+    }
+    plan.seconds = plan.deliveries.div_euclid(i64::from(rate.max(1))) + 1;
+    plan.handlers = parts.into_values().collect();
+    plan.done = plan
+        .handlers
+        .iter()
+        .filter(|part| part.state == PartState::Done)
+        .map(|part| part.deliveries)
+        .sum();
+    Ok(Some(plan))
+}

@@ -1,0 +1,279 @@
+//! `/replays`: starts, lists and controls replays of many deliveries.
+
+use axum::extract::FromRequestParts;
+use hookgate_idempotency::contract;
+use hookgate_store::sql::requests::tenants;
+use http::request::Parts;
+use serde_json::{Value, json};
+
+use super::ReplaySelection;
+use super::api::{BulkReplay, BulkReplayRequest, ReplayPlan};
+use super::plan::plan;
+use super::sql::{self, NewBulkReplay};
+use crate::bulk::{self, Control, Started};
+use crate::deliveries::Filter;
+use crate::deliveries::api::DeliveryState;
+use crate::filter::{DeliveryFilter, end_of_arrived, read_keys, stored_key};
+use crate::numbered;
+use crate::replay::api::Only;
+use hookgate_api::confirmation::{UNCONFIRMED, is_confirmed, reason};
+use hookgate_api::openapi::{Description, Reads};
+use hookgate_api::{
+    ActionPath, ApiError, Body, CURSOR, Caller, Json, JsonResult, LIMIT, Number, OperatorState,
+    Role, Routes, Segment,
+};
+
+#[rustfmt::skip]
+pub fn table(routes: Routes) -> Routes {
+    routes
+        .get("/replays", "Lists bulk replays, newest first", &[LIMIT, CURSOR], numbered::list::<BulkReplay>)
+        .post(Role::Operate, "/replays", "Starts a bulk replay of the deliveries that match a filter; supports a dry run", start)
+        .get("/replays/{id}", "Shows a bulk replay with its progress", &[], numbered::show::<BulkReplay>)
+        .post(Role::Operate, "/replays/{id}/{act}", "Pauses, resumes or cancels a replay", control)
+}
+
+/// The default rate of a replay, in deliveries per second.
+const RATE: i32 = 50;
+/// The highest rate that a request may set.
+const HIGHEST_RATE: i32 = 1_000;
+
+async fn start(
+    operator: OperatorState,
+    caller: Caller,
+    key: IdempotencyKey,
+    Body(asked): Body<BulkReplayRequest>,
+) -> Result<Started<ReplayPlan, BulkReplay>, ApiError> {
+    let asked = asked.checked()?;
+    let reason = reason(asked.reason.as_deref())?;
+    let rate = asked.rate.unwrap_or(RATE);
+    let key = key.0.as_deref();
+    let BulkReplayRequest {
+        mut filter,
+        only,
+        handlers,
+        force,
+        run_uncertain,
+        run_filtered,
+        ..
+    } = asked;
+    filter.ordering_key = stored_key(filter.ordering_key.as_deref())?;
+    let selection = ReplaySelection {
+        filter,
+        only,
+        handlers,
+        force,
+        run_uncertain,
+        run_filtered,
+    };
+    let request = json!(selection);
+
+    let mut reading = operator.read().await?;
+    if !asked.plan
+        && let Some(there) = sql::same(&mut reading, key, &request).await?
+    {
+        return existing_replay(there, &request);
+    }
+    selection.check_names(&mut reading).await?;
+    let range = selection
+        .filter
+        .range(end_of_arrived(&mut reading).await?)?;
+    if selection.filter.ordering_key.is_some()
+        || selection.filter.exact.is_some()
+        || selection.filter.tenant.is_some() && tenants::are_read(&mut reading).await?
+    {
+        drop(reading);
+        read_keys(&operator, range).await?;
+        reading = operator.read().await?;
+    }
+    let Some(plan) = plan(&mut reading, &operator.data_keys, &selection, range, rate).await? else {
+        return Err(ApiError::invalid(
+            "filter: its deliveries could not all be read and counted in 20 s; narrow it with after and before",
+        ));
+    };
+    drop(reading);
+    // With `only`, no finished work runs. Then `force` can only be meant for deliveries without guards.
+    if force && only != Only::All && plan.unguarded == 0 {
+        return Err(ApiError::invalid(
+            "force also runs finished work, so it requires \"only\": \"all\"",
+        ));
+    }
+    if asked.plan {
+        return Ok(Started::Planned(plan));
+    }
+    let (expected, unguarded, uncertain) = (plan.deliveries, plan.unguarded, plan.uncertain);
+    confirm(expected, force || run_uncertain, asked.count)?;
+    let asked_by = &*caller.name;
+    let request = &request;
+    let new = NewBulkReplay {
+        asked_by,
+        reason,
+        request,
+        key,
+        rate,
+        expected,
+        unguarded,
+        uncertain,
+        range,
+    };
+    match super::start(&operator.pool, &new).await? {
+        Some(started) => Ok(Started::New(started)),
+        // A concurrent request has just started the same replay.
+        None => {
+            let there = sql::same(&mut *operator.read().await?, key, request).await?;
+            let ended = ApiError::Conflict("the same replay has just ended: try again".to_owned());
+            existing_replay(there.ok_or(ended)?, request)
+        }
+    }
+}
+
+/// Responds to a repeated request by returning `there`, the replay that already exists. Fails if that replay has the
+/// same `Idempotency-Key` but different parameters.
+fn existing_replay(
+    there: BulkReplay,
+    request: &Value,
+) -> Result<Started<ReplayPlan, BulkReplay>, ApiError> {
+    if there.request == *request {
+        return Ok(Started::Same(there));
+    }
+    Err(ApiError::Conflict(format!(
+        "this Idempotency-Key started replay {}, which has different parameters: use a new key",
+        there.id
+    )))
+}
+
+impl BulkReplayRequest {
+    fn checked(self) -> Result<Self, ApiError> {
+        let invalid = |text: &str| Err(ApiError::invalid(text));
+        if self.filter == DeliveryFilter::default() {
+            return invalid(
+                "filter: select deliveries by source, event, handler, state, after, before, ordering_key or ids",
+            );
+        }
+        if matches!(self.filter.state, Some(DeliveryState::Unknown(_))) {
+            return Err(ApiError::Invalid(format!(
+                "filter.state must be one of: {}",
+                DeliveryState::NAMES.join(", ")
+            )));
+        }
+        self.filter.check_ids()?;
+        Filter::of(&self.filter)?;
+        if self.handlers.as_ref().is_some_and(Vec::is_empty) {
+            return invalid("handlers must name at least one; without it, all handlers run");
+        }
+        if self
+            .rate
+            .is_some_and(|rate| !(1..=HIGHEST_RATE).contains(&rate))
+        {
+            return Err(ApiError::Invalid(format!(
+                "rate must be a whole number from 1 to {HIGHEST_RATE}"
+            )));
+        }
+        Ok(self)
+    }
+}
+
+/// The request's `Idempotency-Key`.
+#[derive(Debug)]
+struct IdempotencyKey(Option<String>);
+
+impl<S: Sync> FromRequestParts<S> for IdempotencyKey {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
+        contract::optional_key(&parts.headers)
+            .map(Self)
+            .map_err(|problem| ApiError::Invalid(format!("Idempotency-Key: {problem}")))
+    }
+}
+
+impl Reads for IdempotencyKey {
+    fn describe(route: &mut Description<'_>) {
+        route.idempotency_key("A second request with this key starts no second replay");
+    }
+}
+
+/// Refuses a large or forced replay unless the operator's `count` is within 10% of `expected`, the number of matching
+/// deliveries. The margin is needed because a filter can select by job state, and jobs may have changed state since the
+/// operator counted.
+fn confirm(expected: i64, force: bool, count: Option<i64>) -> Result<(), ApiError> {
+    if is_confirmed(expected, count) || (expected <= UNCONFIRMED && !force) {
+        return Ok(());
+    }
+    let what = if force {
+        " and may repeat side effects"
+    } else {
+        ""
+    };
+    Err(ApiError::Conflict(format!(
+        "this replay covers {expected} deliveries{what}: confirm it with \"count\": {expected} (--count {expected})"
+    )))
+}
+
+impl Segment for Control {
+    fn schema() -> Value {
+        json!({"type": "string", "enum": Self::ALL.map(Self::verb)})
+    }
+
+    fn read(text: &str) -> Result<Self, ApiError> {
+        let control = Self::ALL.into_iter().find(|control| control.verb() == text);
+        control.ok_or(ApiError::NotFound(
+            "the action on a replay must be pause, resume or cancel",
+        ))
+    }
+}
+
+async fn control(
+    operator: OperatorState,
+    caller: Caller,
+    ActionPath(Number(id), control): ActionPath<Number, Control>,
+) -> JsonResult<BulkReplay> {
+    bulk::control(
+        &operator.pool,
+        id,
+        control,
+        &caller.name,
+        |before, after| json!({"before": before, "after": after}),
+    )
+    .await
+    .map(Json)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hookgate_api::RequestBody;
+
+    #[test]
+    fn large_and_forced_replays_want_their_count() {
+        let is_confirmed = |expected, force, count| confirm(expected, force, count).is_ok();
+        assert!(is_confirmed(1_000, false, None) && is_confirmed(0, false, None));
+        assert!(!is_confirmed(1_001, false, None) && !is_confirmed(1, true, None));
+        assert!(is_confirmed(1_001, false, Some(1_001)) && is_confirmed(1, true, Some(1)));
+        assert!(is_confirmed(1_000, true, Some(1_100)) && !is_confirmed(1_000, true, Some(1_101)));
+        assert!(
+            !is_confirmed(5_000, false, Some(i64::MAX))
+                && !is_confirmed(5_000, false, Some(i64::MIN))
+        );
+    }
+
+    #[test]
+    fn an_error_names_the_field() {
+        for (body, field) in [
+            ("{}", "filter"),
+            (r#"{"filter": {"sauce": "a"}}"#, "sauce"),
+            (r#"{"filter": {"state": "late"}}"#, "filter.state"),
+            (r#"{"filter": {"ids": ["x"]}}"#, "filter.ids"),
+            (r#"{"filter": {"ids": []}}"#, "filter.ids"),
+            (r#"{"filter": {"source": "a"}, "rate": 0}"#, "rate"),
+            (r#"{"filter": {"source": "a"}, "handlers": []}"#, "handlers"),
+            (r#"{"filter": {"source": "a"}, "only": "some"}"#, "some"),
+        ] {
+            let error = BulkReplayRequest::read(body.as_bytes())
+                .and_then(BulkReplayRequest::checked)
+                .err()
+                .map(|error| error.to_string())
+                .unwrap_or_default();
+            assert!(error.contains(field), "{body}: {error}");
+        }
+    }
+}

@@ -1,0 +1,568 @@
+//! Queries for the table `bulk_replays`, which stores each bulk replay and its progress, and the search for the
+//! deliveries that a bulk replay selects.
+
+use std::time::{Duration, Instant};
+
+use chrono::{DateTime, Utc};
+use hookgate_base::sealing::DataKeys;
+use hookgate_store::sql::admin::replays::orphaned_call;
+use hookgate_store::sql::ordering::ordering_keys::has_key;
+use hookgate_store::sql::queue::attempts::{SKIPPED, is_unhandled};
+use hookgate_store::sql::queue::dead::is_uncertain;
+use hookgate_store::sql::queue::waiting::Delays;
+use hookgate_store::sql::requests::tenants::DELIVERY_TENANT;
+use hookgate_store::sql::retention::restored::{UNGUARDED, all_dead};
+use hookgate_store::sql::retention::scope::selects;
+use hookgate_store::sql::search::lookup::{self, Prefilter, SearchHint};
+use hookgate_store::sql::search::scan::{Order, Range, Window, matches_event_type};
+use hookgate_store::sql::search::{Stamp, like_stored, state};
+use hookgate_store::sql::{Statement, sql};
+use serde_json::Value;
+use sqlx::{AssertSqlSafe, FromRow, PgConnection};
+use uuid::Uuid;
+
+use super::api::BulkReplay;
+use super::conditions::ConditionResults;
+use crate::deliveries::Filter;
+use crate::deliveries::Matches;
+use crate::numbered::Numbered;
+use crate::replay::PartState;
+use crate::replay::api::Replayed;
+use hookgate_api::ApiError;
+
+/// How long errors and bodies are read for one window.
+pub(super) const READING: Duration = Duration::from_millis(500);
+
+const COLUMNS: &str =
+    "id, state, asked_at, asked_by, reason, request, rate, expected, replayed, queued, redriven, hastened,
+    unguarded, uncertain, ended_at";
+
+impl Numbered for BulkReplay {
+    const TABLE: &str = "hookgate.bulk_replays";
+    const COLUMNS: &str = COLUMNS;
+    const NOT_FOUND: ApiError =
+        ApiError::NotFound("there is no replay with this number; GET /api/v1/replays lists them");
+
+    fn id(&self) -> i64 {
+        self.id
+    }
+}
+
+/// A bulk replay to start.
+#[derive(Debug)]
+pub(super) struct NewBulkReplay<'a> {
+    pub(super) asked_by: &'a str,
+    pub(super) reason: Option<&'a str>,
+    pub(super) request: &'a Value,
+    pub(super) key: Option<&'a str>,
+    pub(super) rate: i32,
+    pub(super) expected: i64,
+    pub(super) unguarded: i64,
+    pub(super) uncertain: i64,
+    pub(super) range: Range,
+}
+
+/// Stores a bulk replay. Returns `None` if its idempotency key was already used, or an identical replay is running or
+/// paused.
+pub(super) async fn insert(
+    conn: &mut PgConnection,
+    new: &NewBulkReplay<'_>,
+) -> sqlx::Result<Option<BulkReplay>> {
+    let query = format!(
+        "insert into hookgate.bulk_replays (asked_by, reason, request, key, rate, expected, cursor, last, unguarded, uncertain,
+                                            last_subscription)
+         values ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, (select max(id) from hookgate.subscriptions))
+             on conflict do nothing returning {COLUMNS}"
+    );
+    let NewBulkReplay {
+        asked_by,
+        reason,
+        request,
+        key,
+        rate,
+        expected,
+        unguarded,
+        uncertain,
+        range,
+    } = new;
+    sql!(
+        AssertSqlSafe(query),
+        asked_by,
+        reason,
+        request,
+        key,
+        rate,
+        expected,
+        range.after,
+        range.last,
+        unguarded
+    )
+    .bind(uncertain)
+    .optional(conn)
+    .await
+}
+
+/// Returns the bulk replay with this idempotency key. If there is none, returns a running or paused replay with an
+/// identical request.
+pub(super) async fn same(
+    conn: &mut PgConnection,
+    key: Option<&str>,
+    request: &Value,
+) -> sqlx::Result<Option<BulkReplay>> {
+    let query = format!(
+        "select {COLUMNS} from hookgate.bulk_replays
+          where key = $1 or (md5(request::text) = md5($2::jsonb::text) and state in ('running', 'paused'))
+          order by key is not distinct from $1 desc limit 1"
+    );
+    sql!(AssertSqlSafe(query), key, request)
+        .optional(conn)
+        .await
+}
+
+/// What a replay's plan could know.
+#[derive(Debug, Clone, Copy, FromRow)]
+pub(super) struct Counted {
+    pub(super) asked_at: DateTime<Utc>,
+    /// `None` if an earlier release started the replay.
+    last_subscription: Option<i32>,
+}
+
+/// A running bulk replay.
+#[derive(Debug, Clone, FromRow)]
+pub(super) struct RunningReplay {
+    pub(super) id: i64,
+    #[sqlx(flatten)]
+    pub(super) counted: Counted,
+    pub(super) asked_by: String,
+    pub(super) request: Value,
+    pub(super) cursor: Uuid,
+    pub(super) last: Uuid,
+    /// The number of deliveries that the replay's rate limit allows right now.
+    pub(super) allowed: i64,
+}
+
+/// Selects each [`RunningReplay`]. After a pause or a crash, `allowed` is capped at one second's worth of deliveries.
+pub(super) const RUNNING: &str = "
+    select id, asked_at, last_subscription, asked_by, request, cursor, last,
+           floor(least(extract(epoch from clock_timestamp() - paced_at), 1) * rate)::bigint as allowed
+      from hookgate.bulk_replays where state = 'running' order by id";
+
+/// Adds a batch of `deliveries` to a bulk replay's counters, and charges it to the rate limit.
+pub(super) async fn tally(
+    conn: &mut PgConnection,
+    id: i64,
+    deliveries: usize,
+    done: &Replayed,
+) -> sqlx::Result<()> {
+    let query = "\
+         update hookgate.bulk_replays
+            set replayed = replayed + $2, queued = queued + $3, redriven = redriven + $4, hastened = hastened + $5,
+                paced_at = greatest(paced_at, clock_timestamp() - interval '1 second') + interval '1 second' * $2 / rate
+          where id = $1";
+    let counts = [
+        deliveries,
+        done.queued.len(),
+        done.redriven.len(),
+        done.hastened.len(),
+    ];
+    counts
+        .into_iter()
+        .fold(sql!(query, id), |statement, count| {
+            statement.bind(count as i64)
+        })
+        .run(conn)
+        .await
+}
+
+/// Whether a handler of this name has a subscription. With `or_retired`, a retired handler counts too.
+pub(super) async fn subscribes(
+    conn: &mut PgConnection,
+    handler: &str,
+    or_retired: bool,
+) -> sqlx::Result<bool> {
+    let query = "\
+         select exists (select from hookgate.subscriptions
+                         where parent is null
+                           and handler = (select id from hookgate.handlers where name = $1 and ($2 or retired_at is null)))";
+    sql!(query, handler, or_retired).value(conn).await
+}
+
+/// The criteria by which a bulk replay selects deliveries and jobs.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Criteria {
+    /// A source, or a template for all of its endpoints.
+    pub(super) source: Option<i32>,
+    pub(super) tenant: Option<String>,
+    /// A LIKE pattern for the event type.
+    pub(super) event: Option<String>,
+    pub(super) ordering_key: Option<String>,
+    pub(super) ids: Option<Vec<Uuid>>,
+    pub(super) states: Option<Vec<String>>,
+    /// If set, only this handler's jobs are considered when a delivery's state is compared with `states`.
+    pub(super) of: Option<String>,
+    /// The handlers that run, or `None` for all. Unless `of` is set, each one's own jobs are compared with `states`.
+    pub(super) handlers: Option<Vec<String>>,
+    /// The job states to replay. A delivery is replayed to a handler if that handler's job has one of these states.
+    pub(super) replayed: Vec<String>,
+    /// Whether restored deliveries are replayed although their guards have expired.
+    pub(super) force: bool,
+    /// Whether dismissed jobs are replayed like other dead jobs.
+    pub(super) runs_dismissed: bool,
+    /// The filter of a list, if the fields above do not say all.
+    pub(super) search: Option<Filter>,
+    /// If the search asks about attempts, the handlers that it selects in the latest window.
+    pub(super) among: Option<Matches>,
+    /// For a running replay. What came to match after its plan is left out.
+    pub(super) counted: Option<Counted>,
+    pub(super) delays: Delays,
+    /// The results for the latest window.
+    pub(super) conditions: ConditionResults,
+}
+
+impl Criteria {
+    /// The first window of the range, with up to `most` deliveries. The plan and the replay both go by these.
+    pub(super) async fn window(
+        &mut self,
+        conn: &mut PgConnection,
+        keys: &DataKeys,
+        range: Range,
+        most: i64,
+    ) -> sqlx::Result<Window> {
+        if let Some(search) = &self.search {
+            let lead = search.lead(conn).await?;
+            let mut window = lookup::window(conn, &lead, (range, Order::OldestFirst), most).await?;
+            search
+                .narrow(
+                    conn,
+                    keys,
+                    &mut window,
+                    (usize::MAX, Instant::now() + READING),
+                )
+                .await?;
+            self.among = search.by_handler(conn, keys, &window).await?;
+            return Ok(window);
+        }
+        let state = self.states.as_deref().and_then(|states| {
+            if let [only] = states {
+                Some(only.as_str())
+            } else {
+                None
+            }
+        });
+        let clue = SearchHint::new(self.ids.as_deref(), self.ordering_key.as_deref(), state);
+        let lead = Prefilter::new(conn, clue, self.source, self.tenant.as_deref()).await?;
+        lookup::window(conn, &lead, (range, Order::OldestFirst), most).await
+    }
+}
+
+/// Returns SQL that filters the deliveries of the window (alias `d`). Each delivery is joined with one row (alias `w`) per
+/// subscribed handler, which holds the state of that handler's job. Subscriptions are looked up by the delivery's
+/// source, or its template, so that a delivery costs the same however many sources there are.
+fn matching(window: &Window, criteria: &Criteria) -> String {
+    let rows = window.rows(SEARCHED);
+    let dead = all_dead();
+    let of = "array(select u.id from hookgate.subscriptions u
+                     where u.source = d.source and u.handler = (select id from hookgate.handlers where name = $9))";
+    let among = match criteria.among {
+        Some(_) => {
+            "((d.id, w.handler) in (select m.id, h.id from unnest($14::uuid[], $15::text[]) as m(id, name)
+                                      join hookgate.handlers h using (name))) is true"
+        }
+        None => "true",
+    };
+    let is_uncertain = is_uncertain("x");
+    let is_unhandled = is_unhandled();
+    let orphaned_call = orphaned_call();
+    let pattern = like_stored("n.pattern");
+    let of = match (&criteria.of, &criteria.handlers) {
+        (Some(_), _) => Some(of),
+        (None, Some(_)) => Some("array[w.subscription]"),
+        (None, None) => None,
+    };
+    let state = state(of);
+    let counts = of.map_or("true".to_owned(), |of| {
+        format!("x.subscription = any({of})")
+    });
+    let is_waiting = criteria.delays.is_waiting();
+    let runs_dismissed = criteria.runs_dismissed;
+    // Several states stand for all deliveries that the handler received, which include those that it reported as unhandled.
+    let was_received = match criteria.states.as_deref() {
+        Some([_, _, ..]) => format!(
+            "exists (select from hookgate.attempts x where x.retention = d.retention and x.delivery = d.id and {counts} offset 0)"
+        ),
+        _ => "false".to_owned(),
+    };
+    let was_in_state = match criteria.states.as_deref() {
+        Some([only]) if only == "dead" => format!(
+            "exists (select from {dead} x where x.delivery = d.id and x.redriven_to is null and x.died_at <= $16 and {counts})"
+        ),
+        Some([only]) if only == "done" => format!(
+            "not exists (select from hookgate.attempts x
+                          where x.retention = d.retention and x.delivery = d.id and x.ended_at > $16 and {counts})"
+        ),
+        _ => "true".to_owned(),
+    };
+    format!(
+        "from ({rows}) d
+         cross join lateral (
+               select t.handler, t.subscription, t.active, t.patterns, t.condition, z.has_uncertain, z.has_cancelled, z.died_at,
+                      case when z.has_certain then 'dead'
+                           when exists (select from hookgate.jobs j
+                                         where j.delivery = d.id and j.subscription = t.subscription
+                                           and {is_waiting}) then 'waiting'
+                           when z.has_uncertain then 'uncertain'
+                           when exists (select from hookgate.jobs x
+                                         where x.delivery = d.id and x.subscription = t.subscription) then 'queued'
+                           when exists (select from {dead} x
+                                         where x.delivery = d.id and x.subscription = t.subscription
+                                           and x.dismissed_at is not null) then 'dismissed'
+                           when exists (select from hookgate.attempts a
+                                         where a.retention = d.retention and a.delivery = d.id
+                                           and a.subscription = t.subscription and {SKIPPED}) then 'skipped'
+                           when exists (select from hookgate.attempts a
+                                         where a.retention = d.retention and a.delivery = d.id
+                                           and a.subscription = t.subscription and {is_unhandled}) then 'unhandled'
+                           when exists (select from hookgate.attempts x
+                                         where x.retention = d.retention and x.delivery = d.id
+                                           and x.subscription = t.subscription)
+                             or exists (select from {dead} x
+                                         where x.delivery = d.id and x.subscription = t.subscription) then 'done'
+                           -- The delivery is held back as a conflict, and no operator has released it.
+                           when d.conflict_with is not null
+                            and not exists (select from hookgate.jobs x where x.delivery = d.id)
+                            and not exists (select from {dead} x where x.delivery = d.id)
+                            and not exists (select from hookgate.attempts x
+                                             where x.retention = d.retention and x.delivery = d.id) then 'conflict'
+                           -- The handler takes only events of this batch that are duplicates.
+                           when d.own is not null and d.batch is not null
+                            and not exists (select from unnest(d.own) as o(event), unnest(t.patterns) as n(pattern)
+                                             where coalesce(d.batch -> o.event::int ->> 'type', '') like {pattern}) then null
+                           -- The delivery is a command (a request to an `api` source) that another handler has already
+                           -- received.
+                           when d.source in (select id from hookgate.sources where provider = 'api')
+                            and (exists (select from hookgate.jobs x where x.delivery = d.id)
+                                 or exists (select from hookgate.attempts x
+                                             where x.retention = d.retention and x.delivery = d.id)) then 'taken'
+                           when {orphaned_call} then 'taken'
+                           when t.subscription = any(d.filtered) then 'filtered'
+                           else 'unhandled' end as state
+                 -- An endpoint has no subscription to a handler that came later, until the first job needs one.
+                 from (select p.handler, p.active, p.patterns, p.routing -> 'when' as condition,
+                              case when p.source = d.source then p.id
+                                   else coalesce((select u.id from hookgate.subscriptions u
+                                                   where (u.source, u.handler) = (d.source, p.handler)), 0) end as subscription
+                         from hookgate.subscriptions p
+                        where p.source = (select coalesce(s.template, s.id) from hookgate.sources s where s.id = d.source)
+                          and p.id <= coalesce($17, p.id)
+                          -- `in (..) is true` makes Postgres put the handlers in a hash table.
+                          and (p.handler in (select id from hookgate.handlers
+                                              where retired_at is null and ($10::text[] is null or name = any($10)))) is true
+                          and exists (select from unnest(p.patterns) as n(pattern) where {} offset 0)
+                       offset 0) t
+                cross join lateral (
+                      select bool_or(is_uncertain) is true as has_uncertain, bool_and(is_uncertain) is false as has_certain,
+                             bool_or(is_cancelled) is true as has_cancelled, min(died_at) as died_at
+                        from (select {is_uncertain} as is_uncertain, x.reason = 'cancelled' as is_cancelled, x.died_at
+                                from {dead} x
+                               where x.delivery = d.id and x.subscription = t.subscription and x.redriven_to is null
+                                 and ({runs_dismissed} or x.dismissed_at is null)) x) z
+               offset 0) w
+         where d.erased_at is null and {among}
+           and ($16::timestamptz is null
+                or (case when w.state in ('dead', 'uncertain') then w.died_at
+                         when w.state in ('waiting', 'skipped', 'unhandled', 'done')
+                         then (select max(x.ended_at) from hookgate.attempts x
+                                where x.retention = d.retention and x.delivery = d.id and x.subscription = w.subscription)
+                     end > $16) is not true and {was_in_state})
+           -- A handler that has left a source keeps only the deliveries that it got.
+           and w.state is not null and (w.active or w.state in ('dead', 'uncertain', 'waiting', 'queued', 'dismissed', 'skipped', 'done'))
+           and {}
+           and ($13::text is null or (select {DELIVERY_TENANT} from hookgate.sources s where s.id = d.source) = $13)
+           and ($5::text is null or {})
+           and ($6::text is null or {})
+           and ($7::uuid[] is null or d.id = any($7))
+           and ($8::text[] is null or {state} = any($8) or {was_received})",
+        matches_event_type(&pattern),
+        selects("d.source", "$4::int", "null::text"),
+        matches_event_type("$5"),
+        has_key("$6")
+    )
+}
+
+/// Binds the parameters of [`matching`] in their order.
+fn search(query: String, window: &Window, criteria: &Criteria) -> Statement {
+    let Criteria {
+        source,
+        tenant,
+        event,
+        ordering_key,
+        ids,
+        states,
+        of,
+        handlers,
+        replayed,
+        force,
+        ..
+    } = criteria;
+    let (deliveries, names): (Vec<_>, Vec<_>) = criteria.among.iter().flatten().cloned().unzip();
+    let excluded: (Vec<_>, Vec<_>) = criteria.conditions.excluded.iter().copied().unzip();
+    let admitted: (Vec<_>, Vec<_>) = criteria.conditions.admitted.iter().copied().unzip();
+    sql!(
+        AssertSqlSafe(query),
+        window,
+        source,
+        event,
+        ordering_key,
+        ids,
+        states,
+        of
+    )
+    .bind(handlers)
+    .bind(replayed)
+    .bind(force)
+    .bind(tenant)
+    .bind(deliveries)
+    .bind(names)
+    .bind(criteria.counted.map(|counted| counted.asked_at))
+    .bind(
+        criteria
+            .counted
+            .and_then(|counted| counted.last_subscription),
+    )
+    .bind(excluded.0)
+    .bind(excluded.1)
+    .bind(admitted.0)
+    .bind(admitted.1)
+}
+
+/// SQL conditions for the two lists of [`ConditionResults`].
+const EXCLUDED: &str =
+    "(((d.id, w.handler) in (select * from unnest($18::uuid[], $19::int[]))) is true)";
+const ADMITTED: &str =
+    "(((d.id, w.handler) in (select * from unnest($20::uuid[], $21::int[]))) is true)";
+
+/// SQL condition: the replay has something to run for the handler `w`.
+fn has_work() -> String {
+    format!("(w.state = any($11::text[]) and not {EXCLUDED} or {ADMITTED})")
+}
+
+/// A delivery and a handler for which only the payload shows whether anything runs.
+#[derive(Debug, FromRow)]
+pub(super) struct Candidate {
+    pub(super) id: Uuid,
+    pub(super) size: i32,
+    pub(super) events: i32,
+    /// The events that are not duplicates, or `None` for all.
+    pub(super) own: Option<Vec<i32>>,
+    pub(super) handler: i32,
+    pub(super) subscription: i32,
+    pub(super) patterns: Vec<String>,
+    pub(super) condition: Option<Value>,
+    /// Whether the state of its jobs is one that the replay runs.
+    pub(super) is_selected: bool,
+}
+
+/// Returns the window's candidates, oldest first.
+pub(super) async fn candidates(
+    conn: &mut PgConnection,
+    window: &Window,
+    criteria: &Criteria,
+) -> sqlx::Result<Vec<Candidate>> {
+    let query = format!(
+        "select d.id, d.size, d.events, d.own, w.handler, w.subscription, w.patterns, w.condition,
+                w.state = any($11::text[]) as is_selected {}
+            -- Without any conditions, this rules a delivery out before its jobs are looked up.
+            and (d.events > 1 or exists (select from hookgate.subscriptions where parent is null and routing ? 'when'))
+            and case when w.state = any($11::text[]) then w.condition is not null
+                     else d.events > 1 and w.active and 'filtered' = any($11::text[])
+                          and w.state not in ('taken', 'conflict')
+                          and (w.condition is not null or w.subscription = any(d.filtered)) end
+          order by d.id",
+        matching(window, criteria)
+    );
+    search(query, window, criteria).all(conn).await
+}
+
+/// A delivery that needs a replay.
+#[derive(Debug, FromRow)]
+pub(super) struct Found {
+    pub(super) id: Uuid,
+    pub(super) events: i32,
+    /// The handlers that run.
+    pub(super) handlers: Vec<String>,
+}
+
+/// Returns up to `limit` deliveries of the window that need a replay, oldest first.
+pub(super) async fn next(
+    conn: &mut PgConnection,
+    window: &Window,
+    criteria: &Criteria,
+    limit: i64,
+) -> sqlx::Result<Vec<Found>> {
+    let query = format!(
+        "select d.id, max(d.events) as events, array_agg((select name from hookgate.handlers where id = w.handler)) as handlers
+             {} and {} and ($12 or not {UNGUARDED})
+          group by d.id order by d.id limit $22",
+        matching(window, criteria), has_work()
+    );
+    search(query, window, criteria).bind(limit).all(conn).await
+}
+
+/// The columns of `deliveries` that the search reads. Headers and bodies are left out.
+const SEARCHED: &str =
+    "id, retention, source, received_at, event_type, ordering_key, events, batch, filtered, conflict_with, erased_at,
+     handler_keys, restored_at, own, coalesce(octet_length(body), 0) as size";
+
+/// A row of the result of `count`. It covers either one handler and state, or the total.
+#[derive(Debug, Clone, PartialEq, FromRow)]
+pub(super) struct Count {
+    /// The handler that this row counts, or `None` if the row is the total for all handlers.
+    pub(super) handler: Option<String>,
+    pub(super) state: Option<PartState>,
+    /// Whether this row counts restored deliveries whose guards have expired. `None` in the total.
+    pub(super) is_unguarded: Option<bool>,
+    /// Whether this row counts deliveries that the handler's condition excludes. `None` in the total.
+    pub(super) is_excluded: Option<bool>,
+    /// The number of matching deliveries.
+    pub(super) deliveries: i64,
+    /// How many of the matching deliveries would be replayed.
+    pub(super) replayed: i64,
+    /// How many of those have a cancelled job that would run.
+    pub(super) cancelled: i64,
+    /// How many have something to replay, but no guards. `replayed` includes them only if the replay is forced.
+    pub(super) unguarded: i64,
+    /// How many have an uncertain dead job, and the first [`NAMED`] of them.
+    pub(super) uncertain: i64,
+    pub(super) uncertain_ids: Option<Vec<Uuid>>,
+    pub(super) oldest: Option<Stamp>,
+    pub(super) newest: Option<Stamp>,
+}
+
+/// How many deliveries with an uncertain job a plan names.
+pub(super) const NAMED: usize = 20;
+
+/// Counts the matches in the window. Returns one row per handler and job
+/// state, plus a total. `oldest` and `newest` cover only the deliveries that would be replayed.
+pub(super) async fn count(
+    conn: &mut PgConnection,
+    window: &Window,
+    criteria: &Criteria,
+) -> sqlx::Result<Vec<Count>> {
+    let query = format!(
+        "select (select h.name from hookgate.handlers h where h.id = f.handler) as handler, state, is_unguarded, is_excluded,
+                count(distinct id) as deliveries, count(distinct id) filter (where has_uncertain) as uncertain,
+                (array_agg(distinct id order by id) filter (where has_uncertain))[1:{NAMED}] as uncertain_ids,
+                count(distinct id) filter (where runs) as replayed,
+                count(distinct id) filter (where runs and has_cancelled) as cancelled,
+                count(distinct id) filter (where is_due and is_unguarded) as unguarded,
+                min(received_at) filter (where runs) as oldest, max(received_at) filter (where runs) as newest
+           from (select d.id, d.received_at, w.handler, w.has_uncertain, w.has_cancelled and not {ADMITTED} as has_cancelled,
+                        case when {ADMITTED} then 'filtered' else w.state end as state,
+                        {} as is_due, {EXCLUDED} as is_excluded,
+                        {UNGUARDED} as is_unguarded {}) f
+          cross join lateral (select is_due and ($12 or not is_unguarded) as runs) r
+          group by grouping sets ((f.handler, state, is_unguarded, is_excluded), ())",
+ has_work(),        matching(window, criteria)
+    );
+    search(query, window, criteria).all(conn).await
+}

@@ -1,0 +1,245 @@
+//! `/deliveries`: searches deliveries, shows one in full, returns its body.
+
+use hookgate_store::sql::requests::deliveries;
+use uuid::Uuid;
+
+use super::api::{
+    Attempt, Delivery, DeliveryCount, DeliveryPage, DeliveryState, DeliverySummary, Job,
+};
+use super::body::Download;
+use super::listing::{self, page};
+use super::{Filter, sql};
+use super::{NO_DELIVERY, ROWS, Range, Visible, events, jobs_sql, must_exist, sent};
+use crate::archive::or_archived;
+use crate::filter::{DeliveryFilter, EQUALS, ERROR, EVENT, KEY, POINTER, STATUS};
+use hookgate_api::{
+    AFTER, ApiError, BEFORE, CURSOR, Caller, Json, JsonResult, LIMIT, OperatorState, Page,
+    Parameter, Parameters, Routes, SOURCE, TENANT, cursor,
+};
+
+#[rustfmt::skip]
+pub fn table(routes: Routes) -> Routes {
+    routes
+        .get_for_tenants("/deliveries", "Searches deliveries, newest first", SEARCH, list)
+        .get_for_tenants("/delivery-count", "Counts matching deliveries, newest first; returns a partial count after about half a second", SEARCH, count)
+        .get_for_tenants("/deliveries/{id}", "Shows a delivery with its headers, body, jobs, attempts and history", &[], show)
+        .get_for_tenants("/deliveries/{id}/body", "Returns a delivery's raw body, exactly as it was received", &[], body)
+        .get_for_tenants("/deliveries/{id}/events", "Lists the events in a delivery; a batch has several", events::PARAMETERS, events::list)
+        .get_for_tenants("/deliveries/{id}/jobs", "Lists a delivery's jobs, at most 1,000", &[], jobs)
+        .get_for_tenants("/deliveries/{id}/attempts", "Lists a delivery's attempts, newest first, at most 1,000", &[], attempts)
+        .get("/deliveries/{id}/sent", "Reconstructs the requests that forwards sent, by running their scripts again", sent::PARAMETERS, sent::route)
+        .get("/late-deliveries", "Lists deliveries that were recorded long after they were received, newest first", LATE, late)
+        .get("/conflicts", "Lists deliveries that reused an event id with a different body, or were held back by an earlier delivery",
+             &[SOURCE, AFTER, BEFORE, LIMIT, CURSOR], conflicts)
+}
+
+const LATE: &[Parameter] = &[
+    SOURCE,
+    TENANT,
+    EVENT,
+    KEY,
+    Parameter::time(
+        "recorded_after",
+        "Only deliveries that were recorded at this time or later",
+    ),
+    LIMIT,
+    CURSOR,
+];
+
+const SEARCH: &[Parameter] = &[
+    SOURCE,
+    TENANT,
+    Parameter::text(
+        "handler",
+        "Deliveries that were routed to this handler. The state and error then reflect only its jobs",
+    ),
+    EVENT,
+    Parameter::word("state", DeliveryState::NAMES, "Deliveries in this state"),
+    Parameter::word(
+        "retrying",
+        &["true", "false"],
+        "Whether a failed attempt will be retried",
+    ),
+    Parameter::word(
+        "held",
+        &["true", "false"],
+        "Whether a job is waiting for approval",
+    ),
+    Parameter::word(
+        "errors",
+        &["true", "false"],
+        "Whether to add each delivery's `handlers`, and its error, which may quote its payload",
+    ),
+    Parameter::text("id", "hookgate's delivery id, or the provider's event id"),
+    Parameter::text(
+        "operation",
+        "A `hookgate-operation-id`. Selects the original webhook or command, and its messages and compensations",
+    ),
+    KEY,
+    Parameter::text(
+        "exact",
+        "Exactly this delivery id, event id, ordering key or tenant. Unlike `search`, it uses indexes",
+    ),
+    Parameter::text(
+        "search",
+        "An id, an ordering key, a part of the event type, or text in a body, ignoring case",
+    ),
+    Parameter::word(
+        "bodies",
+        &["true", "false"],
+        "Whether to search bodies even if the value of `search` matches an id",
+    ),
+    STATUS,
+    ERROR,
+    POINTER,
+    EQUALS,
+    AFTER,
+    BEFORE,
+    LIMIT,
+    CURSOR,
+];
+
+async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<DeliveryPage> {
+    page(
+        &operator,
+        Range::of(&parameters)?,
+        filter(&parameters)?,
+        parameters.limit()?,
+    )
+    .await
+    .map(Json)
+}
+
+/// It takes a list's parameters as they are, although `limit` and `errors` change nothing.
+async fn count(operator: OperatorState, parameters: Parameters) -> JsonResult<DeliveryCount> {
+    parameters.limit()?;
+    listing::count(&operator, Range::of(&parameters)?, filter(&parameters)?)
+        .await
+        .map(Json)
+}
+
+fn filter(parameters: &Parameters) -> Result<Filter, ApiError> {
+    let text = |name| parameters.get(name).map(str::to_owned);
+    let flag = |name| {
+        parameters
+            .word(name)
+            .map(|word| word.map(|word| word == "true"))
+    };
+    let asked = DeliveryFilter {
+        source: text("source"),
+        tenant: text("tenant"),
+        handler: text("handler"),
+        state: parameters
+            .word("state")?
+            .map(|state| state.to_owned().into()),
+        retrying: flag("retrying")?,
+        held: flag("held")?,
+        bodies: flag("bodies")?.filter(|_| parameters.get("search").is_some()),
+        id: text("id"),
+        exact: text("exact"),
+        search: text("search"),
+        operation: text("operation"),
+        ..DeliveryFilter::shared(parameters)
+    };
+    Ok(Filter {
+        shows_errors: flag("errors")? == Some(true),
+        ..Filter::of(&asked)?
+    })
+}
+
+async fn conflicts(operator: OperatorState, parameters: Parameters) -> JsonResult<DeliveryPage> {
+    let filter = Filter {
+        source: parameters.get("source").map(str::to_owned),
+        conflicts_only: true,
+        ..Filter::default()
+    };
+    page(
+        &operator,
+        Range::of(&parameters)?,
+        filter,
+        parameters.limit()?,
+    )
+    .await
+    .map(Json)
+}
+
+/// A delivery's id has the time at which it was received. So a delivery that is released, or that waited in an intake
+/// log, appears behind the position of a reader that follows `/deliveries`. Such a reader finds it here.
+async fn late(
+    operator: OperatorState,
+    parameters: Parameters,
+) -> JsonResult<Page<DeliverySummary>> {
+    let [source, tenant, event, ordering_key] =
+        ["source", "tenant", "event", "key"].map(|name| parameters.get(name).map(str::to_owned));
+    let from = parameters.time("recorded_after")?.unwrap_or_default();
+    let limit = parameters.limit()?;
+    let below = parameters
+        .get("cursor")
+        .map_or(Ok(Uuid::max()), cursor::delivery)?;
+    let ids = sql::late(&mut *operator.read().await?, from, below, limit + 1).await?;
+    let ids = Page::cut(ids, limit, |id| cursor::of_delivery(*id));
+    let filter = Filter::of(&DeliveryFilter {
+        source,
+        tenant,
+        event,
+        ordering_key,
+        ids: Some(ids.items),
+        ..DeliveryFilter::default()
+    })?;
+    let items = page(
+        &operator,
+        Range {
+            from: Uuid::nil(),
+            below,
+        },
+        filter,
+        limit,
+    )
+    .await?
+    .items;
+    Ok(Json(Page {
+        items,
+        next: ids.next,
+    }))
+}
+
+async fn show(
+    operator: OperatorState,
+    caller: Caller,
+    Visible(id): Visible,
+) -> JsonResult<Delivery> {
+    or_archived(&operator, id, super::read(&operator, &caller, id).await)
+        .await
+        .map(Json)
+}
+
+async fn jobs(operator: OperatorState, Visible(id): Visible) -> JsonResult<Page<Job>> {
+    let mut reading = operator.read().await?;
+    must_exist(&mut reading, id).await?;
+    let items = jobs_sql::jobs(&mut reading, &operator.data_keys, id, ROWS).await?;
+    Ok(Json(Page { items, next: None }))
+}
+
+async fn attempts(operator: OperatorState, Visible(id): Visible) -> JsonResult<Page<Attempt>> {
+    let mut reading = operator.read().await?;
+    must_exist(&mut reading, id).await?;
+    let items = jobs_sql::attempts(&mut reading, &operator.data_keys, id, ROWS).await?;
+    Ok(Json(Page { items, next: None }))
+}
+
+/// Returns the body as received. The sender controls these bytes, so they are served as a download that no browser
+/// executes.
+async fn body(operator: OperatorState, Visible(id): Visible) -> Result<Download, ApiError> {
+    let mut reading = operator.read().await?;
+    if let Some(at) = deliveries::erased_at(&mut reading, id).await? {
+        return Err(ApiError::Erased(at));
+    }
+    let stored = deliveries::load(&mut reading, &operator.data_keys, id, None).await?;
+    drop(reading);
+    let stored = or_archived(&operator, id, stored.ok_or(NO_DELIVERY)).await?;
+    Ok(Download {
+        id,
+        content_type: stored.content_type,
+        body: stored.body.into(),
+    })
+}

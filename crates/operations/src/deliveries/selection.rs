@@ -1,0 +1,238 @@
+//! Decides which deliveries a filter selects. Lists, counts and bulk replays all go by this.
+//!
+//! SQL decides what it can. Errors and bodies may be encrypted or compressed, so the gateway reads those itself.
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+use std::time::Instant;
+
+use hookgate_base::sealing::DataKeys;
+use hookgate_store::hashes::{receipt_key, storable_key};
+use hookgate_store::sql::search::like;
+use hookgate_store::sql::search::scan::Window;
+use sqlx::PgConnection;
+use uuid::Uuid;
+
+use super::Filter;
+use super::contents::{self, BodyCondition};
+use super::open_error;
+use super::sql::{self, Candidate};
+use crate::filter::{DeliveryFilter, stored_key};
+use hookgate_api::ApiError;
+
+/// The most deliveries whose errors or bodies are read at once.
+const BATCH: usize = 200;
+/// The most bytes of bodies that are read at once. A larger body is read alone.
+const BYTES: i64 = 8 << 20;
+
+/// Deliveries, each with the name of a handler.
+pub(crate) type Matches = BTreeSet<(Uuid, String)>;
+
+impl Filter {
+    /// Checks what was asked for, apart from the range. [`Filter::resolve`] completes it.
+    pub(crate) fn of(asked: &DeliveryFilter) -> Result<Self, ApiError> {
+        if [&asked.id, &asked.exact, &asked.search, &asked.operation]
+            .into_iter()
+            .flatten()
+            .count()
+            > 1
+        {
+            return Err(ApiError::invalid(
+                "id, exact, search and operation can't be combined: give one of them",
+            ));
+        }
+        if asked.bodies.is_some() && asked.search.is_none() {
+            return Err(ApiError::invalid(
+                "bodies needs the text to look for: add search",
+            ));
+        }
+        Ok(Self {
+            source: asked.source.clone(),
+            tenant: asked.tenant.clone(),
+            handler: asked.handler.clone(),
+            // As for a handler, `*` also matches events without a type.
+            event: asked
+                .event
+                .as_deref()
+                .filter(|pattern| *pattern != "*")
+                .map(like),
+            state: asked.state.as_ref().map(ToString::to_string),
+            ids: asked.ids.clone(),
+            provider_id: asked.id.clone(),
+            key: stored_key(asked.ordering_key.as_deref())?,
+            exact: asked.exact.as_deref().map(storable_key),
+            or_ids: asked
+                .exact
+                .iter()
+                .filter_map(|text| Uuid::parse_str(text).ok())
+                .collect(),
+            search: asked.search.clone(),
+            reads_bodies: asked.bodies == Some(true),
+            operation: asked.operation.clone(),
+            retrying: asked.retrying,
+            held: asked.held,
+            statuses: asked.status.as_deref().map(statuses).transpose()?,
+            error: asked.error.as_deref().map(str::to_lowercase),
+            field: BodyCondition::of(asked.pointer.as_deref(), asked.equals.as_deref())?,
+            ..Self::default()
+        })
+    }
+
+    /// Looks up the deliveries that an id names.
+    pub(crate) async fn resolve(mut self, conn: &mut PgConnection) -> sqlx::Result<Self> {
+        let Some(id) = self.provider_id.as_deref().or(self.search.as_deref()) else {
+            return Ok(self);
+        };
+        let own = Uuid::parse_str(id).ok();
+        self.or_ids = sql::meant_by(conn, own, &receipt_key(id)).await?;
+        // `sql::meant_by` looks for an event id only in the receipts (deduplication records) of the file's sources. But
+        // not every event is deduplicated by its id, and an endpoint may have the same id.
+        let is_all = !self.or_ids.is_empty()
+            && self.tenant.is_none()
+            && self.ids.is_none()
+            && !self.reads_bodies
+            && (self.search.is_some()
+                || own.is_some_and(|own| self.or_ids.contains(&own))
+                || !sql::has_endpoints(conn).await?);
+        if is_all {
+            (self.ids, self.provider_id, self.search) =
+                (Some(std::mem::take(&mut self.or_ids)), None, None);
+        }
+        Ok(self)
+    }
+
+    /// Whether SQL alone can't decide.
+    pub(super) fn reads_contents(&self) -> bool {
+        self.error.is_some()
+            || self.search.is_some()
+            || self.field.is_some()
+            || self.operation.is_some()
+    }
+
+    /// Leaves only the matches in the window. It ends earlier than before if `enough` are found, or the time is over.
+    pub(crate) async fn narrow(
+        &self,
+        conn: &mut PgConnection,
+        keys: &DataKeys,
+        window: &mut Window,
+        (enough, until): (usize, Instant),
+    ) -> sqlx::Result<()> {
+        let candidates = sql::candidates(conn, window, self).await?;
+        if !self.reads_contents() {
+            window.keep(
+                candidates.iter().map(|candidate| candidate.id).collect(),
+                None,
+            );
+            return Ok(());
+        }
+        let (mut found, mut read) = (Vec::new(), 0);
+        while read < candidates.len()
+            && (read == 0 || found.len() < enough && Instant::now() < until)
+        {
+            let batch = first_batch(&candidates[read..]);
+            let failed = self.with_error(conn, keys, window, batch).await?;
+            let (matches, unread) = contents::matching(conn, keys, self, failed, until).await?;
+            found.extend(matches);
+            read += batch
+                .iter()
+                .take_while(|candidate| Some(candidate.id) != unread)
+                .count();
+        }
+        let end = candidates[..read]
+            .last()
+            .filter(|_| read < candidates.len());
+        window.keep(found, end.map(|candidate| candidate.id));
+        Ok(())
+    }
+
+    /// If the filter asks about attempts: for each delivery of a narrowed window, the handlers whose own attempts match.
+    pub(crate) async fn by_handler(
+        &self,
+        conn: &mut PgConnection,
+        keys: &DataKeys,
+        window: &Window,
+    ) -> sqlx::Result<Option<Matches>> {
+        let Self {
+            statuses,
+            error,
+            retrying,
+            held,
+            ..
+        } = self.clone();
+        let mut own = Self {
+            statuses,
+            error,
+            retrying,
+            held,
+            ..Self::default()
+        };
+        if own.is_open() {
+            return Ok(None);
+        }
+        own.state.clone_from(&self.state);
+        own.as_of = self.as_of;
+        let mut matches = Matches::new();
+        for handler in sql::handlers(conn, window).await? {
+            own.handler = Some(handler.clone());
+            for batch in sql::candidates(conn, window, &own).await?.chunks(BATCH) {
+                let failed = own.with_error(conn, keys, window, batch).await?;
+                matches.extend(failed.iter().map(|one| (one.id, handler.clone())));
+            }
+        }
+        Ok(Some(matches))
+    }
+
+    async fn with_error(
+        &self,
+        conn: &mut PgConnection,
+        keys: &DataKeys,
+        window: &Window,
+        batch: &[Candidate],
+    ) -> sqlx::Result<Vec<Candidate>> {
+        let Some(wanted) = &self.error else {
+            return Ok(batch.to_vec());
+        };
+        let mut part = window.clone();
+        part.keep(batch.iter().map(|candidate| candidate.id).collect(), None);
+        let mut failed = BTreeSet::new();
+        for (id, mut error) in sql::errors(conn, &part, self).await? {
+            if !failed.contains(&id) {
+                open_error(conn, keys, id, &mut error).await;
+                failed.extend(
+                    error
+                        .is_some_and(|error| error.to_lowercase().contains(wanted))
+                        .then_some(id),
+                );
+            }
+        }
+        Ok(batch
+            .iter()
+            .filter(|candidate| failed.contains(&candidate.id))
+            .copied()
+            .collect())
+    }
+}
+
+/// As many deliveries as fit into memory, and at least one.
+fn first_batch(candidates: &[Candidate]) -> &[Candidate] {
+    let mut bytes = 0;
+    let fitting = candidates.iter().take(BATCH).take_while(|candidate| {
+        bytes += i64::from(candidate.size);
+        bytes <= BYTES
+    });
+    &candidates[..fitting.count().max(1)]
+}
+
+fn statuses(text: &str) -> Result<RangeInclusive<i16>, ApiError> {
+    let text = text.trim().to_ascii_lowercase();
+    let with = |digits| {
+        text.replace("xx", digits)
+            .parse()
+            .ok()
+            .filter(|status| (100..=999).contains(status))
+    };
+    let (first, last) = with("00").zip(with("99")).ok_or_else(|| {
+        ApiError::invalid("status must be an HTTP status such as 502, or a class such as 5xx")
+    })?;
+    Ok(first..=last)
+}

@@ -1,0 +1,48 @@
+//! Keeps a caller who is confined to a tenant away from the deliveries of others.
+
+use std::sync::Arc;
+
+use axum::extract::FromRequestParts;
+use hookgate_receive::routing::stored_keys;
+use hookgate_store::sql::requests::tenants;
+use http::request::Parts;
+use uuid::Uuid;
+
+use super::{DeliveryId, NO_DELIVERY};
+use hookgate_api::openapi::{Description, Reads};
+use hookgate_api::{ApiError, Caller, Operator, Path};
+
+/// The delivery's id in the path of a route that is open to tenants. For a confined caller, every id but those of their
+/// deliveries in Postgres is unknown, so the archive is never searched for them.
+#[derive(Debug)]
+pub(crate) struct Visible(pub(crate) Uuid);
+
+impl FromRequestParts<Arc<Operator>> for Visible {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(
+        parts: &mut Parts,
+        operator: &Arc<Operator>,
+    ) -> Result<Self, ApiError> {
+        let Path(DeliveryId(id)) = Path::from_request_parts(parts, operator).await?;
+        let Some(tenant) = Caller::from_request_parts(parts, operator).await?.tenant else {
+            return Ok(Self(id));
+        };
+        if tenants::are_read(&mut *operator.read().await?).await? {
+            stored_keys::read(&operator.pool, &operator.data_keys, &[id]).await?;
+        }
+        if tenants::filter_deliveries(&mut *operator.read().await?, &[id], &tenant)
+            .await?
+            .is_empty()
+        {
+            return Err(NO_DELIVERY);
+        }
+        Ok(Self(id))
+    }
+}
+
+impl Reads for Visible {
+    fn describe(route: &mut Description<'_>) {
+        <Path<DeliveryId> as Reads>::describe(route);
+    }
+}

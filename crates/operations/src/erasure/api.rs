@@ -1,0 +1,192 @@
+//! The requests and responses of `/erasures`. Older gateways do not send the counts that have a default.
+
+use hookgate_store::sql::search::Stamp;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use sqlx::FromRow;
+
+use crate::bulk::BulkState;
+use crate::filter::DeliveryFilter;
+use hookgate_api::confirmation::{UNCONFIRMED, is_confirmed};
+use hookgate_api::{ApiError, RequestBody};
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct ErasureRequest {
+    /// Selects the deliveries. Set at least one field; `handler` and `state` are not allowed.
+    pub filter: DeliveryFilter,
+    /// Also erase deliveries with waiting jobs, and cancel these jobs.
+    pub unfinished: bool,
+    pub reason: Option<String>,
+    /// Only count the affected deliveries, without changing anything.
+    pub plan: bool,
+    /// The number of deliveries that you expect. Nothing is erased if over 10% more match. If more than 1,000 match, it is
+    /// required, and must be accurate to within 10%.
+    pub count: Option<i64>,
+}
+
+impl RequestBody for ErasureRequest {
+    const EXAMPLE: &'static str = r#"{"filter": {"ordering_key": "cus_1"}, "plan": true}"#;
+}
+
+/// The preview of an erasure.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ErasurePlan {
+    /// The number of deliveries to erase, including the messages and compensations that came from them.
+    pub deliveries: i64,
+    /// A warning that a bucket may keep copies of erased data. Null if there is no known reason for that.
+    pub caveat: Option<String>,
+    /// How many of `deliveries` are only in the archive.
+    #[serde(default)]
+    pub archived: i64,
+    /// Archived deliveries that could not be read for this plan. Those that match are erased too.
+    #[serde(default)]
+    pub archive_unread: i64,
+    /// Why they could not be read.
+    #[serde(default)]
+    pub archive_problem: Option<String>,
+    /// The number of deliveries with unfinished jobs. They are skipped, unless the request sets `unfinished` to cancel
+    /// those jobs.
+    pub unfinished: i64,
+    /// How many of `unfinished` are skipped. If the request sets `unfinished`, these are the deliveries whose work
+    /// can't be cancelled.
+    #[serde(default)]
+    pub left_unfinished: i64,
+    /// The number of deliveries that are skipped because of a legal hold.
+    pub held: i64,
+    /// The number of rejected requests to delete from the quarantine.
+    #[serde(default)]
+    pub refusals: i64,
+    /// The number of rejected requests that are skipped because of a legal hold.
+    #[serde(default)]
+    pub held_refusals: i64,
+    /// Published messages to delete before they become deliveries. Always 0 unless the request sets `unfinished`.
+    #[serde(default)]
+    pub messages: i64,
+    /// The number of idle lanes from which the ordering key will be erased, because it matches the filter's key or
+    /// tenant.
+    #[serde(default)]
+    pub lanes: i64,
+    /// The number of requests in the S3 intake log, whether or not they match. Matching ones are erased once they are
+    /// recorded.
+    #[serde(default)]
+    pub spooled: i64,
+    /// The number of requests to delete among those that the S3 intake log set aside because they could not be
+    /// recorded.
+    #[serde(default)]
+    pub set_aside: i64,
+    /// The number of set-aside objects in the S3 intake log that will be kept. They are either under a legal hold, or
+    /// unreadable and may contain other requests too.
+    #[serde(default)]
+    pub left_set_aside: i64,
+    /// The number of requests and responses stored by proxies that match the filter's key and time range.
+    #[serde(default)]
+    pub proxied: i64,
+    /// The number of proxied requests and responses that are skipped because of a legal hold.
+    #[serde(default)]
+    pub held_proxied: i64,
+    /// Whether there were too many proxied requests to count them all. All matching ones are still erased.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub proxied_unread: bool,
+    /// Whether proxies have stored data that this erasure does not cover. Such data can only be selected by a filter
+    /// with nothing but a key and a time range.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub leaves_proxied: bool,
+    /// The other names of the filter's source, from before or after a rename. Each needs an erasure of its own.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) leaves_sources: Vec<String>,
+    /// When the oldest and the newest of the matching deliveries were received.
+    pub oldest: Option<Stamp>,
+    pub newest: Option<Stamp>,
+}
+
+impl ErasurePlan {
+    /// The number of deliveries and proxied requests that an operator confirms. Unless the filter has a key or ids, all that are unread may
+    /// match.
+    pub fn to_confirm(&self, filter: &DeliveryFilter) -> i64 {
+        let is_narrow = filter.ordering_key.is_some() || filter.ids.is_some();
+        self.deliveries + self.proxied + if is_narrow { 0 } else { self.archive_unread }
+    }
+
+    /// Returns that number, unless the operator's `count` does not confirm it and it is large or above `count`. A small
+    /// number below `count` passes, so that a finished erasure can be repeated.
+    pub fn confirmed(&self, filter: &DeliveryFilter, count: Option<i64>) -> Result<i64, ApiError> {
+        let expected = self.to_confirm(filter);
+        if expected > count.unwrap_or(UNCONFIRMED).min(UNCONFIRMED)
+            && !is_confirmed(expected, count)
+        {
+            let most = if expected > self.deliveries + self.proxied {
+                "up to "
+            } else {
+                ""
+            };
+            let and = if self.proxied > 0 {
+                " and proxied requests"
+            } else {
+                ""
+            };
+            return Err(ApiError::Conflict(format!(
+                "this erases {most}{expected} deliveries{and} permanently: confirm it with \"count\": {expected} (--count {expected})"
+            )));
+        }
+        Ok(expected - self.proxied)
+    }
+}
+
+/// An erasure and its progress.
+#[derive(Debug, Serialize, Deserialize, FromRow, JsonSchema)]
+pub struct Erasure {
+    pub id: i64,
+    pub state: BulkState,
+    pub asked_at: Stamp,
+    pub asked_by: String,
+    /// A warning that a bucket may keep copies of erased data. Only set in the response that starts the erasure.
+    #[sqlx(skip)]
+    pub caveat: Option<String>,
+    pub reason: Option<String>,
+    // Passed on as it is stored, because a gateway of another release may have written it.
+    #[serde(flatten)]
+    pub(super) request: Value,
+    /// The other names of the filter's source, from before or after a rename. Each needs an erasure of its own.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) leaves_sources: Vec<String>,
+    /// The number of matching deliveries when the erasure started.
+    pub expected: i64,
+    /// The number of deliveries erased so far. The next two fields count the deliveries that were skipped because of
+    /// unfinished jobs or a legal hold.
+    pub erased: i64,
+    pub left_unfinished: i64,
+    pub left_held: i64,
+    /// How many of `erased` were only in the archive.
+    #[serde(default)]
+    pub archived: i64,
+    /// The number of rejected requests that were deleted.
+    pub refusals: i64,
+    /// The number of rejected requests that were skipped because of a legal hold.
+    #[serde(default)]
+    pub held_refusals: i64,
+    /// Published messages that were deleted before they became deliveries.
+    #[serde(default)]
+    pub messages: i64,
+    /// The number of idle lanes from which the filter's ordering key was erased.
+    #[serde(default)]
+    pub lanes: i64,
+    /// The number of proxied requests and responses that were erased.
+    #[serde(default)]
+    pub proxied: i64,
+    /// The number of proxied requests and responses that were skipped because of a legal hold.
+    #[serde(default)]
+    pub held_proxied: i64,
+    /// The number of set-aside requests that were deleted from the S3 intake log.
+    #[serde(default)]
+    pub set_aside: i64,
+    /// The number of set-aside objects in the S3 intake log that were kept. They are either under a legal hold, or
+    /// unreadable and may contain other requests too.
+    #[serde(default)]
+    pub left_set_aside: i64,
+    /// What a running erasure waits for, once the database has nothing left to erase.
+    #[serde(default)]
+    pub waits_for: Option<String>,
+    pub(super) ended_at: Option<Stamp>,
+}

@@ -1,0 +1,399 @@
+//! Erases in the archive, by replacing each object that has a selected delivery, and counts that for the plan.
+//!
+//! Promise: when an erasure is done, no listed object, no former version and no unfinished upload has what it erased.
+//! This holds if gateways crash, archive or restore meanwhile:
+//!
+//! - Postgres is erased first. So only uploads that began before then can have the content, and they are waited for.
+//! - The same wait follows each replacement, because another upload may have been made from the former version.
+//! - A restore waits for the erasure (`store::restored::erasure_in_the_way`).
+
+mod sql;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use sqlx::PgPool;
+use tokio::time::{Instant, timeout, timeout_at};
+use uuid::Uuid;
+
+pub(super) use self::sql::owe;
+use super::api::{Erasure, ErasurePlan};
+use super::buckets::Cleaning;
+use super::families::{Families, Verdict};
+use super::shelf::{Reading, Roots, Shelf};
+use super::sql::RunningErasure;
+use super::{cancel_jobs, erase_locked, lanes};
+use crate::archive::is_of_one_object;
+use crate::bulk;
+use crate::legal_hold::{self, HoldCounts};
+use hookgate_archive::{Archive, ArchiveError, Object, catalog};
+use hookgate_base::sealing::DataKeys;
+use hookgate_config::OUTBOX;
+use hookgate_receive::routing::stored_keys;
+use hookgate_store::database::{begin, query, single};
+use hookgate_store::sql::ordering::ordering_keys;
+use hookgate_store::sql::retention::scope::Scope;
+use hookgate_store::sql::retention::{erase as content, partitions};
+use hookgate_store::sql::search::Stamp;
+
+/// The time limit for one step.
+const STEP: Duration = Duration::from_secs(40);
+/// How long a plan reads the archive at most.
+const COUNTING: Duration = Duration::from_secs(10);
+/// How many debts one step of a plan follows.
+const DEBTS: usize = 1_000;
+
+const NO_ARCHIVE: &str =
+    "a gateway that has `archive.url`, because the archive may have matching deliveries";
+
+/// Takes one step. `worker` names this process.
+pub(super) async fn clean(
+    pool: &PgPool,
+    keys: &DataKeys,
+    (archive, worker): (Option<&Archive>, Uuid),
+    running: &RunningErasure,
+) -> sqlx::Result<Cleaning> {
+    let id = running.id;
+    if !query(pool, async |conn| {
+        sql::has_work(conn, id, &running.scope).await
+    })
+    .await?
+    {
+        return Ok(Cleaning::Done);
+    }
+    let Some(archive) = archive else {
+        let is_said = sql::says_why(&mut *single(pool).await?, id).await?;
+        return Ok(if is_said {
+            Cleaning::Elsewhere
+        } else {
+            Cleaning::Waiting(NO_ARCHIVE.to_owned())
+        });
+    };
+    let lease = bulk::lease::<Erasure>(id, worker);
+    if !lease.take(pool, "true").await? {
+        return Ok(Cleaning::Elsewhere);
+    }
+    let eraser = Eraser {
+        reading: Reading {
+            pool,
+            keys,
+            archive,
+            scope: &running.scope,
+        },
+        running,
+    };
+    let why = match timeout(STEP, eraser.step()).await {
+        Ok(Ok(cleaning)) => return Ok(cleaning),
+        Ok(Err(error @ (ArchiveError::Missing { .. } | ArchiveError::Damaged { .. }))) => {
+            format!("{error}, or give it up with `hookgate archive discard`")
+        }
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => format!("it has not answered within {} s", STEP.as_secs()),
+    };
+    query(pool, async |conn| lease.release(conn).await).await?;
+    Ok(Cleaning::ArchiveFailed(why))
+}
+
+struct Eraser<'a> {
+    reading: Reading<'a>,
+    running: &'a RunningErasure,
+}
+
+impl Eraser<'_> {
+    async fn step(&self) -> Result<Cleaning, ArchiveError> {
+        let Reading {
+            pool,
+            archive,
+            scope,
+            ..
+        } = self.reading;
+        let id = self.running.id;
+        let going = || {
+            Ok(Cleaning::Going(
+                "the archive to be searched and rewritten".to_owned(),
+            ))
+        };
+        let (since, cursor, is_said) =
+            query(pool, async |conn| sql::begin_step(conn, id).await).await?;
+        // Say so before the first request, which takes long if the bucket is frozen.
+        if !is_said
+            && sql::next_object(&mut *single(pool).await?, scope, cursor)
+                .await?
+                .is_some()
+        {
+            return going();
+        }
+        if !archive.settle(pool, since).await? {
+            return Ok(Cleaning::Waiting(
+                "an upload to the archive to end".to_owned(),
+            ));
+        }
+        let debts = sql::next_debts(&mut *single(pool).await?, id).await?;
+        let roots = match debts {
+            Some((source, ids)) => Roots::Debts(source, ids),
+            None => {
+                let next = sql::next_object(&mut *single(pool).await?, scope, cursor).await?;
+                let Some(object) = next else {
+                    // Another gateway may have replaced an object since this step settled the uploads.
+                    let is_quiet =
+                        sql::is_quiet_since(&mut *single(pool).await?, id, since).await?;
+                    return if is_quiet {
+                        Ok(Cleaning::Done)
+                    } else {
+                        going()
+                    };
+                };
+                Roots::Matches(Box::new(object))
+            }
+        };
+        if let Some((held, unfinished)) = self.erase(&roots).await? {
+            query(pool, async |conn| {
+                sql::pass(conn, id, (cursor, &roots), (held, unfinished)).await
+            })
+            .await?;
+        }
+        going()
+    }
+
+    /// Erases the roots' families. Returns how many deliveries stay for a legal hold and for unfinished work, or `None`
+    /// if something has changed meanwhile, so that the step must be repeated.
+    async fn erase(&self, roots: &Roots) -> Result<Option<(i64, i64)>, ArchiveError> {
+        let (reading, running) = (self.reading, self.running);
+        let holds = legal_hold::counts(&mut *single(reading.pool).await?).await?;
+        let mut shelf = Shelf::default();
+        let ids = reading.roots(&mut shelf, roots).await?;
+        let mut families = reading.families(&mut shelf, &ids).await?;
+        let cancelled = if running.unfinished {
+            families.judge(true).cancelled
+        } else {
+            Vec::new()
+        };
+        if !cancelled.is_empty() {
+            cancel_jobs(reading.pool, &cancelled, &running.asked_by).await?;
+            families = reading.families(&mut shelf, &ids).await?;
+        }
+        let verdict = families.judge(false);
+        if !self.erase_stored(&families, &verdict).await? {
+            return Ok(None);
+        }
+        for (object, ids) in shelf.homes(&verdict.erased) {
+            if !self.replace(&shelf, object, ids, holds).await? {
+                return Ok(None);
+            }
+        }
+        Ok(Some(left(&shelf, roots, &verdict)))
+    }
+
+    /// Erases the members that Postgres has, and returns whether that was possible for all of them. Transaction: they
+    /// commit together with the counters.
+    async fn erase_stored(&self, families: &Families, verdict: &Verdict) -> sqlx::Result<bool> {
+        let Reading { pool, keys, .. } = self.reading;
+        let ids: Vec<Uuid> = verdict
+            .erased
+            .iter()
+            .copied()
+            .filter(|id| families.is_in_postgres(id))
+            .collect();
+        if ids.is_empty() {
+            return Ok(true);
+        }
+        stored_keys::read(pool, keys, &ids).await?;
+        let mut tx = begin(pool).await?;
+        ordering_keys::without_jit(&mut tx).await?;
+        legal_hold::keep_out(&mut tx).await?;
+        if !sql::lock_running(&mut tx, self.running.id).await? {
+            return Ok(false);
+        }
+        let erased = erase_locked(&mut tx, self.running, &ids, &ids)
+            .await?
+            .erased;
+        sql::tally(&mut tx, self.running.id, erased.len(), 0).await?;
+        tx.commit().await?;
+        Ok(ids.iter().all(|id| erased.contains(id)))
+    }
+
+    /// Replaces an object by one in which `ids` are erased. Returns `false` if it was replaced meanwhile, a legal hold was
+    /// made, or the erasure was cancelled. Transaction: the replacement commits together with the counters, and with the
+    /// erasure of the steps' results that have outlived the deliveries in Postgres. New legal holds wait for it.
+    async fn replace(
+        &self,
+        shelf: &Shelf,
+        object: &Object,
+        ids: Vec<Uuid>,
+        holds: HoldCounts,
+    ) -> Result<bool, ArchiveError> {
+        let Reading { pool, archive, .. } = self.reading;
+        let now = Stamp(partitions::now(&mut *single(pool).await?).await?);
+        let chosen: BTreeSet<Uuid> = ids.iter().copied().collect();
+        let replacement = archive.rewrite(pool, object, move |record| {
+            let is_chosen = chosen.contains(&record.id);
+            if is_chosen {
+                record.erase(now);
+            }
+            is_chosen
+        });
+        let Some(replacement) = replacement.await? else {
+            return Ok(false);
+        };
+        let mut tx = begin(pool).await?;
+        legal_hold::keep_out(&mut tx).await?;
+        let is_wanted = legal_hold::counts(&mut tx).await?.made == holds.made
+            && sql::lock_running(&mut tx, self.running.id).await?;
+        if !is_wanted {
+            catalog::give_up(&mut tx, &replacement.new).await?;
+        }
+        let is_replaced = is_wanted && catalog::replace(&mut tx, &replacement).await?;
+        let absent: Vec<_> = ids
+            .iter()
+            .filter_map(|id| shelf.only_archived(id))
+            .map(|entry| &entry.described)
+            .collect();
+        if is_replaced && !absent.is_empty() {
+            let mut keys: BTreeMap<i32, Vec<String>> = BTreeMap::new();
+            for (source, one) in absent.iter().filter_map(|one| Some((one.source?, one))) {
+                keys.entry(source).or_default().extend_from_slice(&one.keys);
+            }
+            let lanes = lanes(&mut tx, &keys).await?;
+            content::erase(
+                &mut tx,
+                &absent.iter().map(|one| one.member.id).collect::<Vec<_>>(),
+                &lanes,
+            )
+            .await?;
+        }
+        let erased = if is_replaced { absent.len() } else { 0 };
+        sql::tally(&mut tx, self.running.id, erased, erased).await?;
+        tx.commit().await?;
+        Ok(is_replaced)
+    }
+}
+
+/// Counts the deliveries that stay: for a legal hold, and for unfinished work. Those that Postgres has were counted
+/// there, and those that match are counted with their own object.
+fn left(shelf: &Shelf, roots: &Roots, verdict: &Verdict) -> (i64, i64) {
+    let is_counted = |id: &Uuid| {
+        shelf.only_archived(id).is_some_and(|entry| {
+            matches!(roots, Roots::Matches(_)) || !entry.described.member.matches
+        })
+    };
+    let count = |held: bool| {
+        verdict
+            .left
+            .iter()
+            .filter(|(id, is_held)| **is_held == held && is_counted(id))
+            .count() as i64
+    };
+    (count(true), count(false))
+}
+
+/// Adds to a plan what the erasure would do in the archive. `debts` are the messages of the deliveries that the plan has
+/// counted in Postgres. What can't be read before the deadline is counted as `archive_unread`.
+pub(super) async fn count(
+    (pool, keys, archive): (&PgPool, &DataKeys, Option<&Archive>),
+    (scope, unfinished): (&Scope, bool),
+    debts: BTreeSet<Uuid>,
+    deadline: Instant,
+    plan: &mut ErasurePlan,
+) -> sqlx::Result<()> {
+    let deadline = deadline.min(Instant::now() + COUNTING);
+    let ids: Vec<Uuid> = debts.iter().copied().collect();
+    let mut counter = Counter {
+        unfinished,
+        debts,
+        ahead: BTreeSet::new(),
+        plan,
+    };
+    let mut chunks = ids.chunks(DEBTS).filter(|_| archive.is_some());
+    let mut cursor = 0;
+    let problem = loop {
+        let (roots, passed) = match chunks.next() {
+            Some(ids) => (Roots::Debts(OUTBOX.to_owned(), ids.to_vec()), None),
+            None => {
+                let next = sql::next_object(&mut *single(pool).await?, scope, cursor).await?;
+                let Some(object) = next else { return Ok(()) };
+                let passed = (
+                    object.id,
+                    object.contents.deliveries - object.contents.erased,
+                );
+                (Roots::Matches(Box::new(object)), Some(passed))
+            }
+        };
+        let Some(archive) = archive else {
+            break "this gateway has no `archive.url`".to_owned();
+        };
+        match timeout_at(
+            deadline,
+            counter.add(
+                Reading {
+                    pool,
+                    keys,
+                    archive,
+                    scope,
+                },
+                &roots,
+            ),
+        )
+        .await
+        {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) if is_of_one_object(&error) => {
+                counter.plan.archive_unread +=
+                    passed.map_or(0, |(_, deliveries)| i64::from(deliveries));
+                counter
+                    .plan
+                    .archive_problem
+                    .get_or_insert(error.to_string());
+            }
+            Ok(Err(error)) => break error.to_string(),
+            Err(_) => break "reading it takes longer than a plan waits".to_owned(),
+        }
+        cursor = passed.map_or(cursor, |(id, _)| id);
+    };
+    plan.archive_unread += sql::deliveries_after(&mut *single(pool).await?, scope, cursor).await?;
+    plan.archive_problem.get_or_insert(problem);
+    Ok(())
+}
+
+struct Counter<'a> {
+    unfinished: bool,
+    debts: BTreeSet<Uuid>,
+    /// The messages that the erasure would erase with their ancestors, before it reaches their objects.
+    ahead: BTreeSet<Uuid>,
+    plan: &'a mut ErasurePlan,
+}
+
+impl Counter<'_> {
+    async fn add(&mut self, reading: Reading<'_>, roots: &Roots) -> Result<(), ArchiveError> {
+        let mut shelf = Shelf::default();
+        let ids = reading.roots(&mut shelf, roots).await?;
+        let mut families = reading.families(&mut shelf, &ids).await?;
+        families.leave_out(&self.ahead);
+        let verdict = families.judge(self.unfinished);
+        let plan = &mut *self.plan;
+        for member in families
+            .members()
+            .filter(|member| verdict.erased.contains(&member.id))
+        {
+            let is_archived = shelf.only_archived(&member.id).is_some();
+            let is_counted = member.matches || self.debts.contains(&member.id);
+            plan.deliveries +=
+                i64::from(is_archived || families.is_in_postgres(&member.id) && !is_counted);
+            plan.archived += i64::from(is_archived);
+            self.ahead
+                .extend(member.message.is_some().then_some(member.id));
+        }
+        let (held, unfinished) = left(&shelf, roots, &verdict);
+        plan.held += held;
+        plan.unfinished += unfinished;
+        plan.left_unfinished += unfinished;
+        let times = || {
+            families
+                .members()
+                .filter(|one| one.matches)
+                .map(|one| one.received_at)
+        };
+        plan.oldest = plan.oldest.into_iter().chain(times()).min();
+        plan.newest = plan.newest.into_iter().chain(times()).max();
+        Ok(())
+    }
+}

@@ -1,0 +1,261 @@
+//! Extends an erasure to the bucket log.
+//!
+//! Requests that wait there are erased once they are in the database, so the erasure waits for them. Requests that were
+//! set aside may never get there, and are deleted from the bucket.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use chrono::TimeDelta;
+use hookgate_base::locked;
+use hookgate_receive::intake::bucket::{Content, Fault, Inspector, SetAside, Survey};
+use hookgate_store::database::{begin, query, single};
+use hookgate_store::registry::{self, RoutingTable};
+use hookgate_store::sql::requests::missing;
+use hookgate_store::sql::retention::partitions::{first_id_at, stamped_at};
+use hookgate_store::sql::retention::scope::Scope;
+use hookgate_store::sql::retention::set_aside::{self, Unrecorded};
+use sqlx::{PgConnection, PgPool};
+
+use super::api::ErasurePlan;
+use super::buckets::Cleaning;
+use super::sql::{self, RunningErasure};
+use crate::{intake, legal_hold};
+use hookgate_api::ApiError;
+
+/// How long after its receipt a request may still be written to the bucket.
+const APPEND: TimeDelta = TimeDelta::minutes(1);
+/// How long one step goes on with further objects.
+const STEP: Duration = Duration::from_secs(5);
+
+/// The bucket log, and how far each erasure has come in it. A process that restarts begins again.
+#[derive(Debug)]
+pub(super) struct BucketLog {
+    inspector: Arc<Inspector>,
+    progress: Mutex<BTreeMap<i64, Progress>>,
+}
+
+#[derive(Debug, Default)]
+struct Progress {
+    /// The last object that was looked at.
+    after: String,
+    left: i64,
+}
+
+/// Why a step stopped.
+#[derive(Debug, thiserror::Error)]
+enum Stop {
+    #[error(transparent)]
+    Database(#[from] sqlx::Error),
+    #[error(transparent)]
+    Bucket(#[from] Fault),
+}
+
+/// What an erasure does with one object.
+#[derive(Debug, Default)]
+struct Verdict {
+    erased: i64,
+    /// The erased requests. Empty if the object can't be read.
+    requests: Vec<Unrecorded>,
+    /// The indices of the requests that must outlast the object.
+    spared: Vec<usize>,
+    /// Whether something stays that the erasure covers, or may cover.
+    leaves: bool,
+}
+
+impl BucketLog {
+    pub(super) fn new(inspector: Arc<Inspector>) -> Self {
+        Self {
+            inspector,
+            progress: Mutex::default(),
+        }
+    }
+
+    pub(super) async fn clean(
+        &self,
+        pool: &PgPool,
+        running: &RunningErasure,
+    ) -> sqlx::Result<Cleaning> {
+        match self.step(pool, running).await {
+            Ok(cleaning) => Ok(cleaning),
+            Err(Stop::Bucket(fault)) => Ok(Cleaning::Waiting(format!(
+                "the bucket of the intake log: {fault}"
+            ))),
+            Err(Stop::Database(error)) => Err(error),
+        }
+    }
+
+    async fn step(&self, pool: &PgPool, running: &RunningErasure) -> Result<Cleaning, Stop> {
+        // After an error, or once requests wait again, all objects are looked at anew.
+        let mut progress = locked(&self.progress)
+            .remove(&running.id)
+            .unwrap_or_default();
+        let survey = self.inspector.survey().await?;
+        if may_wait(&survey, &running.scope) {
+            return Ok(Cleaning::Waiting(
+                "requests in the intake log to reach the database".to_owned(),
+            ));
+        }
+        let objects: Vec<_> = survey
+            .aside
+            .iter()
+            .filter(|object| object.place > progress.after)
+            .collect();
+        if !objects.is_empty() {
+            let table = registry::load(pool).await?;
+            let began = Instant::now();
+            for object in objects {
+                if began.elapsed() > STEP {
+                    locked(&self.progress).insert(running.id, progress);
+                    return Ok(Cleaning::Going(
+                        "the search of what the intake log has set aside".to_owned(),
+                    ));
+                }
+                progress.left += i64::from(self.erase(pool, running, object, &table).await?);
+                progress.after.clone_from(&object.place);
+            }
+        }
+        query(pool, async |conn| {
+            sql::leave_set_aside(conn, running.id, progress.left).await
+        })
+        .await?;
+        Ok(Cleaning::Done)
+    }
+
+    /// Deletes what the erasure covers of one object, and returns whether it had to leave something. Transaction: keeps
+    /// new legal holds and other gateways out until the object is deleted, and commits the count.
+    async fn erase(
+        &self,
+        pool: &PgPool,
+        running: &RunningErasure,
+        object: &SetAside,
+        table: &RoutingTable,
+    ) -> Result<bool, Stop> {
+        let inspector = &*self.inspector;
+        let content = inspector.open(object).await?;
+        let mut tx = begin(pool).await?;
+        legal_hold::keep_out(&mut tx).await?;
+        let verdict = judge(
+            &mut tx,
+            inspector,
+            (object, &content),
+            &running.scope,
+            table,
+        )
+        .await?;
+        if verdict.erased > 0 && sql::tally_set_aside(&mut tx, running.id, verdict.erased).await? {
+            // Another gateway may have deleted and counted it meanwhile.
+            if !inspector.has(object).await? {
+                return Ok(verdict.leaves);
+            }
+            for request in &verdict.requests {
+                missing::record_erased_request(&mut tx, request).await?;
+            }
+            if let (Content::Unreadable(_), Some(name)) = (&content, object.name) {
+                missing::record_erased_until(&mut tx, None, name.time).await?;
+            }
+            if let Content::Requests(requests) = &content {
+                inspector
+                    .copy_entries(object, requests, &verdict.spared)
+                    .await?;
+            }
+            inspector.delete(object).await?;
+        }
+        tx.commit().await?;
+        Ok(verdict.leaves)
+    }
+}
+
+/// Whether a waiting object may hold a request of the scope.
+fn may_wait(survey: &Survey, scope: &Scope) -> bool {
+    survey
+        .oldest
+        .is_some_and(|oldest| first_id_at(oldest - APPEND) <= scope.last)
+}
+
+async fn judge(
+    conn: &mut PgConnection,
+    inspector: &Inspector,
+    (object, content): (&SetAside, &Content),
+    scope: &Scope,
+    table: &RoutingTable,
+) -> sqlx::Result<Verdict> {
+    let mut verdict = Verdict::default();
+    match (content, object.name) {
+        (Content::Gone, _) | (_, None) => {}
+        (Content::Requests(requests), _) => {
+            for (index, request) in inspector
+                .describe(requests, Some(table))
+                .into_iter()
+                .enumerate()
+            {
+                let standing = set_aside::match_requests(conn, &request, scope).await?;
+                verdict.leaves |= standing.matches && standing.held;
+                match standing.matches && !standing.held {
+                    true => verdict.requests.push(request),
+                    false => verdict.spared.push(index),
+                }
+            }
+            verdict.erased = verdict.requests.len() as i64;
+        }
+        // All that is known is that its requests were received before it was written.
+        (Content::Unreadable(_), Some(name)) => {
+            let Scope {
+                source,
+                event,
+                ordering_key,
+                ids,
+                after,
+                last,
+                tenant,
+            } = scope;
+            let is_by_age = source.is_none()
+                && tenant.is_none()
+                && event.is_none()
+                && ordering_key.is_none()
+                && ids.is_none();
+            if is_by_age
+                && after.is_nil()
+                && first_id_at(name.time) < *last
+                && !intake::may_be_held(conn, object).await?
+            {
+                verdict.erased = name.entries.into();
+            } else {
+                verdict.leaves = stamped_at(*after) <= Some(name.time);
+            }
+        }
+    }
+    Ok(verdict)
+}
+
+/// Adds to a plan what the erasure would find in the bucket log.
+pub(super) async fn count(
+    pool: &PgPool,
+    inspector: &Inspector,
+    scope: &Scope,
+    plan: &mut ErasurePlan,
+) -> Result<(), ApiError> {
+    let survey = inspector.survey().await?;
+    if may_wait(&survey, scope) {
+        plan.spooled = survey.deliveries as i64;
+    }
+    if survey.aside.is_empty() {
+        return Ok(());
+    }
+    let table = registry::load(pool).await?;
+    for object in &survey.aside {
+        let content = inspector.open(object).await?;
+        let verdict = judge(
+            &mut *single(pool).await?,
+            inspector,
+            (object, &content),
+            scope,
+            &table,
+        )
+        .await?;
+        plan.set_aside += verdict.erased;
+        plan.left_set_aside += i64::from(verdict.leaves);
+    }
+    Ok(())
+}

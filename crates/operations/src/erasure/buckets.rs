@@ -1,0 +1,69 @@
+//! Extends an erasure to what is kept outside the database. An erasure is complete only when all of it is clean.
+
+use std::sync::Arc;
+
+use hookgate_base::sealing::DataKeys;
+use hookgate_receive::intake::bucket::Inspector;
+use hookgate_store::database::single;
+use hookgate_store::sql::config::processes;
+use sqlx::PgPool;
+use uuid::Uuid;
+
+use super::archive;
+use super::bucket_log::BucketLog;
+use super::sql::RunningErasure;
+use hookgate_archive::Archive;
+
+/// The buckets that this process can reach.
+#[derive(Debug)]
+pub struct Buckets {
+    archive: Option<Archive>,
+    log: Option<BucketLog>,
+    /// Names this process in leases.
+    worker: Uuid,
+}
+
+/// How far a bucket is cleaned. The text completes "The erasure waits for".
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Cleaning {
+    Done,
+    /// The next step can follow at once.
+    Going(String),
+    /// Something else must happen first.
+    Waiting(String),
+    /// The archive has failed with this error, which `status` reports.
+    ArchiveFailed(String),
+    /// Another process has to go on, because this one lacks a bucket.
+    Elsewhere,
+}
+
+impl Buckets {
+    pub fn new(archive: Option<Archive>, log: Option<Arc<Inspector>>) -> Self {
+        Self {
+            archive,
+            log: log.map(BucketLog::new),
+            worker: Uuid::now_v7(),
+        }
+    }
+
+    /// Takes one bounded step. The caller has found nothing left in the database, and searches it again afterwards.
+    pub(super) async fn clean(
+        &self,
+        pool: &PgPool,
+        keys: &DataKeys,
+        running: &RunningErasure,
+    ) -> sqlx::Result<Cleaning> {
+        let cleaning =
+            archive::clean(pool, keys, (self.archive.as_ref(), self.worker), running).await?;
+        if cleaning != Cleaning::Done {
+            return Ok(cleaning);
+        }
+        if let Some(log) = &self.log {
+            return log.clean(pool, running).await;
+        }
+        if processes::any_has_bucket_log(&mut *single(pool).await?).await? {
+            return Ok(Cleaning::Elsewhere);
+        }
+        Ok(Cleaning::Done)
+    }
+}

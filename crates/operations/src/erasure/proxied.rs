@@ -1,0 +1,291 @@
+//! Erases what proxies keep of requests and responses.
+//!
+//! A proxied request has no source, tenant, type or ordering key. So only a filter of time and key selects it, and it has
+//! a key if that is written anywhere in what is stored, as a word of its own. Legal holds select it in the same way.
+
+use std::time::Instant;
+
+use hookgate_base::sealing::DataKeys;
+use hookgate_proxy::keys::stored;
+use hookgate_proxy::sql::proxy_content::{self as store, Content, Table};
+use hookgate_store::database::{begin, single};
+use hookgate_store::sql::requests::data_keys;
+use hookgate_store::sql::retention::partitions::first_id_at;
+use hookgate_store::sql::retention::scope::Scope;
+use hookgate_store::sql::sql;
+use percent_encoding::percent_decode;
+use sqlx::{PgConnection, PgPool};
+use uuid::Uuid;
+
+use super::sql::RunningErasure;
+use crate::approval::proxied::reject_erased;
+use crate::legal_hold;
+
+/// A response may have a megabyte.
+const PAGE: i64 = 50;
+
+/// The rows of one page that a filter selects.
+#[derive(Default)]
+struct Selected {
+    free: Vec<Content>,
+    held: i64,
+    /// Where the next page begins.
+    next: Option<Uuid>,
+}
+
+pub(super) fn may_select(scope: &Scope) -> bool {
+    scope.source.is_none() && scope.tenant.is_none() && scope.event.is_none() && scope.ids.is_none()
+}
+
+async fn select(
+    conn: &mut PgConnection,
+    keys: &DataKeys,
+    scope: &Scope,
+    at: (Table, Uuid),
+) -> sqlx::Result<Selected> {
+    let query = "\
+         select source, event, ordering_key, ids, after, last, tenant from hookgate.legal_holds where released_at is null";
+    let mut holds: Vec<Scope> = sql!(query).all(conn).await?;
+    holds.retain(may_select);
+    let page = store::page(conn, at.0, at.1, PAGE).await?;
+    let mut selected = Selected {
+        next: page.last().map(|row| row.id),
+        ..Selected::default()
+    };
+    for mut row in page {
+        let id = first_id_at(row.received_at);
+        let is_in_time = |scope: &Scope| scope.after <= id && id <= scope.last;
+        if !is_in_time(scope) {
+            continue;
+        }
+        let mut content = opened(
+            conn,
+            keys,
+            row.sealed_as,
+            row.text.take(),
+            row.bytes.take(),
+            at.0 == Table::Keys,
+        )
+        .await?;
+        content.extend(
+            opened(
+                conn,
+                keys,
+                row.key.unwrap_or_default(),
+                row.location.take(),
+                row.answer.take(),
+                true,
+            )
+            .await?,
+        );
+        let covers = |scope: &Scope| {
+            is_in_time(scope)
+                && scope
+                    .ordering_key
+                    .as_ref()
+                    .is_none_or(|key| has(&content, key))
+        };
+        match covers(scope) {
+            true if holds.iter().any(covers) => selected.held += 1,
+            true => selected.free.push(row),
+            false => {}
+        }
+    }
+    Ok(selected)
+}
+
+/// Both parts, each in a line of its own.
+async fn opened(
+    conn: &mut PgConnection,
+    keys: &DataKeys,
+    id: Uuid,
+    mut text: Option<String>,
+    bytes: Option<Vec<u8>>,
+    is_response: bool,
+) -> sqlx::Result<Vec<u8>> {
+    data_keys::open_text(conn, keys, id, &mut text).await;
+    let bytes = match bytes {
+        Some(bytes) => match stored::open(conn, keys, id, &bytes).await {
+            // Its data key was deleted, so nobody can read it.
+            Err(sqlx::Error::Decode(_)) => Vec::new(),
+            opened => opened?,
+        },
+        None => Vec::new(),
+    };
+    let bytes = if is_response {
+        without_counters(&bytes)
+    } else {
+        bytes
+    };
+    Ok([text.unwrap_or_default().into_bytes(), bytes, Vec::new()].join(&b'\n'))
+}
+
+/// A stored response without the headers whose numbers every response has.
+fn without_counters(response: &[u8]) -> Vec<u8> {
+    let mut lines = response.split_inclusive(|byte| *byte == b'\n');
+    let may_name = |line: &&[u8]| {
+        let line = String::from_utf8_lossy(line);
+        let name = line.split(':').next().unwrap_or_default();
+        ![
+            "limit", "length", "time", "date", "expires", "modified", "cache", "security",
+            "version",
+        ]
+        .iter()
+        .any(|it| name.contains(it))
+    };
+    let head: Vec<_> = lines
+        .by_ref()
+        .take_while(|line| *line != b"\n")
+        .filter(may_name)
+        .collect();
+    head.into_iter().chain(lines).flatten().copied().collect()
+}
+
+/// Whether `key` stands in the content, also with the escapes of a URL or of JSON, and not as a part of a longer id or
+/// address.
+fn has(content: &[u8], key: &str) -> bool {
+    fn goes_on(mut beside: impl Iterator<Item = char> + Clone, key: &str) -> bool {
+        let mut next = beside.clone();
+        let is_in_a_date = matches!(
+            (next.next(), next.next()),
+            (Some('-' | ':'), Some('0'..='9'))
+        );
+        is_in_a_date && key.len() <= 4 && key.bytes().all(|it| it.is_ascii_digit())
+            || beside
+                .find(|it| !matches!(it, '.' | '@'))
+                .is_some_and(|it| it.is_alphanumeric() || it == '_')
+    }
+    let is_in = |text: &str| {
+        let mut places = text.match_indices(key).map(|(at, _)| at);
+        places.any(|at| {
+            !goes_on(text[..at].chars().rev(), key) && !goes_on(text[at + key.len()..].chars(), key)
+        })
+    };
+    let text = String::from_utf8_lossy(content);
+    // The start of a body is stored as a string in JSON, and so is escaped twice.
+    let once = unescaped(&text);
+    is_in(&text)
+        || is_in(&once)
+        || is_in(&unescaped(&once))
+        || is_in(&percent_decode(content).decode_utf8_lossy())
+}
+
+/// Resolves the escapes of JSON, in a text that need not be JSON.
+fn unescaped(mut text: &str) -> String {
+    let mut plain = String::new();
+    while let Some(at) = text.find('\\') {
+        plain += &text[..at];
+        // Two characters, six, or a pair of surrogates.
+        let read = |length: usize| {
+            Some((
+                serde_json::from_str::<String>(&format!("\"{}\"", text.get(at..at + length)?))
+                    .ok()?,
+                length,
+            ))
+        };
+        let (character, length) = [2, 6, 12]
+            .into_iter()
+            .find_map(read)
+            .unwrap_or(("\\".to_owned(), 1));
+        plain += &character;
+        text = &text[at + length..];
+    }
+    plain + text
+}
+
+/// Returns how many would be erased and how many are under a legal hold, and whether all were read by the `deadline`.
+pub(super) async fn count(
+    pool: &PgPool,
+    keys: &DataKeys,
+    scope: &Scope,
+    deadline: Instant,
+) -> sqlx::Result<(i64, i64, bool)> {
+    let (mut free, mut held) = (0, 0);
+    for table in [Table::Holds, Table::Keys]
+        .into_iter()
+        .filter(|_| may_select(scope))
+    {
+        let mut next = Some(Uuid::nil());
+        while let Some(after) = next {
+            let selected = select(&mut *single(pool).await?, keys, scope, (table, after)).await?;
+            free += selected.free.len() as i64;
+            held += selected.held;
+            next = selected.next;
+            if next.is_some() && Instant::now() > deadline {
+                return Ok((free, held, false));
+            }
+        }
+    }
+    Ok((free, held, true))
+}
+
+/// A request that waits for approval is rejected, since nobody could see what they approve. Transaction: each page
+/// commits together with its count.
+pub(super) async fn erase(
+    pool: &PgPool,
+    keys: &DataKeys,
+    running: &RunningErasure,
+) -> sqlx::Result<()> {
+    let mut held = 0;
+    for table in [Table::Holds, Table::Keys]
+        .into_iter()
+        .filter(|_| may_select(&running.scope))
+    {
+        let mut next = Some(Uuid::nil());
+        while let Some(after) = next {
+            let mut tx = begin(pool).await?;
+            legal_hold::keep_out(&mut tx).await?;
+            let selected = select(&mut tx, keys, &running.scope, (table, after)).await?;
+            for hold in selected.free.iter().filter_map(|row| row.awaits) {
+                reject_erased(&mut tx, hold, &running.asked_by).await?;
+            }
+            let ids: Vec<Uuid> = selected.free.iter().map(|row| row.id).collect();
+            held += selected.held;
+            if !ids.is_empty() || selected.held > 0 {
+                store::erase(&mut tx, table, &ids).await?;
+                let query = "update hookgate.erasures set proxied = proxied + $2, held_proxied = $3 where id = $1";
+                sql!(query, running.id, ids.len() as i64, held)
+                    .run(&mut tx)
+                    .await?;
+            }
+            tx.commit().await?;
+            next = selected.next;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_key_is_found_as_a_word_of_its_own() {
+        for content in [
+            r#"{"customer":"cus_1"}"#,
+            "/customers/cus_1/cards",
+            "cus_10 cus_1-refund",
+            "a=cus%5F1&b",
+        ] {
+            assert!(super::has(content.as_bytes(), "cus_1"), "{content}");
+        }
+        for content in [r#""for\nM\u00fcller.""#, r#""\"M\\u00fcller\"""#] {
+            assert!(super::has(content.as_bytes(), "Müller"), "{content}");
+        }
+        let response = super::without_counters(
+            b"x-ratelimit-limit:50\nx-user:7\n\n{\"limit\":8,\"at\":\"2026-12-31\"}",
+        );
+        assert_eq!(
+            ["50", "7", "8", "12"].map(|key| super::has(&response, key)),
+            [false, true, true, false]
+        );
+        for content in [
+            "cus_10",
+            "focus_1",
+            "cus_1_a",
+            "jo.cus_1",
+            "cus_1@x.test",
+            "",
+        ] {
+            assert!(!super::has(content.as_bytes(), "cus_1"), "{content}");
+        }
+    }
+}

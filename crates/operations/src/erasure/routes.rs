@@ -1,0 +1,104 @@
+//! `/erasures`: starts, lists and cancels erasures of the content of deliveries.
+
+use serde_json::json;
+
+use super::api::{Erasure, ErasurePlan, ErasureRequest};
+use super::sql::{self, NewErasure};
+use crate::bulk::{self, Control, Started};
+use crate::filter::{COUNTING, end_of_arrived};
+use crate::numbered;
+use hookgate_api::confirmation::reason;
+use hookgate_api::{
+    ApiError, Body, CURSOR, Caller, Json, JsonResult, LIMIT, Number, Operator, OperatorState, Path,
+    Role, Routes,
+};
+
+#[rustfmt::skip]
+pub fn table(routes: Routes) -> Routes {
+    routes
+        .get("/erasures", "Lists erasures, newest first", &[LIMIT, CURSOR], numbered::list::<Erasure>)
+        .post(Role::Admin, "/erasures", "Permanently erases the content of deliveries; supports a dry run", start)
+        .get("/erasures/{id}", "Shows an erasure, with its progress", &[], numbered::show::<Erasure>)
+        .post(Role::Admin, "/erasures/{id}/cancel", "Stops an erasure; erased content is not restored", cancel)
+}
+
+async fn start(
+    operator: OperatorState,
+    caller: Caller,
+    Body(asked): Body<ErasureRequest>,
+) -> Result<Started<ErasurePlan, Erasure>, ApiError> {
+    ask(&operator, &asked, &caller.name, true).await
+}
+
+/// Plans or starts the erasure that a request asks for. With `may_join`, a running erasure with the same request is
+/// returned instead, though it does not cover what has arrived since it began.
+pub async fn ask(
+    operator: &Operator,
+    asked: &ErasureRequest,
+    actor: &str,
+    may_join: bool,
+) -> Result<Started<ErasurePlan, Erasure>, ApiError> {
+    let reason = reason(asked.reason.as_deref())?;
+    let unfinished = asked.unfinished;
+    let request = json!({ "filter": asked.filter, "unfinished": unfinished });
+    let mut reading = operator.read().await?;
+    let end = end_of_arrived(&mut reading).await?;
+    let scope = asked.filter.scope(&mut reading, end).await?;
+    if may_join
+        && !asked.plan
+        && let Some(there) = sql::same(&mut reading, &request).await?
+    {
+        return Ok(Started::Same(there));
+    }
+    drop(reading);
+    let Some(mut plan) = super::plan(operator, &scope, unfinished, COUNTING).await? else {
+        return Err(ApiError::invalid(
+            "filter: it matches too many deliveries to count in 20 s; narrow it with after and before, or ask again \
+             if a handler's `ordering_key` is new",
+        ));
+    };
+    let caveat = operator
+        .settings()
+        .configured
+        .erasure_caveat
+        .map(str::to_owned);
+    if asked.plan {
+        if let Some(log) = &operator.receiving.logs.bucket {
+            let counted = tokio::time::timeout(
+                COUNTING,
+                super::bucket_log::count(&operator.pool, log, &scope, &mut plan),
+            );
+            counted.await.map_err(|_| {
+                ApiError::Conflict(
+                    "the intake log has set aside too much to count in 20 s; retry or discard it"
+                        .into(),
+                )
+            })??;
+        }
+        return Ok(Started::Planned(ErasurePlan { caveat, ..plan }));
+    }
+    let expected = plan.confirmed(&asked.filter, asked.count)?;
+    let new = NewErasure {
+        asked_by: actor,
+        reason,
+        request: &request,
+        unfinished,
+        expected,
+    };
+    Ok(Started::New(Erasure {
+        caveat,
+        ..super::start(&operator.pool, &scope, &new).await?
+    }))
+}
+
+async fn cancel(
+    operator: OperatorState,
+    caller: Caller,
+    Path(Number(id)): Path<Number>,
+) -> JsonResult<Erasure> {
+    bulk::control(&operator.pool, id, Control::Cancel, &caller.name, |_, _| {
+        json!({})
+    })
+    .await
+    .map(Json)
+}

@@ -1,0 +1,275 @@
+//! Reads archived deliveries for an erasure or its plan, and follows their families from object to object.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use hookgate_base::sealing::{DataKeys, SealedRequest};
+use hookgate_config::OUTBOX;
+use hookgate_receive::routing::stored_keys;
+use hookgate_store::database::{begin, single};
+use hookgate_store::registry::RequestParts;
+use hookgate_store::sql::ordering::ordering_keys;
+use hookgate_store::sql::retention::scope::Scope;
+use serde_json::{Value, json};
+use sqlx::{PgConnection, PgPool};
+use uuid::Uuid;
+
+use super::families::Families;
+use crate::archive::{cipher_of, covering, read};
+use crate::legal_hold;
+use hookgate_archive::archived::{self, Described};
+use hookgate_archive::{Archive, ArchiveError, Object, Record};
+
+/// How many deliveries one statement describes.
+const DESCRIBED: usize = 1_000;
+
+/// An archived delivery that is not erased.
+#[derive(Debug)]
+pub(super) struct Shelved {
+    pub(super) described: Described,
+    pub(super) children: Vec<Uuid>,
+    pub(super) parents: Vec<Uuid>,
+}
+
+/// What is known of the objects that one step has read. It holds no payloads.
+#[derive(Debug, Default)]
+pub(super) struct Shelf {
+    pub(super) entries: BTreeMap<Uuid, Shelved>,
+    /// Each object as it was read, with the ids of its entries.
+    pub(super) objects: BTreeMap<i64, (Object, Vec<Uuid>)>,
+}
+
+/// Where a step begins.
+#[derive(Debug)]
+pub(super) enum Roots {
+    /// At the deliveries in this object that match the filter.
+    Matches(Box<Object>),
+    /// At these deliveries of a source, whether they match or not.
+    Debts(String, Vec<Uuid>),
+}
+
+/// Reads the archive for one filter.
+#[derive(Clone, Copy)]
+pub(super) struct Reading<'a> {
+    pub(super) pool: &'a PgPool,
+    pub(super) keys: &'a DataKeys,
+    pub(super) archive: &'a Archive,
+    pub(super) scope: &'a Scope,
+}
+
+impl Reading<'_> {
+    /// Reads the objects that have the roots, and returns the roots' ids.
+    pub(super) async fn roots(
+        self,
+        shelf: &mut Shelf,
+        roots: &Roots,
+    ) -> Result<Vec<Uuid>, ArchiveError> {
+        match roots {
+            Roots::Matches(object) => {
+                self.add(shelf, object).await?;
+                Ok(shelf
+                    .entries
+                    .iter()
+                    .filter(|(_, entry)| entry.described.member.matches)
+                    .map(|(id, _)| *id)
+                    .collect())
+            }
+            Roots::Debts(source, ids) => {
+                self.add_covering(shelf, Some(source), ids).await?;
+                Ok(ids
+                    .iter()
+                    .copied()
+                    .filter(|id| shelf.entries.contains_key(id))
+                    .collect())
+            }
+        }
+    }
+
+    /// Reads the families of `roots`, wherever their members are.
+    pub(super) async fn families(
+        self,
+        shelf: &mut Shelf,
+        roots: &[Uuid],
+    ) -> Result<Families, ArchiveError> {
+        loop {
+            let mut tx = begin(self.pool).await?;
+            ordering_keys::without_jit(&mut tx).await?;
+            let families = Families::with(&mut tx, self.scope, roots, shelf).await?;
+            tx.commit().await?;
+            let known = shelf.objects.len();
+            self.add_covering(shelf, Some(OUTBOX), &families.descendants())
+                .await?;
+            self.add_covering(shelf, None, &families.absent_ancestors())
+                .await?;
+            // A delivery with unread keys counts as held. Read its keys, and look again.
+            if shelf.objects.len() == known
+                && !stored_keys::read(self.pool, self.keys, &families.held()).await?
+            {
+                return Ok(families);
+            }
+        }
+    }
+
+    async fn add_covering(
+        self,
+        shelf: &mut Shelf,
+        source: Option<&str>,
+        ids: &[Uuid],
+    ) -> Result<(), ArchiveError> {
+        let objects = covering(&mut *single(self.pool).await?, source, ids).await?;
+        for object in objects {
+            self.add(shelf, &object).await?;
+        }
+        Ok(())
+    }
+
+    async fn add(self, shelf: &mut Shelf, object: &Object) -> Result<(), ArchiveError> {
+        if shelf.objects.contains_key(&object.id)
+            || object.contents.erased == object.contents.deliveries
+        {
+            return Ok(());
+        }
+        let Some((object, mut records)) = read(self.pool, self.archive, object).await? else {
+            return Ok(());
+        };
+        records.retain(|record| record.erased_at.is_none());
+        let range = (object.contents.first_id, object.contents.last_id);
+        for records in records.chunks(DESCRIBED) {
+            let mut tx = begin(self.pool).await?;
+            ordering_keys::without_jit(&mut tx).await?;
+            let columns = self.columns(&mut tx, records).await?;
+            for described in archived::describe(&mut tx, &columns, self.scope, range).await? {
+                let id = described.member.id;
+                let Some(record) = position(records, id).and_then(|at| records.get(at)) else {
+                    continue;
+                };
+                let (children, parents) = (record.children.clone(), record.parents.clone());
+                shelf.entries.insert(
+                    id,
+                    Shelved {
+                        described,
+                        children,
+                        parents,
+                    },
+                );
+            }
+            tx.commit().await?;
+        }
+        shelf.objects.insert(
+            object.id,
+            (object, records.iter().map(|record| record.id).collect()),
+        );
+        Ok(())
+    }
+
+    /// The columns that filters read. If a filter may ask for a key, this includes the keys of handlers that were
+    /// declared after the records were written.
+    async fn columns(self, conn: &mut PgConnection, records: &[Record]) -> sqlx::Result<Value> {
+        let columns = |one: &Record| {
+            json!({
+                "id": one.id, "retention": one.retention, "source_name": one.source, "received_at": one.received_at,
+                "provider_id": one.provider_id, "event_type": one.event_type, "ordering_key": one.ordering_key,
+                "batch": one.batch, "handler_keys": one.handler_keys,
+            })
+        };
+        let mut all: Value = records.iter().map(columns).collect();
+        let holds = legal_hold::counts(conn).await?;
+        if self.scope.ordering_key.is_none()
+            && self.scope.tenant.is_none()
+            && holds.made == holds.released
+            || !ordering_keys::are_defined(conn).await?
+        {
+            return Ok(all);
+        }
+        for unread in archived::unread(conn, &all).await? {
+            let Some((at, record)) =
+                position(records, unread.id).and_then(|at| Some((at, records.get(at)?)))
+            else {
+                continue;
+            };
+            let (target, headers, body) = self.request(conn, record).await?;
+            let received = RequestParts {
+                method: &record.method,
+                target: &target,
+                headers: &headers,
+                body: &body,
+            };
+            let events = record.batch.as_ref().and_then(Value::as_array);
+            let pointers = events.map_or(vec![None], |all| {
+                all.iter().map(|event| event["pointer"].as_str()).collect()
+            });
+            let found = stored_keys::keys_for_request(
+                received,
+                &record.provider,
+                &pointers,
+                &unread.places,
+            );
+            for (place, keys) in found.as_object().into_iter().flatten() {
+                all[at]["handler_keys"][place] = keys.clone();
+            }
+            // Parsing a whole object would hold up this thread's other tasks.
+            tokio::task::yield_now().await;
+        }
+        Ok(all)
+    }
+
+    /// A record's target, headers and body. They are empty if their data key is gone, so that nobody can read them.
+    async fn request(
+        self,
+        conn: &mut PgConnection,
+        record: &Record,
+    ) -> sqlx::Result<(String, Vec<u8>, Vec<u8>)> {
+        let request = record.request();
+        let Some(data_key) = request.data_key else {
+            return Ok((record.target.clone(), request.headers, request.body));
+        };
+        let Some((_, cipher)) = cipher_of(conn, self.keys, record).await? else {
+            return Ok(Default::default());
+        };
+        Ok(cipher.open_request(
+            record.id,
+            &SealedRequest {
+                data_key,
+                head: request.headers,
+                body: request.body,
+            },
+        )?)
+    }
+}
+
+/// An object's records are in the order of their ids.
+fn position(records: &[Record], id: Uuid) -> Option<usize> {
+    records.binary_search_by_key(&id, |record| record.id).ok()
+}
+
+impl Shelf {
+    /// The objects that have any of these deliveries, each with those that it has. Messages come before the deliveries
+    /// that published them, because they can be found only as long as those are not erased.
+    pub(super) fn homes(&self, ids: &BTreeSet<Uuid>) -> Vec<(&Object, Vec<Uuid>)> {
+        let among = |all: &[Uuid]| {
+            all.iter()
+                .copied()
+                .filter(|id| ids.contains(id))
+                .collect::<Vec<_>>()
+        };
+        let mut homes: Vec<_> = self
+            .objects
+            .values()
+            .map(|(object, all)| (object, among(all)))
+            .collect();
+        homes.retain(|(_, ids)| !ids.is_empty());
+        homes.sort_by_key(|(object, _)| {
+            (
+                object.place.source != OUTBOX,
+                std::cmp::Reverse(object.contents.first_id),
+            )
+        });
+        homes
+    }
+
+    /// The entry of a delivery that is in the archive, and not in Postgres.
+    pub(super) fn only_archived(&self, id: &Uuid) -> Option<&Shelved> {
+        self.entries
+            .get(id)
+            .filter(|entry| !entry.described.is_stored)
+    }
+}

@@ -1,0 +1,268 @@
+//! Cancels unfinished jobs. Cancelled jobs are kept as dead jobs, so an operator can requeue them.
+
+pub mod api;
+mod dismiss;
+pub mod routes;
+mod sql;
+
+use std::collections::BTreeSet;
+
+use hookgate_store::database::{begin, single};
+use hookgate_store::sql::JobKey;
+use hookgate_store::sql::admin::audit::audit;
+use hookgate_store::sql::admin::cancel::{
+    self as store, CancelNote, JobSelection, MIN_JOB_KEY, Picked,
+};
+use hookgate_store::sql::config::registry;
+use hookgate_store::sql::system::session;
+use hookgate_telemetry as telemetry;
+use serde::Serialize;
+use serde_json::{Value, json};
+use sqlx::PgPool;
+use uuid::Uuid;
+
+use crate::{BATCH, BATCHES, must_exist};
+use api::{CancelListRequest, CancelResult, NamedJob, TOGETHER};
+use hookgate_api::ApiError;
+
+/// Selects the jobs to cancel: those of a delivery, or all queued jobs of a handler, a source, a tenant, or a
+/// combination of these.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub(crate) struct JobFilter {
+    pub(crate) delivery: Option<Uuid>,
+    pub(crate) event: Option<i32>,
+    pub(crate) run: Option<i32>,
+    pub(crate) handler: Option<String>,
+    pub(crate) source: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) tenant: Option<String>,
+    /// Whether to cancel running jobs too. Any result that they later report is discarded.
+    pub(crate) running: bool,
+}
+
+/// The actor and the reason of a cancellation.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Cancellation<'a> {
+    /// The explanation that is stored with each cancelled job.
+    pub(crate) text: &'a str,
+    pub(crate) actor: &'a str,
+    /// The operator's request, for the audit trail.
+    pub(crate) asked: &'a Value,
+    /// The retired handler whose jobs are being cancelled, if any. If that handler is reactivated, cancellation stops
+    /// and its remaining jobs are kept.
+    pub(crate) retired: Option<&'a str>,
+}
+
+/// Cancels the chosen jobs. Transaction: each batch commits together with its audit record.
+///
+/// By default, running jobs are counted but not cancelled. If `filter.running` is set, their claims are revoked and
+/// their writes through `cx.tx()` are rolled back. Other side effects are not undone.
+pub(crate) async fn cancel(
+    pool: &PgPool,
+    filter: &JobFilter,
+    reason: Option<&str>,
+    actor: &str,
+) -> Result<CancelResult, ApiError> {
+    let selection = select(pool, filter).await?;
+    let text = note(reason, actor);
+    let order = Cancellation {
+        text: &text,
+        actor,
+        asked: &json!(filter),
+        retired: None,
+    };
+    let mut done = end(pool, &selection, order).await?;
+    if !filter.running {
+        done.running = store::count(&mut *single(pool).await?, &selection).await?.1;
+    }
+    Ok(done)
+}
+
+fn note(reason: Option<&str>, actor: &str) -> String {
+    reason.map_or_else(
+        || format!("cancelled by {actor}"),
+        |reason| format!("cancelled by {actor}: {reason}"),
+    )
+}
+
+/// Transaction: all jobs commit together with the audit record.
+async fn cancel_list(
+    pool: &PgPool,
+    asked: &CancelListRequest,
+    reason: Option<&str>,
+    actor: &str,
+) -> sqlx::Result<CancelResult> {
+    let picked = sql::named(&mut *single(pool).await?, &asked.jobs).await?;
+    let shared = |of: fn(&NamedJob) -> Value| {
+        asked
+            .jobs
+            .first()
+            .map(of)
+            .filter(|first| asked.jobs.iter().all(|job| of(job) == *first))
+    };
+    let (delivery, handler) = (
+        shared(|job| json!(job.delivery)),
+        shared(|job| json!(job.handler)),
+    );
+    let summary = json!({"jobs": asked.jobs.len(), "delivery": delivery, "handler": handler, "running": asked.running});
+    let order = Cancellation {
+        text: &note(reason, actor),
+        actor,
+        asked: &summary,
+        retired: None,
+    };
+    let cancelled = end_together(pool, &picked, asked.running, order)
+        .await?
+        .unwrap_or_default();
+    Ok(CancelResult {
+        cancelled,
+        running: picked.len() as i64 - cancelled,
+        ..CancelResult::default()
+    })
+}
+
+/// Counts the jobs that [`cancel`] would cancel, and the running ones that it would leave alone.
+pub(crate) async fn count_cancellable(
+    pool: &PgPool,
+    filter: &JobFilter,
+) -> Result<CancelResult, ApiError> {
+    let selection = select(pool, filter).await?;
+    let (cancelled, running) = store::count(&mut *single(pool).await?, &selection).await?;
+    Ok(CancelResult {
+        dry_run: true,
+        cancelled,
+        running: if filter.running { 0 } else { running },
+        ..CancelResult::default()
+    })
+}
+
+async fn select(pool: &PgPool, filter: &JobFilter) -> Result<JobSelection, ApiError> {
+    let (handler, source) = (filter.handler.as_deref(), filter.source.as_deref());
+    let mut conn = single(pool).await?;
+    must_exist(&mut conn, handler, source).await?;
+    let subscriptions = match (handler, source) {
+        (None, None) => None,
+        _ => Some(
+            registry::subscription_ids(&mut conn, handler, source)
+                .await?
+                .iter()
+                .map(|place| place.subscription)
+                .collect(),
+        ),
+    };
+    let JobFilter {
+        delivery,
+        event,
+        run,
+        running,
+        ..
+    } = *filter;
+    Ok(JobSelection {
+        subscriptions,
+        tenant: filter.tenant.clone(),
+        delivery,
+        event,
+        run,
+        running,
+    })
+}
+
+/// Selects the next jobs to cancel, without locking them, and says after which key to go on. A transaction is needed only
+/// to keep the planner settings local to these queries.
+///
+/// A lane goes on once its first job is gone. So its later jobs are cancelled with that one, or before it if they are many.
+async fn pick(
+    pool: &PgPool,
+    selection: &JobSelection,
+    after: JobKey,
+) -> sqlx::Result<(Vec<Picked>, Option<JobKey>)> {
+    let mut tx = begin(pool).await?;
+    session::plan_by_index(&mut tx).await?;
+    let first = store::pick(&mut tx, selection, after, BATCH).await?;
+    let Some(last) = first.get(BATCH as usize - 1).map(|job| job.key) else {
+        return Ok((first, None));
+    };
+    let later = store::pick_in(&mut tx, selection, (&lanes(&first), last), TOGETHER as i64).await?;
+    Ok(if later.len() == TOGETHER {
+        (later, Some(after))
+    } else {
+        ([first, later].concat(), Some(last))
+    })
+}
+
+fn lanes(jobs: &[Picked]) -> Vec<&[u8]> {
+    jobs.iter()
+        .filter_map(|job| job.lane.as_deref())
+        .collect::<BTreeSet<_>>()
+        .into_iter()
+        .collect()
+}
+
+/// Cancels the selected jobs in batches. Transaction: each batch commits together with its audit record.
+pub(crate) async fn end(
+    pool: &PgPool,
+    selection: &JobSelection,
+    order: Cancellation<'_>,
+) -> sqlx::Result<CancelResult> {
+    let mut done = CancelResult::default();
+    let (mut next, mut seen) = (Some(MIN_JOB_KEY), 0);
+    while let Some(after) = next.filter(|_| seen < BATCHES * BATCH as usize) {
+        let (picked, rest) = pick(pool, selection, after).await?;
+        let Some(ended) = end_together(pool, &picked, selection.running, order).await? else {
+            return Ok(done);
+        };
+        done.cancelled += ended;
+        (next, seen) = (rest, seen + picked.len());
+    }
+    Ok(CancelResult {
+        more: next.is_some(),
+        ..done
+    })
+}
+
+/// Returns how many were cancelled, or `None` if there are none, or their retired handler is back.
+async fn end_together(
+    pool: &PgPool,
+    picked: &[Picked],
+    running: bool,
+    Cancellation {
+        text,
+        actor,
+        asked,
+        retired,
+    }: Cancellation<'_>,
+) -> sqlx::Result<Option<i64>> {
+    if picked.is_empty() {
+        return Ok(None);
+    }
+    let mut tx = begin(pool).await?;
+    if let Some(handler) = retired {
+        registry::lock_shared(&mut tx).await?;
+        if !registry::is_retired(&mut tx, handler).await? {
+            return Ok(None);
+        }
+    }
+    let mut keys: Vec<_> = picked.iter().map(|job| job.key).collect();
+    keys.sort_unstable_by_key(|key| (key.delivery, key.event, key.subscription, key.run));
+    let lanes = lanes(picked);
+    store::lock(&mut tx, &lanes).await?;
+    let ended = store::cancel(
+        &mut tx,
+        &keys,
+        &lanes,
+        running,
+        CancelNote {
+            text,
+            redriven_to: None,
+        },
+    )
+    .await?
+    .len() as i64;
+    if ended > 0 {
+        let detail = json!({ "asked": asked, "cancelled": ended, "text": text });
+        audit(&mut tx, actor, "jobs.cancel", "jobs", &detail).await?;
+    }
+    tx.commit().await?;
+    metrics::counter!(telemetry::CANCELLED).increment(ended.unsigned_abs());
+    Ok(Some(ended))
+}

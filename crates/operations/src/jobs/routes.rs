@@ -1,0 +1,308 @@
+//! `/jobs`: lists and cancels unfinished jobs of all handlers. `/dead`: lists and dismisses dead jobs.
+
+use hookgate_config::check_tenant;
+use hookgate_store::hashes::storable_key;
+use hookgate_store::sql::JobKey;
+use hookgate_store::sql::config::registry;
+use sqlx::PgConnection;
+
+use super::api::{
+    CancelListRequest, CancelRequest, CancelResult, DeadJob, DismissJobsRequest, DismissResult,
+    QueuedJob, QueuedState, TOGETHER,
+};
+use super::sql::{self, Filter};
+use super::{JobFilter, dismiss};
+use crate::deliveries::api::DeliveryState;
+use crate::deliveries::{ByDelivery, delivery_id, must_exist};
+use crate::filter::{DeliveryFilter, EQUALS, ERROR, EVENT, KEY, POINTER, STATUS};
+use hookgate_api::confirmation::{confirm_jobs, reason};
+use hookgate_api::{
+    AFTER, ApiError, BEFORE, Body, CURSOR, Caller, HANDLER, Json, JsonResult, LIMIT, OperatorState,
+    Page, Parameter, Parameters, Role, Routes, SOURCE, TENANT, cursor,
+};
+
+#[rustfmt::skip]
+pub fn table(routes: Routes) -> Routes {
+    routes
+        .get_for_tenants("/dead", "Lists dead jobs (the dead-letter queue), newest delivery first", &[HANDLER, SOURCE, TENANT, LIMIT, CURSOR], dead)
+        .post(Role::Operate, "/dead/dismiss", "Dismisses dead jobs, so that they no longer need attention; supports a dry run", dismiss_dead)
+        .get_for_tenants("/jobs", "Lists unfinished jobs, newest delivery first", SEARCH, list)
+        .post(Role::Operate, "/jobs/cancel", "Cancels unfinished jobs; supports a dry run", cancel)
+        .post(Role::Operate, "/jobs/cancel/bulk", "Cancels the listed jobs in one request", cancel_list)
+}
+
+/// How many jobs a filtered search examines for one page.
+const EXAMINED: i64 = 5_000;
+
+const LAST: JobKey = JobKey {
+    delivery: uuid::Uuid::max(),
+    event: i32::MAX,
+    subscription: i32::MAX,
+    run: i32::MAX,
+};
+
+const SEARCH: &[Parameter] = &[
+    Parameter::word("state", QueuedState::NAMES, "Jobs in this state"),
+    HANDLER,
+    SOURCE,
+    TENANT,
+    Parameter::text("lane", "An ordering key"),
+    Parameter::word("due", &["now", "later"], "Jobs that are due now, or later"),
+    EVENT,
+    KEY,
+    STATUS,
+    ERROR,
+    POINTER,
+    EQUALS,
+    AFTER,
+    BEFORE,
+    LIMIT,
+    CURSOR,
+];
+
+async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<QueuedJob>> {
+    let limit = parameters.limit()?;
+    let below = parameters
+        .get("cursor")
+        .map(cursor::job)
+        .transpose()?
+        .unwrap_or(LAST);
+    let mut reading = operator.read().await?;
+    let filter = filter(&mut reading, &parameters).await?;
+    // A filtered search scans at most `EXAMINED` rows. If the page is not full, the next page starts where the scan
+    // ended.
+    let (end, examined) = match filter.is_open() {
+        true => (None, limit + 1),
+        false => (
+            sql::nth_newest(&mut reading, below, EXAMINED, &filter).await?,
+            EXAMINED,
+        ),
+    };
+    let items = sql::list(&mut reading, below, examined, &filter, limit + 1).await?;
+    let Page { items, next } = Page::cut(items, limit, |last| cursor::of_job(last.key()));
+    drop(reading);
+    let page = Page {
+        items,
+        next: next.or(end.map(cursor::of_job)),
+    };
+    ByDelivery::of(&parameters)?
+        .keep(&operator, page, |job| {
+            (job.delivery, (&job.handler, job.event))
+        })
+        .await
+        .map(Json)
+}
+
+async fn dead(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<DeadJob>> {
+    crate::filter::read_tenants(&operator, parameters.get("tenant")).await?;
+    let limit = parameters.limit()?;
+    let below = parameters
+        .get("cursor")
+        .map(cursor::job)
+        .transpose()?
+        .unwrap_or(LAST);
+    let mut reading = operator.read().await?;
+    let whose = (
+        parameters.get("handler"),
+        parameters.get("source"),
+        parameters.get("tenant"),
+    );
+    let items = sql::dead(&mut reading, &operator.data_keys, below, whose, limit + 1).await?;
+    Ok(Json(Page::cut(items, limit, |last| {
+        cursor::of_job(last.key())
+    })))
+}
+
+async fn filter(conn: &mut PgConnection, parameters: &Parameters) -> Result<Filter, ApiError> {
+    let (handler, source, key) = (
+        parameters.get("handler"),
+        parameters.get("source"),
+        parameters.get("lane"),
+    );
+    let mut filter = Filter {
+        state: parameters.word("state")?,
+        due: parameters.word("due")?.map(|due| due == "now"),
+        lane: key.map(storable_key),
+        subscriptions: None,
+        tenant: parameters.get("tenant").map(str::to_owned),
+    };
+    if handler.is_some() || source.is_some() {
+        let places = registry::subscription_ids(conn, handler, source).await?;
+        filter.subscriptions = Some(places.iter().map(|place| place.subscription).collect());
+    }
+    Ok(filter)
+}
+
+async fn cancel(
+    operator: OperatorState,
+    caller: Caller,
+    Body(asked): Body<CancelRequest>,
+) -> JsonResult<CancelResult> {
+    let reason = reason(asked.reason.as_deref())?;
+    let filter = job_filter(&asked)?;
+    if let Some(delivery) = filter.delivery {
+        must_exist(&mut *operator.read().await?, delivery).await?;
+    }
+    if let Some(count) = asked.count {
+        confirm_jobs(
+            super::count_cancellable(&operator.pool, &filter)
+                .await?
+                .cancelled,
+            count,
+        )?;
+    }
+    let failed = dismiss::select_for_cancel(&operator, &filter).await?;
+    let mut done = if asked.dry_run {
+        super::count_cancellable(&operator.pool, &filter).await?
+    } else {
+        super::cancel(&operator.pool, &filter, reason, &caller.name).await?
+    };
+    // Wake the workers. If a cancelled job was the first in its lane, the lane's next job may be able to run now.
+    (operator.work_queued)();
+
+    let dismissed = if asked.dry_run {
+        failed.len() as i64
+    } else {
+        dismiss::apply(&operator.pool, failed, reason, &caller.name).await?
+    };
+    done.dismissed = (dismissed > 0).then_some(dismissed);
+    Ok(Json(done))
+}
+
+async fn dismiss_dead(
+    operator: OperatorState,
+    caller: Caller,
+    Body(asked): Body<DismissJobsRequest>,
+) -> JsonResult<DismissResult> {
+    check_dismissal(&asked)?;
+    let reason = reason(asked.reason.as_deref())?;
+
+    let jobs = dismiss::select(&operator, &asked.filter, asked.event).await?;
+    if let Some(count) = asked.count {
+        confirm_jobs(jobs.len() as i64, count)?;
+    }
+    let dismissed = if asked.dry_run {
+        jobs.len() as i64
+    } else {
+        dismiss::apply(&operator.pool, jobs, reason, &caller.name).await?
+    };
+    Ok(Json(DismissResult {
+        dry_run: asked.dry_run,
+        dismissed,
+    }))
+}
+
+fn check_dismissal(
+    DismissJobsRequest { filter, event, .. }: &DismissJobsRequest,
+) -> Result<(), ApiError> {
+    if *filter == DeliveryFilter::default() {
+        return Err(ApiError::invalid(
+            r#"filter is empty: to dismiss all dead jobs, use {"state": "dead"}"#,
+        ));
+    }
+    if !matches!(filter.state, None | Some(DeliveryState::Dead)) {
+        return Err(ApiError::invalid(
+            "filter.state: only dead jobs can be dismissed",
+        ));
+    }
+    if event.is_some() && filter.ids.as_ref().is_none_or(|ids| ids.len() != 1) {
+        return Err(ApiError::invalid(
+            "event needs exactly one delivery in filter.ids",
+        ));
+    }
+    filter.check_ids()?;
+    filter.check_not_empty()
+}
+
+async fn cancel_list(
+    operator: OperatorState,
+    caller: Caller,
+    Body(asked): Body<CancelListRequest>,
+) -> JsonResult<CancelResult> {
+    if asked.jobs.len() > TOGETHER || asked.jobs.iter().any(|job| job.handler.contains('\0')) {
+        return Err(ApiError::Invalid(format!(
+            "jobs: give at most {TOGETHER}, as GET /api/v1/jobs names them"
+        )));
+    }
+    let done = super::cancel_list(
+        &operator.pool,
+        &asked,
+        reason(asked.reason.as_deref())?,
+        &caller.name,
+    )
+    .await?;
+    (operator.work_queued)();
+    Ok(Json(done))
+}
+
+fn job_filter(asked: &CancelRequest) -> Result<JobFilter, ApiError> {
+    let delivery = asked.delivery.as_deref().map(delivery_id).transpose()?;
+    if delivery.is_none() && (asked.event.is_some() || asked.run.is_some()) {
+        return Err(ApiError::invalid(
+            "\"event\" and \"run\" can only be used with \"delivery\"",
+        ));
+    }
+    if delivery.is_none()
+        && asked.handler.is_none()
+        && asked.source.is_none()
+        && asked.tenant.is_none()
+    {
+        return Err(ApiError::invalid(
+            "select jobs by \"delivery\", \"handler\", \"source\" or \"tenant\"",
+        ));
+    }
+    if let Some(tenant) = &asked.tenant {
+        check_tenant(tenant).map_err(|why| ApiError::Invalid(format!("tenant: {why}")))?;
+    }
+    Ok(JobFilter {
+        delivery,
+        event: asked.event,
+        run: asked.run,
+        handler: asked.handler.clone(),
+        source: asked.source.clone(),
+        tenant: asked.tenant.clone(),
+        running: asked.running,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hookgate_api::RequestBody;
+
+    #[test]
+    fn a_dismissal_needs_a_filter_for_dead_jobs() {
+        let check = |body: &str| check_dismissal(&DismissJobsRequest::read(body.as_bytes())?);
+        assert!(check(r#"{"filter": {"state": "dead"}}"#).is_ok());
+        for invalid in [
+            r#"{"filter": {}}"#,
+            r#"{"filter": {"error": ""}}"#,
+            r#"{"filter": {"ids": []}}"#,
+            r#"{"filter": {"state": "pending"}}"#,
+            r#"{"filter": {"handler": "billing"}, "event": 1}"#,
+        ] {
+            assert!(check(invalid).is_err(), "{invalid}");
+        }
+    }
+
+    #[test]
+    fn nothing_is_cancelled_that_was_not_named() {
+        let job_filter = |body: &str| job_filter(&CancelRequest::read(body.as_bytes())?);
+        assert!(job_filter(r#"{"handler": "billing"}"#).is_ok());
+        assert!(
+            job_filter(
+                r#"{"delivery": "01998f6e-7a11-7c3e-9d0b-2f4c1a7be502", "event": 1, "run": 0}"#
+            )
+            .is_ok()
+        );
+        for bad in [
+            "{}",
+            r#"{"event": 1}"#,
+            r#"{"handler": "a", "run": 1}"#,
+            r#"{"delivery": "x"}"#,
+            r#"{"all": true}"#,
+        ] {
+            assert!(job_filter(bad).is_err(), "{bad}");
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! `/pauses`, `/pause` and `/resume`: list, start and end pauses. A pause stops handlers from running, but webhooks are
+//! still received. `crate::features` applies the change and writes the audit entry.
+
+use hookgate_store::sql::queue::pauses::{self, PauseRow, Scope};
+
+use super::api::{PauseChange, PauseRequest};
+use hookgate_api::confirmation::reason;
+use hookgate_api::{ApiError, Body, Caller, Json, JsonResult, OperatorState, Page, Role, Routes};
+
+#[rustfmt::skip]
+pub fn table(routes: Routes) -> Routes {
+    routes
+        .get("/pauses", "Lists the active pauses", &[], list)
+        .post(Role::Operate, "/pause", "Stops handlers from starting jobs; webhooks are still received", pause)
+        .post(Role::Operate, "/resume", "Lifts the pause that has exactly this scope; other pauses stay active", resume)
+}
+
+async fn list(operator: OperatorState) -> JsonResult<Page<PauseRow>> {
+    let items = pauses::list(&mut *operator.read().await?).await?;
+    Ok(Json(Page { items, next: None }))
+}
+
+async fn pause(
+    operator: OperatorState,
+    caller: Caller,
+    Body(asked): Body<PauseRequest>,
+) -> JsonResult<PauseChange> {
+    let reason = reason(asked.reason.as_deref())?;
+    let done = super::pause(&operator.pool, scope(&asked)?, reason, &caller.name).await?;
+    // Wake the workers so that they see the pause at once. (`work_queued` does that, although no job was queued.) A
+    // worker that is running a lane then stops before the lane's next job.
+    (operator.work_queued)();
+    Ok(Json(done))
+}
+
+async fn resume(
+    operator: OperatorState,
+    caller: Caller,
+    Body(asked): Body<PauseRequest>,
+) -> JsonResult<PauseChange> {
+    if asked.reason.is_some() {
+        return Err(ApiError::invalid("a resume takes no reason: leave it out"));
+    }
+    let done = super::resume(&operator.pool, scope(&asked)?, &caller.name).await?;
+    (operator.work_queued)();
+    Ok(Json(done))
+}
+
+fn scope(asked: &PauseRequest) -> Result<Scope<'_>, ApiError> {
+    if let Some(tenant) = &asked.tenant {
+        if asked.all || asked.source.is_some() || asked.handler.is_some() {
+            return Err(ApiError::invalid(
+                "\"tenant\" can't be combined with \"all\", \"source\" or \"handler\"",
+            ));
+        }
+        return Ok(Scope::Tenant(tenant));
+    }
+    match (asked.all, asked.source.as_deref(), asked.handler.as_deref()) {
+        (true, None, None) => Ok(Scope::All),
+        (false, Some(source), None) => Ok(Scope::Source(source)),
+        (false, None, Some(handler)) => Ok(Scope::Handler(handler)),
+        (false, Some(source), Some(handler)) => Ok(Scope::Subscription { source, handler }),
+        (true, ..) => Err(ApiError::invalid(
+            "\"all\" can't be combined with \"source\" or \"handler\"",
+        )),
+        (false, None, None) => Err(ApiError::invalid(
+            "specify a scope: {\"all\": true}, a \"tenant\", a \"source\", a \"handler\", or the last two",
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hookgate_api::RequestBody;
+
+    #[test]
+    fn everything_is_paused_only_when_it_is_asked_for_by_name() {
+        let scoped = |body: &str| {
+            PauseRequest::read(body.as_bytes())
+                .and_then(|asked| scope(&asked).map(|scope| format!("{scope:?}")))
+        };
+        assert_eq!(scoped(r#"{"all": true}"#).ok().as_deref(), Some("All"));
+        assert!(
+            scoped(r#"{"source": "a", "handler": "b"}"#)
+                .is_ok_and(|scope| scope.starts_with("Subscription"))
+        );
+        for bad in [
+            "",
+            "{}",
+            r#"{"all": false}"#,
+            r#"{"all": true, "source": "a"}"#,
+            r#"{"sauce": "a"}"#,
+        ] {
+            assert!(scoped(bad).is_err(), "{bad}");
+        }
+    }
+}

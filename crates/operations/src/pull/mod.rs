@@ -1,0 +1,3 @@
+//! Gives jobs to external workers, and takes their results.
+
+pub mod routes;

@@ -1,0 +1,77 @@
+//! Lists stored refused requests, without their payloads.
+
+use hookgate_store::sql::ordering::ordering_keys;
+use hookgate_store::sql::{Statement, sql};
+use hookgate_store::tenant::KEY_PREFIX;
+use sqlx::{AssertSqlSafe, PgConnection};
+use uuid::Uuid;
+
+use super::api::{RefusalFilter, RefusalSummary};
+use crate::deliveries::Range;
+
+/// Selects the requests in a range that match a filter. The range stands for the filter's `after` and `before`.
+const CHOSEN: &str = "from hookgate.refusals r join hookgate.sources s on s.id = r.source
+    where r.id >= $1 and r.id < $2 and ($4::text is null or r.reason = $4) and ($5::uuid[] is null or r.id = any($5))
+      and ($3::text is null or s.name = $3 or s.template = (select id from hookgate.sources where name = $3))
+      and ($6::text is null or s.tenant = $6
+           or r.handler_keys -> s.tenant_place::text = jsonb_build_array($7::text))";
+
+/// Binds the seven parameters of a query that contains [`CHOSEN`].
+fn chosen(query: String, range: Range, filter: &RefusalFilter) -> Statement {
+    let stored = filter
+        .tenant
+        .as_ref()
+        .map(|tenant| ordering_keys::hash(&format!("{KEY_PREFIX}{tenant}")));
+    sql!(
+        AssertSqlSafe(query),
+        range.from,
+        range.below,
+        &filter.source,
+        &filter.reason,
+        &filter.ids,
+        &filter.tenant,
+        stored
+    )
+}
+
+/// Returns the newest `limit` matches, newest first. The body size excludes the 40 bytes that encryption adds.
+pub(super) async fn list(
+    conn: &mut PgConnection,
+    range: Range,
+    filter: &RefusalFilter,
+    limit: i64,
+) -> sqlx::Result<Vec<RefusalSummary>> {
+    let query = format!(
+        "select r.id, r.received_at as at, s.name as source, r.reason, r.peer,
+                octet_length(r.body) - case when r.data_key is null then 0 else 40 end as size
+           {CHOSEN} order by r.id desc limit $8"
+    );
+    chosen(query, range, filter).bind(limit).all(conn).await
+}
+
+/// The ids of the oldest `limit` requests, oldest first.
+pub(super) async fn oldest(
+    conn: &mut PgConnection,
+    range: Range,
+    filter: &RefusalFilter,
+    limit: i64,
+) -> sqlx::Result<Vec<Uuid>> {
+    let query = format!("select r.id {CHOSEN} order by r.id limit $8");
+    chosen(query, range, filter).bind(limit).values(conn).await
+}
+
+/// Counts the refused requests in the range that match the filter.
+pub(super) async fn count(
+    conn: &mut PgConnection,
+    range: Range,
+    filter: &RefusalFilter,
+) -> sqlx::Result<i64> {
+    let query = format!("select count(*) {CHOSEN}");
+    chosen(query, range, filter).value(conn).await
+}
+
+/// The ids of the refused requests to this tenant's sources.
+pub(super) async fn of_tenant(conn: &mut PgConnection, tenant: &str) -> sqlx::Result<Vec<Uuid>> {
+    let query = "select r.id from hookgate.sources s join hookgate.refusals r on r.source = s.id where s.tenant = $1";
+    sql!(query, tenant).values(conn).await
+}

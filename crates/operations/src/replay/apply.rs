@@ -1,0 +1,322 @@
+//! Decides what a replay acts on, and applies it to locked deliveries: creates jobs, requeues dead jobs, and makes
+//! waiting jobs due now. A bulk replay's plan and search follow the same rules, through [`states_to_run`].
+
+use std::collections::BTreeMap;
+
+use hookgate_base::states;
+use hookgate_store::sql::admin::replays::{self, Queued, WorkState};
+use hookgate_store::sql::queue::dead::{self, Requester};
+use hookgate_store::sql::queue::waiting::Delays;
+use hookgate_store::sql::queue::{holds, lanes, waiting};
+use hookgate_store::sql::retention::restored;
+use sqlx::PgConnection;
+use uuid::Uuid;
+
+use super::api::{Only, ReplayRequest, Replayed};
+use super::{Bulk, DONE, Part, QUEUED};
+use hookgate_config_history::missed;
+
+/// The reason shown when a replay skips a held job. Whoever replays a delivery was not shown why the job is held.
+const HELD: &str = "held for review; approve or reject it, see `hookgate held list`";
+
+/// The reason shown when a replay leaves a job alone that its script skipped.
+const SKIPPED: &str = "its script skipped this event; use --handler to run the script again";
+
+/// The reason shown when a replay leaves an uncertain dead job alone.
+const UNCERTAIN: &str =
+    "the job is dead but may have taken effect, so only an operator can run it again";
+
+/// The action that a replay takes for one handler and event, depending on the job's state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Action {
+    Redrive,
+    RunNow,
+    /// Do nothing: the job is finished or uncertain, and the replay does not ask for that.
+    Leave,
+    /// Queue the first run: the handler never received the event, or its application had no handler for it.
+    Begin,
+    /// Run a finished job again, at its original position in the lane.
+    Repeat,
+}
+
+impl Action {
+    /// `job` is `None` if the handler never received the event.
+    fn on(job: Option<WorkState>, request: &ReplayRequest) -> Self {
+        match job {
+            None | Some(WorkState::Unhandled) => Self::Begin,
+            Some(WorkState::Uncertain) if request.leaves_uncertain => Self::Leave,
+            Some(WorkState::Dead | WorkState::Uncertain) => Self::Redrive,
+            Some(WorkState::Unfinished) => Self::RunNow,
+            Some(WorkState::Skipped) if request.runs_skipped() => Self::Repeat,
+            Some(WorkState::Ended) if request.force => Self::Repeat,
+            Some(WorkState::Skipped | WorkState::Ended) => Self::Leave,
+        }
+    }
+}
+
+impl Only {
+    /// A replay that is meant for dead jobs, or a backfill, must not end the delays that the configuration asks for.
+    pub(crate) fn delays(self) -> Delays {
+        if self == Self::Unfinished {
+            Delays::End
+        } else {
+            Delays::Shorten
+        }
+    }
+
+    fn allows(self, action: Action) -> bool {
+        match self {
+            Self::Failed => action == Action::Redrive,
+            Self::Unfinished => matches!(action, Action::Redrive | Action::RunNow),
+            Self::Unhandled => action == Action::Begin,
+            Self::All => true,
+        }
+    }
+}
+
+impl ReplayRequest {
+    /// Whether a job runs again although its script skipped the event.
+    fn runs_skipped(&self) -> bool {
+        self.force || self.handlers.is_some()
+    }
+
+    /// Whether an event without a type runs, although the handler takes only certain types.
+    pub(super) fn runs_untyped(&self) -> bool {
+        self.force && self.handlers.is_some()
+    }
+
+    /// Whether a handler runs although it may be the new name of a handler that already had the event.
+    pub(super) fn runs_taken(&self) -> bool {
+        self.handlers.is_some()
+    }
+}
+
+states! {
+    /// What has become of a delivery for one handler.
+    enum PartState {
+        Dead = "dead",
+        Uncertain = "uncertain",
+        Dismissed = "dismissed",
+        Waiting = "waiting",
+        Queued = "queued",
+        Done = "done",
+        Skipped = "skipped",
+        Conflict = "conflict",
+        Filtered = "filtered",
+        Taken = "taken",
+        Unhandled = "unhandled",
+    }
+}
+
+/// Whether a bulk replay acts on a job in this state. `job` is `None` if the handler never received the event.
+pub(crate) fn runs_job(job: Option<WorkState>, request: &ReplayRequest, only: Only) -> bool {
+    let action = Action::on(job, request);
+    action != Action::Leave && only.allows(action)
+}
+
+/// Returns the states in which a bulk replay runs a handler, provided that its current condition matches.
+pub(crate) fn states_to_run(
+    request: &ReplayRequest,
+    only: Only,
+    runs_conflicts: bool,
+) -> Vec<PartState> {
+    let states = [
+        (PartState::Dead, Some(WorkState::Dead), true),
+        (PartState::Uncertain, Some(WorkState::Uncertain), true),
+        (PartState::Waiting, Some(WorkState::Unfinished), true),
+        (PartState::Done, Some(WorkState::Ended), true),
+        (PartState::Skipped, Some(WorkState::Skipped), true),
+        (PartState::Unhandled, None, true),
+        (PartState::Taken, None, request.runs_taken()),
+        (PartState::Filtered, None, true),
+        (PartState::Conflict, None, runs_conflicts),
+    ];
+    let states = states
+        .into_iter()
+        .filter(|(_, job, is_asked)| *is_asked && runs_job(*job, request, only));
+    states.map(|(state, ..)| state).collect()
+}
+
+/// Applies the planned `parts` in order. Locks all lanes before changing any job. Otherwise this could deadlock with a
+/// transaction that holds a lane's lock and waits for a job's lock.
+pub(super) async fn apply(
+    tx: &mut PgConnection,
+    parts: &[Part<'_>],
+    request: &ReplayRequest,
+    bulk: Option<&Bulk<'_>>,
+    actor: &str,
+    done: &mut Replayed,
+) -> sqlx::Result<()> {
+    let mut events = Vec::new();
+    let mut queued = Vec::new();
+    let mut unfinished = Vec::new();
+    let mut numbered = None;
+    let mut dead: BTreeMap<i32, Vec<Uuid>> = BTreeMap::new();
+    // By subscription and delivery, the dead jobs to requeue if other jobs of that delivery must stay dead.
+    let mut dead_events: BTreeMap<(i32, Uuid), Vec<i32>> = BTreeMap::new();
+    for part in parts {
+        let state = part.existing.map(|existing| existing.state);
+        let action = Action::on(state, request);
+        let job = &part.job;
+        let handler = part.subscription.handler.clone();
+        let ended_at = part
+            .existing
+            .and_then(|existing| existing.ended_at)
+            .filter(|_| action != Action::RunNow);
+        if bulk.is_some_and(|bulk| !bulk.only.allows(action) || ended_at > Some(bulk.counted_at)) {
+            continue;
+        }
+        events.push((job.delivery, job.event));
+        let place = Some(missed::place(part.received_at));
+        match action {
+            Action::Leave if state == Some(WorkState::Skipped) => done.skip(&handler, SKIPPED),
+            Action::Leave if state == Some(WorkState::Uncertain) => done.skip(&handler, UNCERTAIN),
+            Action::Leave => done.skip(&handler, DONE),
+            Action::RunNow => unfinished.push((job, handler)),
+            Action::Redrive => {
+                dead.entry(job.subscription).or_default().push(job.delivery);
+                if part.has_excluded_events {
+                    dead_events
+                        .entry((job.subscription, job.delivery))
+                        .or_default()
+                        .push(job.event);
+                }
+                done.uncertain
+                    .extend((state == Some(WorkState::Uncertain)).then(|| handler.clone()));
+                done.redriven.push(handler);
+            }
+            Action::Begin => {
+                let seq = part.existing.and_then(|existing| existing.seq);
+                queued.push(Queued {
+                    place,
+                    seq,
+                    ..Queued::first(job)
+                });
+                done.queued.push(handler);
+            }
+            Action::Repeat => {
+                // When a forced replay reruns several jobs of one delivery, they all get the same run number.
+                let run = match numbered {
+                    Some((delivery, run)) if delivery == job.delivery => run,
+                    _ => {
+                        let handlers = request.handlers.as_deref().unwrap_or_default();
+                        replays::insert(&mut *tx, actor, job.delivery, handlers, request.force)
+                            .await?
+                    }
+                };
+                (numbered, done.run) = (Some((job.delivery, run)), Some(run));
+                let seq = part.existing.and_then(|existing| existing.seq);
+                queued.push(Queued {
+                    job,
+                    run,
+                    seq,
+                    place: place.filter(|_| seq.is_none()),
+                });
+                done.queued.push(handler);
+            }
+        }
+    }
+
+    missed::settle(&mut *tx, &queued).await?;
+    let runs_uncertain = !request.leaves_uncertain;
+    for (subscription, deliveries) in &dead {
+        restored::revive(&mut *tx, deliveries, *subscription, runs_uncertain).await?;
+    }
+    lanes::lock(
+        &mut *tx,
+        &events,
+        &queued.iter().map(|queued| queued.job).collect::<Vec<_>>(),
+    )
+    .await?;
+    let asking = Requester::Operator {
+        bulk: bulk.map(|bulk| bulk.counted_at),
+        runs_uncertain,
+    };
+    for (subscription, mut deliveries) in dead {
+        deliveries.dedup();
+        deliveries.retain(|delivery| !dead_events.contains_key(&(subscription, *delivery)));
+        dead::redrive(&mut *tx, &deliveries, None, Some(&[subscription]), asking).await?;
+    }
+    for ((subscription, delivery), events) in dead_events {
+        dead::redrive(
+            &mut *tx,
+            &[delivery],
+            Some(&events),
+            Some(&[subscription]),
+            asking,
+        )
+        .await?;
+    }
+
+    let delays = match bulk {
+        Some(bulk) => bulk.only.delays(),
+        // The caller is a tenant, who may not override the configuration.
+        None if request.leaves_uncertain => Delays::Shorten,
+        None => Delays::End,
+    };
+    let (events, subscriptions): (Vec<_>, Vec<_>) = unfinished
+        .iter()
+        .map(|(job, _)| ((job.delivery, job.event), job.subscription))
+        .unzip();
+    let hastened =
+        waiting::run_now(&mut *tx, &events, Some(&subscriptions), asking, delays).await?;
+    for (job, handler) in unfinished {
+        let key = (job.delivery, job.event, job.subscription);
+        if hastened.contains(&key) {
+            done.hastened.push(handler);
+        } else if bulk.is_none() && holds::is_waiting(&mut *tx, key).await? {
+            done.skip(&handler, HELD);
+        } else {
+            done.skip(&handler, QUEUED);
+        }
+    }
+    replays::queue(tx, &queued).await?;
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bulk_replay_runs_only_what_it_was_asked_for() {
+        let runs = |request: &ReplayRequest, only, conflicts| {
+            states_to_run(request, only, conflicts)
+                .iter()
+                .map(PartState::as_str)
+                .collect::<Vec<_>>()
+                .join(" ")
+        };
+        let plain = ReplayRequest {
+            leaves_uncertain: true,
+            ..ReplayRequest::default()
+        };
+        let named = ReplayRequest {
+            handlers: Some(vec!["billing".to_owned()]),
+            ..plain.clone()
+        };
+        let forced = ReplayRequest {
+            handlers: None,
+            force: true,
+            ..plain.clone()
+        };
+        assert_eq!(
+            runs(&ReplayRequest::default(), Only::Failed, true),
+            "dead uncertain"
+        );
+        assert_eq!(runs(&named, Only::Failed, true), "dead");
+        assert_eq!(runs(&named, Only::Unfinished, true), "dead waiting");
+        assert_eq!(
+            runs(&named, Only::Unhandled, true),
+            "unhandled taken filtered conflict"
+        );
+        assert_eq!(
+            runs(&plain, Only::All, false),
+            "dead waiting unhandled filtered"
+        );
+        assert_eq!(
+            runs(&forced, Only::All, false),
+            "dead waiting done skipped unhandled filtered"
+        );
+    }
+}

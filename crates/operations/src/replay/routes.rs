@@ -1,0 +1,64 @@
+//! `POST /deliveries/{id}/replay`: runs one delivery's handlers again.
+
+use super::ReplayError;
+use super::api::{ReplayRequest, Replayed};
+use crate::archive::or_archived;
+use crate::deliveries::{NO_DELIVERY, Visible};
+use hookgate_api::openapi::Accepted;
+use hookgate_api::{ApiError, Body, Caller, OperatorState, Role, Routes};
+
+pub fn table(routes: Routes) -> Routes {
+    routes.post_for_tenants(
+        Role::Operate,
+        "/deliveries/{id}/replay",
+        "Replays a delivery",
+        post_replay,
+    )
+}
+
+async fn post_replay(
+    operator: OperatorState,
+    caller: Caller,
+    Visible(id): Visible,
+    Body(request): Body<ReplayRequest>,
+) -> Result<Accepted<Replayed>, ApiError> {
+    // Both can repeat an effect, or run a handler that was kept from the event. That is not for a customer to decide.
+    if caller.tenant.is_some() && (request.force || request.handlers.is_some()) {
+        return Err(ApiError::Confined(
+            "It can't replay with `force` or `handlers`.",
+        ));
+    }
+    if caller.tenant.is_some() && !request.discard_steps.is_empty() {
+        return Err(ApiError::Confined("It can't replay with `discard_steps`."));
+    }
+    let request = ReplayRequest {
+        leaves_uncertain: caller.tenant.is_some(),
+        ..request
+    };
+    let done = super::replay_delivery(
+        &operator.pool,
+        &operator.data_keys,
+        id,
+        &request,
+        &caller.name,
+    )
+    .await;
+    let done = or_archived(&operator, id, done.map_err(to_api_error)).await?;
+    (operator.work_queued)();
+    Ok(Accepted(done))
+}
+
+fn to_api_error(error: ReplayError) -> ApiError {
+    match error {
+        ReplayError::NotFound => NO_DELIVERY,
+        ReplayError::Erased(at) => ApiError::Erased(at),
+        ReplayError::UnknownHandler(name) => ApiError::Invalid(format!(
+            "no handler '{}' subscribes to this delivery's source; GET /api/v1/handlers lists them",
+            name.escape_debug()
+        )),
+        ReplayError::CannotDiscard(reason) => {
+            ApiError::Invalid(format!("nothing was discarded or replayed: {reason}"))
+        }
+        ReplayError::Database(error) => error.into(),
+    }
+}

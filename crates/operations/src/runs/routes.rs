@@ -1,0 +1,58 @@
+//! `/runs/{task}`: lists the calls that services and agents made for one task. A caller names its task in the header
+//! `Hookgate-Task`.
+
+use uuid::Uuid;
+
+use super::api::Call;
+use super::sql;
+use hookgate_api::{
+    CURSOR, Json, JsonResult, LIMIT, OperatorState, Page, Parameters, Path, Routes, cursor,
+};
+
+pub fn table(routes: Routes) -> Routes {
+    routes
+        .get(
+            "/runs",
+            "Lists the tool calls and other calls of all tasks, newest first",
+            &[LIMIT, CURSOR],
+            list,
+        )
+        .get(
+            "/runs/{task}",
+            "Lists the calls that your services made for one task, oldest first",
+            &[LIMIT, CURSOR],
+            show,
+        )
+}
+
+async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<Call>> {
+    let limit = parameters.limit()?;
+    let before = parameters
+        .get("cursor")
+        .map(cursor::delivery)
+        .transpose()?
+        .unwrap_or(Uuid::max());
+    let mut reading = operator.read().await?;
+    let items = sql::latest(&mut reading, before, limit + 1).await?;
+    Ok(Json(Page::cut(items, limit, |last| {
+        cursor::of_delivery(last.id)
+    })))
+}
+
+async fn show(
+    operator: OperatorState,
+    Path(task): Path<String>,
+    parameters: Parameters,
+) -> JsonResult<Page<Call>> {
+    let limit = parameters.limit()?;
+    let after = parameters
+        .get("cursor")
+        .map(cursor::delivery)
+        .transpose()?
+        .unwrap_or(Uuid::nil());
+    let mut reading = operator.read().await?;
+    let items = sql::calls(&mut reading, &task, after, limit + 1).await?;
+    Ok(Json(Page::cut(items, limit, |last| {
+        cursor::of_delivery(last.id)
+    })))
+}

@@ -1,0 +1,7 @@
+//! Counts deliveries, attempts and unfinished jobs.
+
+pub mod api;
+mod page;
+pub mod routes;
+pub mod sql;
+pub mod sums;

@@ -1,0 +1,111 @@
+//! `/traffic` counts deliveries and attempts over time. `/backlog` counts the jobs that are unfinished or dead now.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use hookgate_config::parse_duration;
+use hookgate_store::sql::retention::partitions::stamped_at;
+use hookgate_store::sql::search::Stamp;
+
+use super::api::{Backlog, Traffic};
+use super::page::{self, Asked};
+use super::sql;
+use crate::deliveries::Range;
+use crate::deliveries::api::JobState;
+use hookgate_api::{
+    AFTER, ApiError, BEFORE, CURSOR, Json, JsonResult, OperatorState, Page, Parameter, Parameters,
+    Routes, TENANT,
+};
+
+#[rustfmt::skip]
+pub fn table(routes: Routes) -> Routes {
+    routes
+        .get_for_tenants("/traffic", "Counts deliveries and attempts over time", SEARCH, show)
+        .get("/backlog", "Counts unfinished and dead jobs by handler", &[], backlog)
+}
+
+/// The maximum number of unfinished jobs that are scanned, oldest first, to find each handler's oldest event.
+const EXAMINED: i64 = 5_000;
+const STEP: Duration = Duration::from_secs(60);
+const SHORTEST: Duration = Duration::from_secs(1);
+const LONGEST: Duration = Duration::from_secs(86_400);
+
+const SEARCH: &[Parameter] = &[
+    AFTER,
+    BEFORE,
+    Parameter::text(
+        "step",
+        "The length of each interval, from 1s to 1d; 1m by default. Whole minutes are much quicker",
+    ),
+    Parameter::text(
+        "handler",
+        "Count only this handler's attempts, and omit the counts by source",
+    ),
+    TENANT,
+    CURSOR,
+];
+
+async fn show(operator: OperatorState, parameters: Parameters) -> JsonResult<Traffic> {
+    crate::filter::read_tenants(&operator, parameters.get("tenant")).await?;
+    let asked = Asked {
+        step: step(parameters.get("step"))?,
+        range: Range::of(&parameters)?.scanned(),
+        tenant: parameters.get("tenant"),
+        handler: parameters.get("handler"),
+    };
+    Ok(Json(
+        page::count(&mut *operator.read().await?, &asked).await?,
+    ))
+}
+
+fn step(text: Option<&str>) -> Result<Duration, ApiError> {
+    let step = text
+        .map_or(Ok(STEP), parse_duration)
+        .map_err(ApiError::Invalid)?;
+    if (SHORTEST..=LONGEST).contains(&step) && step.subsec_nanos() == 0 {
+        return Ok(step);
+    }
+    Err(ApiError::invalid(
+        "step must be whole seconds from 1s to 1d, such as 15m",
+    ))
+}
+
+/// Lists each handler's unfinished and dead jobs as counts. Handlers that have none are left out.
+async fn backlog(operator: OperatorState) -> JsonResult<Page<Backlog>> {
+    let mut reading = operator.read().await?;
+    let mut found: BTreeMap<String, Backlog> = BTreeMap::new();
+    for row in sql::unfinished(&mut reading).await? {
+        let entry = found.entry(row.handler).or_default();
+        if row.state == JobState::Ready && row.overdue_seconds > 0.0 {
+            entry.overdue_seconds = Some(row.overdue_seconds);
+        }
+        entry.failing += row.failing;
+        entry.jobs.insert(row.state.into(), row.jobs);
+    }
+    for (handler, delivery) in sql::oldest(&mut reading, EXAMINED).await? {
+        found.entry(handler).or_default().oldest_received_at = stamped_at(delivery).map(Stamp);
+    }
+    for (handler, dead, cancelled) in sql::dead(&mut reading).await? {
+        let entry = found.entry(handler).or_default();
+        (entry.dead, entry.cancelled) = (dead, cancelled);
+    }
+    let items = found
+        .into_iter()
+        .map(|(handler, backlog)| Backlog { handler, ..backlog })
+        .collect();
+    Ok(Json(Page { items, next: None }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_step_is_between_a_second_and_a_day() {
+        assert_eq!(step(None).ok(), Some(STEP));
+        assert_eq!(step(Some("15m")).ok(), Some(Duration::from_secs(900)));
+        for bad in ["0s", "1500ms", "2d", "hourly"] {
+            assert!(step(Some(bad)).is_err(), "{bad}");
+        }
+    }
+}

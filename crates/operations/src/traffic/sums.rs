@@ -1,0 +1,174 @@
+//! Counts deliveries and attempts per time interval: from their rows, or from the stored sums of whole hours. Both come
+//! from the same queries.
+
+use hookgate_store::sql::search::hours::Hour;
+use hookgate_store::sql::search::scan::{Order, Window};
+use hookgate_store::sql::sql;
+use sqlx::{AssertSqlSafe, PgConnection};
+use uuid::Uuid;
+
+use super::api::{Handled, Received};
+
+/// The lengths of the stored intervals, in seconds.
+const GRAINS: [i32; 2] = [60, 3600];
+
+/// The longest stored interval of which a step of this many seconds is a multiple.
+pub(super) fn grain(step: u64) -> Option<i32> {
+    GRAINS
+        .into_iter()
+        .rev()
+        .find(|grain| step.is_multiple_of(*grain as u64))
+}
+
+/// What to count.
+#[derive(Debug)]
+pub(super) enum Counted {
+    Rows(Window),
+    /// Consecutive hours, each named by its first id, in intervals of this grain.
+    Hours {
+        first: Uuid,
+        last: Uuid,
+        grain: i32,
+    },
+}
+
+/// SQL: the start of the interval of $4 seconds that has this time.
+fn interval(time: &str) -> String {
+    format!("date_bin($4 * interval '1 second', {time}, timestamptz 'epoch')")
+}
+
+/// A query for the window's deliveries by interval and source, with the columns of `received_sums`.
+fn received_in(window: &Window) -> String {
+    format!(
+        "select w.at, (select coalesce(s.template, s.id) from hookgate.sources s where s.id = w.source) as source,
+                w.deliveries, w.copies, w.newest
+           from (select {} as at, d.source, count(*) as deliveries, coalesce(sum(c.copies), 0) as copies,
+                        max(d.received_at) as newest
+                   from ({}) d
+                   left join (select delivery, count(*) as copies from ({}) c group by delivery) c on c.delivery = d.id
+                  group by 1, 2) w",
+        interval("d.received_at"),
+        window.rows_of("deliveries", "id", "id, source, received_at"),
+        window.rows_of("copies", "delivery", "delivery")
+    )
+}
+
+/// A query for the attempts of the window's deliveries, by the interval in which each ended and by handler, with the
+/// columns of `handled_sums`. A delivery's id begins with the milliseconds of its receipt.
+fn handled_in(window: &Window) -> String {
+    format!(
+        "select w.at, (select u.handler from hookgate.subscriptions u where u.id = w.subscription) as handler,
+                w.done, w.failed, w.delayed, w.delay, w.longest_delay
+           from (select {} as at, a.subscription, count(*) filter (where a.outcome = 'ok') as done,
+                        count(*) filter (where a.outcome in ('failed', 'permanent', 'timeout', 'panic')) as failed,
+                        count(delay) as delayed, sum(delay) as delay, max(delay) as longest_delay
+                   from (select *, case when outcome = 'ok' and run = 0
+                                        then greatest(0, date_part('epoch', ended_at)
+                                             - ('x' || left(encode(uuid_send(delivery), 'hex'), 12))::bit(48)::bigint / 1000::float8)
+                                         end as delay
+                           from ({}) a offset 0) a
+                  group by 1, 2) w",
+        interval("a.ended_at"),
+        window.rows_of("attempts", "delivery", "delivery, subscription, run, outcome, ended_at")
+    )
+}
+
+/// Counts deliveries by source and by intervals that are `seconds` long. Endpoints count as their template.
+pub(super) async fn received(
+    conn: &mut PgConnection,
+    counted: &Counted,
+    seconds: f64,
+) -> sqlx::Result<Vec<Received>> {
+    let query = |rows: &str| {
+        AssertSqlSafe(format!(
+            "select t.at, s.name as source, t.deliveries, t.copies, t.newest
+               from (select {} as at, source, sum(deliveries)::bigint as deliveries, sum(copies)::bigint as copies,
+                            max(newest) as newest
+                       from ({rows}) r group by 1, 2) t
+               join hookgate.sources s on s.id = t.source
+              order by 1, 2",
+            interval("at")
+        ))
+    };
+    match counted {
+        Counted::Rows(window) => {
+            sql!(query(&received_in(window)), window, seconds)
+                .all(conn)
+                .await
+        }
+        Counted::Hours { first, last, grain } => {
+            let rows = format!("select * from hookgate.received_sums where {OF_HOURS}");
+            sql!(query(&rows), first, last, grain, seconds)
+                .all(conn)
+                .await
+        }
+    }
+}
+
+/// SQL condition: a stored sum is of the hours from $1 to $2, and has the grain $3.
+const OF_HOURS: &str = "hour between $1 and $2 and grain = $3";
+
+/// Counts attempts by handler and by intervals that are `seconds` long, of one handler or of all.
+pub(super) async fn handled(
+    conn: &mut PgConnection,
+    counted: &Counted,
+    seconds: f64,
+    handler: Option<&str>,
+) -> sqlx::Result<Vec<Handled>> {
+    let query = |rows: &str| {
+        AssertSqlSafe(format!(
+            "select {} as at, h.name as handler, sum(done)::bigint as done, sum(failed)::bigint as failed,
+                    sum(delayed)::bigint as delayed, sum(delay) / nullif(sum(delayed), 0)::float8 as delay_seconds,
+                    max(longest_delay) as longest_delay_seconds
+               from ({rows}) r join hookgate.handlers h on h.id = r.handler
+              where $5::text is null or h.name = $5
+              group by 1, 2
+              order by 1, 2",
+            interval("r.at")
+        ))
+    };
+    match counted {
+        Counted::Rows(window) => {
+            sql!(query(&handled_in(window)), window, seconds, handler)
+                .all(conn)
+                .await
+        }
+        Counted::Hours { first, last, grain } => {
+            let rows = format!("select * from hookgate.handled_sums where {OF_HOURS}");
+            sql!(query(&rows), first, last, grain, seconds, handler)
+                .all(conn)
+                .await
+        }
+    }
+}
+
+/// Replaces the sums of an hour. The caller must have locked the hour.
+pub async fn store(tx: &mut PgConnection, hour: Hour) -> sqlx::Result<()> {
+    let forget = "\
+         with received as (delete from hookgate.received_sums where hour = $1)
+         delete from hookgate.handled_sums where hour = $1";
+    sql!(forget, hour.first).run(tx).await?;
+    let window = Window::whole(hour.range(), Order::OldestFirst);
+    let at = "date_bin(g.grain * interval '1 second', r.at, timestamptz 'epoch')";
+    let query = format!(
+        "with received as (
+             insert into hookgate.received_sums (hour, grain, at, source, deliveries, copies, newest)
+             select $5, g.grain, {at}, r.source, sum(r.deliveries), sum(r.copies), max(r.newest)
+               from ({} offset 0) r, unnest($6::int[]) as g(grain) where r.source is not null group by 2, 3, 4
+         )
+         insert into hookgate.handled_sums (hour, grain, at, handler, done, failed, delayed, delay, longest_delay)
+         select $5, g.grain, {at}, r.handler, sum(r.done), sum(r.failed), sum(r.delayed), sum(r.delay), max(r.longest_delay)
+           from ({} offset 0) r, unnest($6::int[]) as g(grain) where r.handler is not null group by 2, 3, 4",
+        received_in(&window),
+        handled_in(&window)
+    );
+    sql!(
+        AssertSqlSafe(query),
+        &window,
+        f64::from(GRAINS[0]),
+        hour.first,
+        GRAINS.as_slice()
+    )
+    .run(tx)
+    .await
+}
