@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use sqlx::{AssertSqlSafe, Executor, PgPool};
 
-use crate::Failed;
+use crate::BoxError;
 use crate::load::percentile;
 use crate::postgres::Postgres;
 
@@ -87,7 +87,7 @@ select fresh, 0, subscription, 0, retention, 0, new.lane, next_seq - 1, version 
 ";
 
 /// Creates the templates from the deliveries that the gateway has recorded so far, which have `count` bodies.
-pub(crate) async fn prepare(pool: &PgPool, count: usize) -> Result<(), Failed> {
+pub(crate) async fn prepare(pool: &PgPool, count: usize) -> Result<(), BoxError> {
     for statement in TEMPLATES.split_terminator(";\n") {
         pool.execute(AssertSqlSafe(statement)).await?;
     }
@@ -98,7 +98,7 @@ pub(crate) async fn prepare(pool: &PgPool, count: usize) -> Result<(), Failed> {
     Ok(())
 }
 
-async fn templates(pool: &PgPool) -> Result<i64, Failed> {
+async fn templates(pool: &PgPool) -> Result<i64, BoxError> {
     Ok(sqlx::query_scalar("select count(*) from bench.rows")
         .fetch_one(pool)
         .await?)
@@ -121,7 +121,7 @@ pub(crate) async fn commit(
     clients: usize,
     seconds: u64,
     ordered: bool,
-) -> Result<Committed, Failed> {
+) -> Result<Committed, BoxError> {
     let scratch = postgres.folder().join("pgbench");
     let _ = std::fs::remove_dir_all(&scratch);
     std::fs::create_dir_all(&scratch)?;

@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, Command};
 
-use crate::{Failed, documents};
+use crate::{BoxError, documents};
 
 const RUN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/cluster/run");
 
@@ -51,7 +51,7 @@ impl Gateway {
 
 impl Cluster {
     /// Installs the programs that the machine lacks.
-    pub(crate) async fn install(only_bucket: bool) -> Result<(), Failed> {
+    pub(crate) async fn install(only_bucket: bool) -> Result<(), BoxError> {
         output_of(
             Command::new(RUN)
                 .arg("install")
@@ -62,7 +62,7 @@ impl Cluster {
     }
 
     /// Starts only the S3 server, with the bucket `hooks`.
-    pub(crate) async fn bucket_only(parent: &Path) -> Result<Self, Failed> {
+    pub(crate) async fn bucket_only(parent: &Path) -> Result<Self, BoxError> {
         Self::start(parent, &["--only-bucket".as_ref()], "").await
     }
 
@@ -72,7 +72,7 @@ impl Cluster {
         parent: &Path,
         arguments: &[&OsStr],
         sources: &str,
-    ) -> Result<Self, Failed> {
+    ) -> Result<Self, BoxError> {
         let folder = parent.join(format!("hookgate-bench-cluster-{}", std::process::id()));
         let mut command = Command::new(RUN);
         command
@@ -117,7 +117,7 @@ impl Cluster {
     }
 
     /// Carries out a command such as `kill primary`, and returns the name of the server that it met.
-    pub(crate) async fn act(&self, command: &str, server: &str) -> Result<String, Failed> {
+    pub(crate) async fn act(&self, command: &str, server: &str) -> Result<String, BoxError> {
         #[derive(Deserialize)]
         struct Met {
             name: String,
@@ -126,11 +126,11 @@ impl Cluster {
     }
 
     /// Waits until there is a primary, and every other running node is its standby.
-    pub(crate) async fn primary(&self) -> Result<Primary, Failed> {
+    pub(crate) async fn primary(&self) -> Result<Primary, BoxError> {
         self.ask(&["wait"]).await
     }
 
-    async fn ask<T: DeserializeOwned>(&self, words: &[&str]) -> Result<T, Failed> {
+    async fn ask<T: DeserializeOwned>(&self, words: &[&str]) -> Result<T, BoxError> {
         let output = output_of(
             Command::new(RUN)
                 .args(words)
@@ -143,7 +143,7 @@ impl Cluster {
     }
 
     /// Ends all servers and removes the folder.
-    pub(crate) async fn stop(mut self) -> Result<(), Failed> {
+    pub(crate) async fn stop(mut self) -> Result<(), BoxError> {
         if let Some(pid) = self
             .run
             .id()
@@ -163,7 +163,7 @@ pub(crate) struct Primary {
     pub(crate) url: String,
 }
 
-async fn output_of(command: &mut Command) -> Result<Vec<u8>, Failed> {
+async fn output_of(command: &mut Command) -> Result<Vec<u8>, BoxError> {
     let output = command
         .stdin(Stdio::null())
         .kill_on_drop(true)
@@ -179,7 +179,7 @@ async fn output_of(command: &mut Command) -> Result<Vec<u8>, Failed> {
         .into())
 }
 
-fn not_run(error: std::io::Error) -> Failed {
+fn not_run(error: std::io::Error) -> BoxError {
     format!("{RUN} can't be run ({error}): the benchmark needs the checkout that it was built in")
         .into()
 }

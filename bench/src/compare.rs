@@ -22,8 +22,8 @@ mod queues;
 mod race;
 mod replay;
 pub(crate) mod search;
-mod stage;
 mod storage;
+mod testbed;
 mod transaction;
 
 use std::path::PathBuf;
@@ -37,11 +37,11 @@ use crate::headlines::{self, HEADLINES};
 use crate::payloads::Payloads;
 use crate::postgres::Postgres;
 use crate::runner::TimeLimits;
-use crate::{Failed, processor};
+use crate::{BoxError, processor};
 use destinations::Kind;
 use outcome::Outcome;
 use race::race;
-use stage::Stage;
+use testbed::Testbed;
 
 /// The arguments of `compare`.
 #[derive(Debug, clap::Args)]
@@ -91,7 +91,7 @@ pub(crate) struct Options {
 
 impl Options {
     /// The same options for the scenario `many` alone.
-    pub(crate) fn of_many(self) -> Self {
+    pub(crate) fn for_many(self) -> Self {
         Self {
             scenarios: vec![Scenario::Many],
             ..self
@@ -99,7 +99,7 @@ impl Options {
     }
 
     /// The same options for the scenarios that give the headline figures, unless they name others.
-    pub(crate) fn of_headlines(mut self) -> Self {
+    pub(crate) fn for_headlines(mut self) -> Self {
         if self.scenarios.is_empty() {
             let gives_one = |scenario: &Scenario| {
                 HEADLINES
@@ -163,7 +163,7 @@ enum Scenario {
 
 /// Runs the scenarios on a temporary Postgres server. The server is stopped and its folder removed even if the run
 /// fails.
-pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
+pub(crate) async fn run(options: &Options) -> Result<(), BoxError> {
     // Catch SIGINT and SIGTERM, so that the server is stopped and its folder removed before the process exits.
     let mut interrupted = signal(SignalKind::interrupt())?;
     let mut terminated = signal(SignalKind::terminate())?;
@@ -181,8 +181,8 @@ pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
     compared
 }
 
-async fn compare(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
-    let stage = Stage {
+async fn compare(options: &Options, postgres: &Postgres) -> Result<(), BoxError> {
+    let testbed = Testbed {
         postgres,
         jobs: options
             .jobs
@@ -212,19 +212,19 @@ async fn compare(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
     let load = processor::load_average();
     println!("{machine}; load average {load:.2}");
     let settings = json!({
-        "rounds": rounds, "jobs": stage.jobs, "places": stage.places, "smoke": stage.smoke, "load_average_before": load,
+        "rounds": rounds, "jobs": testbed.jobs, "places": testbed.places, "smoke": testbed.smoke, "load_average_before": load,
         "node": queues::version().await,
     });
     let report = |outcomes: &[Outcome]| json!({"machine": machine, "settings": settings, "scenarios": outcomes});
     let mut outcomes = Vec::new();
     for scenario in options.chosen() {
         let mut watch = Watch::start();
-        let mut finish = |together: Vec<Outcome>| -> Result<(), Failed> {
+        let mut finish = |together: Vec<Outcome>| -> Result<(), BoxError> {
             let disturbance = std::mem::replace(&mut watch, Watch::start()).end()?;
             for outcome in together {
                 // A smoke run measures nothing, and may run beside anything.
                 let outcome = Outcome {
-                    disturbance: (!stage.smoke).then_some(disturbance),
+                    disturbance: (!testbed.smoke).then_some(disturbance),
                     ..outcome
                 };
                 print::text(&outcome);
@@ -236,7 +236,7 @@ async fn compare(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
             }
             Ok(())
         };
-        if let Err(error) = scenario.run(&stage, rounds, options, &mut finish).await {
+        if let Err(error) = scenario.run(&testbed, rounds, options, &mut finish).await {
             finish(vec![scenario.failed(&error)])?;
         }
     }
@@ -260,7 +260,7 @@ async fn compare(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
 }
 
 /// Takes the outcomes that were measured together, as soon as they are known.
-type Finish<'a> = &'a mut dyn FnMut(Vec<Outcome>) -> Result<(), Failed>;
+type Finish<'a> = &'a mut dyn FnMut(Vec<Outcome>) -> Result<(), BoxError>;
 
 impl Scenario {
     fn name(self) -> String {
@@ -270,7 +270,7 @@ impl Scenario {
     }
 
     /// An error as a failed check, so that it does not cost the results of other scenarios.
-    fn failed(self, error: &Failed) -> Outcome {
+    fn failed(self, error: &BoxError) -> Outcome {
         let mut outcome = Outcome {
             name: self.name().leak(),
             ..Outcome::default()
@@ -281,80 +281,90 @@ impl Scenario {
 
     async fn run(
         self,
-        stage: &Stage<'_>,
+        testbed: &Testbed<'_>,
         rounds: usize,
         options: &Options,
         finish: Finish<'_>,
-    ) -> Result<(), Failed> {
+    ) -> Result<(), BoxError> {
         let outcome = match self {
-            Self::Destinations => return to_each_kind(stage, rounds, options, finish).await,
-            Self::Transform => race(stage, rounds, "transform", drains::transform(stage)).await,
+            Self::Destinations => return to_each_kind(testbed, rounds, options, finish).await,
+            Self::Transform => race(testbed, rounds, "transform", drains::transform(testbed)).await,
             Self::Idle if options.idles_during_backup() => return Ok(()),
-            Self::Idle => idle::run(stage, options.baseline.as_deref()).await,
-            Self::Ingest => intake::run(stage, rounds, "ingest", Payloads::Generated).await,
-            Self::IngestReal => intake::run(stage, rounds, "ingest-real", Payloads::Real).await,
-            Self::Drain => race(stage, rounds, "drain", drains::plain(stage)).await,
+            Self::Idle => idle::run(testbed, options.baseline.as_deref()).await,
+            Self::Ingest => intake::run(testbed, rounds, "ingest", Payloads::Generated).await,
+            Self::IngestReal => intake::run(testbed, rounds, "ingest-real", Payloads::Real).await,
+            Self::Drain => race(testbed, rounds, "drain", drains::plain(testbed)).await,
             Self::DrainLanes200 => {
-                race(stage, rounds, "drain-lanes-200", drains::lanes(stage, 200)).await
+                race(
+                    testbed,
+                    rounds,
+                    "drain-lanes-200",
+                    drains::lanes(testbed, 200),
+                )
+                .await
             }
             Self::DrainLanes20k => {
                 race(
-                    stage,
+                    testbed,
                     rounds,
                     "drain-lanes-20k",
-                    drains::lanes(stage, 20_000),
+                    drains::lanes(testbed, 20_000),
                 )
                 .await
             }
             Self::DrainBlocked => {
-                let blocked = if stage.smoke { 200 } else { 100_000 };
+                let blocked = if testbed.smoke { 200 } else { 100_000 };
                 race(
-                    stage,
+                    testbed,
                     rounds,
                     "drain-blocked",
-                    drains::blocked(stage, blocked),
+                    drains::blocked(testbed, blocked),
                 )
                 .await
             }
             Self::DrainForward => {
                 race(
-                    stage,
+                    testbed,
                     rounds,
                     "drain-forward",
-                    drains::forward(stage, options.baseline.as_deref()),
+                    drains::forward(testbed, options.baseline.as_deref()),
                 )
                 .await
             }
             Self::DrainRetries => {
-                race(stage, rounds, "drain-retries", drains::retries(stage)).await
+                race(testbed, rounds, "drain-retries", drains::retries(testbed)).await
             }
-            Self::DrainTx => race(stage, rounds, "drain-tx", drains::transaction(stage)).await,
-            Self::DrainBatch => race(stage, rounds, "drain-batch", drains::batches(stage)).await,
-            Self::EndToEnd => end_to_end::run(stage, rounds).await,
-            Self::Both => flow::both(stage, rounds).await,
-            Self::Latency => flow::latency(stage, rounds).await,
-            Self::Handlers => handlers::run(stage, rounds).await,
-            Self::Many => return finish(many::run(stage, &options.many).await?),
-            Self::Proxy => return finish(proxy::run(stage, rounds).await?.into()),
+            Self::DrainTx => race(testbed, rounds, "drain-tx", drains::transaction(testbed)).await,
+            Self::DrainBatch => {
+                race(testbed, rounds, "drain-batch", drains::batches(testbed)).await
+            }
+            Self::EndToEnd => end_to_end::run(testbed, rounds).await,
+            Self::Both => flow::both(testbed, rounds).await,
+            Self::Latency => flow::latency(testbed, rounds).await,
+            Self::Handlers => handlers::run(testbed, rounds).await,
+            Self::Many => return finish(many::run(testbed, &options.many).await?),
+            Self::Proxy => return finish(proxy::run(testbed, rounds).await?.into()),
             Self::Backup => {
                 let length = options
                     .minutes
                     .map(|minutes| Duration::from_secs(60 * minutes));
-                let usual = Duration::from_secs(if stage.smoke { 2 } else { 600 });
+                let usual = Duration::from_secs(if testbed.smoke { 2 } else { 600 });
                 if options.idles_during_backup() {
-                    return finish(backup_and_idle(stage, usual).await.into());
+                    return finish(backup_and_idle(testbed, usual).await.into());
                 }
-                backup::run(stage, length.unwrap_or(usual)).await
+                backup::run(testbed, length.unwrap_or(usual)).await
             }
-            Self::Replay => replay::run(stage).await,
-            Self::Storage => storage::run(stage).await,
-            Self::Search => search::compared(stage, rounds).await,
-            Self::BucketLog => bucket_log::run(stage, rounds, !options.scenarios.is_empty()).await,
+            Self::Replay => replay::run(testbed).await,
+            Self::Storage => storage::run(testbed).await,
+            Self::Search => search::compared(testbed, rounds).await,
+            Self::BucketLog => {
+                bucket_log::run(testbed, rounds, !options.scenarios.is_empty()).await
+            }
             Self::Failover => {
                 failover::run(
                     &options.failover,
                     &options.folder,
-                    stage.smoke,
+                    testbed.smoke,
                     !options.scenarios.is_empty(),
                 )
                 .await
@@ -365,34 +375,34 @@ impl Scenario {
 }
 
 /// Each has a database of its own, and `idle` reports no time.
-async fn backup_and_idle(stage: &Stage<'_>, length: Duration) -> [Outcome; 2] {
+async fn backup_and_idle(testbed: &Testbed<'_>, length: Duration) -> [Outcome; 2] {
     let idling = async {
-        tokio::time::sleep(backup::lull_begins(length)).await;
-        idle::run(stage, None).await
+        tokio::time::sleep(backup::pause_starts_after(length)).await;
+        idle::run(testbed, None).await
     };
-    let (backup, idle) = tokio::join!(backup::run(stage, length), idling);
+    let (backup, idle) = tokio::join!(backup::run(testbed, length), idling);
     [(Scenario::Backup, backup), (Scenario::Idle, idle)]
         .map(|(scenario, outcome)| outcome.unwrap_or_else(|error| scenario.failed(&error)))
 }
 
 async fn to_each_kind(
-    stage: &Stage<'_>,
+    testbed: &Testbed<'_>,
     rounds: usize,
     options: &Options,
     finish: Finish<'_>,
-) -> Result<(), Failed> {
+) -> Result<(), BoxError> {
     let kinds = match &options.kinds[..] {
-        [] if stage.smoke && options.scenarios.is_empty() => &destinations::LIGHT[..],
+        [] if testbed.smoke && options.scenarios.is_empty() => &destinations::LIGHT[..],
         [] => <Kind as clap::ValueEnum>::value_variants(),
         named => named,
     };
     // Each kind drains the backlog twice a round, so it is shorter.
-    let stage = Stage {
-        jobs: options.jobs.unwrap_or(stage.jobs.min(20_000)),
-        ..*stage
+    let testbed = Testbed {
+        jobs: options.jobs.unwrap_or(testbed.jobs.min(20_000)),
+        ..*testbed
     };
     for kind in kinds {
-        finish(vec![destinations::run(&stage, rounds, *kind).await?])?;
+        finish(vec![destinations::run(&testbed, rounds, *kind).await?])?;
     }
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use sqlx::{AssertSqlSafe, PgPool, Row};
 
-use crate::Failed;
+use crate::BoxError;
 
 /// A snapshot of Postgres' statistics counters. A run's cost is the difference between two snapshots.
 #[derive(Debug, Clone, Copy, Default)]
@@ -27,7 +27,7 @@ pub(crate) struct Cost {
 }
 
 /// Empties the measured tables and writes a checkpoint, so that each run starts in the same state.
-pub(crate) async fn reset(pool: &PgPool) -> Result<(), Failed> {
+pub(crate) async fn reset(pool: &PgPool) -> Result<(), BoxError> {
     for statement in [
         "truncate hookgate.receipts, hookgate.deliveries, hookgate.jobs, hookgate.lanes",
         "select pg_stat_reset()",
@@ -38,7 +38,7 @@ pub(crate) async fn reset(pool: &PgPool) -> Result<(), Failed> {
     Ok(())
 }
 
-pub(crate) async fn counters(pool: &PgPool) -> Result<Counters, Failed> {
+pub(crate) async fn counters(pool: &PgPool) -> Result<Counters, BoxError> {
     let row = sqlx::query(
         "select xact_commit, (pg_current_wal_insert_lsn() - '0/0')::bigint as wal,
                 (select wal_fpi from pg_stat_wal) as images
@@ -54,7 +54,7 @@ pub(crate) async fn counters(pool: &PgPool) -> Result<Counters, Failed> {
 }
 
 /// The number of stored deliveries.
-pub(crate) async fn stored(pool: &PgPool) -> Result<i64, Failed> {
+pub(crate) async fn stored(pool: &PgPool) -> Result<i64, BoxError> {
     Ok(
         sqlx::query_scalar("select count(*) from hookgate.deliveries")
             .fetch_one(pool)
@@ -64,7 +64,7 @@ pub(crate) async fn stored(pool: &PgPool) -> Result<i64, Failed> {
 
 /// Returns the database work done since the counters `before` were read. The tables must have been empty at that time.
 /// Disconnect all clients first, because a Postgres session may not report its latest statistics until it ends.
-pub(crate) async fn since(pool: &PgPool, before: Counters) -> Result<Cost, Failed> {
+pub(crate) async fn since(pool: &PgPool, before: Counters) -> Result<Cost, BoxError> {
     let after = counters(pool).await?;
     let deliveries = stored(pool).await?;
     let each = |count: i64| count as f64 / deliveries.max(1) as f64;
@@ -93,7 +93,7 @@ pub(crate) async fn since(pool: &PgPool, before: Counters) -> Result<Cost, Faile
 
 /// Computes the number of index entries, which Postgres' statistics do not report. Assumes that no row was updated or
 /// deleted, so an index has one entry for each row that it covers.
-async fn index_entries(pool: &PgPool) -> Result<i64, Failed> {
+async fn index_entries(pool: &PgPool) -> Result<i64, BoxError> {
     let indexes = sqlx::query(
         "select c.oid::regclass::text as name, coalesce(pg_get_expr(i.indpred, i.indrelid), 'true') as predicate
            from pg_index i join pg_class c on c.oid = i.indrelid

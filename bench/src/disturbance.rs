@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
-use crate::Failed;
+use crate::BoxError;
 use crate::processor::{self, Machine, Process};
 
 /// The most processors that other programs may use on average.
@@ -34,7 +34,7 @@ pub(crate) struct Disturbance {
 
 impl Disturbance {
     /// `samples` are at least two.
-    fn of(samples: &[Sample]) -> Self {
+    fn from_samples(samples: &[Sample]) -> Self {
         // The sum falls when a process ends whose parent is not counted.
         let others = |span: &[Sample]| -> Duration {
             span.windows(2)
@@ -100,7 +100,7 @@ pub(crate) struct Watch {
 impl Watch {
     pub(crate) fn start() -> Self {
         let (stop, stopped) = channel();
-        let mut family = Family::of(&processor::processes(), std::process::id());
+        let mut family = Family::new(&processor::processes(), std::process::id());
         let mut samples = vec![Sample::now(&mut family)];
         let sampling = std::thread::spawn(move || {
             loop {
@@ -114,9 +114,9 @@ impl Watch {
         Self { stop, sampling }
     }
 
-    pub(crate) fn end(self) -> Result<Disturbance, Failed> {
+    pub(crate) fn end(self) -> Result<Disturbance, BoxError> {
         drop(self.stop);
-        Ok(Disturbance::of(
+        Ok(Disturbance::from_samples(
             &self
                 .sampling
                 .join()
@@ -127,8 +127,8 @@ impl Watch {
 
 /// Runs a measurement, and prints its disturbance below its results.
 pub(crate) async fn watched(
-    measurement: impl Future<Output = Result<(), Failed>>,
-) -> Result<(), Failed> {
+    measurement: impl Future<Output = Result<(), BoxError>>,
+) -> Result<(), BoxError> {
     let watch = Watch::start();
     let measured = measurement.await;
     println!("{}", watch.end()?);
@@ -151,12 +151,12 @@ impl Sample {
         let processes = processor::processes();
         Self {
             at: Instant::now(),
-            machine: processor::of_machine(),
+            machine: processor::machine_cpu_time(),
             all: processes
                 .values()
                 .map(|process| process.own + process.ended_children)
                 .sum(),
-            others: of_others(&processes, family, works_for_us),
+            others: cpu_time_of_others(&processes, family, works_for_us),
         }
     }
 }
@@ -189,7 +189,7 @@ struct Family {
 }
 
 impl Family {
-    fn of(processes: &BTreeMap<u32, Process>, us: u32) -> Self {
+    fn new(processes: &BTreeMap<u32, Process>, us: u32) -> Self {
         Self {
             ours: vec![us],
             ancestors: lineage(processes, us).chain([1]).collect(),
@@ -203,7 +203,7 @@ fn lineage(processes: &BTreeMap<u32, Process>, pid: u32) -> impl Iterator<Item =
 }
 
 /// The time of all processes but the benchmark's, those that are `adopted`, and the descendants of both.
-fn of_others(
+fn cpu_time_of_others(
     processes: &BTreeMap<u32, Process>,
     family: &mut Family,
     adopted: impl Fn(u32, &Process) -> bool,
@@ -265,7 +265,7 @@ mod tests {
             sample.machine.stolen += stolen;
             samples.push(sample);
         }
-        Disturbance::of(&samples)
+        Disturbance::from_samples(&samples)
     }
 
     #[test]
@@ -294,8 +294,8 @@ mod tests {
 
     /// The benchmark has the pid 10.
     fn seconds_of_others<const N: usize>(listings: [BTreeMap<u32, Process>; N]) -> [u64; N] {
-        let mut family = Family::of(&listings[0], 10);
-        listings.map(|all| of_others(&all, &mut family, |_, _| false).as_secs())
+        let mut family = Family::new(&listings[0], 10);
+        listings.map(|all| cpu_time_of_others(&all, &mut family, |_, _| false).as_secs())
     }
 
     #[test]
@@ -352,7 +352,7 @@ mod tests {
             (30, process("cargo", 1, 2, 4)),
             (31, process("rustc", 30, 8, 0)),
         ]);
-        let others = of_others(&processes, &mut Family::of(&processes, 10), |pid, _| {
+        let others = cpu_time_of_others(&processes, &mut Family::new(&processes, 10), |pid, _| {
             pid == 20
         });
         assert_eq!(others, Duration::from_secs(15));

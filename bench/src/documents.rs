@@ -24,18 +24,18 @@ const WORDS: [&str; 64] = [
 /// Generates all sample payloads as JSON strings.
 pub(crate) fn all() -> Vec<String> {
     (0..COUNT as u64)
-        .map(|n| issue(&mut Dice(0x9E37_79B9_7F4A_7C15 ^ (n + 1))).to_string())
+        .map(|n| issue(&mut Rng(0x9E37_79B9_7F4A_7C15 ^ (n + 1))).to_string())
         .collect()
 }
 
 /// Generates a simplified GitHub `issues` event. The issue's author is also the event's `sender`.
-fn issue(dice: &mut Dice) -> Value {
-    let owner = format!("{}-{}", dice.word(), dice.word());
-    let name = format!("{}-{}", dice.word(), dice.word());
+fn issue(rng: &mut Rng) -> Value {
+    let owner = format!("{}-{}", rng.word(), rng.word());
+    let name = format!("{}-{}", rng.word(), rng.word());
     let api = format!("https://api.github.com/repos/{owner}/{name}");
     let html = format!("https://github.com/{owner}/{name}");
-    let number = dice.below(9000) + 1;
-    let opener = user(dice);
+    let number = rng.below(9000) + 1;
+    let opener = user(rng);
     json!({
         "action": "opened",
         "issue": {
@@ -45,20 +45,20 @@ fn issue(dice: &mut Dice) -> Value {
             "comments_url": format!("{api}/issues/{number}/comments"),
             "events_url": format!("{api}/issues/{number}/events"),
             "html_url": format!("{html}/issues/{number}"),
-            "id": dice.id(),
+            "id": rng.id(),
             "number": number,
-            "title": dice.prose(5),
+            "title": rng.prose(5),
             "user": opener,
             "labels": [],
             "state": "open",
             "locked": false,
             "comments": 0,
-            "created_at": dice.time(),
+            "created_at": rng.time(),
             "author_association": "CONTRIBUTOR",
-            "body": dice.prose(26),
+            "body": rng.prose(26),
         },
         "repository": {
-            "id": dice.id(),
+            "id": rng.id(),
             "name": name,
             "full_name": format!("{owner}/{name}"),
             "private": false,
@@ -74,9 +74,9 @@ fn issue(dice: &mut Dice) -> Value {
     })
 }
 
-fn user(dice: &mut Dice) -> Value {
-    let login = format!("{}{}", dice.word(), dice.below(1000));
-    let id = dice.id();
+fn user(rng: &mut Rng) -> Value {
+    let login = format!("{}{}", rng.word(), rng.below(1000));
+    let id = rng.id();
     json!({
         "login": login,
         "id": id,
@@ -89,9 +89,9 @@ fn user(dice: &mut Dice) -> Value {
 }
 
 /// A splitmix64 random number generator. It is deterministic, so every machine generates the same payloads.
-struct Dice(u64);
+struct Rng(u64);
 
-impl Dice {
+impl Rng {
     fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut z = self.0;

@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 use crate::disturbance::watched;
 use crate::gateway::{self, Measured};
 use crate::postgres::Postgres;
-use crate::{Failed, load, processor};
+use crate::{BoxError, load, processor};
 
 /// Just under the default of `server.max_body`.
 const BODY: usize = (25 << 20) - 1;
@@ -42,14 +42,14 @@ pub(crate) struct Options {
 }
 
 /// Runs the scenario on a temporary Postgres server, then stops that server and removes its folder.
-pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
+pub(crate) async fn run(options: &Options) -> Result<(), BoxError> {
     let postgres = Postgres::start(&options.folder).await?;
     let measured = watched(measure(options, &postgres)).await;
     postgres.remove().await?;
     measured
 }
 
-async fn measure(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
+async fn measure(options: &Options, postgres: &Postgres) -> Result<(), BoxError> {
     gateway::prepare(&postgres.url()?, "none").await?;
     let gateway = Measured::start(&postgres.url()?).await?;
     let (to, idle) = (gateway.address, gateway.memory().now);

@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 
 use crate::load::{Signed, connect};
 use crate::tally::{BLOCKED, EVENT, KEY, SENT, micros};
-use crate::{Failed, documents};
+use crate::{BoxError, documents};
 
 /// The events to send.
 #[derive(Debug, Clone, Copy, clap::Args)]
@@ -55,7 +55,7 @@ pub(crate) struct Options {
 
 impl Feed {
     /// Creates a feed that sends this many events as fast as possible, without ordering keys.
-    pub(crate) fn of(events: usize) -> Self {
+    pub(crate) fn new(events: usize) -> Self {
         Self {
             events,
             first: 0,
@@ -67,13 +67,13 @@ impl Feed {
     }
 
     /// Sends the events from a separate process, and returns when all are acknowledged.
-    pub(crate) async fn send(self, to: SocketAddr) -> Result<(), Failed> {
+    pub(crate) async fn send(self, to: SocketAddr) -> Result<(), BoxError> {
         self.send_to(to, "/in/github").await
     }
 
     /// Sends the events from this process. Returns each event's acknowledgement latency in microseconds, ordered by
     /// event number.
-    pub(crate) async fn timed(self, to: SocketAddr) -> Result<Vec<u32>, Failed> {
+    pub(crate) async fn timed(self, to: SocketAddr) -> Result<Vec<u32>, BoxError> {
         run(&Options {
             to,
             path: "/in/github".to_owned(),
@@ -83,7 +83,7 @@ impl Feed {
     }
 
     /// Sends the events from this process, spread evenly over these paths and not in their order.
-    pub(crate) async fn spread(self, to: SocketAddr, paths: &[String]) -> Result<(), Failed> {
+    pub(crate) async fn spread(self, to: SocketAddr, paths: &[String]) -> Result<(), BoxError> {
         // A prime step reaches every path before it repeats one.
         let path =
             |event: usize| paths[(self.first + event) * 1_000_003 % paths.len()].parse::<Uri>();
@@ -97,7 +97,7 @@ impl Feed {
     }
 
     /// Works like [`Self::send`], but posts to `path`, for gateways other than hookgate.
-    pub(crate) async fn send_to(self, to: SocketAddr, path: &str) -> Result<(), Failed> {
+    pub(crate) async fn send_to(self, to: SocketAddr, path: &str) -> Result<(), BoxError> {
         let mut command = Command::new(std::env::current_exe()?);
         command.args([
             "feed",
@@ -143,7 +143,7 @@ impl Feed {
 }
 
 /// Sends the events. Returns each event's acknowledgement latency in microseconds.
-pub(crate) async fn run(options: &Options) -> Result<Vec<u32>, Failed> {
+pub(crate) async fn run(options: &Options) -> Result<Vec<u32>, BoxError> {
     send_all(
         options.to,
         options.feed,
@@ -153,8 +153,8 @@ pub(crate) async fn run(options: &Options) -> Result<Vec<u32>, Failed> {
 }
 
 /// Posts each event to the next of `paths`.
-async fn send_all(to: SocketAddr, feed: Feed, paths: Arc<[Uri]>) -> Result<Vec<u32>, Failed> {
-    let signed = Arc::new(Signed::of(documents::all())?);
+async fn send_all(to: SocketAddr, feed: Feed, paths: Arc<[Uri]>) -> Result<Vec<u32>, BoxError> {
+    let signed = Arc::new(Signed::new(documents::all())?);
     let mut connections = Vec::with_capacity(feed.connections);
     for _ in 0..feed.connections {
         connections.push(connect(to).await?);
@@ -187,7 +187,7 @@ async fn sender(
     signed: Arc<Signed>,
     paths: Arc<[Uri]>,
     started: Instant,
-) -> Result<Vec<(usize, u32)>, Failed> {
+) -> Result<Vec<(usize, u32)>, BoxError> {
     let mut times = Vec::new();
     for event in (0..feed.events).filter(|event| feed.connection(*event) == number) {
         let mut request = signed.request(event)?;
@@ -231,7 +231,7 @@ mod tests {
         let feed = Feed {
             keys: 30,
             connections: 7,
-            ..Feed::of(900)
+            ..Feed::new(900)
         };
         for event in 0..feed.events {
             assert_eq!(feed.connection(event), feed.connection(event % feed.keys));

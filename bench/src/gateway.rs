@@ -11,7 +11,7 @@ use hookgate::{Gateway, telemetry};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::process::{Child, ChildStdout, Command};
 
-use crate::Failed;
+use crate::BoxError;
 use crate::documents::SECRET;
 use crate::processor::{self, Memory};
 
@@ -26,7 +26,7 @@ pub(crate) struct Options {
 }
 
 /// Builds the gateway's configuration. Tuning settings keep their defaults, and `more` is appended as TOML.
-fn config(database: &str, roles: &str, more: &str) -> Result<Settings, Failed> {
+fn config(database: &str, roles: &str, more: &str) -> Result<Settings, BoxError> {
     let toml = format!(
         "[server]\ningest = \"127.0.0.1:0\"\noperator = \"127.0.0.1:0\"\nroles = {roles}\n\
          [database]\nurl = {database:?}\n\
@@ -36,7 +36,7 @@ fn config(database: &str, roles: &str, more: &str) -> Result<Settings, Failed> {
 }
 
 /// Creates the schema and declares one handler, so that each delivery gets one job. Nothing runs these jobs.
-pub(crate) async fn prepare(database: &str, order: &str) -> Result<(), Failed> {
+pub(crate) async fn prepare(database: &str, order: &str) -> Result<(), BoxError> {
     let forward = format!(
         "[[forward]]\nname = \"bench\"\nfrom = \"github\"\nto = \"http://127.0.0.1:9/\"\nsign = \"none\"\norder = \"{order}\"\n"
     );
@@ -56,7 +56,7 @@ pub(crate) async fn prepare(database: &str, order: &str) -> Result<(), Failed> {
 
 /// The entry point of the `gateway` subprocess. Prints the listening address, serves until stdin closes, then prints
 /// the metrics.
-pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
+pub(crate) async fn run(options: &Options) -> Result<(), BoxError> {
     let metrics = telemetry::metrics()?;
     let running = Gateway::builder()
         .settings(config(&options.database, r#"["ingest"]"#, &options.more)?)
@@ -92,12 +92,12 @@ pub(crate) struct Recorded {
 }
 
 impl Measured {
-    pub(crate) async fn start(database: &str) -> Result<Self, Failed> {
+    pub(crate) async fn start(database: &str) -> Result<Self, BoxError> {
         Self::start_with(database, "").await
     }
 
     /// Starts a gateway whose configuration also has the tables in `more`.
-    pub(crate) async fn start_with(database: &str, more: &str) -> Result<Self, Failed> {
+    pub(crate) async fn start_with(database: &str, more: &str) -> Result<Self, BoxError> {
         let mut command = Command::new(std::env::current_exe()?);
         command
             .args(["gateway", "--database", database, "--more", more])
@@ -122,7 +122,7 @@ impl Measured {
     pub(crate) fn used(&self) -> Duration {
         self.child
             .id()
-            .map_or(Duration::ZERO, processor::of_process)
+            .map_or(Duration::ZERO, processor::process_cpu_time)
     }
 
     /// Returns the gateway's current and peak memory use.
@@ -134,7 +134,7 @@ impl Measured {
 
     /// Stops the gateway gracefully. Call this before reading Postgres' statistics, which are complete only after the
     /// gateway's connections close.
-    pub(crate) async fn stop(mut self) -> Result<Recorded, Failed> {
+    pub(crate) async fn stop(mut self) -> Result<Recorded, BoxError> {
         drop(self.child.stdin.take());
         let mut metrics = String::new();
         self.output.read_to_string(&mut metrics).await?;

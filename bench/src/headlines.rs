@@ -10,12 +10,12 @@ pub(crate) struct Headline {
     pub(crate) beside: &'static str,
     pub(crate) scenario: &'static str,
     place: &'static str,
-    mark: Mark,
+    mark: Threshold,
 }
 
 /// The worst figure that is good enough.
 #[derive(Debug, Clone, Copy)]
-enum Mark {
+enum Threshold {
     AtLeast(f64),
     AtMost(f64),
     /// More is better, and any figure will do.
@@ -27,7 +27,7 @@ const fn row(
     beside: &'static str,
     scenario: &'static str,
     place: &'static str,
-    mark: Mark,
+    mark: Threshold,
 ) -> Headline {
     Headline {
         work,
@@ -40,24 +40,24 @@ const fn row(
 
 #[rustfmt::skip]
 pub(crate) const HEADLINES: [Headline; 18] = [
-    row("Receive, deduplicate, forward", "× Express with graphile-worker", "end-to-end", "/ratios/express", Mark::AtLeast(3.0)),
-    row("Receive, deduplicate, forward", "× Express with its own group commit", "end-to-end", "/ratios/grouped", Mark::AtLeast(2.2)),
-    row("Receive, deduplicate, forward", "× Go with group commit and River", "end-to-end", "/ratios/river", Mark::Open),
-    row("Receive, deduplicate, forward", "× qhook", "end-to-end", "/ratios/qhook", Mark::Open),
-    row("The same in 20,000 lanes", "× unordered", "end-to-end", "/quotients/lanes-20k", Mark::AtLeast(0.8)),
-    row("The same in 200 lanes", "× unordered", "end-to-end", "/quotients/lanes-200", Mark::AtLeast(0.8)),
-    row("Receive 2 kB", "× pgbench", "ingest", "/ratios/pgbench", Mark::AtLeast(2.0)),
-    row("Receive real payloads", "× pgbench", "ingest-real", "/ratios/pgbench", Mark::Open),
-    row("Processor time a delivery", "× Postgres'", "ingest", "/quotients/gateway_to_postgres_cpu", Mark::AtMost(0.6)),
-    row("A handler that does nothing", "× graphile-worker", "drain", "/ratios/graphile", Mark::AtLeast(1.3)),
-    row("A handler that does nothing", "× River", "drain", "/ratios/river", Mark::AtLeast(1.0)),
-    row("200 lanes", "× unordered", "drain-lanes-200", "/ratios/unordered", Mark::AtLeast(0.75)),
-    row("One insert a transaction", "× pgbench, four statements", "drain-tx", "/ratios/pgbench-4", Mark::AtLeast(0.6)),
-    row("Many inserts a transaction", "× pgbench, one statement", "drain-batch", "/ratios/pgbench", Mark::AtLeast(2.0)),
-    row("p50 to the handler at 5 a second", "ms after the acknowledgement", "latency", "/ours/figures/idle_after_ack_p50_ms", Mark::AtMost(0.5)),
-    row("p99 to the handler at half load", "× the acknowledgement's", "latency", "/quotients/handler_to_ack_p99", Mark::AtMost(2.0)),
-    row("p99 with a snapshot held", "× before", "backup", "/quotients/held_to_before_p99", Mark::AtMost(1.5)),
-    row("Idle", "transactions a second", "idle", "/ours/figures/transactions_per_s", Mark::AtMost(2.0)),
+    row("Receive, deduplicate, forward", "× Express with graphile-worker", "end-to-end", "/ratios/express", Threshold::AtLeast(3.0)),
+    row("Receive, deduplicate, forward", "× Express with its own group commit", "end-to-end", "/ratios/grouped", Threshold::AtLeast(2.2)),
+    row("Receive, deduplicate, forward", "× Go with group commit and River", "end-to-end", "/ratios/river", Threshold::Open),
+    row("Receive, deduplicate, forward", "× qhook", "end-to-end", "/ratios/qhook", Threshold::Open),
+    row("The same in 20,000 lanes", "× unordered", "end-to-end", "/quotients/lanes-20k", Threshold::AtLeast(0.8)),
+    row("The same in 200 lanes", "× unordered", "end-to-end", "/quotients/lanes-200", Threshold::AtLeast(0.8)),
+    row("Receive 2 kB", "× pgbench", "ingest", "/ratios/pgbench", Threshold::AtLeast(2.0)),
+    row("Receive real payloads", "× pgbench", "ingest-real", "/ratios/pgbench", Threshold::Open),
+    row("Processor time a delivery", "× Postgres'", "ingest", "/quotients/gateway_to_postgres_cpu", Threshold::AtMost(0.6)),
+    row("A handler that does nothing", "× graphile-worker", "drain", "/ratios/graphile", Threshold::AtLeast(1.3)),
+    row("A handler that does nothing", "× River", "drain", "/ratios/river", Threshold::AtLeast(1.0)),
+    row("200 lanes", "× unordered", "drain-lanes-200", "/ratios/unordered", Threshold::AtLeast(0.75)),
+    row("One insert a transaction", "× pgbench, four statements", "drain-tx", "/ratios/pgbench-4", Threshold::AtLeast(0.6)),
+    row("Many inserts a transaction", "× pgbench, one statement", "drain-batch", "/ratios/pgbench", Threshold::AtLeast(2.0)),
+    row("p50 to the handler at 5 a second", "ms after the acknowledgement", "latency", "/ours/figures/idle_after_ack_p50_ms", Threshold::AtMost(0.5)),
+    row("p99 to the handler at half load", "× the acknowledgement's", "latency", "/quotients/handler_to_ack_p99", Threshold::AtMost(2.0)),
+    row("p99 with a snapshot held", "× before", "backup", "/quotients/held_to_before_p99", Threshold::AtMost(1.5)),
+    row("Idle", "transactions a second", "idle", "/ours/figures/transactions_per_s", Threshold::AtMost(2.0)),
 ];
 
 /// A headline's figure in one report.
@@ -73,7 +73,7 @@ pub(crate) struct Measured {
 impl Headline {
     /// Whether this compares two rates, so that more is better.
     pub(crate) fn is_rate(&self) -> bool {
-        !matches!(self.mark, Mark::AtMost(_))
+        !matches!(self.mark, Threshold::AtMost(_))
     }
 
     fn outcome<'a>(&self, report: &'a Value) -> Option<&'a Value> {
@@ -112,9 +112,9 @@ impl Headline {
             return format!("| {work} | not measured {beside} | | |");
         };
         let (mark, holds) = match self.mark {
-            Mark::AtLeast(least) => (format!("at least {least}"), Some(median >= least)),
-            Mark::AtMost(most) => (format!("at most {most}"), Some(median <= most)),
-            Mark::Open => (String::new(), None),
+            Threshold::AtLeast(least) => (format!("at least {least}"), Some(median >= least)),
+            Threshold::AtMost(most) => (format!("at most {most}"), Some(median <= most)),
+            Threshold::Open => (String::new(), None),
         };
         let verdict = match (valid, holds) {
             (false, _) => "NOT VALID",

@@ -11,7 +11,7 @@ use crate::disturbance::watched;
 use crate::gateway::{self, Measured, Recorded};
 use crate::payloads::Payloads;
 use crate::postgres::Postgres;
-use crate::{Failed, baseline, load, processor, report};
+use crate::{BoxError, baseline, load, processor, report};
 
 /// The arguments of `ingest`.
 #[derive(Debug, clap::Args)]
@@ -38,7 +38,7 @@ pub(crate) struct Options {
 
 /// The result of a single run of hookgate or pgbench.
 #[derive(Debug, Clone)]
-pub(crate) struct Leg {
+pub(crate) struct RunResult {
     pub(crate) elapsed: Duration,
     pub(crate) p50: Duration,
     pub(crate) p99: Duration,
@@ -62,7 +62,7 @@ impl Used {
     }
 }
 
-impl Leg {
+impl RunResult {
     /// Returns the number of deliveries committed per second, as counted in the database.
     pub(crate) fn rate(&self) -> f64 {
         self.cost.deliveries as f64 / self.elapsed.as_secs_f64()
@@ -71,7 +71,7 @@ impl Leg {
 
 /// Runs the scenario on a temporary Postgres server. The server is stopped and its folder removed even if the run
 /// fails.
-pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
+pub(crate) async fn run(options: &Options) -> Result<(), BoxError> {
     // Install the Ctrl-C handler before starting Postgres. Otherwise a Ctrl-C during startup would end this process and
     // leave the server running. With the handler, startup finishes and the server is then stopped normally.
     let mut interrupted = signal(SignalKind::interrupt())?;
@@ -84,7 +84,7 @@ pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
     measured
 }
 
-async fn measure(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
+async fn measure(options: &Options, postgres: &Postgres) -> Result<(), BoxError> {
     report::head(options, postgres).await?;
     prepare_for(postgres, options.payloads, options.lanes, 3).await?;
     for &connections in &options.connections {
@@ -111,7 +111,11 @@ async fn measure(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
 
 /// Creates the schema and registers a handler. Then sends the sample payloads to a gateway, so that the pgbench
 /// baseline has real rows to copy.
-pub(crate) async fn prepare(postgres: &Postgres, lanes: bool, seconds: u64) -> Result<(), Failed> {
+pub(crate) async fn prepare(
+    postgres: &Postgres,
+    lanes: bool,
+    seconds: u64,
+) -> Result<(), BoxError> {
     prepare_for(postgres, Payloads::Generated, lanes, seconds).await
 }
 
@@ -121,7 +125,7 @@ pub(crate) async fn prepare_for(
     payloads: Payloads,
     lanes: bool,
     seconds: u64,
-) -> Result<(), Failed> {
+) -> Result<(), BoxError> {
     let count = payloads.all().await?.len();
     // An earlier scenario may have left other payloads, and jobs that the next step would run.
     if sqlx::query_scalar::<_, bool>("select to_regclass('hookgate.jobs') is not null")
@@ -142,7 +146,7 @@ pub(crate) async fn ingest(
     postgres: &Postgres,
     connections: usize,
     seconds: u64,
-) -> Result<Leg, Failed> {
+) -> Result<RunResult, BoxError> {
     ingest_with(postgres, "", connections, seconds).await
 }
 
@@ -152,7 +156,7 @@ pub(crate) async fn ingest_with(
     more: &str,
     connections: usize,
     seconds: u64,
-) -> Result<Leg, Failed> {
+) -> Result<RunResult, BoxError> {
     ingest_of(postgres, Payloads::Generated, more, connections, seconds).await
 }
 
@@ -163,7 +167,7 @@ pub(crate) async fn ingest_of(
     more: &str,
     connections: usize,
     seconds: u64,
-) -> Result<Leg, Failed> {
+) -> Result<RunResult, BoxError> {
     cost::reset(&postgres.pool).await?;
     let gateway = Measured::start_with(&postgres.url()?, more).await?;
     let before = cost::counters(&postgres.pool).await?;
@@ -187,7 +191,7 @@ pub(crate) async fn ingest_of(
         )
         .into());
     }
-    Ok(Leg {
+    Ok(RunResult {
         elapsed: sent.elapsed,
         p50: sent.p50,
         p99: sent.p99,
@@ -207,10 +211,10 @@ pub(crate) async fn commit(
     connections: usize,
     seconds: u64,
     lanes: bool,
-) -> Result<Leg, Failed> {
+) -> Result<RunResult, BoxError> {
     cost::reset(&postgres.pool).await?;
     let before = cost::counters(&postgres.pool).await?;
-    let clients_used = || processor::of_ended_children(std::process::id());
+    let clients_used = || processor::exited_children_cpu_time(std::process::id());
     let (postgres_before, clients_before) = (postgres.used().await?, clients_used());
     let committed = baseline::commit(postgres, connections, seconds, lanes).await?;
     let (postgres_used, clients_used) = (
@@ -225,7 +229,7 @@ pub(crate) async fn commit(
         )
         .into());
     }
-    Ok(Leg {
+    Ok(RunResult {
         elapsed: committed.elapsed,
         p50: committed.p50,
         p99: committed.p99,

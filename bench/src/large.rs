@@ -14,7 +14,7 @@ use crate::edge::{CONNECTION, IN_FLIGHT, REST};
 use crate::gateway::{self, Measured};
 use crate::load::{self, Signed};
 use crate::postgres::Postgres;
-use crate::{Failed, documents, processor};
+use crate::{BoxError, documents, processor};
 
 /// The default of `server.max_body`.
 const BODY: usize = 25 << 20;
@@ -33,14 +33,14 @@ pub(crate) struct Options {
 }
 
 /// Runs the scenario on a temporary Postgres server, then stops that server and removes its folder.
-pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
+pub(crate) async fn run(options: &Options) -> Result<(), BoxError> {
     let postgres = Postgres::start(&options.folder).await?;
     let measured = watched(measure(options, &postgres)).await;
     postgres.remove().await?;
     measured
 }
 
-async fn measure(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
+async fn measure(options: &Options, postgres: &Postgres) -> Result<(), BoxError> {
     gateway::prepare(&postgres.url()?, "none").await?;
     let gateway = Measured::start(&postgres.url()?).await?;
     let (to, length) = (gateway.address, Duration::from_secs(options.seconds));
@@ -55,7 +55,7 @@ async fn measure(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
     );
     let alone = load::one_by_one(to, length).await?;
 
-    let signed = Arc::new(Signed::of(vec![large()])?);
+    let signed = Arc::new(Signed::new(vec![large()])?);
     let deadline = Instant::now() + length;
     let mut senders = JoinSet::new();
     for _ in 0..options.senders {
@@ -112,7 +112,7 @@ async fn send(
     to: SocketAddr,
     signed: Arc<Signed>,
     deadline: Instant,
-) -> Result<(u64, u64), Failed> {
+) -> Result<(u64, u64), BoxError> {
     let (mut recorded, mut refused) = (0, 0);
     while Instant::now() < deadline {
         // The gateway may refuse the request and close the connection before the whole body is sent.

@@ -21,7 +21,7 @@ use tokio::process::Command;
 use tokio::task::JoinSet;
 
 use crate::payloads::{Payload, Payloads};
-use crate::{Failed, documents, processor};
+use crate::{BoxError, documents, processor};
 
 /// The URL path of hookgate's webhook endpoint.
 pub(crate) const HOOKGATE: &str = "/in/github";
@@ -57,7 +57,11 @@ pub(crate) struct Sent {
 }
 
 /// Runs the load generator against the gateway at `to`, in a separate process.
-pub(crate) async fn send(to: SocketAddr, connections: usize, seconds: u64) -> Result<Sent, Failed> {
+pub(crate) async fn send(
+    to: SocketAddr,
+    connections: usize,
+    seconds: u64,
+) -> Result<Sent, BoxError> {
     send_to(to, HOOKGATE, Payloads::Generated, connections, seconds).await
 }
 
@@ -68,7 +72,7 @@ pub(crate) async fn send_to(
     payloads: Payloads,
     connections: usize,
     seconds: u64,
-) -> Result<Sent, Failed> {
+) -> Result<Sent, BoxError> {
     let mut command = Command::new(std::env::current_exe()?);
     command.args([
         "load",
@@ -110,13 +114,13 @@ pub(crate) async fn send_to(
 
 /// The entry point of the `load` subprocess. Sends requests for the given time, then prints the six fields of `Sent`,
 /// with times in microseconds.
-pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
-    let signed = Arc::new(Signed::of_payloads(options.payloads.all().await?)?);
+pub(crate) async fn run(options: &Options) -> Result<(), BoxError> {
+    let signed = Arc::new(Signed::from_payloads(options.payloads.all().await?)?);
     let mut connections = Vec::with_capacity(options.connections);
     for _ in 0..options.connections {
         connections.push(connect(options.to).await?);
     }
-    let before = processor::of_process(std::process::id());
+    let before = processor::process_cpu_time(std::process::id());
     let started = Instant::now();
     let deadline = started + Duration::from_secs(options.seconds);
     let turn = Arc::new(AtomicUsize::new(0));
@@ -137,7 +141,7 @@ pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
         refused += others;
     }
     let elapsed = started.elapsed().as_micros();
-    let used = (processor::of_process(std::process::id()) - before).as_micros();
+    let used = (processor::process_cpu_time(std::process::id()) - before).as_micros();
     latencies.sort_unstable();
     let (p50, p99) = (percentile(&latencies, 50), percentile(&latencies, 99));
     println!("{} {refused} {elapsed} {p50} {p99} {used}", latencies.len());
@@ -152,7 +156,7 @@ async fn sender(
     signed: Arc<Signed>,
     turn: Arc<AtomicUsize>,
     deadline: Instant,
-) -> Result<(Vec<u32>, u64), Failed> {
+) -> Result<(Vec<u32>, u64), BoxError> {
     let (mut latencies, mut refused) = (Vec::with_capacity(4096), 0);
     loop {
         let number = turn.fetch_add(1, Ordering::Relaxed);
@@ -180,14 +184,14 @@ async fn sender(
 
 /// The results of [`one_by_one`].
 #[derive(Debug, Default)]
-pub(crate) struct Answers {
+pub(crate) struct Responses {
     /// The duration of each request, including the connect, in ascending order.
     pub(crate) took: Vec<Duration>,
     /// The number of requests that were answered with 202.
     pub(crate) acked: usize,
 }
 
-impl Answers {
+impl Responses {
     pub(crate) fn median(&self) -> Duration {
         self.took
             .get(self.took.len() / 2)
@@ -209,9 +213,9 @@ impl Answers {
 }
 
 /// Sends ten signed requests a second, each over a connection of its own.
-pub(crate) async fn one_by_one(to: SocketAddr, length: Duration) -> Result<Answers, Failed> {
-    let signed = Signed::of(documents::all())?;
-    let mut answers = Answers::default();
+pub(crate) async fn one_by_one(to: SocketAddr, length: Duration) -> Result<Responses, BoxError> {
+    let signed = Signed::new(documents::all())?;
+    let mut answers = Responses::default();
     let mut beat = tokio::time::interval(Duration::from_millis(100));
     let deadline = Instant::now() + length;
     while Instant::now() < deadline {
@@ -228,7 +232,7 @@ pub(crate) async fn one_by_one(to: SocketAddr, length: Duration) -> Result<Answe
     Ok(answers)
 }
 
-pub(crate) async fn connect(to: SocketAddr) -> Result<SendRequest<Full<Bytes>>, Failed> {
+pub(crate) async fn connect(to: SocketAddr) -> Result<SendRequest<Full<Bytes>>, BoxError> {
     let stream = tokio::net::TcpStream::connect(to).await?;
     stream.set_nodelay(true)?;
     let (sender, connection) = handshake(TokioIo::new(stream)).await?;
@@ -240,11 +244,11 @@ pub(crate) async fn connect(to: SocketAddr) -> Result<SendRequest<Full<Bytes>>, 
 pub(crate) struct Signed(Vec<(Bytes, HeaderMap)>);
 
 impl Signed {
-    pub(crate) fn of(bodies: Vec<String>) -> Result<Self, Failed> {
-        Self::of_payloads(bodies.into_iter().map(Payload::of_issue).collect())
+    pub(crate) fn new(bodies: Vec<String>) -> Result<Self, BoxError> {
+        Self::from_payloads(bodies.into_iter().map(Payload::from_issue).collect())
     }
 
-    pub(crate) fn of_payloads(payloads: Vec<Payload>) -> Result<Self, Failed> {
+    pub(crate) fn from_payloads(payloads: Vec<Payload>) -> Result<Self, BoxError> {
         let provider = find("github").ok_or("no provider github")?;
         let secret = Secret::new(documents::SECRET)?;
         let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs() as i64;
@@ -277,10 +281,10 @@ impl Signed {
             }
             Ok((Bytes::from(body), map))
         });
-        documents.collect::<Result<_, Failed>>().map(Self)
+        documents.collect::<Result<_, BoxError>>().map(Self)
     }
 
-    pub(crate) fn request(&self, turn: usize) -> Result<Request<Full<Bytes>>, Failed> {
+    pub(crate) fn request(&self, turn: usize) -> Result<Request<Full<Bytes>>, BoxError> {
         let (body, headers) = &self.0[turn % self.0.len()];
         let mut request = Request::post(HOOKGATE)
             .header("host", "127.0.0.1")

@@ -36,7 +36,7 @@ use clap::{Parser, Subcommand};
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// An error that stops a benchmark, with a message for the user.
-type Failed = Box<dyn std::error::Error + Send + Sync>;
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 #[derive(Debug, Parser)]
 #[command(about = "Compares hookgate's performance with baselines on this machine")]
@@ -93,9 +93,9 @@ async fn main() -> ExitCode {
         Scenario::Gateway(options) => gateway::run(&options).await,
         Scenario::Load(options) => load::run(&options).await,
         Scenario::Compare(options) => compare::run(&options).await,
-        Scenario::Headlines(options) => compare::run(&options.of_headlines()).await,
+        Scenario::Headlines(options) => compare::run(&options.for_headlines()).await,
         Scenario::Picture(options) => picture::run(&options),
-        Scenario::Many(options) => compare::run(&options.of_many()).await,
+        Scenario::Many(options) => compare::run(&options.for_many()).await,
         Scenario::Feed(options) => feed::run(&options).await.map(drop),
         Scenario::Serve(options) => serve::run(&options).await,
         Scenario::Sink(expected) => sink::run(&expected).await,

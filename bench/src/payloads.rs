@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::peers::Peers;
-use crate::{Failed, documents};
+use crate::{BoxError, documents};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Payloads {
@@ -27,7 +27,7 @@ pub(crate) struct Payload {
 }
 
 impl Payload {
-    pub(crate) fn of_issue(body: String) -> Self {
+    pub(crate) fn from_issue(body: String) -> Self {
         Self {
             event: "issues".to_owned(),
             body,
@@ -45,11 +45,11 @@ impl Payloads {
     }
 
     /// Installs the bodies if they are missing. No two are equal.
-    pub(crate) async fn all(self) -> Result<Vec<Payload>, Failed> {
+    pub(crate) async fn all(self) -> Result<Vec<Payload>, BoxError> {
         match self {
             Self::Generated => Ok(documents::all()
                 .into_iter()
-                .map(Payload::of_issue)
+                .map(Payload::from_issue)
                 .collect()),
             Self::Real => examples(&std::fs::read_to_string(
                 Peers::folder()?.examples().await?,
@@ -59,7 +59,7 @@ impl Payloads {
 }
 
 /// Reads the package's index. It leaves out pings, which a gateway answers and does not record.
-fn examples(index: &str) -> Result<Vec<Payload>, Failed> {
+fn examples(index: &str) -> Result<Vec<Payload>, BoxError> {
     #[derive(Deserialize)]
     struct Webhook {
         name: String,

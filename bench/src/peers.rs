@@ -6,7 +6,7 @@ use std::process::Stdio;
 
 use tokio::process::Command;
 
-use crate::Failed;
+use crate::BoxError;
 use crate::documents;
 
 /// The npm packages, with their versions.
@@ -40,7 +40,7 @@ pub(crate) struct Peers(PathBuf);
 
 impl Peers {
     /// Opens or creates the folder. It must belong to this user, because programs are run from it.
-    pub(crate) fn folder() -> Result<Self, Failed> {
+    pub(crate) fn folder() -> Result<Self, BoxError> {
         let folder = std::env::temp_dir().join("hookgate-bench-peers");
         std::fs::DirBuilder::new()
             .recursive(true)
@@ -53,14 +53,14 @@ impl Peers {
     }
 
     /// Installs the npm packages if they are missing, and returns the folder with the scripts.
-    pub(crate) async fn node(&self) -> Result<PathBuf, Failed> {
+    pub(crate) async fn node(&self) -> Result<PathBuf, BoxError> {
         let folder = self.unpack("node", &SCRIPTS)?;
         install_packages(&PACKAGES, &folder).await?;
         Ok(folder)
     }
 
     /// Builds the program `river`, and returns its folder.
-    pub(crate) async fn river(&self) -> Result<PathBuf, Failed> {
+    pub(crate) async fn river(&self) -> Result<PathBuf, BoxError> {
         let folder = self.unpack("river", &RIVER)?;
         let mut go = Command::new("go");
         go.args(["build", "-o", "river"]);
@@ -69,7 +69,7 @@ impl Peers {
     }
 
     /// Writes these files and the generated payloads into a folder.
-    fn unpack(&self, name: &str, files: &[(&str, &str)]) -> Result<PathBuf, Failed> {
+    fn unpack(&self, name: &str, files: &[(&str, &str)]) -> Result<PathBuf, BoxError> {
         let folder = self.0.join(name);
         std::fs::create_dir_all(&folder)?;
         for (name, script) in files {
@@ -83,7 +83,7 @@ impl Peers {
     }
 
     /// Installs GitHub's example payloads if they are missing, and returns the file that has them all.
-    pub(crate) async fn examples(&self) -> Result<PathBuf, Failed> {
+    pub(crate) async fn examples(&self) -> Result<PathBuf, BoxError> {
         let folder = self.0.join("examples");
         std::fs::create_dir_all(&folder)?;
         install_packages(&[EXAMPLES], &folder).await?;
@@ -91,7 +91,7 @@ impl Peers {
     }
 
     /// Builds qhook if it is missing, which takes minutes.
-    pub(crate) async fn qhook(&self) -> Result<PathBuf, Failed> {
+    pub(crate) async fn qhook(&self) -> Result<PathBuf, BoxError> {
         let folder = self.0.join("qhook");
         let program = folder.join("bin/qhook");
         if !program.exists() {
@@ -113,7 +113,7 @@ impl Peers {
     }
 }
 
-async fn install_packages(packages: &[&str], folder: &Path) -> Result<(), Failed> {
+async fn install_packages(packages: &[&str], folder: &Path) -> Result<(), BoxError> {
     let installed = folder.join("installed");
     if std::fs::read_to_string(&installed).ok() != Some(packages.join(" ")) {
         std::fs::write(folder.join("package.json"), "{\"private\":true}")?;
@@ -132,7 +132,7 @@ async fn install_packages(packages: &[&str], folder: &Path) -> Result<(), Failed
     Ok(())
 }
 
-async fn install(mut command: Command, folder: &Path) -> Result<(), Failed> {
+async fn install(mut command: Command, folder: &Path) -> Result<(), BoxError> {
     let done = command
         .current_dir(folder)
         .stdin(Stdio::null())

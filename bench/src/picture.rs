@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use serde_json::Value;
 
-use crate::Failed;
+use crate::BoxError;
 use crate::headlines::{HEADLINES, Headline, Measured};
 
 /// The arguments of `picture`.
@@ -19,9 +19,9 @@ const TOP: usize = 64;
 const ROW: usize = 44;
 /// Where the bars begin, and the length of the longest.
 const LEFT: f64 = 250.0;
-const LONGEST: f64 = 420.0;
+const MAX_BAR_WIDTH: f64 = 420.0;
 /// Bars are cut off at this ratio, so that one large figure does not hide the differences between the others.
-const LARGEST: f64 = 6.0;
+const MAX_RATIO: f64 = 6.0;
 
 /// The picture has a background of its own, because a page's theme may differ from the system's.
 const STYLE: &str = "svg{font:14px system-ui,sans-serif}.back,.gap{fill:#fff}.back{stroke:#d1d9e0}text{fill:#1f2328}\
@@ -29,7 +29,7 @@ const STYLE: &str = "svg{font:14px system-ui,sans-serif}.back,.gap{fill:#fff}.ba
     @media(prefers-color-scheme:dark){.back,.gap{fill:#0d1117}.back{stroke:#3d444d}text{fill:#f0f6fc}\
     .small{fill:#9198a1}.bar{fill:#1f6feb}line{stroke:#f0f6fc}}";
 
-pub(crate) fn run(options: &Options) -> Result<(), Failed> {
+pub(crate) fn run(options: &Options) -> Result<(), BoxError> {
     let file = options.result.display();
     let text = std::fs::read_to_string(&options.result)
         .map_err(|error| format!("{file} can't be read: {error}"))?;
@@ -52,8 +52,8 @@ fn draw(report: &Value) -> Option<String> {
         .iter()
         .map(|(_, measured)| measured.max)
         .reduce(f64::max)?
-        .clamp(1.0, LARGEST);
-    let x = |ratio: f64| LEFT + LONGEST * ratio.min(most) / most;
+        .clamp(1.0, MAX_RATIO);
+    let x = |ratio: f64| LEFT + MAX_BAR_WIDTH * ratio.min(most) / most;
     let bottom = TOP + ROW * rows.len();
     let title = if rows.iter().all(|(_, measured)| measured.valid) {
         "hookgate's rate, as a multiple of what it is compared with"

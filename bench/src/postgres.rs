@@ -12,7 +12,7 @@ use sqlx::{AssertSqlSafe, ConnectOptions};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 
-use crate::{Failed, processor};
+use crate::{BoxError, processor};
 
 /// A running server and its folder.
 #[derive(Debug)]
@@ -26,16 +26,16 @@ pub(crate) struct Postgres {
 
 impl Postgres {
     /// Starts a new Postgres cluster under `parent`, with production durability settings.
-    pub(crate) async fn start(parent: &Path) -> Result<Self, Failed> {
+    pub(crate) async fn start(parent: &Path) -> Result<Self, BoxError> {
         Self::start_with(parent, |options| options).await
     }
 
     /// Starts a Postgres cluster with fsync off. It is meant for smoke runs, where timings don't matter.
-    pub(crate) async fn start_without_durability(parent: &Path) -> Result<Self, Failed> {
+    pub(crate) async fn start_without_durability(parent: &Path) -> Result<Self, BoxError> {
         Self::start_with(parent, Options::without_durability).await
     }
 
-    async fn start_with(parent: &Path, change: fn(Options) -> Options) -> Result<Self, Failed> {
+    async fn start_with(parent: &Path, change: fn(Options) -> Options) -> Result<Self, BoxError> {
         let folder = parent.join(format!("hookgate-bench-{}", std::process::id()));
         std::fs::create_dir_all(&folder)?;
         // If the benchmark runs as root, Postgres runs as another user, who needs access to the folder.
@@ -68,12 +68,12 @@ impl Postgres {
     }
 
     /// The URL for a gateway's `database.url`.
-    pub(crate) fn url(&self) -> Result<String, Failed> {
+    pub(crate) fn url(&self) -> Result<String, BoxError> {
         self.url_of("hookgate")
     }
 
     /// Returns the URL of the named database on this server.
-    pub(crate) fn url_of(&self, database: &str) -> Result<String, Failed> {
+    pub(crate) fn url_of(&self, database: &str) -> Result<String, BoxError> {
         Ok(format!(
             "postgres://hookgate:{}@127.0.0.1:{}/{database}?sslmode=disable",
             self.password,
@@ -82,14 +82,14 @@ impl Postgres {
     }
 
     /// Builds a command that runs the Postgres client program `name` against this server.
-    pub(crate) fn client(&self, name: &str) -> Result<Command, Failed> {
+    pub(crate) fn client(&self, name: &str) -> Result<Command, BoxError> {
         let mut command = self.program(name)?;
-        self.lead_here(&mut command);
+        self.set_connection_env(&mut command);
         Ok(command)
     }
 
     /// Sets libpq's variables, which the peers' drivers read too.
-    pub(crate) fn lead_here(&self, command: &mut Command) {
+    pub(crate) fn set_connection_env(&self, command: &mut Command) {
         command.envs([
             ("PGHOST", "127.0.0.1"),
             ("PGUSER", "hookgate"),
@@ -104,7 +104,7 @@ impl Postgres {
         self.server.connect_options().get_port()
     }
 
-    fn program(&self, name: &str) -> Result<Command, Failed> {
+    fn program(&self, name: &str) -> Result<Command, BoxError> {
         let path = self.programs.join(name);
         if !path.exists() {
             return Err(format!(
@@ -122,16 +122,16 @@ impl Postgres {
     }
 
     /// Returns the CPU time of all server processes so far. The total is complete once all clients have disconnected.
-    pub(crate) async fn used(&self) -> Result<Duration, Failed> {
+    pub(crate) async fn used(&self) -> Result<Duration, BoxError> {
         let file: String = sqlx::query_scalar("select pg_read_file('postmaster.pid')")
             .fetch_one(&self.pool)
             .await?;
         let pid = file.lines().next().unwrap_or_default().parse()?;
-        Ok(processor::of_family(pid))
+        Ok(processor::process_tree_cpu_time(pid))
     }
 
     /// The speed of fdatasync on this disk, as pg_test_fsync prints it: "1234.5 ops/sec 810 usecs/op".
-    pub(crate) async fn fdatasync(&self) -> Result<String, Failed> {
+    pub(crate) async fn fdatasync(&self) -> Result<String, BoxError> {
         let mut command = self.program("pg_test_fsync")?;
         command
             .args(["-s", "1", "-f"])
@@ -157,7 +157,7 @@ impl Postgres {
     }
 
     /// Stops the server and removes the folder.
-    pub(crate) async fn remove(self) -> Result<(), Failed> {
+    pub(crate) async fn remove(self) -> Result<(), BoxError> {
         self.pool.close().await;
         self.server.stop().await?;
         std::fs::remove_dir_all(&self.folder)?;
@@ -166,7 +166,7 @@ impl Postgres {
 }
 
 /// Stops the server, and lets its next start listen on a free port of the loopback address.
-async fn open_to_tcp(server: Embedded, password: &str) -> Result<(), Failed> {
+async fn open_to_tcp(server: Embedded, password: &str) -> Result<(), BoxError> {
     let port = std::net::TcpListener::bind("127.0.0.1:0")?
         .local_addr()?
         .port();

@@ -19,7 +19,7 @@ pub(crate) struct Process {
 
 impl Process {
     /// Reads `/proc/PID/stat`. The name in it may contain spaces and parentheses.
-    fn of(pid: u32) -> Option<Self> {
+    fn read(pid: u32) -> Option<Self> {
         let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
         let (name, rest) = stat.split_once('(')?.1.rsplit_once(')')?;
         let fields: Vec<&str> = rest.split_ascii_whitespace().collect();
@@ -40,7 +40,7 @@ pub(crate) fn processes() -> BTreeMap<u32, Process> {
         .flatten()
         .filter_map(Result::ok);
     let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
-    pids.filter_map(|pid| Some((pid, Process::of(pid)?)))
+    pids.filter_map(|pid| Some((pid, Process::read(pid)?)))
         .collect()
 }
 
@@ -51,28 +51,28 @@ pub(crate) fn arguments_of(pid: u32) -> String {
 }
 
 /// The processor time of a process with all its threads so far, or zero if the kernel does not report it.
-pub(crate) fn of_process(pid: u32) -> Duration {
-    Process::of(pid).unwrap_or_default().own
+pub(crate) fn process_cpu_time(pid: u32) -> Duration {
+    Process::read(pid).unwrap_or_default().own
 }
 
 /// The processor time of a process's children that have ended and were waited for.
-pub(crate) fn of_ended_children(pid: u32) -> Duration {
-    Process::of(pid).unwrap_or_default().ended_children
+pub(crate) fn exited_children_cpu_time(pid: u32) -> Duration {
+    Process::read(pid).unwrap_or_default().ended_children
 }
 
 /// Returns the CPU time of a process and its children, both running and exited. Given Postgres' main process, this
 /// covers the whole server.
-pub(crate) fn of_family(pid: u32) -> Duration {
+pub(crate) fn process_tree_cpu_time(pid: u32) -> Duration {
     // A child that ends during the listing would be counted twice or not at all.
     loop {
-        let ended = of_ended_children(pid);
+        let ended = exited_children_cpu_time(pid);
         let living: Duration = processes()
             .values()
             .filter(|it| it.parent == pid)
             .map(|it| it.own)
             .sum();
-        if of_ended_children(pid) == ended {
-            return of_process(pid) + ended + living;
+        if exited_children_cpu_time(pid) == ended {
+            return process_cpu_time(pid) + ended + living;
         }
     }
 }
@@ -121,7 +121,7 @@ pub(crate) struct Machine {
     pub(crate) stolen: Duration,
 }
 
-pub(crate) fn of_machine() -> Machine {
+pub(crate) fn machine_cpu_time() -> Machine {
     let stat = std::fs::read_to_string("/proc/stat").unwrap_or_default();
     // The fields are cpu, user, nice, system, idle, iowait, irq, softirq and steal.
     let fields: Vec<&str> = stat

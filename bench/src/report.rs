@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use crate::ingest::{Leg, Options};
+use crate::ingest::{Options, RunResult};
 use crate::postgres::Postgres;
-use crate::{Failed, processor};
+use crate::{BoxError, processor};
 
 /// Prints the report's header, which describes the machine, the disk, the Postgres server and the method.
-pub(crate) async fn head(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
+pub(crate) async fn head(options: &Options, postgres: &Postgres) -> Result<(), BoxError> {
     let version: String = sqlx::query_scalar("show server_version")
         .fetch_one(&postgres.pool)
         .await?;
@@ -35,7 +35,7 @@ pub(crate) async fn head(options: &Options, postgres: &Postgres) -> Result<(), F
 }
 
 /// Prints the results of one round.
-pub(crate) fn pair(connections: usize, repeat: usize, ours: &Leg, theirs: &Leg) {
+pub(crate) fn pair(connections: usize, repeat: usize, ours: &RunResult, theirs: &RunResult) {
     for (name, leg) in [("hookgate", ours), ("pgbench", theirs)] {
         println!(
             "{connections:>4} conn #{repeat} {name:<9}{:>8.0}/s   p50 {:>6.1} ms   p99 {:>6.1} ms   {} stored",
@@ -48,7 +48,7 @@ pub(crate) fn pair(connections: usize, repeat: usize, ours: &Leg, theirs: &Leg) 
 }
 
 /// Prints the summary of all rounds.
-pub(crate) fn summary(connections: usize, ours: &[Leg], theirs: &[Leg]) {
+pub(crate) fn summary(connections: usize, ours: &[RunResult], theirs: &[RunResult]) {
     let ratios: Vec<f64> = ours
         .iter()
         .zip(theirs)
@@ -59,7 +59,7 @@ pub(crate) fn summary(connections: usize, ours: &[Leg], theirs: &[Leg]) {
         "{:<24}{:>28}{:>28}",
         "median (min–max)", "hookgate", "pgbench"
     );
-    let row = |what: &str, digits: usize, of: &dyn Fn(&Leg) -> f64| {
+    let row = |what: &str, digits: usize, of: &dyn Fn(&RunResult) -> f64| {
         let (a, b) = (
             ours.iter().map(of).collect(),
             theirs.iter().map(of).collect(),
@@ -70,7 +70,7 @@ pub(crate) fn summary(connections: usize, ours: &[Leg], theirs: &[Leg]) {
             spread(b, digits)
         );
     };
-    row("durable deliveries/s", 0, &Leg::rate);
+    row("durable deliveries/s", 0, &RunResult::rate);
     row("p50 ms", 1, &|leg| millis(leg.p50));
     row("p99 ms", 1, &|leg| millis(leg.p99));
     row("WAL bytes/delivery", 0, &|leg| leg.cost.wal_bytes);
@@ -115,6 +115,6 @@ fn millis(duration: Duration) -> f64 {
     duration.as_secs_f64() * 1e3
 }
 
-fn micros_each(duration: Duration, leg: &Leg) -> f64 {
+fn micros_each(duration: Duration, leg: &RunResult) -> f64 {
     duration.as_secs_f64() * 1e6 / leg.cost.deliveries.max(1) as f64
 }

@@ -12,8 +12,8 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::timeout;
 
-use crate::Failed;
-use crate::tally::Books;
+use crate::BoxError;
+use crate::tally::FinalCounts;
 
 /// The longest time a process may take to start or to end.
 const TIME_LIMIT: Duration = Duration::from_secs(60);
@@ -57,7 +57,7 @@ impl TimeLimits {
 impl Runner {
     /// Starts a process and redirects its stderr to a log file in `folder`. Errors about the process include the log's
     /// last lines.
-    pub(crate) fn start(mut command: Command, folder: &Path) -> Result<Self, Failed> {
+    pub(crate) fn start(mut command: Command, folder: &Path) -> Result<Self, BoxError> {
         let log = folder.join(format!("{}.log", uuid::Uuid::new_v4()));
         command
             .stdin(Stdio::null())
@@ -74,7 +74,7 @@ impl Runner {
     }
 
     /// Reads the next line of the process's output.
-    pub(crate) async fn line(&mut self) -> Result<String, Failed> {
+    pub(crate) async fn line(&mut self) -> Result<String, BoxError> {
         let mut line = String::new();
         timeout(TIME_LIMIT, self.output.read_line(&mut line))
             .await
@@ -87,7 +87,7 @@ impl Runner {
     }
 
     /// Reads a JSON value from the process's output. The value may span several lines.
-    pub(crate) async fn json(&mut self) -> Result<Value, Failed> {
+    pub(crate) async fn json(&mut self) -> Result<Value, BoxError> {
         let mut text = String::new();
         loop {
             text += &self.line().await?;
@@ -98,7 +98,7 @@ impl Runner {
     }
 
     /// Waits until all jobs have started or progress has stalled.
-    pub(crate) async fn progress(&mut self, time_limits: TimeLimits) -> Result<Progress, Failed> {
+    pub(crate) async fn progress(&mut self, time_limits: TimeLimits) -> Result<Progress, BoxError> {
         let began = Instant::now();
         let mut progress = Progress::default();
         loop {
@@ -130,7 +130,7 @@ impl Runner {
     }
 
     /// Sends SIGTERM, waits for the process to exit, and returns the last line that it printed.
-    async fn end(mut self) -> Result<String, Failed> {
+    async fn end(mut self) -> Result<String, BoxError> {
         let pid = self
             .child
             .id()
@@ -151,34 +151,34 @@ impl Runner {
     }
 
     /// Ends the process gracefully.
-    pub(crate) async fn stop(self) -> Result<(), Failed> {
+    pub(crate) async fn stop(self) -> Result<(), BoxError> {
         self.end().await.map(drop)
     }
 
     /// Stops the process gracefully and returns the job statistics that it prints on exit.
-    pub(crate) async fn books(self) -> Result<Books, Failed> {
+    pub(crate) async fn books(self) -> Result<FinalCounts, BoxError> {
         let log = self.log.clone();
         serde_json::from_str(&self.end().await?).map_err(|_| failed("printed no results", &log))
     }
 
     /// Ends the process at once, as a crash does.
-    pub(crate) async fn kill(mut self) -> Result<(), Failed> {
+    pub(crate) async fn kill(mut self) -> Result<(), BoxError> {
         Ok(self.child.kill().await?)
     }
 
     /// Whether the process has ended by itself.
-    pub(crate) fn has_ended(&mut self) -> Result<bool, Failed> {
+    pub(crate) fn has_ended(&mut self) -> Result<bool, BoxError> {
         Ok(self.child.try_wait()?.is_some())
     }
 
     /// An error about this process, with the end of its log.
-    pub(crate) fn failed(&self, what: &str) -> Failed {
+    pub(crate) fn failed(&self, what: &str) -> BoxError {
         failed(what, &self.log)
     }
 }
 
 /// An error with the last lines of the log.
-fn failed(what: &str, log: &Path) -> Failed {
+fn failed(what: &str, log: &Path) -> BoxError {
     let log = std::fs::read_to_string(log).unwrap_or_default();
     let lines: Vec<&str> = log.lines().collect();
     format!(

@@ -12,7 +12,7 @@ use hookgate::{
 };
 use serde_json::json;
 
-use crate::Failed;
+use crate::BoxError;
 use crate::tally::{BLOCKED, Expected, KEY, Tally};
 
 /// The arguments of the `serve` process.
@@ -48,8 +48,8 @@ pub(crate) enum Work {
 
 /// The entry point of the `serve` subprocess. Prints the listening addresses as JSON, then the handler's progress. On
 /// SIGTERM, prints the job statistics.
-pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
-    let settings = Settings::load(&LoadOptions::of_process(
+pub(crate) async fn run(options: &Options) -> Result<(), BoxError> {
+    let settings = Settings::load(&LoadOptions::process_cpu_time(
         Some(options.config.clone()),
         Mode::Serve,
     ))?;

@@ -13,12 +13,12 @@ use hyper::{HeaderMap, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpListener;
 
-use crate::Failed;
+use crate::BoxError;
 use crate::tally::{Expected, Tally};
 
 /// The entry point of the `sink` subprocess. Prints the listening address, then progress lines. On SIGTERM, prints the
 /// job statistics.
-pub(crate) async fn run(expected: &Expected) -> Result<(), Failed> {
+pub(crate) async fn run(expected: &Expected) -> Result<(), BoxError> {
     let tally = Arc::new(Tally::new(*expected));
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     println!("{}", listener.local_addr()?);

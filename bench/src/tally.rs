@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;
 
-use crate::Failed;
+use crate::BoxError;
 
 /// The header with the event's number, starting at 0.
 pub(crate) const EVENT: &str = "x-bench-event";
@@ -60,7 +60,7 @@ pub(crate) struct Tally {
 
 /// The final counts, which the process prints as one line of JSON.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Books {
+pub(crate) struct FinalCounts {
     /// The total number of runs, including repeats.
     pub(crate) ran: u64,
     /// The number of expected jobs (one per handler and event) that never ran.
@@ -121,7 +121,7 @@ impl Tally {
 
     /// Prints progress to stdout until SIGTERM. Prints `ran N FIRST` while jobs are running, and `all FIRST LAST` once
     /// all have run. `N` is the number of runs, and `FIRST` and `LAST` are the start times of the first and last run.
-    pub(crate) async fn report(&self) -> Result<(), Failed> {
+    pub(crate) async fn report(&self) -> Result<(), BoxError> {
         let mut terminate = signal(SignalKind::terminate())?;
         let mut beat = tokio::time::interval(Duration::from_millis(200));
         let mut told = 0;
@@ -139,13 +139,13 @@ impl Tally {
         }
     }
 
-    pub(crate) fn books(&self) -> Books {
+    pub(crate) fn books(&self) -> FinalCounts {
         let waited: Vec<u32> = self
             .waited
             .iter()
             .map(|waited| waited.load(Relaxed))
             .collect();
-        Books {
+        FinalCounts {
             ran: self.ran.load(Relaxed),
             missing: waited.iter().filter(|waited| **waited == 0).count() as u64,
             repeated: self.repeated.load(Relaxed),

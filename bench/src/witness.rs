@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use hookgate::config::{LoadOptions, Mode, Settings};
 use hookgate::{Context, Gateway, HandlerError, Order, Raw, on, telemetry};
 
-use crate::Failed;
+use crate::BoxError;
 use crate::tally::KEY;
 
 /// The table that the handler writes to.
@@ -29,8 +29,8 @@ enum Task {
 }
 
 /// The entry point of the `witness` subprocess. It serves until it is killed.
-pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
-    let settings = Settings::load(&LoadOptions::of_process(
+pub(crate) async fn run(options: &Options) -> Result<(), BoxError> {
+    let settings = Settings::load(&LoadOptions::process_cpu_time(
         Some(options.config.clone()),
         Mode::Serve,
     ))?;
@@ -41,7 +41,7 @@ pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
         .ordering_key(&[format!("header:{KEY}")]);
     let gateway = Gateway::builder()
         .settings(settings)
-        .handler(ordered.run(note));
+        .handler(ordered.run(record_run));
     match options.task {
         Task::Migrate => gateway.migrate().await?,
         Task::Serve => {
@@ -56,7 +56,7 @@ pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
     Ok(())
 }
 
-async fn note(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
+async fn record_run(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
     let event = cx.delivery().event_id().map(str::to_owned);
     sqlx::query("insert into public.bench_runs (event) values ($1)")
         .bind(event)

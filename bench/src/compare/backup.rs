@@ -8,10 +8,10 @@ use super::flow::{p99, times};
 use super::hookgate::{Handlers, Hookgate, Program};
 use super::outcome::{Outcome, Spread};
 use super::race::check;
-use super::stage::Stage;
+use super::testbed::Testbed;
 use crate::feed::Feed;
 use crate::tally::Expected;
-use crate::{Failed, documents};
+use crate::{BoxError, documents};
 
 /// The send rate, in events per second.
 const RATE: u32 = 20;
@@ -19,13 +19,13 @@ const HANDLERS: usize = 2;
 
 /// The time from the start of [`run`] to a moment soon after its first measured part. Nothing is measured in the two
 /// thirds of `length` that follow that part.
-pub(crate) fn lull_begins(length: Duration) -> Duration {
+pub(crate) fn pause_starts_after(length: Duration) -> Duration {
     length / 3 + length / 20
 }
 
 /// Measures the gateway in two phases: for `length / 3` without a database snapshot, then for `length` with a snapshot
 /// open.
-pub(crate) async fn run(stage: &Stage<'_>, length: Duration) -> Result<Outcome, Failed> {
+pub(crate) async fn run(testbed: &Testbed<'_>, length: Duration) -> Result<Outcome, BoxError> {
     let part = length / 3;
     let events = (f64::from(RATE) * (part * 4).as_secs_f64()) as usize;
     let gateway = Hookgate {
@@ -43,15 +43,15 @@ pub(crate) async fn run(stage: &Stage<'_>, length: Duration) -> Result<Outcome, 
         },
         blocked: 0,
     };
-    gateway.declare(stage, "backup").await?;
-    let pool = stage.connect("backup").await?;
+    gateway.declare(testbed, "backup").await?;
+    let pool = testbed.connect("backup").await?;
     let mut running = gateway
-        .start(stage, "backup", r#"["ingest", "worker"]"#)
+        .start(testbed, "backup", r#"["ingest", "worker"]"#)
         .await?;
     let feed = Feed {
         rate: f64::from(RATE),
         keys: gateway.expected.keys,
-        ..Feed::of(events)
+        ..Feed::new(events)
     };
     let sending = tokio::spawn(
         feed.send(
@@ -62,7 +62,7 @@ pub(crate) async fn run(stage: &Stage<'_>, length: Duration) -> Result<Outcome, 
     );
 
     let began = Instant::now();
-    let used = || stage.postgres.used();
+    let used = || testbed.postgres.used();
     let mut marks = vec![used().await?];
     sleep_until(began + part).await;
     marks.push(used().await?);
@@ -80,11 +80,11 @@ pub(crate) async fn run(stage: &Stage<'_>, length: Duration) -> Result<Outcome, 
     sending.await??;
     snapshot.rollback().await?;
 
-    let progress = running.progress(stage).await?;
-    let mut drained = gateway.drained(stage, &pool, progress).await?;
+    let progress = running.progress(testbed).await?;
+    let mut drained = gateway.drained(testbed, &pool, progress).await?;
     drained.books = running.books().await?;
     pool.close().await;
-    stage.remove("backup").await?;
+    testbed.remove("backup").await?;
 
     let mut outcome = Outcome {
         name: "backup",
@@ -109,6 +109,6 @@ pub(crate) async fn run(stage: &Stage<'_>, length: Duration) -> Result<Outcome, 
     }
     outcome
         .quotients
-        .insert("held_to_before_p99", Spread::of(vec![p99s[1] / p99s[0]]));
+        .insert("held_to_before_p99", Spread::new(vec![p99s[1] / p99s[0]]));
     Ok(outcome)
 }

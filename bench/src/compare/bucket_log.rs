@@ -1,10 +1,10 @@
 //! `bucket-log`: measures what the intake log in a bucket costs while the database is well.
 
 use super::outcome::{Outcome, Side, Spread};
-use super::stage::Stage;
-use crate::Failed;
+use super::testbed::Testbed;
+use crate::BoxError;
 use crate::cluster::Cluster;
-use crate::ingest::{self, Leg};
+use crate::ingest::{self, RunResult};
 
 const NAME: &str = "bucket-log";
 const UNIT: &str = "deliveries/s";
@@ -18,10 +18,10 @@ const KEY: &str =
 
 /// Compares ingest with and without the log. Unless the scenario `is_named`, a lack of the S3 server is no failure.
 pub(crate) async fn run(
-    stage: &Stage<'_>,
+    testbed: &Testbed<'_>,
     rounds: usize,
     is_named: bool,
-) -> Result<Outcome, Failed> {
+) -> Result<Outcome, BoxError> {
     let skipped = |why: String| {
         Ok(Outcome {
             name: NAME,
@@ -29,7 +29,7 @@ pub(crate) async fn run(
             ..Outcome::default()
         })
     };
-    if stage.smoke && !is_named {
+    if testbed.smoke && !is_named {
         return skipped("it needs an S3 server: run `compare bucket-log --smoke`".to_owned());
     }
     match Cluster::install(true).await {
@@ -38,8 +38,8 @@ pub(crate) async fn run(
     }
     let server = Cluster::bucket_only(&std::env::temp_dir()).await?;
     let outcome = compare(
-        stage,
-        if stage.smoke { 1 } else { rounds * PAIRS },
+        testbed,
+        if testbed.smoke { 1 } else { rounds * PAIRS },
         server.section(),
     )
     .await;
@@ -48,17 +48,22 @@ pub(crate) async fn run(
 }
 
 /// `s3` is the table `[s3]` of a server, which runs during both sides' turns.
-async fn compare(stage: &Stage<'_>, pairs: usize, s3: &str) -> Result<Outcome, Failed> {
+async fn compare(testbed: &Testbed<'_>, pairs: usize, s3: &str) -> Result<Outcome, BoxError> {
     // Only sources with ordered handlers make a gateway list the bucket for their requests.
-    ingest::prepare(stage.postgres, true, SECONDS).await?;
+    ingest::prepare(testbed.postgres, true, SECONDS).await?;
     let configurations = [format!("{KEY}{LOG}{s3}"), KEY.to_owned()];
     let mut legs = [Vec::new(), Vec::new()];
     for pair in 0..pairs {
         // Alternate which runs first, so that drift in the machine's speed favours neither.
         for side in [pair % 2, 1 - pair % 2] {
             legs[side].push(
-                ingest::ingest_with(stage.postgres, &configurations[side], CONNECTIONS, SECONDS)
-                    .await?,
+                ingest::ingest_with(
+                    testbed.postgres,
+                    &configurations[side],
+                    CONNECTIONS,
+                    SECONDS,
+                )
+                .await?,
             );
         }
     }
@@ -74,15 +79,15 @@ async fn compare(stage: &Stage<'_>, pairs: usize, s3: &str) -> Result<Outcome, F
         .map(|(with, without)| with.p99.div_duration_f64(without.p99));
     outcome.ours.figure(
         "p99_percent_of_no_log",
-        100.0 * Spread::of(ratios.collect()).median,
+        100.0 * Spread::new(ratios.collect()).median,
     );
-    outcome.beside("no log", side(without));
+    outcome.add_peer("no log", side(without));
     Ok(outcome)
 }
 
-fn side(legs: &[Leg]) -> Side {
-    let mut side = Side::rates(UNIT, legs.iter().map(Leg::rate).collect());
-    let median = |of: fn(&Leg) -> f64| Spread::of(legs.iter().map(of).collect()).median;
+fn side(legs: &[RunResult]) -> Side {
+    let mut side = Side::rates(UNIT, legs.iter().map(RunResult::rate).collect());
+    let median = |of: fn(&RunResult) -> f64| Spread::new(legs.iter().map(of).collect()).median;
     side.figure("p99_ms", median(|leg| leg.p99.as_secs_f64() * 1e3));
     side.figure(
         "gateway_cpu_us",

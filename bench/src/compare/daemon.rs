@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process_group};
 
-use crate::Failed;
-use crate::compare::stage::Stage;
+use crate::BoxError;
+use crate::compare::testbed::Testbed;
 
 const TIME_LIMIT: Duration = Duration::from_secs(120);
 
@@ -22,7 +22,7 @@ impl Daemon {
         command: &mut Command,
         folder: &Path,
         ready: &str,
-    ) -> Result<(Self, String), Failed> {
+    ) -> Result<(Self, String), BoxError> {
         let (path, program) = (
             folder.join("log"),
             command.get_program().display().to_string(),
@@ -74,8 +74,8 @@ impl Drop for Daemon {
 }
 
 /// Makes a new folder with these files. It is removed with the benchmark's.
-pub(super) fn folder(stage: &Stage<'_>, files: &[(&str, &str)]) -> Result<PathBuf, Failed> {
-    let folder = std::path::absolute(stage.folder().join(uuid::Uuid::new_v4().to_string()))?;
+pub(super) fn folder(testbed: &Testbed<'_>, files: &[(&str, &str)]) -> Result<PathBuf, BoxError> {
+    let folder = std::path::absolute(testbed.folder().join(uuid::Uuid::new_v4().to_string()))?;
     std::fs::create_dir(&folder)?;
     for (name, text) in files {
         std::fs::write(folder.join(name), text)?;
@@ -84,7 +84,7 @@ pub(super) fn folder(stage: &Stage<'_>, files: &[(&str, &str)]) -> Result<PathBu
 }
 
 /// Different ports of loopback that are free now.
-pub(super) fn ports<const N: usize>() -> Result<[u16; N], Failed> {
+pub(super) fn ports<const N: usize>() -> Result<[u16; N], BoxError> {
     let (mut ports, mut held) = ([0; N], Vec::new());
     for port in &mut ports {
         let listener = TcpListener::bind("127.0.0.1:0")?;
@@ -95,7 +95,7 @@ pub(super) fn ports<const N: usize>() -> Result<[u16; N], Failed> {
 }
 
 /// Finds a program in this folder, or else in `PATH`.
-pub(super) fn installed(program: &str, folder: &str) -> Result<PathBuf, Failed> {
+pub(super) fn installed(program: &str, folder: &str) -> Result<PathBuf, BoxError> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let mut places = std::iter::once(PathBuf::from(folder))
         .chain(std::env::split_paths(&path))

@@ -4,32 +4,32 @@ use std::path::Path;
 
 use super::hookgate::{Handlers, Hookgate, Program};
 use super::queues::{GRAPHILE, PG_BOSS, Queue, RIVER};
-use super::race::{Entrant, Runs};
-use super::stage::Stage;
+use super::race::{Competitor, Runs};
+use super::testbed::Testbed;
 use super::transaction::Statements;
 use crate::tally::Expected;
 
 /// Configures hookgate with a no-op handler and unordered jobs.
-fn unordered(name: &'static str, stage: &Stage<'_>) -> Entrant {
-    Entrant {
+fn unordered(name: &'static str, testbed: &Testbed<'_>) -> Competitor {
+    Competitor {
         name,
         backlog: "unordered".to_owned(),
-        runs: Runs::Hookgate(Hookgate::idle_handler(stage.jobs, 0)),
+        runs: Runs::Hookgate(Hookgate::idle_handler(testbed.jobs, 0)),
     }
 }
 
 /// Hookgate with a handler that does nothing, for jobs spread over `keys` lanes.
-fn in_lanes(name: &'static str, stage: &Stage<'_>, keys: usize) -> Entrant {
-    let keys = keys.min(stage.jobs);
-    Entrant {
+fn in_lanes(name: &'static str, testbed: &Testbed<'_>, keys: usize) -> Competitor {
+    let keys = keys.min(testbed.jobs);
+    Competitor {
         name,
         backlog: format!("lanes_{keys}"),
-        runs: Runs::Hookgate(Hookgate::idle_handler(stage.jobs, keys)),
+        runs: Runs::Hookgate(Hookgate::idle_handler(testbed.jobs, keys)),
     }
 }
 
-fn queue(name: &'static str, queue: Queue) -> Entrant {
-    Entrant {
+fn queue(name: &'static str, queue: Queue) -> Competitor {
+    Competitor {
         name,
         backlog: format!("{}_{}", name.replace('-', "_"), queue.queues),
         runs: Runs::Queue(queue),
@@ -37,17 +37,21 @@ fn queue(name: &'static str, queue: Queue) -> Entrant {
 }
 
 /// Adds the competing systems (`peers`) to the list. Smoke runs skip them to avoid installing them.
-fn with_peers(stage: &Stage<'_>, mut entrants: Vec<Entrant>, peers: Vec<Entrant>) -> Vec<Entrant> {
-    if !stage.smoke {
-        entrants.extend(peers.into_iter().filter(|peer| stage.wants(peer.name)));
+fn with_peers(
+    testbed: &Testbed<'_>,
+    mut entrants: Vec<Competitor>,
+    peers: Vec<Competitor>,
+) -> Vec<Competitor> {
+    if !testbed.smoke {
+        entrants.extend(peers.into_iter().filter(|peer| testbed.wants(peer.name)));
     }
     entrants
 }
 
-pub(crate) fn plain(stage: &Stage<'_>) -> Vec<Entrant> {
+pub(crate) fn plain(testbed: &Testbed<'_>) -> Vec<Competitor> {
     with_peers(
-        stage,
-        vec![unordered("hookgate", stage)],
+        testbed,
+        vec![unordered("hookgate", testbed)],
         vec![
             queue("graphile", GRAPHILE),
             queue("river", RIVER),
@@ -56,17 +60,17 @@ pub(crate) fn plain(stage: &Stage<'_>) -> Vec<Entrant> {
     )
 }
 
-pub(crate) fn lanes(stage: &Stage<'_>, keys: usize) -> Vec<Entrant> {
+pub(crate) fn lanes(testbed: &Testbed<'_>, keys: usize) -> Vec<Competitor> {
     let peers = if keys == 200 {
         vec![queue("graphile", GRAPHILE.with_queues(keys))]
     } else {
         Vec::new()
     };
     with_peers(
-        stage,
+        testbed,
         vec![
-            in_lanes("hookgate", stage, keys),
-            unordered("unordered", stage),
+            in_lanes("hookgate", testbed, keys),
+            unordered("unordered", testbed),
         ],
         peers,
     )
@@ -74,14 +78,14 @@ pub(crate) fn lanes(stage: &Stage<'_>, keys: usize) -> Vec<Entrant> {
 
 /// Compares a normal backlog with a backlog that also has a blocked lane. The first job of that lane awaits a retry.
 /// The lane has `blocked` jobs, and they are the oldest jobs in the queue.
-pub(crate) fn blocked(stage: &Stage<'_>, blocked: usize) -> Vec<Entrant> {
-    let free = in_lanes("unblocked", stage, 20_000);
+pub(crate) fn blocked(testbed: &Testbed<'_>, blocked: usize) -> Vec<Competitor> {
+    let free = in_lanes("unblocked", testbed, 20_000);
     let behind = Hookgate {
         blocked,
-        ..Hookgate::idle_handler(stage.jobs, 20_000.min(stage.jobs))
+        ..Hookgate::idle_handler(testbed.jobs, 20_000.min(testbed.jobs))
     };
     vec![
-        Entrant {
+        Competitor {
             name: "hookgate",
             backlog: "blocked".to_owned(),
             runs: Runs::Hookgate(behind),
@@ -91,41 +95,41 @@ pub(crate) fn blocked(stage: &Stage<'_>, blocked: usize) -> Vec<Entrant> {
 }
 
 /// Returns the systems for the scenario in which each job makes one small insert in its own transaction.
-pub(crate) fn transaction(stage: &Stage<'_>) -> Vec<Entrant> {
+pub(crate) fn transaction(testbed: &Testbed<'_>) -> Vec<Competitor> {
     vec![
-        doing(stage, "insert"),
+        doing(testbed, "insert"),
         pgbench("pgbench", Statements::One),
         pgbench("pgbench-4", Statements::Four),
     ]
 }
 
 /// Compares jobs that fail once with jobs that don't.
-pub(crate) fn retries(stage: &Stage<'_>) -> Vec<Entrant> {
-    vec![doing(stage, "retry"), unordered("unordered", stage)]
+pub(crate) fn retries(testbed: &Testbed<'_>) -> Vec<Competitor> {
+    vec![doing(testbed, "retry"), unordered("unordered", testbed)]
 }
 
 /// The same insert, by a handler that takes many events in one transaction.
-pub(crate) fn batches(stage: &Stage<'_>) -> Vec<Entrant> {
+pub(crate) fn batches(testbed: &Testbed<'_>) -> Vec<Competitor> {
     vec![
-        doing(stage, "insert-many"),
+        doing(testbed, "insert-many"),
         pgbench("pgbench", Statements::One),
     ]
 }
 
-fn doing(stage: &Stage<'_>, work: &'static str) -> Entrant {
+fn doing(testbed: &Testbed<'_>, work: &'static str) -> Competitor {
     let runs = Hookgate {
         handlers: Handlers::Rust { work, lanes: false },
-        ..Hookgate::idle_handler(stage.jobs, 0)
+        ..Hookgate::idle_handler(testbed.jobs, 0)
     };
-    Entrant {
+    Competitor {
         name: "hookgate",
         backlog: format!("for_{}", work.replace('-', "_")),
         runs: Runs::Hookgate(runs),
     }
 }
 
-fn pgbench(name: &'static str, statements: Statements) -> Entrant {
-    Entrant {
+fn pgbench(name: &'static str, statements: Statements) -> Competitor {
+    Competitor {
         name,
         backlog: "to_do".to_owned(),
         runs: Runs::Pgbench(statements),
@@ -133,13 +137,13 @@ fn pgbench(name: &'static str, statements: Statements) -> Entrant {
 }
 
 /// Hookgate with one HTTP forward, and `events` for it.
-pub(crate) fn plain_forward(stage: &Stage<'_>, events: usize) -> Hookgate {
+pub(crate) fn plain_forward(testbed: &Testbed<'_>, events: usize) -> Hookgate {
     Hookgate {
         program: Program::Ours,
         handlers: Handlers::Forwards {
             count: 1,
             ordered: 0,
-            places: Some(stage.places),
+            places: Some(testbed.places),
         },
         expected: Expected {
             events,
@@ -152,31 +156,31 @@ pub(crate) fn plain_forward(stage: &Stage<'_>, events: usize) -> Hookgate {
 }
 
 /// Compares a forward whose script picks three fields with one that sends the body as it is.
-pub(crate) fn transform(stage: &Stage<'_>) -> Vec<Entrant> {
+pub(crate) fn transform(testbed: &Testbed<'_>) -> Vec<Competitor> {
     const SCRIPT: &str = "({ body }) => ({ body: { action: body.action, number: body.issue.number, title: body.issue.title } })";
-    let plain = plain_forward(stage, stage.jobs);
+    let plain = plain_forward(testbed, testbed.jobs);
     let scripted = Hookgate {
         handlers: Handlers::Scripted(SCRIPT),
         ..plain.clone()
     };
-    let entrant = |name, runs| Entrant {
+    let entrant = |name, runs| Competitor {
         name,
-        backlog: format!("forward_{}", stage.jobs),
+        backlog: format!("forward_{}", testbed.jobs),
         runs: Runs::Hookgate(runs),
     };
     vec![entrant("hookgate", scripted), entrant("plain", plain)]
 }
 
-pub(crate) fn forward(stage: &Stage<'_>, baseline: Option<&Path>) -> Vec<Entrant> {
-    let ours = plain_forward(stage, stage.jobs);
-    let entrant = |name, backlog: &str, runs| Entrant {
+pub(crate) fn forward(testbed: &Testbed<'_>, baseline: Option<&Path>) -> Vec<Competitor> {
+    let ours = plain_forward(testbed, testbed.jobs);
+    let entrant = |name, backlog: &str, runs| Competitor {
         name,
         backlog: backlog.to_owned(),
         runs: Runs::Hookgate(runs),
     };
     let mut entrants = vec![entrant(
         "hookgate",
-        &format!("forward_{}", stage.jobs),
+        &format!("forward_{}", testbed.jobs),
         ours.clone(),
     )];
     if let Some(path) = baseline {
@@ -191,9 +195,9 @@ pub(crate) fn forward(stage: &Stage<'_>, baseline: Option<&Path>) -> Vec<Entrant
         ));
     }
     with_peers(
-        stage,
+        testbed,
         entrants,
-        vec![Entrant {
+        vec![Competitor {
             name: "qhook",
             backlog: "qhook".to_owned(),
             runs: Runs::Qhook,

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use super::hookgate::{Handlers, UNFINISHED};
 use super::outcome::{Outcome, Side, Spread};
-use super::stage::{Stage, emptied_with};
+use super::testbed::{Testbed, emptied_with};
 use super::{drains, qhook, queues};
-use crate::Failed;
+use crate::BoxError;
 use crate::load::{HOOKGATE, Signed};
 use crate::payloads::Payloads;
 use crate::runner::Runner;
@@ -75,18 +75,22 @@ impl System {
     }
 
     /// Starts the system on a new database. It forwards to the address `to`.
-    async fn start(self, stage: &Stage<'_>, to: &str) -> Result<(Runner, SocketAddr), Failed> {
+    async fn start(
+        self,
+        testbed: &Testbed<'_>,
+        to: &str,
+    ) -> Result<(Runner, SocketAddr), BoxError> {
         match self {
             Self::Hookgate | Self::Lanes | Self::BusyLanes => {
-                let mut gateway = drains::plain_forward(stage, 0);
+                let mut gateway = drains::plain_forward(testbed, 0);
                 if self != Self::Hookgate {
                     gateway.handlers = Handlers::Elsewhere(format!(
                         "to = 'http://{to}/0'\nsign = 'none'\norder = 'lane'\nordering_key = ['header:{KEY}']"
                     ));
                 }
-                gateway.declare(stage, DATABASE).await?;
+                gateway.declare(testbed, DATABASE).await?;
                 let (runner, at) = gateway
-                    .start_gateway(stage, DATABASE, r#"["ingest", "worker"]"#, Some(to))
+                    .start_gateway(testbed, DATABASE, r#"["ingest", "worker"]"#, Some(to))
                     .await?;
                 Ok((
                     runner,
@@ -94,11 +98,11 @@ impl System {
                 ))
             }
             Self::Express | Self::Grouped => {
-                queues::start_receiver("express.mjs", stage, DATABASE, to, self == Self::Grouped)
+                queues::start_receiver("express.mjs", testbed, DATABASE, to, self == Self::Grouped)
                     .await
             }
-            Self::River => queues::start_receiver("river", stage, DATABASE, to, true).await,
-            Self::Qhook => qhook::start_forwarding(stage, DATABASE, to, CONNECTIONS).await,
+            Self::River => queues::start_receiver("river", testbed, DATABASE, to, true).await,
+            Self::Qhook => qhook::start_forwarding(testbed, DATABASE, to, CONNECTIONS).await,
         }
     }
 }
@@ -106,11 +110,11 @@ impl System {
 /// Runs one system, and returns its rate.
 async fn trial(
     system: System,
-    stage: &Stage<'_>,
+    testbed: &Testbed<'_>,
     signed: &Arc<Signed>,
     outcome: &mut Outcome,
-) -> Result<f64, Failed> {
-    let plan = if stage.smoke { SMOKE } else { PLAN };
+) -> Result<f64, BoxError> {
+    let plan = if testbed.smoke { SMOKE } else { PLAN };
     // qhook deduplicates only by a value in the body, and drops the headers with GitHub's id and the event's number.
     let keeps_headers = system != System::Qhook;
     let keys = if system == System::BusyLanes {
@@ -124,22 +128,24 @@ async fn trial(
         ..plan
     })
     .await?;
-    let (running, address) = system.start(stage, &stream.destination.to_string()).await?;
+    let (running, address) = system
+        .start(testbed, &stream.destination.to_string())
+        .await?;
     sqlx::query("checkpoint")
-        .execute(&stage.postgres.pool)
+        .execute(&testbed.postgres.pool)
         .await?;
     let (path, count) = system.path_and_count();
     let rate = stream
         .send(signed, address, path)
         .await
         .map_err(|error| running.failed(&format!("failed: {error}")))?;
-    let pool = stage.connect(DATABASE).await?;
-    let left = emptied_with(&pool, count, 0, stage.peers, Duration::from_millis(50))
+    let pool = testbed.connect(DATABASE).await?;
+    let left = emptied_with(&pool, count, 0, testbed.peers, Duration::from_millis(50))
         .await?
         .left;
     pool.close().await;
     running.stop().await?;
-    stage.remove(DATABASE).await?;
+    testbed.remove(DATABASE).await?;
     let fault = (left > 0)
         .then(|| format!("left {left} jobs unfinished"))
         .or_else(|| stream.fault(keeps_headers));
@@ -158,18 +164,18 @@ async fn trial(
     }
 }
 
-pub(super) async fn run(stage: &Stage<'_>, rounds: usize) -> Result<Outcome, Failed> {
+pub(super) async fn run(testbed: &Testbed<'_>, rounds: usize) -> Result<Outcome, BoxError> {
     let mut outcome = Outcome {
         name: NAME,
         ..Outcome::default()
     };
-    let payloads = if stage.smoke {
+    let payloads = if testbed.smoke {
         Payloads::Generated
     } else {
         Payloads::Real
     };
     let signed = match payloads.all().await {
-        Ok(payloads) => Arc::new(Signed::of_payloads(payloads)?),
+        Ok(payloads) => Arc::new(Signed::from_payloads(payloads)?),
         Err(error) => {
             return Ok(Outcome {
                 ours: Side::skipped(error.to_string()),
@@ -177,7 +183,7 @@ pub(super) async fn run(stage: &Stage<'_>, rounds: usize) -> Result<Outcome, Fai
             });
         }
     };
-    let systems: &[System] = if stage.smoke {
+    let systems: &[System] = if testbed.smoke {
         &[System::Hookgate]
     } else {
         &[
@@ -193,7 +199,7 @@ pub(super) async fn run(stage: &Stage<'_>, rounds: usize) -> Result<Outcome, Fai
     let systems: Vec<_> = systems
         .iter()
         .copied()
-        .filter(|it| *it == System::Hookgate || stage.wants(it.name()))
+        .filter(|it| *it == System::Hookgate || testbed.wants(it.name()))
         .collect();
     let mut results: Vec<Result<Vec<f64>, String>> = vec![Ok(Vec::new()); systems.len()];
     for round in 0..rounds {
@@ -207,7 +213,7 @@ pub(super) async fn run(stage: &Stage<'_>, rounds: usize) -> Result<Outcome, Fai
             let Ok(rates) = &mut results[at] else {
                 continue;
             };
-            match trial(systems[at], stage, &signed, &mut outcome).await {
+            match trial(systems[at], testbed, &signed, &mut outcome).await {
                 Ok(rate) => rates.push(rate),
                 Err(error) if at == 0 => return Err(error),
                 Err(error) => results[at] = Err(error.to_string()),
@@ -222,14 +228,14 @@ pub(super) async fn run(stage: &Stage<'_>, rounds: usize) -> Result<Outcome, Fai
                 .zip(&unordered)
                 .map(|(lanes, unordered)| lanes / unordered)
                 .collect();
-            outcome.quotients.insert(system.name(), Spread::of(shares));
+            outcome.quotients.insert(system.name(), Spread::new(shares));
             continue;
         }
         let side = rates.map_or_else(Side::skipped, |rates| Side::rates(UNIT, rates));
         if *system == System::Hookgate {
             outcome.ours = side;
         } else {
-            outcome.beside(system.name(), side);
+            outcome.add_peer(system.name(), side);
         }
     }
     Ok(outcome)

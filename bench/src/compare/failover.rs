@@ -16,7 +16,7 @@ use sqlx::{Connection, PgConnection};
 
 use super::outcome::{Outcome, Side};
 use crate::cluster::{Cluster, SECRET};
-use crate::{Failed, witness};
+use crate::{BoxError, witness};
 use drill::{Drill, Timeline};
 use ledger::{Sent, Stored};
 use traffic::Traffic;
@@ -52,7 +52,7 @@ pub(super) async fn run(
     folder: &Path,
     smoke: bool,
     is_named: bool,
-) -> Result<Outcome, Failed> {
+) -> Result<Outcome, BoxError> {
     let skipped = |reason: String| Outcome {
         name: "failover",
         ours: Side::skipped(reason),
@@ -96,7 +96,7 @@ pub(super) async fn run(
     measured
 }
 
-async fn start(options: &Options, folder: &Path, smoke: bool) -> Result<Cluster, Failed> {
+async fn start(options: &Options, folder: &Path, smoke: bool) -> Result<Cluster, BoxError> {
     let program = std::env::current_exe()?;
     let mut arguments: Vec<&OsStr> = vec!["--log".as_ref(), options.log.as_ref()];
     arguments.extend(
@@ -118,7 +118,7 @@ async fn start(options: &Options, folder: &Path, smoke: bool) -> Result<Cluster,
     Cluster::start(folder, &arguments, &sources).await
 }
 
-async fn measure(cluster: &Cluster, rate: u32, smoke: bool) -> Result<Outcome, Failed> {
+async fn measure(cluster: &Cluster, rate: u32, smoke: bool) -> Result<Outcome, BoxError> {
     let [first, second] = cluster.gateways() else {
         return Err("the cluster does not have two gateways".into());
     };
@@ -158,7 +158,7 @@ async fn measure(cluster: &Cluster, rate: u32, smoke: bool) -> Result<Outcome, F
 }
 
 /// Reads the database once every acknowledged event has run, or nothing has happened for longer than a rescue takes.
-async fn settled(cluster: &Cluster, sent: &[Sent]) -> Result<Stored, Failed> {
+async fn settled(cluster: &Cluster, sent: &[Sent]) -> Result<Stored, BoxError> {
     const STALLED: Duration = Duration::from_secs(90);
     let (mut runs, mut progressed) = (0, Instant::now());
     loop {
@@ -184,7 +184,7 @@ async fn settled(cluster: &Cluster, sent: &[Sent]) -> Result<Stored, Failed> {
 }
 
 /// What is stored, and the number of unfinished jobs, from one snapshot.
-async fn read(cluster: &Cluster) -> Result<(Stored, i64), Failed> {
+async fn read(cluster: &Cluster) -> Result<(Stored, i64), BoxError> {
     let mut connection = connect(cluster).await?;
     let mut snapshot = connection
         .begin_with("begin isolation level repeatable read")
@@ -206,6 +206,6 @@ async fn read(cluster: &Cluster) -> Result<(Stored, i64), Failed> {
     Ok((Stored { receipts, runs }, unfinished))
 }
 
-async fn connect(cluster: &Cluster) -> Result<PgConnection, Failed> {
+async fn connect(cluster: &Cluster) -> Result<PgConnection, BoxError> {
     Ok(PgConnection::connect(&cluster.primary().await?.url).await?)
 }

@@ -6,11 +6,11 @@ use std::time::Duration;
 use super::hookgate::{Drained, Hookgate, UNFINISHED};
 use super::outcome::{Outcome, Side, Spread};
 use super::race::check;
-use super::stage::Stage;
+use super::testbed::Testbed;
 use crate::feed::Feed;
 use crate::ingest;
 use crate::load::percentile;
-use crate::{Failed, cost};
+use crate::{BoxError, cost};
 
 /// Number of connections for measuring the highest ingest rate.
 const CONNECTIONS: usize = 128;
@@ -24,7 +24,7 @@ struct Stream {
 }
 
 #[derive(Debug)]
-struct Flowed {
+struct FlowResult {
     drained: Drained,
     /// The number of jobs that were unfinished when the last event was acknowledged.
     piled: i64,
@@ -36,17 +36,19 @@ struct Flowed {
 
 /// Measures the ingest rate of a gateway that runs no jobs, and returns a `Stream` that sends events at half that rate.
 /// A smoke run instead uses a fixed rate that every machine can reach.
-async fn half_load(stage: &Stage<'_>) -> Result<Stream, Failed> {
-    if stage.smoke {
+async fn half_load(testbed: &Testbed<'_>) -> Result<Stream, BoxError> {
+    if testbed.smoke {
         return Ok(Stream {
             rate: 50.0,
             length: Duration::from_secs(1),
         });
     }
-    ingest::prepare(stage.postgres, false, 3).await?;
-    let most = ingest::ingest(stage.postgres, CONNECTIONS, 6).await?.rate();
+    ingest::prepare(testbed.postgres, false, 3).await?;
+    let most = ingest::ingest(testbed.postgres, CONNECTIONS, 6)
+        .await?
+        .rate();
     // Autovacuum would work on these rows during the measurement.
-    cost::reset(&stage.postgres.pool).await?;
+    cost::reset(&testbed.postgres.pool).await?;
     Ok(Stream {
         rate: most / 2.0,
         length: Duration::from_secs(20),
@@ -54,17 +56,17 @@ async fn half_load(stage: &Stage<'_>) -> Result<Stream, Failed> {
 }
 
 /// Runs one gateway that receives events, with a handler that does nothing.
-async fn flow(stage: &Stage<'_>, stream: Stream) -> Result<Flowed, Failed> {
+async fn flow(testbed: &Testbed<'_>, stream: Stream) -> Result<FlowResult, BoxError> {
     let events = (stream.rate * stream.length.as_secs_f64()).ceil() as usize;
     let gateway = Hookgate::idle_handler(events, 0);
-    gateway.declare(stage, "flow").await?;
-    let pool = stage.connect("flow").await?;
+    gateway.declare(testbed, "flow").await?;
+    let pool = testbed.connect("flow").await?;
     let mut running = gateway
-        .start(stage, "flow", r#"["ingest", "worker"]"#)
+        .start(testbed, "flow", r#"["ingest", "worker"]"#)
         .await?;
     // Limit the number of connections, so that each sends at least about once a second. The gateway closes connections
     // that stay idle for too long.
-    let all = Feed::of(events);
+    let all = Feed::new(events);
     let feed = Feed {
         rate: stream.rate,
         connections: (stream.rate as usize).clamp(1, all.connections),
@@ -78,15 +80,15 @@ async fn flow(stage: &Stage<'_>, stream: Stream) -> Result<Flowed, Failed> {
         )
         .await?;
     let piled = sqlx::query_scalar(UNFINISHED).fetch_one(&pool).await?;
-    let progress = running.progress(stage).await?;
-    let mut drained = gateway.drained(stage, &pool, progress).await?;
+    let progress = running.progress(testbed).await?;
+    let mut drained = gateway.drained(testbed, &pool, progress).await?;
     drained.books = running.books().await?;
     let usual = [&drained.books.waited, &acked].map(|times| usual_p99(times, stream.rate));
     drained.books.waited.sort_unstable();
     acked.sort_unstable();
     pool.close().await;
-    stage.remove("flow").await?;
-    Ok(Flowed {
+    testbed.remove("flow").await?;
+    Ok(FlowResult {
         drained,
         piled,
         acked,
@@ -95,15 +97,15 @@ async fn flow(stage: &Stage<'_>, stream: Stream) -> Result<Flowed, Failed> {
 }
 
 /// The `both` scenario: the gateway receives events at half of its maximum ingest rate while it also runs their jobs.
-pub(crate) async fn both(stage: &Stage<'_>, rounds: usize) -> Result<Outcome, Failed> {
-    let stream = half_load(stage).await?;
+pub(crate) async fn both(testbed: &Testbed<'_>, rounds: usize) -> Result<Outcome, BoxError> {
+    let stream = half_load(testbed).await?;
     let mut outcome = Outcome {
         name: "both",
         ..Outcome::default()
     };
     let (mut rates, mut waited, mut most_piled) = (Vec::new(), Vec::new(), 0);
     for _ in 0..rounds {
-        let flowed = flow(stage, stream).await?;
+        let flowed = flow(testbed, stream).await?;
         check(&mut outcome, false, &flowed.drained);
         // Jobs for the latest events may still be running. So allow up to one second's worth of unfinished jobs.
         let found = format!(
@@ -129,8 +131,8 @@ pub(crate) async fn both(stage: &Stage<'_>, rounds: usize) -> Result<Outcome, Fa
 
 /// The `latency` scenario: measures the time from sending an event to the start of its handler. It runs at five events
 /// a second, and then at half of the maximum ingest rate, beside the time to the acknowledgement.
-pub(crate) async fn latency(stage: &Stage<'_>, rounds: usize) -> Result<Outcome, Failed> {
-    let seconds = if stage.smoke { 1 } else { 30 };
+pub(crate) async fn latency(testbed: &Testbed<'_>, rounds: usize) -> Result<Outcome, BoxError> {
+    let seconds = if testbed.smoke { 1 } else { 30 };
     let idle = Stream {
         rate: 5.0,
         length: Duration::from_secs(seconds),
@@ -139,7 +141,7 @@ pub(crate) async fn latency(stage: &Stage<'_>, rounds: usize) -> Result<Outcome,
         name: "latency",
         ..Outcome::default()
     };
-    let flowed = flow(stage, idle).await?;
+    let flowed = flow(testbed, idle).await?;
     check(&mut outcome, false, &flowed.drained);
     times(&mut outcome.ours, "idle_", &flowed.drained.books.waited);
     times(&mut outcome.ours, "idle_ack_", &flowed.acked);
@@ -149,11 +151,11 @@ pub(crate) async fn latency(stage: &Stage<'_>, rounds: usize) -> Result<Outcome,
         .ours
         .figure("idle_after_ack_p50_ms", (started - acked) / 1e3);
 
-    let stream = half_load(stage).await?;
+    let stream = half_load(testbed).await?;
     let (mut waited, mut acked, mut quotients, mut usual) =
         (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for _ in 0..rounds {
-        let flowed = flow(stage, stream).await?;
+        let flowed = flow(testbed, stream).await?;
         check(&mut outcome, false, &flowed.drained);
         quotients.push(p99(&flowed.drained.books.waited) / p99(&flowed.acked));
         usual.push(flowed.usual);
@@ -167,8 +169,8 @@ pub(crate) async fn latency(stage: &Stage<'_>, rounds: usize) -> Result<Outcome,
     outcome.ours.figure("half_load_per_s", stream.rate);
     outcome
         .quotients
-        .insert("handler_to_ack_p99", Spread::of(quotients));
-    let of_usual = |figure: fn(&[f64; 2]) -> f64| Spread::of(usual.iter().map(figure).collect());
+        .insert("handler_to_ack_p99", Spread::new(quotients));
+    let of_usual = |figure: fn(&[f64; 2]) -> f64| Spread::new(usual.iter().map(figure).collect());
     outcome.ours.figure(
         "half_load_usual_p99_ms",
         of_usual(|[handler, _]| handler / 1e3).median,
@@ -192,7 +194,7 @@ fn usual_p99(times: &[u32], rate: f64) -> f64 {
         sorted.sort_unstable();
         p99(&sorted)
     };
-    Spread::of(
+    Spread::new(
         times
             .chunks((rate as usize).max(1))
             .map(of_second)

@@ -4,10 +4,10 @@
 use super::hookgate::{Handlers, Hookgate, Program};
 use super::outcome::{Outcome, Side};
 use super::race::check;
-use super::stage::Stage;
+use super::testbed::Testbed;
 use crate::feed::Feed;
 use crate::tally::Expected;
-use crate::{Failed, documents};
+use crate::{BoxError, documents};
 
 /// Describes a gateway with `count` forwards. The first `ordered` of them order events by the provider's default key,
 /// which differs for each sample payload.
@@ -29,24 +29,28 @@ fn forwards(count: usize, ordered: usize, events: usize) -> Hookgate {
     }
 }
 
-pub(crate) async fn run(stage: &Stage<'_>, rounds: usize) -> Result<Outcome, Failed> {
+pub(crate) async fn run(testbed: &Testbed<'_>, rounds: usize) -> Result<Outcome, BoxError> {
     let mut outcome = Outcome {
         name: "handlers",
         ..Outcome::default()
     };
-    let (events, backlog) = if stage.smoke { (5, 40) } else { (500, 20_000) };
+    let (events, backlog) = if testbed.smoke {
+        (5, 40)
+    } else {
+        (500, 20_000)
+    };
 
     let sixty = forwards(60, 20, events);
     let mut rates = Vec::new();
     for _ in 0..rounds {
-        sixty.declare(stage, "handlers").await?;
-        let pool = stage.connect("handlers").await?;
+        sixty.declare(testbed, "handlers").await?;
+        let pool = testbed.connect("handlers").await?;
         let mut running = sixty
-            .start(stage, "handlers", r#"["ingest", "worker"]"#)
+            .start(testbed, "handlers", r#"["ingest", "worker"]"#)
             .await?;
         let feed = Feed {
             keys: sixty.expected.keys,
-            ..Feed::of(events)
+            ..Feed::new(events)
         };
         feed.send(
             running
@@ -54,20 +58,20 @@ pub(crate) async fn run(stage: &Stage<'_>, rounds: usize) -> Result<Outcome, Fai
                 .ok_or("the gateway has no ingest listener")?,
         )
         .await?;
-        let progress = running.progress(stage).await?;
-        let mut drained = sixty.drained(stage, &pool, progress).await?;
+        let progress = running.progress(testbed).await?;
+        let mut drained = sixty.drained(testbed, &pool, progress).await?;
         drained.books = running.books().await?;
         pool.close().await;
         check(&mut outcome, true, &drained);
         rates.push(drained.rate());
     }
-    stage.remove("handlers").await?;
+    testbed.remove("handlers").await?;
     outcome.ours = Side::rates("jobs/s", rates);
 
     let five = forwards(5, 5, backlog);
-    five.fill(stage, "five_ordered").await?;
-    let drained = five.drain(stage, "five_ordered").await?;
-    stage.remove("five_ordered").await?;
+    five.fill(testbed, "five_ordered").await?;
+    let drained = five.drain(testbed, "five_ordered").await?;
+    testbed.remove("five_ordered").await?;
     let found = format!(
         "{} of {} jobs were left when progress stopped",
         drained.left,

@@ -7,12 +7,12 @@ use hookgate::Gateway;
 use hookgate::config::{LoadOptions, Mode, Settings};
 use tokio::process::Command;
 
-use super::stage::{Stage, emptied};
+use super::testbed::{Testbed, emptied};
 use super::transaction::DONE;
 use crate::feed::Feed;
 use crate::runner::{Progress, Runner};
-use crate::tally::{Books, Expected};
-use crate::{Failed, documents};
+use crate::tally::{Expected, FinalCounts};
+use crate::{BoxError, documents};
 
 /// The environment variable with the source's secret.
 const SECRET: &str = "BENCH_SECRET";
@@ -67,7 +67,7 @@ pub(crate) struct Drained {
     pub(crate) dead: u64,
     /// The number of rows that the handler inserted, if it inserts any.
     pub(crate) inserted: Option<u64>,
-    pub(crate) books: Books,
+    pub(crate) books: FinalCounts,
 }
 
 /// The addresses of a gateway's listeners.
@@ -107,9 +107,13 @@ impl Hookgate {
     }
 
     /// Creates the schema and registers the handlers, so that each later event creates jobs for these handlers.
-    pub(crate) async fn declare(&self, stage: &Stage<'_>, database: &str) -> Result<(), Failed> {
-        stage.create(database).await?;
-        let file = self.configure(stage, database, r#"["ingest", "worker"]"#, None)?;
+    pub(crate) async fn declare(
+        &self,
+        testbed: &Testbed<'_>,
+        database: &str,
+    ) -> Result<(), BoxError> {
+        testbed.create(database).await?;
+        let file = self.configure(testbed, database, r#"["ingest", "worker"]"#, None)?;
         match &self.program {
             Program::Ours => {
                 let mut options = LoadOptions {
@@ -140,26 +144,26 @@ impl Hookgate {
             }
         }
         if self.inserts() {
-            let pool = stage.connect(database).await?;
+            let pool = testbed.connect(database).await?;
             sqlx::query(DONE).execute(&pool).await?;
             pool.close().await;
         }
-        self.start(stage, database, r#"["ingest", "worker"]"#)
+        self.start(testbed, database, r#"["ingest", "worker"]"#)
             .await?
             .stop()
             .await
     }
 
     /// Creates the backlog as production would, by sending requests to a gateway that stores them but runs no jobs.
-    pub(crate) async fn fill(&self, stage: &Stage<'_>, database: &str) -> Result<(), Failed> {
-        self.declare(stage, database).await?;
+    pub(crate) async fn fill(&self, testbed: &Testbed<'_>, database: &str) -> Result<(), BoxError> {
+        self.declare(testbed, database).await?;
         if self.blocked > 0 {
             self.receive(
-                stage,
+                testbed,
                 database,
                 Feed {
                     blocked: true,
-                    ..Feed::of(self.blocked)
+                    ..Feed::new(self.blocked)
                 },
             )
             .await?;
@@ -172,28 +176,28 @@ impl Hookgate {
                 },
                 ..self.clone()
             };
-            let mut running = only_it.start(stage, database, r#"["worker"]"#).await?;
-            running.progress(stage).await?;
+            let mut running = only_it.start(testbed, database, r#"["worker"]"#).await?;
+            running.progress(testbed).await?;
             running.stop().await?;
         }
         self.receive(
-            stage,
+            testbed,
             database,
             Feed {
                 keys: self.expected.keys,
-                ..Feed::of(self.expected.events)
+                ..Feed::new(self.expected.events)
             },
         )
         .await?;
-        stage.settle(database).await
+        testbed.vacuum_analyze(database).await
     }
 
     pub(crate) async fn receive(
         &self,
-        stage: &Stage<'_>,
+        testbed: &Testbed<'_>,
         database: &str,
         feed: Feed,
-    ) -> Result<(), Failed> {
+    ) -> Result<(), BoxError> {
         let without_handlers = Self {
             handlers: Handlers::Forwards {
                 count: 0,
@@ -203,7 +207,7 @@ impl Hookgate {
             ..self.clone()
         };
         let gateway = without_handlers
-            .start(stage, database, r#"["ingest"]"#)
+            .start(testbed, database, r#"["ingest"]"#)
             .await?;
         feed.send(
             gateway
@@ -215,26 +219,30 @@ impl Hookgate {
     }
 
     /// Drains a copy of the backlog.
-    pub(crate) async fn drain(&self, stage: &Stage<'_>, backlog: &str) -> Result<Drained, Failed> {
-        stage.copy(backlog, "leg").await?;
-        let pool = stage.connect("leg").await?;
-        let mut running = self.start(stage, "leg", r#"["worker"]"#).await?;
-        let progress = running.progress(stage).await?;
-        let mut drained = self.drained(stage, &pool, progress).await?;
+    pub(crate) async fn drain(
+        &self,
+        testbed: &Testbed<'_>,
+        backlog: &str,
+    ) -> Result<Drained, BoxError> {
+        testbed.copy(backlog, "leg").await?;
+        let pool = testbed.connect("leg").await?;
+        let mut running = self.start(testbed, "leg", r#"["worker"]"#).await?;
+        let progress = running.progress(testbed).await?;
+        let mut drained = self.drained(testbed, &pool, progress).await?;
         drained.books = running.books().await?;
         pool.close().await;
-        stage.remove("leg").await?;
+        testbed.remove("leg").await?;
         Ok(drained)
     }
 
     /// Waits until the jobs are finished, and returns the result.
     pub(crate) async fn drained(
         &self,
-        stage: &Stage<'_>,
+        testbed: &Testbed<'_>,
         pool: &sqlx::PgPool,
         progress: Progress,
-    ) -> Result<Drained, Failed> {
-        let emptied = emptied(pool, UNFINISHED, self.blocked as u64, stage.time_limits).await?;
+    ) -> Result<Drained, BoxError> {
+        let emptied = emptied(pool, UNFINISHED, self.blocked as u64, testbed.time_limits).await?;
         let dead: i64 = sqlx::query_scalar(DEAD).fetch_one(pool).await?;
         let inserted: Option<i64> = if self.inserts() {
             Some(
@@ -252,7 +260,7 @@ impl Hookgate {
             left: emptied.left,
             dead: dead.cast_unsigned(),
             inserted: inserted.map(i64::cast_unsigned),
-            books: Books::default(),
+            books: FinalCounts::default(),
         })
     }
 
@@ -269,19 +277,19 @@ impl Hookgate {
     /// Starts a gateway with these roles, and a destination for its forwards.
     pub(crate) async fn start(
         &self,
-        stage: &Stage<'_>,
+        testbed: &Testbed<'_>,
         database: &str,
         roles: &str,
-    ) -> Result<Running, Failed> {
+    ) -> Result<Running, BoxError> {
         let sink = match self.handlers {
             Handlers::Forwards { count: 1.., .. } | Handlers::Scripted(_) => {
-                Some(sink(stage, &self.expected).await?)
+                Some(sink(testbed, &self.expected).await?)
             }
             _ => None,
         };
         let to = sink.as_ref().map(|(_, address)| address.as_str());
         let (gateway, Listening { ingest, .. }) =
-            self.start_gateway(stage, database, roles, to).await?;
+            self.start_gateway(testbed, database, roles, to).await?;
         Ok(Running {
             gateway,
             sink: sink.map(|(sink, _)| sink),
@@ -292,13 +300,13 @@ impl Hookgate {
     /// Starts a gateway whose forwards post to the address `to`.
     pub(crate) async fn start_gateway(
         &self,
-        stage: &Stage<'_>,
+        testbed: &Testbed<'_>,
         database: &str,
         roles: &str,
         to: Option<&str>,
-    ) -> Result<(Runner, Listening), Failed> {
-        let file = self.configure(stage, database, roles, to)?;
-        let mut gateway = Runner::start(self.command(stage, &file)?, stage.folder())?;
+    ) -> Result<(Runner, Listening), BoxError> {
+        let file = self.configure(testbed, database, roles, to)?;
+        let mut gateway = Runner::start(self.command(testbed, &file)?, testbed.folder())?;
         let said = gateway.json().await?;
         let address = |listener: &str| {
             let url = said[listener].as_str()?;
@@ -315,7 +323,7 @@ impl Hookgate {
         Ok((gateway, listening))
     }
 
-    fn command(&self, stage: &Stage<'_>, file: &Path) -> Result<Command, Failed> {
+    fn command(&self, testbed: &Testbed<'_>, file: &Path) -> Result<Command, BoxError> {
         let path = match &self.program {
             Program::Ours => std::env::current_exe()?,
             Program::Other(path) => path.clone(),
@@ -327,7 +335,7 @@ impl Hookgate {
                 command.arg("--json");
             }
             (Program::Ours, Handlers::Rust { work, lanes }) => {
-                command.args(["--handler", work, "--places", &stage.places.to_string()]);
+                command.args(["--handler", work, "--places", &testbed.places.to_string()]);
                 if *lanes {
                     command.arg("--lanes");
                 }
@@ -342,23 +350,23 @@ impl Hookgate {
     /// registers the forwards and runs no jobs.
     fn configure(
         &self,
-        stage: &Stage<'_>,
+        testbed: &Testbed<'_>,
         database: &str,
         roles: &str,
         to: Option<&str>,
-    ) -> Result<PathBuf, Failed> {
+    ) -> Result<PathBuf, BoxError> {
         let mut toml = format!(
             "[server]\ningest = \"127.0.0.1:0\"\noperator = \"127.0.0.1:0\"\nroles = {roles}\n\
              [database]\nurl = {:?}\n[log]\nlevel = \"warn\"\n\
              [source.github]\nprovider = \"github\"\nsecrets = [{{ env = \"{SECRET}\" }}]\n",
-            stage.postgres.url_of(database)?
+            testbed.postgres.url_of(database)?
         );
         let to = to.unwrap_or("127.0.0.1:9");
         let http = |n: usize| format!("to = \"http://{to}/{n}\"\nsign = \"none\"");
         let forward = |n: usize, lines: &str| {
             format!("[[forward]]\nname = \"bench{n}\"\nfrom = \"github\"\n{lines}\n")
         };
-        let only = |lines: &str| format!("{}concurrency = {}\n", forward(0, lines), stage.places);
+        let only = |lines: &str| format!("{}concurrency = {}\n", forward(0, lines), testbed.places);
         match &self.handlers {
             Handlers::Rust { .. } => {}
             Handlers::Forwards {
@@ -385,7 +393,7 @@ impl Hookgate {
             }
             Handlers::Elsewhere(lines) => toml += &only(lines),
         }
-        let file = stage
+        let file = testbed
             .folder()
             .join(format!("{}.toml", uuid::Uuid::new_v4()));
         std::fs::write(&file, toml)?;
@@ -395,16 +403,16 @@ impl Hookgate {
 
 impl Running {
     /// Waits until all jobs have started or progress has stalled.
-    pub(crate) async fn progress(&mut self, stage: &Stage<'_>) -> Result<Progress, Failed> {
+    pub(crate) async fn progress(&mut self, testbed: &Testbed<'_>) -> Result<Progress, BoxError> {
         self.sink
             .as_mut()
             .unwrap_or(&mut self.gateway)
-            .progress(stage.time_limits)
+            .progress(testbed.time_limits)
             .await
     }
 
     /// Stops the gateway, then the destination.
-    pub(crate) async fn stop(self) -> Result<(), Failed> {
+    pub(crate) async fn stop(self) -> Result<(), BoxError> {
         self.gateway.stop().await?;
         if let Some(sink) = self.sink {
             sink.stop().await
@@ -415,7 +423,7 @@ impl Running {
 
     /// Stops the gateway and the sink (the destination of its forwards). Returns the job statistics of the sink, or of
     /// the gateway if there is no sink.
-    pub(crate) async fn books(self) -> Result<Books, Failed> {
+    pub(crate) async fn books(self) -> Result<FinalCounts, BoxError> {
         match self.sink {
             Some(sink) => {
                 self.gateway.stop().await?;
@@ -428,12 +436,12 @@ impl Running {
 
 /// Starts a destination for forwards, and returns its address.
 pub(crate) async fn sink(
-    stage: &Stage<'_>,
+    testbed: &Testbed<'_>,
     expected: &Expected,
-) -> Result<(Runner, String), Failed> {
+) -> Result<(Runner, String), BoxError> {
     let mut command = Command::new(std::env::current_exe()?);
     add_expected_args(command.arg("sink"), expected);
-    let mut sink = Runner::start(command, stage.folder())?;
+    let mut sink = Runner::start(command, testbed.folder())?;
     let address = sink.line().await?;
     Ok((sink, address))
 }

@@ -3,24 +3,24 @@
 
 use super::outcome::{Outcome, Side, Spread};
 use super::qhook;
-use super::stage::Stage;
-use crate::ingest::{self, Leg};
+use super::testbed::Testbed;
+use crate::ingest::{self, RunResult};
 use crate::payloads::Payloads;
-use crate::{Failed, cost};
+use crate::{BoxError, cost};
 
 const UNIT: &str = "deliveries/s";
 
 pub(crate) async fn run(
-    stage: &Stage<'_>,
+    testbed: &Testbed<'_>,
     rounds: usize,
     name: &'static str,
     payloads: Payloads,
-) -> Result<Outcome, Failed> {
+) -> Result<Outcome, BoxError> {
     let mut outcome = Outcome {
         name,
         ..Outcome::default()
     };
-    if stage.smoke && payloads == Payloads::Real {
+    if testbed.smoke && payloads == Payloads::Real {
         return Ok(Outcome {
             ours: Side::skipped("its payloads would have to be installed".to_owned()),
             ..outcome
@@ -35,9 +35,9 @@ pub(crate) async fn run(
             });
         }
     };
-    let (connections, seconds) = if stage.smoke { (16, 1) } else { (128, 6) };
-    let postgres = stage.postgres;
-    ingest::prepare_for(postgres, payloads, false, if stage.smoke { 1 } else { 3 }).await?;
+    let (connections, seconds) = if testbed.smoke { (16, 1) } else { (128, 6) };
+    let postgres = testbed.postgres;
+    ingest::prepare_for(postgres, payloads, false, if testbed.smoke { 1 } else { 3 }).await?;
     let (mut ours, mut theirs, mut qhooks) = (Vec::new(), Vec::new(), Ok(Vec::new()));
     for round in 0..rounds {
         // Reverse the order in every other round, so that drift in the machine's speed does not favour one system.
@@ -51,8 +51,8 @@ pub(crate) async fn run(
                         .await?
                         .rate(),
                 ),
-                (_, Ok(rates)) if !stage.smoke => {
-                    match qhook::take_in(stage, payloads, connections, seconds).await {
+                (_, Ok(rates)) if !testbed.smoke => {
+                    match qhook::measure_ingest(testbed, payloads, connections, seconds).await {
                         Ok(rate) => rates.push(rate),
                         Err(error) => qhooks = Err(error.to_string()),
                     }
@@ -63,8 +63,8 @@ pub(crate) async fn run(
     }
     // Autovacuum would work on these rows during the next scenario.
     cost::reset(&postgres.pool).await?;
-    outcome.ours = Side::rates(UNIT, ours.iter().map(Leg::rate).collect());
-    let over_rounds = |of: fn(&Leg) -> f64| Spread::of(ours.iter().map(of).collect());
+    outcome.ours = Side::rates(UNIT, ours.iter().map(RunResult::rate).collect());
+    let over_rounds = |of: fn(&RunResult) -> f64| Spread::new(ours.iter().map(of).collect());
     let gateway =
         over_rounds(|leg| leg.used.gateway.as_secs_f64() * 1e6 / leg.cost.deliveries as f64);
     let server =
@@ -79,9 +79,9 @@ pub(crate) async fn run(
         "gateway_to_postgres_cpu",
         over_rounds(|leg| leg.used.gateway.div_duration_f64(leg.used.postgres)),
     );
-    outcome.beside("pgbench", Side::rates(UNIT, theirs));
-    if !stage.smoke {
-        outcome.beside(
+    outcome.add_peer("pgbench", Side::rates(UNIT, theirs));
+    if !testbed.smoke {
+        outcome.add_peer(
             "qhook",
             qhooks.map_or_else(Side::skipped, |rates| Side::rates(UNIT, rates)),
         );

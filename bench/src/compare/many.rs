@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 
 use super::hookgate::{UNFINISHED, sink};
 use super::outcome::{Outcome, Side};
-use super::stage::{Stage, emptied_with};
+use super::testbed::{Testbed, emptied_with};
 use crate::feed::Feed;
 use crate::load::percentile;
 use crate::tally::{Expected, micros};
-use crate::{Failed, processor};
+use crate::{BoxError, processor};
 use gateway::{DATABASE, Gateway, Shape};
 
 /// The events a second at which the delay is measured.
@@ -48,16 +48,19 @@ struct Figures {
 }
 
 /// Measures each shape in a database of its own, and returns an outcome for each large one.
-pub(crate) async fn run(stage: &Stage<'_>, options: &Options) -> Result<Vec<Outcome>, Failed> {
+pub(crate) async fn run(
+    testbed: &Testbed<'_>,
+    options: &Options,
+) -> Result<Vec<Outcome>, BoxError> {
     let endpoints = options
         .endpoints
-        .unwrap_or(if stage.smoke { 200 } else { 100_000 })
+        .unwrap_or(if testbed.smoke { 200 } else { 100_000 })
         .max(2);
     let sources = options
         .sources
-        .unwrap_or(if stage.smoke { 40 } else { 5_000 })
+        .unwrap_or(if testbed.smoke { 40 } else { 5_000 })
         .max(10);
-    let idle = if stage.smoke {
+    let idle = if testbed.smoke {
         Duration::from_millis(50)
     } else {
         Duration::from_secs(options.idle_seconds)
@@ -76,48 +79,48 @@ pub(crate) async fn run(stage: &Stage<'_>, options: &Options) -> Result<Vec<Outc
         let endpoint;
         let one = match (shape, &mut source) {
             (Shape::Endpoints(_), _) => {
-                endpoint = measure(stage, Shape::Endpoints(1), idle, &mut outcome).await?;
+                endpoint = measure(testbed, Shape::Endpoints(1), idle, &mut outcome).await?;
                 &endpoint
             }
             (_, Some(measured)) => &*measured,
             (_, none) => {
-                &*none.insert(measure(stage, Shape::Sources(1), idle, &mut outcome).await?)
+                &*none.insert(measure(testbed, Shape::Sources(1), idle, &mut outcome).await?)
             }
         };
-        let many = measure(stage, shape, idle, &mut outcome).await?;
+        let many = measure(testbed, shape, idle, &mut outcome).await?;
         print_marks(name, &many, one);
         outcome.ours = many.side();
-        outcome.beside("one", one.side());
+        outcome.add_peer("one", one.side());
         outcomes.push(outcome);
     }
     Ok(outcomes)
 }
 
 async fn measure(
-    stage: &Stage<'_>,
+    testbed: &Testbed<'_>,
     shape: Shape,
     idle: Duration,
     outcome: &mut Outcome,
-) -> Result<Figures, Failed> {
+) -> Result<Figures, BoxError> {
     let mut figures = Figures {
         count: shape.count(),
         ..Figures::default()
     };
-    let paths = prepare(stage, shape, &mut figures, outcome).await?;
+    let paths = prepare(testbed, shape, &mut figures, outcome).await?;
     // One event shows that the gateway has started, some are sent slowly, and the rest as fast as possible.
-    let slow = if stage.smoke { 3 } else { 15 * RATE };
+    let slow = if testbed.smoke { 3 } else { 15 * RATE };
     let expected = Expected {
-        events: 1 + slow + stage.jobs,
+        events: 1 + slow + testbed.jobs,
         keys: 0,
         handlers: 1,
         ordered: 0,
     };
-    let (sink, to) = sink(stage, &expected).await?;
+    let (sink, to) = sink(testbed, &expected).await?;
     let began = Instant::now();
-    let gateway = Gateway::start(stage, shape, &to).await?;
+    let gateway = Gateway::start(testbed, shape, &to).await?;
     Feed {
         connections: 1,
-        ..Feed::of(1)
+        ..Feed::new(1)
     }
     .spread(gateway.ingest, &paths[paths.len() - 1..])
     .await?;
@@ -126,7 +129,9 @@ async fn measure(
     // Connections are opened and statements are planned in the first seconds.
     tokio::time::sleep(idle / 5).await;
     let pid = gateway.runner.pid().ok_or("the gateway has ended")?;
-    let used = async || Ok::<_, Failed>(processor::of_process(pid) + stage.postgres.used().await?);
+    let used = async || {
+        Ok::<_, BoxError>(processor::process_cpu_time(pid) + testbed.postgres.used().await?)
+    };
     let (before, began) = (used().await?, Instant::now());
     tokio::time::sleep(idle).await;
     figures.idle_percent = 100.0
@@ -140,22 +145,22 @@ async fn measure(
         first: 1,
         rate: RATE as f64,
         connections: 4,
-        ..Feed::of(slow)
+        ..Feed::new(slow)
     }
     .spread(gateway.ingest, &paths)
     .await?;
-    finish(stage, outcome).await?;
+    finish(testbed, outcome).await?;
     let began = micros();
-    let connections = stage.jobs.min(if stage.smoke { 10 } else { 100 });
+    let connections = testbed.jobs.min(if testbed.smoke { 10 } else { 100 });
     Feed {
         first: 1 + slow,
         connections,
-        ..Feed::of(stage.jobs)
+        ..Feed::new(testbed.jobs)
     }
     .spread(gateway.ingest, &paths)
     .await?;
     figures.events_a_second =
-        stage.jobs as f64 * 1e6 / (finish(stage, outcome).await? - began) as f64;
+        testbed.jobs as f64 * 1e6 / (finish(testbed, outcome).await? - began) as f64;
 
     gateway.runner.stop().await?;
     let books = sink.books().await?;
@@ -169,30 +174,30 @@ async fn measure(
     waited.sort_unstable();
     [figures.median_ms, figures.p99_ms] =
         [50, 99].map(|percent| f64::from(percentile(&waited, percent)) / 1e3);
-    stage.remove(DATABASE).await?;
+    testbed.remove(DATABASE).await?;
     Ok(figures)
 }
 
 /// Makes the database with the shape's sources or endpoints, and returns their paths.
 async fn prepare(
-    stage: &Stage<'_>,
+    testbed: &Testbed<'_>,
     shape: Shape,
     figures: &mut Figures,
     outcome: &mut Outcome,
-) -> Result<Vec<String>, Failed> {
-    stage.create(DATABASE).await?;
-    Gateway::migrate(stage).await?;
+) -> Result<Vec<String>, BoxError> {
+    testbed.create(DATABASE).await?;
+    Gateway::migrate(testbed).await?;
     let in_file = || {
         (0..shape.count())
             .map(|n| format!("/in/c{n}"))
             .collect::<Vec<_>>()
     };
-    if stage.smoke && !matches!(shape, Shape::Endpoints(_)) {
+    if testbed.smoke && !matches!(shape, Shape::Endpoints(_)) {
         // The next start declares the sources.
         return Ok(in_file());
     }
     let (sink, to) = sink(
-        stage,
+        testbed,
         &Expected {
             events: 0,
             keys: 0,
@@ -201,7 +206,7 @@ async fn prepare(
         },
     )
     .await?;
-    let gateway = Gateway::start(stage, shape, &to).await?;
+    let gateway = Gateway::start(testbed, shape, &to).await?;
     let paths = if let Shape::Endpoints(count) = shape {
         let began = Instant::now();
         let (paths, statuses) = gateway.create_while_sending(count).await?;
@@ -217,27 +222,27 @@ async fn prepare(
             refused.is_empty(),
             format!("{refused:?}"),
         );
-        finish(stage, outcome).await?;
+        finish(testbed, outcome).await?;
         paths
     } else {
         in_file()
     };
     gateway.runner.stop().await?;
     sink.stop().await?;
-    if !stage.smoke {
-        stage.settle(DATABASE).await?;
+    if !testbed.smoke {
+        testbed.vacuum_analyze(DATABASE).await?;
     }
     Ok(paths)
 }
 
 /// Waits until no job is left, and returns that time in microseconds since the Unix epoch.
-async fn finish(stage: &Stage<'_>, outcome: &mut Outcome) -> Result<u64, Failed> {
-    let pool = stage.connect(DATABASE).await?;
+async fn finish(testbed: &Testbed<'_>, outcome: &mut Outcome) -> Result<u64, BoxError> {
+    let pool = testbed.connect(DATABASE).await?;
     let emptied = emptied_with(
         &pool,
         UNFINISHED,
         0,
-        stage.time_limits,
+        testbed.time_limits,
         Duration::from_millis(20),
     )
     .await?;

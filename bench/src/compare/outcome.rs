@@ -15,7 +15,7 @@ pub(crate) struct Spread {
 }
 
 impl Spread {
-    pub(crate) fn of(mut values: Vec<f64>) -> Self {
+    pub(crate) fn new(mut values: Vec<f64>) -> Self {
         values.sort_by(f64::total_cmp);
         let (Some(&min), Some(&max)) = (values.first(), values.last()) else {
             return Self::default();
@@ -52,7 +52,7 @@ impl Side {
     pub(crate) fn rates(unit: &'static str, rounds: Vec<f64>) -> Self {
         Self {
             unit,
-            spread: Some(Spread::of(rounds.clone())),
+            spread: Some(Spread::new(rounds.clone())),
             rounds,
             ..Self::default()
         }
@@ -99,7 +99,7 @@ pub(crate) struct Outcome {
 
 impl Outcome {
     /// Adds the results of a competing system, and computes the ratio of hookgate's results to them.
-    pub(crate) fn beside(&mut self, name: &'static str, peer: Side) {
+    pub(crate) fn add_peer(&mut self, name: &'static str, peer: Side) {
         let ratios: Vec<f64> = self
             .ours
             .rounds
@@ -108,7 +108,7 @@ impl Outcome {
             .map(|(ours, theirs)| ours / theirs)
             .collect();
         if !ratios.is_empty() {
-            self.ratios.insert(name, Spread::of(ratios));
+            self.ratios.insert(name, Spread::new(ratios));
         }
         self.peers.insert(name, peer);
     }
@@ -134,7 +134,7 @@ mod tests {
             ours: Side::rates("jobs/s", vec![10.0, 30.0, 20.0]),
             ..Outcome::default()
         };
-        outcome.beside("peer", Side::rates("jobs/s", vec![10.0, 10.0, 10.0]));
+        outcome.add_peer("peer", Side::rates("jobs/s", vec![10.0, 10.0, 10.0]));
         let ratio = outcome.ratios["peer"];
         assert_eq!((ratio.min, ratio.median, ratio.max), (1.0, 2.0, 3.0));
     }

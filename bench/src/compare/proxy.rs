@@ -8,8 +8,8 @@ use std::process::Command;
 
 use super::daemon::{self, Daemon};
 use super::outcome::{Outcome, Side};
-use super::stage::Stage;
-use crate::Failed;
+use super::testbed::Testbed;
+use crate::BoxError;
 use crate::baseline::figure;
 use crate::gateway::{self, Measured};
 use traffic::{ANSWER, Api, Kind, Load};
@@ -32,8 +32,8 @@ fn two_commits() -> String {
     )
 }
 
-pub(crate) async fn run(stage: &Stage<'_>, rounds: usize) -> Result<[Outcome; 2], Failed> {
-    let load = if stage.smoke {
+pub(crate) async fn run(testbed: &Testbed<'_>, rounds: usize) -> Result<[Outcome; 2], BoxError> {
+    let load = if testbed.smoke {
         Load {
             connections: 4,
             seconds: 1,
@@ -44,10 +44,10 @@ pub(crate) async fn run(stage: &Stage<'_>, rounds: usize) -> Result<[Outcome; 2]
             seconds: 6,
         }
     };
-    stage.create(DATABASE).await?;
-    let url = stage.postgres.url_of(DATABASE)?;
+    testbed.create(DATABASE).await?;
+    let url = testbed.postgres.url_of(DATABASE)?;
     gateway::prepare(&url, "none").await?;
-    let pool = stage.connect(DATABASE).await?;
+    let pool = testbed.connect(DATABASE).await?;
     sqlx::query(KEYS).execute(&pool).await?;
     pool.close().await;
 
@@ -59,7 +59,7 @@ pub(crate) async fn run(stage: &Stage<'_>, rounds: usize) -> Result<[Outcome; 2]
     );
     let gateway = Measured::start_with(&url, &table).await?;
     let nginx = match daemon::installed("nginx", "/usr/sbin") {
-        Ok(program) => Ok(start_nginx(stage, Command::new(program), api.address).await?),
+        Ok(program) => Ok(start_nginx(testbed, Command::new(program), api.address).await?),
         Err(missing) => Err(missing.to_string()),
     };
 
@@ -81,7 +81,7 @@ pub(crate) async fn run(stage: &Stage<'_>, rounds: usize) -> Result<[Outcome; 2]
         } {
             match (side, &nginx) {
                 (0, _) => written.push(api.measure(proxy, Kind::Write, load, &mut writes).await?),
-                (1, _) => committed.push(pgbench(stage, load).await?),
+                (1, _) => committed.push(pgbench(testbed, load).await?),
                 (2, _) => read.push(api.measure(proxy, Kind::Read, load, &mut reads).await?),
                 (_, Ok((_, nginx))) => {
                     relayed.push(api.measure(*nginx, Kind::Read, load, &mut reads).await?)
@@ -96,11 +96,11 @@ pub(crate) async fn run(stage: &Stage<'_>, rounds: usize) -> Result<[Outcome; 2]
         "it did not",
     );
     gateway.stop().await?;
-    stage.remove(DATABASE).await?;
+    testbed.remove(DATABASE).await?;
 
     (writes.ours, reads.ours) = (Side::rates(UNIT, written), Side::rates(UNIT, read));
-    writes.beside("pgbench", Side::rates(UNIT, committed));
-    reads.beside(
+    writes.add_peer("pgbench", Side::rates(UNIT, committed));
+    reads.add_peer(
         "nginx",
         nginx.map_or_else(Side::skipped, |_| Side::rates(UNIT, relayed)),
     );
@@ -112,15 +112,15 @@ fn loopback(port: u16) -> SocketAddr {
 }
 
 async fn pgbench(
-    stage: &Stage<'_>,
+    testbed: &Testbed<'_>,
     Load {
         connections,
         seconds,
     }: Load,
-) -> Result<f64, Failed> {
-    let script = stage.folder().join("two_commits.sql");
+) -> Result<f64, BoxError> {
+    let script = testbed.folder().join("two_commits.sql");
     std::fs::write(&script, two_commits())?;
-    let mut command = stage.postgres.client("pgbench")?;
+    let mut command = testbed.postgres.client("pgbench")?;
     command.args([
         "-n",
         "-M",
@@ -146,10 +146,10 @@ async fn pgbench(
 /// Starts nginx as a proxy that logs no requests, and keeps its connections to the API:
 /// <https://nginx.org/en/docs/http/ngx_http_upstream_module.html#keepalive>.
 async fn start_nginx(
-    stage: &Stage<'_>,
+    testbed: &Testbed<'_>,
     mut nginx: Command,
     api: SocketAddr,
-) -> Result<(Daemon, SocketAddr), Failed> {
+) -> Result<(Daemon, SocketAddr), BoxError> {
     let [address] = daemon::ports()?.map(loopback);
     let paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
         .map(|kind| format!("{kind}_temp_path {kind};"));
@@ -166,7 +166,7 @@ async fn start_nginx(
          }}",
         paths.join(" ")
     );
-    let folder = daemon::folder(stage, &[("nginx.conf", &configuration)])?;
+    let folder = daemon::folder(testbed, &[("nginx.conf", &configuration)])?;
     nginx
         .args(["-e", "stderr", "-c", "nginx.conf", "-p"])
         .arg(&folder);

@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use tokio::process::Command;
 
 use super::hookgate::Drained;
-use super::stage::{Stage, emptied};
+use super::testbed::{Testbed, emptied};
 use crate::peers::Peers;
 use crate::runner::Runner;
-use crate::{Failed, documents};
+use crate::{BoxError, documents};
 
 /// A job queue to benchmark, with the SQL query that counts its unfinished jobs.
 #[derive(Debug, Clone, Copy)]
@@ -44,10 +44,10 @@ impl Queue {
     }
 
     /// Creates the backlog with the job queue's own function for bulk inserts.
-    pub(crate) async fn fill(&self, stage: &Stage<'_>, database: &str) -> Result<(), Failed> {
-        stage.create(database).await?;
+    pub(crate) async fn fill(&self, testbed: &Testbed<'_>, database: &str) -> Result<(), BoxError> {
+        testbed.create(database).await?;
         let made = self
-            .command("fill", stage, database)
+            .command("fill", testbed, database)
             .await?
             .output()
             .await?;
@@ -56,29 +56,36 @@ impl Queue {
                 format!("{}: {}", self.script, String::from_utf8_lossy(&made.stderr)).into(),
             );
         }
-        stage.settle(database).await
+        testbed.vacuum_analyze(database).await
     }
 
     /// Drains a copy of the backlog.
-    pub(crate) async fn drain(&self, stage: &Stage<'_>, backlog: &str) -> Result<Drained, Failed> {
-        stage.copy(backlog, "leg").await?;
-        let pool = stage.connect("leg").await?;
-        let mut worker = Runner::start(self.command("work", stage, "leg").await?, stage.folder())?;
+    pub(crate) async fn drain(
+        &self,
+        testbed: &Testbed<'_>,
+        backlog: &str,
+    ) -> Result<Drained, BoxError> {
+        testbed.copy(backlog, "leg").await?;
+        let pool = testbed.connect("leg").await?;
+        let mut worker = Runner::start(
+            self.command("work", testbed, "leg").await?,
+            testbed.folder(),
+        )?;
         worker.line().await?;
-        let progress = worker.progress(stage.peers).await?;
+        let progress = worker.progress(testbed.peers).await?;
         // If the worker did not start all its jobs, the queue won't become empty. Count the remaining jobs without
         // waiting.
         let time_limits = if progress.all {
-            stage.peers
+            testbed.peers
         } else {
-            stage.peers.over()
+            testbed.peers.over()
         };
         let emptied = emptied(&pool, self.unfinished, 0, time_limits).await?;
         worker.stop().await?;
         pool.close().await;
-        stage.remove("leg").await?;
+        testbed.remove("leg").await?;
         Ok(Drained {
-            done: (stage.jobs as u64).saturating_sub(emptied.left),
+            done: (testbed.jobs as u64).saturating_sub(emptied.left),
             seconds: emptied.at.saturating_sub(progress.first) as f64 / 1e6,
             left: emptied.left,
             ..Drained::default()
@@ -88,11 +95,13 @@ impl Queue {
     async fn command(
         &self,
         what: &str,
-        stage: &Stage<'_>,
+        testbed: &Testbed<'_>,
         database: &str,
-    ) -> Result<Command, Failed> {
-        let mut command = program(self.script, stage, database).await?;
-        command.arg(what).env("BENCH_JOBS", stage.jobs.to_string());
+    ) -> Result<Command, BoxError> {
+        let mut command = program(self.script, testbed, database).await?;
+        command
+            .arg(what)
+            .env("BENCH_JOBS", testbed.jobs.to_string());
         command
             .env("BENCH_QUEUES", self.queues.to_string())
             .env("BENCH_DOCUMENTS", "documents.json");
@@ -104,20 +113,20 @@ impl Queue {
 /// requests share a commit.
 pub(crate) async fn start_receiver(
     script: &str,
-    stage: &Stage<'_>,
+    testbed: &Testbed<'_>,
     database: &str,
     to: &str,
     grouped: bool,
-) -> Result<(Runner, SocketAddr), Failed> {
-    stage.create(database).await?;
-    let mut command = program(script, stage, database).await?;
+) -> Result<(Runner, SocketAddr), BoxError> {
+    testbed.create(database).await?;
+    let mut command = program(script, testbed, database).await?;
     command
         .arg("serve")
         .env("NODE_ENV", "production")
         .env("BENCH_GROUPED", if grouped { "yes" } else { "" })
         .env("BENCH_SECRET", documents::SECRET)
         .env("BENCH_TO", format!("http://{to}/0"));
-    let mut runner = Runner::start(command, stage.folder())?;
+    let mut runner = Runner::start(command, testbed.folder())?;
     let address = runner.line().await?.parse()?;
     Ok((runner, address))
 }
@@ -133,7 +142,7 @@ pub(crate) async fn version() -> Option<String> {
     Some(String::from_utf8(said).ok()?.trim().to_owned())
 }
 
-async fn program(script: &str, stage: &Stage<'_>, database: &str) -> Result<Command, Failed> {
+async fn program(script: &str, testbed: &Testbed<'_>, database: &str) -> Result<Command, BoxError> {
     let (mut command, folder) = if script == RIVER.script {
         let folder = Peers::folder()?.river().await?;
         (Command::new(folder.join(script)), folder)
@@ -145,9 +154,9 @@ async fn program(script: &str, stage: &Stage<'_>, database: &str) -> Result<Comm
     command
         .current_dir(folder)
         .kill_on_drop(true)
-        .env("BENCH_PLACES", stage.places.to_string());
-    stage
+        .env("BENCH_PLACES", testbed.places.to_string());
+    testbed
         .postgres
-        .lead_here(command.env("PGDATABASE", database));
+        .set_connection_env(command.env("PGDATABASE", database));
     Ok(command)
 }

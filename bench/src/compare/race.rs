@@ -3,9 +3,9 @@
 use super::hookgate::{Drained, Hookgate};
 use super::outcome::{Outcome, Side};
 use super::queues::Queue;
-use super::stage::Stage;
+use super::testbed::Testbed;
 use super::{qhook, transaction};
-use crate::Failed;
+use crate::BoxError;
 
 /// The program that drains a backlog.
 #[derive(Debug, Clone)]
@@ -19,37 +19,37 @@ pub(crate) enum Runs {
 
 /// A system in the comparison. `backlog` names the database with its jobs, which several entrants may share.
 #[derive(Debug, Clone)]
-pub(crate) struct Entrant {
+pub(crate) struct Competitor {
     pub(crate) name: &'static str,
     pub(crate) backlog: String,
     pub(crate) runs: Runs,
 }
 
-impl Entrant {
-    async fn fill(&self, stage: &Stage<'_>) -> Result<(), Failed> {
-        if stage.has(&self.backlog).await? {
+impl Competitor {
+    async fn fill(&self, testbed: &Testbed<'_>) -> Result<(), BoxError> {
+        if testbed.has(&self.backlog).await? {
             return Ok(());
         }
         let filled = match &self.runs {
-            Runs::Hookgate(hookgate) => hookgate.fill(stage, &self.backlog).await,
-            Runs::Queue(queue) => queue.fill(stage, &self.backlog).await,
-            Runs::Pgbench(_) => transaction::fill(stage, &self.backlog).await,
-            Runs::Qhook => qhook::fill(stage, &self.backlog).await,
+            Runs::Hookgate(hookgate) => hookgate.fill(testbed, &self.backlog).await,
+            Runs::Queue(queue) => queue.fill(testbed, &self.backlog).await,
+            Runs::Pgbench(_) => transaction::fill(testbed, &self.backlog).await,
+            Runs::Qhook => qhook::fill(testbed, &self.backlog).await,
         };
         if filled.is_err() {
-            stage.remove(&self.backlog).await?;
+            testbed.remove(&self.backlog).await?;
         }
         filled
     }
 
-    async fn drain(&self, stage: &Stage<'_>) -> Result<Drained, Failed> {
+    async fn drain(&self, testbed: &Testbed<'_>) -> Result<Drained, BoxError> {
         match &self.runs {
-            Runs::Hookgate(hookgate) => hookgate.drain(stage, &self.backlog).await,
-            Runs::Queue(queue) => queue.drain(stage, &self.backlog).await,
+            Runs::Hookgate(hookgate) => hookgate.drain(testbed, &self.backlog).await,
+            Runs::Queue(queue) => queue.drain(testbed, &self.backlog).await,
             Runs::Pgbench(statements) => {
-                transaction::drain(stage, &self.backlog, *statements).await
+                transaction::drain(testbed, &self.backlog, *statements).await
             }
-            Runs::Qhook => qhook::drain(stage, &self.backlog).await,
+            Runs::Qhook => qhook::drain(testbed, &self.backlog).await,
         }
     }
 }
@@ -57,14 +57,14 @@ impl Entrant {
 /// Benchmarks all entrants, starting with hookgate. A competing system that can't run is skipped, and the reason is
 /// reported.
 pub(crate) async fn race(
-    stage: &Stage<'_>,
+    testbed: &Testbed<'_>,
     rounds: usize,
     name: &'static str,
-    entrants: Vec<Entrant>,
-) -> Result<Outcome, Failed> {
-    let mut lanes: Vec<(Entrant, Result<Vec<f64>, String>)> = Vec::new();
+    entrants: Vec<Competitor>,
+) -> Result<Outcome, BoxError> {
+    let mut lanes: Vec<(Competitor, Result<Vec<f64>, String>)> = Vec::new();
     for entrant in entrants {
-        match entrant.fill(stage).await {
+        match entrant.fill(testbed).await {
             Err(error) if lanes.is_empty() => return Err(error),
             filled => lanes.push((
                 entrant,
@@ -88,7 +88,7 @@ pub(crate) async fn race(
         for at in order {
             let (entrant, rates) = &mut lanes[at];
             let Ok(rates_so_far) = rates else { continue };
-            match entrant.drain(stage).await {
+            match entrant.drain(testbed).await {
                 Ok(drained) if at > 0 && drained.done == 0 => {
                     *rates = Err("it finished no job".to_owned())
                 }
@@ -110,7 +110,7 @@ pub(crate) async fn race(
         )
     });
     outcome.ours = sides.next().map(|(_, ours)| ours).unwrap_or_default();
-    sides.for_each(|(name, peer)| outcome.beside(name, peer));
+    sides.for_each(|(name, peer)| outcome.add_peer(name, peer));
     Ok(outcome)
 }
 

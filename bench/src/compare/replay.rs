@@ -14,8 +14,8 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::flow::times;
 use super::hookgate::{Handlers, Hookgate, Program, sink};
 use super::outcome::{Outcome, Side};
-use super::stage::Stage;
-use crate::Failed;
+use super::testbed::Testbed;
+use crate::BoxError;
 use crate::feed::Feed;
 use crate::load::connect;
 use crate::tally::Expected;
@@ -23,13 +23,13 @@ use crate::tally::Expected;
 /// The number of live events sent per second.
 const LIVE: usize = 20;
 /// The forward's default concurrency. Killing the gateway interrupts at most this many attempts.
-const PLACES: u64 = 10;
+const CONCURRENCY: u64 = 10;
 const WORK: &str = r#"["worker", "operator"]"#;
 
 /// Runs the `replay` scenario, which replays stored deliveries while live events arrive.
-pub(crate) async fn run(stage: &Stage<'_>) -> Result<Outcome, Failed> {
-    let (calm, rate) = if stage.smoke { (1, 100) } else { (30, 1000) };
-    let (stored, live) = (stage.jobs, LIVE * (calm + stage.jobs / rate));
+pub(crate) async fn run(testbed: &Testbed<'_>) -> Result<Outcome, BoxError> {
+    let (calm, rate) = if testbed.smoke { (1, 100) } else { (30, 1000) };
+    let (stored, live) = (testbed.jobs, LIVE * (calm + testbed.jobs / rate));
     let forwards = |count| Hookgate {
         program: Program::Ours,
         handlers: Handlers::Forwards {
@@ -45,26 +45,26 @@ pub(crate) async fn run(stage: &Stage<'_>) -> Result<Outcome, Failed> {
         },
         blocked: 0,
     };
-    forwards(0).declare(stage, "replay").await?;
+    forwards(0).declare(testbed, "replay").await?;
     forwards(0)
-        .receive(stage, "replay", Feed::of(stored))
+        .receive(testbed, "replay", Feed::new(stored))
         .await?;
-    stage.settle("replay").await?;
+    testbed.vacuum_analyze("replay").await?;
 
     let gateway = forwards(1);
-    let pool = stage.connect("replay").await?;
-    let (mut destination, to) = sink(stage, &gateway.expected).await?;
+    let pool = testbed.connect("replay").await?;
+    let (mut destination, to) = sink(testbed, &gateway.expected).await?;
     let (receiver, receiving) = gateway
-        .start_gateway(stage, "replay", r#"["ingest"]"#, Some(&to))
+        .start_gateway(testbed, "replay", r#"["ingest"]"#, Some(&to))
         .await?;
     let (worker, working) = gateway
-        .start_gateway(stage, "replay", WORK, Some(&to))
+        .start_gateway(testbed, "replay", WORK, Some(&to))
         .await?;
     let feed = Feed {
         first: stored,
         rate: LIVE as f64,
         connections: LIVE,
-        ..Feed::of(live)
+        ..Feed::new(live)
     };
     let (began, sending) = (
         Instant::now(),
@@ -79,7 +79,7 @@ pub(crate) async fn run(stage: &Stage<'_>) -> Result<Outcome, Failed> {
     let path = format!("replays/{}", started["id"]);
     let replaying = Instant::now();
     let half = operator
-        .until(&path, stage, |replay| {
+        .until(&path, testbed, |replay| {
             replay["replayed"].as_u64() >= Some(stored as u64 / 2)
         })
         .await?;
@@ -90,7 +90,7 @@ pub(crate) async fn run(stage: &Stage<'_>) -> Result<Outcome, Failed> {
         .call(Method::POST, &format!("{path}/pause"), &json!({}))
         .await?;
     let paused = operator
-        .until(&path, stage, |replay| replay["state"] == "paused")
+        .until(&path, testbed, |replay| replay["state"] == "paused")
         .await?;
     sleep(Duration::from_secs(1)).await;
     let still = operator.call(Method::GET, &path, &json!({})).await?;
@@ -99,21 +99,21 @@ pub(crate) async fn run(stage: &Stage<'_>) -> Result<Outcome, Failed> {
         .await?;
     worker.kill().await?;
     let (worker, working) = gateway
-        .start_gateway(stage, "replay", WORK, Some(&to))
+        .start_gateway(testbed, "replay", WORK, Some(&to))
         .await?;
     let operator = Operator(working.operator.ok_or("no operator listener")?);
     let done = operator
-        .until(&path, stage, |replay| replay["state"] == "done")
+        .until(&path, testbed, |replay| replay["state"] == "done")
         .await?;
     let acknowledged = sending.await??;
 
-    let progress = destination.progress(stage.time_limits).await?;
-    let drained = gateway.drained(stage, &pool, progress).await?;
+    let progress = destination.progress(testbed.time_limits).await?;
+    let drained = gateway.drained(testbed, &pool, progress).await?;
     worker.stop().await?;
     receiver.stop().await?;
     let books = destination.books().await?;
     pool.close().await;
-    stage.remove("replay").await?;
+    testbed.remove("replay").await?;
 
     let mut outcome = Outcome {
         name: "replay",
@@ -138,7 +138,7 @@ pub(crate) async fn run(stage: &Stage<'_>) -> Result<Outcome, Failed> {
     let found = format!("{} never ran, {} ran again", books.missing, books.repeated);
     outcome.check(
         "every job ran, and only interrupted jobs ran again",
-        books.missing == 0 && books.repeated <= PLACES,
+        books.missing == 0 && books.repeated <= CONCURRENCY,
         found,
     );
     let (before, during) = (
@@ -167,7 +167,7 @@ impl Operator {
         method: Method,
         path: &str,
         body: &Value,
-    ) -> Result<Value, Failed> {
+    ) -> Result<Value, BoxError> {
         let request = Request::builder()
             .method(method)
             .uri(format!("/api/v1/{path}"))
@@ -191,16 +191,16 @@ impl Operator {
     async fn until(
         &self,
         path: &str,
-        stage: &Stage<'_>,
+        testbed: &Testbed<'_>,
         wanted: impl Fn(&Value) -> bool,
-    ) -> Result<Value, Failed> {
+    ) -> Result<Value, BoxError> {
         let began = Instant::now();
         loop {
             let found = self.call(Method::GET, path, &json!({})).await?;
             if wanted(&found) {
                 return Ok(found);
             }
-            if began.elapsed() > stage.time_limits.longest {
+            if began.elapsed() > testbed.time_limits.longest {
                 return Err(
                     format!("{path} did not reach the expected state in time: {found}").into(),
                 );

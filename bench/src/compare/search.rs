@@ -12,11 +12,11 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::hookgate::{Handlers, Hookgate};
 use super::outcome::{Outcome, Spread};
 use super::replay::Operator;
-use super::stage::Stage;
+use super::testbed::Testbed;
 use crate::disturbance::Watch;
 use crate::postgres::Postgres;
 use crate::runner::TimeLimits;
-use crate::{Failed, load, processor};
+use crate::{BoxError, load, processor};
 use fill::History;
 
 const DATABASE: &str = "search";
@@ -41,7 +41,7 @@ pub(crate) struct Options {
 }
 
 /// Runs the scenario for each size on a temporary Postgres server, which is removed even if the run fails.
-pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
+pub(crate) async fn run(options: &Options) -> Result<(), BoxError> {
     let (mut interrupted, mut terminated) = (
         signal(SignalKind::interrupt())?,
         signal(SignalKind::terminate())?,
@@ -56,12 +56,12 @@ pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
     measured
 }
 
-async fn each_size(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
+async fn each_size(options: &Options, postgres: &Postgres) -> Result<(), BoxError> {
     let time_limits = TimeLimits {
         stalled: Duration::from_secs(20),
         longest: Duration::from_secs(300),
     };
-    let stage = Stage {
+    let testbed = Testbed {
         postgres,
         jobs: 0,
         places: 10,
@@ -86,7 +86,7 @@ async fn each_size(options: &Options, postgres: &Postgres) -> Result<(), Failed>
             body_bytes: options.body_bytes,
         };
         let watch = Watch::start();
-        let outcome = measure(&stage, history, options.rounds).await?;
+        let outcome = measure(&testbed, history, options.rounds).await?;
         for (name, figure) in &outcome.ours.figures {
             println!("  {name:<36}{figure:>10.1}");
         }
@@ -99,14 +99,14 @@ async fn each_size(options: &Options, postgres: &Postgres) -> Result<(), Failed>
 }
 
 /// The scenario of `compare`: one million deliveries.
-pub(super) async fn compared(stage: &Stage<'_>, rounds: usize) -> Result<Outcome, Failed> {
-    let (each_day, days) = if stage.smoke {
+pub(super) async fn compared(testbed: &Testbed<'_>, rounds: usize) -> Result<Outcome, BoxError> {
+    let (each_day, days) = if testbed.smoke {
         (6_000, 2)
     } else {
         (33_333, 30)
     };
     measure(
-        stage,
+        testbed,
         History {
             each_day,
             days,
@@ -117,7 +117,11 @@ pub(super) async fn compared(stage: &Stage<'_>, rounds: usize) -> Result<Outcome
     .await
 }
 
-async fn measure(stage: &Stage<'_>, history: History, rounds: usize) -> Result<Outcome, Failed> {
+async fn measure(
+    testbed: &Testbed<'_>,
+    history: History,
+    rounds: usize,
+) -> Result<Outcome, BoxError> {
     let mut outcome = Outcome {
         name: "search",
         ..Outcome::default()
@@ -132,15 +136,15 @@ async fn measure(stage: &Stage<'_>, history: History, rounds: usize) -> Result<O
         },
         ..declared.clone()
     };
-    declared.declare(stage, DATABASE).await?;
-    stage.copy(DATABASE, EMPTY).await?;
-    let pool = stage.connect(DATABASE).await?;
+    declared.declare(testbed, DATABASE).await?;
+    testbed.copy(DATABASE, EMPTY).await?;
+    let pool = testbed.connect(DATABASE).await?;
     history.fill(&pool).await?;
-    stage.settle(DATABASE).await?;
+    testbed.vacuum_analyze(DATABASE).await?;
 
     let began = Instant::now();
     let (running, listening) = gateway
-        .start_gateway(stage, DATABASE, r#"["ingest", "operator"]"#, None)
+        .start_gateway(testbed, DATABASE, r#"["ingest", "operator"]"#, None)
         .await?;
     history.wait_for_upkeep(&pool).await?;
     outcome
@@ -160,36 +164,36 @@ async fn measure(stage: &Stage<'_>, history: History, rounds: usize) -> Result<O
 
     let mut losses = Vec::new();
     for _ in 0..rounds {
-        losses.push(loss(stage, &gateway).await?);
+        losses.push(loss(testbed, &gateway).await?);
     }
-    let Spread { median, min, max } = Spread::of(losses);
+    let Spread { median, min, max } = Spread::new(losses);
     for (name, percent) in [("", median), ("least_", min), ("most_", max)] {
         outcome
             .ours
             .figure(&format!("recording_loss_{name}percent"), percent);
     }
-    if !stage.smoke {
+    if !testbed.smoke {
         history.undo_yesterday(&pool).await?;
         outcome.ours.figure(
             "recording_loss_indexing_percent",
-            loss(stage, &gateway).await?,
+            loss(testbed, &gateway).await?,
         );
     }
     pool.close().await;
-    stage.remove(DATABASE).await?;
-    stage.remove(EMPTY).await?;
+    testbed.remove(DATABASE).await?;
+    testbed.remove(EMPTY).await?;
     Ok(outcome)
 }
 
 /// By how many percent recording is slower with the history than without.
-async fn loss(stage: &Stage<'_>, gateway: &Hookgate) -> Result<f64, Failed> {
-    let (connections, seconds) = if stage.smoke { (4, 0) } else { (128, 6) };
-    let rate = async |database: &str| -> Result<f64, Failed> {
+async fn loss(testbed: &Testbed<'_>, gateway: &Hookgate) -> Result<f64, BoxError> {
+    let (connections, seconds) = if testbed.smoke { (4, 0) } else { (128, 6) };
+    let rate = async |database: &str| -> Result<f64, BoxError> {
         sqlx::query("checkpoint")
-            .execute(&stage.postgres.pool)
+            .execute(&testbed.postgres.pool)
             .await?;
         let (running, listening) = gateway
-            .start_gateway(stage, database, r#"["ingest"]"#, None)
+            .start_gateway(testbed, database, r#"["ingest"]"#, None)
             .await?;
         let sent = load::send(
             listening.ingest.ok_or("no ingest listener")?,

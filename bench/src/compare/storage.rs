@@ -3,9 +3,9 @@
 use super::hookgate::Hookgate;
 use super::outcome::Outcome;
 use super::race::check;
-use super::stage::Stage;
+use super::testbed::Testbed;
 use crate::feed::Feed;
-use crate::{Failed, documents};
+use crate::{BoxError, documents};
 
 const DATABASE: &str = "storage";
 const KEYS: usize = 200;
@@ -25,26 +25,26 @@ const HISTORY: &[&str] = &[
 const RECEIPTS: &[&str] = &["hookgate.receipts", "hookgate.contents"];
 
 /// Sends events to a gateway with one ordered handler, and divides the growth of the database by their number.
-pub(crate) async fn run(stage: &Stage<'_>) -> Result<Outcome, Failed> {
-    let gateway = Hookgate::idle_handler(stage.jobs, KEYS);
-    gateway.declare(stage, DATABASE).await?;
-    let pool = stage.connect(DATABASE).await?;
+pub(crate) async fn run(testbed: &Testbed<'_>) -> Result<Outcome, BoxError> {
+    let gateway = Hookgate::idle_handler(testbed.jobs, KEYS);
+    gateway.declare(testbed, DATABASE).await?;
+    let pool = testbed.connect(DATABASE).await?;
     let before = sizes(&pool).await?;
 
     let mut running = gateway
-        .start(stage, DATABASE, r#"["ingest", "worker"]"#)
+        .start(testbed, DATABASE, r#"["ingest", "worker"]"#)
         .await?;
     let address = running
         .address
         .ok_or("the gateway has no ingest listener")?;
     Feed {
         keys: KEYS,
-        ..Feed::of(stage.jobs)
+        ..Feed::new(testbed.jobs)
     }
     .send(address)
     .await?;
-    let progress = running.progress(stage).await?;
-    let mut drained = gateway.drained(stage, &pool, progress).await?;
+    let progress = running.progress(testbed).await?;
+    let mut drained = gateway.drained(testbed, &pool, progress).await?;
     drained.books = running.books().await?;
 
     let mut outcome = Outcome {
@@ -56,7 +56,7 @@ pub(crate) async fn run(stage: &Stage<'_>) -> Result<Outcome, Failed> {
     for ((name, after), before) in names.into_iter().zip(sizes(&pool).await?).zip(before) {
         outcome
             .ours
-            .figure(name, (after - before) as f64 / stage.jobs as f64);
+            .figure(name, (after - before) as f64 / testbed.jobs as f64);
     }
     let bodies = documents::all();
     outcome.ours.figure(
@@ -64,12 +64,12 @@ pub(crate) async fn run(stage: &Stage<'_>) -> Result<Outcome, Failed> {
         bodies.iter().map(String::len).sum::<usize>() as f64 / bodies.len() as f64,
     );
     pool.close().await;
-    stage.remove(DATABASE).await?;
+    testbed.remove(DATABASE).await?;
     Ok(outcome)
 }
 
 /// The bytes of history, of receipts, and of all WAL written so far.
-async fn sizes(pool: &sqlx::PgPool) -> Result<[i64; 3], Failed> {
+async fn sizes(pool: &sqlx::PgPool) -> Result<[i64; 3], BoxError> {
     Ok([
         sqlx::query_scalar(SIZE)
             .bind(HISTORY)

@@ -2,8 +2,8 @@
 //! as hookgate's benchmark handler.
 
 use super::hookgate::Drained;
-use super::stage::Stage;
-use crate::Failed;
+use super::testbed::Testbed;
+use crate::BoxError;
 use crate::baseline::figure;
 
 /// The table that handlers write to.
@@ -34,36 +34,36 @@ pub(crate) enum Statements {
     Four,
 }
 
-pub(crate) async fn fill(stage: &Stage<'_>, database: &str) -> Result<(), Failed> {
-    stage.create(database).await?;
-    let pool = stage.connect(database).await?;
+pub(crate) async fn fill(testbed: &Testbed<'_>, database: &str) -> Result<(), BoxError> {
+    testbed.create(database).await?;
+    let pool = testbed.connect(database).await?;
     let jobs =
         "insert into public.bench_to_do select n, gen_random_uuid() from generate_series(0, $1) n";
     for statement in [DONE, TO_DO] {
         sqlx::query(statement).execute(&pool).await?;
     }
     sqlx::query(jobs)
-        .bind(stage.jobs as i64 - 1)
+        .bind(testbed.jobs as i64 - 1)
         .execute(&pool)
         .await?;
     pool.close().await;
-    stage.settle(database).await
+    testbed.vacuum_analyze(database).await
 }
 
 pub(crate) async fn drain(
-    stage: &Stage<'_>,
+    testbed: &Testbed<'_>,
     backlog: &str,
     statements: Statements,
-) -> Result<Drained, Failed> {
-    stage.copy(backlog, "leg").await?;
-    let script = stage.folder().join("one_job.sql");
+) -> Result<Drained, BoxError> {
+    testbed.copy(backlog, "leg").await?;
+    let script = testbed.folder().join("one_job.sql");
     let text = match statements {
         Statements::One => ONE,
         Statements::Four => FOUR,
     };
     std::fs::write(&script, text)?;
-    let each = stage.jobs / stage.places;
-    let mut command = stage.postgres.client("pgbench")?;
+    let each = testbed.jobs / testbed.places;
+    let mut command = testbed.postgres.client("pgbench")?;
     command.args([
         "-n",
         "-M",
@@ -73,12 +73,12 @@ pub(crate) async fn drain(
         "-D",
         "n=-1",
         "-D",
-        &format!("clients={}", stage.places),
+        &format!("clients={}", testbed.places),
     ]);
     command
         .args([
             "-c",
-            &stage.places.to_string(),
+            &testbed.places.to_string(),
             "-t",
             &each.to_string(),
             "-f",
@@ -90,14 +90,18 @@ pub(crate) async fn drain(
     let rate = figure(&said, "tps = ").filter(|_| output.status.success());
     let rate =
         rate.ok_or_else(|| format!("pgbench: {}", String::from_utf8_lossy(&output.stderr)))?;
-    let pool = stage.connect("leg").await?;
+    let pool = testbed.connect("leg").await?;
     let done: i64 = sqlx::query_scalar("select count(*) from public.bench_done")
         .fetch_one(&pool)
         .await?;
     pool.close().await;
-    stage.remove("leg").await?;
-    if done as usize != each * stage.places {
-        return Err(format!("pgbench did {done} jobs instead of {}", each * stage.places).into());
+    testbed.remove("leg").await?;
+    if done as usize != each * testbed.places {
+        return Err(format!(
+            "pgbench did {done} jobs instead of {}",
+            each * testbed.places
+        )
+        .into());
     }
     Ok(Drained {
         done: done.cast_unsigned(),

@@ -12,7 +12,7 @@ use super::{EmbeddedError, diagnose};
 
 /// Environment variables that are removed before running a Postgres program, because they could point it at the wrong
 /// server or change its options.
-const STRAY: &[&str] = &[
+const REMOVED_ENV_VARS: &[&str] = &[
     "PGDATA",
     "PGHOST",
     "PGHOSTADDR",
@@ -76,7 +76,7 @@ impl Account {
     /// Postgres' messages in English, because this crate searches them for known text.
     pub(super) fn command(self, program: &Path) -> Command {
         let mut command = Command::new(program);
-        for name in STRAY {
+        for name in REMOVED_ENV_VARS {
             command.env_remove(name);
         }
         // Postgres would tell systemd that the gateway's service is ready, or that it stops:
@@ -91,7 +91,7 @@ impl Account {
     }
 
     /// Makes this user the owner of a file or folder, and sets its permissions to `mode`.
-    pub(super) fn own(self, path: &Path, mode: u32) -> Result<(), EmbeddedError> {
+    pub(super) fn set_owner(self, path: &Path, mode: u32) -> Result<(), EmbeddedError> {
         std::fs::set_permissions(path, Permissions::from_mode(mode))
             .map_err(EmbeddedError::io("set the permissions of", path))?;
         if self.switch {
@@ -102,7 +102,7 @@ impl Account {
     }
 
     /// Refuses a path that belongs to another user. Postgres would refuse it too, with a less helpful message.
-    pub(super) fn must_own(self, path: &Path) -> Result<(), EmbeddedError> {
+    pub(super) fn check_owner(self, path: &Path) -> Result<(), EmbeddedError> {
         let owner = std::fs::symlink_metadata(path)
             .map_err(EmbeddedError::io("inspect", path))?
             .uid();

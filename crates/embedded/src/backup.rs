@@ -56,13 +56,13 @@ impl Embedded {
         }
         let mut attempt = 1;
         let partial = loop {
-            let partial = Partial::beside(file)?;
+            let partial = PartialFile::beside(file)?;
             let mut dump = self.client("pg_dump")?;
             // The server's user may have no access to the file's folder, so `pg_dump` gets the open file.
             dump.arg("--format=custom")
                 .stdout(partial.handle()?)
                 .stderr(Stdio::piped());
-            match finished(dump).await {
+            match run_to_completion(dump).await {
                 Ok(()) => break partial,
                 Err(EmbeddedError::Program { output, .. })
                     if attempt < ATTEMPTS && is_of_a_dropped_table(&output) =>
@@ -127,7 +127,7 @@ fn tool(
 }
 
 /// Runs a program whose standard output is already directed. [`run`] would capture that output.
-async fn finished(mut command: Command) -> Result<(), EmbeddedError> {
+async fn run_to_completion(mut command: Command) -> Result<(), EmbeddedError> {
     let program = command
         .as_std()
         .get_program()
@@ -172,12 +172,12 @@ pub(super) fn has_schema(contents: &str) -> bool {
 }
 
 /// A backup that is being written. Its temporary name is removed when this value is dropped.
-struct Partial {
+struct PartialFile {
     path: PathBuf,
     file: File,
 }
 
-impl Partial {
+impl PartialFile {
     fn beside(target: &Path) -> Result<Self, EmbeddedError> {
         let path = folder_of(target).join(format!(
             ".hookgate-backup-{}.partial",
@@ -222,7 +222,7 @@ impl Partial {
     }
 }
 
-impl Drop for Partial {
+impl Drop for PartialFile {
     fn drop(&mut self) {
         let _ = fs::remove_file(&self.path);
     }

@@ -48,7 +48,7 @@ pub(super) async fn create(
         .path()
         .join(format!("{UNFINISHED}{}", uuid::Uuid::now_v7().simple()));
     fs::create_dir(&fresh).map_err(EmbeddedError::io("create", &fresh))?;
-    account.own(&fresh, 0o700)?;
+    account.set_owner(&fresh, 0o700)?;
 
     tracing::info!(folder = %folder.path().display(), postgres = binaries.major(), "creating the embedded Postgres cluster");
     let mut initdb = account.command(&binaries.program("initdb"));

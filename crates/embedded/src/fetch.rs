@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use flate2::bufread::GzDecoder;
 
 use super::account::Account;
-use super::folder::{Folder, closed_ancestor};
+use super::folder::{Folder, inaccessible_ancestor};
 use super::{Options, cache, find, lock};
 use progress::report;
 use releases::Client;
@@ -93,7 +93,7 @@ fn prepare_cache(cache: &Path, account: Account) -> bool {
     create_readable(cache).is_ok()
         && cache::is_owned(cache)
         && rustix::fs::access(cache, rustix::fs::Access::WRITE_OK).is_ok()
-        && (!account.switch || closed_ancestor(cache, account).is_none())
+        && (!account.switch || inaccessible_ancestor(cache, account).is_none())
 }
 
 /// Creates a folder and its missing parents. Root's are readable by all regardless of the umask, because root runs

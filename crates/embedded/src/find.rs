@@ -92,7 +92,7 @@ impl Search {
                 .iter()
                 .map(|problem| format!("; {problem}"))
                 .collect();
-            refusal(
+            no_server_error(
                 folder,
                 options.pg_bin.as_deref(),
                 &self.found,
@@ -170,7 +170,7 @@ fn choose(found: &[Binaries], needed: Option<u32>) -> Option<Binaries> {
         .cloned()
 }
 
-fn refusal(
+fn no_server_error(
     folder: &Folder,
     named: Option<&Path>,
     found: &[Binaries],

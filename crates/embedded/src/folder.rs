@@ -75,7 +75,7 @@ pub(super) async fn existing(options: &Options) -> Result<(Folder, Account), Emb
     {
         return prepare(options).await;
     }
-    Err(match data_beside(&wanted) {
+    Err(match find_nearby_data_folder(&wanted) {
         Some(found) => EmbeddedError::BesideData { wanted, found },
         None => EmbeddedError::NoDatabase { folder: wanted },
     })
@@ -116,7 +116,7 @@ async fn prepare_as(
             ErrorKind::NotADirectory.into(),
         ));
     }
-    if let Some(found) = data_beside(&wanted) {
+    if let Some(found) = find_nearby_data_folder(&wanted) {
         return Err(EmbeddedError::BesideData { wanted, found });
     }
     let fallback = resolve(&options.fallback)?.join(subfolder_for(&wanted));
@@ -129,14 +129,14 @@ async fn prepare_as(
         return Ok((Folder(wanted), account));
     }
 
-    let closed = closed_ancestor(&wanted, account);
+    let closed = inaccessible_ancestor(&wanted, account);
     // A folder with data is never passed over, because the gateway would then run on another database.
     if has_cluster(&wanted) {
         return match closed {
             None => Ok((Folder(wanted), account)),
             Some(parent) => {
                 if parent == wanted {
-                    refuse_roots(&wanted, &wanted, account)?;
+                    reject_if_owned_by_root(&wanted, &wanted, account)?;
                 }
                 Err(EmbeddedError::Unreachable {
                     folder: wanted,
@@ -152,7 +152,7 @@ async fn prepare_as(
         make(&wanted, account)?;
         // Check access again: `make` may have created parent folders, and a strict umask would keep the server's user
         // out of them.
-        return match closed_ancestor(&wanted, account) {
+        return match inaccessible_ancestor(&wanted, account) {
             None => Ok((Folder(wanted), account)),
             Some(parent) => Err(EmbeddedError::Unreachable {
                 folder: wanted,
@@ -171,7 +171,7 @@ async fn prepare_as(
          because its user cannot enter the configured folder, or could not when the data was created"
     );
     make(&fallback, account)?;
-    match closed_ancestor(&fallback, account) {
+    match inaccessible_ancestor(&fallback, account) {
         None => Ok((Folder(fallback), account)),
         Some(parent) => Err(EmbeddedError::Unreachable {
             folder: fallback,
@@ -182,7 +182,7 @@ async fn prepare_as(
 }
 
 /// Refuses the data folder if `part` of it belongs to root, while the server must run as another user.
-pub(super) fn refuse_roots(
+pub(super) fn reject_if_owned_by_root(
     folder: &Path,
     part: &Path,
     account: Account,
@@ -203,7 +203,7 @@ fn has_cluster(folder: &Path) -> bool {
 
 /// Finds the data folder that `wanted` misses by one level. That happens if `wanted` names the cluster itself, or if a
 /// backup was copied into a folder that already existed.
-fn data_beside(wanted: &Path) -> Option<PathBuf> {
+fn find_nearby_data_folder(wanted: &Path) -> Option<PathBuf> {
     if has_cluster(wanted) {
         return None;
     }
@@ -228,7 +228,7 @@ fn make(folder: &Path, account: Account) -> Result<(), EmbeddedError> {
         return Ok(());
     }
     fs::create_dir_all(folder).map_err(EmbeddedError::io("create the data folder", folder))?;
-    account.own(folder, 0o700)
+    account.set_owner(folder, 0o700)
 }
 
 /// Makes a path absolute and resolves symlinks in the part that exists, so that permission checks see the real parent
@@ -253,22 +253,25 @@ fn resolve(path: &Path) -> Result<PathBuf, EmbeddedError> {
 }
 
 /// Checks the data folder and its existing ancestors. Returns the topmost one that the server's user may not enter.
-pub(super) fn closed_ancestor(folder: &Path, account: Account) -> Option<PathBuf> {
+pub(super) fn inaccessible_ancestor(folder: &Path, account: Account) -> Option<PathBuf> {
     let mut way: Vec<_> = folder.ancestors().collect();
     way.reverse();
     way.into_iter()
-        .find(|step| fs::metadata(step).is_ok_and(|found| !may_enter(&Bits::of(&found), account)))
+        .find(|step| {
+            fs::metadata(step)
+                .is_ok_and(|found| !may_enter(&OwnerAndMode::from_metadata(&found), account))
+        })
         .map(Path::to_owned)
 }
 
-struct Bits {
+struct OwnerAndMode {
     mode: u32,
     uid: u32,
     gid: u32,
 }
 
-impl Bits {
-    fn of(found: &Metadata) -> Self {
+impl OwnerAndMode {
+    fn from_metadata(found: &Metadata) -> Self {
         Self {
             mode: found.mode(),
             uid: found.uid(),
@@ -279,7 +282,7 @@ impl Bits {
 
 /// Returns whether `account` has execute permission on a folder. As in the kernel, only the first matching class
 /// (owner, group, others) counts, even if a later class allows more.
-fn may_enter(bits: &Bits, account: Account) -> bool {
+fn may_enter(bits: &OwnerAndMode, account: Account) -> bool {
     let search = match () {
         () if bits.uid == account.uid => 0o100,
         () if bits.gid == account.gid => 0o010,
@@ -326,7 +329,7 @@ mod tests {
         ];
         for (mode, uid, gid, expected) in cases {
             assert_eq!(
-                may_enter(&Bits { mode, uid, gid }, SERVER),
+                may_enter(&OwnerAndMode { mode, uid, gid }, SERVER),
                 expected,
                 "{mode:o} {uid}:{gid}"
             );

@@ -132,7 +132,7 @@ impl Embedded {
         let (folder, account) = folder::prepare(options).await?;
         let _starting = lock::exclusive(&folder.starting_lock()).await?;
         let in_use = lock::shared(&folder.gateways_lock()).await?;
-        restore::settle(&folder).await?;
+        restore::recover_interrupted(&folder).await?;
 
         let needed = cluster::major(&folder)?;
         let binaries = find::obtain(options, &folder, account, needed).await?;
@@ -152,7 +152,7 @@ impl Embedded {
         let (folder, account) = folder::existing(options).await?;
         let _starting = lock::exclusive(&folder.starting_lock()).await?;
         let in_use = lock::shared(&folder.gateways_lock()).await?;
-        restore::settle(&folder).await?;
+        restore::recover_interrupted(&folder).await?;
 
         let needed = cluster::major(&folder)?;
         let needed = needed.ok_or_else(|| EmbeddedError::NoDatabase {

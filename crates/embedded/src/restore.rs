@@ -1,7 +1,7 @@
 //! Restores a backup into a new cluster, which takes its place in the data folder only when it is complete.
 //!
 //! The new cluster is built in a subfolder, with a server of its own. Renaming it to `postgres.restored` commits the
-//! restore. If the process dies after that, the next start finishes the move: see [`settle`].
+//! restore. If the process dies after that, the next start finishes the move: see [`recover_interrupted`].
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read, Seek};
@@ -92,7 +92,7 @@ impl Restore {
             lchown(path, Some(account.uid), Some(account.gid))
                 .map_err(EmbeddedError::io("change the owner of", path))?;
         }
-        settle(&folder).await?;
+        recover_interrupted(&folder).await?;
         if !replace && !is_empty_or_missing(&folder.cluster()) {
             return Err(EmbeddedError::HasDatabase {
                 folder: folder.path().to_owned(),
@@ -116,7 +116,7 @@ impl Restore {
         let unfinished = folder.inside(&format!("{UNFINISHED}{}", &id[..8]));
         fs::create_dir(unfinished.path())
             .map_err(EmbeddedError::io("create", unfinished.path()))?;
-        account.own(unfinished.path(), 0o700)?;
+        account.set_owner(unfinished.path(), 0o700)?;
         let watchdog = watch(&unfinished, &binaries, account)?;
         let in_use = lock::shared(&unfinished.gateways_lock()).await?;
         cluster::create(&unfinished, &binaries, account).await?;
@@ -209,7 +209,7 @@ impl Restore {
         fs::rename(unfinished.cluster(), &restored)
             .map_err(EmbeddedError::io("move the new cluster to", &restored))?;
         sync_folder(self.folder.path())?;
-        take_place(&self.folder).inspect_err(|_| {
+        swap_in_restored(&self.folder).inspect_err(|_| {
             // The previous cluster can't be moved, as if it is a mount point. Every start would fail at the same step.
             if self.folder.cluster().exists() {
                 let _ = fs::rename(&restored, unfinished.cluster());
@@ -220,7 +220,7 @@ impl Restore {
 
 /// Finishes a restore that was interrupted after its commit, and removes those that were interrupted earlier. The
 /// caller must hold `starting.lock`.
-pub(super) async fn settle(folder: &Folder) -> Result<(), EmbeddedError> {
+pub(super) async fn recover_interrupted(folder: &Folder) -> Result<(), EmbeddedError> {
     for entry in fs::read_dir(folder.path()).into_iter().flatten().flatten() {
         let name = entry.file_name();
         let is_ours = |name: &&str| {
@@ -238,13 +238,13 @@ pub(super) async fn settle(folder: &Folder) -> Result<(), EmbeddedError> {
         }
     }
     if folder.restored().exists() {
-        take_place(folder)?;
+        swap_in_restored(folder)?;
     }
     Ok(())
 }
 
 /// Moves the restored cluster into place. Returns the new path of the cluster that was there.
-fn take_place(folder: &Folder) -> Result<Option<PathBuf>, EmbeddedError> {
+fn swap_in_restored(folder: &Folder) -> Result<Option<PathBuf>, EmbeddedError> {
     let cluster = folder.cluster();
     let now = SystemTime::now()
         .duration_since(UNIX_EPOCH)

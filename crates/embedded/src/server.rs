@@ -12,23 +12,23 @@ use sqlx::{Connection, PgConnection};
 
 use super::account::{Account, run};
 use super::find::Binaries;
-use super::folder::{Folder, refuse_roots};
+use super::folder::{Folder, reject_if_owned_by_root};
 use super::{EmbeddedError, connect_options, lock, settings, socket};
 
 /// The timeout for starting Postgres. Crash recovery replays up to `max_wal_size` of WAL, which takes minutes on slow
 /// disks.
-const START_LIMIT: Duration = Duration::from_secs(600);
+const START_TIMEOUT: Duration = Duration::from_secs(600);
 /// The timeout for stopping Postgres, which may have to write all dirty pages in a checkpoint first.
-const STOP_LIMIT: Duration = Duration::from_secs(300);
+const STOP_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long a running server may refuse connections before the gateway gives up waiting for it.
-const ANSWER_LIMIT: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long one attempt to connect may take.
-const CONNECT_LIMIT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// SQLSTATE of a server that is starting, recovering or shutting down.
 const CANNOT_CONNECT_NOW: &str = "57P03";
 /// How long to wait for the backend processes of a killed Postgres server to exit. They don't notice the kill at once.
 /// Until they exit, they hold the old server's shared memory, and a new server refuses to start.
-const LEFTOVER_LIMIT: Duration = Duration::from_secs(15);
+const LEFTOVER_TIMEOUT: Duration = Duration::from_secs(15);
 const RETRY: Duration = Duration::from_millis(100);
 /// The size above which the log file is rotated. Rotation happens only at server start.
 const LOG_BYTES: u64 = 16 * 1024 * 1024;
@@ -50,8 +50,8 @@ pub(super) async fn start_or_attach(
     account: Account,
 ) -> Result<(Running, bool), EmbeddedError> {
     let cluster = folder.cluster();
-    refuse_roots(folder.path(), &cluster, account)?;
-    account.must_own(&cluster)?;
+    reject_if_owned_by_root(folder.path(), &cluster, account)?;
+    account.check_owner(&cluster)?;
     let mut started = false;
     let mut refused_since = None;
     loop {
@@ -66,9 +66,9 @@ pub(super) async fn start_or_attach(
         // Keep trying until the timeout. If the server is shutting down, a later iteration finds it gone and restarts
         // it.
         let limit = if refusal.recovering {
-            START_LIMIT
+            START_TIMEOUT
         } else {
-            ANSWER_LIMIT
+            RESPONSE_TIMEOUT
         };
         if refused_since.get_or_insert_with(Instant::now).elapsed() > limit {
             return Err(EmbeddedError::NotAnswering {
@@ -98,30 +98,30 @@ pub(super) async fn restart_if_gone(
     Ok(())
 }
 
-struct Refusal {
+struct ConnectFailure {
     reason: String,
     /// The server answers, but can't accept connections yet, for instance while it replays WAL.
     recovering: bool,
 }
 
 /// Tries to connect. The timeout is needed because a suspended server (SIGSTOP) accepts connections but never responds.
-async fn try_connect(running: &Running) -> Result<(), Refusal> {
+async fn try_connect(running: &Running) -> Result<(), ConnectFailure> {
     let connecting = async {
         let mut connection =
             PgConnection::connect_with(&connect_options(&running.socket, running.port)).await?;
         connection.ping().await?;
         connection.close().await
     };
-    match tokio::time::timeout(CONNECT_LIMIT, connecting).await {
+    match tokio::time::timeout(CONNECT_TIMEOUT, connecting).await {
         Ok(Ok(())) => Ok(()),
         Ok(Err(error)) => {
             let code = error.as_database_error().and_then(|refused| refused.code());
-            Err(Refusal {
+            Err(ConnectFailure {
                 recovering: code.as_deref() == Some(CANNOT_CONNECT_NOW),
                 reason: error.to_string(),
             })
         }
-        Err(_) => Err(Refusal {
+        Err(_) => Err(ConnectFailure {
             reason: "the connection timed out".to_owned(),
             recovering: false,
         }),
@@ -143,7 +143,7 @@ async fn start(
     let since = Instant::now();
     loop {
         let logged = fs::metadata(folder.log()).map(|log| log.len()).unwrap_or(0);
-        let mut pg_ctl = pg_ctl(folder, binaries, account, START_LIMIT);
+        let mut pg_ctl = pg_ctl(folder, binaries, account, START_TIMEOUT);
         pg_ctl.arg("-l").arg(folder.log()).arg("start");
         if !durable {
             // A test cluster plans many large statements. Let glibc keep the planner's memory instead of returning it
@@ -160,7 +160,7 @@ async fn start(
             return Ok(false);
         }
         let said = log_since(&folder.log(), logged);
-        if !held_by_leftovers(&said) || since.elapsed() > LEFTOVER_LIMIT {
+        if !held_by_leftovers(&said) || since.elapsed() > LEFTOVER_TIMEOUT {
             let output = if said.is_empty() {
                 failure.to_string()
             } else {
@@ -184,7 +184,7 @@ pub(super) async fn stop(
     if postmaster(&folder.cluster()).is_none() {
         return Ok(());
     }
-    let mut pg_ctl = pg_ctl(folder, binaries, account, STOP_LIMIT);
+    let mut pg_ctl = pg_ctl(folder, binaries, account, STOP_TIMEOUT);
     pg_ctl.args(["-m", "fast", "stop"]);
     run(pg_ctl).await.map(drop)
 }
@@ -193,7 +193,8 @@ pub(super) async fn stop(
 /// shutdown, and SIGQUIT for an immediate one: <https://www.postgresql.org/docs/current/server-shutdown.html>
 pub(super) async fn signal_and_wait(folder: &Folder, signal: Signal) -> Result<(), EmbeddedError> {
     let cluster = folder.cluster();
-    let Some(running) = postmaster(&cluster).filter(|running| works_in(running.pid, &cluster))
+    let Some(running) =
+        postmaster(&cluster).filter(|running| serves_cluster(running.pid, &cluster))
     else {
         return Ok(());
     };
@@ -203,7 +204,7 @@ pub(super) async fn signal_and_wait(folder: &Folder, signal: Signal) -> Result<(
     }
     let since = Instant::now();
     while postmaster(&cluster).is_some() {
-        if since.elapsed() > STOP_LIMIT {
+        if since.elapsed() > STOP_TIMEOUT {
             let reason = "it does not shut down".to_owned();
             return Err(EmbeddedError::NotAnswering {
                 pid: running.pid,
@@ -217,7 +218,7 @@ pub(super) async fn signal_and_wait(folder: &Folder, signal: Signal) -> Result<(
 }
 
 /// Whether this is the server of `cluster`. A copy of a running cluster has the pid file of the original.
-fn works_in(pid: i32, cluster: &Path) -> bool {
+fn serves_cluster(pid: i32, cluster: &Path) -> bool {
     let named = || {
         Some(PathBuf::from(
             fs::read_to_string(pid_file(cluster)).ok()?.lines().nth(1)?,
@@ -327,7 +328,7 @@ fn prepare_log(log: &Path, account: Account) -> Result<(), EmbeddedError> {
         .append(true)
         .open(log)
         .map_err(EmbeddedError::io("open", log))?;
-    account.own(log, 0o600)
+    account.set_owner(log, 0o600)
 }
 
 fn log_since(log: &Path, offset: u64) -> String {

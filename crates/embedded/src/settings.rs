@@ -26,7 +26,7 @@ log_min_error_statement = panic
 ";
 
 /// Settings that depend on how Postgres was built. For each setting, the first supported value is used.
-const WHERE_BUILT: &[(&str, &[&str])] = &[
+const BUILD_DEPENDENT: &[(&str, &[&str])] = &[
     ("wal_compression", &["lz4", "on"]),
     ("default_toast_compression", &["lz4"]),
 ];
@@ -42,7 +42,7 @@ pub(super) async fn write(
     let mut text = FIXED.to_owned();
     text += &format!("unix_socket_directories = {}\n", quoted(socket_folder));
     text += &format!("unix_socket_permissions = 0700\nport = {}\n", socket::PORT);
-    for (name, values) in WHERE_BUILT {
+    for (name, values) in BUILD_DEPENDENT {
         for value in *values {
             if accepts(
                 &folder.cluster(),
@@ -89,7 +89,7 @@ fn replace(path: &Path, text: &str, account: Account) -> Result<(), EmbeddedErro
         file.sync_all()
     };
     write().map_err(EmbeddedError::io("write", &fresh))?;
-    account.own(&fresh, 0o600)?;
+    account.set_owner(&fresh, 0o600)?;
     std::fs::rename(&fresh, path).map_err(EmbeddedError::io("replace", path))
 }
 

@@ -22,7 +22,7 @@ const PATH_MAX: usize = if cfg!(target_os = "linux") { 107 } else { 103 };
 pub(super) fn prepare(folder: &Folder, account: Account) -> Result<PathBuf, EmbeddedError> {
     let socket = place(folder.path());
     match DirBuilder::new().mode(0o700).create(&socket) {
-        Ok(()) => account.own(&socket, 0o700)?,
+        Ok(()) => account.set_owner(&socket, 0o700)?,
         Err(error) if error.kind() == ErrorKind::AlreadyExists => take_over(&socket, account)?,
         Err(error) => {
             return Err(EmbeddedError::io("create the socket folder", &socket)(
@@ -56,9 +56,9 @@ fn take_over(socket: &Path, account: Account) -> Result<(), EmbeddedError> {
     }
     // Fix the owner if a gateway running as root created the folder but crashed before calling `chown`.
     if account.switch && found.uid() == 0 {
-        account.own(socket, 0o700)?;
+        account.set_owner(socket, 0o700)?;
     }
-    account.must_own(socket)
+    account.check_owner(socket)
 }
 
 #[cfg(test)]

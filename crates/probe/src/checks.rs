@@ -7,9 +7,9 @@ use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use crate::Trouble;
-use crate::connection::{Answer, Cut};
+use crate::connection::{DisconnectAt, Response};
 use crate::exchange::Outgoing;
-use crate::intent::Intent;
+use crate::placeholders::Placeholders;
 use crate::plan::Plan;
 use crate::report::{Check, Finding, Outcome, Report};
 use crate::state::Change;
@@ -19,9 +19,9 @@ const RACES: usize = 5;
 
 /// The first request, which the later checks repeat.
 struct First {
-    intent: Intent,
+    intent: Placeholders,
     request: Outgoing,
-    answer: Answer,
+    answer: Response,
     /// The service's response time for the first request.
     usual: Duration,
 }
@@ -63,7 +63,7 @@ impl Plan {
     /// Sends the first request and checks that it creates exactly one record. The inner `Result` says whether this
     /// check passed. An outer `Err` means that the probe can't run any checks.
     async fn once(&self) -> Result<(First, Result<String, Trouble>), Trouble> {
-        let intent = Intent::new();
+        let intent = Placeholders::new();
         let before = self.read(&intent).await?;
         let request = self.request(&intent, false)?;
         let connection = self.open().await?;
@@ -145,7 +145,7 @@ impl Plan {
 
     async fn race(&self) -> Result<String, Trouble> {
         for _ in 0..RACES {
-            let intent = Intent::new();
+            let intent = Placeholders::new();
             let before = self.read(&intent).await?;
             let request = self.request(&intent, false)?;
             // Open both connections first, so that the two requests arrive at nearly the same time.
@@ -173,11 +173,11 @@ impl Plan {
     }
 
     async fn lost_answer(&self, usual: Duration) -> Result<String, Trouble> {
-        for cut in [Cut::AtAnswer, Cut::After(usual / 2)] {
-            let intent = Intent::new();
+        for cut in [DisconnectAt::AtAnswer, DisconnectAt::After(usual / 2)] {
+            let intent = Placeholders::new();
             let before = self.read(&intent).await?;
             let request = self.request(&intent, false)?;
-            self.send_and_cut(request.clone(), cut).await?;
+            self.send_and_disconnect(request.clone(), cut).await?;
             let answer = self.deliver(&request).await?;
             // Wait before counting records, because the service may still be processing the disconnected request.
             sleep(usual * 2).await;
@@ -188,7 +188,7 @@ impl Plan {
         Ok("a retry after a lost response made one record".to_owned())
     }
 
-    fn expect_status(&self, wanted: u16, who: &str, answer: &Answer) -> Result<(), Trouble> {
+    fn expect_status(&self, wanted: u16, who: &str, answer: &Response) -> Result<(), Trouble> {
         if answer.status.as_u16() == wanted {
             return Ok(());
         }
@@ -199,7 +199,7 @@ impl Plan {
     }
 
     /// Checks that the response is a success or has the status in `expect.repeat`.
-    fn expect_success(&self, who: &str, answer: &Answer) -> Result<(), Trouble> {
+    fn expect_success(&self, who: &str, answer: &Response) -> Result<(), Trouble> {
         if answer.is_success() || self.expect.repeat == Some(answer.status.as_u16()) {
             return Ok(());
         }
@@ -209,7 +209,7 @@ impl Plan {
         )))
     }
 
-    fn same_id(&self, one: &Answer, other: &Answer) -> Result<(), Trouble> {
+    fn same_id(&self, one: &Response, other: &Response) -> Result<(), Trouble> {
         let Some(pointer) = &self.expect.id else {
             return Ok(());
         };
@@ -239,7 +239,7 @@ pub(crate) fn finding(check: Check, held: Result<String, Trouble>, took: Duratio
     }
 }
 
-fn id(answer: &Answer, pointer: &str) -> Option<Value> {
+fn id(answer: &Response, pointer: &str) -> Option<Value> {
     serde_json::from_slice::<Value>(&answer.body)
         .ok()?
         .pointer(pointer)

@@ -50,7 +50,7 @@ impl Client {
                     .to_owned(),
             ));
         }
-        let routes = Routes::of_file("client.mock", &surroundings.folder.join(&settings.mock))?;
+        let routes = Routes::from_file("client.mock", &surroundings.folder.join(&settings.mock))?;
         Ok(Self {
             command,
             routes: routes.losing_first_answers(),

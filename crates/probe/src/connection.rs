@@ -23,11 +23,11 @@ use crate::target::Target;
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// The maximum size of a response body, in bytes.
-const LONGEST: usize = 16 << 20;
+const MAX_RESPONSE_BYTES: usize = 16 << 20;
 
 /// An HTTP response with a fully buffered body.
 #[derive(Debug, Clone)]
-pub(crate) struct Answer {
+pub(crate) struct Response {
     pub(crate) status: StatusCode,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
@@ -35,7 +35,7 @@ pub(crate) struct Answer {
 
 /// Selects when the probe disconnects to simulate a lost response.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Cut {
+pub(crate) enum DisconnectAt {
     /// Disconnects this long after sending the request. The service may still be working.
     After(Duration),
     /// Disconnects when the response arrives. The service has done its work.
@@ -83,10 +83,16 @@ impl Connection {
         Ok(Self { sender, driver })
     }
 
-    pub(crate) async fn send(mut self, request: Request<Full<Bytes>>) -> Result<Answer, BoxError> {
+    pub(crate) async fn send(
+        mut self,
+        request: Request<Full<Bytes>>,
+    ) -> Result<Response, BoxError> {
         let (parts, body) = self.sender.send_request(request).await?.into_parts();
-        let body = Limited::new(body, LONGEST).collect().await?.to_bytes();
-        Ok(Answer {
+        let body = Limited::new(body, MAX_RESPONSE_BYTES)
+            .collect()
+            .await?
+            .to_bytes();
+        Ok(Response {
             status: parts.status,
             headers: parts.headers,
             body,
@@ -94,15 +100,15 @@ impl Connection {
     }
 
     /// Sends the request and closes the connection without reading the answer. Fails if the connection breaks first.
-    pub(crate) async fn send_and_cut(
+    pub(crate) async fn send_and_disconnect(
         mut self,
         request: Request<Full<Bytes>>,
-        cut: Cut,
+        cut: DisconnectAt,
     ) -> Result<(), BoxError> {
         let answer = self.sender.send_request(request);
         match cut {
-            Cut::After(time) => drop(timeout(time, answer).await.ok().transpose()?),
-            Cut::AtAnswer => drop(answer.await?),
+            DisconnectAt::After(time) => drop(timeout(time, answer).await.ok().transpose()?),
+            DisconnectAt::AtAnswer => drop(answer.await?),
         }
         self.driver.abort();
         // Wait for the connection task to end, so that the socket is closed before returning.
@@ -126,7 +132,7 @@ fn tls() -> Result<ClientConfig, BoxError> {
         .with_no_client_auth())
 }
 
-impl Answer {
+impl Response {
     /// Whether the request was carried out. Redirects count as failures, except for 302 and 303, which are the usual
     /// responses to a submitted form.
     pub(crate) fn is_success(&self) -> bool {

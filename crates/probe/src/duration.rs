@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use serde::de::Deserializer;
 
-use crate::written::Written;
+use crate::setting_visitor::SettingVisitor;
 
 pub(crate) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<Duration, D::Error> {
     let expected = "a duration in quotes with its unit, as in \"200ms\" or \"10s\",";
-    Written {
+    SettingVisitor {
         expected,
         text: parse,
         number: None,

@@ -10,11 +10,11 @@ use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::Trouble;
-use crate::connection::{Answer, Connection, Cut};
+use crate::connection::{Connection, DisconnectAt, Response};
 use crate::headers::Headers;
-use crate::intent::Intent;
+use crate::placeholders::Placeholders;
 use crate::plan::Plan;
-use crate::state::{Change, Place, Reading, State};
+use crate::state::{Change, State, StateSource, StateValue};
 use crate::template::Template;
 
 const USER_AGENT: HeaderValue =
@@ -28,7 +28,7 @@ pub(crate) type Outgoing = Request<Full<Bytes>>;
 impl Plan {
     /// Builds the scenario's request, with placeholder values from `intent`. If `other` is true, the request has the
     /// same idempotency key but a different body.
-    pub(crate) fn request(&self, intent: &Intent, other: bool) -> Result<Outgoing, Trouble> {
+    pub(crate) fn request(&self, intent: &Placeholders, other: bool) -> Result<Outgoing, Trouble> {
         let body = match &self.other_body {
             Some(template) if other => intent.fill(template),
             None if other => intent.other().fill(&self.body),
@@ -42,7 +42,7 @@ impl Plan {
         method: &Method,
         path: &Template,
         headers: &Headers,
-        intent: &Intent,
+        intent: &Placeholders,
         body: String,
     ) -> Result<Outgoing, Trouble> {
         let mut lines = HeaderMap::new();
@@ -85,7 +85,7 @@ impl Plan {
         &self,
         connection: Connection,
         request: Outgoing,
-    ) -> Result<Answer, Trouble> {
+    ) -> Result<Response, Trouble> {
         let name = format!("{} {}", request.method(), request.uri());
         match timeout(self.timeout, connection.send(request)).await {
             Ok(Ok(answer)) => Ok(answer),
@@ -101,7 +101,7 @@ impl Plan {
     }
 
     /// Sends a request. If the service reports that another attempt is still running, retries until the timeout.
-    pub(crate) async fn deliver(&self, request: &Outgoing) -> Result<Answer, Trouble> {
+    pub(crate) async fn deliver(&self, request: &Outgoing) -> Result<Response, Trouble> {
         let until = Instant::now() + self.timeout;
         loop {
             let answer = self.send(self.open().await?, request.clone()).await?;
@@ -113,10 +113,14 @@ impl Plan {
     }
 
     /// Sends a request and closes the connection without reading the answer.
-    pub(crate) async fn send_and_cut(&self, request: Outgoing, cut: Cut) -> Result<(), Trouble> {
+    pub(crate) async fn send_and_disconnect(
+        &self,
+        request: Outgoing,
+        cut: DisconnectAt,
+    ) -> Result<(), Trouble> {
         let connection = self.open().await?;
         let name = format!("{} {}", request.method(), request.uri());
-        match timeout(self.timeout, connection.send_and_cut(request, cut)).await {
+        match timeout(self.timeout, connection.send_and_disconnect(request, cut)).await {
             // The connection broke, so the service may never have seen the request. Report an error, because the retry
             // would then be the service's first request, and the check would pass without testing a duplicate.
             Ok(Err(error)) => Err(Trouble::new(format!(
@@ -130,13 +134,13 @@ impl Plan {
     }
 
     /// Returns whether the response status means that another request with the same key is still in progress.
-    pub(crate) fn is_running(&self, answer: &Answer) -> bool {
+    pub(crate) fn is_running(&self, answer: &Response) -> bool {
         let status = answer.status.as_u16();
         status == self.expect.running && self.expect.repeat != Some(status)
     }
 
     /// Formats a response's status and the beginning of its body for an error message.
-    pub(crate) fn summary(&self, answer: &Answer) -> String {
+    pub(crate) fn summary(&self, answer: &Response) -> String {
         let body = self.secrets.excerpt(&answer.body);
         let place = answer
             .location()
@@ -153,13 +157,16 @@ impl Plan {
     }
 
     /// Reads the service's current value for each `[[state]]` entry of the scenario.
-    pub(crate) async fn read(&self, intent: &Intent) -> Result<Vec<(String, Reading)>, Trouble> {
+    pub(crate) async fn read(
+        &self,
+        intent: &Placeholders,
+    ) -> Result<Vec<(String, StateValue)>, Trouble> {
         sleep(self.wait).await;
         let mut readings = Vec::with_capacity(self.states.len());
         for state in &self.states {
             readings.push(match &state.place {
-                Place::Get(path) => self.get(state, path, intent).await?,
-                Place::Command(words) => {
+                StateSource::Get(path) => self.get(state, path, intent).await?,
+                StateSource::Command(words) => {
                     let words: Vec<String> = words.iter().map(|word| intent.fill(word)).collect();
                     self.run_command(state, &words).await?
                 }
@@ -171,8 +178,8 @@ impl Plan {
     /// Reads the state again, and pairs each value with its earlier reading.
     pub(crate) async fn changes(
         &self,
-        intent: &Intent,
-        before: Vec<(String, Reading)>,
+        intent: &Placeholders,
+        before: Vec<(String, StateValue)>,
     ) -> Result<Vec<Change>, Trouble> {
         let after = self.read(intent).await?;
         let changes = before.into_iter().zip(after);
@@ -189,8 +196,8 @@ impl Plan {
         &self,
         state: &State,
         path: &Template,
-        intent: &Intent,
-    ) -> Result<(String, Reading), Trouble> {
+        intent: &Placeholders,
+    ) -> Result<(String, StateValue), Trouble> {
         let place = intent.fill(path);
         let request = self.outgoing(
             &Method::GET,
@@ -201,7 +208,7 @@ impl Plan {
         )?;
         let answer = self.send(self.open().await?, request).await?;
         let reading = match answer.status {
-            StatusCode::NOT_FOUND => Reading::Missing,
+            StatusCode::NOT_FOUND => StateValue::Missing,
             status if status.is_success() => state.find(&answer.body).map_err(|trouble| {
                 Trouble::new(format!("the response to GET {place} {trouble}"))
             })?,
@@ -219,7 +226,7 @@ impl Plan {
         &self,
         state: &State,
         words: &[String],
-    ) -> Result<(String, Reading), Trouble> {
+    ) -> Result<(String, StateValue), Trouble> {
         // Show only the program's name in errors, because its arguments may contain a password.
         let program = format!("`{}`", words[0]);
         let mut command = Command::new(&words[0]);
@@ -254,9 +261,9 @@ impl Plan {
     }
 
     /// Masks secrets in a value that was read from the service, in case an id contains a secret.
-    fn mask_secrets(&self, reading: Reading) -> Reading {
+    fn mask_secrets(&self, reading: StateValue) -> StateValue {
         match reading {
-            Reading::Id(id) => Reading::Id(self.secrets.hide(&id)),
+            StateValue::Id(id) => StateValue::Id(self.secrets.hide(&id)),
             other => other,
         }
     }

@@ -5,7 +5,7 @@ use std::fmt;
 
 use http::header::{AUTHORIZATION, COOKIE, HeaderName, HeaderValue, PROXY_AUTHORIZATION};
 
-use crate::intent::{Intent, is_place};
+use crate::placeholders::{Placeholders, is_placeholder};
 use crate::secrets::Secrets;
 use crate::template::Template;
 
@@ -55,7 +55,7 @@ impl Headers {
             };
             // Placeholders expand to letters and digits only, so if the header is valid with these sample values, it is
             // valid with any.
-            if HeaderValue::from_str(&Intent::new().fill(&value)).is_err() {
+            if HeaderValue::from_str(&Placeholders::new().fill(&value)).is_err() {
                 complaints.push(format!(
                     "{setting} has a character that is invalid in a header, such as a line break"
                 ));
@@ -71,7 +71,10 @@ impl Headers {
     }
 
     /// Returns the headers for a request, with their placeholders filled in.
-    pub(crate) fn fill(&self, intent: &Intent) -> impl Iterator<Item = (HeaderName, HeaderValue)> {
+    pub(crate) fn fill(
+        &self,
+        intent: &Placeholders,
+    ) -> impl Iterator<Item = (HeaderName, HeaderValue)> {
         self.0.iter().filter_map(|(name, value)| {
             let mut value = HeaderValue::from_str(&intent.fill(value)).ok()?;
             value.set_sensitive(true);
@@ -98,11 +101,11 @@ fn value(
             ));
         }
         secrets.add(name, secret);
-        template.append(Template::new(before, is_place));
+        template.append(Template::new(before, is_placeholder));
         // Add the secret as literal text, so that braces in it are not read as placeholders.
         template.push(secret.clone());
         rest = after;
     }
-    template.append(Template::new(rest, is_place));
+    template.append(Template::new(rest, is_placeholder));
     Ok(template)
 }

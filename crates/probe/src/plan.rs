@@ -7,12 +7,12 @@ use serde::Deserialize;
 use std::collections::BTreeMap;
 
 use crate::headers::Headers;
-use crate::intent::{Intent, is_place};
+use crate::placeholders::{Placeholders, is_placeholder};
 use crate::refused::Refused;
 use crate::report::Check;
 use crate::scenario::{Settings, Surroundings};
 use crate::secrets::Secrets;
-use crate::state::{Place, State};
+use crate::state::{State, StateSource};
 use crate::target::Target;
 use crate::template::Template;
 
@@ -132,10 +132,11 @@ impl Plan {
         let method = method(&request.method)
             .map_err(|trouble| complaints.push(trouble))
             .ok();
-        let [path, body] = [&request.path, &request.body].map(|text| Template::new(text, is_place));
+        let [path, body] =
+            [&request.path, &request.body].map(|text| Template::new(text, is_placeholder));
         let other_body = request
             .other_body
-            .map(|text| Template::new(&text, is_place));
+            .map(|text| Template::new(&text, is_placeholder));
         check_path("request.path", &path, &mut complaints);
 
         let has = |place| headers.has(place) || path.has(place) || body.has(place);
@@ -191,7 +192,7 @@ impl Plan {
         for state in settings.state {
             match State::new(state) {
                 Ok(state) => {
-                    if let Place::Get(path) = &state.place {
+                    if let StateSource::Get(path) = &state.place {
                         check_path("state.get", path, &mut complaints);
                     }
                     states.push(state);
@@ -252,7 +253,7 @@ fn method(name: &str) -> Result<Method, String> {
 
 /// Validates a path template. Placeholders expand to letters and digits only, so checking one expansion is enough.
 fn check_path(setting: &str, path: &Template, complaints: &mut Vec<String>) {
-    let path = Intent::new().fill(path);
+    let path = Placeholders::new().fill(path);
     if !path.starts_with('/') || path.contains('#') || path.parse::<Uri>().is_err() {
         complaints.push(format!(
             "`{setting}` is not a valid path: begin with / and percent-encode special characters"

@@ -3,9 +3,9 @@
 use std::fmt;
 
 /// Marks the end of a truncated excerpt.
-const CUT: &str = "…";
+const ELLIPSIS: &str = "…";
 /// The maximum number of characters of a response that are quoted in a message.
-const LONGEST: usize = 300;
+const MAX_EXCERPT_CHARS: usize = 300;
 
 /// The names and values of the environment variables that a scenario uses through `${NAME}`. The values are masked in
 /// all output.
@@ -47,8 +47,8 @@ impl Secrets {
     pub(crate) fn excerpt(&self, text: &[u8]) -> String {
         let text = self.hide(&String::from_utf8_lossy(text));
         let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
-        match line.char_indices().nth(LONGEST) {
-            Some((end, _)) => format!("{}{CUT}", &line[..end]),
+        match line.char_indices().nth(MAX_EXCERPT_CHARS) {
+            Some((end, _)) => format!("{}{ELLIPSIS}", &line[..end]),
             None => line,
         }
     }

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::Trouble;
-use crate::intent::is_place;
+use crate::placeholders::is_placeholder;
 use crate::template::Template;
 
 #[derive(Debug, Deserialize)]
@@ -36,14 +36,14 @@ pub(crate) enum Kind {
 /// took effect.
 #[derive(Debug, Clone)]
 pub(crate) struct State {
-    pub(crate) place: Place,
+    pub(crate) place: StateSource,
     pointer: String,
     kind: Kind,
 }
 
 /// Selects how the probe reads a value of the service's state.
 #[derive(Debug, Clone)]
-pub(crate) enum Place {
+pub(crate) enum StateSource {
     /// Sends a GET request to this path on the service.
     Get(Template),
     /// Runs this command (a program and its arguments) and reads its output.
@@ -54,17 +54,17 @@ impl State {
     pub(crate) fn new(settings: StateSettings) -> Result<Self, String> {
         let place = match (settings.get, settings.command) {
             (Some(path), None) if path.starts_with('/') => {
-                Place::Get(Template::new(&path, is_place))
+                StateSource::Get(Template::new(&path, is_placeholder))
             }
             (Some(path), None) => {
                 return Err(format!(
                     "`state.get` is `{path}`: write a path that begins with /"
                 ));
             }
-            (None, Some(command)) if !command.is_empty() => Place::Command(
+            (None, Some(command)) if !command.is_empty() => StateSource::Command(
                 command
                     .iter()
-                    .map(|word| Template::new(word, is_place))
+                    .map(|word| Template::new(word, is_placeholder))
                     .collect(),
             ),
             _ => return Err("each [[state]] needs either `get` or `command`".to_owned()),
@@ -84,13 +84,13 @@ impl State {
 
     /// Finds the value in a body or in a command's output. Text that is not JSON is treated as one string, which can
     /// serve as an id.
-    pub(crate) fn find(&self, text: &[u8]) -> Result<Reading, Trouble> {
+    pub(crate) fn find(&self, text: &[u8]) -> Result<StateValue, Trouble> {
         let document = serde_json::from_slice(text)
             .unwrap_or_else(|_| Value::from(String::from_utf8_lossy(text).trim().to_owned()));
         let value = match (self.kind, document.pointer(&self.pointer)) {
             (_, Some(value)) => value,
             // A missing id is not an error, because the list of records may still be empty.
-            (Kind::Id, None) => return Ok(Reading::Missing),
+            (Kind::Id, None) => return Ok(StateValue::Missing),
             (Kind::Count, None) => {
                 return Err(Trouble::new(format!(
                     "has nothing at the JSON pointer `{}`",
@@ -99,16 +99,16 @@ impl State {
             }
         };
         match (self.kind, value) {
-            (Kind::Count, Value::Array(list)) => Ok(Reading::Count(i64::try_from(list.len()).unwrap_or(i64::MAX))),
-            (Kind::Count, value) => value.as_i64().map(Reading::Count).ok_or_else(|| {
+            (Kind::Count, Value::Array(list)) => Ok(StateValue::Count(i64::try_from(list.len()).unwrap_or(i64::MAX))),
+            (Kind::Count, value) => value.as_i64().map(StateValue::Count).ok_or_else(|| {
                 let place = if self.pointer.is_empty() { "" } else { " at its pointer" };
                 Trouble::new(format!(
                     "has neither an integer nor a list{place}: correct `pointer`, or write `kind = \"id\"` if it identifies the newest record"
                 ))
             }),
-            (Kind::Id, Value::Null) => Ok(Reading::Missing),
-            (Kind::Id, Value::String(id)) => Ok(Reading::Id(id.clone())),
-            (Kind::Id, value) => Ok(Reading::Id(value.to_string())),
+            (Kind::Id, Value::Null) => Ok(StateValue::Missing),
+            (Kind::Id, Value::String(id)) => Ok(StateValue::Id(id.clone())),
+            (Kind::Id, value) => Ok(StateValue::Id(value.to_string())),
         }
     }
 
@@ -124,14 +124,14 @@ impl State {
 
 /// The result of reading the state once.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Reading {
+pub(crate) enum StateValue {
     /// There is no record yet.
     Missing,
     Count(i64),
     Id(String),
 }
 
-impl Reading {
+impl StateValue {
     fn count(&self) -> i64 {
         if let Self::Count(count) = self {
             *count
@@ -141,7 +141,7 @@ impl Reading {
     }
 }
 
-impl fmt::Display for Reading {
+impl fmt::Display for StateValue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Missing => f.write_str("nothing"),
@@ -155,8 +155,8 @@ impl fmt::Display for Reading {
 #[derive(Debug)]
 pub(crate) struct Change {
     pub(crate) label: String,
-    pub(crate) before: Reading,
-    pub(crate) after: Reading,
+    pub(crate) before: StateValue,
+    pub(crate) after: StateValue,
 }
 
 impl Change {
@@ -164,7 +164,7 @@ impl Change {
     /// 1, because a changed id does not show how many records are new.
     pub(crate) fn made(&self) -> i64 {
         match (&self.before, &self.after) {
-            (Reading::Id(_), _) | (_, Reading::Id(_)) => i64::from(self.before != self.after),
+            (StateValue::Id(_), _) | (_, StateValue::Id(_)) => i64::from(self.before != self.after),
             (before, after) => after.count().saturating_sub(before.count()),
         }
     }

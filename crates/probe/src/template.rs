@@ -9,7 +9,7 @@ pub(crate) struct Template(Vec<Part>);
 #[derive(Debug, Clone)]
 enum Part {
     Text(String),
-    Place(String),
+    Placeholder(String),
 }
 
 impl Template {
@@ -29,7 +29,7 @@ impl Template {
                 Some(name) => {
                     plain.push_str(&rest[..open]);
                     template.push(std::mem::take(&mut plain));
-                    template.0.push(Part::Place(name.to_owned()));
+                    template.0.push(Part::Placeholder(name.to_owned()));
                     rest = &inner[name.len() + 1..];
                 }
                 None => {
@@ -56,7 +56,7 @@ impl Template {
     pub(crate) fn has(&self, name: &str) -> bool {
         self.0
             .iter()
-            .any(|part| matches!(part, Part::Place(place) if place == name))
+            .any(|part| matches!(part, Part::Placeholder(place) if place == name))
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -69,7 +69,7 @@ impl Template {
     pub(crate) fn fill(&self, value: impl Fn(&str) -> String) -> String {
         let part = |part: &Part| match part {
             Part::Text(text) => text.clone(),
-            Part::Place(name) => value(name),
+            Part::Placeholder(name) => value(name),
         };
         self.0.iter().map(part).collect()
     }

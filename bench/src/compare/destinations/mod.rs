@@ -18,9 +18,9 @@ use futures_util::future::try_join_all;
 use super::hookgate::{Drained, Handlers, Hookgate};
 use super::outcome::{Outcome, Side};
 use super::race::check;
-use super::stage::{Stage, emptied_with};
+use super::testbed::{Testbed, emptied_with};
 use super::{daemon, drains};
-use crate::{Failed, documents};
+use crate::{BoxError, documents};
 
 /// The usual backlog is this many times too long for the emulator of SQS.
 const SQS_SHARE: usize = 50;
@@ -44,13 +44,13 @@ pub(crate) const LIGHT: [Kind; 3] = [Kind::Nats, Kind::Redis, Kind::Table];
 /// A running server. It ends when it is dropped.
 trait Server {
     /// Creates an empty queue, and returns the lines of a `[[forward]]` that lead to it.
-    async fn create(&self, queue: &str) -> Result<String, Failed>;
+    async fn create(&self, queue: &str) -> Result<String, BoxError>;
 
     /// Lets the server's own client send these bodies, and returns how long it took until all were confirmed.
-    async fn send(&self, queue: &str, load: &Load) -> Result<Duration, Failed>;
+    async fn send(&self, queue: &str, load: &Load) -> Result<Duration, BoxError>;
 
     /// Removes a queue, and returns how many messages it had.
-    async fn remove(&self, queue: &str) -> Result<usize, Failed>;
+    async fn remove(&self, queue: &str) -> Result<usize, BoxError>;
 }
 
 /// What a server's own client sends.
@@ -65,79 +65,83 @@ impl Load {
     /// Each place sends its share of the events, one after the other. `send` gets the place and a body.
     async fn timed(
         &self,
-        send: impl AsyncFn(usize, Bytes) -> Result<(), Failed>,
-    ) -> Result<Duration, Failed> {
+        send: impl AsyncFn(usize, Bytes) -> Result<(), BoxError>,
+    ) -> Result<Duration, BoxError> {
         let (began, send) = (Instant::now(), &send);
         try_join_all((0..self.places).map(|place| async move {
             for n in (place..self.events).step_by(self.places) {
                 send(place, self.bodies[n % self.bodies.len()].clone()).await?;
             }
-            Ok::<_, Failed>(())
+            Ok::<_, BoxError>(())
         }))
         .await?;
         Ok(began.elapsed())
     }
 }
 
-pub(crate) async fn run(stage: &Stage<'_>, rounds: usize, kind: Kind) -> Result<Outcome, Failed> {
+pub(crate) async fn run(
+    testbed: &Testbed<'_>,
+    rounds: usize,
+    kind: Kind,
+) -> Result<Outcome, BoxError> {
     match kind {
         Kind::Nats => {
             race(
-                stage,
+                testbed,
                 rounds,
                 "to-nats",
-                nats::start(stage).await,
-                stage.jobs,
+                nats::start(testbed).await,
+                testbed.jobs,
             )
             .await
         }
         Kind::Redis => {
             race(
-                stage,
+                testbed,
                 rounds,
                 "to-redis",
-                redis::start(stage).await,
-                stage.jobs,
+                redis::start(testbed).await,
+                testbed.jobs,
             )
             .await
         }
         Kind::Rabbitmq => {
             race(
-                stage,
+                testbed,
                 rounds,
                 "to-rabbitmq",
-                rabbitmq::start(stage).await,
-                stage.jobs,
+                rabbitmq::start(testbed).await,
+                testbed.jobs,
             )
             .await
         }
         Kind::Kafka => {
             race(
-                stage,
+                testbed,
                 rounds,
                 "to-kafka",
-                python::kafka(stage).await,
-                stage.jobs,
+                python::kafka(testbed).await,
+                testbed.jobs,
             )
             .await
         }
         Kind::Sqs => {
             race(
-                stage,
+                testbed,
                 rounds,
                 "to-sqs",
-                python::sqs(stage).await,
-                stage.jobs.div_ceil(SQS_SHARE),
+                python::sqs(testbed).await,
+                testbed.jobs.div_ceil(SQS_SHARE),
             )
             .await
         }
         Kind::Table => {
             race(
-                stage,
+                testbed,
                 rounds,
                 "to-table",
-                table::start(stage).await,
-                stage.jobs,
+                table::start(testbed).await,
+                testbed.jobs,
             )
             .await
         }
@@ -146,12 +150,12 @@ pub(crate) async fn run(stage: &Stage<'_>, rounds: usize, kind: Kind) -> Result<
 
 /// A server that does not start is named, and left out.
 async fn race(
-    stage: &Stage<'_>,
+    testbed: &Testbed<'_>,
     rounds: usize,
     name: &'static str,
-    server: Result<impl Server, Failed>,
+    server: Result<impl Server, BoxError>,
     events: usize,
-) -> Result<Outcome, Failed> {
+) -> Result<Outcome, BoxError> {
     let mut outcome = Outcome {
         name,
         ..Outcome::default()
@@ -167,7 +171,7 @@ async fn race(
     };
     let load = Load {
         events,
-        places: stage.places,
+        places: testbed.places,
         bodies: documents::all().into_iter().map(Bytes::from).collect(),
     };
     let (mut ours, mut http, mut own) = (Vec::new(), Vec::new(), Vec::new());
@@ -180,7 +184,8 @@ async fn race(
             } else {
                 Some(server.create(&queue).await?)
             };
-            let drained = drain(stage, lines, if is_http { stage.jobs } else { events }).await?;
+            let drained =
+                drain(testbed, lines, if is_http { testbed.jobs } else { events }).await?;
             check(&mut outcome, false, &drained);
             if is_http {
                 http.push(drained.rate());
@@ -205,33 +210,37 @@ async fn race(
         );
     }
     outcome.ours = Side::rates("jobs/s", ours);
-    outcome.beside("http", Side::rates("jobs/s", http));
-    outcome.beside("own client", Side::rates("messages/s", own));
+    outcome.add_peer("http", Side::rates("jobs/s", http));
+    outcome.add_peer("own client", Side::rates("messages/s", own));
     Ok(outcome)
 }
 
 /// Drains a backlog with the forward in `lines`, or else to HTTP. Only an HTTP endpoint can tell when its first event
 /// came, so the time is that from the start of the first attempt to the end of the last.
-async fn drain(stage: &Stage<'_>, lines: Option<String>, events: usize) -> Result<Drained, Failed> {
+async fn drain(
+    testbed: &Testbed<'_>,
+    lines: Option<String>,
+    events: usize,
+) -> Result<Drained, BoxError> {
     let (plain, backlog) = (
-        drains::plain_forward(stage, events),
+        drains::plain_forward(testbed, events),
         format!("forward_{events}"),
     );
-    if !stage.has(&backlog).await? {
-        plain.fill(stage, &backlog).await?;
+    if !testbed.has(&backlog).await? {
+        plain.fill(testbed, &backlog).await?;
     }
     let is_http = lines.is_none();
     let handlers = lines.map_or(plain.handlers.clone(), Handlers::Elsewhere);
-    stage.copy(&backlog, "leg").await?;
-    let pool = stage.connect("leg").await?;
+    testbed.copy(&backlog, "leg").await?;
+    let pool = testbed.connect("leg").await?;
     let running = Hookgate { handlers, ..plain }
-        .start(stage, "leg", r#"["worker"]"#)
+        .start(testbed, "leg", r#"["worker"]"#)
         .await?;
     let left = emptied_with(
         &pool,
         super::hookgate::UNFINISHED,
         0,
-        stage.time_limits,
+        testbed.time_limits,
         PAUSE,
     )
     .await?
@@ -247,7 +256,7 @@ async fn drain(stage: &Stage<'_>, lines: Option<String>, events: usize) -> Resul
     let (done, error, seconds): (i64, Option<String>, f64) =
         sqlx::query_as(summary).fetch_one(&pool).await?;
     pool.close().await;
-    stage.remove("leg").await?;
+    testbed.remove("leg").await?;
     if let Some(error) = error {
         return Err(format!("an attempt failed: {error}").into());
     }

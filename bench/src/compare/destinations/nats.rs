@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use super::daemon::{Daemon, folder, installed, ports};
 use super::headers::HEADERS;
 use super::{Load, Server};
-use crate::Failed;
-use crate::compare::stage::Stage;
+use crate::BoxError;
+use crate::compare::testbed::Testbed;
 
 pub(super) struct Nats {
     url: String,
@@ -17,7 +17,7 @@ pub(super) struct Nats {
     _daemon: Daemon,
 }
 
-pub(super) async fn start(stage: &Stage<'_>) -> Result<Nats, Failed> {
+pub(super) async fn start(testbed: &Testbed<'_>) -> Result<Nats, BoxError> {
     let [port] = ports()?;
     let mut command = Command::new(installed("nats-server", "/usr/sbin")?);
     command.args([
@@ -29,7 +29,8 @@ pub(super) async fn start(stage: &Stage<'_>) -> Result<Nats, Failed> {
         "--port",
         &port.to_string(),
     ]);
-    let (_daemon, _) = Daemon::start(&mut command, &folder(stage, &[])?, "Server is ready").await?;
+    let (_daemon, _) =
+        Daemon::start(&mut command, &folder(testbed, &[])?, "Server is ready").await?;
     let url = format!("nats://127.0.0.1:{port}");
     Ok(Nats {
         client: async_nats::connect(url.as_str()).await?,
@@ -39,7 +40,7 @@ pub(super) async fn start(stage: &Stage<'_>) -> Result<Nats, Failed> {
 }
 
 impl Nats {
-    async fn call(&self, action: &str, stream: &str, body: String) -> Result<Value, Failed> {
+    async fn call(&self, action: &str, stream: &str, body: String) -> Result<Value, BoxError> {
         let reply = self
             .client
             .request(format!("$JS.API.STREAM.{action}.{stream}"), body.into())
@@ -54,7 +55,7 @@ impl Nats {
 }
 
 impl Server for Nats {
-    async fn create(&self, queue: &str) -> Result<String, Failed> {
+    async fn create(&self, queue: &str) -> Result<String, BoxError> {
         self.call(
             "CREATE",
             queue,
@@ -64,7 +65,7 @@ impl Server for Nats {
         Ok(format!("to = {:?}\nsubject = {queue:?}", self.url))
     }
 
-    async fn send(&self, queue: &str, load: &Load) -> Result<Duration, Failed> {
+    async fn send(&self, queue: &str, load: &Load) -> Result<Duration, BoxError> {
         load.timed(async |_, body| {
             let mut headers = async_nats::HeaderMap::new();
             for (name, value) in HEADERS {
@@ -80,7 +81,7 @@ impl Server for Nats {
         .await
     }
 
-    async fn remove(&self, queue: &str) -> Result<usize, Failed> {
+    async fn remove(&self, queue: &str) -> Result<usize, BoxError> {
         let count = self.call("INFO", queue, String::new()).await?["state"]["messages"].take();
         self.call("DELETE", queue, String::new()).await?;
         Ok(serde_json::from_value(count)?)

@@ -6,8 +6,8 @@ use std::time::Duration;
 use super::daemon::{Daemon, folder};
 use super::interpreter::python;
 use super::{Load, Server};
-use crate::compare::stage::Stage;
-use crate::{Failed, documents};
+use crate::compare::testbed::Testbed;
+use crate::{BoxError, documents};
 
 const FILES: [(&str, &str); 5] = [
     (
@@ -38,8 +38,8 @@ pub(super) struct Emulator {
     _daemon: Daemon,
 }
 
-pub(super) async fn kafka(stage: &Stage<'_>) -> Result<Emulator, Failed> {
-    let (folder, client) = (prepare(stage)?, "kafka_client.py");
+pub(super) async fn kafka(testbed: &Testbed<'_>) -> Result<Emulator, BoxError> {
+    let (folder, client) = (prepare(testbed)?, "kafka_client.py");
     let (_daemon, line) =
         Daemon::start(python().args([client, "serve"]), &folder, "listening on").await?;
     let address = line.rsplit(' ').next().unwrap_or_default().to_owned();
@@ -53,8 +53,8 @@ pub(super) async fn kafka(stage: &Stage<'_>) -> Result<Emulator, Failed> {
     })
 }
 
-pub(super) async fn sqs(stage: &Stage<'_>) -> Result<Emulator, Failed> {
-    let folder = prepare(stage)?;
+pub(super) async fn sqs(testbed: &Testbed<'_>) -> Result<Emulator, BoxError> {
+    let folder = prepare(testbed)?;
     // The first line is the port, unless it begins an error.
     let (_daemon, line) = Daemon::start(python().arg("serve_aws.py"), &folder, "").await?;
     let port: u16 = line
@@ -77,8 +77,8 @@ pub(super) async fn sqs(stage: &Stage<'_>) -> Result<Emulator, Failed> {
     })
 }
 
-fn prepare(stage: &Stage<'_>) -> Result<PathBuf, Failed> {
-    let folder = folder(stage, &FILES)?;
+fn prepare(testbed: &Testbed<'_>) -> Result<PathBuf, BoxError> {
+    let folder = folder(testbed, &FILES)?;
     std::fs::write(
         folder.join("documents.json"),
         serde_json::to_string(&documents::all())?,
@@ -88,7 +88,7 @@ fn prepare(stage: &Stage<'_>) -> Result<PathBuf, Failed> {
 
 impl Emulator {
     /// Runs a function of the client, and returns what it prints.
-    async fn call(&self, action: &str, queue: &str, numbers: &[usize]) -> Result<String, Failed> {
+    async fn call(&self, action: &str, queue: &str, numbers: &[usize]) -> Result<String, BoxError> {
         let mut command = tokio::process::Command::from(python());
         command
             .args([self.client, action, self.address.as_str(), queue])
@@ -111,12 +111,12 @@ impl Emulator {
 }
 
 impl Server for Emulator {
-    async fn create(&self, queue: &str) -> Result<String, Failed> {
+    async fn create(&self, queue: &str) -> Result<String, BoxError> {
         self.call("create", queue, &[]).await?;
         Ok(self.lines.replace("{queue}", queue))
     }
 
-    async fn send(&self, queue: &str, load: &Load) -> Result<Duration, Failed> {
+    async fn send(&self, queue: &str, load: &Load) -> Result<Duration, BoxError> {
         Ok(Duration::try_from_secs_f64(
             self.call("send", queue, &[load.events, load.places])
                 .await?
@@ -124,7 +124,7 @@ impl Server for Emulator {
         )?)
     }
 
-    async fn remove(&self, queue: &str) -> Result<usize, Failed> {
+    async fn remove(&self, queue: &str) -> Result<usize, BoxError> {
         Ok(self.call("count", queue, &[]).await?.parse()?)
     }
 }

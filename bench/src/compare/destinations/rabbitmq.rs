@@ -17,8 +17,8 @@ use tokio::sync::Notify;
 use super::daemon::{Daemon, folder, installed, ports};
 use super::headers::HEADERS;
 use super::{Load, Server};
-use crate::Failed;
-use crate::compare::stage::Stage;
+use crate::BoxError;
+use crate::compare::testbed::Testbed;
 
 const NODE: &str = include_str!("../../../../tests/support/src/rabbitmq.sh");
 
@@ -29,13 +29,13 @@ pub(super) struct RabbitMq {
     _daemon: Daemon,
 }
 
-pub(super) async fn start(stage: &Stage<'_>) -> Result<RabbitMq, Failed> {
+pub(super) async fn start(testbed: &Testbed<'_>) -> Result<RabbitMq, BoxError> {
     // What Debian puts into `PATH` runs only as root, and with the system's data.
     let program = installed("rabbitmq-server", "/usr/lib/rabbitmq/bin")?;
     let [port, epmd_port, node_port] = ports()?;
     let config = format!(r#"[{{rabbit, [{{tcp_listeners, [{{"127.0.0.1", {port}}}]}}]}}]."#);
     let folder = folder(
-        stage,
+        testbed,
         &[("rabbitmq.config", config.as_str()), ("rabbitmq.sh", NODE)],
     )?;
     let mut command = Command::new("sh");
@@ -60,7 +60,7 @@ pub(super) async fn start(stage: &Stage<'_>) -> Result<RabbitMq, Failed> {
 }
 
 impl Server for RabbitMq {
-    async fn create(&self, queue: &str) -> Result<String, Failed> {
+    async fn create(&self, queue: &str) -> Result<String, BoxError> {
         self.channel
             .queue_declare(QueueDeclareArguments::durable_client_named(queue))
             .await?;
@@ -70,7 +70,7 @@ impl Server for RabbitMq {
         ))
     }
 
-    async fn send(&self, queue: &str, load: &Load) -> Result<Duration, Failed> {
+    async fn send(&self, queue: &str, load: &Load) -> Result<Duration, BoxError> {
         let mut places = Vec::new();
         for _ in 0..load.places {
             let (channel, answered) = (
@@ -78,7 +78,7 @@ impl Server for RabbitMq {
                 Arc::new(Notify::new()),
             );
             channel
-                .register_callback(Answers(Arc::clone(&answered)))
+                .register_callback(ConfirmListener(Arc::clone(&answered)))
                 .await?;
             channel
                 .confirm_select(ConfirmSelectArguments::default())
@@ -106,7 +106,7 @@ impl Server for RabbitMq {
         .await
     }
 
-    async fn remove(&self, queue: &str) -> Result<usize, Failed> {
+    async fn remove(&self, queue: &str) -> Result<usize, BoxError> {
         Ok(self
             .channel
             .queue_delete(QueueDeleteArguments::new(queue))
@@ -116,10 +116,10 @@ impl Server for RabbitMq {
 }
 
 /// Tells a channel's sender that its one message is answered. A refusal shows in the queue's count.
-struct Answers(Arc<Notify>);
+struct ConfirmListener(Arc<Notify>);
 
 #[async_trait::async_trait]
-impl ChannelCallback for Answers {
+impl ChannelCallback for ConfirmListener {
     async fn publish_ack(&mut self, _: &Channel, _: Ack) {
         self.0.notify_one();
     }

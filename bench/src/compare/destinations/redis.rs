@@ -8,8 +8,8 @@ use redis::{AsyncConnectionConfig, Client, cmd};
 
 use super::daemon::{Daemon, folder, installed, ports};
 use super::{Load, Server};
-use crate::Failed;
-use crate::compare::stage::Stage;
+use crate::BoxError;
+use crate::compare::testbed::Testbed;
 
 pub(super) struct Redis {
     url: String,
@@ -17,7 +17,7 @@ pub(super) struct Redis {
     _daemon: Daemon,
 }
 
-pub(super) async fn start(stage: &Stage<'_>) -> Result<Redis, Failed> {
+pub(super) async fn start(testbed: &Testbed<'_>) -> Result<Redis, BoxError> {
     let [port] = ports()?;
     let mut command = Command::new(installed("redis-server", "/usr/bin")?);
     command.args([
@@ -30,7 +30,7 @@ pub(super) async fn start(stage: &Stage<'_>) -> Result<Redis, Failed> {
     ]);
     let (_daemon, _) = Daemon::start(
         &mut command,
-        &folder(stage, &[])?,
+        &folder(testbed, &[])?,
         "Ready to accept connections",
     )
     .await?;
@@ -49,11 +49,11 @@ pub(super) async fn start(stage: &Stage<'_>) -> Result<Redis, Failed> {
 }
 
 impl Server for Redis {
-    async fn create(&self, queue: &str) -> Result<String, Failed> {
+    async fn create(&self, queue: &str) -> Result<String, BoxError> {
         Ok(format!("to = {:?}\nstream = {queue:?}", self.url))
     }
 
-    async fn send(&self, queue: &str, load: &Load) -> Result<Duration, Failed> {
+    async fn send(&self, queue: &str, load: &Load) -> Result<Duration, BoxError> {
         load.timed(async |_, body| {
             let mut connection = self.connection.clone();
             Ok(cmd("XADD")
@@ -67,7 +67,7 @@ impl Server for Redis {
         .await
     }
 
-    async fn remove(&self, queue: &str) -> Result<usize, Failed> {
+    async fn remove(&self, queue: &str) -> Result<usize, BoxError> {
         let mut connection = self.connection.clone();
         let count = cmd("XLEN").arg(queue).query_async(&mut connection).await?;
         cmd("FLUSHALL").exec_async(&mut connection).await?;

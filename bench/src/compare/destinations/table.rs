@@ -10,8 +10,8 @@ use sqlx::{AssertSqlSafe, PgPool};
 use super::daemon::folder;
 use super::headers::HEADERS;
 use super::{Load, Server};
-use crate::Failed;
-use crate::compare::stage::Stage;
+use crate::BoxError;
+use crate::compare::testbed::Testbed;
 
 pub(super) struct Table {
     /// The file with the database's URL.
@@ -19,21 +19,21 @@ pub(super) struct Table {
     pool: PgPool,
 }
 
-pub(super) async fn start(stage: &Stage<'_>) -> Result<Table, Failed> {
-    stage.create("application").await?;
-    let url = stage.postgres.url_of("application")?;
+pub(super) async fn start(testbed: &Testbed<'_>) -> Result<Table, BoxError> {
+    testbed.create("application").await?;
+    let url = testbed.postgres.url_of("application")?;
     let pool = PgPoolOptions::new()
-        .max_connections(stage.places.try_into()?)
+        .max_connections(testbed.places.try_into()?)
         .test_before_acquire(false);
     Ok(Table {
         pool: pool.connect(&url).await?,
-        url: folder(stage, &[("url", url.as_str())])?.join("url"),
+        url: folder(testbed, &[("url", url.as_str())])?.join("url"),
     })
 }
 
 impl Server for Table {
     /// The forward creates its table.
-    async fn create(&self, queue: &str) -> Result<String, Failed> {
+    async fn create(&self, queue: &str) -> Result<String, BoxError> {
         Ok(format!(
             "to = {{ file = {:?} }}\ntable = {queue:?}",
             self.url
@@ -41,7 +41,7 @@ impl Server for Table {
     }
 
     /// Its table has the forward's two indexes and three large columns.
-    async fn send(&self, queue: &str, load: &Load) -> Result<Duration, Failed> {
+    async fn send(&self, queue: &str, load: &Load) -> Result<Duration, BoxError> {
         let create = format!(
             "create table {queue} (id text primary key, headers jsonb, body bytea, payload jsonb, written_in xid8);
              create index on {queue} (written_in, id)"
@@ -69,7 +69,7 @@ impl Server for Table {
         .await
     }
 
-    async fn remove(&self, queue: &str) -> Result<usize, Failed> {
+    async fn remove(&self, queue: &str) -> Result<usize, BoxError> {
         let count: i64 = sqlx::query_scalar(AssertSqlSafe(format!("select count(*) from {queue}")))
             .fetch_one(&self.pool)
             .await?;

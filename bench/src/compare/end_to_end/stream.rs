@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::load::{Signed, connect};
 use crate::tally::{EVENT, KEY, number};
-use crate::{Failed, sink};
+use crate::{BoxError, sink};
 
 pub(super) const CONNECTIONS: usize = 64;
 /// The longest wait for an answer.
@@ -57,7 +57,7 @@ pub(super) struct Stream {
 }
 
 impl Stream {
-    pub(super) async fn open(plan: Plan) -> Result<Self, Failed> {
+    pub(super) async fn open(plan: Plan) -> Result<Self, BoxError> {
         let counts = Arc::new(Counts {
             room: Semaphore::new(plan.window),
             next: AtomicUsize::new(0),
@@ -89,7 +89,7 @@ impl Stream {
         signed: &Arc<Signed>,
         to: SocketAddr,
         path: &'static str,
-    ) -> Result<f64, Failed> {
+    ) -> Result<f64, BoxError> {
         let mut senders = JoinSet::new();
         for _ in 0..CONNECTIONS {
             senders.spawn(sender(
@@ -141,7 +141,7 @@ async fn sender(
     signed: Arc<Signed>,
     counts: Arc<Counts>,
     Plan { keys, twice, .. }: Plan,
-) -> Result<(), Failed> {
+) -> Result<(), BoxError> {
     let mut connection = connect(to).await?;
     while let Ok(room) = counts.room.acquire().await {
         room.forget();
@@ -166,7 +166,7 @@ async fn post(
     connection: &mut SendRequest<Full<Bytes>>,
     to: SocketAddr,
     request: Request<Full<Bytes>>,
-) -> Result<(), Failed> {
+) -> Result<(), BoxError> {
     // A server may close a connection that waited long for room.
     if connection.ready().await.is_err() {
         *connection = connect(to).await?;
@@ -195,7 +195,7 @@ mod tests {
             length: Duration::ZERO,
         };
         let stream = Stream::open(plan).await.unwrap();
-        let signed = Arc::new(Signed::of(vec!["{}".to_owned()]).unwrap());
+        let signed = Arc::new(Signed::new(vec!["{}".to_owned()]).unwrap());
         let sending = tokio::spawn(sender(
             stream.destination,
             "/0",

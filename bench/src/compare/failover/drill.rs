@@ -9,9 +9,9 @@ use http_body_util::{BodyExt, Full};
 use hyper::{Request, StatusCode};
 use tokio::time::{sleep, timeout};
 
-use super::ledger::{self, Answer, Sent};
+use super::ledger::{self, Response, Sent};
 use super::traffic::Traffic;
-use crate::Failed;
+use crate::BoxError;
 use crate::cluster::{Cluster, Gateway};
 use crate::load::connect;
 
@@ -56,7 +56,7 @@ pub(super) struct Drill<'a> {
 
 impl Drill<'_> {
     /// Leaves the bucket killed. Returns `false`, with the bucket running, if the gateways did not recover from a fault.
-    pub(super) async fn inflict_faults(&mut self) -> Result<bool, Failed> {
+    pub(super) async fn inflict_faults(&mut self) -> Result<bool, BoxError> {
         self.begin("all is well");
         sleep(self.pause).await;
 
@@ -91,7 +91,7 @@ impl Drill<'_> {
         Ok(true)
     }
 
-    pub(super) async fn bring_bucket_back(&mut self) -> Result<(), Failed> {
+    pub(super) async fn bring_bucket_back(&mut self) -> Result<(), BoxError> {
         self.begin(WITHOUT_BUCKET[1]);
         self.cluster.act("start", "bucket").await?;
         sleep(self.pause).await;
@@ -110,7 +110,7 @@ impl Drill<'_> {
         &mut self,
         phase: &'static str,
         fault: &str,
-    ) -> Result<(String, Duration), Failed> {
+    ) -> Result<(String, Duration), BoxError> {
         // A failover needs both standbys.
         let primary = self.cluster.primary().await?;
         self.begin(phase);
@@ -133,9 +133,9 @@ impl Drill<'_> {
     }
 
     /// Kills a gateway that has spooled since `outage`, deletes its folder, and starts it again.
-    async fn lose_gateway(&mut self, outage: Duration) -> Result<(), Failed> {
+    async fn lose_gateway(&mut self, outage: Duration) -> Result<(), BoxError> {
         let gateway = &self.cluster.gateways()[VICTIM];
-        let answered = |sent: &[Sent], only: Option<Answer>| {
+        let answered = |sent: &[Sent], only: Option<Response>| {
             let replies = sent
                 .iter()
                 .filter(|request| request.began >= outage)
@@ -156,7 +156,7 @@ impl Drill<'_> {
         self.timeline.unchecked += unchecked(gateway).await?;
         self.timeline.spooled_by_victim = self
             .traffic
-            .inspect(|sent| answered(sent, Some(Answer::Spooled)));
+            .inspect(|sent| answered(sent, Some(Response::Spooled)));
 
         self.begin("and gateway lost");
         self.traffic.mark_lost(VICTIM, true);
@@ -181,7 +181,7 @@ impl Drill<'_> {
 }
 
 /// Waits for a new primary, and returns the time.
-async fn replacement(cluster: &Cluster, traffic: &Traffic) -> Result<Duration, Failed> {
+async fn replacement(cluster: &Cluster, traffic: &Traffic) -> Result<Duration, BoxError> {
     cluster.primary().await?;
     Ok(traffic.now())
 }
@@ -198,7 +198,7 @@ async fn eventually<T>(found: impl AsyncFn() -> Option<T>) -> Option<T> {
 }
 
 /// How many requests this gateway has written to Postgres because the bucket did not answer in time.
-async fn unchecked(gateway: &Gateway) -> Result<u64, Failed> {
+async fn unchecked(gateway: &Gateway) -> Result<u64, BoxError> {
     let metrics = get(gateway.operator(), "/metrics").await?;
     let metrics = String::from_utf8_lossy(&metrics);
     let lines = metrics
@@ -209,7 +209,7 @@ async fn unchecked(gateway: &Gateway) -> Result<u64, Failed> {
         .sum())
 }
 
-async fn get(address: SocketAddr, path: &str) -> Result<Bytes, Failed> {
+async fn get(address: SocketAddr, path: &str) -> Result<Bytes, BoxError> {
     let request = Request::get(path)
         .header("host", address.to_string())
         .body(Full::default())?;

@@ -18,7 +18,7 @@ pub(super) struct Sent {
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Reply {
-    pub(super) answer: Answer,
+    pub(super) answer: Response,
     /// The number of the gateway that was asked last.
     pub(super) gateway: usize,
     /// Whether a killed gateway cut the request off, so that it was repeated on the other.
@@ -27,7 +27,7 @@ pub(super) struct Reply {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Answer {
+pub(super) enum Response {
     /// Acknowledged from Postgres.
     Direct,
     /// Acknowledged from the intake log.
@@ -37,12 +37,12 @@ pub(super) enum Answer {
 }
 
 impl Sent {
-    pub(super) fn answer(&self) -> Option<Answer> {
+    pub(super) fn answer(&self) -> Option<Response> {
         self.reply.map(|reply| reply.answer)
     }
 
     pub(super) fn is_acknowledged(&self) -> bool {
-        matches!(self.answer(), Some(Answer::Direct | Answer::Spooled))
+        matches!(self.answer(), Some(Response::Direct | Response::Spooled))
     }
 }
 
@@ -99,7 +99,7 @@ pub(super) fn by_phase(sent: &[Sent], stored: &Stored, starts: &[Duration]) -> V
             .saturating_sub(1);
         phases[phase] += Counts {
             sent: 1,
-            spooled: usize::from(request.answer() == Some(Answer::Spooled)),
+            spooled: usize::from(request.answer() == Some(Response::Spooled)),
             retried: usize::from(request.reply.is_some_and(|reply| reply.is_retried)),
             refused: usize::from(acknowledgement.is_none()),
             lost: usize::from(acknowledgement.is_some() && found == [0, 0]),
@@ -141,7 +141,7 @@ fn overtaken(sent: &[Sent], runs: &[usize]) -> Vec<usize> {
 pub(super) fn direct_from(sent: &[Sent], since: Duration) -> Option<Duration> {
     let later = &sent[sent.partition_point(|request| request.began < since)..];
     later
-        .split(|request| request.answer() != Some(Answer::Direct))
+        .split(|request| request.answer() != Some(Response::Direct))
         .find_map(|run| {
             let (first, last) = (run.first()?, run.last()?);
             let gateway = |request: &Sent| request.reply.map(|reply| reply.gateway);
@@ -152,12 +152,12 @@ pub(super) fn direct_from(sent: &[Sent], since: Duration) -> Option<Duration> {
 
 #[cfg(test)]
 mod tests {
-    use super::Answer::{Direct, Refused, Spooled};
+    use super::Response::{Direct, Refused, Spooled};
     use super::*;
 
     /// One request a second, with these keys and answers.
-    fn sent(requests: &[(usize, Answer)]) -> Vec<Sent> {
-        let one = |(number, &(key, answer)): (usize, &(usize, Answer))| {
+    fn sent(requests: &[(usize, Response)]) -> Vec<Sent> {
+        let one = |(number, &(key, answer)): (usize, &(usize, Response))| {
             let time = Duration::from_secs(number as u64);
             let reply = Reply {
                 answer,

@@ -14,10 +14,10 @@ use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{interval, timeout};
 
-use super::ledger::{Answer, Reply, Sent};
+use super::ledger::{Reply, Response, Sent};
 use crate::load::{Signed, connect};
 use crate::tally::KEY;
-use crate::{Failed, documents};
+use crate::{BoxError, documents};
 
 /// A key is retired after so many events. Otherwise one lane would get them all while answers are quick.
 const EVENTS_OF_A_KEY: usize = 20;
@@ -59,8 +59,8 @@ struct Key {
 }
 
 impl Traffic {
-    pub(super) fn start(addresses: [SocketAddr; 2], rate: u32) -> Result<Self, Failed> {
-        let signed = Signed::of(documents::all())?;
+    pub(super) fn start(addresses: [SocketAddr; 2], rate: u32) -> Result<Self, BoxError> {
+        let signed = Signed::new(documents::all())?;
         let shared = Arc::new(Shared {
             signed,
             addresses,
@@ -95,7 +95,7 @@ impl Traffic {
     }
 
     /// Waits for the open requests, and returns all.
-    pub(super) async fn stop(self) -> Result<Vec<Sent>, Failed> {
+    pub(super) async fn stop(self) -> Result<Vec<Sent>, BoxError> {
         drop(self.stop);
         self.sending.await?;
         Ok(std::mem::take(&mut self.shared.state().sent))
@@ -131,7 +131,7 @@ impl Shared {
             answer = self.post(gateway, event, key).await;
         }
         let (answer, took) = (
-            answer.unwrap_or(Answer::Refused),
+            answer.unwrap_or(Response::Refused),
             self.began.elapsed() - began,
         );
         let mut state = self.state();
@@ -168,7 +168,7 @@ impl Shared {
     }
 
     /// Fails if the connection does.
-    async fn post(&self, gateway: usize, event: usize, key: Key) -> Result<Answer, Failed> {
+    async fn post(&self, gateway: usize, event: usize, key: Key) -> Result<Response, BoxError> {
         let mut request = self.signed.request(event)?;
         request
             .headers_mut()
@@ -176,22 +176,22 @@ impl Shared {
         request.headers_mut().insert(KEY, key.number.into());
         let mut connection = self.connection(gateway).await?;
         let Ok(response) = timeout(GIVE_UP, connection.send_request(request)).await else {
-            return Ok(Answer::Refused);
+            return Ok(Response::Refused);
         };
         let (head, body) = response?.into_parts();
         let body = body.collect().await?.to_bytes();
         if !head.status.is_success() {
-            return Ok(Answer::Refused);
+            return Ok(Response::Refused);
         }
         self.state().idle[gateway].push((connection, Instant::now()));
         Ok(if body.ends_with(br#""status":"spooled"}"#) {
-            Answer::Spooled
+            Response::Spooled
         } else {
-            Answer::Direct
+            Response::Direct
         })
     }
 
-    async fn connection(&self, gateway: usize) -> Result<Connection, Failed> {
+    async fn connection(&self, gateway: usize) -> Result<Connection, BoxError> {
         let idle = {
             let mut state = self.state();
             state.idle[gateway].retain(|(_, since)| since.elapsed() < IDLE);

@@ -12,10 +12,10 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 
 use crate::compare::replay::Operator;
-use crate::compare::stage::Stage;
+use crate::compare::testbed::Testbed;
 use crate::load::{Signed, connect};
 use crate::runner::Runner;
-use crate::{Failed, documents};
+use crate::{BoxError, documents};
 
 pub(super) const DATABASE: &str = "many";
 /// The most endpoints that the API creates in one request.
@@ -79,8 +79,11 @@ pub(super) struct Gateway {
 }
 
 impl Gateway {
-    pub(super) async fn migrate(stage: &Stage<'_>) -> Result<(), Failed> {
-        let toml = format!("[database]\nurl = {:?}\n", stage.postgres.url_of(DATABASE)?);
+    pub(super) async fn migrate(testbed: &Testbed<'_>) -> Result<(), BoxError> {
+        let toml = format!(
+            "[database]\nurl = {:?}\n",
+            testbed.postgres.url_of(DATABASE)?
+        );
         hookgate::Gateway::builder()
             .settings(Settings::from_toml(&toml, &BTreeMap::new(), Mode::Dev)?)
             .migrate()
@@ -89,14 +92,18 @@ impl Gateway {
     }
 
     /// Starts a gateway whose forwards post to the address `to`.
-    pub(super) async fn start(stage: &Stage<'_>, shape: Shape, to: &str) -> Result<Self, Failed> {
+    pub(super) async fn start(
+        testbed: &Testbed<'_>,
+        shape: Shape,
+        to: &str,
+    ) -> Result<Self, BoxError> {
         let toml = format!(
             "[server]\ningest = \"127.0.0.1:0\"\noperator = \"127.0.0.1:0\"\n[database]\nurl = {:?}\n\
              [secrets]\nsealing_key = {{ env = \"BENCH_KEY\" }}\n{}",
-            stage.postgres.url_of(DATABASE)?,
-            shape.toml(to, stage.places)
+            testbed.postgres.url_of(DATABASE)?,
+            shape.toml(to, testbed.places)
         );
-        let file = stage.folder().join("many.toml");
+        let file = testbed.folder().join("many.toml");
         std::fs::write(&file, toml)?;
         let mut command = Command::new(std::env::current_exe()?);
         command
@@ -104,7 +111,7 @@ impl Gateway {
             .env("BENCH_SECRET", documents::SECRET)
             .env("BENCH_KEY", SEALING_KEY);
         command.args(["serve", "--config"]).arg(file);
-        let mut runner = Runner::start(command, stage.folder())?;
+        let mut runner = Runner::start(command, testbed.folder())?;
         let said = runner.json().await?;
         let address = |listener: &str| {
             said[listener]
@@ -120,12 +127,12 @@ impl Gateway {
             operator: address("operator")?,
         };
         // A slow start goes on after the listeners are open.
-        let ready = tokio::time::timeout(stage.time_limits.longest, gateway.until_ready()).await;
+        let ready = tokio::time::timeout(testbed.time_limits.longest, gateway.until_ready()).await;
         ready.map_err(|_| gateway.runner.failed("did not become ready"))??;
         Ok(gateway)
     }
 
-    async fn until_ready(&self) -> Result<(), Failed> {
+    async fn until_ready(&self) -> Result<(), BoxError> {
         loop {
             let request = Request::get("/readyz")
                 .header("host", self.operator.to_string())
@@ -148,7 +155,7 @@ impl Gateway {
     pub(super) async fn create_while_sending(
         &self,
         count: usize,
-    ) -> Result<(Vec<String>, Vec<u16>), Failed> {
+    ) -> Result<(Vec<String>, Vec<u16>), BoxError> {
         let mut paths = self.create(0..1).await?;
         let (first, is_done) = (paths[0].clone(), AtomicBool::new(false));
         let create = async {
@@ -156,10 +163,10 @@ impl Gateway {
                 paths.extend(self.create(start..count.min(start + BULK)).await?);
             }
             is_done.store(true, Ordering::Relaxed);
-            Ok::<_, Failed>(())
+            Ok::<_, BoxError>(())
         };
         let send = async {
-            let (signed, mut statuses) = (Signed::of(documents::all())?, Vec::new());
+            let (signed, mut statuses) = (Signed::new(documents::all())?, Vec::new());
             while !is_done.load(Ordering::Relaxed) {
                 let mut request = signed.request(statuses.len())?;
                 *request.uri_mut() = first.parse()?;
@@ -168,13 +175,13 @@ impl Gateway {
                 answer.into_body().collect().await?;
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
-            Ok::<_, Failed>(statuses)
+            Ok::<_, BoxError>(statuses)
         };
         let ((), statuses) = tokio::try_join!(create, send)?;
         Ok((paths, statuses))
     }
 
-    async fn create(&self, numbers: std::ops::Range<usize>) -> Result<Vec<String>, Failed> {
+    async fn create(&self, numbers: std::ops::Range<usize>) -> Result<Vec<String>, BoxError> {
         let endpoint = |n| json!({"name": format!("c.customer-{n}"), "secret": documents::SECRET, "metadata": {"plan": "pro"}});
         let request = json!({"endpoints": numbers.map(endpoint).collect::<Vec<_>>()});
         let answer = Operator(self.operator)
@@ -182,7 +189,9 @@ impl Gateway {
             .await?;
         let path = |item: &Value| match item["endpoint"]["path"].as_str() {
             Some(path) => Ok(path.to_owned()),
-            None => Err(Failed::from(format!("an endpoint was not created: {item}"))),
+            None => Err(BoxError::from(format!(
+                "an endpoint was not created: {item}"
+            ))),
         };
         answer["items"]
             .as_array()

@@ -18,7 +18,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use uuid::Uuid;
 
-use crate::Failed;
+use crate::BoxError;
 use crate::compare::outcome::Outcome;
 use crate::load::connect;
 
@@ -47,7 +47,7 @@ pub(super) struct Api {
 }
 
 impl Api {
-    pub(super) async fn start() -> Result<Self, Failed> {
+    pub(super) async fn start() -> Result<Self, BoxError> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let (address, requests, mut serving) =
             (listener.local_addr()?, Arc::default(), JoinSet::new());
@@ -66,7 +66,7 @@ impl Api {
         kind: Kind,
         load: Load,
         outcome: &mut Outcome,
-    ) -> Result<f64, Failed> {
+    ) -> Result<f64, BoxError> {
         let connections = try_join_all((0..load.connections).map(|_| connect(proxy))).await?;
         let (before, started) = (self.requests(), Instant::now());
         let deadline = started + Duration::from_secs(load.seconds);
@@ -94,7 +94,7 @@ impl Api {
     }
 
     /// Whether a write that is sent twice through `proxy` is answered twice and arrives once.
-    pub(super) async fn is_replayed_by(&self, proxy: SocketAddr) -> Result<bool, Failed> {
+    pub(super) async fn is_replayed_by(&self, proxy: SocketAddr) -> Result<bool, BoxError> {
         let (mut connection, key, before) =
             (connect(proxy).await?, Uuid::new_v4(), self.requests());
         let first = exchange(&mut connection, Kind::Write, key).await?;
@@ -120,7 +120,7 @@ async fn serve(listener: TcpListener, requests: Arc<AtomicU64>) {
 async fn answer(
     request: Request<Incoming>,
     requests: Arc<AtomicU64>,
-) -> Result<Response<Full<Bytes>>, Failed> {
+) -> Result<Response<Full<Bytes>>, BoxError> {
     request.into_body().collect().await?;
     requests.fetch_add(1, Ordering::SeqCst);
     Ok(Response::builder()
@@ -133,7 +133,7 @@ async fn client(
     mut connection: SendRequest<Full<Bytes>>,
     kind: Kind,
     deadline: Instant,
-) -> Result<(u64, u64), Failed> {
+) -> Result<(u64, u64), BoxError> {
     let (mut right, mut wrong) = (0, 0);
     loop {
         if exchange(&mut connection, kind, Uuid::new_v4()).await? {
@@ -152,7 +152,7 @@ async fn exchange(
     connection: &mut SendRequest<Full<Bytes>>,
     kind: Kind,
     key: Uuid,
-) -> Result<bool, Failed> {
+) -> Result<bool, BoxError> {
     let (request, body) = match kind {
         Kind::Read => (Request::get("/v1/charges/ch_1"), ""),
         Kind::Write => {

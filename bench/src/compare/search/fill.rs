@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use sqlx::{AssertSqlSafe, PgPool};
 
-use crate::Failed;
+use crate::BoxError;
 use crate::tally::KEY;
 
 /// The number of endpoints, each with a tenant of its own.
@@ -34,7 +34,7 @@ impl History {
         self.each_day * self.days
     }
 
-    pub(super) async fn fill(self, pool: &PgPool) -> Result<(), Failed> {
+    pub(super) async fn fill(self, pool: &PgPool) -> Result<(), BoxError> {
         let endpoints = format!(
             "insert into hookgate.sources (name, provider, tenant, release, template)
              select 'github.' || n, s.provider, 'tenant-' || n, s.release, s.id
@@ -114,7 +114,7 @@ impl History {
     }
 
     /// Waits until a running gateway has indexed the closed days and summed up the past hours.
-    pub(super) async fn wait_for_upkeep(self, pool: &PgPool) -> Result<(), Failed> {
+    pub(super) async fn wait_for_upkeep(self, pool: &PgPool) -> Result<(), BoxError> {
         // In the first minutes of a day, yesterday is not closed yet.
         let left = format!(
             "select greatest(0, 4 * ($1 - 1 - ({TODAY} - (now() at time zone 'UTC' - interval '7 min')::date))
@@ -143,7 +143,7 @@ impl History {
     }
 
     /// The size of the indexes and sums, for each delivery.
-    pub(super) async fn upkeep_bytes(self, pool: &PgPool) -> Result<f64, Failed> {
+    pub(super) async fn upkeep_bytes(self, pool: &PgPool) -> Result<f64, BoxError> {
         let query = format!(
             "select coalesce(sum(pg_total_relation_size(c.oid)), 0)::float8 from pg_class c
               where {IS_BUILT} or c.relname in ('summed_hours', 'received_sums', 'handled_sums')"
@@ -155,7 +155,7 @@ impl History {
     }
 
     /// Drops yesterday's indexes, so that the next gateway builds them as it would after midnight.
-    pub(super) async fn undo_yesterday(self, pool: &PgPool) -> Result<(), Failed> {
+    pub(super) async fn undo_yesterday(self, pool: &PgPool) -> Result<(), BoxError> {
         let statement = format!(
             "do $$ begin
                  execute format('drop index if exists hookgate.deliveries_%1$s_terms, hookgate.deliveries_%1$s_sources,
@@ -167,7 +167,7 @@ impl History {
     }
 }
 
-async fn run(pool: &PgPool, statements: String) -> Result<(), Failed> {
+async fn run(pool: &PgPool, statements: String) -> Result<(), BoxError> {
     sqlx::raw_sql(AssertSqlSafe(statements))
         .execute(pool)
         .await?;

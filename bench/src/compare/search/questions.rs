@@ -6,7 +6,7 @@ use hyper::Method;
 use serde_json::{Value, json};
 
 use super::fill::{BATCHES, DEAD, History, PER_KEY, TENANTS};
-use crate::Failed;
+use crate::BoxError;
 use crate::compare::outcome::{Outcome, Spread};
 use crate::compare::replay::Operator;
 
@@ -38,7 +38,7 @@ pub(super) async fn ask(
     operator: &Operator,
     history: History,
     outcome: &mut Outcome,
-) -> Result<(), Failed> {
+) -> Result<(), BoxError> {
     // A delivery with two events, from the start of the day six days ago.
     let n = ((history.days - 7).max(0) * history.each_day / BATCHES + 1) * BATCHES;
     let key = n / PER_KEY;
@@ -176,7 +176,7 @@ pub(super) async fn ask(
                 format!("{name} found {found}, not {expected:?}"),
             );
         }
-        let times = Spread::of(times);
+        let times = Spread::new(times);
         outcome.ours.figure(&format!("{name}_ms"), times.median);
         longest = longest.max(times.max);
     }
@@ -186,7 +186,7 @@ pub(super) async fn ask(
 
 impl Question {
     /// The number of deliveries in the answer.
-    async fn count(&self, operator: &Operator) -> Result<i64, Failed> {
+    async fn count(&self, operator: &Operator) -> Result<i64, BoxError> {
         match self {
             Self::Lists(queries) => {
                 let mut found = 0;
@@ -237,7 +237,7 @@ async fn pages(
     path: &str,
     most: i64,
     count: impl Fn(&Value) -> i64,
-) -> Result<i64, Failed> {
+) -> Result<i64, BoxError> {
     let (mut sum, mut cursor) = (0, String::new());
     loop {
         let page = operator

@@ -11,9 +11,9 @@ use super::Handler;
 use super::application::Application;
 use super::webhook::{Signer, Webhook};
 use crate::checks::finding;
-use crate::connection::Cut;
+use crate::connection::DisconnectAt;
 use crate::exchange::{Outgoing, PAUSE};
-use crate::state::Reading;
+use crate::state::StateValue;
 use crate::{Check, Mock, Report, Trouble};
 
 const RACES: usize = 5;
@@ -26,7 +26,7 @@ const OVERTAKING: Duration = Duration::from_secs(2);
 
 /// A history of one object. `call` counts the calls to the mock, from 0.
 #[derive(Clone, Copy)]
-enum Play {
+enum Fault {
     Clean,
     InOrder,
     OnlyNewer,
@@ -34,7 +34,7 @@ enum Play {
     Repeated,
     Restarted,
     Raced,
-    Lost(Cut),
+    Lost(DisconnectAt),
     ReplayRetried,
     Swapped,
     Delayed,
@@ -44,7 +44,7 @@ enum Play {
     RolledBack { transaction: usize },
 }
 
-struct Stage<'a> {
+struct Testbed<'a> {
     handler: &'a Handler,
     mock: Option<Mock>,
     application: Option<Application>,
@@ -61,7 +61,7 @@ struct Stage<'a> {
 impl Handler {
     pub(crate) async fn run(&self) -> Result<Report, Trouble> {
         let begun = Instant::now();
-        let mut stage = Stage {
+        let mut testbed = Testbed {
             handler: self,
             mock: None,
             application: None,
@@ -81,17 +81,17 @@ impl Handler {
             )
                 .into();
             let mock = Mock::start(routes.clone().losing_nothing(), here, |_| {}).await;
-            stage.mock = Some(mock.map_err(|error| {
+            testbed.mock = Some(mock.map_err(|error| {
                 Trouble::new(format!("the mock can't listen at {here}: {error}"))
             })?);
         }
-        stage.restart().await?;
-        let first = stage.play(Play::Clean).await?;
-        let before = stage.calls().len();
-        let clean = stage.play(Play::Clean).await?;
+        testbed.restart().await?;
+        let first = testbed.play(Fault::Clean).await?;
+        let before = testbed.calls().len();
+        let clean = testbed.play(Fault::Clean).await?;
         let (calls, usual) = (
-            stage.calls().len() - before,
-            *hookgate_base::locked(&stage.usual),
+            testbed.calls().len() - before,
+            *hookgate_base::locked(&testbed.usual),
         );
         if first != clean {
             let (first, clean) = (first.join("; "), clean.join("; "));
@@ -99,7 +99,7 @@ impl Handler {
                 "two clean runs differ: first {first}, then {clean}. The handler may be treating different events as duplicates. Otherwise, put {{key}} and {{random}} into the event, and keep timestamps and serial numbers out of [[state]]"
             )));
         }
-        if calls == 0 && stage.mock.is_some() {
+        if calls == 0 && testbed.mock.is_some() {
             return Err(Trouble::new(
                 "the handler never called the mock: give it {url} in `handler.env`",
             ));
@@ -109,7 +109,7 @@ impl Handler {
             let begun = Instant::now();
             findings.push(finding(
                 *check,
-                stage.check(*check, calls, usual).await,
+                testbed.check(*check, calls, usual).await,
                 begun.elapsed(),
             ));
         }
@@ -130,20 +130,23 @@ impl Handler {
     }
 }
 
-impl Stage<'_> {
+impl Testbed<'_> {
     async fn check(
         &mut self,
         check: Check,
         calls: usize,
         usual: Duration,
     ) -> Result<String, Trouble> {
-        use Play::*;
+        use Fault::*;
         // An older event may be skipped or take effect, as long as the newer one has the last word.
-        let (fault, plays, references): (_, Vec<Play>, &[Play]) = match check {
+        let (fault, plays, references): (_, Vec<Fault>, &[Fault]) = match check {
             Check::Race => ("two attempts at once", vec![Raced; RACES], &[Clean]),
             Check::LostAnswer => (
                 "a lost answer",
-                vec![Lost(Cut::After(usual / 2)), Lost(Cut::AtAnswer)],
+                vec![
+                    Lost(DisconnectAt::After(usual / 2)),
+                    Lost(DisconnectAt::AtAnswer),
+                ],
                 &[Clean],
             ),
             Check::ForcedReplay => (
@@ -222,7 +225,7 @@ impl Stage<'_> {
     /// Rolls back each transaction in turn, and retries. A write that bypasses the transaction then happens twice.
     async fn check_rollbacks(&mut self, clean: &[String]) -> Result<(), Trouble> {
         for transaction in 1..=MAX_ROLLBACKS {
-            let states = self.play(Play::RolledBack { transaction }).await?;
+            let states = self.play(Fault::RolledBack { transaction }).await?;
             if !self.has_rolled_back {
                 break;
             }
@@ -241,7 +244,7 @@ impl Stage<'_> {
     }
 
     /// Returns a sentence for each state and for the mock, without what differs between objects.
-    async fn play(&mut self, play: Play) -> Result<Vec<String>, Trouble> {
+    async fn play(&mut self, play: Fault) -> Result<Vec<String>, Trouble> {
         let (plan, event) = (&self.handler.plan, Webhook::new());
         let (newer, calls) = (event.newer(), self.calls().len());
         let before = plan.read(&event.intent).await?;
@@ -253,7 +256,7 @@ impl Stage<'_> {
             .filter(|call| call.effect)
             .count();
         self.effects = effects;
-        if matches!(play, Play::Clean) && changes.iter().all(|change| change.made() == 0) {
+        if matches!(play, Fault::Clean) && changes.iter().all(|change| change.made() == 0) {
             return Err(Trouble::new(
                 "an event changed no [[state]]: check its type, put {key} and {random} into it, or set `wait`",
             ));
@@ -262,7 +265,7 @@ impl Stage<'_> {
             .iter()
             .zip(1..)
             .map(|(change, n)| match &change.after {
-                Reading::Count(_) => {
+                StateValue::Count(_) => {
                     format!("state {n} ({}) grew by {}", change.label, change.made())
                 }
                 value => format!("state {n} ({}) was {value}", change.label),
@@ -283,27 +286,27 @@ impl Stage<'_> {
 
     async fn perform(
         &mut self,
-        play: Play,
+        play: Fault,
         event: &Webhook,
         newer: &Webhook,
     ) -> Result<(), Trouble> {
         let handler = self.handler;
         let first = handler.request(event)?;
         match play {
-            Play::Clean => self.deliver(&[event]).await,
-            Play::InOrder => self.deliver(&[event, newer]).await,
-            Play::OnlyNewer => self.deliver(&[newer]).await,
-            Play::Repeated => {
+            Fault::Clean => self.deliver(&[event]).await,
+            Fault::InOrder => self.deliver(&[event, newer]).await,
+            Fault::OnlyNewer => self.deliver(&[newer]).await,
+            Fault::Repeated => {
                 self.deliver(&[event]).await?;
                 // A retry has another time, and so another signature.
                 sleep(Duration::from_secs(1)).await;
                 self.deliver(&[event]).await
             }
-            Play::Failed { call } => {
+            Fault::Failed { call } => {
                 self.mock.iter().for_each(|mock| mock.fail(call));
                 self.deliver(&[event]).await
             }
-            Play::RolledBack { transaction } => {
+            Fault::RolledBack { transaction } => {
                 self.has_rolled_back =
                     !attempt(handler, handler.request(&event.rolling_back(transaction))?).await;
                 if self.has_rolled_back {
@@ -312,29 +315,29 @@ impl Stage<'_> {
                     Ok(())
                 }
             }
-            Play::Replayed => self.deliver(&[event, &event.replayed()]).await,
-            Play::ReplayRetried => {
+            Fault::Replayed => self.deliver(&[event, &event.replayed()]).await,
+            Fault::ReplayRetried => {
                 self.deliver(&[event, &event.replayed(), &event.replayed()])
                     .await
             }
-            Play::Swapped => self.deliver(&[newer, &event.overtaken()]).await,
-            Play::Restarted => {
+            Fault::Swapped => self.deliver(&[newer, &event.overtaken()]).await,
+            Fault::Restarted => {
                 self.deliver(&[event]).await?;
                 // A gateway has answered before the application got the event.
                 sleep(handler.plan.wait).await;
                 self.restart().await?;
                 self.deliver(&[event]).await
             }
-            Play::Raced => {
+            Fault::Raced => {
                 let one = [event];
                 tokio::try_join!(self.deliver(&one), self.deliver(&one)).map(drop)
             }
-            Play::Lost(cut) => {
-                handler.sender.send_and_cut(first, cut).await?;
+            Fault::Lost(cut) => {
+                handler.sender.send_and_disconnect(first, cut).await?;
                 // The first attempt gets the time to end, since rivals are another check's business.
                 sleep(
                     PAUSE
-                        + if let Cut::After(half) = cut {
+                        + if let DisconnectAt::After(half) = cut {
                             half * 4
                         } else {
                             Duration::ZERO
@@ -343,12 +346,12 @@ impl Stage<'_> {
                 .await;
                 self.deliver(&[event]).await
             }
-            Play::Delayed => {
+            Fault::Delayed => {
                 self.deliver(&[newer]).await?;
                 attempt(handler, first).await;
                 Ok(())
             }
-            Play::Hanging { call } => {
+            Fault::Hanging { call } => {
                 let held = self.hold(call);
                 let overtaking = async {
                     let held = held.await?;
@@ -364,7 +367,7 @@ impl Stage<'_> {
                 };
                 tokio::join!(attempt(handler, first), overtaking).1
             }
-            Play::Killed { call } => {
+            Fault::Killed { call } => {
                 let held = self.hold(call);
                 let killing = async {
                     let _held = held.await?;

@@ -59,7 +59,7 @@ impl std::fmt::Debug for Handler {
 
 impl HandlerSettings {
     /// What the scenario lacks for this check.
-    fn lacks(&self, check: Check) -> Option<&'static str> {
+    fn missing_setting(&self, check: Check) -> Option<&'static str> {
         match check {
             Check::OtherBody => Some("a [request] in place of [handler]"),
             Check::LateAttempt | Check::Swapped if self.newer.is_none() => Some("`handler.newer`"),
@@ -91,12 +91,12 @@ impl Handler {
                 Kill,
             ];
             all.into_iter()
-                .filter(|check| own.lacks(*check).is_none())
+                .filter(|check| own.missing_setting(*check).is_none())
                 .collect()
         });
         if let Some((check, lacking)) = checks
             .iter()
-            .find_map(|check| Some((check.name(), own.lacks(*check)?)))
+            .find_map(|check| Some((check.name(), own.missing_setting(*check)?)))
         {
             return Err(refused(format!("the check {check} needs {lacking}")));
         }
@@ -124,7 +124,7 @@ impl Handler {
         }
         let routes = own
             .mock
-            .map(|file| Routes::of_file("handler.mock", &surroundings.folder.join(file)))
+            .map(|file| Routes::from_file("handler.mock", &surroundings.folder.join(file)))
             .transpose()?;
         let env = surroundings
             .env

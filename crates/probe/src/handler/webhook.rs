@@ -15,7 +15,7 @@ use uuid::Uuid;
 use super::Handler;
 use crate::Trouble;
 use crate::exchange::Outgoing;
-use crate::intent::{Intent, is_place};
+use crate::placeholders::{Placeholders, is_placeholder};
 use crate::secrets::Secrets;
 use crate::template::Template;
 
@@ -68,7 +68,7 @@ impl Signer {
 #[derive(Clone)]
 pub(super) struct Webhook {
     /// `{key}` is the event's id, and `{random}` that of its object.
-    pub(super) intent: Intent,
+    pub(super) intent: Placeholders,
     key: Uuid,
     lane: Uuid,
     is_newer: bool,
@@ -82,7 +82,7 @@ impl Webhook {
     pub(super) fn new() -> Self {
         let (key, lane) = (Uuid::new_v4(), Uuid::new_v4());
         Self {
-            intent: Intent::new(),
+            intent: Placeholders::new(),
             key,
             lane,
             is_newer: false,
@@ -130,7 +130,9 @@ impl Handler {
             .as_ref()
             .filter(|_| webhook.is_newer)
             .unwrap_or(&self.event);
-        let body = webhook.intent.fill(&Template::new(&event.body, is_place));
+        let body = webhook
+            .intent
+            .fill(&Template::new(&event.body, is_placeholder));
         let (mut parts, _) = self.sender.request(&webhook.intent, false)?.into_parts();
         let headers = &mut parts.headers;
         headers

@@ -3,7 +3,7 @@
 use serde::de::{Deserialize, Deserializer};
 use sha2::{Digest, Sha256};
 
-use crate::written::Written;
+use crate::setting_visitor::SettingVisitor;
 
 /// A route's `lose` setting, which selects the responses that the mock drops.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
@@ -40,7 +40,7 @@ const EXPECTED: &str = "\"first\" or a share from 0 to 1";
 
 impl<'de> Deserialize<'de> for Lose {
     fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
-        Written {
+        SettingVisitor {
             expected: EXPECTED,
             text: Self::named,
             number: Some(Self::share),

@@ -1,8 +1,8 @@
 //! A mock API that implements `Idempotency-Key` in memory, for clients whose service does not exist yet.
 
-mod answer;
 mod lose;
 mod memory;
+mod respond;
 mod routes;
 
 use std::io;
@@ -45,14 +45,14 @@ struct Shared {
 pub(crate) type Held = oneshot::Sender<()>;
 
 impl Shared {
-    fn is_to_fail(&self) -> bool {
+    fn should_fail(&self) -> bool {
         let mut left = locked(&self.failure);
         let is_now = *left == Some(0);
         *left = left.and_then(|left| left.checked_sub(1));
         is_now
     }
 
-    async fn pass_trap(&self) {
+    async fn wait_if_held(&self) {
         let (held, released) = oneshot::channel();
         {
             let mut trap = locked(&self.trap);
@@ -144,7 +144,7 @@ async fn serve(listener: TcpListener, shared: Arc<Shared>) {
         };
         let shared = Arc::clone(&shared);
         connections.spawn(async move {
-            let service = service_fn(move |request| answer::answer(Arc::clone(&shared), request));
+            let service = service_fn(move |request| respond::respond(Arc::clone(&shared), request));
             // To drop a response, `answer` returns an error, which makes hyper close the connection.
             let _ = http1::Builder::new()
                 .serve_connection(TokioIo::new(stream), service)

@@ -84,7 +84,7 @@ impl Routes {
     }
 
     /// Reads the file that a scenario's `setting` names.
-    pub(crate) fn of_file(setting: &str, path: &std::path::Path) -> Result<Self, Refused> {
+    pub(crate) fn from_file(setting: &str, path: &std::path::Path) -> Result<Self, Refused> {
         let refused = |why: String| {
             Refused::Settings(vec![format!(
                 "`{setting}` names the file {}{why}",
@@ -187,13 +187,13 @@ impl Route {
         })?;
         let needs_key = [Method::POST, Method::PATCH].contains(&method);
         let names: Vec<&str> = settings.path.split('/').filter_map(name).collect();
-        let is_place = |place: &str| {
+        let is_placeholder = |place: &str| {
             ["id", "key"].contains(&place) || place.starts_with('/') || names.contains(&place)
         };
         let headers = settings.headers.iter().map(|(name, value)| {
             let header = HeaderName::from_bytes(name.as_bytes())
                 .map_err(|_| format!("has a header `{name}`, whose name is invalid"))?;
-            Ok((header, Template::new(value, is_place)))
+            Ok((header, Template::new(value, is_placeholder)))
         });
         Ok(Self {
             key: settings.key.unwrap_or(if needs_key {
@@ -203,7 +203,7 @@ impl Route {
             }),
             status,
             headers: headers.collect::<Result<_, String>>()?,
-            body: Template::new(&settings.body, is_place),
+            body: Template::new(&settings.body, is_placeholder),
             delay: settings.delay,
             lose: settings.lose,
             path: settings.path.clone(),

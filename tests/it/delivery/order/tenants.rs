@@ -201,6 +201,20 @@ async fn a_pause_that_may_stop_nothing_says_so() {
             "{tenant}"
         );
     }
+    let is_reported = async || {
+        scene
+            .read("attention")
+            .await
+            .to_string()
+            .contains("no longer has `tenant_from`")
+    };
+    assert!(!is_reported().await);
+    execute(
+        &scene.pool,
+        "update hookgate.sources set reads_tenants = false",
+    )
+    .await;
+    eventually("the finding", true, is_reported).await;
 }
 
 #[tokio::test]

@@ -6,7 +6,7 @@ use serde::de::{Deserializer, Error, Unexpected, Visitor};
 
 /// A serde visitor for one setting. It passes a string to the function `text`, and a number to the function `number`.
 /// The errors of these functions tell the user how to fix the value.
-pub(crate) struct Written<T> {
+pub(crate) struct SettingVisitor<T> {
     /// Describes the accepted values. If a value has the wrong type, the error message shows this text after
     /// "expected".
     pub(crate) expected: &'static str,
@@ -15,7 +15,7 @@ pub(crate) struct Written<T> {
     pub(crate) number: Option<fn(f64) -> Result<T, String>>,
 }
 
-impl<T> Written<T> {
+impl<T> SettingVisitor<T> {
     pub(crate) fn read<'de, D: Deserializer<'de>>(self, input: D) -> Result<T, D::Error> {
         input.deserialize_any(self)
     }
@@ -26,7 +26,7 @@ impl<T> Written<T> {
     }
 }
 
-impl<T> Visitor<'_> for Written<T> {
+impl<T> Visitor<'_> for SettingVisitor<T> {
     type Value = T;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

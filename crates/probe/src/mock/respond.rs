@@ -17,25 +17,25 @@ use super::memory::{Call, Fingerprint, Scope, Stored};
 use super::routes::{Key, Route, STATE};
 
 /// The maximum size of a request body, in bytes. It equals the default of `hookgate-idempotency`.
-const LONGEST: usize = 1 << 20;
+const MAX_REQUEST_BYTES: usize = 1 << 20;
 
 /// Simulates a lost response: this error closes the connection.
 #[derive(Debug, thiserror::Error)]
 #[error("the answer is lost")]
 pub(super) struct Lost;
 
-pub(super) async fn answer(
+pub(super) async fn respond(
     shared: Arc<Shared>,
     request: Request<Incoming>,
 ) -> Result<Response, Lost> {
     let (parts, body) = request.into_parts();
     if parts.method == Method::GET && parts.uri.path() == STATE {
-        return Ok(json_answer(
+        return Ok(json_response(
             StatusCode::OK,
             &shared.memory.state(&shared.routes),
         ));
     }
-    let body = to_bytes(Body::new(body), LONGEST).await;
+    let body = to_bytes(Body::new(body), MAX_REQUEST_BYTES).await;
     // Spawn a task, so that the request completes and is logged even if the caller disconnects.
     let task = tokio::spawn(logged(shared, parts, body));
     task.await
@@ -48,12 +48,15 @@ async fn logged(
     body: Result<Bytes, axum::Error>,
 ) -> Result<Response, Lost> {
     let (call, response) = match body {
-        _ if shared.is_to_fail() => (
+        _ if shared.should_fail() => (
             call(&parts),
             StatusCode::SERVICE_UNAVAILABLE.into_response(),
         ),
         Ok(body) => routed(&shared, &parts, &body).await,
-        Err(_) => (call(&parts), Problem::BodyTooLarge(LONGEST).into_response()),
+        Err(_) => (
+            call(&parts),
+            Problem::BodyTooLarge(MAX_REQUEST_BYTES).into_response(),
+        ),
     };
     let call = Call {
         status: response.status().as_u16(),
@@ -61,7 +64,7 @@ async fn logged(
     };
     shared.memory.record(call.clone());
     (shared.watch)(&call);
-    shared.pass_trap().await;
+    shared.wait_if_held().await;
     if call.lost { Err(Lost) } else { Ok(response) }
 }
 
@@ -95,13 +98,13 @@ async fn routed(shared: &Shared, parts: &Parts, body: &[u8]) -> (Call, Response)
         );
         return (
             call,
-            json_answer(
+            json_response(
                 StatusCode::NOT_FOUND,
                 &json!({"title": "Not found", "status": 404, "detail": detail}),
             ),
         );
     };
-    let facts = Facts {
+    let facts = RequestValues {
         key: call.key.clone(),
         names,
         body: serde_json::from_slice(body).unwrap_or_default(),
@@ -164,7 +167,7 @@ async fn run(
     shared: &Shared,
     number: usize,
     route: &Route,
-    facts: Facts,
+    facts: RequestValues,
     scope: Option<Scope>,
     fingerprint: Fingerprint,
 ) -> Stored {
@@ -185,13 +188,13 @@ async fn run(
 }
 
 /// The request values that placeholders in the response can refer to.
-struct Facts {
+struct RequestValues {
     key: Option<String>,
     names: BTreeMap<String, String>,
     body: Value,
 }
 
-impl Facts {
+impl RequestValues {
     fn value(&self, place: &str, id: u64) -> Value {
         match (self.names.get(place), place) {
             (Some(name), _) => name.clone().into(),
@@ -203,7 +206,7 @@ impl Facts {
 }
 
 impl Route {
-    fn answer(&self, id: u64, facts: &Facts) -> Stored {
+    fn answer(&self, id: u64, facts: &RequestValues) -> Stored {
         let plain = |place: &str| match facts.value(place, id) {
             Value::String(text) => text,
             Value::Null => String::new(),
@@ -250,7 +253,7 @@ impl IntoResponse for Stored {
     }
 }
 
-fn json_answer(status: StatusCode, value: &Value) -> Response {
+fn json_response(status: StatusCode, value: &Value) -> Response {
     (
         status,
         [(header::CONTENT_TYPE, "application/json")],

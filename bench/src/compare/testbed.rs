@@ -10,14 +10,14 @@ use std::time::{Duration, Instant};
 use sqlx::AssertSqlSafe;
 use sqlx::postgres::{PgPool, PgPoolOptions};
 
-use crate::Failed;
+use crate::BoxError;
 use crate::postgres::Postgres;
 use crate::runner::TimeLimits;
 use crate::tally::micros;
 
 /// The Postgres server and the settings that all benchmark runs share.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Stage<'a> {
+pub(crate) struct Testbed<'a> {
     pub(crate) postgres: &'a Postgres,
     /// The number of jobs in each backlog.
     pub(crate) jobs: usize,
@@ -34,14 +34,14 @@ pub(crate) struct Stage<'a> {
 
 /// The result of waiting for a backlog to drain. The wait also ends if the backlog stops shrinking.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Emptied {
+pub(crate) struct DrainResult {
     /// The time when the unfinished jobs were last counted, in microseconds since the Unix epoch.
     pub(crate) at: u64,
     /// The number of unfinished jobs.
     pub(crate) left: u64,
 }
 
-impl Stage<'_> {
+impl Testbed<'_> {
     /// The folder for scratch files of all processes.
     pub(crate) fn folder(&self) -> &Path {
         self.postgres.folder()
@@ -52,26 +52,26 @@ impl Stage<'_> {
     }
 
     /// Creates an empty database.
-    pub(crate) async fn create(&self, database: &str) -> Result<(), Failed> {
+    pub(crate) async fn create(&self, database: &str) -> Result<(), BoxError> {
         self.remove(database).await?;
         self.run(&format!("create database {database}")).await
     }
 
     /// Copies a database and forces a checkpoint, so that every run starts in the same state.
-    pub(crate) async fn copy(&self, original: &str, copy: &str) -> Result<(), Failed> {
+    pub(crate) async fn copy(&self, original: &str, copy: &str) -> Result<(), BoxError> {
         self.remove(copy).await?;
         self.run(&format!("create database {copy} template {original}"))
             .await?;
         self.run("checkpoint").await
     }
 
-    pub(crate) async fn remove(&self, database: &str) -> Result<(), Failed> {
+    pub(crate) async fn remove(&self, database: &str) -> Result<(), BoxError> {
         self.run(&format!("drop database if exists {database} with (force)"))
             .await
     }
 
     /// Whether this database exists.
-    pub(crate) async fn has(&self, database: &str) -> Result<bool, Failed> {
+    pub(crate) async fn has(&self, database: &str) -> Result<bool, BoxError> {
         let exists = "select exists (select from pg_database where datname = $1)";
         Ok(sqlx::query_scalar(exists)
             .bind(database)
@@ -80,7 +80,7 @@ impl Stage<'_> {
     }
 
     /// A pool with one connection to a database.
-    pub(crate) async fn connect(&self, database: &str) -> Result<PgPool, Failed> {
+    pub(crate) async fn connect(&self, database: &str) -> Result<PgPool, BoxError> {
         Ok(PgPoolOptions::new()
             .max_connections(1)
             .connect(&self.postgres.url_of(database)?)
@@ -89,14 +89,14 @@ impl Stage<'_> {
 
     /// Vacuums and analyzes a newly filled database, so that it has the statistics and the visibility map that
     /// autovacuum would create.
-    pub(crate) async fn settle(&self, database: &str) -> Result<(), Failed> {
+    pub(crate) async fn vacuum_analyze(&self, database: &str) -> Result<(), BoxError> {
         let pool = self.connect(database).await?;
         sqlx::query("vacuum (analyze)").execute(&pool).await?;
         pool.close().await;
         Ok(())
     }
 
-    async fn run(&self, statement: &str) -> Result<(), Failed> {
+    async fn run(&self, statement: &str) -> Result<(), BoxError> {
         sqlx::query(AssertSqlSafe(statement.to_owned()))
             .execute(&self.postgres.pool)
             .await?;
@@ -111,7 +111,7 @@ pub(crate) async fn emptied(
     count: &str,
     expected: u64,
     time_limits: TimeLimits,
-) -> Result<Emptied, Failed> {
+) -> Result<DrainResult, BoxError> {
     emptied_with(pool, count, expected, time_limits, Duration::from_millis(2)).await
 }
 
@@ -122,7 +122,7 @@ pub(crate) async fn emptied_with(
     expected: u64,
     time_limits: TimeLimits,
     pause: Duration,
-) -> Result<Emptied, Failed> {
+) -> Result<DrainResult, BoxError> {
     let (mut least, mut fell) = (u64::MAX, Instant::now());
     let began = Instant::now();
     loop {
@@ -137,7 +137,7 @@ pub(crate) async fn emptied_with(
             || fell.elapsed() > time_limits.stalled
             || began.elapsed() > time_limits.longest
         {
-            return Ok(Emptied {
+            return Ok(DrainResult {
                 at: micros(),
                 left: left.saturating_sub(expected),
             });

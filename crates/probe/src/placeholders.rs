@@ -8,18 +8,18 @@ const KEY: &str = "key";
 const RANDOM: &str = "random";
 
 /// Returns whether `name` is a placeholder that scenarios can use.
-pub(crate) fn is_place(name: &str) -> bool {
+pub(crate) fn is_placeholder(name: &str) -> bool {
     [KEY, RANDOM].contains(&name)
 }
 
 /// The placeholder values for one logical request. Its retries reuse the same `{key}` and `{random}`.
 #[derive(Debug, Clone)]
-pub(crate) struct Intent {
+pub(crate) struct Placeholders {
     key: String,
     random: String,
 }
 
-impl Intent {
+impl Placeholders {
     pub(crate) fn new() -> Self {
         Self {
             key: text(),
