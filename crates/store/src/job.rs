@@ -262,16 +262,14 @@ pub fn decide_after_batch_failure(
     policy: &Policy,
     jitter: f64,
 ) -> Transition {
-    let asked = if let Outcome::Failed {
-        retry_after: Some(asked),
-    } = outcome
-    {
-        *asked
-    } else {
-        Duration::ZERO
+    let retry_after = match outcome {
+        Outcome::Failed { retry_after } => retry_after.unwrap_or_default(),
+        _ => Duration::ZERO,
     };
+
+    let backoff = retry_delay(failures + 1, policy, jitter);
     Transition::Retry {
-        wait: retry_delay(failures + 1, policy, jitter).max(asked.min(policy.backoff_cap)),
+        wait: backoff.max(retry_after.min(policy.backoff_cap)),
     }
 }
 
@@ -336,7 +334,7 @@ pub fn decide_rescue(rescues_before: u32, policy_rescues: u32) -> Transition {
     }
 }
 
-/// After how many runs in a row that were cut off a job is dead as `poison`. Its handler may be what stops the gateway.
+/// How many interrupted runs in a row make a job dead as `poison`. Its handler may be what stops the gateway.
 /// Even with `attempts = 1`, a job outlives a deploy and its rollback.
 pub fn max_interruptions(attempts: u32, policy_rescues: u32) -> u32 {
     attempts.clamp(3, 5).max(policy_rescues)
@@ -344,7 +342,7 @@ pub fn max_interruptions(attempts: u32, policy_rescues: u32) -> u32 {
 
 /// Decides what happens after a failure. A snooze that would exceed `snooze_limit` also counts as a failure.
 fn after_failure(
-    asked: Option<Duration>,
+    retry_after: Option<Duration>,
     history: History,
     policy: &Policy,
     jitter: f64,
@@ -353,18 +351,21 @@ fn after_failure(
     if failures >= policy.attempts {
         return Transition::Dead(DeadReason::Exhausted);
     }
-    let asked = asked.unwrap_or_default().min(policy.backoff_cap);
-    let wait = retry_delay(failures, policy, jitter).max(asked);
+
+    let retry_after = retry_after.unwrap_or_default().min(policy.backoff_cap);
+    let wait = retry_delay(failures, policy, jitter).max(retry_after);
     if let Some(dead) = policy
         .give_up_after
         .and_then(|after| give_up_if_late(after, wait, history))
     {
         return dead;
     }
+
     // With `order = "latest"`, the failed job stays in its lane, so that a newer job can replace it.
     if !history.in_lane || history.latest {
         return Transition::Retry { wait };
     }
+
     let blocked = history.blocking.unwrap_or_default().saturating_add(wait);
     match policy.on_failure {
         OnFailure::Halt => Transition::Halt,

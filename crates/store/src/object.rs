@@ -1,7 +1,8 @@
-//! Decides with which other jobs of its lane a job is compared, and by which version. This module does no I/O.
+//! Identifies the object, such as an invoice, that an event is about. One lane can have events of several objects, and
+//! only versions of the same object can be compared. This module does no I/O.
 //!
-//! Only a hash of an object is stored, as for a lane. Handlers get the object from the stored request, so encryption,
-//! erasure and the archive have nothing more to cover.
+//! Only a hash of the object is stored. Handlers read the object from the stored request, so encryption, erasure and
+//! the archive have nothing more to cover.
 
 use hookgate_providers::{Object, Placed};
 use serde::{Deserialize, Serialize};

@@ -1,5 +1,9 @@
-//! Lets the statement that records a job also claim it, for the worker of the same process. Receiving and the engine
-//! don't know each other, so they meet here. `deliver/claim/eager.rs` has the promise.
+//! The interface for eager claims: the statement that records a job also claims it for this process's worker, which
+//! saves a transaction.
+//!
+//! The crates `receive` and `deliver` don't depend on each other, so these traits connect them. Before the recorder
+//! writes a batch, it asks the worker to reserve slots. After the commit, the reservation starts the claimed jobs.
+//! `deliver/claim/eager.rs` implements both traits.
 
 use std::sync::Arc;
 use std::time::Duration;

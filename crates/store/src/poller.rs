@@ -1,15 +1,15 @@
-//! Looks at the database for all background tasks at once, so that none of them polls while it has nothing to do.
+//! Polls the database on behalf of all background tasks, so that an idle gateway runs one query instead of one per
+//! task.
 //!
-//! A task that would sleep and then poll asks the poller instead, and says how long it can wait. One statement answers
-//! all who can't wait for the next one. Heartbeats go along in its transaction. The poller has no connection of its own: each
-//! look borrows one of the operator pool.
+//! Instead of sleeping and polling, a task tells the poller which [`WorkFlag`]s it waits for, and how long it can wait.
+//! One statement serves all requests that are due. Small writes such as heartbeats can piggyback on its transaction.
+//! Each poll borrows a connection from the operator pool.
 //!
-//! Promise: no task learns of work later than by a poll of its own, plus [`SLOW_POLL`] once if a look hangs. A look reads the
-//! tables themselves, so it needs no notification, and no help from whoever wrote the rows. While looks fail or are slow,
-//! the poller is *degraded*: every task then polls by itself, and reports its own errors.
+//! While polls fail or are slow, the poller is *degraded*: every task then polls for itself and reports its own errors.
+//! So no task finds work later than it would alone, apart from one delay of [`SLOW_POLL`] if a poll hangs.
 //!
-//! Notifications could not replace the looks. They don't pass a pooler, and applications and older gateways send none
-//! for most changes.
+//! LISTEN/NOTIFY can't replace this. It does not work through a connection pooler, and most changes send no
+//! notification. In logs and `pg_stat_activity`, the poller is called `lookout`.
 
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
@@ -28,21 +28,21 @@ pub use crate::sql::system::work_flags::WorkFlag;
 use crate::sql::system::work_flags::{self, WorkFlags};
 use hookgate_base::locked;
 
-/// Every process asks for a look each second. So an errand that can wait this long needs no look of its own.
+/// Every process asks for a poll each second. So a statement that can wait this long needs no poll of its own.
 pub const NEXT_POLL: Duration = Duration::from_millis(1200);
-/// A look that takes longer than this makes the poller degraded.
+/// A poll that takes longer than this makes the poller degraded.
 const SLOW_POLL: Duration = Duration::from_millis(250);
-/// After a slow look, the poller stays degraded for this multiple of its time, but not for longer than [`RECOVERY_PERIOD`].
+/// After a slow poll, the poller stays degraded for this multiple of its time, but not for longer than [`RECOVERY_PERIOD`].
 const SLOW_BACKOFF_FACTOR: u32 = 4;
-/// The pause after a failed look.
+/// The pause after a failed poll.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 /// How long the poller stays degraded once the database is back. Meanwhile, the tasks' own polls rid the pools of their
 /// connections to a former primary, before a webhook meets one.
 const RECOVERY_PERIOD: Duration = Duration::from_secs(20);
-/// A failed look is reported if another one failed within this time. A single one may have met a closed connection.
+/// A failed poll is reported if another one failed within this time. A single one may have met a closed connection.
 const REPEATED_FAILURE_WINDOW: Duration = Duration::from_secs(60);
 
-/// A process's poller. It is degraded until [`Poller::run`] has made its first look.
+/// A process's poller. It is degraded until [`Poller::run`] has made its first poll.
 #[derive(Debug, Clone, Default)]
 pub struct Poller(Arc<Shared>);
 
@@ -63,8 +63,8 @@ struct Request {
 
 impl std::fmt::Debug for Request {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Question")
-            .field("signs", &self.flags)
+        f.debug_struct("Request")
+            .field("flags", &self.flags)
             .finish_non_exhaustive()
     }
 }
@@ -75,16 +75,16 @@ impl Request {
     }
 }
 
-/// What a look has found.
+/// What a poll has found.
 #[derive(Debug, Clone)]
 pub struct CompletedPoll {
     pub result: PollResult,
-    /// When the look began, which was after the question.
+    /// When the poll began, which was after the request.
     pub began: Instant,
 }
 
 impl Poller {
-    /// Waits for the end of the `period` that `began` with a task's last run, and then for as long as no sign shows.
+    /// Waits for the end of the `period` that `began` with a task's last run, and then for as long as no flag is set.
     pub async fn wait_for_next_run(
         &self,
         flags: &'static [WorkFlag],
@@ -103,20 +103,20 @@ impl Poller {
         !*self.0.is_healthy.borrow()
     }
 
-    /// Takes the place of a sleep before a poll. Returns within `pause` of the sign's appearance, or of the call if the
-    /// sign shows already. While the poller is degraded, it returns after `pause`.
+    /// Takes the place of a sleep before a poll. Returns within `pause` of the flag's appearance, or of the call if the
+    /// flag is set already. While the poller is degraded, it returns after `pause`.
     pub async fn wait(&self, flags: &'static [WorkFlag], pause: Duration) {
         while self.finds_no_work(flags, pause).await {}
     }
 
-    /// Like [`Self::poll`]. Returns whether it is certain that none of the signs shows.
+    /// Like [`Self::poll`]. Returns whether it is certain that none of the flags is set.
     pub async fn finds_no_work(&self, flags: &'static [WorkFlag], pause: Duration) -> bool {
         self.poll(flags, pause)
             .await
             .is_some_and(|poll| !flags.iter().any(|flag| poll.result.has_flag(*flag)))
     }
 
-    /// Waits for the last look that begins within `pause`. If the poller is degraded, returns `None` after `pause`.
+    /// Waits for the last poll that begins within `pause`. If the poller is degraded, returns `None` after `pause`.
     pub async fn poll(&self, flags: &'static [WorkFlag], pause: Duration) -> Option<CompletedPoll> {
         let requested_at = Instant::now();
         let response = self.request(flags, None, pause).await;
@@ -126,7 +126,7 @@ impl Poller {
         response.map(|(poll, _)| poll)
     }
 
-    /// Runs a quick statement in the transaction of a look that begins `within` this time, and returns its rows after the
+    /// Runs a quick statement in the transaction of a poll that begins `within` this time, and returns its rows after the
     /// commit. Returns `None` as soon as the poller is degraded. The statement may or may not have taken effect then.
     pub async fn piggyback(&self, statement: Statement, within: Duration) -> Option<Vec<PgRow>> {
         self.request(&[], Some(statement), within)
@@ -134,7 +134,7 @@ impl Poller {
             .map(|(_, rows)| rows)
     }
 
-    /// Runs a statement that may be repeated: along with the next look if possible, and otherwise on `pool`.
+    /// Runs a statement that may be repeated: along with the next poll if possible, and otherwise on `pool`.
     pub async fn piggyback_or_run(
         &self,
         pool: &PgPool,
@@ -178,38 +178,27 @@ impl Poller {
         }
     }
 
-    /// Answers questions until the future is dropped. `lease` is `worker.lease`.
+    /// Serves requests until the future is dropped. `lease` is `worker.lease`.
     pub async fn run(self, pool: PgPool, lease: Duration) {
-        let _blind_at_the_end = DegradeOnDrop(&self);
+        let _degrade_on_exit = DegradeOnDrop(&self);
         let mut has_failed = false;
         let mut failed_at = None::<Instant>;
         loop {
-            // A degraded poller is asked nothing, and looks only to find out whether it can.
+            // A degraded poller gets no requests. It polls only to find out whether the database has recovered.
             let was_degraded = self.is_degraded();
             let mut requests = if was_degraded {
                 Vec::new()
             } else {
                 self.due_requests().await
             };
+
             let began = Instant::now();
-            let found = {
-                let mut looking = pin!(with_poll_timeout(poll_once(
-                    &pool,
-                    was_degraded,
-                    &mut requests,
-                    lease
-                )));
-                match timeout(SLOW_POLL, &mut looking).await {
-                    Ok(found) => found,
-                    Err(_) => {
-                        self.0.is_healthy.send_replace(false);
-                        looking.await
-                    }
-                }
-            };
+            let polling = with_poll_timeout(poll_once(&pool, was_degraded, &mut requests, lease));
+            let found = self.degrade_if_slow(polling).await;
             if found.is_ok() {
                 outage::record_success("lookout");
             }
+
             match found {
                 Err(error) => {
                     tracing::debug!(error = without_rows(&error), "lookout.blind");
@@ -219,13 +208,13 @@ impl Poller {
                     {
                         outage::record_failure("lookout", &error);
                     }
-                    self.0.is_healthy.send_replace(false);
+                    self.degrade();
                     has_failed = true;
                     sleep(RETRY_DELAY).await;
                 }
                 Ok(_) if std::mem::take(&mut has_failed) => sleep(RECOVERY_PERIOD).await,
                 Ok(_) if began.elapsed() >= SLOW_POLL => {
-                    self.0.is_healthy.send_replace(false);
+                    self.degrade();
                     drop(requests);
                     sleep((began.elapsed() * SLOW_BACKOFF_FACTOR).min(RECOVERY_PERIOD)).await;
                 }
@@ -248,7 +237,24 @@ impl Poller {
         }
     }
 
-    /// Waits until a question can wait no longer. Returns it, and all others that can't wait for the look after this one.
+    /// Makes every task poll for itself.
+    fn degrade(&self) {
+        self.0.is_healthy.send_replace(false);
+    }
+
+    /// Awaits a poll. If it is slow, releases the tasks that wait for it.
+    async fn degrade_if_slow<T>(&self, polling: impl Future<Output = T>) -> T {
+        let mut polling = pin!(polling);
+        match timeout(SLOW_POLL, &mut polling).await {
+            Ok(result) => result,
+            Err(_) => {
+                self.degrade();
+                polling.await
+            }
+        }
+    }
+
+    /// Waits until a request can wait no longer. Returns it, and all others that can't wait for the poll after this one.
     async fn due_requests(&self) -> Vec<Request> {
         loop {
             let soonest = {
@@ -283,11 +289,11 @@ struct DegradeOnDrop<'a>(&'a Poller);
 
 impl Drop for DegradeOnDrop<'_> {
     fn drop(&mut self) {
-        self.0.0.is_healthy.send_replace(false);
+        self.0.degrade();
     }
 }
 
-/// Looks once. Returns the rows of each question's errand too. Transaction: the look and all errands.
+/// Polls once. Returns the rows of each request's statement too. Transaction: the poll and all statements.
 async fn poll_once(
     pool: &PgPool,
     was_degraded: bool,

@@ -1,9 +1,12 @@
-//! Tenants that are read from a request (`tenant_from`). This module does no I/O.
+//! Represents tenants that are read from a request with `tenant_from`. This module does no I/O.
 //!
-//! A request's tenants are stored among its keys, in the column `handler_keys`, each after [`KEY_PREFIX`]. So whatever finds, holds,
-//! archives and erases by key does so by tenant, also for requests from before the option. The reading at the location in force
-//! counts. A hold heeds every reading, and until a request is read again, its handlers get the last one, from the member [`MEMBER`].
-//! Jobs and lanes carry a [`TenantKey`], which gives each tenant queues of its own. Receipts know nothing of it.
+//! A request's tenants are stored with its ordering keys in the column `handler_keys`, each prefixed with
+//! [`KEY_PREFIX`]. So search, legal holds, the archive and erasure handle a tenant like any key.
+//!
+//! If `tenant_from` changes, stored requests are read again, and the value at the current location counts. Until then,
+//! handlers get the previous value, from the JSON field [`MEMBER`]. A legal hold matches the values of all locations.
+//!
+//! Jobs and lanes carry a [`TenantKey`], which gives each tenant its own queues. Deduplication ignores tenants.
 
 use std::collections::BTreeSet;
 

@@ -27,7 +27,7 @@ use crate::sql::system::session;
 const CHANNEL: &str = "hookgate_wake";
 /// The shortest time between two notifications.
 const DEBOUNCE: Duration = Duration::from_millis(50);
-/// How often jobs that are handed over still cause a search.
+/// How often jobs that are claimed eagerly still cause a search.
 const EAGER_NOTIFY_INTERVAL: Duration = Duration::from_millis(100);
 /// After this long without a notification, a listener checks its connection. This interval, `NOTIFY_TIMEOUT` and `RETRY_DELAY`
 /// together ensure that a dead connection is replaced within 15 seconds.
@@ -74,7 +74,7 @@ impl Wake {
         self.outward.notify_one();
     }
 
-    /// Call this when all new jobs were handed over. Nothing signals a retry or a delay that falls due, and new events
+    /// Call this when all new jobs were claimed eagerly. Nothing signals a retry or a delay that falls due, and new events
     /// must not pass those until the next poll.
     pub fn notify_after_eager_claim(&self) {
         let mut last = locked(&self.eager_notified_at);
@@ -116,41 +116,20 @@ impl Wake {
             .get_or_init(|| format!("{:x}", rand::random::<u64>()))
     }
 
-    /// The payload of the next notification: the sender, then a number for each hint, with its tenant after a colon.
+    /// The payload of the next notification: the sender, then a word for each hint.
     fn take_payload(&self) -> String {
         let hints = std::mem::take(&mut *locked(&self.outward_hints));
-        let number = |queue: Queue| {
-            let number = i64::from(queue.subscription) * 10
-                + i64::from(queue.class) * 2
-                + i64::from(queue.in_lanes);
-            queue.tenant_key.map_or_else(
-                || number.to_string(),
-                |tenant| format!("{number}:{tenant:x}"),
-            )
-        };
-        std::iter::once(self.sender().to_owned())
-            .chain(hints.into_iter().map(number))
-            .collect::<Vec<_>>()
-            .join(" ")
+
+        let mut words = vec![self.sender().to_owned()];
+        words.extend(hints.into_iter().map(encode_hint));
+        words.join(" ")
     }
 
     /// Takes the hints from another process's notification.
-    fn hear(&self, payload: &str) {
+    fn read_payload(&self, payload: &str) {
         let mut words = payload.split(' ');
         if words.next() != Some(self.sender()) {
-            self.hint_local(words.filter_map(|word| {
-                let (word, tenant) = word.split_once(':').unwrap_or((word, ""));
-                let tenant_key = u64::from_str_radix(tenant, 16).ok().map(u64::cast_signed);
-                let number: u64 = word.parse().ok()?;
-                let subscription = i32::try_from(number / 10).ok()?;
-                let class = (number % 10 / 2) as i16;
-                Some(Queue {
-                    subscription,
-                    tenant_key,
-                    class,
-                    in_lanes: number % 2 == 1,
-                })
-            }));
+            self.hint_local(words.filter_map(decode_hint));
         }
     }
 
@@ -168,10 +147,35 @@ impl Wake {
     }
 }
 
-fn add_hints(hints: &Mutex<HashSet<Queue>>, queues: impl IntoIterator<Item = Queue>, most: usize) {
+/// Writes a queue as its subscription's id and one more digit, which holds the class and whether it is a queue of
+/// lanes. A tenant's key follows after a colon, in hexadecimal.
+fn encode_hint(queue: Queue) -> String {
+    let last_digit = i64::from(queue.class) * 2 + i64::from(queue.in_lanes);
+    let number = i64::from(queue.subscription) * 10 + last_digit;
+
+    match queue.tenant_key {
+        Some(tenant) => format!("{number}:{tenant:x}"),
+        None => number.to_string(),
+    }
+}
+
+fn decode_hint(word: &str) -> Option<Queue> {
+    let (number, tenant) = word.split_once(':').unwrap_or((word, ""));
+    let number: u64 = number.parse().ok()?;
+    let last_digit = number % 10;
+
+    Some(Queue {
+        subscription: i32::try_from(number / 10).ok()?,
+        tenant_key: u64::from_str_radix(tenant, 16).ok().map(u64::cast_signed),
+        class: (last_digit / 2) as i16,
+        in_lanes: last_digit % 2 == 1,
+    })
+}
+
+fn add_hints(hints: &Mutex<HashSet<Queue>>, queues: impl IntoIterator<Item = Queue>, limit: usize) {
     for queue in queues {
         let mut hints = locked(hints);
-        if hints.len() < most {
+        if hints.len() < limit {
             hints.insert(queue);
         }
     }
@@ -216,16 +220,16 @@ async fn receive_notifications(pools: &Pools, wake: &Wake) -> sqlx::Result<()> {
     let mut listener = with_timeout(NOTIFY_TIMEOUT, listener(&own)).await?;
     // Work may have been announced while this process was not listening.
     wake.notify_local();
-    let mut has_heard = false;
+    let mut is_verified = false;
     loop {
         match tokio::time::timeout(LISTENER_CHECK_INTERVAL, listener.recv()).await {
             Ok(notification) => {
-                wake.hear(notification?.payload());
+                wake.read_payload(notification?.payload());
                 wake.notify_local();
             }
             // A ping finds a dead socket, and is no transaction. It does not show that the server is still the primary, but
             // the poller is degraded for a while after each change of that.
-            Err(_) if has_heard && !wake.poller.is_degraded() => {
+            Err(_) if is_verified && !wake.poller.is_degraded() => {
                 with_timeout(NOTIFY_TIMEOUT, ping(&mut listener)).await?
             }
             Err(_) => {
@@ -234,7 +238,7 @@ async fn receive_notifications(pools: &Pools, wake: &Wake) -> sqlx::Result<()> {
                     check_listener(&pools.operator, &mut listener),
                 )
                 .await?;
-                has_heard = true;
+                is_verified = true;
             }
         }
     }
@@ -272,7 +276,7 @@ mod tests {
         let payload = sender.take_payload();
         [&sender, &other]
             .into_iter()
-            .for_each(|wake| wake.hear(&payload));
+            .for_each(|wake| wake.read_payload(&payload));
         assert_eq!(sender.take_hints(), [], "its own notification");
         assert_eq!(
             other.take_hints().into_iter().collect::<HashSet<_>>(),
@@ -291,7 +295,7 @@ mod tests {
         assert_eq!(sender.take_hints().len(), MAX_LOCAL_HINTS);
         ["", "x y -1 99999999999999"]
             .into_iter()
-            .for_each(|payload| other.hear(payload));
+            .for_each(|payload| other.read_payload(payload));
         assert_eq!(other.take_hints(), []);
     }
 }

@@ -156,7 +156,7 @@ pub(crate) fn room(worker: &Worker) -> PayloadBudget {
         .len()
         .saturating_sub(Arc::strong_count(&worker.memory.in_batches) - 1);
     PayloadBudget {
-        together: SMALL_PAYLOAD_BUDGET as i32,
+        total_bytes: SMALL_PAYLOAD_BUDGET as i32,
         max_bytes_each: MAX_SMALL_PAYLOAD_BYTES as i32,
         claims: claims as i32,
     }

@@ -229,8 +229,9 @@ impl Criteria {
         most: i64,
     ) -> sqlx::Result<Window> {
         if let Some(search) = &self.search {
-            let lead = search.lead(conn).await?;
-            let mut window = lookup::window(conn, &lead, (range, Order::OldestFirst), most).await?;
+            let prefilter = search.prefilter(conn).await?;
+            let mut window =
+                lookup::window(conn, &prefilter, (range, Order::OldestFirst), most).await?;
             search
                 .narrow(
                     conn,
@@ -249,9 +250,9 @@ impl Criteria {
                 None
             }
         });
-        let clue = SearchHint::new(self.ids.as_deref(), self.ordering_key.as_deref(), state);
-        let lead = Prefilter::new(conn, clue, self.source, self.tenant.as_deref()).await?;
-        lookup::window(conn, &lead, (range, Order::OldestFirst), most).await
+        let hint = SearchHint::new(self.ids.as_deref(), self.ordering_key.as_deref(), state);
+        let prefilter = Prefilter::new(conn, hint, self.source, self.tenant.as_deref()).await?;
+        lookup::window(conn, &prefilter, (range, Order::OldestFirst), most).await
     }
 }
 

@@ -64,7 +64,7 @@ impl Filter {
     }
 
     /// What all matches have in common.
-    pub(crate) async fn lead(&self, conn: &mut PgConnection) -> sqlx::Result<Prefilter> {
+    pub(crate) async fn prefilter(&self, conn: &mut PgConnection) -> sqlx::Result<Prefilter> {
         let source = match &self.source {
             // No source has the id 0.
             Some(name) => Some(
@@ -74,7 +74,7 @@ impl Filter {
             ),
             None => None,
         };
-        let clue = match (
+        let hint = match (
             self.exact.as_ref().or(self.provider_id.as_ref()),
             &self.ids,
             &self.key,
@@ -93,15 +93,15 @@ impl Filter {
             (_, None, None) if self.held == Some(true) => SearchHint::Held,
             (_, ids, key) => SearchHint::new(ids.as_deref(), key.as_deref(), self.state.as_deref()),
         };
-        let clue = match (clue, &self.statuses) {
+        let hint = match (hint, &self.statuses) {
             (SearchHint::None, Some(statuses)) => SearchHint::Answered(statuses.clone()),
             (SearchHint::None, None) if self.error.is_some() => SearchHint::Failed,
-            (clue, _) => clue,
+            (hint, _) => hint,
         };
-        let mut lead = Prefilter::new(conn, clue, source, self.tenant.as_deref()).await?;
-        if let (None, Some(handler)) = (&lead.sources, &self.handler) {
-            lead.sources = lookup::sources_of_handler(conn, handler).await?;
+        let mut prefilter = Prefilter::new(conn, hint, source, self.tenant.as_deref()).await?;
+        if let (None, Some(handler)) = (&prefilter.sources, &self.handler) {
+            prefilter.sources = lookup::sources_of_handler(conn, handler).await?;
         }
-        Ok(lead)
+        Ok(prefilter)
     }
 }

@@ -39,15 +39,15 @@ pub(super) async fn page(
     let (range, reach) = with_keys(operator, range, &filter).await?;
     let mut reading = operator.read().await?;
     let filter = filter.resolve(&mut reading).await?;
-    let lead = filter.lead(&mut reading).await?;
-    let most = match lead.clue {
+    let prefilter = filter.prefilter(&mut reading).await?;
+    let most = match prefilter.hint {
         _ if filter.is_open() => limit + 1,
-        SearchHint::None if lead.sources.is_none() => EXAMINED,
+        SearchHint::None if prefilter.sources.is_none() => EXAMINED,
         _ => CANDIDATES.max(limit + 1),
     };
     let mut window = lookup::window(
         &mut reading,
-        &lead,
+        &prefilter,
         (range.scanned(), Order::NewestFirst),
         most,
     )
@@ -140,13 +140,13 @@ pub(super) async fn count(
     let mut reading = operator.read().await?;
     ordering_keys::without_jit(&mut reading).await?;
     let filter = filter.resolve(&mut reading).await?;
-    let lead = filter.lead(&mut reading).await?;
+    let prefilter = filter.prefilter(&mut reading).await?;
     let mut count = 0;
     let end = loop {
         let most = if filter.is_open() { COUNTED } else { EXAMINED };
         let mut window = lookup::window(
             &mut reading,
-            &lead,
+            &prefilter,
             (range.scanned(), Order::NewestFirst),
             most,
         )

@@ -190,7 +190,7 @@ async fn judge(
                 .into_iter()
                 .enumerate()
             {
-                let standing = set_aside::match_requests(conn, &request, scope).await?;
+                let standing = set_aside::match_request(conn, &request, scope).await?;
                 verdict.leaves |= standing.matches && standing.held;
                 match standing.matches && !standing.held {
                     true => verdict.requests.push(request),

@@ -213,16 +213,16 @@ async fn search(
     if by_key && !stored_keys::read_range(pool, keys, (range, scope.source), deadline).await? {
         return Ok(None);
     }
-    let clue = SearchHint::new(scope.ids.as_deref(), scope.ordering_key.as_deref(), None);
-    let lead = Prefilter::new(
+    let hint = SearchHint::new(scope.ids.as_deref(), scope.ordering_key.as_deref(), None);
+    let prefilter = Prefilter::new(
         &mut *single(pool).await?,
-        clue,
+        hint,
         scope.source,
         scope.tenant.as_deref(),
     )
     .await?;
     // Where most candidates match, more than `limit` of them would be found again in the next step.
-    let most = if scope.event.is_none() && (lead.sources.is_some() || by_key) {
+    let most = if scope.event.is_none() && (prefilter.sources.is_some() || by_key) {
         limit
     } else {
         EXAMINED
@@ -231,7 +231,7 @@ async fn search(
     loop {
         let mut tx = begin(pool).await?;
         ordering_keys::without_jit(&mut tx).await?;
-        let window = lookup::window(&mut tx, &lead, (range, Order::OldestFirst), most).await?;
+        let window = lookup::window(&mut tx, &prefilter, (range, Order::OldestFirst), most).await?;
         let ids = content::next(&mut tx, &window, scope, limit).await?;
         let families = Families::of(&mut tx, scope, &ids).await?;
         tx.commit().await?;

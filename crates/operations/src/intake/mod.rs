@@ -139,7 +139,7 @@ async fn discard(
                 tenant: None,
             };
             for request in inspector.describe(&requests, Some(table)) {
-                is_held |= set_aside::match_requests(&mut tx, &request, &all)
+                is_held |= set_aside::match_request(&mut tx, &request, &all)
                     .await?
                     .held;
                 deliveries.extend(request.id);

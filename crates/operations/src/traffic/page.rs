@@ -29,7 +29,7 @@ pub(super) struct Asked<'a> {
 
 pub(super) async fn count(conn: &mut PgConnection, asked: &Asked<'_>) -> sqlx::Result<Traffic> {
     let (step_seconds, seconds) = (asked.step.as_secs(), asked.step.as_secs_f64());
-    let lead = Prefilter::new(conn, lookup::SearchHint::None, None, asked.tenant).await?;
+    let prefilter = Prefilter::new(conn, lookup::SearchHint::None, None, asked.tenant).await?;
     // The sums know no tenants.
     let grain = sums::grain(step_seconds).filter(|_| asked.tenant.is_none());
     let mut hours = if grain.is_some() {
@@ -66,8 +66,8 @@ pub(super) async fn count(conn: &mut PgConnection, asked: &Asked<'_>) -> sqlx::R
                     ..rest
                 };
                 let mut window =
-                    lookup::window(conn, &lead, (gap, Order::NewestFirst), COUNTED).await?;
-                if let lookup::SearchHint::Term { text, .. } = &lead.clue {
+                    lookup::window(conn, &prefilter, (gap, Order::NewestFirst), COUNTED).await?;
+                if let lookup::SearchHint::Term { text, .. } = &prefilter.hint {
                     window.keep_tenants(conn, text).await?;
                 }
                 rest.last = window.range.after;

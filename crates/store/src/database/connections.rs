@@ -79,7 +79,7 @@ pub(super) const OPERATOR: SessionLimits = SessionLimits {
 
 /// The settings of the poller's transactions, which run in the operator pool's sessions.
 ///
-/// A look holds locks on many tables while it waits for one. It gives up before Postgres' default `deadlock_timeout`, so
+/// A poll holds locks on many tables while it waits for one. It gives up before Postgres' default `deadlock_timeout`, so
 /// that it never makes a migration fail. <https://www.postgresql.org/docs/current/runtime-config-locks.html>
 const POLLER: SessionLimits = SessionLimits {
     name: "hookgate lookout",
@@ -167,7 +167,7 @@ impl SessionLimits {
     }
 }
 
-/// The SQL that begins a look on a connection of this pool.
+/// The SQL that begins a poll on a connection of this pool.
 pub(super) fn begin_poll_sql(pool: &PgPool) -> String {
     let begin = format!("{BEGIN}; set local application_name = '{}'", POLLER.name);
     if is_pooled(pool) {

@@ -1,16 +1,16 @@
 //! Notices that the database was replaced or has gone back in time, and keeps the process from using it until
 //! `gateway/completion.rs` has put back what the process relies on.
 //!
-//! A process counts up a *mark* in the database: every few seconds, and whenever it begins to rely on something new.
-//! Nobody else writes that mark, so a database that has it has all that came before it. A restart or a clean failover
-//! keeps the mark. A restore, a failover that loses commits, and another database at the same address do not.
+//! A process increments its *restore counter* in the database: every few seconds, and whenever it begins to rely on something new.
+//! Nobody else writes that counter, so a database that has it has all that came before it. A restart or a clean failover
+//! keeps the counter. A restore, a failover that loses commits, and another database at the same address do not.
 //!
-//! Every new connection looks for the mark before it is used. An open one may come to lead elsewhere, by a restore in
+//! Every new connection looks for the counter before it is used. An open one may come to lead elsewhere, by a restore in
 //! place or behind a pooler. The pools' checks notice that by the [`Incarnation`], which is also part of the registry's
 //! generation. So no request is recorded and no job is claimed in between.
 //!
 //! An approval is valid only in the run of Postgres in which it was given, because a backup may contain one that has been
-//! used since. A process therefore raises its mark before it uses an approval. If the processes find their marks after a
+//! used since. A process therefore increments its counter before it uses an approval. If the processes find their counters after a
 //! restart or a failover, the SQL function `confirm_continuity` carries the approvals over to the new run.
 
 use std::collections::VecDeque;
@@ -30,7 +30,7 @@ use crate::sql::Statement;
 use crate::sql::system::restore_counters::{self, Incarnation, ServerRun};
 use crate::sql::system::session;
 
-/// The pause before a new connection looks again, if Postgres has refused the look.
+/// The pause before a new connection looks again, if Postgres has refused the check.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// How many of its newest proxy keys a process remembers. The older ones stand in for those that it releases.
@@ -42,7 +42,7 @@ pub struct Continuity {
     process: Uuid,
     state: watch::Sender<State>,
     known: Mutex<Committed>,
-    /// The last keys that a proxy has claimed, oldest first, each with the mark at that time.
+    /// The last keys that a proxy has claimed, oldest first, each with the counter at that time.
     proxy_keys: Mutex<VecDeque<(Uuid, i64)>>,
 }
 
@@ -57,9 +57,9 @@ enum State {
 
 #[derive(Debug, Clone, Copy, Default)]
 struct Committed {
-    /// The highest mark whose commit was confirmed.
+    /// The highest counter whose commit was confirmed.
     counter: i64,
-    /// The last delivery that was recorded, and the mark at that time. It tells of a loss since the last mark.
+    /// The last delivery that was recorded, and the counter at that time. It tells of a loss since the last counter.
     recorded: Option<(Uuid, i64)>,
     joined_at: Option<Instant>,
 }
@@ -115,7 +115,7 @@ impl Continuity {
         self.until(has_moved).await;
     }
 
-    /// This process and its mark. A database that has them has all that this one had a few seconds ago.
+    /// This process and its counter. A database that has them has all that this one had a few seconds ago.
     pub fn counter(&self) -> (Uuid, i64) {
         (self.process, locked(&self.known).counter)
     }
@@ -125,13 +125,13 @@ impl Continuity {
         locked(&self.known).joined_at
     }
 
-    /// Notes a delivery whose commit was confirmed.
+    /// Records a delivery whose commit was confirmed.
     pub fn record_delivery(&self, delivery: Uuid) {
         let mut known = locked(&self.known);
         known.recorded = Some((delivery, known.counter));
     }
 
-    /// Notes a proxy's key whose claim was committed, so that its loss is noticed.
+    /// Records a proxy's key whose claim was committed, so that its loss is noticed.
     pub fn record_proxy_key(&self, key: Uuid) {
         let (_, counter) = self.counter();
         let mut keys = locked(&self.proxy_keys);
@@ -184,7 +184,7 @@ impl Continuity {
         }
     }
 
-    /// Returns whether the connection is usable. Looks for the mark if the incarnation has changed, or if `is_thorough`.
+    /// Returns whether the connection is usable. Looks for the counter if the incarnation has changed, or if `always_read_counter`.
     async fn check(
         &self,
         conn: &mut PgConnection,
@@ -196,27 +196,8 @@ impl Continuity {
             State::Broken(_) => return Ok(false),
             State::Joined(known) => known,
         };
-        let checked = async {
-            let (is_usable, found) = restore_counters::read_incarnation(conn).await?;
-            let is_same = found == known;
-            if !is_usable || is_same && !always_read_counter {
-                return Ok(is_usable);
-            }
-            // New tables may be half filled, and lack the last seconds even if they have the mark.
-            let is_continuous = found.table_id == known.table_id
-                && self.loss(conn, !is_same).await?.is_none()
-                && (is_same || self.confirm(conn, &known, &found).await?);
-            self.replace(
-                &known,
-                if is_continuous {
-                    State::Joined(found)
-                } else {
-                    State::Broken(known.clone())
-                },
-            );
-            Ok(is_continuous)
-        };
-        match checked.await {
+
+        match self.compare_with(conn, &known, always_read_counter).await {
             Err(error) if ErrorClass::from_error(&error) == Some(ErrorClass::NoTable) => {
                 self.replace(&known, State::Broken(known.clone()));
                 Ok(false)
@@ -227,6 +208,33 @@ impl Continuity {
             }
             checked => checked,
         }
+    }
+
+    /// Compares the database behind `conn` with the one that the process has joined, and updates the state.
+    async fn compare_with(
+        &self,
+        conn: &mut PgConnection,
+        known: &Incarnation,
+        always_read_counter: bool,
+    ) -> sqlx::Result<bool> {
+        let (is_usable, found) = restore_counters::read_incarnation(conn).await?;
+        let is_same = found == *known;
+        if !is_usable || is_same && !always_read_counter {
+            return Ok(is_usable);
+        }
+
+        // New tables may be half filled, and lack the last seconds even if they have the counter.
+        let is_continuous = found.table_id == known.table_id
+            && self.loss(conn, !is_same).await?.is_none()
+            && (is_same || self.confirm(conn, known, &found).await?);
+
+        let next = if is_continuous {
+            State::Joined(found)
+        } else {
+            State::Broken(known.clone())
+        };
+        self.replace(known, next);
+        Ok(is_continuous)
     }
 
     /// Tells the database that this process has lost nothing. Returns `false` if the data was reloaded from a dump.
@@ -263,7 +271,7 @@ impl Continuity {
             counter, recorded, ..
         } = *locked(&self.known);
         let stored = restore_counters::read_counter(conn, self.process).await?;
-        // The next mark may have been on its way when the delivery was recorded. Any later one vouches for it, also
+        // The next counter may have been on its way when the delivery was recorded. Any later one vouches for it, also
         // once it has expired.
         if let Some((delivery, _)) = recorded.filter(|(_, then)| checks_rows && stored <= then + 1)
             && !restore_counters::has_delivery(conn, delivery).await?
@@ -280,7 +288,7 @@ impl Continuity {
         Ok((stored < counter).then_some(Loss::Commits))
     }
 
-    /// Raises the mark, so that the loss of anything that was committed so far is noticed.
+    /// Increments the counter, so that the loss of anything that was committed so far is noticed.
     pub async fn increment(&self, pool: &PgPool) -> sqlx::Result<()> {
         if *self.state.borrow() == State::Unjoined {
             return Ok(());

@@ -26,7 +26,7 @@ use hookgate_base::locked;
 /// Standbys that need longer than this to get a commit count as gone. Postgres goes on listing a frozen standby until
 /// `wal_sender_timeout`, and each commit meanwhile would leave a session waiting.
 const MAX_LAG: Duration = Duration::from_secs(2);
-/// How long [`Replication::require`] relies on an earlier look.
+/// How long [`Replication::require`] relies on an earlier check.
 const STATUS_TTL: Duration = Duration::from_secs(3);
 /// The pauses while the standbys catch up.
 const CATCH_UP_DELAYS: Backoff =
@@ -48,9 +48,9 @@ pub struct CheckedServer(Option<DateTime<Utc>>);
 
 #[derive(Debug, Default)]
 struct CachedStatus {
-    /// When the last look ended, and what was wrong.
+    /// When the last check ended, and what was wrong.
     verdict: Option<(Instant, Option<Unreplicated>)>,
-    /// The oldest look whose `primary` position the standbys were not seen to reach, and when it ended.
+    /// The oldest check whose `primary` position the standbys were not seen to reach, and when it ended.
     awaited: Option<(Positions, Instant)>,
 }
 
@@ -115,7 +115,7 @@ impl Replication {
         }
     }
 
-    /// Fails while the database counts as unavailable for want of a standby. Asks it only if no recent look tells.
+    /// Fails while the database counts as unavailable for want of a standby. Asks it only if no recent check tells.
     pub async fn require(&self, pool: &PgPool) -> sqlx::Result<()> {
         let Some(known) = &self.0 else { return Ok(()) };
         let verdict = locked(known).verdict.clone();
@@ -132,20 +132,20 @@ impl Replication {
         }
     }
 
-    /// Whether the last look found a fault.
+    /// Whether the last check found a fault.
     pub fn is_failing(&self) -> bool {
         self.0
             .as_ref()
             .is_some_and(|known| matches!(locked(known).verdict, Some((_, Some(_)))))
     }
 
-    /// Why commits wait for a standby, if a recent look has found that they do.
+    /// Why commits wait for a standby, if a recent check has found that they do.
     pub fn why_commits_wait(&self) -> Option<Unreplicated> {
         let (at, fault) = locked(self.0.as_ref()?).verdict.clone()?;
         fault.filter(|fault| fault.holds_commits && at.elapsed() < STATUS_TTL)
     }
 
-    /// Completes once commits wait for a standby. Something else must look meanwhile, as [`Self::watch`] does.
+    /// Completes once commits wait for a standby. Something else must check meanwhile, as [`Self::watch`] does.
     pub async fn until_commits_wait(&self) -> Unreplicated {
         loop {
             tokio::time::sleep(STATUS_POLL_INTERVAL).await;
@@ -155,7 +155,7 @@ impl Replication {
         }
     }
 
-    /// Looks once on `own`, a connection outside of `pool`. Commits that wait for a standby may fill any pool.
+    /// Checks once on `own`, a connection outside of `pool`. Commits that wait for a standby may fill any pool.
     ///
     /// After any failure, the connection is opened anew. The new one gets the settings that the role has by then, and
     /// finds the primary of that moment.
@@ -187,15 +187,15 @@ async fn read_positions(
     conn: &mut PgConnection,
 ) -> sqlx::Result<Positions> {
     let began = Instant::now();
-    let standing = status(conn).await?;
-    let primary = standing
+    let replication = status(conn).await?;
+    let primary = replication
         .flushed
         .ok_or_else(|| std::io::Error::other("the server is a standby"))?;
     let mut known = locked(known);
     let now = Instant::now();
-    let found = quorum::reached(&standing).and_then(|standbys| {
+    let found = quorum::reached(&replication).and_then(|standbys| {
         let positions = Positions {
-            server: standing.server,
+            server: replication.server,
             primary,
             standbys,
         };
@@ -210,7 +210,7 @@ async fn read_positions(
 }
 
 impl CachedStatus {
-    /// Whether the standbys have all that the primary had [`MAX_LAG`] before this look began.
+    /// Whether the standbys have all that the primary had [`MAX_LAG`] before this check began.
     fn keeps_up(&mut self, seen: Positions, began: Instant, ended: Instant) -> bool {
         match self.awaited {
             Some((earlier, at))

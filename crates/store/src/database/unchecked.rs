@@ -1,7 +1,8 @@
-//! Spares a gateway the pools' checks, each of which is a transaction too.
+//! Returns connections to their pool without the usual health check, which costs a round trip and a transaction.
 //!
-//! The poller borrows a connection of the operator pool without them, because a poll finds out the same. A pool hands
-//! out its idle connections in turn, so the looks keep all of them checked. Maintenance relies on that.
+//! The check is redundant right after a write or a poll has committed. The pool hands out idle connections in turn, so
+//! the poller also keeps the whole operator pool checked, and maintenance can skip its checks there. sqlx has no option
+//! for this, so a task-local flag tells the pool's `after_release` hook to skip the check.
 
 use sqlx::pool::PoolConnection;
 use sqlx::{AssertSqlSafe, Connection as _, PgPool, Postgres, Transaction};
@@ -20,7 +21,7 @@ pub(super) fn is_releasing_unchecked() -> bool {
     RELEASING_UNCHECKED.try_with(|()| ()).is_ok()
 }
 
-/// The connection of one look. If it is dropped, its pool checks it as usual.
+/// The connection of one poll. If it is dropped, its pool checks it as usual.
 #[derive(Debug)]
 pub(crate) struct PollConnection {
     conn: PoolConnection<Postgres>,
@@ -28,9 +29,13 @@ pub(crate) struct PollConnection {
 }
 
 impl PollConnection {
-    /// Takes an idle connection as it is, unless `in_doubt`.
-    pub(crate) async fn take(pool: &PgPool, in_doubt: bool) -> sqlx::Result<Self> {
-        let idle = if in_doubt { None } else { pool.try_acquire() };
+    /// Takes an idle connection as it is, unless `needs_check`.
+    pub(crate) async fn take(pool: &PgPool, needs_check: bool) -> sqlx::Result<Self> {
+        let idle = if needs_check {
+            None
+        } else {
+            pool.try_acquire()
+        };
         let conn = match idle {
             Some(conn) => conn,
             None => acquire(pool).await?,

@@ -1,5 +1,7 @@
-//! Decides which handler subscribes to which source. The work grows with the number of subscriptions, and not with the
-//! product of sources and handlers, unless the handlers' `from` has a wildcard or a list.
+//! Updates the subscriptions after a configuration is declared, by matching each handler's `from` against the sources.
+//! It also recognises renamed sources, so that their pauses and legal holds carry over.
+//!
+//! A `from` without a wildcard or a list takes one lookup, so thousands of sources and handlers stay cheap.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
@@ -7,7 +9,9 @@ use hookgate_config::sources_of;
 use sqlx::PgConnection;
 
 use super::{is_internal, matches};
-use crate::sql::config::registry::{self as store, Candidates, HandlerRow, Link, SourceRow};
+use crate::sql::config::registry::{
+    self as store, CandidateHandler, CandidateSource, Candidates, HandlerRow, Link, SourceRow,
+};
 use crate::sql::config::renames;
 use crate::sql::queue::pauses;
 
@@ -23,28 +27,27 @@ pub(super) async fn subscribe(
     release: i64,
     in_file: &[SourceRow],
 ) -> sqlx::Result<bool> {
+    let candidates = store::candidates(&mut *tx).await?;
     let Decision {
         wanted,
         dropped,
-        heirs,
+        inherited_pauses,
         renamed,
-    } = decide(
-        store::candidates(&mut *tx).await?,
-        declared,
-        release,
-        in_file,
-    );
+    } = Planner::new(&candidates, declared, release, in_file).decide();
+
     let (sources, handlers): (Vec<i32>, Vec<i32>) = wanted.into_iter().unzip();
     let changed = store::subscribe(&mut *tx, &sources, &handlers, &dropped).await?;
-    for RenamedSource {
+
+    for InheritedPause {
         old,
         new,
         handler,
         is_new_source,
-    } in heirs
+    } in inherited_pauses
     {
         pauses::inherit(&mut *tx, old, new, handler, is_new_source).await?;
     }
+
     for (old, new) in renamed {
         let (old, new) = renames::add_alias(&mut *tx, old, new).await?;
         tracing::warn!(
@@ -61,13 +64,13 @@ struct Decision {
     wanted: BTreeSet<(i32, i32)>,
     /// The active subscriptions that are not wanted.
     dropped: Vec<i32>,
-    heirs: Vec<RenamedSource>,
+    inherited_pauses: Vec<InheritedPause>,
     /// Pairs of an old name and the new one that takes its place.
     renamed: Vec<(i32, i32)>,
 }
 
 /// A renamed source whose pauses go to its new name.
-struct RenamedSource {
+struct InheritedPause {
     old: i32,
     new: i32,
     handler: i32,
@@ -75,125 +78,156 @@ struct RenamedSource {
     is_new_source: bool,
 }
 
-fn decide(
-    candidates: Candidates,
-    declared: &[HandlerRow],
+/// The stored registry and the caller's configuration file, indexed for the decision.
+struct Planner<'a> {
+    sources: HashMap<i32, &'a CandidateSource>,
+    source_ids: SourceIndex<'a, i32>,
+    /// The stored handlers that are not retired.
+    handlers: HashMap<i32, &'a CandidateHandler>,
+    /// The active subscriptions.
+    links: &'a [Link],
+    file_sources: SourceIndex<'a, &'a SourceRow>,
+    file_handlers: HashSet<&'a str>,
     release: i64,
-    in_file: &[SourceRow],
-) -> Decision {
-    let Candidates {
-        sources,
-        handlers,
-        links,
-    } = candidates;
-    let ids = SourceIndex::new(
-        sources
-            .iter()
-            .map(|source| (source.name.as_str(), source.id)),
-    );
-    let file = SourceIndex::new(in_file.iter().map(|source| (source.name.as_str(), source)));
-    let declared: HashSet<&str> = declared
-        .iter()
-        .map(|handler| handler.name.as_str())
-        .collect();
-    let sources: HashMap<i32, _> = sources.iter().map(|source| (source.id, source)).collect();
-    let mut wanted: BTreeSet<(i32, i32)> = BTreeSet::new();
-    for handler in &handlers {
-        wanted.extend(
-            ids.taken_by(&handler.sources)
-                .into_iter()
-                .map(|source| (source, handler.id)),
-        );
-    }
-    let handlers: HashMap<i32, _> = handlers
-        .iter()
-        .map(|handler| (handler.id, handler))
-        .collect();
+}
 
-    // The names that a source may have been given in the file: if the file lacks it, the sources of the same kind that the
-    // handler takes instead.
-    let renamed_to = |link: &Link| -> Vec<&str> {
-        let (Some(old), Some(handler)) = (sources.get(&link.source), handlers.get(&link.handler))
-        else {
-            return Vec::new();
-        };
-        if is_internal(&old.name) || file.0.contains_key(old.name.as_str()) {
-            return Vec::new();
+impl<'a> Planner<'a> {
+    fn new(
+        stored: &'a Candidates,
+        declared: &'a [HandlerRow],
+        release: i64,
+        in_file: &'a [SourceRow],
+    ) -> Self {
+        Self {
+            sources: stored.sources.iter().map(|s| (s.id, s)).collect(),
+            source_ids: SourceIndex::new(stored.sources.iter().map(|s| (s.name.as_str(), s.id))),
+            handlers: stored.handlers.iter().map(|h| (h.id, h)).collect(),
+            links: &stored.links,
+            file_sources: SourceIndex::new(in_file.iter().map(|s| (s.name.as_str(), s))),
+            file_handlers: declared.iter().map(|h| h.name.as_str()).collect(),
+            release,
         }
-        let is_alike = |new: &&SourceRow| {
-            (&new.provider, &new.tenant, new.is_template)
-                == (&old.provider, &old.tenant, old.is_template)
-        };
-        file.taken_by(&handler.sources)
-            .into_iter()
-            .filter(is_alike)
-            .map(|new| new.name.as_str())
-            .collect()
-    };
-    let keeps = |link: &Link| {
-        handlers.get(&link.handler).is_some_and(|handler| {
-            let is_declared =
-                handler.release == release && declared.contains(handler.name.as_str());
-            !is_declared || !renamed_to(link).is_empty()
-        })
-    };
-    let mut dropped = Vec::new();
-    for link in &links {
-        if !wanted.contains(&(link.source, link.handler)) {
-            if keeps(link) {
-                wanted.insert((link.source, link.handler));
+    }
+
+    fn decide(&self) -> Decision {
+        let mut wanted = BTreeSet::new();
+        for handler in self.handlers.values() {
+            for source in self.source_ids.matching(&handler.sources) {
+                wanted.insert((source, handler.id));
+            }
+        }
+
+        let mut dropped = Vec::new();
+        for link in self.links {
+            let pair = (link.source, link.handler);
+            if wanted.contains(&pair) || self.keeps_unmatched(link) {
+                wanted.insert(pair);
             } else {
                 dropped.push(link.id);
             }
         }
+
+        let subscribed_sources: HashSet<i32> = self.live_links().map(|link| link.source).collect();
+        Decision {
+            wanted,
+            dropped,
+            inherited_pauses: self.pauses_to_inherit(&subscribed_sources),
+            renamed: unambiguous(&self.possible_renames(&subscribed_sources)),
+        }
     }
 
-    // Only new subscriptions inherit, so a pause that the operator has lifted since does not come back.
-    let served = || {
-        links
+    /// The active subscriptions whose handler is not retired.
+    fn live_links(&self) -> impl Iterator<Item = &'a Link> {
+        self.links
             .iter()
-            .filter(|link| handlers.contains_key(&link.handler))
-    };
-    let subscribed: HashSet<(i32, i32)> =
-        served().map(|link| (link.source, link.handler)).collect();
-    let with_handlers: HashSet<i32> = served().map(|link| link.source).collect();
-    let mut heirs = Vec::new();
-    for old in served().filter(|link| link.is_paused) {
-        let new = renamed_to(old)
-            .into_iter()
-            .filter_map(|name| ids.0.get(name).copied());
-        for new in new.filter(|new| !subscribed.contains(&(*new, old.handler))) {
-            heirs.push(RenamedSource {
-                old: old.source,
-                new,
-                handler: old.handler,
-                is_new_source: !with_handlers.contains(&new),
-            });
-        }
+            .filter(|link| self.handlers.contains_key(&link.handler))
     }
 
-    let mut pairs = BTreeSet::new();
-    for link in served() {
-        let (Some(old), Some(handler)) = (sources.get(&link.source), handlers.get(&link.handler))
-        else {
-            continue;
+    /// Whether a subscription stays although its handler's `from` no longer matches its source.
+    fn keeps_unmatched(&self, link: &Link) -> bool {
+        let Some(handler) = self.handlers.get(&link.handler) else {
+            return false;
         };
-        // A wildcard or a list also keeps the sources that were removed long ago.
-        if old.is_in_use || !handler.sources.contains(['*', ',']) {
-            let new = renamed_to(link)
-                .into_iter()
-                .filter_map(|name| ids.0.get(name).copied());
-            pairs.extend(
-                new.filter(|new| !with_handlers.contains(new))
-                    .map(|new| (old.first, new)),
-            );
-        }
+
+        let is_declared =
+            handler.release == self.release && self.file_handlers.contains(handler.name.as_str());
+        !is_declared || !self.replacements(link).is_empty()
     }
-    Decision {
-        wanted,
-        dropped,
-        heirs,
-        renamed: unambiguous(&pairs),
+
+    /// What the subscription's source may have been renamed to. If the file lacks that source, these are the sources of
+    /// the same kind that the handler matches instead.
+    fn replacements(&self, link: &Link) -> Vec<&'a SourceRow> {
+        let (Some(old), Some(handler)) = (
+            self.sources.get(&link.source),
+            self.handlers.get(&link.handler),
+        ) else {
+            return Vec::new();
+        };
+        if is_internal(&old.name) || self.file_sources.0.contains_key(old.name.as_str()) {
+            return Vec::new();
+        }
+
+        let mut matched = self.file_sources.matching(&handler.sources);
+        matched.retain(|new| {
+            new.provider == old.provider
+                && new.tenant == old.tenant
+                && new.is_template == old.is_template
+        });
+        matched
+    }
+
+    fn replacement_ids(&self, link: &Link) -> Vec<i32> {
+        self.replacements(link)
+            .into_iter()
+            .filter_map(|new| self.source_ids.0.get(new.name.as_str()).copied())
+            .collect()
+    }
+
+    /// Only new subscriptions inherit a pause, so one that the operator has lifted since does not come back.
+    fn pauses_to_inherit(&self, subscribed_sources: &HashSet<i32>) -> Vec<InheritedPause> {
+        let existing: HashSet<(i32, i32)> = self
+            .live_links()
+            .map(|link| (link.source, link.handler))
+            .collect();
+
+        let mut pauses = Vec::new();
+        for paused in self.live_links().filter(|link| link.is_paused) {
+            for new in self.replacement_ids(paused) {
+                if !existing.contains(&(new, paused.handler)) {
+                    pauses.push(InheritedPause {
+                        old: paused.source,
+                        new,
+                        handler: paused.handler,
+                        is_new_source: !subscribed_sources.contains(&new),
+                    });
+                }
+            }
+        }
+        pauses
+    }
+
+    /// Pairs each source that has left the file with each new source that may replace it.
+    fn possible_renames(&self, subscribed_sources: &HashSet<i32>) -> BTreeSet<(i32, i32)> {
+        let mut pairs = BTreeSet::new();
+        for link in self.links {
+            let (Some(old), Some(handler)) = (
+                self.sources.get(&link.source),
+                self.handlers.get(&link.handler),
+            ) else {
+                continue;
+            };
+            // A wildcard or a list also keeps the sources that were removed long ago.
+            if !old.is_in_use && handler.sources.contains(['*', ',']) {
+                continue;
+            }
+
+            for new in self.replacement_ids(link) {
+                if !subscribed_sources.contains(&new) {
+                    pairs.insert((old.first, new));
+                }
+            }
+        }
+        pairs
     }
 }
 
@@ -210,7 +244,7 @@ fn unambiguous(pairs: &BTreeSet<(i32, i32)>) -> Vec<(i32, i32)> {
         .collect()
 }
 
-/// Something for each name of a source.
+/// A map from the names of sources to values.
 struct SourceIndex<'a, T>(HashMap<&'a str, T>);
 
 impl<'a, T: Copy> SourceIndex<'a, T> {
@@ -219,7 +253,7 @@ impl<'a, T: Copy> SourceIndex<'a, T> {
     }
 
     /// Those of the sources that a handler's `from` matches, in no order.
-    fn taken_by(&self, from: &str) -> Vec<T> {
+    fn matching(&self, from: &str) -> Vec<T> {
         let Ok(pattern) = sources_of(from) else {
             return Vec::new();
         };

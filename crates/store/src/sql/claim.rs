@@ -75,7 +75,7 @@ pub struct HandlerScans {
     pub scans: Vec<Scan>,
 }
 
-/// The terms on which [`claim_due`] claims.
+/// The inputs of [`claim_due`] that apply to all handlers.
 #[derive(Debug, Clone, Copy)]
 pub struct ClaimOptions {
     pub token: Token,
@@ -91,7 +91,7 @@ pub struct ClaimOptions {
 /// The memory for payloads, which the new claims share equally with those that exist.
 #[derive(Debug, Clone, Copy)]
 pub struct PayloadBudget {
-    pub together: i32,
+    pub total_bytes: i32,
     pub max_bytes_each: i32,
     pub claims: i32,
 }
@@ -99,7 +99,7 @@ pub struct PayloadBudget {
 impl PayloadBudget {
     /// The size limit for each payload, as [`claim_due`] computes it for the jobs that it claims.
     pub fn largest(self, new_claims: usize) -> i32 {
-        (self.together / self.claims.saturating_add(new_claims as i32).max(1))
+        (self.total_bytes / self.claims.saturating_add(new_claims as i32).max(1))
             .min(self.max_bytes_each)
     }
 }
@@ -141,26 +141,27 @@ impl Picked {
     }
 }
 
-/// Locks ready lanes, and claims and starts due jobs, until each group's free slots are filled. Queues are read in the
-/// given order, each up to its limit, with the earliest due time first. Returns `None` if the `terms` did not hold.
+/// Locks ready lanes, and claims and starts due jobs, until each handler's free slots are filled. Queues are read in the
+/// given order, each up to its limit, with the earliest due time first. Returns `None` if the generation is outdated or the
+/// transaction too old.
 pub async fn claim_due(
     conn: &mut PgConnection,
-    groups: &[&HandlerScans],
-    terms: ClaimOptions,
+    handlers: &[&HandlerScans],
+    options: ClaimOptions,
 ) -> sqlx::Result<Option<ClaimResult>> {
-    let rows = claim_statement(groups, terms).rows(conn).await?;
+    let rows = claim_statement(handlers, options).rows(conn).await?;
     decode_claim(rows)
 }
 
-fn claim_statement(groups: &[&HandlerScans], terms: ClaimOptions) -> Statement {
-    // Postgres has no arrays of arrays with different lengths. So pass the scans of all groups as one list, and say
-    // where each group's scans start and end in it.
+fn claim_statement(handlers: &[&HandlerScans], options: ClaimOptions) -> Statement {
+    // Postgres has no arrays of arrays with different lengths. So pass the scans of all handlers as one list, and say
+    // where each handler's scans start and end in it.
     let mut scans = Vec::<&Scan>::new();
     let mut first_scans = Vec::new();
     let mut last_scans = Vec::new();
-    for group in groups {
+    for handler in handlers {
         first_scans.push(scans.len() as i32 + 1);
-        scans.extend(&group.scans);
+        scans.extend(&handler.scans);
         last_scans.push(scans.len() as i32);
     }
 
@@ -168,12 +169,12 @@ fn claim_statement(groups: &[&HandlerScans], terms: ClaimOptions) -> Statement {
         "claim.sql",
         sections = [has_tenants = scans.iter().any(|s| s.queue.tenant_key.is_some())],
         parameters = [
-            generation = terms.generation,
-            max_transaction_age = terms.within,
-            worker = terms.token.worker,
-            claim = terms.token.n,
-            handler_slots = groups.iter().map(|g| g.slots).bind_iter(),
-            handler_rescues_below = groups.iter().map(|g| g.rescues_below).bind_iter(),
+            generation = options.generation,
+            max_transaction_age = options.within,
+            worker = options.token.worker,
+            claim = options.token.n,
+            handler_slots = handlers.iter().map(|h| h.slots).bind_iter(),
+            handler_rescues_below = handlers.iter().map(|h| h.rescues_below).bind_iter(),
             handler_first_scan = first_scans,
             handler_last_scan = last_scans,
             scan_subscription = scans.iter().map(|s| s.queue.subscription).bind_iter(),
@@ -182,9 +183,9 @@ fn claim_statement(groups: &[&HandlerScans], terms: ClaimOptions) -> Statement {
             scan_in_lanes = scans.iter().map(|s| s.queue.in_lanes).bind_iter(),
             scan_limit = scans.iter().map(|s| s.at_most).bind_iter(),
             scan_since = scans.iter().map(|s| s.from).bind_iter(),
-            total_payload_bytes = terms.payloads.map(|budget| budget.together),
-            max_payload_bytes = terms.payloads.map(|budget| budget.max_bytes_each),
-            existing_claims = terms.payloads.map(|budget| budget.claims),
+            total_payload_bytes = options.payloads.map(|budget| budget.total_bytes),
+            max_payload_bytes = options.payloads.map(|budget| budget.max_bytes_each),
+            existing_claims = options.payloads.map(|budget| budget.claims),
         ],
     )
 }
@@ -344,7 +345,7 @@ mod tests {
             class: 0,
             in_lanes: false,
         };
-        let group = HandlerScans {
+        let handler = HandlerScans {
             slots: 10,
             rescues_below: 3,
             scans: vec![Scan {
@@ -360,7 +361,7 @@ mod tests {
             worker: uuid::Uuid::nil(),
             n: 1,
         };
-        let terms = ClaimOptions {
+        let options = ClaimOptions {
             token,
             generation,
             within: Duration::from_secs(3600),
@@ -369,22 +370,24 @@ mod tests {
         for broken in [
             ClaimOptions {
                 generation: generation - 1,
-                ..terms
+                ..options
             },
             ClaimOptions {
                 within: Duration::ZERO,
-                ..terms
+                ..options
             },
         ] {
             assert!(
-                claim_due(&mut tx, &[&group], broken)
+                claim_due(&mut tx, &[&handler], broken)
                     .await
                     .unwrap()
                     .is_none()
             );
         }
-        let ClaimResult { picked, jobs, .. } =
-            claim_due(&mut tx, &[&group], terms).await.unwrap().unwrap();
+        let ClaimResult { picked, jobs, .. } = claim_due(&mut tx, &[&handler], options)
+            .await
+            .unwrap()
+            .unwrap();
         assert_eq!(
             jobs.iter()
                 .map(|(job, _)| (job.event, job.attempt))

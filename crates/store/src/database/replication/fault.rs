@@ -1,5 +1,5 @@
-//! Why a replicated database counts as unavailable. It travels as an error of Postgres, so that every caller treats it
-//! as the outage that it is.
+//! The reasons why `database.replicated` is not satisfied, such as a missing or lagging standby. They are reported as
+//! database errors, so that every caller handles them like any other outage.
 
 use std::borrow::Cow;
 use std::error::Error;

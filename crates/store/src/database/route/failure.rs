@@ -1,4 +1,5 @@
-//! Why no session came about. sqlx learns it as an error of Postgres, whose code tells its pools whether to try again.
+//! The reasons why connecting to Postgres failed. The in-process relay (`relay.rs`) reports them to sqlx as Postgres
+//! errors. The SQLSTATE code determines whether sqlx's pool retries.
 
 use std::fmt::Display;
 use std::io::{self, ErrorKind};

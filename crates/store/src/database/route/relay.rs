@@ -1,5 +1,8 @@
-//! The Unix socket at which sqlx meets its server. Only this process can use it: a client must name a random key as
-//! its user.
+//! A Unix socket inside this process, to which sqlx connects as if it were Postgres. For each connection, the relay
+//! finds the real server, logs in, and then copies bytes in both directions. This gives sqlx the features of libpq that
+//! it lacks, such as several hosts.
+//!
+//! Other processes can't use the socket, because a client must send a random key as its user name.
 
 use std::io;
 use std::os::unix::fs::DirBuilderExt;

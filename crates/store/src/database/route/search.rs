@@ -1,9 +1,9 @@
-//! Finds a server that gives a session, among the hosts of a connection string and the addresses of each.
+//! Connects to the first suitable server among a connection string's hosts and their addresses.
 //! <https://www.postgresql.org/docs/current/libpq-connect.html#LIBPQ-MULTIPLE-HOSTS>
 //!
-//! libpq waits out each host in turn, for every connection. A webhook has two seconds, so a vanished first host would
-//! hide the others for good. Here a slow host gets company after a moment, and the next search begins with the host
-//! that answered.
+//! libpq waits for each host to time out before it tries the next. A webhook must be stored within two seconds, so one
+//! unreachable host would fail every request. Here the next host is tried in parallel after a short delay, and later
+//! connections start with the host that responded.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

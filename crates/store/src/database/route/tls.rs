@@ -1,4 +1,5 @@
-//! Shakes hands with a server. The files of the connection string are read each time, so they can be renewed.
+//! Performs the TLS handshake with Postgres. The certificate and key files that the connection string names are read
+//! for each connection, so they can be renewed without a restart.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,6 @@
-//! Queries for the table `notices`, by which `status` tells of what a log line alone would hide.
+//! Queries for the table `notices`. A notice records that something happened which an operator may want to check, such
+//! as a request being sent again. Only the latest of each kind and subject is kept, and `status` shows the recent ones.
+//! The constants are the kinds.
 
 use sqlx::{FromRow, PgConnection};
 

@@ -27,7 +27,7 @@ pub struct Movable {
 }
 
 /// SQL condition: the job `j` awaits approval, was rejected, or has made calls that a compensation may have to undo.
-/// Such a job is not handed over, because the target handler would skip the approval and repeat the calls.
+/// Such a job is not redriven, because the target handler would skip the approval and repeat the calls.
 const IS_UNMOVABLE: &str = "(exists (select from hookgate.compensations c
                 where (c.delivery, c.event, c.subscription, c.run) = (j.delivery, j.event, j.subscription, j.run)
                   and c.given_up_at is null
@@ -54,7 +54,7 @@ impl Movable {
 
 /// Returns jobs that may be moved to another handler and whose keys are greater than `after`. The oldest delivery comes
 /// first, so that the target handler gets the events in arrival order. Skips jobs that are running, dismissed or
-/// handed over. Call this function in a separate transaction, after [`crate::sql::system::session::plan_by_index`].
+/// redriven. Call this function in a separate transaction, after [`crate::sql::system::session::plan_by_index`].
 pub async fn pick(
     conn: &mut PgConnection,
     subscriptions: &[i32],
@@ -133,7 +133,7 @@ pub async fn count(conn: &mut PgConnection, subscriptions: &[i32]) -> sqlx::Resu
     sql!(AssertSqlSafe(query), subscriptions).all(conn).await
 }
 
-/// Locks queued jobs by primary key, so that no worker starts them during the handover. The caller must have locked the
+/// Locks queued jobs by primary key, so that no worker starts them during the redrive. The caller must have locked the
 /// jobs' lanes, and must pass the jobs in key order.
 pub async fn lock_jobs(conn: &mut PgConnection, jobs: &[JobKey]) -> sqlx::Result<()> {
     let query = "\
@@ -192,7 +192,7 @@ pub async fn already_covered(
     sql!(query, deliveries, subscriptions).all(conn).await
 }
 
-/// Marks dead jobs as handed over, and returns their keys. Skips jobs that are no longer dead or are already marked.
+/// Marks dead jobs as redriven, and returns their keys. Skips jobs that are no longer dead or are already marked.
 pub async fn mark_redriven(
     conn: &mut PgConnection,
     jobs: &[JobKey],

@@ -27,7 +27,7 @@ pub enum WorkState {
     Skipped,
     /// The application had no handler for the event (see [`is_unhandled`]).
     Unhandled,
-    /// The job finished, or was handed over to another handler.
+    /// The job finished, or was redriven to another handler.
     Ended,
 }
 

@@ -15,7 +15,8 @@ use super::sources::subscribe_endpoints;
 use crate::sql::sql;
 pub use declaring::subscribe_inactive;
 pub(crate) use declaring::{
-    Candidates, Link, candidates, subscribe, upsert_handlers, upsert_sources,
+    CandidateHandler, CandidateSource, Candidates, Link, candidates, subscribe, upsert_handlers,
+    upsert_sources,
 };
 
 /// The settings of a source that a gateway writes to the table `sources`.

@@ -1,4 +1,5 @@
-//! Queries for the column `sources.aliases`, which connects the names that one source has had.
+//! Tracks renamed sources. A rename creates a new row in `sources`, and the column `aliases` links it to the rows of
+//! the source's other names, so that legal holds follow it.
 
 use sqlx::PgConnection;
 use uuid::Uuid;

@@ -1,5 +1,7 @@
-//! Finds the ids of endpoints and of their subscriptions, and creates the latter on first use. Nothing here reads a row
-//! for each endpoint of a template.
+//! Looks up the row ids of endpoints. An endpoint is a source that was created at run time from a template, usually for
+//! one customer. It gets its own copy of each of the template's subscriptions on first use.
+//!
+//! A template can have very many endpoints, so no query here reads all of them.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,7 @@
-//! Stores that a call whose outcome was unknown did happen, and finds the decision about a durable step's call.
+//! Stores and reads operators' decisions about external calls whose outcome is unknown.
+//!
+//! Such a call puts its job on hold. An operator then either approves repeating the call, or confirms that it happened
+//! and supplies its result. The decision is stored in `holds`, where the job's next attempt finds it.
 
 use hookgate_base::sealing::DataKeys;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};

@@ -1,7 +1,8 @@
-//! Ends the wait of a debounced lane's jobs.
+//! Implements `debounce`: a lane's jobs wait until no new event has arrived for a while, or until a deadline.
 //!
-//! Such a job is recorded with its upper bound as its due time, and its lane is due once it may be quiet. So a further event
-//! rewrites no job, and a job runs by its bound whatever becomes of its handler's options.
+//! A job is recorded with its deadline as its due time. Its lane becomes due earlier, when the quiet period could be
+//! over, and the claiming worker then calls [`release`]. So a new event updates no earlier job, and a job runs by its
+//! deadline even if the handler's options change.
 
 use std::collections::HashMap;
 
@@ -12,8 +13,11 @@ use crate::sql::{LaneKey, sql};
 /// SQL condition: the job `j` still waits on purpose. All statements of a claim agree on that.
 pub(crate) const IS_DELAYED: &str = "(j.waits_since is not null and j.due > now())";
 
-/// Makes the jobs due in those of these locked lanes that are quiet, or whose oldest job has reached its bound. For each of the
-/// others that has such jobs, returns the seconds until then. Unless they `are_debounced` now, only those count whose first job was.
+/// Makes a locked lane's jobs due if the lane has been quiet for long enough, or its oldest job has reached its deadline.
+/// Returns the remaining seconds for the lanes that must still wait.
+///
+/// `are_debounced` says whether the lanes' handlers still have `debounce`. If not, only lanes whose first job was
+/// recorded with it are considered.
 pub async fn release(
     conn: &mut PgConnection,
     lanes: &[LaneKey],

@@ -1,7 +1,9 @@
-//! Places a recovered event among the received ones of its ordering keys, as the provider lists them: `repair_order`.
+//! Finds the position in its lane for an event that never arrived, and that repair has fetched from the provider.
 //!
-//! A received event has the place of its arrival, and a recovered one that of its time. So an older event whose webhook was
-//! slow would win. Repair notes the list's order, and recording applies it, because only then are the keys known.
+//! Received events are ordered by their arrival, and recovered ones by the time at which they happened. An older event
+//! whose webhook was slow could therefore look newer than a recovered one. To prevent that, repair stores the order of
+//! the provider's event list in `repair_order` ([`record`]). When the recovered event is recorded, and its ordering
+//! keys are known, [`places`] puts it between its neighbours in that list.
 
 use chrono::{DateTime, Utc};
 use serde_json::Value;

@@ -54,7 +54,7 @@ pub(crate) fn competing_jobs() -> String {
     )
 }
 
-/// SQL condition: the event of the forced replay `j` is older than the mark `m`. In a tie, its first run has decided that.
+/// SQL condition: the event of the forced replay `j` is older than the watermark `m`. In a tie, its first run has decided that.
 const IS_OLDER_REPLAY: &str = "
     j.version < m.version
     or j.version = m.version and j.seq <> m.seq
@@ -63,7 +63,7 @@ const IS_OLDER_REPLAY: &str = "
                and (j.seq < m.seq or a.outcome in ('stale', 'superseded') and not a.ambiguous)
              limit 1)";
 
-/// SQL condition: the job `j` is from a bulk replay that has already run the event of the mark `m` again.
+/// SQL condition: the job `j` is from a bulk replay that has already run the event of the watermark `m` again.
 const FOLLOWS_REPLAYED_MARK: &str = "
     (select true
        from hookgate.replays own
@@ -80,7 +80,7 @@ const FOLLOWS_REPLAYED_MARK: &str = "
 ///
 /// The newest job of each object is a candidate, and the first candidate that is due runs. So an object whose job fails
 /// does not hold up the others. When a job is chosen, the older jobs of its object are removed as `superseded`. A job is
-/// removed as `stale` if it is not newer than its object's *mark*, which is the newest job that was handled. Each removed
+/// removed as `stale` if it is not newer than its object's *watermark*, which is the newest job that was handled. Each removed
 /// job gets a row in `attempts` with that outcome.
 ///
 /// Some jobs are always candidates, and supersede nothing: forced replays, and those that are not

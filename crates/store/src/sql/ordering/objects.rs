@@ -1,7 +1,9 @@
-//! Stores the objects of jobs and marks that have none yet, and expires the table `object_marks`.
+//! Fills in which object, such as an invoice, a job is about. Versions are compared only between jobs of one object,
+//! and with the object's *watermark*: its newest handled event, stored in `object_marks`.
 //!
-//! Only a request's arrival gives its jobs their objects. Replays, restores and earlier releases leave that to the worker
-//! that claims the lane (`deliver/claim/objects.rs`), and so do jobs with several objects. That worker has locked the lanes.
+//! A job normally gets its object when it is recorded. Jobs from replays, restores and earlier releases have none, and
+//! neither do jobs with several objects. The worker that has locked their lane reads the stored requests
+//! (`deliver/claim/objects.rs`), and saves the result here. Old watermarks are also deleted here.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -16,11 +18,11 @@ use crate::sql::retention::pages::ON_PAGES;
 use crate::sql::{JobKey, LaneKey, sql};
 use crate::tenant::TenantKey;
 
-/// A job, or the job behind a lane's mark, whose object must be read.
+/// A job, or the job behind a lane's watermark, whose object must be read.
 #[derive(Debug, FromRow)]
 pub struct Unread {
     pub lane: LaneKey,
-    /// The delivery is nil if a lane does not know which job set its mark.
+    /// The delivery is nil if a lane does not know which job set its watermark.
     #[sqlx(flatten)]
     pub job: JobKey,
     pub version: Option<i64>,
@@ -63,7 +65,7 @@ pub async fn unread_jobs(
     sql!(AssertSqlSafe(query), lanes, limit).all(conn).await
 }
 
-/// Returns the marks of these lanes that an earlier release has set.
+/// Returns the watermarks of these lanes that an earlier release has set.
 pub async fn unread_watermarks(
     conn: &mut PgConnection,
     lanes: &[LaneKey],
@@ -154,7 +156,7 @@ pub async fn record_bundled(conn: &mut PgConnection, jobs: &[ExtractedObject]) -
         .await
 }
 
-/// Copies a lane's mark to its object. If the request was unreadable, the version is kept without an object, and makes
+/// Copies a lane's watermark to its object. If the request was unreadable, the version is kept without an object, and makes
 /// events with no higher version ambiguous (see [`super::newest::select_next`]).
 pub async fn assign_watermark(conn: &mut PgConnection, mark: &ExtractedObject) -> sqlx::Result<()> {
     let query = format!(
@@ -186,7 +188,7 @@ pub async fn assign_watermark(conn: &mut PgConnection, mark: &ExtractedObject) -
     .await
 }
 
-/// Scans a range of table pages, and deletes up to `limit` marks that have not changed for `age`. A mark is kept while
+/// Scans a range of table pages, and deletes up to `limit` watermarks that have not changed for `age`. A watermark is kept while
 /// its object may have a dead job, which a replay would compare with it.
 pub async fn purge_watermarks(
     conn: &mut PgConnection,

@@ -1,4 +1,9 @@
-//! Finds the events of an object that have one version, and stores their order (`deliver/claim/ties.rs`). The caller has locked the lanes.
+//! Finds and stores the order of *ties*: events about one object that have the same version, such as two updates within
+//! one second.
+//!
+//! [`find`] lists the ties in claimed lanes, `deliver/claim/ties.rs` orders their events, and [`store`] writes the
+//! result to the jobs. The caller has locked the lanes. An object's *watermark* (`mark` in SQL) is its newest handled
+//! event.
 
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
@@ -87,7 +92,7 @@ pub struct Placed<'a> {
     /// How many are surely older.
     pub place: i16,
     pub verdict: Option<TieResolution>,
-    /// Whether it is surely newer than its object's mark, which must then not make it stale for being recorded late.
+    /// Whether it is surely newer than its object's watermark, which must then not make it stale for being recorded late.
     pub passes_mark: bool,
 }
 

@@ -95,7 +95,7 @@ pub enum Requester {
 /// inserts the job, so if two callers race, only one requeues it. Each job gets a full set of retries, but its attempt
 /// counter is not reset. A job in a lane returns to its original position, ahead of later jobs.
 ///
-/// `events` and `subscriptions` are optional filters. Jobs that were handed over to another handler are skipped. Lock
+/// `events` and `subscriptions` are optional filters. Jobs that were redriven to another handler are skipped. Lock
 /// order: dead → lanes (sorted) → jobs.
 pub async fn redrive(
     conn: &mut PgConnection,

@@ -1,7 +1,8 @@
-//! A stretch is the running job of a lane and the jobs right behind it, which a handler takes in one batch. Besides the
-//! lane, each of them carries the claim's token, and so can be ended or recovered like a job outside lanes.
+//! Starts and ends a *lane batch*: a lane's running job and the jobs right behind it, which a handler processes in one
+//! call.
 //!
-//! The statements need the lane's lock, from an earlier statement: see [`super::lanes::lock_held`].
+//! Normally only the lane carries the claim's token. In a batch each job does too, so that it can be finished or
+//! recovered by itself. The caller must have locked the lane with [`super::lanes::lock_held`].
 
 use sqlx::PgConnection;
 

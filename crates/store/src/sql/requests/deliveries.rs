@@ -106,7 +106,7 @@ impl PayloadRow {
         Self(Carried::Read(row))
     }
 
-    /// What that function would return for a delivery whose job was handed over (`record.sql`).
+    /// What that function would return for a delivery whose job was claimed eagerly (`record.sql`).
     pub fn from_new_delivery(new: &NewDelivery<'_>, source: &SourceLabels) -> Self {
         let stored = Stored {
             id: new.id,

@@ -1,4 +1,6 @@
-//! Queries for the tenants that are read from requests (`store/tenant.rs`).
+//! Queries for sources with `tenant_from`, where one URL receives the events of many tenants and each request names its
+//! own. They find a delivery's tenant and a tenant's lanes, and keep events in order when the option changes.
+//! `store/tenant.rs` explains how tenants are stored.
 
 use sqlx::{AssertSqlSafe, PgConnection};
 use uuid::Uuid;
@@ -75,12 +77,12 @@ pub async fn is_known(conn: &mut PgConnection, tenant: &str) -> sqlx::Result<boo
     {
         return Ok(true);
     }
-    let lead = Prefilter::new(conn, SearchHint::None, None, Some(tenant)).await?;
+    let prefilter = Prefilter::new(conn, SearchHint::None, None, Some(tenant)).await?;
     let all = Range {
         after: Uuid::nil(),
         last: Uuid::max(),
     };
-    let candidates = lookup::window(conn, &lead, (all, Order::NewestFirst), 10)
+    let candidates = lookup::window(conn, &prefilter, (all, Order::NewestFirst), 10)
         .await?
         .ids
         .unwrap_or_default();
@@ -89,7 +91,7 @@ pub async fn is_known(conn: &mut PgConnection, tenant: &str) -> sqlx::Result<boo
         .is_empty())
 }
 
-/// The first and last that any tenant's form of a lane can be.
+/// The range of all tenants' lanes for one ordering key. Their keys share the first eight bytes.
 fn lane_key_range(lane: LaneKey) -> [LaneKey; 2] {
     let (lane, half) = (u128::from_be_bytes(lane), u128::from(u64::MAX));
     [lane & !half, lane | half].map(u128::to_be_bytes)
@@ -107,9 +109,12 @@ pub async fn lanes(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Result<V
         .await
 }
 
-/// A key moves to another lane when `tenant_from` changes, or if an event gets no tenant, as at an earlier release. Marks the jobs
-/// of these claimed lanes that such a lane has overtaken, and returns the lanes that must wait for one from before a change. No
-/// job becomes stale, because the other lane may have another tenant's object.
+/// Keeps events in order when one ordering key is spread over several lanes. That happens after `tenant_from` changes,
+/// or if some events get no tenant.
+///
+/// Marks a job of these claimed lanes `out_of_order` if a related lane has already handled a newer event. It is never
+/// skipped as stale, because that event may be another tenant's. Returns the lanes that must wait: a related lane still
+/// has jobs from before the change, or the first job's tenant is paused.
 pub async fn follow_change(
     conn: &mut PgConnection,
     lanes: &[&ClaimedLane],

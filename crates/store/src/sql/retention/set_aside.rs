@@ -1,4 +1,8 @@
-//! Compares erasures and legal holds with requests that the bucket log has set aside, and that have no row.
+//! Checks whether an erasure or a legal hold covers a request that is not in Postgres.
+//!
+//! The intake log in a bucket sets aside requests that it can't record, and erasures must reach those too. The
+//! request's fields are passed as a stand-in row of `deliveries`, so that the same SQL filter applies as for stored
+//! requests.
 
 use chrono::{DateTime, Utc};
 use serde_json::Value;
@@ -42,7 +46,7 @@ pub struct ErasureMatch {
     pub held: bool,
 }
 
-pub async fn match_requests(
+pub async fn match_request(
     conn: &mut PgConnection,
     request: &Unrecorded,
     scope: &Scope,

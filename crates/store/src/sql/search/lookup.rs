@@ -1,7 +1,9 @@
-//! Finds the next deliveries that a selection may match, without reading all of them.
+//! Narrows a search of the deliveries to a page of candidates, so that lists and bulk commands need not read every row.
 //!
-//! Promise: a [`Window`] has every delivery of its range that meets the [`Prefilter`], and may have others. The caller applies
-//! its whole filter to the window, so an index never decides what is selected, and a missing index only costs time.
+//! The caller reduces its filter to a [`Prefilter`]. [`window`] then finds candidates in the cheapest way: from the job
+//! tables, from a day's indexes, or by a limited scan. The resulting [`Window`] has every delivery of its range that
+//! matches the prefilter, and may have others. The caller applies its whole filter to them, so a missing index only
+//! costs time.
 
 use std::ops::RangeInclusive;
 
@@ -28,39 +30,40 @@ const MAX_INDEXED_SOURCES: usize = 1_000;
 /// What all deliveries of a selection have in common.
 #[derive(Debug, Clone, Default)]
 pub struct Prefilter {
-    pub clue: SearchHint,
+    pub hint: SearchHint,
     /// They are of these sources: see [`sources`].
     pub sources: Option<Vec<i32>>,
 }
 
 impl Prefilter {
-    /// The lead of a selection with this clue, source and tenant.
+    /// The prefilter of a selection with this hint, source and tenant.
     pub async fn new(
         conn: &mut PgConnection,
-        clue: SearchHint,
+        hint: SearchHint,
         source: Option<i32>,
         tenant: Option<&str>,
     ) -> sqlx::Result<Self> {
         let own = sources(conn, source, tenant).await?;
         let Some(tenant) = tenant else {
-            return Ok(Self { clue, sources: own });
+            return Ok(Self { hint, sources: own });
         };
         let query = "select id from hookgate.sources where tenant_place is not null and id = coalesce($1, id)";
         let shared: Vec<i32> = sql!(query, source).values(conn).await?;
         let own = own.unwrap_or_default();
         let sources = Some([&own[..], &shared].concat());
-        let clue = match clue {
+        let hint = match hint {
             SearchHint::None if !shared.is_empty() => SearchHint::Term {
                 text: tenant.to_owned(),
                 or_ids: Vec::new(),
                 or_sources: own,
             },
-            clue => clue,
+            hint => hint,
         };
-        Ok(Self { clue, sources })
+        Ok(Self { hint, sources })
     }
 }
 
+/// A property of all wanted deliveries, by which an index or a small table can find them.
 #[derive(Debug, Clone, Default)]
 pub enum SearchHint {
     #[default]
@@ -90,7 +93,7 @@ pub enum SearchHint {
 }
 
 impl SearchHint {
-    /// The clue of a selection by ids, ordering key and state, each of which may be missing.
+    /// The hint of a selection by ids, ordering key and state, each of which may be missing.
     pub fn new(ids: Option<&[Uuid]>, key: Option<&str>, state: Option<&str>) -> Self {
         match (ids, key, state) {
             (Some(ids), ..) => Self::Ids(ids.to_vec()),
@@ -106,11 +109,11 @@ impl SearchHint {
         }
     }
 
-    /// If the clue is in `attempts`, its SQL condition and the index for it.
+    /// If the hint is in `attempts`, its SQL condition and the index for it.
     fn attempts_condition(&self) -> Option<(String, Index)> {
         match self {
-            Self::Answered(of) => Some((
-                format!("status between {} and {}", of.start(), of.end()),
+            Self::Answered(statuses) => Some((
+                format!("status between {} and {}", statuses.start(), statuses.end()),
                 Index::Statuses,
             )),
             Self::Failed => Some(("error is not null".to_owned(), Index::Errors)),
@@ -169,24 +172,24 @@ pub async fn sources_of_handler(
     Ok((found.len() <= MAX_INDEXED_SOURCES).then_some(found))
 }
 
-/// Returns the first window of the range, with up to `most` deliveries. It may have fewer although the range has more.
+/// Returns the first window of the range, with up to `limit` deliveries. It may have fewer although the range has more.
 pub async fn window(
     conn: &mut PgConnection,
-    lead: &Prefilter,
+    prefilter: &Prefilter,
     (range, order): (Range, Order),
-    most: i64,
+    limit: i64,
 ) -> sqlx::Result<Window> {
     let mut search = Search {
-        lead,
+        prefilter,
         order,
-        most,
+        limit,
         ids: Vec::new(),
         end: None,
     };
-    match &lead.clue {
-        _ if lead.sources.as_ref().is_some_and(Vec::is_empty) => {}
-        SearchHint::None if lead.sources.is_none() => {
-            let end = scan::nth(conn, range, order, most).await?;
+    match &prefilter.hint {
+        _ if prefilter.sources.as_ref().is_some_and(Vec::is_empty) => {}
+        SearchHint::None if prefilter.sources.is_none() => {
+            let end = scan::nth(conn, range, order, limit).await?;
             return Ok(Window {
                 range: range.up_to(end, order),
                 order,
@@ -212,8 +215,8 @@ pub async fn window(
                 .await?
         }
         SearchHint::Unfinished => search.jobs(conn, range, "hookgate.jobs", "true").await?,
-        SearchHint::Retrying => search.some_jobs(conn, range, "failures > 0").await?,
-        SearchHint::Held => search.some_jobs(conn, range, "state = 'held'").await?,
+        SearchHint::Retrying => search.rare_jobs(conn, range, "failures > 0").await?,
+        SearchHint::Held => search.rare_jobs(conn, range, "state = 'held'").await?,
         SearchHint::Failed => {
             search.deliveries(conn, range).await?;
             search
@@ -230,7 +233,8 @@ pub async fn window(
             search.ids.extend(or_ids);
         }
     }
-    search.tidy(range);
+
+    search.sort_and_truncate(range);
     let Search { ids, end, .. } = search;
     Ok(Window {
         range: range.up_to(end, order),
@@ -249,7 +253,7 @@ pub fn errors() -> String {
     )
 }
 
-/// SQL condition: the delivery is of the lead's sources.
+/// SQL condition: the delivery is of the prefilter's sources.
 const MATCHES_SOURCES: &str = "($4::int[] is null or source = any($4))";
 
 /// SQL condition: the delivery meets a [`SearchHint::Term`], apart from `or_ids`. The subqueries are computed only once.
@@ -270,9 +274,9 @@ fn deliveries_with_job_sql(table: &str, condition: &str) -> String {
 
 /// A search for one window.
 struct Search<'l> {
-    lead: &'l Prefilter,
+    prefilter: &'l Prefilter,
     order: Order,
-    most: i64,
+    limit: i64,
     ids: Vec<Uuid>,
     /// Where the window must end, because something past this id was not examined.
     end: Option<Uuid>,
@@ -280,9 +284,9 @@ struct Search<'l> {
 
 impl Search<'_> {
     /// Selects the first ids of `found`, a query with the column `id`. It gets the range as $1 and $2, the number of
-    /// ids as $3, the lead's sources as $4, and a term's text and `or_sources` as $5 and $6.
-    fn first(&self, found: &str, range: Range) -> Statement {
-        let (text, or_sources) = match &self.lead.clue {
+    /// ids as $3, the prefilter's sources as $4, and a term's text and `or_sources` as $5 and $6.
+    fn select_ids(&self, found: &str, range: Range) -> Statement {
+        let (text, or_sources) = match &self.prefilter.hint {
             SearchHint::Term {
                 text, or_sources, ..
             } => (Some(text.as_str()), or_sources.as_slice()),
@@ -296,8 +300,8 @@ impl Search<'_> {
             AssertSqlSafe(query),
             range.after,
             range.last,
-            self.most,
-            &self.lead.sources,
+            self.limit,
+            &self.prefilter.sources,
             text,
             or_sources
         )
@@ -312,14 +316,14 @@ impl Search<'_> {
     }
 
     /// Sorts the ids, and ends the window with the last one that it has room for.
-    fn tidy(&mut self, range: Range) {
+    fn sort_and_truncate(&mut self, range: Range) {
         let order = self.order;
         let examined = range.up_to(self.end, self.order);
         self.ids.retain(|id| examined.contains(*id));
         self.ids.sort_unstable_by(|a, b| order.compare(*a, *b));
         self.ids.dedup();
-        if self.ids.len() as i64 >= self.most {
-            self.ids.truncate(self.most as usize);
+        if self.ids.len() as i64 >= self.limit {
+            self.ids.truncate(self.limit as usize);
             self.end_at(self.ids.last().copied());
         }
     }
@@ -332,7 +336,7 @@ impl Search<'_> {
         condition: &str,
     ) -> sqlx::Result<()> {
         self.ids.extend(
-            self.first(&deliveries_with_job_sql(table, condition), range)
+            self.select_ids(&deliveries_with_job_sql(table, condition), range)
                 .values::<Uuid>(conn)
                 .await?,
         );
@@ -340,7 +344,7 @@ impl Search<'_> {
     }
 
     /// Like [`Search::jobs`], for a condition that few jobs of a large backlog may meet.
-    async fn some_jobs(
+    async fn rare_jobs(
         &mut self,
         conn: &mut PgConnection,
         range: Range,
@@ -373,17 +377,18 @@ impl Search<'_> {
     async fn deliveries(&mut self, conn: &mut PgConnection, range: Range) -> sqlx::Result<()> {
         let near = scan::border(conn, range, self.order, FIRST_SCAN_ROWS).await?;
         self.ids = self
-            .first(&self.scanning("true"), range.up_to(near, self.order))
+            .select_ids(&self.scan_sql("true"), range.up_to(near, self.order))
             .values(conn)
             .await?;
         let Some(near) = near else { return Ok(()) };
-        if self.ids.len() as i64 * 10 >= self.most {
+        if self.ids.len() as i64 * 10 >= self.limit {
             self.end = Some(near);
             return Ok(());
         }
+
         let rest = range.past(near, self.order);
         let mut partitions = days::partitions(conn).await?;
-        let parent = if self.lead.clue.attempts_condition().is_some() {
+        let parent = if self.prefilter.hint.attempts_condition().is_some() {
             "attempts"
         } else {
             "deliveries"
@@ -394,6 +399,7 @@ impl Search<'_> {
         if self.order == Order::NewestFirst {
             partitions.reverse();
         }
+
         let mut scanned = 0;
         for day in partitions.chunk_by(|a, b| a.day == b.day) {
             let Some(part) = day.first().map(|partition| rest.within(partition.range())) else {
@@ -402,7 +408,7 @@ impl Search<'_> {
             for partition in day {
                 scanned += self.partition(conn, partition, part).await?;
             }
-            self.tidy(range);
+            self.sort_and_truncate(range);
             if scanned >= MAX_SCANNED_BYTES {
                 self.end_at(range.border(part.far_end(self.order), self.order));
             }
@@ -423,9 +429,9 @@ impl Search<'_> {
     ) -> sqlx::Result<i64> {
         // The class is one of `CLASSES`.
         let class = format!("retention = '{}'", partition.class);
-        if let Some(found) = self.indexed(partition, &class) {
+        if let Some(found) = self.index_sql(partition, &class) {
             self.ids
-                .extend(self.first(&found, part).values::<Uuid>(conn).await?);
+                .extend(self.select_ids(&found, part).values::<Uuid>(conn).await?);
             return Ok(0);
         }
         if partition.bytes >= SMALL_PARTITION_BYTES {
@@ -433,7 +439,7 @@ impl Search<'_> {
         }
         let part = part.up_to(self.end, self.order);
         self.ids.extend(
-            self.first(&self.scanning(&class), part)
+            self.select_ids(&self.scan_sql(&class), part)
                 .values::<Uuid>(conn)
                 .await?,
         );
@@ -441,14 +447,14 @@ impl Search<'_> {
     }
 
     /// A query that needs no index. `offset 0` lets Postgres read the table in its own order, which is quicker.
-    fn scanning(&self, class: &str) -> String {
-        if let Some((condition, _)) = self.lead.clue.attempts_condition() {
+    fn scan_sql(&self, class: &str) -> String {
+        if let Some((condition, _)) = self.prefilter.hint.attempts_condition() {
             return deliveries_with_job_sql(
                 "hookgate.attempts",
                 &format!("{class} and {condition}"),
             ) + " offset 0";
         }
-        let term = if matches!(self.lead.clue, SearchHint::Term { .. }) {
+        let term = if matches!(self.prefilter.hint, SearchHint::Term { .. }) {
             HAS_TERM
         } else {
             "true"
@@ -458,17 +464,17 @@ impl Search<'_> {
         )
     }
 
-    /// A query for the partition's indexes, if it has those that the lead needs.
-    fn indexed(&self, partition: &Partition, class: &str) -> Option<String> {
-        if let Some((_, index)) = self.lead.clue.attempts_condition() {
-            return partition.has(index).then(|| self.scanning(class));
+    /// A query for the partition's indexes, if it has those that the prefilter needs.
+    fn index_sql(&self, partition: &Partition, class: &str) -> Option<String> {
+        if let Some((_, index)) = self.prefilter.hint.attempts_condition() {
+            return partition.has(index).then(|| self.scan_sql(class));
         }
-        // `OF_SOURCES` stays outside the scans, or the planner would read a large source's whole index for it.
+        // `MATCHES_SOURCES` stays outside the scans, or the planner would read a large source's whole index for it.
         let rows = format!(
             "select id, source from hookgate.deliveries where {class} and id > $1 and id <= $2"
         );
         let order = self.order.sql();
-        let of = |parameter: &str, sources: &[i32]| {
+        let by_sources = |parameter: &str, sources: &[i32]| {
             // Only the index of sources gives this order, so it is used whatever the statistics say.
             (partition.has(Index::Sources) && sources.len() <= MAX_INDEXED_SOURCES).then(|| {
                 format!(
@@ -478,8 +484,8 @@ impl Search<'_> {
                 )
             })
         };
-        let SearchHint::Term { or_sources, .. } = &self.lead.clue else {
-            return of("$4", self.lead.sources.as_deref()?);
+        let SearchHint::Term { or_sources, .. } = &self.prefilter.hint else {
+            return by_sources("$4", self.prefilter.sources.as_deref()?);
         };
         let by_term = format!(
             "select id from ({rows} and {TERMS} && array[hashtext($5), hashtext(chr(1) || $5)] offset 0) t
@@ -487,7 +493,10 @@ impl Search<'_> {
         );
         match partition.has(Index::Terms) {
             true if or_sources.is_empty() => Some(by_term),
-            true => Some(format!("{by_term} union all {}", of("$6", or_sources)?)),
+            true => Some(format!(
+                "{by_term} union all {}",
+                by_sources("$6", or_sources)?
+            )),
             false => None,
         }
     }

@@ -1,6 +1,9 @@
-//! Tells one state of a database from another: by its server and files, and by the table `marks`.
+//! Queries that detect a restart, failover or restore of the database, for `database/continuity.rs`.
 //!
-//! What a pool's checks run is sent as plain text, so that it works behind any pooler without a transaction.
+//! An [`Incarnation`] shows that the server or its files have changed. Each process also increments a *restore counter*
+//! in the table `marks`. If that is lower than the process remembers, commits were lost.
+//!
+//! The queries of the pools' health checks are not prepared, so that they work behind any pooler without a transaction.
 
 use chrono::{DateTime, Utc};
 use serde::{Deserialize, Serialize};
@@ -94,7 +97,7 @@ pub(crate) async fn is_being_restored(
     query_unprepared(conn, query).await
 }
 
-/// A process's mark, or 0 if it has none.
+/// A process's counter, or 0 if it has none.
 pub async fn read_counter(conn: &mut PgConnection, process: Uuid) -> sqlx::Result<i64> {
     query_unprepared(
         conn,
@@ -142,12 +145,12 @@ pub(crate) async fn confirm(
 pub(crate) async fn record_stopped(
     conn: &mut PgConnection,
     process: Uuid,
-    mark: i64,
+    counter: i64,
 ) -> sqlx::Result<()> {
     sql!(
         "update hookgate.marks set has_stopped = true where process = $1 and mark >= $2",
         process,
-        mark
+        counter
     )
     .run(conn)
     .await
@@ -164,7 +167,7 @@ async fn query_unprepared<T: crate::sql::DecodeValue>(
         .try_get(0)
 }
 
-/// Raises a process's mark and returns it. Returns no row if the mark is below `at_least`.
+/// Increments a process's counter and returns it. Returns no row if the counter is below `at_least`.
 pub(crate) fn increment_statement(process: Uuid, at_least: i64) -> Statement {
     let query = "\
          update hookgate.marks set mark = mark + 1, at = clock_timestamp() where process = $1 and mark >= $2
@@ -172,7 +175,7 @@ pub(crate) fn increment_statement(process: Uuid, at_least: i64) -> Statement {
     sql!(query, process, at_least)
 }
 
-/// Gives a process a mark above `last` and the one that may have followed it, and returns it.
+/// Gives a process a counter above `last` and the one that may have followed it, and returns it.
 /// `lost_deliveries` is set if the database went back.
 pub(crate) async fn set(
     conn: &mut PgConnection,
@@ -213,14 +216,14 @@ async fn discount_downtime(conn: &mut PgConnection) -> sqlx::Result<()> {
     sql!(query).run(conn).await
 }
 
-/// Notes that the database lacks what an earlier process has written, though it is not known since when.
+/// Records that the database lacks what an earlier process has written, though it is not known since when.
 pub async fn record_behind(conn: &mut PgConnection, process: Uuid) -> sqlx::Result<()> {
     let query = "update hookgate.marks set went_back_at = clock_timestamp() where process = $1 and went_back_at is null";
     sql!(query, process).run(conn).await?;
     record_restore(conn).await
 }
 
-/// Notes if the database's files are others. A process that `is_joining` can't tell whether that has lost commits.
+/// Records if the database's files are others. A process that `is_joining` can't tell whether that has lost commits.
 pub async fn record_files(conn: &mut PgConnection, is_joining: bool) -> sqlx::Result<()> {
     let query = "\
          insert into hookgate.files_seen as r (only_row)

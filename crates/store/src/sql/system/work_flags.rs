@@ -14,7 +14,7 @@ use crate::sql::queue::unserved;
 use crate::sql::requests::outbox;
 use crate::sql::sql;
 
-/// Something that a task waits for. A sign may show although its task then finds nothing to do. It must never be absent
+/// Something that a task waits for. A flag may be set although its task then finds nothing to do. It must never be absent
 /// while the task would find something, so each condition is wider than the task's own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WorkFlag {
@@ -114,7 +114,7 @@ impl WorkFlag {
     }
 }
 
-/// A set of signs.
+/// A set of flags.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct WorkFlags(i32);
 
@@ -128,7 +128,7 @@ impl WorkFlags {
     }
 }
 
-/// What one look has found.
+/// What one poll has found.
 #[derive(Debug, Clone, FromRow)]
 pub struct PollResult {
     pub now: DateTime<Utc>,
@@ -141,7 +141,7 @@ pub struct PollResult {
 }
 
 impl PollResult {
-    /// Whether a sign shows. The answer holds only for a sign that was asked for.
+    /// Whether a flag is set. The answer holds only for a flag that was asked for.
     pub fn has_flag(&self, flag: WorkFlag) -> bool {
         WorkFlags(self.shown).has(flag)
     }
@@ -152,20 +152,21 @@ impl PollResult {
     }
 }
 
-/// Looks for the signs in `asked`. The others cost nothing to run: `case` does not evaluate their subqueries.
+/// Polls for the flags in `asked`. The others cost nothing to run: `case` does not evaluate their subqueries.
 ///
-/// There are only two texts, so that a session keeps their plans. The short one is for the outbox's frequent looks,
+/// There are only two texts, so that a session keeps their plans. The short one is for the outbox's frequent polls,
 /// because behind a pooler each is planned anew.
 pub(crate) async fn poll(
     conn: &mut PgConnection,
     requested: WorkFlags,
     lease: Duration,
 ) -> sqlx::Result<PollResult> {
-    let of_outbox = WorkFlags::default().with(&[WorkFlag::Messages, WorkFlag::MessageSubscribers]);
-    let written = WorkFlag::ALL
+    let outbox_flags =
+        WorkFlags::default().with(&[WorkFlag::Messages, WorkFlag::MessageSubscribers]);
+    let included = WorkFlag::ALL
         .into_iter()
-        .filter(|flag| requested != of_outbox || of_outbox.has(*flag));
-    let shown = written.map(|flag| {
+        .filter(|flag| requested != outbox_flags || outbox_flags.has(*flag));
+    let shown = included.map(|flag| {
         let (bit, condition) = (flag.bit(), flag.condition());
         format!("case when $2 & {bit} = 0 then 0 when {condition} then {bit} else 0 end")
     });
