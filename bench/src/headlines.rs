@@ -1,4 +1,5 @@
-//! The headline figures: where each is in the JSON of `compare`, and what it should be.
+//! Defines the headline benchmarks: where to find each result in the JSON report of `compare`, and the threshold that
+//! it should meet. Also formats them as a Markdown table.
 
 use serde_json::Value;
 

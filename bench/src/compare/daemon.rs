@@ -1,4 +1,4 @@
-//! A server's processes, in a folder of their own.
+//! Runs a third-party server for a benchmark in a temporary folder, and stops its processes when it is dropped.
 
 use std::net::TcpListener;
 use std::os::unix::process::CommandExt as _;

@@ -27,7 +27,7 @@ struct Stream {
 struct FlowResult {
     drained: Drained,
     /// The number of jobs that were unfinished when the last event was acknowledged.
-    piled: i64,
+    backlog: i64,
     /// The time from sending each event to its acknowledgement, in microseconds and in ascending order.
     acked: Vec<u32>,
     /// The p99 of a usual second: to the handler's start, and to the acknowledgement.
@@ -44,13 +44,13 @@ async fn half_load(testbed: &Testbed<'_>) -> Result<Stream, BoxError> {
         });
     }
     ingest::prepare(testbed.postgres, false, 3).await?;
-    let most = ingest::ingest(testbed.postgres, CONNECTIONS, 6)
+    let max_rate = ingest::ingest(testbed.postgres, CONNECTIONS, 6)
         .await?
         .rate();
     // Autovacuum would work on these rows during the measurement.
     cost::reset(&testbed.postgres.pool).await?;
     Ok(Stream {
-        rate: most / 2.0,
+        rate: max_rate / 2.0,
         length: Duration::from_secs(20),
     })
 }
@@ -79,7 +79,7 @@ async fn flow(testbed: &Testbed<'_>, stream: Stream) -> Result<FlowResult, BoxEr
                 .ok_or("the gateway has no ingest listener")?,
         )
         .await?;
-    let piled = sqlx::query_scalar(UNFINISHED).fetch_one(&pool).await?;
+    let backlog = sqlx::query_scalar(UNFINISHED).fetch_one(&pool).await?;
     let progress = running.progress(testbed).await?;
     let mut drained = gateway.drained(testbed, &pool, progress).await?;
     drained.books = running.books().await?;
@@ -90,7 +90,7 @@ async fn flow(testbed: &Testbed<'_>, stream: Stream) -> Result<FlowResult, BoxEr
     testbed.remove("flow").await?;
     Ok(FlowResult {
         drained,
-        piled,
+        backlog,
         acked,
         usual,
     })
@@ -103,28 +103,28 @@ pub(crate) async fn both(testbed: &Testbed<'_>, rounds: usize) -> Result<Outcome
         name: "both",
         ..Outcome::default()
     };
-    let (mut rates, mut waited, mut most_piled) = (Vec::new(), Vec::new(), 0);
+    let (mut rates, mut waited, mut max_backlog) = (Vec::new(), Vec::new(), 0);
     for _ in 0..rounds {
-        let flowed = flow(testbed, stream).await?;
-        check(&mut outcome, false, &flowed.drained);
+        let result = flow(testbed, stream).await?;
+        check(&mut outcome, false, &result.drained);
         // Jobs for the latest events may still be running. So allow up to one second's worth of unfinished jobs.
         let found = format!(
             "{} jobs were unfinished after the last of {:.0} events a second",
-            flowed.piled, stream.rate
+            result.backlog, stream.rate
         );
         outcome.check(
             "no backlog builds up",
-            flowed.piled as f64 <= stream.rate,
+            result.backlog as f64 <= stream.rate,
             found,
         );
-        rates.push(flowed.drained.rate());
-        waited.extend(flowed.drained.books.waited);
-        most_piled = most_piled.max(flowed.piled);
+        rates.push(result.drained.rate());
+        waited.extend(result.drained.books.waited);
+        max_backlog = max_backlog.max(result.backlog);
     }
     waited.sort_unstable();
     outcome.ours = Side::rates("jobs/s", rates);
     outcome.ours.figure("taken_in_per_s", stream.rate);
-    outcome.ours.figure("unfinished_at_end", most_piled as f64);
+    outcome.ours.figure("unfinished_at_end", max_backlog as f64);
     times(&mut outcome.ours, "", &waited);
     Ok(outcome)
 }
@@ -141,12 +141,12 @@ pub(crate) async fn latency(testbed: &Testbed<'_>, rounds: usize) -> Result<Outc
         name: "latency",
         ..Outcome::default()
     };
-    let flowed = flow(testbed, idle).await?;
-    check(&mut outcome, false, &flowed.drained);
-    times(&mut outcome.ours, "idle_", &flowed.drained.books.waited);
-    times(&mut outcome.ours, "idle_ack_", &flowed.acked);
+    let result = flow(testbed, idle).await?;
+    check(&mut outcome, false, &result.drained);
+    times(&mut outcome.ours, "idle_", &result.drained.books.waited);
+    times(&mut outcome.ours, "idle_ack_", &result.acked);
     let [started, acked] =
-        [&flowed.drained.books.waited, &flowed.acked].map(|times| f64::from(percentile(times, 50)));
+        [&result.drained.books.waited, &result.acked].map(|times| f64::from(percentile(times, 50)));
     outcome
         .ours
         .figure("idle_after_ack_p50_ms", (started - acked) / 1e3);
@@ -155,12 +155,12 @@ pub(crate) async fn latency(testbed: &Testbed<'_>, rounds: usize) -> Result<Outc
     let (mut waited, mut acked, mut quotients, mut usual) =
         (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for _ in 0..rounds {
-        let flowed = flow(testbed, stream).await?;
-        check(&mut outcome, false, &flowed.drained);
-        quotients.push(p99(&flowed.drained.books.waited) / p99(&flowed.acked));
-        usual.push(flowed.usual);
-        waited.extend(flowed.drained.books.waited);
-        acked.extend(flowed.acked);
+        let result = flow(testbed, stream).await?;
+        check(&mut outcome, false, &result.drained);
+        quotients.push(p99(&result.drained.books.waited) / p99(&result.acked));
+        usual.push(result.usual);
+        waited.extend(result.drained.books.waited);
+        acked.extend(result.acked);
     }
     for (name, mut micros) in [("half_load_", waited), ("half_load_ack_", acked)] {
         micros.sort_unstable();

@@ -1,4 +1,5 @@
-//! `many`: what 100,000 endpoints cost beside one, and thousands of sources or forwards in the file beside one.
+//! The `many` benchmark: measures how a gateway scales with its configuration. It compares one endpoint with 100,000,
+//! and one source or forward with thousands.
 
 mod gateway;
 

@@ -17,7 +17,7 @@ pub(crate) enum Runs {
     Qhook,
 }
 
-/// A system in the comparison. `backlog` names the database with its jobs, which several entrants may share.
+/// A system in the comparison. `backlog` names the database with its jobs, which several competitors may share.
 #[derive(Debug, Clone)]
 pub(crate) struct Competitor {
     pub(crate) name: &'static str,
@@ -54,26 +54,27 @@ impl Competitor {
     }
 }
 
-/// Benchmarks all entrants, starting with hookgate. A competing system that can't run is skipped, and the reason is
+/// Benchmarks all competitors, starting with hookgate. A competing system that can't run is skipped, and the reason is
 /// reported.
 pub(crate) async fn race(
     testbed: &Testbed<'_>,
     rounds: usize,
     name: &'static str,
-    entrants: Vec<Competitor>,
+    competitors: Vec<Competitor>,
 ) -> Result<Outcome, BoxError> {
-    let mut lanes: Vec<(Competitor, Result<Vec<f64>, String>)> = Vec::new();
-    for entrant in entrants {
-        match entrant.fill(testbed).await {
-            Err(error) if lanes.is_empty() => return Err(error),
-            filled => lanes.push((
-                entrant,
+    let mut results: Vec<(Competitor, Result<Vec<f64>, String>)> = Vec::new();
+    for competitor in competitors {
+        match competitor.fill(testbed).await {
+            Err(error) if results.is_empty() => return Err(error),
+            filled => results.push((
+                competitor,
                 filled
                     .map(|()| Vec::new())
                     .map_err(|error| error.to_string()),
             )),
         }
     }
+
     let mut outcome = Outcome {
         name,
         ..Outcome::default()
@@ -81,20 +82,20 @@ pub(crate) async fn race(
     for round in 0..rounds {
         // Reverse the order in every other round, so that drift in the machine's speed does not favour one system.
         let order: Vec<usize> = if round % 2 == 0 {
-            (0..lanes.len()).collect()
+            (0..results.len()).collect()
         } else {
-            (0..lanes.len()).rev().collect()
+            (0..results.len()).rev().collect()
         };
         for at in order {
-            let (entrant, rates) = &mut lanes[at];
+            let (competitor, rates) = &mut results[at];
             let Ok(rates_so_far) = rates else { continue };
-            match entrant.drain(testbed).await {
+            match competitor.drain(testbed).await {
                 Ok(drained) if at > 0 && drained.done == 0 => {
                     *rates = Err("it finished no job".to_owned())
                 }
                 Ok(drained) => {
                     rates_so_far.push(drained.rate());
-                    if let Runs::Hookgate(hookgate) = &entrant.runs {
+                    if let Runs::Hookgate(hookgate) = &competitor.runs {
                         check(&mut outcome, hookgate.expected.keys > 0, &drained);
                     }
                 }
@@ -103,9 +104,10 @@ pub(crate) async fn race(
             }
         }
     }
-    let mut sides = lanes.into_iter().map(|(entrant, rates)| {
+
+    let mut sides = results.into_iter().map(|(competitor, rates)| {
         (
-            entrant.name,
+            competitor.name,
             rates.map_or_else(Side::skipped, |rates| Side::rates("jobs/s", rates)),
         )
     });

@@ -173,7 +173,7 @@ impl Plan {
     }
 
     async fn lost_answer(&self, usual: Duration) -> Result<String, Trouble> {
-        for cut in [DisconnectAt::AtAnswer, DisconnectAt::After(usual / 2)] {
+        for cut in [DisconnectAt::AtResponse, DisconnectAt::After(usual / 2)] {
             let intent = Placeholders::new();
             let before = self.read(&intent).await?;
             let request = self.request(&intent, false)?;

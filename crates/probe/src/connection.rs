@@ -39,7 +39,7 @@ pub(crate) enum DisconnectAt {
     /// Disconnects this long after sending the request. The service may still be working.
     After(Duration),
     /// Disconnects when the response arrives. The service has done its work.
-    AtAnswer,
+    AtResponse,
 }
 
 /// An open connection that has not been used.
@@ -108,7 +108,7 @@ impl Connection {
         let answer = self.sender.send_request(request);
         match cut {
             DisconnectAt::After(time) => drop(timeout(time, answer).await.ok().transpose()?),
-            DisconnectAt::AtAnswer => drop(answer.await?),
+            DisconnectAt::AtResponse => drop(answer.await?),
         }
         self.driver.abort();
         // Wait for the connection task to end, so that the socket is closed before returning.

@@ -1,4 +1,5 @@
-//! A stream of JetStream on disk, and the crate `async-nats`.
+//! Sets up NATS with a JetStream stream on disk for the `destinations` benchmark. As a baseline for hookgate's forward,
+//! it also sends the same messages directly with the crate `async-nats`.
 
 use std::process::Command;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! A durable classic queue of RabbitMQ, and the crate `amqprs` with persistent messages and confirms.
+//! Sets up RabbitMQ with a durable classic queue for the `destinations` benchmark. As a baseline for hookgate's
+//! forward, it also sends the same messages directly with the crate `amqprs`, using persistent messages and confirms.
 
 use std::process::Command;
 use std::sync::Arc;

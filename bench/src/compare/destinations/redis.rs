@@ -1,4 +1,5 @@
-//! A stream of Redis in memory, and the crate `redis`.
+//! Sets up Redis with an in-memory stream for the `destinations` benchmark. As a baseline for hookgate's forward, it
+//! also sends the same messages directly with the crate `redis`.
 
 use std::process::Command;
 use std::time::Duration;

@@ -1,4 +1,6 @@
-//! A table in another database of the benchmark's Postgres, and sqlx with one insert and one commit for each event.
+//! Sets up a table in a second database of the benchmark's Postgres for the `destinations` benchmark. As a baseline for
+//! hookgate's forward, it also sends the same messages directly with sqlx, using one insert and one commit for each
+//! event.
 
 use std::path::PathBuf;
 use std::time::Duration;

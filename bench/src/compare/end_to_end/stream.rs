@@ -1,4 +1,5 @@
-//! Senders that go as fast as their events reach the destination, so that no backlog can build up.
+//! Generates the load for the `end-to-end` benchmark. The senders go only as fast as their events reach the
+//! destination, so the measured rate is one that the system can sustain without a backlog.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};

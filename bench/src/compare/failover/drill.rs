@@ -1,4 +1,5 @@
-//! The faults, one after another, under traffic.
+//! Injects the faults of the `failover` benchmark one after another while traffic continues, such as losing the
+//! Postgres primary, a gateway or the bucket. It records when each phase began and how long recovery took.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};

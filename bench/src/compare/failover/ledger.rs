@@ -1,4 +1,5 @@
-//! Compares what the senders were told with what the database holds. It reads no clock and no database.
+//! Counts the lost, doubled and reordered events of the `failover` benchmark, by comparing the senders' responses with
+//! the stored rows. These are pure functions, which read no clock and no database.
 
 use std::collections::HashMap;
 use std::ops::AddAssign;

@@ -1,4 +1,5 @@
-//! Prints the counts of each phase, and turns them into figures and checks.
+//! Reports the result of the `failover` benchmark. It prints the counts for each phase, and checks that no event was
+//! rejected, lost, reordered or handled twice.
 
 use std::time::Duration;
 

@@ -1,4 +1,6 @@
-//! Plays each fault with a new object, and compares what it leaves with a clean run.
+//! Runs the checks of `hookgate probe` against a webhook handler. Each check first delivers events normally, and
+//! records how the application's state changes. It then delivers new events with a fault, such as a lost response or a
+//! crash. An idempotent handler changes the state in the same way both times.
 
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,12 +21,13 @@ use crate::{Check, Mock, Report, Trouble};
 const RACES: usize = 5;
 /// How many of a handler's transactions are rolled back, each in a run of its own.
 const MAX_ROLLBACKS: usize = 20;
-/// That of `hookgate mock`, for an application that is running already.
+/// The default port of `hookgate mock`, for an application that is running already.
 const MOCK_PORT: u16 = 4010;
 /// How long a newer event gets to overtake an attempt that hangs. A handler may rightly make it wait.
-const OVERTAKING: Duration = Duration::from_secs(2);
+const OVERTAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A history of one object. `call` counts the calls to the mock, from 0.
+/// How the events for one object are delivered. The first four are reference runs without a fault.
+/// `call` counts the calls to the mock, from 0.
 #[derive(Clone, Copy)]
 enum Fault {
     Clean,
@@ -49,9 +52,9 @@ struct Testbed<'a> {
     mock: Option<Mock>,
     application: Option<Application>,
     /// How long the last successful request took.
-    usual: std::sync::Mutex<Duration>,
-    /// Whether the handler has asked for a person in the present play.
-    has_asked: AtomicBool,
+    usual_duration: std::sync::Mutex<Duration>,
+    /// Whether the handler has reported an uncertain outcome in the current run.
+    needs_review: AtomicBool,
     /// The mock's effects in the last play.
     effects: usize,
     /// Whether the handler had the transaction that it was last asked to roll back.
@@ -65,33 +68,31 @@ impl Handler {
             handler: self,
             mock: None,
             application: None,
-            usual: Default::default(),
-            has_asked: false.into(),
+            usual_duration: Default::default(),
+            needs_review: false.into(),
             effects: 0,
             has_rolled_back: false,
         };
         if let Some(routes) = &self.routes {
-            let here = (
-                Ipv4Addr::LOCALHOST,
-                if self.command.is_empty() {
-                    MOCK_PORT
-                } else {
-                    0
-                },
-            )
-                .into();
+            let port = if self.command.is_empty() {
+                MOCK_PORT
+            } else {
+                0
+            };
+            let here = (Ipv4Addr::LOCALHOST, port).into();
             let mock = Mock::start(routes.clone().losing_nothing(), here, |_| {}).await;
             testbed.mock = Some(mock.map_err(|error| {
                 Trouble::new(format!("the mock can't listen at {here}: {error}"))
             })?);
         }
+
         testbed.restart().await?;
         let first = testbed.play(Fault::Clean).await?;
         let before = testbed.calls().len();
         let clean = testbed.play(Fault::Clean).await?;
-        let (calls, usual) = (
+        let (calls, usual_duration) = (
             testbed.calls().len() - before,
-            *hookgate_base::locked(&testbed.usual),
+            *hookgate_base::locked(&testbed.usual_duration),
         );
         if first != clean {
             let (first, clean) = (first.join("; "), clean.join("; "));
@@ -104,15 +105,17 @@ impl Handler {
                 "the handler never called the mock: give it {url} in `handler.env`",
             ));
         }
+
         let mut findings = vec![finding(Check::Once, Ok(clean.join("; ")), begun.elapsed())];
         for check in &self.checks {
             let begun = Instant::now();
             findings.push(finding(
                 *check,
-                testbed.check(*check, calls, usual).await,
+                testbed.check(*check, calls, usual_duration).await,
                 begun.elapsed(),
             ));
         }
+
         let is_direct = self.sender.target.url() == self.plan.target.url();
         let caveat = if is_direct {
             ""
@@ -135,7 +138,7 @@ impl Testbed<'_> {
         &mut self,
         check: Check,
         calls: usize,
-        usual: Duration,
+        usual_duration: Duration,
     ) -> Result<String, Trouble> {
         use Fault::*;
         // An older event may be skipped or take effect, as long as the newer one has the last word.
@@ -144,8 +147,8 @@ impl Testbed<'_> {
             Check::LostAnswer => (
                 "a lost answer",
                 vec![
-                    Lost(DisconnectAt::After(usual / 2)),
-                    Lost(DisconnectAt::AtAnswer),
+                    Lost(DisconnectAt::After(usual_duration / 2)),
+                    Lost(DisconnectAt::AtResponse),
                 ],
                 &[Clean],
             ),
@@ -177,11 +180,12 @@ impl Testbed<'_> {
                 ("a repeat", vec![Repeated], &[Clean])
             }
         };
-        let mut right = Vec::new();
+
+        let mut expected = Vec::new();
         for reference in references {
-            right.push(self.play(*reference).await?);
+            expected.push(self.play(*reference).await?);
         }
-        if let [in_order, only_newer] = &right[..] {
+        if let [in_order, only_newer] = &expected[..] {
             let only_older = self.play(Clean).await?;
             if only_older == *only_newer {
                 return Err(Trouble::new(
@@ -194,28 +198,30 @@ impl Testbed<'_> {
                 ));
             }
         }
-        let (mut or_waits, most) = ("", self.effects);
+
+        let (mut or_waits, max_effects) = ("", self.effects);
         for play in plays {
             let found = self.play(play).await?;
-            // That is the right end of a call to a system that ignores keys.
+            // Asking for review is correct after an interrupted call to a system without idempotency keys.
             if matches!(play, Killed { .. } | Failed { .. })
-                && *self.has_asked.get_mut()
-                && self.effects <= most
+                && *self.needs_review.get_mut()
+                && self.effects <= max_effects
             {
                 or_waits = ", or waits for a person";
                 continue;
             }
             for (n, found) in found.iter().enumerate() {
-                if right.iter().all(|right| right[n] != *found) {
+                if expected.iter().all(|expected| expected[n] != *found) {
                     return Err(Trouble::new(format!(
                         "after {fault}, {found}; in a clean run, {}",
-                        right[0][n]
+                        expected[0][n]
                     )));
                 }
             }
         }
+
         if check == Check::Repeat && matches!(self.handler.signer, Signer::Forward(_)) {
-            self.check_rollbacks(&right[0]).await?;
+            self.check_rollbacks(&expected[0]).await?;
         }
         Ok(format!(
             "{fault} had the same result as a clean run{or_waits}"
@@ -248,7 +254,8 @@ impl Testbed<'_> {
         let (plan, event) = (&self.handler.plan, Webhook::new());
         let (newer, calls) = (event.newer(), self.calls().len());
         let before = plan.read(&event.intent).await?;
-        *self.has_asked.get_mut() = false;
+        *self.needs_review.get_mut() = false;
+
         self.perform(play, &event, &newer).await?;
         let changes = plan.changes(&event.intent, before).await?;
         let effects = self.calls()[calls..]
@@ -261,27 +268,22 @@ impl Testbed<'_> {
                 "an event changed no [[state]]: check its type, put {key} and {random} into it, or set `wait`",
             ));
         }
-        let states = changes
-            .iter()
-            .zip(1..)
-            .map(|(change, n)| match &change.after {
+
+        let mut states = Vec::new();
+        for (change, n) in changes.iter().zip(1..) {
+            let text = match &change.after {
                 StateValue::Count(_) => {
                     format!("state {n} ({}) grew by {}", change.label, change.made())
                 }
                 value => format!("state {n} ({}) was {value}", change.label),
-            });
-        let states = states.map(|text| {
-            newer
-                .intent
-                .unfill(&event.intent.unfill(&text, "{key}"), "{newer key}")
-        });
-        Ok(states
-            .chain(
-                self.mock
-                    .iter()
-                    .map(|_| format!("the mock's effects grew by {effects}")),
-            )
-            .collect())
+            };
+            let text = event.intent.unfill(&text, "{key}");
+            states.push(newer.intent.unfill(&text, "{newer key}"));
+        }
+        if self.mock.is_some() {
+            states.push(format!("the mock's effects grew by {effects}"));
+        }
+        Ok(states)
     }
 
     async fn perform(
@@ -334,16 +336,12 @@ impl Testbed<'_> {
             }
             Fault::Lost(cut) => {
                 handler.sender.send_and_disconnect(first, cut).await?;
-                // The first attempt gets the time to end, since rivals are another check's business.
-                sleep(
-                    PAUSE
-                        + if let DisconnectAt::After(half) = cut {
-                            half * 4
-                        } else {
-                            Duration::ZERO
-                        },
-                )
-                .await;
+                // The first attempt gets the time to end, because another check covers concurrent attempts.
+                let remaining = match cut {
+                    DisconnectAt::After(half) => half * 4,
+                    DisconnectAt::AtResponse => Duration::ZERO,
+                };
+                sleep(PAUSE + remaining).await;
                 self.deliver(&[event]).await
             }
             Fault::Delayed => {
@@ -357,7 +355,7 @@ impl Testbed<'_> {
                     let held = held.await?;
                     let newer = [newer];
                     let mut delivering = std::pin::pin!(self.deliver(&newer));
-                    let early = timeout(OVERTAKING, &mut delivering).await;
+                    let early = timeout(OVERTAKE_TIMEOUT, &mut delivering).await;
                     drop(held);
                     if let Ok(ended) = early {
                         ended
@@ -400,11 +398,11 @@ impl Testbed<'_> {
                 }
                 let stated = answer.headers.get("hookgate-outcome");
                 if answer.status.is_success() && stated.is_none() {
-                    *hookgate_base::locked(&self.usual) = begun.elapsed();
+                    *hookgate_base::locked(&self.usual_duration) = begun.elapsed();
                     break;
                 }
                 if stated.is_some_and(|it| it == "uncertain") {
-                    self.has_asked.store(true, Ordering::Relaxed);
+                    self.needs_review.store(true, Ordering::Relaxed);
                     break;
                 }
                 let is_final = stated.is_some_and(|it| it != "later")

@@ -1,4 +1,5 @@
-//! Makes the requests of a forward, or of a provider.
+//! Builds and signs the test webhooks that the probe sends to a handler. They imitate either hookgate's forward or the
+//! provider itself.
 
 use std::collections::BTreeMap;
 use std::time::UNIX_EPOCH;
