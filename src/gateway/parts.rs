@@ -91,7 +91,7 @@ impl ProcessState {
         ));
 
         let stores = super::stores::start(&config, &pools, archive.as_ref(), running)?;
-        let archive = archive.map(|archive| archive.among(&stores));
+        let archive = archive.map(|archive| archive.guarded_by(&stores));
         let wake = Arc::<Wake>::default();
 
         // `recorder.queue` also limits how many requests may wait for a handler's response. That limit has no setting of

@@ -168,7 +168,7 @@ impl Configured {
         let templates = config.sources.iter().filter(|(_, source)| source.template);
         let sealing = config.secrets.keys().clone();
         // A gateway does not start with an archive that can't be opened.
-        let archive = Archive::of(config).ok().flatten();
+        let archive = Archive::from_settings(config).ok().flatten();
         let store = config
             .intake
             .bucket()

@@ -10,7 +10,7 @@ use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
 /// SQL: the deliveries `d` that $1 describes, each with its source `s`. None of them is erased.
-const GIVEN: &str = "(
+const DELIVERIES_FROM_JSON: &str = "(
     select r.*, (select id from hookgate.sources where name = r.source_name) as source, null::timestamptz as erased_at
       from jsonb_to_recordset($1) as r(id uuid, retention text, source_name text, received_at timestamptz, provider_id text,
                                        event_type text, ordering_key text, batch jsonb, handler_keys jsonb)) d
@@ -19,7 +19,7 @@ const GIVEN: &str = "(
 /// Returns those of the deliveries that may have a handler's key which is not stored.
 pub async fn unread(conn: &mut PgConnection, deliveries: &Value) -> sqlx::Result<Vec<Unread>> {
     let query = format!(
-        "select d.id, d.retention, {} from {GIVEN} where {}",
+        "select d.id, d.retention, {} from {DELIVERIES_FROM_JSON} where {}",
         places(),
         is_unread()
     );
@@ -28,7 +28,7 @@ pub async fn unread(conn: &mut PgConnection, deliveries: &Value) -> sqlx::Result
 
 /// An archived delivery as an erasure sees it.
 #[derive(Debug, Clone, FromRow)]
-pub struct Described {
+pub struct ArchivedDelivery {
     #[sqlx(flatten)]
     pub member: Member,
     /// `None` if the database does not know the source.
@@ -44,14 +44,14 @@ pub async fn describe(
     deliveries: &Value,
     scope: &Scope,
     (first, last): (Uuid, Uuid),
-) -> sqlx::Result<Vec<Described>> {
+) -> sqlx::Result<Vec<ArchivedDelivery>> {
     let query = format!(
         "select d.id, d.received_at, coalesce({}, false) as matches, {} as held, false as busy, true as cancellable, {},
                 d.source, array(select k.key from {KEYS} where k.key is not null) as keys,
                 -- A scalar subquery makes one index lookup per row, and the range leaves one day's partitions.
                 (select x.id from hookgate.deliveries x
                   where (x.id, x.retention) = (d.id, d.retention) and x.id between $9 and $10) is not null as is_stored
-           from {GIVEN} cross join {} f",
+           from {DELIVERIES_FROM_JSON} cross join {} f",
         covers("f"),
         is_held(),
         kind(),
@@ -63,7 +63,7 @@ pub async fn describe(
 }
 
 /// Returns the source and the id of each delivery that a receipt with this key names, or named not long ago.
-pub async fn once_received(
+pub async fn find_by_receipt(
     conn: &mut PgConnection,
     key: &[u8; 16],
 ) -> sqlx::Result<Vec<(String, Uuid)>> {

@@ -1,4 +1,5 @@
-//! Queries for the table `archive_objects`, which lists what this database has put into buckets.
+//! Queries for the archive's *catalog*, the table `archive_objects`. An object is `writing` during its upload, `copied`
+//! while Postgres still has its deliveries, `stored` once it is the only copy, and `discarded` until it is deleted.
 //!
 //! An object is listed before its upload begins, and until it has been deleted. So nothing is left in a bucket
 //! unlisted, and nothing unlisted is ever deleted.
@@ -183,12 +184,12 @@ pub async fn replace(
         &new.contents,
     );
     let is_replaced = is_awaited && swap.affected(tx).await? == 1;
-    give_up(tx, if is_replaced { old } else { new }).await?;
+    abandon_upload(tx, if is_replaced { old } else { new }).await?;
     Ok(is_replaced)
 }
 
 /// Has an object deleted whose upload failed or came too late. It is listed again if its row is gone already.
-pub async fn give_up(conn: &mut PgConnection, object: &Object) -> sqlx::Result<()> {
+pub async fn abandon_upload(conn: &mut PgConnection, object: &Object) -> sqlx::Result<()> {
     let query = "update hookgate.archive_objects set state = 'discarded' where name = $1 and state = 'writing'";
     sql!(query, &object.name).run(conn).await?;
     insert(
@@ -202,7 +203,7 @@ pub async fn give_up(conn: &mut PgConnection, object: &Object) -> sqlx::Result<(
     .map(drop)
 }
 
-pub(super) async fn show_life(conn: &mut PgConnection, ids: &[i64]) -> sqlx::Result<()> {
+pub(super) async fn heartbeat(conn: &mut PgConnection, ids: &[i64]) -> sqlx::Result<()> {
     let query = "\
          update hookgate.archive_objects set alive_at = clock_timestamp()
           where id = any(array(select id from hookgate.archive_objects
@@ -211,7 +212,7 @@ pub(super) async fn show_life(conn: &mut PgConnection, ids: &[i64]) -> sqlx::Res
 }
 
 /// Gives up the uploads that have shown no life for `age`, and with `pass` those of all other passes. Whoever still works on one learns it when that ends.
-pub(super) async fn give_up_uploads(
+pub(super) async fn abandon_stale_uploads(
     conn: &mut PgConnection,
     age: Duration,
     pass: Option<Uuid>,

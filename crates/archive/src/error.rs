@@ -10,7 +10,7 @@ pub enum ArchiveError {
     #[error(transparent)]
     Bucket(#[from] BucketError),
     #[error("{url} has not answered within {seconds} s")]
-    Silent { url: String, seconds: u64 },
+    TimedOut { url: String, seconds: u64 },
     #[error("{}", without_rows(.0))]
     Database(#[from] sqlx::Error),
     #[error(
@@ -23,11 +23,11 @@ pub enum ArchiveError {
     #[error(
         "{url} does not return {name} as it was just written: use a store that shows every finished write"
     )]
-    NotKept { url: String, name: String },
+    ReadBackMismatch { url: String, name: String },
     #[error(
         "the archive's {name} has format {format}, which this release can't read: use a newer hookgate"
     )]
-    Newer { name: String, format: u32 },
+    UnsupportedFormat { name: String, format: u32 },
     #[error(
         "the archive lists objects at `{0}`, which is no bucket's URL: correct hookgate.archive_objects.url"
     )]
@@ -41,7 +41,7 @@ impl ArchiveError {
     pub fn is_outage(&self) -> bool {
         match self {
             Self::Bucket(error) => error.is_outage(),
-            Self::Silent { .. } => true,
+            Self::TimedOut { .. } => true,
             Self::Database(error) => {
                 ErrorClass::from_error(error).is_none_or(|class| class.is_outage())
             }

@@ -50,13 +50,13 @@ pub use manifest::{MANIFEST_SUFFIX, Manifest, OBJECT_SUFFIX, Provenance};
 pub use record::Record;
 
 /// How long a start waits for a slow bucket. One that does not answer at all is noticed sooner.
-const AT_START: Duration = Duration::from_secs(15);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(15);
 /// The time limit for one request to a bucket.
-const REQUEST: Duration = Duration::from_secs(60);
-/// An upload that has shown no life for this long has lost its process.
-const ABANDONED: Duration = Duration::from_secs(20);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+/// An upload that has sent no heartbeat for this long has lost its process.
+const UPLOAD_HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(20);
 /// How many objects one request deletes, each with its manifest.
-const DELETED: i64 = 250;
+const DELETE_BATCH_SIZE: i64 = 250;
 
 /// The bucket at `archive.url`, and those that the option named earlier.
 #[derive(Debug, Clone)]
@@ -79,7 +79,7 @@ pub struct Replacement {
 
 impl Archive {
     /// The archive that the file names, if any. Sends no request.
-    pub fn of(settings: &Settings) -> Result<Option<Self>, BucketError> {
+    pub fn from_settings(settings: &Settings) -> Result<Option<Self>, BucketError> {
         let Some(url) = &settings.archive.url else {
             return Ok(None);
         };
@@ -95,7 +95,7 @@ impl Archive {
         }))
     }
 
-    /// The archive for the pass that has the lease. Its [`Self::settle`] clears away what earlier passes left unfinished.
+    /// The archive for the pass that has the lease. Its [`Self::clean_up`] clears away what earlier passes left unfinished.
     pub fn in_pass(&self, token: Uuid) -> Self {
         Self {
             pass: Some(token),
@@ -104,7 +104,7 @@ impl Archive {
     }
 
     /// The same archive, which is changed only while it belongs to this process's database.
-    pub fn among(self, stores: &Stores) -> Self {
+    pub fn guarded_by(self, stores: &Stores) -> Self {
         let Some(ownership) = &stores.archive else {
             return self;
         };
@@ -124,16 +124,17 @@ impl Archive {
     /// keeps the days meanwhile.
     pub async fn start(settings: &Settings) -> Result<Option<Self>, Error> {
         let unusable = |error: BucketError| Error::invalid_config(format!("archive.url: {error}"));
-        let Some(archive) = Self::of(settings).map_err(unusable)? else {
+        let Some(archive) = Self::from_settings(settings).map_err(unusable)? else {
             return Ok(None);
         };
-        let error = match tokio::time::timeout(AT_START, archive.bucket.examine()).await {
+
+        let error = match tokio::time::timeout(STARTUP_TIMEOUT, archive.bucket.examine()).await {
             Ok(Ok(())) => return Ok(Some(archive)),
             Ok(Err(error)) if !error.is_outage() => return Err(unusable(error)),
             Ok(Err(error)) => error.to_string(),
-            Err(_) => ArchiveError::Silent {
+            Err(_) => ArchiveError::TimedOut {
                 url: archive.bucket.url().to_string(),
-                seconds: AT_START.as_secs(),
+                seconds: STARTUP_TIMEOUT.as_secs(),
             }
             .to_string(),
         };
@@ -146,12 +147,13 @@ impl Archive {
 
     /// Checks that the bucket is fit for new objects.
     pub async fn examine(&self) -> Result<(), ArchiveError> {
-        in_time(&self.bucket, self.bucket.examine()).await
+        with_timeout(&self.bucket, self.bucket.examine()).await
     }
 
-    /// Where an object that was written to `url` may be: here, if somebody has moved or copied it, and there.
-    fn places(&self, url: &str) -> Result<Vec<Bucket>, ArchiveError> {
-        let mut places = vec![self.bucket.clone()];
+    /// The buckets to search for an object that was written to `url`: the current one, in case the object was moved,
+    /// and then the original one.
+    fn buckets_for(&self, url: &str) -> Result<Vec<Bucket>, ArchiveError> {
+        let mut buckets = vec![self.bucket.clone()];
         if url != self.bucket.url().to_string() {
             let mut earlier = locked(&self.earlier);
             if !earlier.contains_key(url) {
@@ -162,14 +164,14 @@ impl Archive {
                     Bucket::open(&parsed, &self.s3, &self.outbound)?.guarded_like(&self.bucket),
                 );
             }
-            places.extend(earlier.get(url).cloned());
+            buckets.extend(earlier.get(url).cloned());
         }
-        Ok(places)
+        Ok(buckets)
     }
 
     async fn get(&self, url: &str, name: &str) -> Result<Bytes, ArchiveError> {
-        for bucket in self.places(url)? {
-            if let Some(bytes) = in_time(&bucket, bucket.get(name)).await? {
+        for bucket in self.buckets_for(url)? {
+            if let Some(bytes) = with_timeout(&bucket, bucket.get(name)).await? {
                 return Ok(bytes);
             }
         }
@@ -184,7 +186,7 @@ impl Archive {
         let bytes = self.get(&object.url, &object.name).await?;
         let name = object.name.clone();
         let expected = object.contents.sha256.clone();
-        computed(move || match lines::checksum(&bytes) == expected {
+        run_blocking(move || match lines::checksum(&bytes) == expected {
             true => Ok(Reader::new(&name, bytes)?),
             false => Err(ArchiveError::Damaged {
                 name,
@@ -220,7 +222,7 @@ impl Archive {
         } = packed;
         let object = Object { contents, ..begun };
         let uploaded = async {
-            let manifest = describe(pool, &object, &data_keys, replaces)
+            let manifest = build_manifest(pool, &object, &data_keys, replaces)
                 .await?
                 .with_proof(&self.sealing);
             let manifest = serde_json::to_vec_pretty(&manifest).map_err(std::io::Error::from)?;
@@ -229,16 +231,19 @@ impl Archive {
                 .await
         };
         if let Err(error) = uploaded.await {
-            query(pool, async |conn| catalog::give_up(conn, &object).await).await?;
+            query(pool, async |conn| {
+                catalog::abandon_upload(conn, &object).await
+            })
+            .await?;
             return Err(error);
         }
         Ok(object)
     }
 
     async fn put_and_read_back(&self, name: &str, bytes: Bytes) -> Result<(), ArchiveError> {
-        in_time(&self.bucket, self.bucket.put(name, bytes.clone())).await?;
-        if in_time(&self.bucket, self.bucket.get(name)).await? != Some(bytes) {
-            return Err(ArchiveError::NotKept {
+        with_timeout(&self.bucket, self.bucket.put(name, bytes.clone())).await?;
+        if with_timeout(&self.bucket, self.bucket.get(name)).await? != Some(bytes) {
+            return Err(ArchiveError::ReadBackMismatch {
                 url: self.bucket.url().to_string(),
                 name: name.to_owned(),
             });
@@ -272,33 +277,9 @@ impl Archive {
         pool: &PgPool,
         object: &Object,
         begun: Object,
-        mut change: Box<dyn FnMut(&mut Record) -> bool + Send>,
+        change: Box<dyn FnMut(&mut Record) -> bool + Send>,
     ) -> Result<Option<Replacement>, ArchiveError> {
-        let changed = async {
-            let records = self.read(object).await?;
-            let packed = computed(move || {
-                let mut writer = Writer::new()?;
-                let mut is_changed = false;
-                for record in records {
-                    let mut record = record?;
-                    is_changed |= change(&mut record);
-                    writer.push(&record)?;
-                }
-                Ok(is_changed.then(|| writer.finish()).transpose()?)
-            });
-            let Some(packed) = packed.await? else {
-                return Ok(None);
-            };
-            match self.manifest(object).await {
-                Ok(manifest) => Ok(Some((packed, manifest))),
-                // The catalog vouches for the object, so a lost manifest must not stand in the way of an erasure.
-                Err(ArchiveError::Missing { .. } | ArchiveError::Damaged { .. }) => {
-                    Ok(Some((packed, describe(pool, object, &[], None).await?)))
-                }
-                Err(error) => Err(error),
-            }
-        };
-        match changed.await {
+        match self.apply_change(pool, object, change).await {
             Ok(Some((packed, manifest))) => {
                 let new = self.upload(pool, begun, packed, Some(&manifest)).await?;
                 Ok(Some(Replacement {
@@ -313,19 +294,58 @@ impl Archive {
         }
     }
 
+    /// Returns the object's new content and its old manifest, or `None` if `change` changed no record.
+    async fn apply_change(
+        &self,
+        pool: &PgPool,
+        object: &Object,
+        mut change: Box<dyn FnMut(&mut Record) -> bool + Send>,
+    ) -> Result<Option<(Packed, Manifest)>, ArchiveError> {
+        let records = self.read(object).await?;
+        let packed = run_blocking(move || {
+            let mut writer = Writer::new()?;
+            let mut is_changed = false;
+            for record in records {
+                let mut record = record?;
+                is_changed |= change(&mut record);
+                writer.push(&record)?;
+            }
+            Ok(is_changed.then(|| writer.finish()).transpose()?)
+        });
+        let Some(packed) = packed.await? else {
+            return Ok(None);
+        };
+
+        match self.manifest(object).await {
+            Ok(manifest) => Ok(Some((packed, manifest))),
+            // The catalog vouches for the object, so a lost manifest must not stand in the way of an erasure.
+            Err(ArchiveError::Missing { .. } | ArchiveError::Damaged { .. }) => Ok(Some((
+                packed,
+                build_manifest(pool, object, &[], None).await?,
+            ))),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Deletes the discarded objects. Returns whether every upload that began before `since`, by the database's clock,
     /// has ended: its object is then either in the catalog or gone.
-    pub async fn settle(&self, pool: &PgPool, since: DateTime<Utc>) -> Result<bool, ArchiveError> {
+    pub async fn clean_up(
+        &self,
+        pool: &PgPool,
+        since: DateTime<Utc>,
+    ) -> Result<bool, ArchiveError> {
         query(pool, async |conn| {
-            catalog::give_up_uploads(conn, ABANDONED, self.pass).await
+            catalog::abandon_stale_uploads(conn, UPLOAD_HEARTBEAT_TIMEOUT, self.pass).await
         })
         .await?;
+
         // Asked first, because an upload that ends later may leave one more object to delete.
         let has_uploads = catalog::has_uploads(&mut *single(pool).await?, since).await?;
         let mut after = 0;
         let mut outcome = Ok(!has_uploads);
         loop {
-            let objects = catalog::discarded(&mut *single(pool).await?, after, DELETED).await?;
+            let objects =
+                catalog::discarded(&mut *single(pool).await?, after, DELETE_BATCH_SIZE).await?;
             let Some(last) = objects.last() else {
                 return outcome;
             };
@@ -348,9 +368,9 @@ impl Archive {
         };
         let names: Vec<String> = objects.iter().map(|object| object.name.clone()).collect();
         let manifests: Vec<String> = names.iter().map(|name| Manifest::name_for(name)).collect();
-        for bucket in self.places(&first.url)? {
-            in_time(&bucket, bucket.delete(&manifests)).await?;
-            in_time(&bucket, bucket.delete(&names)).await?;
+        for bucket in self.buckets_for(&first.url)? {
+            with_timeout(&bucket, bucket.delete(&manifests)).await?;
+            with_timeout(&bucket, bucket.delete(&names)).await?;
         }
         let ids: Vec<i64> = objects.iter().map(|object| object.id).collect();
         Ok(query(pool, async |conn| catalog::forget(conn, &ids).await).await?)
@@ -359,7 +379,7 @@ impl Archive {
 
 /// Makes an object's manifest. A new version keeps the data keys of the old one, because a database that has only
 /// adopted the object may have other keys under these numbers.
-async fn describe(
+async fn build_manifest(
     pool: &PgPool,
     object: &Object,
     keys: &[i32],
@@ -401,10 +421,10 @@ async fn describe(
 pub async fn while_uploading<T>(pool: &PgPool, ids: &[i64], uploads: impl Future<Output = T>) -> T {
     let alive = async {
         loop {
-            tokio::time::sleep(ABANDONED / 4).await;
+            tokio::time::sleep(UPLOAD_HEARTBEAT_TIMEOUT / 4).await;
             outage::record_result(
                 "archive_uploads",
-                &query(pool, async |conn| catalog::show_life(conn, ids).await).await,
+                &query(pool, async |conn| catalog::heartbeat(conn, ids).await).await,
             );
         }
     };
@@ -414,21 +434,21 @@ pub async fn while_uploading<T>(pool: &PgPool, ids: &[i64], uploads: impl Future
     }
 }
 
-async fn in_time<T>(
+async fn with_timeout<T>(
     bucket: &Bucket,
     request: impl Future<Output = Result<T, BucketError>>,
 ) -> Result<T, ArchiveError> {
-    let silent = |_| ArchiveError::Silent {
+    let silent = |_| ArchiveError::TimedOut {
         url: bucket.url().to_string(),
-        seconds: REQUEST.as_secs(),
+        seconds: REQUEST_TIMEOUT.as_secs(),
     };
-    Ok(tokio::time::timeout(REQUEST, request)
+    Ok(tokio::time::timeout(REQUEST_TIMEOUT, request)
         .await
         .map_err(silent)??)
 }
 
 /// Runs work that computes a lot, without holding up the threads that answer webhooks.
-pub async fn computed<T: Send + 'static>(
+pub async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ArchiveError> + Send + 'static,
 ) -> Result<T, ArchiveError> {
     tokio::task::spawn_blocking(work)

@@ -11,7 +11,7 @@ use zstd::stream::{Decoder, Encoder};
 use crate::{ArchiveError, Contents, Record};
 
 /// Level 3 makes GitHub's payloads a fifth larger, and level 9 an eighth smaller in up to twice the time.
-const LEVEL: i32 = 6;
+const COMPRESSION_LEVEL: i32 = 6;
 
 /// Compresses records, which must come in the order of their ids.
 pub struct Writer {
@@ -30,7 +30,7 @@ pub struct Packed {
 
 impl Writer {
     pub fn new() -> io::Result<Self> {
-        let mut encoder = Encoder::new(Vec::new(), LEVEL)?;
+        let mut encoder = Encoder::new(Vec::new(), COMPRESSION_LEVEL)?;
         // Lets `zstd -t` find damage without the manifest.
         encoder.include_checksum(true)?;
         Ok(Self {

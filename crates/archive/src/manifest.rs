@@ -84,7 +84,7 @@ impl Manifest {
         };
         match serde_json::from_slice(bytes).map_err(damaged)? {
             Version { format: FORMAT } => serde_json::from_slice(bytes).map_err(damaged),
-            Version { format } => Err(ArchiveError::Newer {
+            Version { format } => Err(ArchiveError::UnsupportedFormat {
                 name: name.to_owned(),
                 format,
             }),
@@ -92,7 +92,7 @@ impl Manifest {
     }
 
     pub(super) fn with_proof(self, keys: &SealingKeys) -> Self {
-        let sealed = keys.seal_bytes(&[], &self.statements());
+        let sealed = keys.seal_bytes(&[], &self.authenticated_data());
         let proof = sealed.map(|sealed| Proof {
             sealing_key: Base64(sealed.key.to_vec()),
             sealed: Base64(sealed.bytes),
@@ -107,13 +107,13 @@ impl Manifest {
             sealed,
         } = self.proof.as_ref()?;
         Some(
-            keys.open_bytes(&sealing_key.0, &sealed.0, &self.statements())
+            keys.open_bytes(&sealing_key.0, &sealed.0, &self.authenticated_data())
                 .map(drop),
         )
     }
 
     /// What the proof covers. The checksum stands for the object's content.
-    fn statements(&self) -> String {
+    fn authenticated_data(&self) -> String {
         let (
             Provenance {
                 source,

@@ -198,7 +198,7 @@ impl Record {
                 body: Base64(body),
             });
         } else if self.erased_at.is_none() {
-            self.headers = headers::decode(&headers).iter().map(Header::of).collect();
+            self.headers = headers::decode(&headers).iter().map(Header::new).collect();
             self.body.sha256 = Some(hex::encode(Sha256::digest(&body)));
             self.body.base64 = Some(Base64(body));
         }
@@ -218,6 +218,7 @@ impl Record {
                 data_key: Some(*data_key),
             };
         }
+
         let mut lines = Headers::new();
         for Header {
             name,
@@ -231,6 +232,7 @@ impl Record {
                 .or(value_base64.as_ref().map(|bytes| &*bytes.0));
             lines.push(name, value.unwrap_or_default());
         }
+
         let body = self
             .body
             .base64
@@ -263,6 +265,7 @@ impl Record {
         for event in events.filter_map(Value::as_object_mut) {
             event.remove("key");
         }
+
         for attempt in &mut self.attempts {
             (attempt.error, attempt.output, attempt.sent) = (None, None, None);
         }
@@ -285,6 +288,7 @@ impl Record {
         if !new.is_empty() || later.state == "dismissed" {
             self.state.clone_from(&later.state);
         }
+
         // A dead job that has run again is dead only if Postgres says so.
         self.dead.retain(|job| {
             !new.iter()
@@ -294,6 +298,7 @@ impl Record {
             let is_same = |own: &&mut DeadJob| {
                 (&own.handler, own.event, own.run) == (&job.handler, job.event, job.run)
             };
+
             match self.dead.iter_mut().find(is_same) {
                 Some(own) => own.clone_from(job),
                 None => self.dead.push(job.clone()),
@@ -342,7 +347,7 @@ fn add_missing<T: Clone + PartialEq>(list: &mut Vec<T>, others: &[T]) {
 }
 
 impl Header {
-    fn of((name, value): (&str, &[u8])) -> Self {
+    fn new((name, value): (&str, &[u8])) -> Self {
         let text = std::str::from_utf8(value).ok().map(str::to_owned);
         Self {
             name: name.to_owned(),

@@ -101,7 +101,7 @@ fn only_an_unchanged_manifest_of_a_known_key_and_format_is_believed() {
     assert!(matches!(forged.authenticate(&sealing(0)), Some(Err(_))));
     assert!(matches!(
         Manifest::parse("m", br#"{"format": 2}"#),
-        Err(ArchiveError::Newer { format: 2, .. })
+        Err(ArchiveError::UnsupportedFormat { format: 2, .. })
     ));
 }
 

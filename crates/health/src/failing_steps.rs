@@ -5,7 +5,7 @@ use sqlx::{FromRow, PgConnection};
 
 /// The steps that find objects in the archive which the catalog lacks: this database's, and those of other databases.
 pub const UNADOPTED: &str = "adoption";
-pub const OF_OTHERS: &str = "adoption_of_others";
+pub const UNADOPTED_FOREIGN: &str = "adoption_of_others";
 /// The step that tries the archive's bucket. A process that finds it failing says so again every few seconds.
 pub const ARCHIVE_BUCKET: &str = "archive_bucket";
 
@@ -41,7 +41,7 @@ pub async fn store(
 /// Returns the steps that won't work again by themselves. A timeout counts once it has lasted for an hour. A row that
 /// nobody has renewed for an hour is left out, because it is of a step that no running release has. For
 /// [`ARCHIVE_BUCKET`] that takes a minute.
-pub async fn lasting(conn: &mut PgConnection) -> sqlx::Result<Vec<FailingStep>> {
+pub async fn persistent(conn: &mut PgConnection) -> sqlx::Result<Vec<FailingStep>> {
     let query = "\
          select step, error, is_timeout from hookgate.failing_steps
           where seen_at > clock_timestamp() - interval '1 hour' and (not is_timeout or seen_at - since > interval '1 hour')

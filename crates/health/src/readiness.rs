@@ -70,9 +70,9 @@ impl Vitals {
                 "its bucket belongs to another database; `hookgate status` says which",
             ));
         }
-        let is_away =
+        let is_unavailable =
             log.append_fault().is_some() || bucket.is_some_and(|it| it.latest().fault.is_some());
-        Some(match (is_away, bucket) {
+        Some(match (is_unavailable, bucket) {
             (true, Some(_)) => failed(
                 "intake",
                 "its bucket can't be used; `hookgate intake` says why",
@@ -81,7 +81,7 @@ impl Vitals {
                 "intake",
                 "its disk can't be written; `hookgate intake` says why",
             ),
-            (false, _) => spooling(&log.status()),
+            (false, _) => capacity_check(&log.status()),
         })
     }
 
@@ -177,19 +177,19 @@ impl Vitals {
         // Nor does a failing disk keep requests from the database.
         let is_dispensable =
             self.receiving.logs.bucket.is_some() || self.receiving.logs.fault().is_some();
-        let is_spared = |check: &Check| is_dispensable && check.name == "intake";
+        let is_optional = |check: &Check| is_dispensable && check.name == "intake";
         // A load balancer that dropped a gateway because of its worker would turn late webhooks into lost ones.
         let is_advisory =
             |check: &Check| self.receiving.is_on() && ["workers", "work"].contains(&check.name);
         let ready = checks
             .iter()
-            .all(|check| check.ok || is_spooled(check) || is_spared(check) || is_advisory(check));
+            .all(|check| check.ok || is_spooled(check) || is_optional(check) || is_advisory(check));
         Readiness { ready, checks }
     }
 }
 
 /// Returns the failed checks that keep this process from recording requests, each as its name and its detail.
-pub async fn obstacles_to_recording(vitals: Vitals) -> sqlx::Result<Vec<(&'static str, String)>> {
+pub async fn failed_recording_checks(vitals: Vitals) -> sqlx::Result<Vec<(&'static str, String)>> {
     let vitals = Vitals {
         worker_lease: None,
         ..vitals
@@ -205,7 +205,7 @@ pub async fn obstacles_to_recording(vitals: Vitals) -> sqlx::Result<Vec<(&'stati
         vitals
             .intake
             .as_ref()
-            .map(|occupancy| spooling(&occupancy.status())),
+            .map(|occupancy| capacity_check(&occupancy.status())),
     );
     checks.extend(vitals.endpoints_check());
     Ok(checks
@@ -289,7 +289,7 @@ async fn run_checks(vitals: &Vitals) -> sqlx::Result<Vec<Check>> {
 }
 
 /// Returns the intake log's readiness check, which passes if the log has room to buffer more requests.
-fn spooling(log: &LogStatus) -> Check {
+fn capacity_check(log: &LogStatus) -> Check {
     let LogStatus {
         deliveries,
         set_aside,

@@ -89,7 +89,7 @@ impl HeldDays {
         {
             return Ok(Some(Expiry::Unarchived));
         }
-        archiving::note_leaving(pool, day).await?;
+        archiving::mark_day_stored(pool, day).await?;
         match delete_others(
             pool,
             day,

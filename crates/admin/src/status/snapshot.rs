@@ -38,7 +38,7 @@ impl Snapshot {
         reading: impl Future<Output = sqlx::Result<Reading<'o>>>,
     ) -> sqlx::Result<Self> {
         let obstacles =
-            hookgate_health::readiness::obstacles_to_recording(health::vitals(operator)).await?;
+            hookgate_health::readiness::failed_recording_checks(health::vitals(operator)).await?;
         let mut findings: Vec<Finding> = obstacles
             .iter()
             .map(|(name, why)| Finding::not_storing(name, why))

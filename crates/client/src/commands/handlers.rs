@@ -5,7 +5,7 @@ use hookgate_config::Name;
 
 use crate::format::text;
 use crate::{ApiResponse, Client, Columns, Context, Exit, Failure, JobCount, Run, Table};
-use hookgate_health::findings::replaying_dropped;
+use hookgate_health::findings::advice_for_dropped_events;
 use hookgate_operations::breakers::api::{Breaker, BreakerState};
 use hookgate_operations::handlers::api::{
     CatchUpRequest, CaughtUp, DeclaredHandler, Handler, Handover, RedriveRequest, RetireRequest,
@@ -247,7 +247,7 @@ fn caught_up(done: &CaughtUp) -> Vec<String> {
         let dropped = counted(done.dropped, "of them was", "of them were");
         lines.push(format!(
             "{dropped} dropped by an order or a script. {}.",
-            replaying_dropped(&text(&done.handler))
+            advice_for_dropped_events(&text(&done.handler))
         ));
     }
     lines

@@ -89,7 +89,7 @@ impl Cause {
     }
 
     /// Notes that a poll did not find the cause. Returns whether it has been gone for long enough.
-    fn note_absence(&mut self, poll: Poll) -> bool {
+    fn record_absence(&mut self, poll: Poll) -> bool {
         let required = if self.seen_by == poll.process {
             CLEAR_AFTER
         } else {
@@ -245,7 +245,7 @@ pub(super) fn advance(records: &mut Vec<Record>, findings: &[Finding], poll: Pol
         if is_complete {
             record.causes.retain_mut(|cause| {
                 let is_present = present.iter().any(|finding| cause.matches(finding));
-                is_present || !cause.note_absence(poll)
+                is_present || !cause.record_absence(poll)
             });
         }
 

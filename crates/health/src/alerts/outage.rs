@@ -166,7 +166,7 @@ async fn store(
 ) -> sqlx::Result<()> {
     let mut tx = begin(pool).await?;
     sql::lock(&mut tx).await?;
-    sql::note_outage(&mut tx, record.opened_at, summary).await?;
+    sql::record_outage(&mut tx, record.opened_at, summary).await?;
     if incidents::are_wanted(&mut tx, SOURCE).await? {
         if let Some(alert) = alert {
             sql::enqueue(&mut tx, alert).await?;

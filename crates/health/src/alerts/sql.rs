@@ -69,7 +69,7 @@ pub(super) async fn dequeue(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<(
 }
 
 /// Stores one notice for each outage. A notice stored after `began` is about the same outage. The caller holds the [`lock`].
-pub(super) async fn note_outage(
+pub(super) async fn record_outage(
     tx: &mut PgConnection,
     began: DateTime<Utc>,
     summary: &str,

@@ -1,4 +1,4 @@
-//! One thing that an operator should know.
+//! Defines `Finding`, one problem or notice that `status`, the dashboard and alerts show to operators.
 
 use hookgate_base::states;
 use hookgate_config::findings::{FindingKind, IncidentKind, kinds};

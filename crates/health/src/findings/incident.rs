@@ -60,6 +60,7 @@ pub fn group(findings: &[Finding], records: &[Record]) -> Vec<Detected> {
             .find(|record| record.is_known() && record.covers(finding))?;
         Some(record.about.clone())
     };
+
     let is_muted = |incident: &Detected| {
         records
             .iter()

@@ -1,36 +1,36 @@
 //! Answers "what needs attention" for the API, `status`, the dashboard, the metrics and the alert events.
 //!
-//! To add a kind of finding, declare it in [`kinds`], write a function like those in `of_sources.rs`, and add a line to
+//! To add a kind of finding, declare it in [`kinds`], write a function like those in `sources.rs`, and add a line to
 //! [`find`].
 
+mod conditions;
+mod continuity;
+mod database;
+mod endpoints;
+mod failing_handlers;
 mod finding;
+mod handlers;
 pub mod incident;
-mod of_answers;
-mod of_conditions;
-mod of_continuity;
-mod of_database;
-mod of_endpoints;
-mod of_failing;
-mod of_handlers;
-mod of_intake;
-mod of_outbox;
-mod of_process;
-mod of_proxies;
-mod of_repair;
-mod of_sources;
-mod of_tenants;
+mod intake;
+mod notices;
+mod outbox;
+mod processes;
+mod proxies;
+mod repair;
+mod sources;
 mod sql;
+mod tenants;
 
 use sqlx::PgConnection;
 
 pub use finding::{Finding, Severity};
+pub(crate) use handlers::ALL_HANDLERS;
 use hookgate_base::sqlstate::ErrorClass;
 use hookgate_config::findings::kinds;
 use hookgate_receive::rejected::release::Receiving;
 use hookgate_store::sql::sql;
-pub(crate) use of_handlers::ALL_HANDLERS;
-pub use of_intake::backlog;
-pub use of_process::{no_worker, replaying_dropped};
+pub use intake::backlog;
+pub use processes::{advice_for_dropped_events, no_worker};
 
 /// Returns all findings. `conn` must be in a transaction, which may be read-only. `receiving` is what this
 /// process knows apart from the database.
@@ -46,55 +46,58 @@ pub async fn find(conn: &mut PgConnection, receiving: &Receiving) -> sqlx::Resul
             roll_back(conn).await?;
         };
     }
-    check!("privileges", of_database::privileges);
-    check!("partitions", of_database::partitions);
-    check!("maintenance", of_database::maintenance);
-    check!("restores", of_continuity::went_back);
-    found.extend(of_continuity::foreign_stores(receiving));
-    check!("ingest", of_process::no_ingest);
-    found.extend(of_process::stall());
-    check!("configuration", of_process::configuration);
-    check!("missed events", of_process::missed_events);
-    found.extend(of_intake::logs(receiving));
-    check!("faults of intake logs", of_intake::faults, receiving);
-    check!("intake logs of others", of_intake::unshared_logs);
-    check!("dead jobs", of_handlers::dead_jobs);
-    check!("steps", of_handlers::unsettled);
-    check!("lanes", of_handlers::stopped_lanes);
-    check!("former keys", of_handlers::former_lanes);
-    check!("tenants", of_tenants::missing);
-    check!("pauses of tenants", of_tenants::unpaused);
-    check!("queues", of_handlers::queues);
-    check!("answers", of_answers::doubted);
-    check!("notices", of_answers::noticed);
-    check!("conditions", of_conditions::unmatched, receiving);
-    check!("outbox", of_outbox::late);
-    check!("messages", of_outbox::unhandled);
-    check!("proxied requests", of_proxies::held);
-    check!("approved requests", of_proxies::unsent);
-    check!("proxies", of_proxies::faults);
-    check!("breakers", of_handlers::breakers);
-    check!("pauses", of_handlers::pauses);
-    let of_sources = found.len();
-    check!("refusals", of_sources::refusals, receiving);
-    check!("wrong paths", of_sources::misdirected);
-    check!("conflicts", of_sources::conflicts);
-    check!("parked deliveries", of_sources::parked);
-    check!("event types", of_sources::untyped);
-    check!("silent sources", of_sources::silent, receiving);
-    check!("repair", of_repair::repair);
-    check!("secrets", of_sources::unused_secrets, receiving);
-    let of_sources = found.split_off(of_sources);
-    of_continuity::correct_waiting(&mut found);
-    let samples = match of_endpoints::samples(&mut *conn, &of_sources).await {
+    check!("privileges", database::privileges);
+    check!("partitions", database::partitions);
+    check!("maintenance", database::maintenance);
+    check!("restores", continuity::went_back);
+    found.extend(continuity::foreign_stores(receiving));
+    check!("ingest", processes::no_ingest);
+    found.extend(processes::stall());
+    check!("configuration", processes::configuration);
+    check!("missed events", processes::missed_events);
+    found.extend(intake::logs(receiving));
+    check!("faults of intake logs", intake::faults, receiving);
+    check!("intake logs of others", intake::unshared_logs);
+    check!("dead jobs", handlers::dead_jobs);
+    check!("steps", handlers::unsettled);
+    check!("lanes", handlers::stopped_lanes);
+    check!("former keys", handlers::former_lanes);
+    check!("tenants", tenants::missing);
+    check!("pauses of tenants", tenants::unpaused);
+    check!("queues", handlers::queues);
+    check!("answers", notices::doubted);
+    check!("notices", notices::recent);
+    check!("conditions", conditions::unmatched, receiving);
+    check!("outbox", outbox::late);
+    check!("messages", outbox::unhandled);
+    check!("proxied requests", proxies::held);
+    check!("approved requests", proxies::unsent);
+    check!("proxies", proxies::faults);
+    check!("breakers", handlers::breakers);
+    check!("pauses", handlers::pauses);
+
+    // Findings about sources come last, because those about customer endpoints are then grouped by template.
+    let first_source_finding = found.len();
+    check!("refusals", sources::refusals, receiving);
+    check!("wrong paths", sources::misdirected);
+    check!("conflicts", sources::conflicts);
+    check!("parked deliveries", sources::parked);
+    check!("event types", sources::untyped);
+    check!("silent sources", sources::silent, receiving);
+    check!("repair", repair::repair);
+    check!("secrets", sources::unused_secrets, receiving);
+    let source_findings = found.split_off(first_source_finding);
+
+    continuity::adjust_intake_advice(&mut found);
+    let samples = match endpoints::samples(&mut *conn, &source_findings).await {
         Ok(samples) => samples,
         Err(error) => {
             found.extend(not_checked("endpoints", error)?);
-            of_endpoints::Samples::new()
+            endpoints::Samples::new()
         }
     };
     roll_back(conn).await?;
-    found.extend(of_endpoints::by_template(of_sources, &samples));
+    found.extend(endpoints::by_template(source_findings, &samples));
     Ok(found)
 }
 

@@ -1,4 +1,4 @@
-//! Reads the facts from which the findings are made.
+//! The queries behind the findings that `status` and alerts report.
 //!
 //! `takes_alerts` says that a handler subscribes to the built-in source `hookgate`.
 
@@ -370,6 +370,7 @@ pub(super) async fn silent(
     if !are_wanted(conn, SOURCE).await? {
         return Ok(Vec::new());
     }
+
     let query = "\
          select s.name, extract(epoch from now() - greatest(a.last_at, h.at))::bigint, a.gap::bigint
            from unnest($1::text[], $2::timestamptz[]) as h (name, at)

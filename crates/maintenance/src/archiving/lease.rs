@@ -9,20 +9,21 @@ use uuid::Uuid;
 
 use hookgate_archive::catalog;
 
-/// Takes the lease if it is free. `is_equipped` says that this process has `[archive]` in its file. A process without it
+/// Takes the lease if it is free. `has_archive` says that this process has `[archive]` in its file. A process without it
 /// leaves the lease to those that have one, while there are any.
 pub(super) async fn take(
     pool: &PgPool,
     time: Duration,
-    is_equipped: bool,
+    has_archive: bool,
 ) -> sqlx::Result<Option<Lease>> {
-    let stamp = is_equipped.then_some("equipped_at");
+    let stamp = has_archive.then_some("equipped_at");
     let row = LeaseRow {
         table: "hookgate.archive_writer",
         key: Vec::new(),
         holder: "token",
         stamp,
     };
+
     let lease = Lease::new(row, Uuid::now_v7(), time);
     let none_is_equipped =
         "equipped_at is null or equipped_at < clock_timestamp() - interval '5 minutes'";
@@ -30,7 +31,7 @@ pub(super) async fn take(
     Ok(lease
         .take(
             pool,
-            if is_equipped {
+            if has_archive {
                 "true"
             } else {
                 none_is_equipped

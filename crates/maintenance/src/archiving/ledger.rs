@@ -1,6 +1,7 @@
-//! Queries for a day's *ledger*, a table that lives from when its archiving begins until the day is dropped. It lists
-//! each delivery with a *stamp* of its history, and says whether the archive has the delivery as stamped. It also sorts
-//! the day by source, which `deliveries` has no index for.
+//! Tracks which of a day's deliveries are already archived, because deliveries can still change while the day is being
+//! written. The day's *ledger* is a table that exists from the start of archiving until the day is dropped. For each
+//! delivery it has a *stamp*, which changes whenever the delivery's history does, and whether that version is archived.
+//! It also sorts the day by source, for which `deliveries` has no index.
 //!
 //! The table is unlogged, so a crash or failover of Postgres empties it. That costs time and nothing else, because a
 //! delivery that the archive has already is merged with its line there.

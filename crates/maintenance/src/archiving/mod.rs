@@ -1,5 +1,5 @@
-//! Expires days while an archive is in force. One gateway at a time makes a *pass* over them. It runs beside the other
-//! maintenance, because a day can take hours to write.
+//! Moves expired days of deliveries from Postgres to the archive. One gateway at a time makes a *pass* over them. This
+//! is a separate task from the other maintenance, because a day can take hours to write.
 //!
 //! Promise: a delivery leaves Postgres only when the archive has it with its whole history, and has it once. A pass may
 //! be killed anywhere. For each day it
@@ -42,18 +42,18 @@ use crate::{TIME_LIMIT, retention};
 use hookgate_archive::{Archive, ArchiveError, catalog};
 use hookgate_operations::legal_hold;
 pub(super) use ledger::close;
-use writing::Writing;
+use writing::DayWriter;
 
 /// The name of the maintenance step whose failure says that the bucket is away or refuses.
 pub(super) const STEP: &str = "archive";
 /// How many deliveries one statement compares with the ledger.
-const COMPARED: i64 = 2_000;
+const COMPARE_BATCH_SIZE: i64 = 2_000;
 /// How many objects one statement expires.
-const EXPIRED: u64 = 1_000;
+const EXPIRE_BATCH_SIZE: u64 = 1_000;
 /// The pause after the database was away or busy. The next round of maintenance may be a minute off.
-const RETRY: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// A pass that has made no step for this long waits on a dead connection. It is given up.
-const STUCK: Duration = Duration::from_secs(600);
+const STALL_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Makes a pass whenever `due` is notified. `archive` is `None` if this process's file has none, although one is in force.
 pub(super) async fn run_forever(
@@ -74,10 +74,11 @@ pub(super) async fn run_forever(
             match taken {
                 // Whoever has the lease may be gone, as after a restart.
                 Ok(None) if archive.is_some() => tokio::time::sleep(lease_time / 2).await,
-                Err(error) if is_transient_error(&error) => tokio::time::sleep(RETRY).await,
+                Err(error) if is_transient_error(&error) => tokio::time::sleep(RETRY_DELAY).await,
                 taken => break taken.ok().flatten(),
             }
         };
+
         let Some(lease) = lease else { continue };
         let archive = archive.map(|archive| archive.in_pass(lease.holder));
         let mut pass = Pass {
@@ -89,11 +90,13 @@ pub(super) async fn run_forever(
             waiting: Vec::new(),
             failure: None,
         };
+
         let days = tokio::select! {
             days = pass.run(&mut kept, &mut held) => days,
             // A failed renewal does no harm by itself, and the pass's own statements report the cause.
-            () = lease.keep(pool, STUCK, |_, _| true) => continue,
+            () = lease.keep(pool, STALL_TIMEOUT, |_, _| true) => continue,
         };
+
         let released = loop {
             match with_timeout(
                 TIME_LIMIT,
@@ -101,18 +104,20 @@ pub(super) async fn run_forever(
             )
             .await
             {
-                Err(error) if is_transient_error(&error) => tokio::time::sleep(RETRY).await,
+                Err(error) if is_transient_error(&error) => tokio::time::sleep(RETRY_DELAY).await,
                 released => break released,
             }
         };
+
         // The errors of a pass that has lost its lease say nothing about the days.
         if matches!(released, Ok(false)) {
             continue;
         }
+
         let was_interrupted = pass.database_error(&days).is_some_and(is_transient_error);
         pass.report(&days).await;
         if was_interrupted {
-            tokio::time::sleep(RETRY).await;
+            tokio::time::sleep(RETRY_DELAY).await;
             due.notify_one();
         }
     }
@@ -138,10 +143,10 @@ enum Failure {
         "no running gateway has `[archive]` in its file. Put it back, or give the archive up: `hookgate config show` \
          says how"
     )]
-    NotInFile,
+    NotConfigured,
     /// It concerns every day, so the pass tries no other.
     #[error(transparent)]
-    OfBucket(ArchiveError),
+    Bucket(ArchiveError),
     #[error(transparent)]
     Other(ArchiveError),
 }
@@ -154,19 +159,19 @@ impl Pass<'_> {
             ledger::close(&mut tx, &day).await?;
             tx.commit().await?;
         }
-        self.tidy().await;
+        self.delete_discarded().await;
         let pool = self.pool;
         let limits = configuration::limits(&mut *single(self.pool).await?).await?;
         let days = retention::drop_days(pool, &limits.retention(), kept, held, Some(self)).await;
         self.expire().await?;
-        self.tidy().await;
+        self.delete_discarded().await;
         days
     }
 
     /// Deletes the objects that were replaced, have expired, or were left unfinished.
-    async fn tidy(&mut self) {
+    async fn delete_discarded(&mut self) {
         let Some(archive) = &self.archive else { return };
-        if let Err(error) = archive.settle(self.pool, chrono::Utc::now()).await {
+        if let Err(error) = archive.clean_up(self.pool, chrono::Utc::now()).await {
             self.failure.get_or_insert(Failure::Other(error));
         }
     }
@@ -179,17 +184,20 @@ impl Pass<'_> {
             let Some(keep) = configuration::limits(&mut tx).await?.archive_keep() else {
                 break;
             };
+
             let keep = TimeDelta::from_std(keep).unwrap_or(TimeDelta::MAX);
             let Some(end) = partitions::now(&mut tx).await?.checked_sub_signed(keep) else {
                 break;
             };
             legal_hold::keep_out(&mut tx).await?;
-            let objects = catalog::expire(&mut tx, end.date_naive(), EXPIRED as i64).await?;
+            let objects =
+                catalog::expire(&mut tx, end.date_naive(), EXPIRE_BATCH_SIZE as i64).await?;
             tx.commit().await?;
             if objects > 0 {
                 tracing::info!(objects, before = %end.date_naive(), "archive.expired");
             }
-            if objects < EXPIRED {
+
+            if objects < EXPIRE_BATCH_SIZE {
                 break;
             }
         }
@@ -219,6 +227,7 @@ impl Pass<'_> {
             return Ok(true);
         }
         ledger::open(&mut tx, day).await?;
+
         // While the bucket is away, this spares each pass the comparison of the whole day.
         let is_behind = !ledger::waiting(&mut tx, day, (i32::MIN, Uuid::nil()), 1)
             .await?
@@ -237,7 +246,7 @@ impl Pass<'_> {
         let mut has_all = !is_behind;
         while let Some(after) = next {
             let mut tx = lease::begin(self.pool, self.lease).await?;
-            let (last, waits) = ledger::compare(&mut tx, day, after, COMPARED).await?;
+            let (last, waits) = ledger::compare(&mut tx, day, after, COMPARE_BATCH_SIZE).await?;
             tx.commit().await?;
             (next, has_all) = (last, has_all && !waits);
         }
@@ -265,7 +274,7 @@ impl Pass<'_> {
     pub(super) async fn write(&mut self, day: &Day) -> bool {
         if !matches!(
             self.failure,
-            Some(Failure::NotInFile | Failure::OfBucket(_))
+            Some(Failure::NotConfigured | Failure::Bucket(_))
         ) {
             match self.try_to_write(day).await {
                 Ok(()) => {
@@ -280,10 +289,10 @@ impl Pass<'_> {
     }
 
     async fn try_to_write(&self, day: &Day) -> Result<(), Failure> {
-        let archive = self.archive.as_ref().ok_or(Failure::NotInFile)?;
+        let archive = self.archive.as_ref().ok_or(Failure::NotConfigured)?;
         // Somebody may have switched versioning on since the start, and erased payloads would then survive.
-        archive.examine().await.map_err(Failure::OfBucket)?;
-        let writing = Writing {
+        archive.examine().await.map_err(Failure::Bucket)?;
+        let writing = DayWriter {
             pool: self.pool,
             archive,
             keys: self.keys,
@@ -297,7 +306,7 @@ impl Pass<'_> {
             .write_waiting()
             .await
             .map_err(|error| match error.is_outage() {
-                true => Failure::OfBucket(error),
+                true => Failure::Bucket(error),
                 false => Failure::Other(error),
             })
     }
@@ -306,7 +315,7 @@ impl Pass<'_> {
     fn database_error<'e>(&'e self, days: &'e sqlx::Result<()>) -> Option<&'e sqlx::Error> {
         match &self.failure {
             Some(
-                Failure::OfBucket(ArchiveError::Database(error))
+                Failure::Bucket(ArchiveError::Database(error))
                 | Failure::Other(ArchiveError::Database(error)),
             ) => Some(error),
             _ => days.as_ref().err(),
@@ -334,7 +343,7 @@ impl Pass<'_> {
 }
 
 /// Notes that some of a day's deliveries are about to leave Postgres, although the day stays.
-pub(super) async fn note_leaving(pool: &PgPool, day: &Day) -> sqlx::Result<()> {
+pub(super) async fn mark_day_stored(pool: &PgPool, day: &Day) -> sqlx::Result<()> {
     let mut tx = begin(pool).await?;
     catalog::mark_stored(&mut tx, (day.class, day.day)).await?;
     tx.commit().await

@@ -1,5 +1,5 @@
-//! Tries the archive's bucket regularly. Weeks can pass without a day to write, and a restore or an erasure needs the
-//! bucket at any time.
+//! Checks periodically that the archive's bucket is usable. Weeks can pass without a write, but a restore or an erasure
+//! may need the bucket at any time.
 
 use hookgate_net::bucket::Probe;
 use sqlx::PgPool;
@@ -25,6 +25,7 @@ pub(crate) async fn watch(pool: &PgPool, archive: Option<&Archive>) {
         if is_well && is_cleared {
             continue;
         }
+
         let mut round = Round::default();
         round.note_failure(ARCHIVE_BUCKET, error);
         is_cleared = round.end(pool).await && is_well;

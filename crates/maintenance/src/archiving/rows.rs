@@ -95,6 +95,7 @@ async fn link(
             .entry(parent)
             .and_modify(|record| record.children.push(child));
     }
+
     let published = || records.values().filter(|record| record.source == OUTBOX);
     let messages: BTreeMap<Uuid, Uuid> = published()
         .filter_map(|record| Some((record.provider_id.as_deref()?.parse().ok()?, record.id)))
@@ -102,6 +103,7 @@ async fn link(
     if messages.is_empty() {
         return Ok(());
     }
+
     let undoing = published().any(|record| {
         record
             .event_type

@@ -1,5 +1,5 @@
-//! Writes a day's waiting deliveries to the bucket, a *run* at a time. A run has a bounded size, and is all that is in
-//! memory. It becomes one object for each source.
+//! Uploads the deliveries of one day that are not archived yet, or have changed since (see `ledger.rs`). It works in
+//! batches to limit memory. Each batch becomes one object for each source.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -20,26 +20,27 @@ use super::lease;
 use super::ledger::{self, Waiting};
 use super::rows::{self, Row};
 use hookgate_archive::{
-    Archive, ArchiveError, Object, Provenance, Record, Writer, catalog, computed, while_uploading,
+    Archive, ArchiveError, Object, Provenance, Record, Writer, catalog, run_blocking,
+    while_uploading,
 };
 
-/// The most deliveries, uncompressed bytes and sources of a run. A larger delivery is a run by itself.
-const RUN: Limit = Limit {
+/// The most deliveries, uncompressed bytes and sources of a batch. A larger delivery is a batch by itself.
+const BATCH_LIMIT: Limit = Limit {
     deliveries: 5_000,
     bytes: 16 << 20,
     sources: 64,
 };
 /// The most that one statement reads.
-const READ: Limit = Limit {
+const QUERY_LIMIT: Limit = Limit {
     deliveries: 500,
     bytes: 2 << 20,
     sources: usize::MAX,
 };
-/// How many objects of a run are uploaded at once.
-const TOGETHER: usize = 8;
+/// How many objects of a batch are uploaded at once.
+const MAX_CONCURRENT_UPLOADS: usize = 8;
 /// How many rows of the catalog, and of the ledger, one statement takes.
-const OBJECTS: i64 = 100;
-const ENTRIES: i64 = 20_000;
+const CATALOG_PAGE_SIZE: i64 = 100;
+const LEDGER_PAGE_SIZE: i64 = 20_000;
 
 struct Limit {
     deliveries: usize,
@@ -49,29 +50,28 @@ struct Limit {
 
 impl Limit {
     /// Splits off the longest beginning that is within the limit, and at least one delivery.
-    fn cut<'w>(&self, waiting: &'w [Waiting]) -> (&'w [Waiting], &'w [Waiting]) {
+    fn split<'w>(&self, waiting: &'w [Waiting]) -> (&'w [Waiting], &'w [Waiting]) {
         let mut bytes = 0;
         let mut sources = 0;
-        let mut source = None;
-        let fits = |one: &&Waiting| {
-            bytes += one.bytes;
-            sources += usize::from(source.replace(one.source) != Some(one.source));
-            bytes <= self.bytes && sources <= self.sources
-        };
-        waiting.split_at(
-            waiting
-                .iter()
-                .take(self.deliveries)
-                .take_while(fits)
-                .count()
-                .max(1)
-                .min(waiting.len()),
-        )
+        let mut previous_source = None;
+
+        for (index, delivery) in waiting.iter().enumerate() {
+            bytes += delivery.bytes;
+            if previous_source != Some(delivery.source) {
+                previous_source = Some(delivery.source);
+                sources += 1;
+            }
+
+            if index >= self.deliveries || bytes > self.bytes || sources > self.sources {
+                return waiting.split_at(index.max(1));
+            }
+        }
+        (waiting, &[])
     }
 }
 
 /// The writing of one day.
-pub(super) struct Writing<'a> {
+pub(super) struct DayWriter<'a> {
     pub(super) pool: &'a PgPool,
     pub(super) archive: &'a Archive,
     pub(super) keys: &'a DataKeys,
@@ -79,14 +79,14 @@ pub(super) struct Writing<'a> {
     pub(super) day: &'a Day,
 }
 
-impl Writing<'_> {
+impl DayWriter<'_> {
     /// Reads back what earlier passes wrote of this day, because the bucket may have lost it or been changed since.
     /// The deliveries of an object that is not sound wait again.
     pub(super) async fn check_earlier(&self) -> Result<(), ArchiveError> {
         let of_day = (self.day.class, self.day.day);
         let mut after = 0;
         loop {
-            let page = (after, OBJECTS);
+            let page = (after, CATALOG_PAGE_SIZE);
             let objects = catalog::copied_before(
                 &mut *single(self.pool).await?,
                 of_day,
@@ -125,7 +125,7 @@ impl Writing<'_> {
         let mut next = Some(object.contents.first_id);
         while let Some(from) = next {
             let mut tx = lease::begin(self.pool, self.lease).await?;
-            next = ledger::mark_lost(&mut tx, self.day, object, (from, ENTRIES)).await?;
+            next = ledger::mark_lost(&mut tx, self.day, object, (from, LEDGER_PAGE_SIZE)).await?;
             if next.is_none() {
                 catalog::discard_copy(&mut tx, object).await?;
             }
@@ -139,27 +139,29 @@ impl Writing<'_> {
         let mut after = (i32::MIN, Uuid::nil());
         loop {
             let mut tx = lease::begin(self.pool, self.lease).await?;
-            let waiting = ledger::waiting(&mut tx, self.day, after, RUN.deliveries as i64).await?;
+            let waiting =
+                ledger::waiting(&mut tx, self.day, after, BATCH_LIMIT.deliveries as i64).await?;
             tx.commit().await?;
-            let (run, _) = RUN.cut(&waiting);
-            let Some(last) = run.last() else {
+            let (batch, _) = BATCH_LIMIT.split(&waiting);
+            let Some(last) = batch.last() else {
                 return Ok(());
             };
             after = (last.source, last.id);
-            self.write_run(run).await?;
+            self.write_batch(batch).await?;
         }
     }
 
-    async fn write_run(&self, run: &[Waiting]) -> Result<(), ArchiveError> {
+    async fn write_batch(&self, batch: &[Waiting]) -> Result<(), ArchiveError> {
         let mut by_source: BTreeMap<String, BTreeMap<Uuid, Record>> = BTreeMap::new();
-        let mut done: BTreeSet<Uuid> = run.iter().map(|one| one.id).collect();
-        for record in self.read(run).await? {
+        let mut done: BTreeSet<Uuid> = batch.iter().map(|one| one.id).collect();
+        for record in self.read(batch).await? {
             done.remove(&record.id);
             by_source
                 .entry(record.source.clone())
                 .or_default()
                 .insert(record.id, record);
         }
+
         // What is left in `done` is no longer in Postgres.
         let mut new = Vec::new();
         for (source, records) in by_source {
@@ -168,11 +170,13 @@ impl Writing<'_> {
                 retention: self.day.class.to_owned(),
                 day: self.day.day,
             };
+
             let records = self.merge(&place, records, &mut done).await?;
             if !records.is_empty() {
                 new.push((place, records));
             }
         }
+
         // Transaction: the objects are listed together, before any upload.
         let mut tx = lease::begin(self.pool, self.lease).await?;
         ledger::mark_written(&mut tx, self.day, &Vec::from_iter(done)).await?;
@@ -181,9 +185,10 @@ impl Writing<'_> {
             begun.push((self.archive.begin(&mut tx, place).await?, records));
         }
         tx.commit().await?;
+
         // An erasure that commits from now on waits for the listed objects, and then covers them. An earlier one may have
         // come after the deliveries were read.
-        let ids: Vec<Uuid> = run.iter().map(|one| one.id).collect();
+        let ids: Vec<Uuid> = batch.iter().map(|one| one.id).collect();
         let erased = rows::erased(&mut *single(self.pool).await?, self.day, &ids).await?;
         for (id, at) in erased {
             for record in begun
@@ -193,29 +198,32 @@ impl Writing<'_> {
                 record.erase(at);
             }
         }
+
         let objects: Vec<i64> = begun.iter().map(|(object, _)| object.id).collect();
         let uploads: Vec<_> = begun
             .into_iter()
             .map(|(object, records)| self.upload(object, records))
             .collect();
+
         // The first failure ends the other uploads. The next pass discards their objects.
         while_uploading(
             self.pool,
             &objects,
             stream::iter(uploads)
-                .buffer_unordered(TOGETHER)
+                .buffer_unordered(MAX_CONCURRENT_UPLOADS)
                 .try_collect(),
         )
         .await
     }
 
-    async fn read(&self, mut run: &[Waiting]) -> Result<Vec<Record>, ArchiveError> {
+    async fn read(&self, mut batch: &[Waiting]) -> Result<Vec<Record>, ArchiveError> {
         let has_handler_keys = ordering_keys::are_defined(&mut *single(self.pool).await?).await?;
-        let mut found: Vec<Row> = Vec::with_capacity(run.len());
-        while !run.is_empty() {
-            let (part, rest) = READ.cut(run);
-            run = rest;
+        let mut found: Vec<Row> = Vec::with_capacity(batch.len());
+        while !batch.is_empty() {
+            let (part, rest) = QUERY_LIMIT.split(batch);
+            batch = rest;
             let ids: Vec<Uuid> = part.iter().map(|one| one.id).collect();
+
             // Erasures and legal holds find a line by its keys. A payload whose data key is lost has none to read.
             if has_handler_keys {
                 match stored_keys::read(self.pool, self.keys, &ids).await {
@@ -223,12 +231,13 @@ impl Writing<'_> {
                     Err(error) => return Err(error.into()),
                 }
             }
+
             let mut tx = begin_with(self.pool, "set local jit = off").await?;
             found.extend(rows::read(&mut tx, self.day, &ids).await?);
             tx.commit().await?;
             self.lease.step();
         }
-        computed(move || Ok(found.into_iter().map(Row::into_record).collect())).await
+        run_blocking(move || Ok(found.into_iter().map(Row::into_record).collect())).await
     }
 
     /// Merges the records that the archive has already with their lines there, and adds their ids to `done`. Returns the
@@ -242,6 +251,7 @@ impl Writing<'_> {
         let Some((&first, &last)) = records.keys().next().zip(records.keys().last()) else {
             return Ok(records);
         };
+
         let objects =
             catalog::between(&mut *single(self.pool).await?, place, (first, last)).await?;
         for object in objects {
@@ -254,6 +264,7 @@ impl Writing<'_> {
             if later.is_empty() {
                 continue;
             }
+
             let found = Arc::new(Mutex::new(Vec::new()));
             let finding = Arc::clone(&found);
             let merge = move |line: &mut Record| {
@@ -262,6 +273,7 @@ impl Writing<'_> {
                     line.merge(later)
                 })
             };
+
             let is_merged = match self.archive.rewrite(self.pool, &object, merge).await {
                 Ok(None) => true,
                 Ok(Some(replacement)) => {
@@ -283,6 +295,7 @@ impl Writing<'_> {
                 }
                 Err(error) => return Err(error),
             };
+
             // If an erasure replaced the object first, these deliveries go on waiting.
             for id in locked(&found).iter() {
                 records.remove(id);
@@ -299,7 +312,7 @@ impl Writing<'_> {
         records: BTreeMap<Uuid, Record>,
     ) -> Result<(), ArchiveError> {
         let ids: Vec<Uuid> = records.keys().copied().collect();
-        let packed = computed(move || {
+        let packed = run_blocking(move || {
             let mut writer = Writer::new()?;
             records
                 .into_values()
@@ -318,6 +331,7 @@ impl Writing<'_> {
             }
             tx.commit().await.map(|()| is_entered)
         };
+
         match entered.await {
             Ok(true) => {
                 metrics::counter!(telemetry::ARCHIVED).increment(ids.len() as u64);
@@ -328,7 +342,7 @@ impl Writing<'_> {
             // If the commit has succeeded after all, this changes nothing.
             other => {
                 query(self.pool, async |conn| {
-                    catalog::give_up(conn, &object).await
+                    catalog::abandon_upload(conn, &object).await
                 })
                 .await?;
                 Ok(other.map(drop)?)
@@ -357,12 +371,12 @@ mod tests {
                     bytes,
                 })
                 .collect();
-            limit.cut(&all).0.len()
+            limit.split(&all).0.len()
         };
-        assert_eq!(cut(&[(1, 1); 9]), 4);
-        assert_eq!(cut(&[(1, 60), (1, 40), (1, 1)]), 2);
-        assert_eq!(cut(&[(1, 1), (2, 1), (2, 1), (3, 1)]), 3);
-        assert_eq!(cut(&[(1, 500), (1, 1)]), 1);
-        assert_eq!(cut(&[]), 0);
+        assert_eq!(split(&[(1, 1); 9]), 4);
+        assert_eq!(split(&[(1, 60), (1, 40), (1, 1)]), 2);
+        assert_eq!(split(&[(1, 1), (2, 1), (2, 1), (3, 1)]), 3);
+        assert_eq!(split(&[(1, 500), (1, 1)]), 1);
+        assert_eq!(split(&[]), 0);
     }
 }

@@ -17,36 +17,37 @@ use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
 use super::api::{AdoptRequest, Adopted};
-use super::{is_of_one_object, sql};
+use super::{affects_one_object, sql};
 use hookgate_api::{ApiError, Operator};
 use hookgate_archive::{
-    Archive, ArchiveError, MANIFEST_SUFFIX, Manifest, OBJECT_SUFFIX, Object, catalog, computed,
+    Archive, ArchiveError, MANIFEST_SUFFIX, Manifest, OBJECT_SUFFIX, Object, catalog, run_blocking,
 };
-use hookgate_health::failing_steps::{self, OF_OTHERS, UNADOPTED};
+use hookgate_health::failing_steps::{self, UNADOPTED, UNADOPTED_FOREIGN};
 
 /// How long one request goes on to further manifests, and when it is given up.
-const PAGE: Duration = Duration::from_secs(5);
-const LIMIT: Duration = Duration::from_secs(45);
+const PAGE_DURATION: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(45);
 
 /// Goes through the manifests after the request's cursor, for a few seconds.
 pub(super) async fn page(
     operator: &Operator,
     archive: &Archive,
-    asked: &AdoptRequest,
+    request: &AdoptRequest,
     actor: &str,
 ) -> Result<Adopted, ApiError> {
     let own = query(&operator.pool, async |conn| catalog::deployment(conn).await).await?;
-    let deployment = asked.deployment.unwrap_or(own);
+    let deployment = request.deployment.unwrap_or(own);
     let mut adoption = Adoption {
         operator,
         archive,
-        asked,
+        request,
         actor,
         deployment,
         own,
         found: Adopted::default(),
     };
-    match timeout(LIMIT, adoption.run()).await {
+
+    match timeout(TIMEOUT, adoption.run()).await {
         Ok(Ok(())) => Ok(adoption.found),
         Ok(Err(ArchiveError::Database(error))) => Err(error.into()),
         Ok(Err(error)) => Err(ApiError::Conflict(format!(
@@ -54,7 +55,7 @@ pub(super) async fn page(
         ))),
         Err(_) => Err(ApiError::Conflict(format!(
             "the archive has not answered within {} s: ask again",
-            LIMIT.as_secs()
+            TIMEOUT.as_secs()
         ))),
     }
 }
@@ -62,7 +63,7 @@ pub(super) async fn page(
 struct Adoption<'a> {
     operator: &'a Operator,
     archive: &'a Archive,
-    asked: &'a AdoptRequest,
+    request: &'a AdoptRequest,
     actor: &'a str,
     deployment: Uuid,
     own: Uuid,
@@ -72,20 +73,21 @@ struct Adoption<'a> {
 impl Adoption<'_> {
     async fn run(&mut self) -> Result<(), ArchiveError> {
         let bucket = self.archive.bucket();
-        let deadline = Instant::now() + PAGE;
-        let mut listing = bucket.list("", self.asked.cursor.as_deref());
+        let deadline = Instant::now() + PAGE_DURATION;
+        let mut listing = bucket.list("", self.request.cursor.as_deref());
         while let Some(listed) = listing.try_next().await? {
             if let Some(stem) = listed.name.strip_suffix(MANIFEST_SUFFIX) {
                 match self
                     .examine(&listed.name, &format!("{stem}{OBJECT_SUFFIX}"))
                     .await
                 {
-                    Err(error) if is_of_one_object(&error) => {
+                    Err(error) if affects_one_object(&error) => {
                         self.found.problems.push(error.to_string())
                     }
                     examined => examined?,
                 }
             }
+
             if Instant::now() > deadline {
                 self.found.next = Some(listed.name);
                 break;
@@ -102,6 +104,7 @@ impl Adoption<'_> {
         if sql::is_listed(&mut *single(&self.operator.pool).await?, object).await? {
             return Ok(());
         }
+
         let Some(bytes) = self.archive.bucket().get(name).await? else {
             return Ok(());
         };
@@ -114,6 +117,7 @@ impl Adoption<'_> {
         {
             return Err(damaged("it does not describe its object"));
         }
+
         if manifest.deployment != self.deployment {
             if manifest.deployment != self.own
                 && !self.found.other_deployments.contains(&manifest.deployment)
@@ -122,19 +126,21 @@ impl Adoption<'_> {
             }
             return Ok(());
         }
+
         match manifest.authenticate(&self.operator.settings().configured.sealing) {
             Some(Ok(())) => {}
             Some(Err(hookgate_base::sealing::UnsealError::Altered)) => {
                 return Err(damaged("it was altered"));
             }
-            _ if self.asked.trust_bucket => {}
+            _ if self.request.trust_bucket => {}
             _ => {
                 self.found.unsigned += 1;
                 return Ok(());
             }
         }
-        if !self.asked.plan {
-            self.take(&manifest).await?;
+
+        if !self.request.plan {
+            self.adopt(&manifest).await?;
         }
         self.found.objects += 1;
         self.found.deliveries += i64::from(manifest.contents.deliveries);
@@ -142,7 +148,7 @@ impl Adoption<'_> {
     }
 
     /// Transaction: the object, its source and its data keys commit together with the audit record.
-    async fn take(&mut self, manifest: &Manifest) -> Result<(), ArchiveError> {
+    async fn adopt(&mut self, manifest: &Manifest) -> Result<(), ArchiveError> {
         let pool = &self.operator.pool;
         let url = self.archive.bucket().url().to_string();
         let Manifest {
@@ -158,20 +164,22 @@ impl Adoption<'_> {
             place,
             contents,
         };
+
         // This compares the checksum, so that a damaged object never takes the place of a sound one.
         let mut records = self.archive.read(&object).await?;
-        let Some(first) = computed(move || records.next().transpose()).await? else {
+        let Some(first) = run_blocking(move || records.next().transpose()).await? else {
             return Ok(());
         };
+
         let mut tx = begin(pool).await?;
         if !catalog::adopt(&mut tx, &object.url, manifest).await? {
             return Ok(());
         }
-        object.id = sql::named(&mut tx, &object.name)
+        object.id = sql::find_by_name(&mut tx, &object.name)
             .await?
             .ok_or(sqlx::Error::RowNotFound)?
             .id;
-        sql::discard_lesser_versions(&mut tx, object.id).await?;
+        sql::discard_superseded_versions(&mut tx, object.id).await?;
         rows::source(
             &mut tx,
             &object.place.source,
@@ -180,16 +188,18 @@ impl Adoption<'_> {
         )
         .await?;
         self.import_keys(&mut tx, manifest).await?;
+
         // This database has never had these deliveries' guards, or has lost them.
         restored::advance_horizon(
             &mut tx,
             Uuid::from_u128(object.contents.last_id.as_u128().saturating_add(1)),
         )
         .await?;
-        // The next survey, which this brings forward, finds whatever is left.
-        failing_steps::store(&mut tx, &[UNADOPTED, OF_OTHERS], &[]).await?;
+
+        // The next scan, which this brings forward, finds whatever is left.
+        failing_steps::store(&mut tx, &[UNADOPTED, UNADOPTED_FOREIGN], &[]).await?;
         let detail =
-            json!({ "deployment": manifest.deployment, "trust_bucket": self.asked.trust_bucket });
+            json!({ "deployment": manifest.deployment, "trust_bucket": self.request.trust_bucket });
         audit(&mut tx, self.actor, "archive.adopt", &object.name, &detail).await?;
         Ok(tx.commit().await?)
     }

@@ -1,4 +1,4 @@
-//! Finds the data key that opens an archived request or error text.
+//! Finds the data key that decrypts an archived request or error message.
 //!
 //! An object names its keys by number. In a database that has adopted the object, they may have other numbers.
 
@@ -23,6 +23,7 @@ pub(super) async fn find(
         Err(error) => return Err(error),
         Ok(_) => None,
     };
+
     let all = data_keys::list(conn, None).await?;
     let mut ciphers = all
         .iter()
@@ -34,7 +35,7 @@ pub(super) async fn find(
 }
 
 /// [`find`] for the key of a record's sealed request.
-pub(crate) async fn cipher_of(
+pub(crate) async fn request_cipher(
     conn: &mut PgConnection,
     keys: &DataKeys,
     record: &Record,

@@ -1,4 +1,4 @@
-//! Shows what the archive holds, restores its days, and mends its catalog. `erasure/archive.rs` erases in it.
+//! Lets operators list the archive, restore days from it, and repair its catalog. `erasure/archive.rs` erases in it.
 //!
 //! Promise: only objects that the catalog lists are read, and only if their checksum is the catalog's. So whoever can
 //! write to the bucket can destroy history, but not forge it.
@@ -17,9 +17,9 @@ use sqlx::PgPool;
 
 use crate::legal_hold;
 use api::Discarded;
-pub(super) use data_keys::cipher_of;
+pub(super) use data_keys::request_cipher;
 use hookgate_api::ApiError;
-use hookgate_archive::{Archive, ArchiveError, Object, Record, computed};
+use hookgate_archive::{Archive, ArchiveError, Object, Record, run_blocking};
 use hookgate_store::database::{begin, single};
 use hookgate_store::sql::admin::audit::audit;
 pub use lookup::or_archived;
@@ -37,7 +37,12 @@ pub(super) async fn read(
     let mut object = object.clone();
     loop {
         match archive.read(&object).await {
-            Ok(records) => return Ok(Some((object, computed(move || records.collect()).await?))),
+            Ok(records) => {
+                return Ok(Some((
+                    object,
+                    run_blocking(move || records.collect()).await?,
+                )));
+            }
             Err(missing @ ArchiveError::Missing { .. }) => {
                 let listed = sql::current(&mut *single(pool).await?, object.id).await?;
                 match listed {
@@ -52,10 +57,12 @@ pub(super) async fn read(
 }
 
 /// Whether the error is about one object, so that others may still be read.
-pub(super) fn is_of_one_object(error: &ArchiveError) -> bool {
+pub(super) fn affects_one_object(error: &ArchiveError) -> bool {
     matches!(
         error,
-        ArchiveError::Missing { .. } | ArchiveError::Damaged { .. } | ArchiveError::Newer { .. }
+        ArchiveError::Missing { .. }
+            | ArchiveError::Damaged { .. }
+            | ArchiveError::UnsupportedFormat { .. }
     )
 }
 
@@ -68,7 +75,7 @@ async fn discard(
     actor: &str,
 ) -> Result<Discarded, ApiError> {
     let refused = |why: &str| ApiError::Conflict(format!("nothing was discarded: {why}"));
-    let object = sql::named(&mut *single(pool).await?, name).await?;
+    let object = sql::find_by_name(&mut *single(pool).await?, name).await?;
     let object = object.ok_or(ApiError::NotFound(
         "object: the archive lists no object with this name",
     ))?;
@@ -82,6 +89,7 @@ async fn discard(
             ));
         }
     };
+
     let mut tx = begin(pool).await?;
     legal_hold::keep_out(&mut tx).await?;
     if !sql::discard(&mut tx, &object, is_there).await? {
@@ -89,6 +97,7 @@ async fn discard(
             "a legal hold may cover its deliveries, or it has just been replaced",
         ));
     }
+
     let deliveries = object.contents.deliveries;
     audit(
         &mut tx,

@@ -21,18 +21,18 @@ use uuid::Uuid;
 use super::api::{Restore, RestorePlan};
 use super::rows::Rows;
 use super::sql::{self, Progress, RunningRestore, Selection};
-use super::{is_of_one_object, read};
+use super::{affects_one_object, read};
 use crate::bulk::{self, BulkOperation, BulkState, Started};
 use crate::numbered;
 use hookgate_api::ApiError;
 use hookgate_archive::{Archive, ArchiveError, Object};
 
 /// The pause between two objects.
-const TICK: Duration = Duration::from_millis(50);
+const STEP_INTERVAL: Duration = Duration::from_millis(50);
 /// The time limit for one object.
-const STEP: Duration = Duration::from_secs(45);
+const STEP_TIMEOUT: Duration = Duration::from_secs(45);
 /// The most days that are restored at once. Each has its own partitions, and a query over all deliveries locks them all.
-const MOST_DAYS: i64 = 366;
+const MAX_RESTORED_DAYS: i64 = 366;
 
 impl BulkOperation for Restore {
     const NOUN: &str = "restore";
@@ -47,22 +47,23 @@ impl BulkOperation for Restore {
 /// Counts what a restore would bring back, and refuses one that has nothing to do, or too much.
 pub(super) async fn plan(
     conn: &mut PgConnection,
-    asked: &Selection,
+    selection: &Selection,
 ) -> Result<RestorePlan, ApiError> {
-    let plan = sql::plan(conn, asked).await?;
+    let plan = sql::plan(conn, selection).await?;
     if plan.days == 0 {
         return Err(ApiError::Unknown(format!(
             "the archive has nothing of the source '{}' from {} to {}: `hookgate archive list` shows its days, under \
              the names that their sources had then",
-            asked.source.escape_debug(),
-            asked.first_day,
-            asked.last_day
+            selection.source.escape_debug(),
+            selection.first_day,
+            selection.last_day
         )));
     }
-    let days = sql::days_with(conn, asked).await?;
-    if days > MOST_DAYS {
+
+    let days = sql::days_with(conn, selection).await?;
+    if days > MAX_RESTORED_DAYS {
         return Err(ApiError::Conflict(format!(
-            "this would keep {days} restored days in Postgres, and more than {MOST_DAYS} slow it down: restore fewer, \
+            "this would keep {days} restored days in Postgres, and more than {MAX_RESTORED_DAYS} slow it down: restore fewer, \
              or end another restore with `hookgate archive release`"
         )));
     }
@@ -72,22 +73,23 @@ pub(super) async fn plan(
 /// Starts a restore. Transaction: the restore, the days that it keeps and its audit record commit together.
 pub(super) async fn start(
     pool: &PgPool,
-    asked: &Selection,
+    selection: &Selection,
     (actor, reason): (&str, Option<&str>),
 ) -> Result<Started<RestorePlan, Restore>, ApiError> {
     let mut tx = begin(pool).await?;
     restored::wait_for_expiry(&mut tx).await?;
-    if let Some(there) = sql::same(&mut tx, asked).await? {
+    if let Some(there) = sql::find_identical(&mut tx, selection).await? {
         return Ok(Started::Same(there));
     }
-    let expected = plan(&mut tx, asked).await?.deliveries;
-    let started = sql::insert(&mut tx, asked, expected, (actor, reason)).await?;
+
+    let expected = plan(&mut tx, selection).await?.deliveries;
+    let started = sql::insert(&mut tx, selection, expected, (actor, reason)).await?;
     let Selection {
         source,
         first_day,
         last_day,
         keep_seconds,
-    } = asked;
+    } = selection;
     let detail = json!({
         "source": source, "from": first_day, "to": last_day, "keep_seconds": keep_seconds, "reason": reason,
         "expected": expected,
@@ -135,7 +137,7 @@ pub async fn run(pool: PgPool, keys: Arc<DataKeys>, archive: Archive, poller: Po
         &pool,
         sql::RUNNING,
         (&poller, &[WorkFlag::Restores]),
-        TICK,
+        STEP_INTERVAL,
         |running| restorer.advance(running),
     )
     .await;
@@ -157,17 +159,22 @@ impl Restorer<'_> {
         if !lease.take(pool, "true").await? {
             return Ok(false);
         }
-        let waits_for = match tokio::time::timeout(STEP, self.restore_next(&running)).await {
+
+        let waits_for = match tokio::time::timeout(STEP_TIMEOUT, self.restore_next(&running)).await
+        {
             Ok(Ok(None)) => return Ok(true),
             Ok(Ok(Some(erasure))) => format!("erasure {erasure} to finish"),
             Ok(Err(error @ ArchiveError::Database(_))) => format!("the database: {error}"),
             Ok(Err(error)) => format!("the archive: {error}"),
             Err(_) => format!(
                 "the archive: an object could not be restored within {} s",
-                STEP.as_secs()
+                STEP_TIMEOUT.as_secs()
             ),
         };
-        query(pool, async |conn| sql::wait_for(conn, id, &waits_for).await).await?;
+        query(pool, async |conn| {
+            sql::set_wait_reason(conn, id, &waits_for).await
+        })
+        .await?;
         query(pool, async |conn| lease.release(conn).await).await?;
         Ok(false)
     }
@@ -185,10 +192,11 @@ impl Restorer<'_> {
         {
             return Ok(Some(erasure));
         }
+
         let (object, records) = match read(pool, self.archive, &listed).await {
             Ok(Some(found)) => found,
             Ok(None) => return Ok(None),
-            Err(error) if is_of_one_object(&error) => {
+            Err(error) if affects_one_object(&error) => {
                 tracing::error!(restore = running.id, %error, "restore.unreadable");
                 let unreadable = listed.contents.deliveries.into();
                 let problem = Some(error.to_string());
@@ -198,14 +206,15 @@ impl Restorer<'_> {
                     ..Progress::default()
                 };
                 query(pool, async |conn| {
-                    sql::pass(conn, running, listed.id, &progress).await
+                    sql::advance_cursor(conn, running, listed.id, &progress).await
                 })
                 .await?;
                 return Ok(None);
             }
             Err(error) => return Err(error),
         };
-        let rows = Rows::of(pool, self.keys, records).await?;
+
+        let rows = Rows::new(pool, self.keys, records).await?;
         open_partitions(pool, &day).await?;
         Ok(commit(pool, running, &object, &rows).await?)
     }
@@ -258,16 +267,18 @@ async fn commit(
 ) -> sqlx::Result<Option<i64>> {
     let mut tx = begin(pool).await?;
     let restored = rows.insert(&mut tx).await?;
+
     // Asked last, so that a new erasure does not wait for the inserts.
     if let Some(erasure) = erasure_in_the_way(&mut tx, object).await? {
         return Ok(Some(erasure));
     }
+
     let is_current = sql::current(&mut tx, object.id)
         .await?
         .is_some_and(|listed| listed.name == object.name);
     let present = i64::from(object.contents.deliveries) - restored;
     if is_current
-        && sql::pass(
+        && sql::advance_cursor(
             &mut tx,
             running,
             object.id,

@@ -78,12 +78,14 @@ async fn days(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
         ),
         None => None,
     };
+
     let listing = Listing {
         source: parameters.get("source"),
         days: (day(from), day(last)),
         objects,
         after,
     };
+
     let items = sql::days(&mut *operator.read().await?, &listing, limit + 1).await?;
     Ok(Json(Page::cut(items, limit, |last| {
         BASE64_URL_SAFE_NO_PAD.encode(format!("{}/{}", last.day, last.source))
@@ -109,7 +111,7 @@ fn archive_of(operator: &Operator) -> Result<Archive, ApiError> {
         .archive
         .clone()
         .ok_or_else(missing)?
-        .among(&operator.receiving.stores))
+        .guarded_by(&operator.receiving.stores))
 }
 
 impl RestoreRequest {

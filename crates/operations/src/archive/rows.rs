@@ -1,4 +1,4 @@
-//! Turns an object's records into rows, and inserts those that Postgres lacks.
+//! Converts an archive object's records back into rows for a restore, and inserts those that Postgres lacks.
 //!
 //! Records name their sources and handlers. If the database has adopted the object and does not know a name, it gets a
 //! row as for a source that was removed, or a handler that was retired.
@@ -12,13 +12,13 @@ use hookgate_store::sql::retention::restored::rows::{self as store, JsonRows};
 use serde_json::{Value, json};
 use sqlx::{PgConnection, PgPool};
 
-use super::data_keys::{cipher_of, find};
+use super::data_keys::{find, request_cipher};
 use hookgate_archive::record::Request;
-use hookgate_archive::{ArchiveError, Record, computed};
+use hookgate_archive::{ArchiveError, Record, run_blocking};
 
 /// One statement inserts at most this many deliveries, and takes no more once it has this many bytes.
-const DELIVERIES: usize = 500;
-const BYTES: usize = 2 << 20;
+const MAX_BATCH_SIZE: usize = 500;
+const MAX_BATCH_BYTES: usize = 2 << 20;
 
 /// The rows of one object.
 pub(super) struct Rows {
@@ -28,7 +28,7 @@ pub(super) struct Rows {
 }
 
 /// This database's numbers for what an object names.
-struct Numbers {
+struct IdMapping {
     source: i32,
     subscriptions: BTreeMap<String, i32>,
     data_keys: BTreeMap<i32, i32>,
@@ -36,7 +36,7 @@ struct Numbers {
 
 impl Rows {
     /// Transaction: the rows for unknown names commit together.
-    pub(super) async fn of(
+    pub(super) async fn new(
         pool: &PgPool,
         keys: &DataKeys,
         records: Vec<Record>,
@@ -47,6 +47,7 @@ impl Rows {
                 last_run: 0,
             });
         };
+
         let handlers: BTreeSet<&str> = records.iter().flat_map(handlers).collect();
         let mut tx = begin(pool).await?;
         let source = store::source(
@@ -60,39 +61,41 @@ impl Rows {
             store::subscriptions(&mut tx, source, &Vec::from_iter(handlers)).await?;
         tx.commit().await?;
         let data_keys = key_numbers(&mut *single(pool).await?, keys, &records).await?;
-        let numbers = Numbers {
+        let numbers = IdMapping {
             source,
             subscriptions: subscriptions.into_iter().collect(),
             data_keys,
         };
-        computed(move || {
-            let last_run = records
+        run_blocking(move || Ok(Self::in_batches(records, &numbers))).await
+    }
+
+    /// Converts the records, and splits them into batches of one statement each.
+    fn in_batches(records: Vec<Record>, numbers: &IdMapping) -> Self {
+        let last_run = records
+            .iter()
+            .flat_map(|one| &one.attempts)
+            .map(|one| one.run)
+            .max()
+            .unwrap_or_default();
+        let mut batches = Vec::new();
+        let mut batch = JsonRows::default();
+        let mut bytes = 0;
+        for record in records {
+            bytes += record.body_size;
+            bytes += record
+                .attempts
                 .iter()
-                .flat_map(|one| &one.attempts)
-                .map(|one| one.run)
-                .max()
-                .unwrap_or_default();
-            let mut batches = Vec::new();
-            let mut batch = JsonRows::default();
-            let mut bytes = 0;
-            for record in records {
-                bytes += record.body_size;
-                bytes += record
-                    .attempts
-                    .iter()
-                    .filter_map(|one| one.output.as_ref())
-                    .map(String::len)
-                    .sum::<usize>();
-                numbers.add(&mut batch, &record);
-                if batch.deliveries.len() >= DELIVERIES || bytes >= BYTES {
-                    batches.push(std::mem::take(&mut batch));
-                    bytes = 0;
-                }
+                .filter_map(|one| one.output.as_ref())
+                .map(String::len)
+                .sum::<usize>();
+            numbers.add(&mut batch, &record);
+            if batch.deliveries.len() >= MAX_BATCH_SIZE || bytes >= MAX_BATCH_BYTES {
+                batches.push(std::mem::take(&mut batch));
+                bytes = 0;
             }
-            batches.extend((!batch.deliveries.is_empty()).then_some(batch));
-            Ok(Self { batches, last_run })
-        })
-        .await
+        }
+        batches.extend((!batch.deliveries.is_empty()).then_some(batch));
+        Self { batches, last_run }
     }
 
     /// Returns how many deliveries were inserted.
@@ -130,6 +133,7 @@ async fn key_numbers(
         Err(error) if missing_key(&error).is_none() => Err(error),
         _ => Ok(named),
     };
+
     let mut numbers = BTreeMap::new();
     for record in records {
         if let Some(named) = record
@@ -138,9 +142,10 @@ async fn key_numbers(
             .map(|sealed| sealed.data_key)
             .filter(|n| !numbers.contains_key(n))
         {
-            numbers.insert(named, or(cipher_of(conn, keys, record).await, named)?);
+            numbers.insert(named, or(request_cipher(conn, keys, record).await, named)?);
         }
     }
+
     for record in records {
         let texts: Vec<_> = record.sealed_texts().collect();
         for (named, text) in texts {
@@ -156,7 +161,7 @@ async fn key_numbers(
     Ok(numbers)
 }
 
-impl Numbers {
+impl IdMapping {
     fn add(&self, batch: &mut JsonRows, record: &Record) {
         let Request {
             headers,
@@ -171,6 +176,7 @@ impl Numbers {
                 .find(|one| i64::from(one.subscription) == former)?;
             self.subscriptions.get(named.handler.as_deref()?).copied()
         };
+
         let mut events = record.batch.clone();
         for event in events.iter_mut().filter_map(Value::as_array_mut).flatten() {
             if let Some(Value::Array(list)) = event.get_mut("filtered") {
@@ -181,7 +187,8 @@ impl Numbers {
                     .collect();
             }
         }
-        let kept_from = record.filtered.as_ref().map(|all| {
+
+        let filtered_by = record.filtered.as_ref().map(|all| {
             all.iter()
                 .filter_map(|one| filtered(one.subscription.into()))
                 .collect::<Vec<_>>()
@@ -192,7 +199,7 @@ impl Numbers {
             "secret": record.secret_index, "provider_id": record.provider_id, "event_type": record.event_type,
             "ordering_key": record.ordering_key, "version": record.version, "events": record.events, "batch": events,
             "no_dedup": !record.deduplicated, "conflict_with": record.conflict_with, "own": record.own,
-            "filtered": kept_from, "recorded_at": record.recorded_at, "data_key": data_key.map(|named| self.key(named)),
+            "filtered": filtered_by, "recorded_at": record.recorded_at, "data_key": data_key.map(|named| self.key(named)),
             "repeats": record.repeats, "erased_at": record.erased_at, "handler_keys": record.handler_keys,
             "origins": record.origins.as_ref().map(|origins| bytea(&origins.0)), "reused": record.reused,
             "sender": record.sender,
@@ -208,18 +215,21 @@ impl Numbers {
             (row["delivery"], row["retention"]) = (json!(record.id), json!(record.retention));
             row
         };
+
         let renumbered = |text: &Option<String>| {
             json!(
                 text.as_deref()
                     .map(|text| renumbered_text(text, |named| self.key(named)))
             )
         };
+
         let of_handler = |members: Value, handler: &str, error: &Option<String>| {
             let mut row = row(members);
             row["subscription"] = json!(self.subscriptions.get(handler));
             row["error"] = renumbered(error);
             row
         };
+
         for attempt in &record.attempts {
             let mut row = of_handler(json!(attempt), &attempt.handler, &attempt.error);
             row["output"] = renumbered(&attempt.output);
@@ -243,6 +253,7 @@ impl Numbers {
             );
             batch.dead.push(row);
         }
+
         let events = record
             .batch
             .iter()

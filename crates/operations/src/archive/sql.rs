@@ -34,7 +34,7 @@ impl Numbered for Restore {
 }
 
 /// SQL condition: the object `o` is of the source or template $1 and the days from $2 to $3, which have left Postgres.
-const ASKED: &str = "$1 in (o.source, split_part(o.source, '.', 1)) and o.day between $2 and $3 and o.state = 'stored'";
+const SELECTED_OBJECTS: &str = "$1 in (o.source, split_part(o.source, '.', 1)) and o.day between $2 and $3 and o.state = 'stored'";
 
 /// SQL: until when finished restores keep the day of the objects `o`.
 const RESTORED_UNTIL: &str = "(select max(r.kept_until) from hookgate.restored_days d
@@ -91,7 +91,10 @@ pub(super) async fn days(
 }
 
 /// The object with this name, unless it is being written or deleted.
-pub(super) async fn named(conn: &mut PgConnection, name: &str) -> sqlx::Result<Option<Object>> {
+pub(super) async fn find_by_name(
+    conn: &mut PgConnection,
+    name: &str,
+) -> sqlx::Result<Option<Object>> {
     let columns = catalog::COLUMNS;
     let query = format!(
         "select {columns} from hookgate.archive_objects where name = $1 and state in ('copied', 'stored')"
@@ -108,57 +111,60 @@ pub(super) struct Selection {
     pub(super) keep_seconds: i64,
 }
 
-pub(super) async fn plan(conn: &mut PgConnection, asked: &Selection) -> sqlx::Result<RestorePlan> {
+pub(super) async fn plan(
+    conn: &mut PgConnection,
+    selection: &Selection,
+) -> sqlx::Result<RestorePlan> {
     let query = format!(
         "select count(distinct day) as days, coalesce(sum(deliveries), 0) as deliveries, coalesce(sum(erased), 0) as erased,
                 coalesce(sum(attempts), 0) as attempts, count(*) as objects, coalesce(sum(bytes), 0)::bigint as bytes,
                 count(distinct day) filter (where {RESTORED_UNTIL} is not null) as restored_days,
                 coalesce(bool_or(first_id < (select kept_from from hookgate.guard_horizon)), false) as unguarded,
                 $4 as keep_seconds
-           from hookgate.archive_objects o where {ASKED}"
+           from hookgate.archive_objects o where {SELECTED_OBJECTS}"
     );
     sql!(
         AssertSqlSafe(query),
-        &asked.source,
-        asked.first_day,
-        asked.last_day,
-        asked.keep_seconds
+        &selection.source,
+        selection.first_day,
+        selection.last_day,
+        selection.keep_seconds
     )
     .one(conn)
     .await
 }
 
 /// Counts the days that would be restored at once, with those of the other restores.
-pub(super) async fn days_with(conn: &mut PgConnection, asked: &Selection) -> sqlx::Result<i64> {
+pub(super) async fn days_with(conn: &mut PgConnection, selection: &Selection) -> sqlx::Result<i64> {
     let query = format!(
-        "select count(*) from (select day, retention from hookgate.archive_objects o where {ASKED}
+        "select count(*) from (select day, retention from hookgate.archive_objects o where {SELECTED_OBJECTS}
                                 union
                                select day, retention from hookgate.restored_days d
                                  join hookgate.restores r on r.id = d.restore where {KEEPS}) d"
     );
     sql!(
         AssertSqlSafe(query),
-        &asked.source,
-        asked.first_day,
-        asked.last_day
+        &selection.source,
+        selection.first_day,
+        selection.last_day
     )
     .value(conn)
     .await
 }
 
 /// Returns the running restore of the same days, if there is one.
-pub(super) async fn same(
+pub(super) async fn find_identical(
     conn: &mut PgConnection,
-    asked: &Selection,
+    selection: &Selection,
 ) -> sqlx::Result<Option<Restore>> {
     let query = format!(
         "select {COLUMNS} from hookgate.restores where (source, first_day, last_day) = ($1, $2, $3) and state = 'running'"
     );
     sql!(
         AssertSqlSafe(query),
-        &asked.source,
-        asked.first_day,
-        asked.last_day
+        &selection.source,
+        selection.first_day,
+        selection.last_day
     )
     .optional(conn)
     .await
@@ -167,7 +173,7 @@ pub(super) async fn same(
 /// Stores a restore with the days that it keeps. Also forgets the days that other restores keep no longer.
 pub(super) async fn insert(
     conn: &mut PgConnection,
-    asked: &Selection,
+    selection: &Selection,
     expected: i64,
     (asked_by, reason): (&str, Option<&str>),
 ) -> sqlx::Result<Restore> {
@@ -177,7 +183,7 @@ pub(super) async fn insert(
              values ($1, $2, $3, $4, $5, $6, $7) returning *
          ), kept as (
              insert into hookgate.restored_days (day, retention, restore)
-             select distinct o.day, o.retention, new.id from hookgate.archive_objects o, new where {ASKED}
+             select distinct o.day, o.retention, new.id from hookgate.archive_objects o, new where {SELECTED_OBJECTS}
          ), over as (
              delete from hookgate.restored_days d using hookgate.restores r where r.id = d.restore and {KEEPS} is not true
          )
@@ -188,7 +194,7 @@ pub(super) async fn insert(
         first_day,
         last_day,
         keep_seconds,
-    } = asked;
+    } = selection;
     sql!(
         AssertSqlSafe(query),
         source,
@@ -220,7 +226,7 @@ pub(super) struct RunningRestore {
     pub(super) id: i64,
     pub(super) cursor: i64,
     #[sqlx(flatten)]
-    pub(super) asked: Selection,
+    pub(super) selection: Selection,
 }
 
 /// Selects each [`RunningRestore`].
@@ -234,16 +240,20 @@ pub(super) async fn next(
 ) -> sqlx::Result<Option<(Object, Day)>> {
     let query = format!(
         "select {} from hookgate.archive_objects o
-          where {ASKED} and id > $4 and (day, retention) in (select day, retention from hookgate.restored_days where restore = $5)
+          where {SELECTED_OBJECTS} and id > $4 and (day, retention) in (select day, retention from hookgate.restored_days where restore = $5)
           order by id limit 1",
         catalog::COLUMNS
     );
-    let RunningRestore { id, cursor, asked } = running;
+    let RunningRestore {
+        id,
+        cursor,
+        selection,
+    } = running;
     let object: Option<Object> = sql!(
         AssertSqlSafe(query),
-        &asked.source,
-        asked.first_day,
-        asked.last_day,
+        &selection.source,
+        selection.first_day,
+        selection.last_day,
         cursor,
         id
     )
@@ -271,7 +281,7 @@ pub(super) struct Progress {
 }
 
 /// Moves the cursor to this object. Returns `false` if another gateway has moved it, or the restore was released.
-pub(super) async fn pass(
+pub(super) async fn advance_cursor(
     conn: &mut PgConnection,
     running: &RunningRestore,
     object: i64,
@@ -313,7 +323,11 @@ pub(super) async fn finish(conn: &mut PgConnection, id: i64) -> sqlx::Result<()>
 }
 
 /// Stores what the restore waits for.
-pub(super) async fn wait_for(conn: &mut PgConnection, id: i64, what: &str) -> sqlx::Result<()> {
+pub(super) async fn set_wait_reason(
+    conn: &mut PgConnection,
+    id: i64,
+    what: &str,
+) -> sqlx::Result<()> {
     let query = "update hookgate.restores set waits_for = $2 where id = $1 and waits_for is distinct from $2";
     sql!(query, id, what).run(conn).await
 }
@@ -340,6 +354,7 @@ pub(crate) async fn covering(
     if days.is_empty() {
         return Ok(Vec::new());
     }
+
     let query = format!(
         "select {} from hookgate.archive_objects
           where day = any($1) and ($2::text is null or $2 in (source, split_part(source, '.', 1)))
@@ -383,7 +398,7 @@ pub(super) async fn is_listed(conn: &mut PgConnection, name: &str) -> sqlx::Resu
 
 /// Of the objects with the same deliveries as this one, keeps the one with the most erased, and then with the longest
 /// history.
-pub(super) async fn discard_lesser_versions(tx: &mut PgConnection, id: i64) -> sqlx::Result<()> {
+pub(super) async fn discard_superseded_versions(tx: &mut PgConnection, id: i64) -> sqlx::Result<()> {
     let query = "\
          update hookgate.archive_objects set state = 'discarded'
           where id in (select v.id from hookgate.archive_objects o

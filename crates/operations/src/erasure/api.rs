@@ -121,6 +121,7 @@ impl ErasurePlan {
             } else {
                 ""
             };
+
             let and = if self.proxied > 0 {
                 " and proxied requests"
             } else {

@@ -1,4 +1,5 @@
-//! Erases in the archive, by replacing each object that has a selected delivery, and counts that for the plan.
+//! Erases deliveries in the archive, by rewriting each object that contains one. Also counts them for an erasure's plan.
+//! It scans the catalog with a cursor, and handles the *follow-ups* that the scan would miss (see `archive/sql.rs`).
 //!
 //! Promise: when an erasure is done, no listed object, no former version and no unfinished upload has what it erased.
 //! This holds if gateways crash, archive or restore meanwhile:
@@ -16,14 +17,14 @@ use sqlx::PgPool;
 use tokio::time::{Instant, timeout, timeout_at};
 use uuid::Uuid;
 
-pub(super) use self::sql::owe;
+pub(super) use self::sql::add_follow_ups;
 use super::api::{Erasure, ErasurePlan};
-use super::buckets::Cleaning;
-use super::families::{Families, Verdict};
-use super::shelf::{Reading, Roots, Shelf};
+use super::archive_index::{ArchiveIndex, Loader, Roots};
+use super::buckets::CleanupStatus;
+use super::families::{Decision, Families};
 use super::sql::RunningErasure;
 use super::{cancel_jobs, erase_locked, lanes};
-use crate::archive::is_of_one_object;
+use crate::archive::affects_one_object;
 use crate::bulk;
 use crate::legal_hold::{self, HoldCounts};
 use hookgate_archive::{Archive, ArchiveError, Object, catalog};
@@ -37,11 +38,11 @@ use hookgate_store::sql::retention::{erase as content, partitions};
 use hookgate_store::sql::search::Stamp;
 
 /// The time limit for one step.
-const STEP: Duration = Duration::from_secs(40);
+const STEP_TIMEOUT: Duration = Duration::from_secs(40);
 /// How long a plan reads the archive at most.
-const COUNTING: Duration = Duration::from_secs(10);
-/// How many debts one step of a plan follows.
-const DEBTS: usize = 1_000;
+const PLAN_TIMEOUT: Duration = Duration::from_secs(10);
+/// How many follow-ups one step of a plan examines.
+const FOLLOW_UP_BATCH_SIZE: usize = 1_000;
 
 const NO_ARCHIVE: &str =
     "a gateway that has `archive.url`, because the archive may have matching deliveries";
@@ -52,29 +53,32 @@ pub(super) async fn clean(
     keys: &DataKeys,
     (archive, worker): (Option<&Archive>, Uuid),
     running: &RunningErasure,
-) -> sqlx::Result<Cleaning> {
+) -> sqlx::Result<CleanupStatus> {
     let id = running.id;
     if !query(pool, async |conn| {
         sql::has_work(conn, id, &running.scope).await
     })
     .await?
     {
-        return Ok(Cleaning::Done);
+        return Ok(CleanupStatus::Done);
     }
+
     let Some(archive) = archive else {
-        let is_said = sql::says_why(&mut *single(pool).await?, id).await?;
-        return Ok(if is_said {
-            Cleaning::Elsewhere
+        let has_wait_reason = sql::has_wait_reason(&mut *single(pool).await?, id).await?;
+        return Ok(if has_wait_reason {
+            CleanupStatus::LeftToOthers
         } else {
-            Cleaning::Waiting(NO_ARCHIVE.to_owned())
+            CleanupStatus::Waiting(NO_ARCHIVE.to_owned())
         });
     };
+
     let lease = bulk::lease::<Erasure>(id, worker);
     if !lease.take(pool, "true").await? {
-        return Ok(Cleaning::Elsewhere);
+        return Ok(CleanupStatus::LeftToOthers);
     }
+
     let eraser = Eraser {
-        reading: Reading {
+        loader: Loader {
             pool,
             keys,
             archive,
@@ -82,55 +86,59 @@ pub(super) async fn clean(
         },
         running,
     };
-    let why = match timeout(STEP, eraser.step()).await {
-        Ok(Ok(cleaning)) => return Ok(cleaning),
+
+    let why = match timeout(STEP_TIMEOUT, eraser.step()).await {
+        Ok(Ok(status)) => return Ok(status),
         Ok(Err(error @ (ArchiveError::Missing { .. } | ArchiveError::Damaged { .. }))) => {
             format!("{error}, or give it up with `hookgate archive discard`")
         }
         Ok(Err(error)) => error.to_string(),
-        Err(_) => format!("it has not answered within {} s", STEP.as_secs()),
+        Err(_) => format!("it has not answered within {} s", STEP_TIMEOUT.as_secs()),
     };
     query(pool, async |conn| lease.release(conn).await).await?;
-    Ok(Cleaning::ArchiveFailed(why))
+    Ok(CleanupStatus::ArchiveFailed(why))
 }
 
 struct Eraser<'a> {
-    reading: Reading<'a>,
+    loader: Loader<'a>,
     running: &'a RunningErasure,
 }
 
 impl Eraser<'_> {
-    async fn step(&self) -> Result<Cleaning, ArchiveError> {
-        let Reading {
+    async fn step(&self) -> Result<CleanupStatus, ArchiveError> {
+        let Loader {
             pool,
             archive,
             scope,
             ..
-        } = self.reading;
+        } = self.loader;
         let id = self.running.id;
-        let going = || {
-            Ok(Cleaning::Going(
+        let in_progress = || {
+            Ok(CleanupStatus::InProgress(
                 "the archive to be searched and rewritten".to_owned(),
             ))
         };
-        let (since, cursor, is_said) =
+
+        let (since, cursor, has_wait_reason) =
             query(pool, async |conn| sql::begin_step(conn, id).await).await?;
         // Say so before the first request, which takes long if the bucket is frozen.
-        if !is_said
+        if !has_wait_reason
             && sql::next_object(&mut *single(pool).await?, scope, cursor)
                 .await?
                 .is_some()
         {
-            return going();
+            return in_progress();
         }
-        if !archive.settle(pool, since).await? {
-            return Ok(Cleaning::Waiting(
+
+        if !archive.clean_up(pool, since).await? {
+            return Ok(CleanupStatus::Waiting(
                 "an upload to the archive to end".to_owned(),
             ));
         }
-        let debts = sql::next_debts(&mut *single(pool).await?, id).await?;
-        let roots = match debts {
-            Some((source, ids)) => Roots::Debts(source, ids),
+
+        let follow_ups = sql::next_follow_ups(&mut *single(pool).await?, id).await?;
+        let roots = match follow_ups {
+            Some((source, ids)) => Roots::FollowUps(source, ids),
             None => {
                 let next = sql::next_object(&mut *single(pool).await?, scope, cursor).await?;
                 let Some(object) = next else {
@@ -138,9 +146,9 @@ impl Eraser<'_> {
                     let is_quiet =
                         sql::is_quiet_since(&mut *single(pool).await?, id, since).await?;
                     return if is_quiet {
-                        Ok(Cleaning::Done)
+                        Ok(CleanupStatus::Done)
                     } else {
-                        going()
+                        in_progress()
                     };
                 };
                 Roots::Matches(Box::new(object))
@@ -148,47 +156,49 @@ impl Eraser<'_> {
         };
         if let Some((held, unfinished)) = self.erase(&roots).await? {
             query(pool, async |conn| {
-                sql::pass(conn, id, (cursor, &roots), (held, unfinished)).await
+                sql::advance_cursor(conn, id, (cursor, &roots), (held, unfinished)).await
             })
             .await?;
         }
-        going()
+        in_progress()
     }
 
     /// Erases the roots' families. Returns how many deliveries stay for a legal hold and for unfinished work, or `None`
     /// if something has changed meanwhile, so that the step must be repeated.
     async fn erase(&self, roots: &Roots) -> Result<Option<(i64, i64)>, ArchiveError> {
-        let (reading, running) = (self.reading, self.running);
-        let holds = legal_hold::counts(&mut *single(reading.pool).await?).await?;
-        let mut shelf = Shelf::default();
-        let ids = reading.roots(&mut shelf, roots).await?;
-        let mut families = reading.families(&mut shelf, &ids).await?;
+        let (loader, running) = (self.loader, self.running);
+        let holds = legal_hold::counts(&mut *single(loader.pool).await?).await?;
+        let mut archive_index = ArchiveIndex::default();
+        let ids = loader.roots(&mut archive_index, roots).await?;
+        let mut families = loader.families(&mut archive_index, &ids).await?;
         let cancelled = if running.unfinished {
-            families.judge(true).cancelled
+            families.decide(true).cancelled
         } else {
             Vec::new()
         };
         if !cancelled.is_empty() {
-            cancel_jobs(reading.pool, &cancelled, &running.asked_by).await?;
-            families = reading.families(&mut shelf, &ids).await?;
+            cancel_jobs(loader.pool, &cancelled, &running.asked_by).await?;
+            families = loader.families(&mut archive_index, &ids).await?;
         }
-        let verdict = families.judge(false);
-        if !self.erase_stored(&families, &verdict).await? {
+
+        let decision = families.decide(false);
+        if !self.erase_stored(&families, &decision).await? {
             return Ok(None);
         }
-        for (object, ids) in shelf.homes(&verdict.erased) {
-            if !self.replace(&shelf, object, ids, holds).await? {
+
+        for (object, ids) in archive_index.objects_containing(&decision.erased) {
+            if !self.replace(&archive_index, object, ids, holds).await? {
                 return Ok(None);
             }
         }
-        Ok(Some(left(&shelf, roots, &verdict)))
+        Ok(Some(count_remaining(&archive_index, roots, &decision)))
     }
 
     /// Erases the members that Postgres has, and returns whether that was possible for all of them. Transaction: they
     /// commit together with the counters.
-    async fn erase_stored(&self, families: &Families, verdict: &Verdict) -> sqlx::Result<bool> {
-        let Reading { pool, keys, .. } = self.reading;
-        let ids: Vec<Uuid> = verdict
+    async fn erase_stored(&self, families: &Families, decision: &Decision) -> sqlx::Result<bool> {
+        let Loader { pool, keys, .. } = self.loader;
+        let ids: Vec<Uuid> = decision
             .erased
             .iter()
             .copied()
@@ -204,10 +214,11 @@ impl Eraser<'_> {
         if !sql::lock_running(&mut tx, self.running.id).await? {
             return Ok(false);
         }
+
         let erased = erase_locked(&mut tx, self.running, &ids, &ids)
             .await?
             .erased;
-        sql::tally(&mut tx, self.running.id, erased.len(), 0).await?;
+        sql::add_counts(&mut tx, self.running.id, erased.len(), 0).await?;
         tx.commit().await?;
         Ok(ids.iter().all(|id| erased.contains(id)))
     }
@@ -217,12 +228,12 @@ impl Eraser<'_> {
     /// erasure of the steps' results that have outlived the deliveries in Postgres. New legal holds wait for it.
     async fn replace(
         &self,
-        shelf: &Shelf,
+        archive_index: &ArchiveIndex,
         object: &Object,
         ids: Vec<Uuid>,
         holds: HoldCounts,
     ) -> Result<bool, ArchiveError> {
-        let Reading { pool, archive, .. } = self.reading;
+        let Loader { pool, archive, .. } = self.loader;
         let now = Stamp(partitions::now(&mut *single(pool).await?).await?);
         let chosen: BTreeSet<Uuid> = ids.iter().copied().collect();
         let replacement = archive.rewrite(pool, object, move |record| {
@@ -235,17 +246,19 @@ impl Eraser<'_> {
         let Some(replacement) = replacement.await? else {
             return Ok(false);
         };
+
         let mut tx = begin(pool).await?;
         legal_hold::keep_out(&mut tx).await?;
         let is_wanted = legal_hold::counts(&mut tx).await?.made == holds.made
             && sql::lock_running(&mut tx, self.running.id).await?;
         if !is_wanted {
-            catalog::give_up(&mut tx, &replacement.new).await?;
+            catalog::abandon_upload(&mut tx, &replacement.new).await?;
         }
+
         let is_replaced = is_wanted && catalog::replace(&mut tx, &replacement).await?;
         let absent: Vec<_> = ids
             .iter()
-            .filter_map(|id| shelf.only_archived(id))
+            .filter_map(|id| archive_index.only_archived(id))
             .map(|entry| &entry.described)
             .collect();
         if is_replaced && !absent.is_empty() {
@@ -253,6 +266,7 @@ impl Eraser<'_> {
             for (source, one) in absent.iter().filter_map(|one| Some((one.source?, one))) {
                 keys.entry(source).or_default().extend_from_slice(&one.keys);
             }
+
             let lanes = lanes(&mut tx, &keys).await?;
             content::erase(
                 &mut tx,
@@ -261,8 +275,9 @@ impl Eraser<'_> {
             )
             .await?;
         }
+
         let erased = if is_replaced { absent.len() } else { 0 };
-        sql::tally(&mut tx, self.running.id, erased, erased).await?;
+        sql::add_counts(&mut tx, self.running.id, erased, erased).await?;
         tx.commit().await?;
         Ok(is_replaced)
     }
@@ -270,14 +285,14 @@ impl Eraser<'_> {
 
 /// Counts the deliveries that stay: for a legal hold, and for unfinished work. Those that Postgres has were counted
 /// there, and those that match are counted with their own object.
-fn left(shelf: &Shelf, roots: &Roots, verdict: &Verdict) -> (i64, i64) {
+fn count_remaining(archive_index: &ArchiveIndex, roots: &Roots, decision: &Decision) -> (i64, i64) {
     let is_counted = |id: &Uuid| {
-        shelf.only_archived(id).is_some_and(|entry| {
+        archive_index.only_archived(id).is_some_and(|entry| {
             matches!(roots, Roots::Matches(_)) || !entry.described.member.matches
         })
     };
     let count = |held: bool| {
-        verdict
+        decision
             .left
             .iter()
             .filter(|(id, is_held)| **is_held == held && is_counted(id))
@@ -286,28 +301,31 @@ fn left(shelf: &Shelf, roots: &Roots, verdict: &Verdict) -> (i64, i64) {
     (count(true), count(false))
 }
 
-/// Adds to a plan what the erasure would do in the archive. `debts` are the messages of the deliveries that the plan has
+/// Adds to a plan what the erasure would do in the archive. `follow_ups` are the messages of the deliveries that the plan has
 /// counted in Postgres. What can't be read before the deadline is counted as `archive_unread`.
 pub(super) async fn count(
     (pool, keys, archive): (&PgPool, &DataKeys, Option<&Archive>),
     (scope, unfinished): (&Scope, bool),
-    debts: BTreeSet<Uuid>,
+    follow_ups: BTreeSet<Uuid>,
     deadline: Instant,
     plan: &mut ErasurePlan,
 ) -> sqlx::Result<()> {
-    let deadline = deadline.min(Instant::now() + COUNTING);
-    let ids: Vec<Uuid> = debts.iter().copied().collect();
+    let deadline = deadline.min(Instant::now() + PLAN_TIMEOUT);
+    let ids: Vec<Uuid> = follow_ups.iter().copied().collect();
     let mut counter = Counter {
         unfinished,
-        debts,
+        follow_ups,
         ahead: BTreeSet::new(),
         plan,
     };
-    let mut chunks = ids.chunks(DEBTS).filter(|_| archive.is_some());
+
+    let mut chunks = ids
+        .chunks(FOLLOW_UP_BATCH_SIZE)
+        .filter(|_| archive.is_some());
     let mut cursor = 0;
     let problem = loop {
         let (roots, passed) = match chunks.next() {
-            Some(ids) => (Roots::Debts(OUTBOX.to_owned(), ids.to_vec()), None),
+            Some(ids) => (Roots::FollowUps(OUTBOX.to_owned(), ids.to_vec()), None),
             None => {
                 let next = sql::next_object(&mut *single(pool).await?, scope, cursor).await?;
                 let Some(object) = next else { return Ok(()) };
@@ -318,13 +336,14 @@ pub(super) async fn count(
                 (Roots::Matches(Box::new(object)), Some(passed))
             }
         };
+
         let Some(archive) = archive else {
             break "this gateway has no `archive.url`".to_owned();
         };
         match timeout_at(
             deadline,
             counter.add(
-                Reading {
+                Loader {
                     pool,
                     keys,
                     archive,
@@ -336,7 +355,7 @@ pub(super) async fn count(
         .await
         {
             Ok(Ok(())) => {}
-            Ok(Err(error)) if is_of_one_object(&error) => {
+            Ok(Err(error)) if affects_one_object(&error) => {
                 counter.plan.archive_unread +=
                     passed.map_or(0, |(_, deliveries)| i64::from(deliveries));
                 counter
@@ -356,33 +375,34 @@ pub(super) async fn count(
 
 struct Counter<'a> {
     unfinished: bool,
-    debts: BTreeSet<Uuid>,
+    follow_ups: BTreeSet<Uuid>,
     /// The messages that the erasure would erase with their ancestors, before it reaches their objects.
     ahead: BTreeSet<Uuid>,
     plan: &'a mut ErasurePlan,
 }
 
 impl Counter<'_> {
-    async fn add(&mut self, reading: Reading<'_>, roots: &Roots) -> Result<(), ArchiveError> {
-        let mut shelf = Shelf::default();
-        let ids = reading.roots(&mut shelf, roots).await?;
-        let mut families = reading.families(&mut shelf, &ids).await?;
-        families.leave_out(&self.ahead);
-        let verdict = families.judge(self.unfinished);
+    async fn add(&mut self, loader: Loader<'_>, roots: &Roots) -> Result<(), ArchiveError> {
+        let mut archive_index = ArchiveIndex::default();
+        let ids = loader.roots(&mut archive_index, roots).await?;
+        let mut families = loader.families(&mut archive_index, &ids).await?;
+        families.exclude(&self.ahead);
+        let decision = families.decide(self.unfinished);
         let plan = &mut *self.plan;
         for member in families
             .members()
-            .filter(|member| verdict.erased.contains(&member.id))
+            .filter(|member| decision.erased.contains(&member.id))
         {
-            let is_archived = shelf.only_archived(&member.id).is_some();
-            let is_counted = member.matches || self.debts.contains(&member.id);
+            let is_archived = archive_index.only_archived(&member.id).is_some();
+            let is_counted = member.matches || self.follow_ups.contains(&member.id);
             plan.deliveries +=
                 i64::from(is_archived || families.is_in_postgres(&member.id) && !is_counted);
             plan.archived += i64::from(is_archived);
             self.ahead
                 .extend(member.message.is_some().then_some(member.id));
         }
-        let (held, unfinished) = left(&shelf, roots, &verdict);
+
+        let (held, unfinished) = count_remaining(&archive_index, roots, &decision);
         plan.held += held;
         plan.unfinished += unfinished;
         plan.left_unfinished += unfinished;

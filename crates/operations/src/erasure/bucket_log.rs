@@ -19,15 +19,15 @@ use hookgate_store::sql::retention::set_aside::{self, Unrecorded};
 use sqlx::{PgConnection, PgPool};
 
 use super::api::ErasurePlan;
-use super::buckets::Cleaning;
+use super::buckets::CleanupStatus;
 use super::sql::{self, RunningErasure};
 use crate::{intake, legal_hold};
 use hookgate_api::ApiError;
 
 /// How long after its receipt a request may still be written to the bucket.
-const APPEND: TimeDelta = TimeDelta::minutes(1);
+const MAX_APPEND_DELAY: TimeDelta = TimeDelta::minutes(1);
 /// How long one step goes on with further objects.
-const STEP: Duration = Duration::from_secs(5);
+const STEP_DURATION: Duration = Duration::from_secs(5);
 
 /// The bucket log, and how far each erasure has come in it. A process that restarts begins again.
 #[derive(Debug)]
@@ -45,7 +45,7 @@ struct Progress {
 
 /// Why a step stopped.
 #[derive(Debug, thiserror::Error)]
-enum Stop {
+enum StepError {
     #[error(transparent)]
     Database(#[from] sqlx::Error),
     #[error(transparent)]
@@ -54,12 +54,12 @@ enum Stop {
 
 /// What an erasure does with one object.
 #[derive(Debug, Default)]
-struct Verdict {
+struct Decision {
     erased: i64,
     /// The erased requests. Empty if the object can't be read.
     requests: Vec<Unrecorded>,
     /// The indices of the requests that must outlast the object.
-    spared: Vec<usize>,
+    retained: Vec<usize>,
     /// Whether something stays that the erasure covers, or may cover.
     leaves: bool,
 }
@@ -76,27 +76,32 @@ impl BucketLog {
         &self,
         pool: &PgPool,
         running: &RunningErasure,
-    ) -> sqlx::Result<Cleaning> {
+    ) -> sqlx::Result<CleanupStatus> {
         match self.step(pool, running).await {
-            Ok(cleaning) => Ok(cleaning),
-            Err(Stop::Bucket(fault)) => Ok(Cleaning::Waiting(format!(
+            Ok(status) => Ok(status),
+            Err(StepError::Bucket(fault)) => Ok(CleanupStatus::Waiting(format!(
                 "the bucket of the intake log: {fault}"
             ))),
-            Err(Stop::Database(error)) => Err(error),
+            Err(StepError::Database(error)) => Err(error),
         }
     }
 
-    async fn step(&self, pool: &PgPool, running: &RunningErasure) -> Result<Cleaning, Stop> {
+    async fn step(
+        &self,
+        pool: &PgPool,
+        running: &RunningErasure,
+    ) -> Result<CleanupStatus, StepError> {
         // After an error, or once requests wait again, all objects are looked at anew.
         let mut progress = locked(&self.progress)
             .remove(&running.id)
             .unwrap_or_default();
         let survey = self.inspector.survey().await?;
         if may_wait(&survey, &running.scope) {
-            return Ok(Cleaning::Waiting(
+            return Ok(CleanupStatus::Waiting(
                 "requests in the intake log to reach the database".to_owned(),
             ));
         }
+
         let objects: Vec<_> = survey
             .aside
             .iter()
@@ -106,9 +111,9 @@ impl BucketLog {
             let table = registry::load(pool).await?;
             let began = Instant::now();
             for object in objects {
-                if began.elapsed() > STEP {
+                if began.elapsed() > STEP_DURATION {
                     locked(&self.progress).insert(running.id, progress);
-                    return Ok(Cleaning::Going(
+                    return Ok(CleanupStatus::InProgress(
                         "the search of what the intake log has set aside".to_owned(),
                     ));
                 }
@@ -117,10 +122,10 @@ impl BucketLog {
             }
         }
         query(pool, async |conn| {
-            sql::leave_set_aside(conn, running.id, progress.left).await
+            sql::store_left_set_aside(conn, running.id, progress.left).await
         })
         .await?;
-        Ok(Cleaning::Done)
+        Ok(CleanupStatus::Done)
     }
 
     /// Deletes what the erasure covers of one object, and returns whether it had to leave something. Transaction: keeps
@@ -131,12 +136,12 @@ impl BucketLog {
         running: &RunningErasure,
         object: &SetAside,
         table: &RoutingTable,
-    ) -> Result<bool, Stop> {
+    ) -> Result<bool, StepError> {
         let inspector = &*self.inspector;
         let content = inspector.open(object).await?;
         let mut tx = begin(pool).await?;
         legal_hold::keep_out(&mut tx).await?;
-        let verdict = judge(
+        let decision = decide(
             &mut tx,
             inspector,
             (object, &content),
@@ -144,26 +149,30 @@ impl BucketLog {
             table,
         )
         .await?;
-        if verdict.erased > 0 && sql::tally_set_aside(&mut tx, running.id, verdict.erased).await? {
+        if decision.erased > 0
+            && sql::add_set_aside_count(&mut tx, running.id, decision.erased).await?
+        {
             // Another gateway may have deleted and counted it meanwhile.
             if !inspector.has(object).await? {
-                return Ok(verdict.leaves);
+                return Ok(decision.leaves);
             }
-            for request in &verdict.requests {
+
+            for request in &decision.requests {
                 missing::record_erased_request(&mut tx, request).await?;
             }
             if let (Content::Unreadable(_), Some(name)) = (&content, object.name) {
                 missing::record_erased_until(&mut tx, None, name.time).await?;
             }
+
             if let Content::Requests(requests) = &content {
                 inspector
-                    .copy_entries(object, requests, &verdict.spared)
+                    .copy_entries(object, requests, &decision.retained)
                     .await?;
             }
             inspector.delete(object).await?;
         }
         tx.commit().await?;
-        Ok(verdict.leaves)
+        Ok(decision.leaves)
     }
 }
 
@@ -171,17 +180,17 @@ impl BucketLog {
 fn may_wait(survey: &Survey, scope: &Scope) -> bool {
     survey
         .oldest
-        .is_some_and(|oldest| first_id_at(oldest - APPEND) <= scope.last)
+        .is_some_and(|oldest| first_id_at(oldest - MAX_APPEND_DELAY) <= scope.last)
 }
 
-async fn judge(
+async fn decide(
     conn: &mut PgConnection,
     inspector: &Inspector,
     (object, content): (&SetAside, &Content),
     scope: &Scope,
     table: &RoutingTable,
-) -> sqlx::Result<Verdict> {
-    let mut verdict = Verdict::default();
+) -> sqlx::Result<Decision> {
+    let mut decision = Decision::default();
     match (content, object.name) {
         (Content::Gone, _) | (_, None) => {}
         (Content::Requests(requests), _) => {
@@ -191,13 +200,13 @@ async fn judge(
                 .enumerate()
             {
                 let standing = set_aside::match_request(conn, &request, scope).await?;
-                verdict.leaves |= standing.matches && standing.held;
+                decision.leaves |= standing.matches && standing.held;
                 match standing.matches && !standing.held {
-                    true => verdict.requests.push(request),
-                    false => verdict.spared.push(index),
+                    true => decision.requests.push(request),
+                    false => decision.retained.push(index),
                 }
             }
-            verdict.erased = verdict.requests.len() as i64;
+            decision.erased = decision.requests.len() as i64;
         }
         // All that is known is that its requests were received before it was written.
         (Content::Unreadable(_), Some(name)) => {
@@ -220,13 +229,13 @@ async fn judge(
                 && first_id_at(name.time) < *last
                 && !intake::may_be_held(conn, object).await?
             {
-                verdict.erased = name.entries.into();
+                decision.erased = name.entries.into();
             } else {
-                verdict.leaves = stamped_at(*after) <= Some(name.time);
+                decision.leaves = stamped_at(*after) <= Some(name.time);
             }
         }
     }
-    Ok(verdict)
+    Ok(decision)
 }
 
 /// Adds to a plan what the erasure would find in the bucket log.
@@ -240,13 +249,14 @@ pub(super) async fn count(
     if may_wait(&survey, scope) {
         plan.spooled = survey.deliveries as i64;
     }
+
     if survey.aside.is_empty() {
         return Ok(());
     }
     let table = registry::load(pool).await?;
     for object in &survey.aside {
         let content = inspector.open(object).await?;
-        let verdict = judge(
+        let decision = decide(
             &mut *single(pool).await?,
             inspector,
             (object, &content),
@@ -254,8 +264,8 @@ pub(super) async fn count(
             &table,
         )
         .await?;
-        plan.set_aside += verdict.erased;
-        plan.left_set_aside += i64::from(verdict.leaves);
+        plan.set_aside += decision.erased;
+        plan.left_set_aside += i64::from(decision.leaves);
     }
     Ok(())
 }

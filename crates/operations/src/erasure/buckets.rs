@@ -1,4 +1,5 @@
-//! Extends an erasure to what is kept outside the database. An erasure is complete only when all of it is clean.
+//! Extends an erasure to the data outside Postgres: the archive, and the intake log in a bucket. An erasure is complete
+//! only when both are clean.
 
 use std::sync::Arc;
 
@@ -25,16 +26,16 @@ pub struct Buckets {
 
 /// How far a bucket is cleaned. The text completes "The erasure waits for".
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Cleaning {
+pub(super) enum CleanupStatus {
     Done,
     /// The next step can follow at once.
-    Going(String),
+    InProgress(String),
     /// Something else must happen first.
     Waiting(String),
     /// The archive has failed with this error, which `status` reports.
     ArchiveFailed(String),
     /// Another process has to go on, because this one lacks a bucket.
-    Elsewhere,
+    LeftToOthers,
 }
 
 impl Buckets {
@@ -52,18 +53,18 @@ impl Buckets {
         pool: &PgPool,
         keys: &DataKeys,
         running: &RunningErasure,
-    ) -> sqlx::Result<Cleaning> {
-        let cleaning =
+    ) -> sqlx::Result<CleanupStatus> {
+        let status =
             archive::clean(pool, keys, (self.archive.as_ref(), self.worker), running).await?;
-        if cleaning != Cleaning::Done {
-            return Ok(cleaning);
+        if status != CleanupStatus::Done {
+            return Ok(status);
         }
         if let Some(log) = &self.log {
             return log.clean(pool, running).await;
         }
         if processes::any_has_bucket_log(&mut *single(pool).await?).await? {
-            return Ok(Cleaning::Elsewhere);
+            return Ok(CleanupStatus::LeftToOthers);
         }
-        Ok(Cleaning::Done)
+        Ok(CleanupStatus::Done)
     }
 }

@@ -1,10 +1,10 @@
-//! Decides which deliveries an erasure erases and which it leaves. The plan and the erasure itself both ask here.
+//! Decides which deliveries an erasure erases and which it leaves. The plan and the erasure itself both use this.
 //!
 //! A delivery's *family* is the delivery, the messages and compensations that its jobs published, and so on for those.
 //! They repeat its content under keys of their own, and can be found only through it. So a delivery is erased with its
 //! whole family or not at all, and a legal hold on a delivery keeps its descendants from erasure too.
 //!
-//! Members may be in the archive. Those that the caller has read are on a [`Shelf`].
+//! Members may be in the archive. Those that the caller has read are in an [`ArchiveIndex`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ use hookgate_store::sql::retention::scope::Scope;
 use sqlx::PgConnection;
 use uuid::Uuid;
 
-use super::shelf::Shelf;
+use super::archive_index::ArchiveIndex;
 use crate::legal_hold;
 
 /// The families of some deliveries that match an erasure's filter. Erased deliveries are left out.
@@ -33,7 +33,7 @@ pub(super) struct Families {
 
 /// What an erasure does with some families.
 #[derive(Debug, Default)]
-pub(super) struct Verdict {
+pub(super) struct Decision {
     pub(super) erased: BTreeSet<Uuid>,
     /// The deliveries in `erased` whose jobs must be cancelled first.
     pub(super) cancelled: Vec<Uuid>,
@@ -47,80 +47,71 @@ pub(super) struct Verdict {
 
 impl Families {
     /// Reads the families of `roots`, as far as they are in Postgres.
-    pub(super) async fn of(
+    pub(super) async fn load(
         conn: &mut PgConnection,
         scope: &Scope,
         roots: &[Uuid],
     ) -> sqlx::Result<Self> {
-        Self::with(conn, scope, roots, &Shelf::default()).await
+        Self::load_with_archive(conn, scope, roots, &ArchiveIndex::default()).await
     }
 
-    /// Reads the families of `roots`, as far as they are in Postgres or on the shelf.
-    pub(super) async fn with(
+    /// Reads the families of `roots`, as far as they are in Postgres or in the archive index.
+    pub(super) async fn load_with_archive(
         conn: &mut PgConnection,
         scope: &Scope,
         roots: &[Uuid],
-        shelf: &Shelf,
+        archive_index: &ArchiveIndex,
     ) -> sqlx::Result<Self> {
         let mut families = Self {
             roots: roots.to_vec(),
             ..Self::default()
         };
+
         let mut level = roots.to_vec();
         let mut seen: BTreeSet<Uuid> = roots.iter().copied().collect();
         while !level.is_empty() {
             // Read the jobs before the messages. Then a delivery that is not busy has no message that is overlooked.
-            let mut members = families.read(&mut *conn, scope, &level, shelf).await?;
-            let busy: Vec<Uuid> = members
-                .iter()
-                .filter(|one| one.busy)
-                .map(|one| one.id)
-                .collect();
-            let undoable = if busy.is_empty() {
-                busy
-            } else {
-                compensations::unfinished(&mut *conn, &busy).await?
-            };
-            for member in &mut members {
-                member.cancellable &= !undoable.contains(&member.id);
-            }
+            let mut members = families
+                .read(&mut *conn, scope, &level, archive_index)
+                .await?;
+            protect_undoable(conn, &mut members).await?;
             families
                 .members
                 .extend(members.into_iter().map(|member| (member.id, member)));
-            let mut born = children(&mut *conn, &level).await?;
+            let mut published = children(&mut *conn, &level).await?;
             for (parent, entry) in level
                 .iter()
-                .filter_map(|id| shelf.entries.get_key_value(id))
+                .filter_map(|id| archive_index.entries.get_key_value(id))
             {
-                born.extend(entry.children.iter().map(|child| (*parent, *child)));
+                published.extend(entry.children.iter().map(|child| (*parent, *child)));
             }
-            level = born
+            level = published
                 .iter()
                 .map(|(_, child)| *child)
                 .filter(|child| seen.insert(*child))
                 .collect();
-            for (parent, child) in born {
+            for (parent, child) in published {
                 families.children.entry(parent).or_default().push(child);
             }
         }
-        families.held = families.find_held(conn, scope, shelf).await?;
+        families.held = families.find_held(conn, scope, archive_index).await?;
         Ok(families)
     }
 
-    /// Describes those of these deliveries that are not erased. What Postgres says of one comes before the shelf.
+    /// Describes those of these deliveries that are not erased. Postgres takes precedence over the archive.
     async fn read(
         &mut self,
         conn: &mut PgConnection,
         scope: &Scope,
         ids: &[Uuid],
-        shelf: &Shelf,
+        archive_index: &ArchiveIndex,
     ) -> sqlx::Result<Vec<Member>> {
         let mut members = store::members(conn, ids, scope).await?;
         let found: BTreeSet<Uuid> = members.iter().map(|one| one.id).collect();
         for id in ids.iter().filter(|id| !found.contains(id)) {
             self.absent.insert(*id);
             members.extend(
-                shelf
+                archive_index
                     .entries
                     .get(id)
                     .map(|entry| entry.described.member.clone()),
@@ -145,13 +136,17 @@ impl Families {
     }
 
     /// The messages that go with the erased deliveries, and that the filter may not find in the archive.
-    pub(super) fn messages_of(&self, verdict: &Verdict) -> Vec<Uuid> {
-        let born = verdict
+    pub(super) fn messages_of(&self, decision: &Decision) -> Vec<Uuid> {
+        let published = decision
             .erased
             .iter()
             .filter_map(|id| self.children.get(id))
             .flatten();
-        born.copied().collect::<BTreeSet<_>>().into_iter().collect()
+        published
+            .copied()
+            .collect::<BTreeSet<_>>()
+            .into_iter()
+            .collect()
     }
 
     pub(super) fn members(&self) -> impl Iterator<Item = &Member> {
@@ -168,12 +163,12 @@ impl Families {
     }
 
     /// Treats these deliveries as erased already.
-    pub(super) fn leave_out(&mut self, erased: &BTreeSet<Uuid>) {
+    pub(super) fn exclude(&mut self, erased: &BTreeSet<Uuid>) {
         self.members.retain(|id, _| !erased.contains(id));
     }
 
     /// Treats the members that are not in `locked` as busy, because a job can be queued for them at any moment.
-    pub(super) fn trust_only(&mut self, locked: &[Uuid]) {
+    pub(super) fn mark_unlocked_busy(&mut self, locked: &[Uuid]) {
         for member in self
             .members
             .values_mut()
@@ -184,15 +179,16 @@ impl Families {
     }
 
     /// Decides on each family. With `cancels`, waiting jobs are no reason to stay.
-    pub(super) fn judge(&self, cancels: bool) -> Verdict {
+    pub(super) fn decide(&self, cancels: bool) -> Decision {
         let (mut erased, mut left) = (BTreeSet::new(), BTreeMap::new());
         for root in &self.roots {
             let family = self.descend(*root, |_| true);
             let is_held = family.iter().any(|one| self.held.contains(&one.id));
+
             // Cancelling a compensation leaves a call undone for ever, so the filter must select it by itself.
-            let gives_way =
+            let may_cancel =
                 |one: &Member| cancels && one.cancellable && (one.matches || !one.is_compensation);
-            if is_held || family.iter().any(|one| one.busy && !gives_way(one)) {
+            if is_held || family.iter().any(|one| one.busy && !may_cancel(one)) {
                 // A descendant that matches the filter is judged and counted when its own turn comes.
                 left.extend(
                     self.descend(*root, |one| !one.matches)
@@ -210,7 +206,7 @@ impl Families {
             .filter(|one| one.busy && erased.contains(&one.id))
             .map(|one| one.id)
             .collect();
-        Verdict {
+        Decision {
             erased,
             cancelled,
             held,
@@ -243,13 +239,15 @@ impl Families {
         &mut self,
         conn: &mut PgConnection,
         scope: &Scope,
-        shelf: &Shelf,
+        archive_index: &ArchiveIndex,
     ) -> sqlx::Result<BTreeSet<Uuid>> {
         let (mut held, mut links) = (BTreeSet::new(), Vec::new());
         let holds = legal_hold::counts(&mut *conn).await?;
         if holds.made == holds.released {
             return Ok(held);
         }
+
+        // Walk up from the members to their ancestors, one generation at a time.
         let mut level: Vec<Member> = self.members.values().cloned().collect();
         let mut seen: BTreeSet<Uuid> = level.iter().map(|one| one.id).collect();
         loop {
@@ -260,6 +258,7 @@ impl Families {
             if messages.is_empty() {
                 break;
             }
+
             let undoing = level.iter().any(|one| one.is_compensation);
             let origins = store::origins(
                 &mut *conn,
@@ -273,10 +272,11 @@ impl Families {
                 .collect();
             for (child, entry) in messages
                 .values()
-                .filter_map(|id| shelf.entries.get_key_value(id))
+                .filter_map(|id| archive_index.entries.get_key_value(id))
             {
                 found.extend(entry.parents.iter().map(|parent| (*parent, *child)));
             }
+
             let parents: Vec<Uuid> = found
                 .iter()
                 .map(|(parent, _)| *parent)
@@ -284,20 +284,45 @@ impl Families {
                 .collect();
             links.extend(found);
             self.ancestors.extend(&parents);
-            level = self.read(&mut *conn, scope, &parents, shelf).await?;
+            level = self
+                .read(&mut *conn, scope, &parents, archive_index)
+                .await?;
         }
-        loop {
-            let inherits =
-                |(parent, child): &&(Uuid, Uuid)| held.contains(parent) && !held.contains(child);
-            let heirs: Vec<Uuid> = links
-                .iter()
-                .filter(inherits)
-                .map(|(_, child)| *child)
-                .collect();
-            if heirs.is_empty() {
-                return Ok(held);
+
+        inherit_holds(&mut held, &links);
+        Ok(held)
+    }
+}
+
+/// Forbids cancelling the jobs whose durable steps may still have to be undone.
+async fn protect_undoable(conn: &mut PgConnection, members: &mut [Member]) -> sqlx::Result<()> {
+    let busy: Vec<Uuid> = members
+        .iter()
+        .filter(|one| one.busy)
+        .map(|one| one.id)
+        .collect();
+    if busy.is_empty() {
+        return Ok(());
+    }
+
+    let undoable = compensations::unfinished(&mut *conn, &busy).await?;
+    for member in members {
+        member.cancellable &= !undoable.contains(&member.id);
+    }
+    Ok(())
+}
+
+/// Adds all descendants of the `held` deliveries to that set. `links` are pairs of (parent, child).
+fn inherit_holds(held: &mut BTreeSet<Uuid>, links: &[(Uuid, Uuid)]) {
+    loop {
+        let before = held.len();
+        for (parent, child) in links {
+            if held.contains(parent) {
+                held.insert(*child);
             }
-            held.extend(heirs);
+        }
+        if held.len() == before {
+            return;
         }
     }
 }

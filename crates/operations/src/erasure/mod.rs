@@ -5,13 +5,13 @@
 
 pub mod api;
 mod archive;
+mod archive_index;
 mod bucket_log;
 mod buckets;
 mod families;
 pub(crate) mod plan;
 mod proxied;
 pub mod routes;
-mod shelf;
 mod sql;
 
 use std::collections::BTreeMap;
@@ -28,8 +28,8 @@ use crate::lanes::{LaneAction, LaneError, act};
 use crate::legal_hold;
 pub use api::{Erasure, ErasurePlan, ErasureRequest};
 pub use buckets::Buckets;
-use buckets::Cleaning;
-use families::{Families, Verdict};
+use buckets::CleanupStatus;
+use families::{Decision, Families};
 use hookgate_api::ApiError;
 use hookgate_base::sealing::DataKeys;
 use hookgate_config::OUTBOX;
@@ -52,13 +52,13 @@ pub use routes::ask;
 use sql::{NewErasure, RunningErasure};
 
 /// The pause between two rounds while an erasure is running.
-const TICK: Duration = Duration::from_millis(50);
+const STEP_INTERVAL: Duration = Duration::from_millis(50);
 /// The number of deliveries erased per transaction. Their rows stay locked for a few milliseconds.
-const BATCH: i64 = 100;
+const BATCH_SIZE: i64 = 100;
 /// The most subscriptions whose lanes are looked up by a key. With more, the lanes are searched for it instead.
-const LOOKED_UP: usize = 1_000;
+const MAX_LANE_LOOKUPS: usize = 1_000;
 /// How long one round reads the missing keys of deliveries for an erasure.
-const READING: Duration = Duration::from_secs(10);
+const KEY_READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl BulkOperation for Erasure {
     const NOUN: &str = "erasure";
@@ -80,6 +80,7 @@ async fn start(pool: &PgPool, scope: &Scope, new: &NewErasure<'_>) -> sqlx::Resu
     {
         *key = Value::from("(not kept)");
     }
+
     let detail = json!({ "request": request, "reason": new.reason, "expected": new.expected });
     let mut tx = begin(pool).await?;
     restored::wait_for_restoring(&mut tx).await?;
@@ -105,7 +106,7 @@ pub async fn run(pool: PgPool, keys: Arc<DataKeys>, buckets: Buckets, poller: Po
         &pool,
         sql::RUNNING,
         (&poller, &[WorkFlag::Erasures]),
-        TICK,
+        STEP_INTERVAL,
         advance,
     )
     .await;
@@ -123,37 +124,39 @@ async fn advance(
         after: running.cursor,
         last: running.scope.last,
     };
+
     let next = || {
         search(
             pool,
             keys,
             &running.scope,
-            (range, BATCH),
-            Instant::now() + READING,
+            (range, BATCH_SIZE),
+            Instant::now() + KEY_READ_TIMEOUT,
         )
     };
+
     let Some(mut found) = next().await? else {
         return Ok(true);
     };
     if found.is_last() {
         let mut archive_error = None;
-        let (why, goes_on) = match buckets.clean(pool, keys, &running).await? {
-            Cleaning::Done => (None, true),
-            Cleaning::Going(why) => (Some(why), true),
-            Cleaning::Waiting(why) => (Some(why), false),
-            Cleaning::ArchiveFailed(error) => {
+        let (why, can_continue) = match buckets.clean(pool, keys, &running).await? {
+            CleanupStatus::Done => (None, true),
+            CleanupStatus::InProgress(why) => (Some(why), true),
+            CleanupStatus::Waiting(why) => (Some(why), false),
+            CleanupStatus::ArchiveFailed(error) => {
                 let why = format!("the archive: {error}");
                 archive_error = Some(error);
                 (Some(why), false)
             }
-            Cleaning::Elsewhere => return Ok(false),
+            CleanupStatus::LeftToOthers => return Ok(false),
         };
         query(pool, async |conn| {
-            sql::wait_for(conn, running.id, why.as_deref(), archive_error.as_deref()).await
+            sql::set_wait_reason(conn, running.id, why.as_deref(), archive_error.as_deref()).await
         })
         .await?;
         if why.is_some() {
-            return Ok(goes_on);
+            return Ok(can_continue);
         }
         // Since the first search, a request may have moved from the bucket log into the database.
         let Some(again) = next().await? else {
@@ -164,14 +167,16 @@ async fn advance(
         }
         found = again;
     }
+
     if running.unfinished {
         cancel_jobs(
             pool,
-            &found.families.judge(true).cancelled,
+            &found.families.decide(true).cancelled,
             &running.asked_by,
         )
         .await?;
     }
+
     // The keys of handlers are needed to find their lanes.
     stored_keys::read(pool, keys, &found.families.ids()).await?;
     erase_batch(pool, &running, &found).await.map(|()| true)
@@ -209,10 +214,12 @@ async fn search(
         }
         false => None,
     };
+
     let range = range.up_to(reach, Order::OldestFirst);
     if by_key && !stored_keys::read_range(pool, keys, (range, scope.source), deadline).await? {
         return Ok(None);
     }
+
     let hint = SearchHint::new(scope.ids.as_deref(), scope.ordering_key.as_deref(), None);
     let prefilter = Prefilter::new(
         &mut *single(pool).await?,
@@ -221,20 +228,29 @@ async fn search(
         scope.tenant.as_deref(),
     )
     .await?;
+
     // Where most candidates match, more than `limit` of them would be found again in the next step.
-    let most = if scope.event.is_none() && (prefilter.sources.is_some() || by_key) {
+    let max_examined = if scope.event.is_none() && (prefilter.sources.is_some() || by_key) {
         limit
     } else {
         EXAMINED
     };
+
     let mut has_read = false;
     loop {
         let mut tx = begin(pool).await?;
         ordering_keys::without_jit(&mut tx).await?;
-        let window = lookup::window(&mut tx, &prefilter, (range, Order::OldestFirst), most).await?;
+        let window = lookup::window(
+            &mut tx,
+            &prefilter,
+            (range, Order::OldestFirst),
+            max_examined,
+        )
+        .await?;
         let ids = content::next(&mut tx, &window, scope, limit).await?;
-        let families = Families::of(&mut tx, scope, &ids).await?;
+        let families = Families::load(&mut tx, scope, &ids).await?;
         tx.commit().await?;
+
         // A delivery with unread keys counts as held. Read its keys, and look again.
         if has_read || !stored_keys::read(pool, keys, &families.held()).await? {
             let end = if ids.len() as i64 == limit {
@@ -282,8 +298,8 @@ async fn erase_batch(pool: &PgPool, running: &RunningErasure, found: &Matches) -
     if !bulk::move_cursor::<Erasure>(&mut tx, running.id, running.cursor, Some(end)).await? {
         return Ok(());
     }
-    let verdict = erase_locked(&mut tx, running, &found.ids, &found.families.ids()).await?;
-    sql::tally(&mut tx, running.id, &verdict).await?;
+    let decision = erase_locked(&mut tx, running, &found.ids, &found.families.ids()).await?;
+    sql::add_counts(&mut tx, running.id, &decision).await?;
     tx.commit().await
 }
 
@@ -294,25 +310,27 @@ async fn erase_locked(
     running: &RunningErasure,
     roots: &[Uuid],
     members: &[Uuid],
-) -> sqlx::Result<Verdict> {
+) -> sqlx::Result<Decision> {
     // While the deliveries are locked, no replay can queue jobs for them, and no redelivery can requeue their dead
     // jobs.
     deliveries::lock(tx, members).await?;
     content::lock_dead(tx, members).await?;
-    let mut families = Families::of(tx, &running.scope, roots).await?;
-    families.trust_only(members);
-    let verdict = families.judge(false);
-    let free: Vec<Uuid> = verdict.erased.iter().copied().collect();
-    if !free.is_empty() {
+    let mut families = Families::load(tx, &running.scope, roots).await?;
+    families.mark_unlocked_busy(members);
+    let decision = families.decide(false);
+    let erasable: Vec<Uuid> = decision.erased.iter().copied().collect();
+    if !erasable.is_empty() {
         let mut keys: BTreeMap<i32, Vec<String>> = BTreeMap::new();
-        for (source, key) in ordering_keys::for_deliveries(tx, &free).await? {
+        for (source, key) in ordering_keys::for_deliveries(tx, &erasable).await? {
             keys.entry(source).or_default().push(key);
         }
+
         let lanes = lanes(tx, &keys).await?;
-        content::erase(tx, &free, &lanes).await?;
-        archive::owe(tx, running.id, &free, &families.messages_of(&verdict)).await?;
+        content::erase(tx, &erasable, &lanes).await?;
+        archive::add_follow_ups(tx, running.id, &erasable, &families.messages_of(&decision))
+            .await?;
     }
-    Ok(verdict)
+    Ok(decision)
 }
 
 /// Returns the lanes that any handler may have for these keys, which are given for each source. A lane's label
@@ -342,9 +360,11 @@ async fn idle_lanes(conn: &mut PgConnection, scope: &Scope) -> sqlx::Result<Vec<
     if names_no_owner || scope.event.is_some() || scope.ids.is_some() || !scope.after.is_nil() {
         return Ok(Vec::new());
     }
-    let subscriptions = sql::subscriptions_in(conn, scope, LOOKED_UP + 1).await?;
+    let subscriptions = sql::subscriptions_in(conn, scope, MAX_LANE_LOOKUPS + 1).await?;
     let lanes = match &scope.ordering_key {
-        Some(key) if subscriptions.len() <= LOOKED_UP && !tenants::are_read(conn).await? => {
+        Some(key)
+            if subscriptions.len() <= MAX_LANE_LOOKUPS && !tenants::are_read(conn).await? =>
+        {
             subscriptions
                 .into_iter()
                 .map(|id| lane(id, Some(key)).0)
@@ -385,15 +405,16 @@ async fn finish(pool: &PgPool, keys: &DataKeys, running: &RunningErasure) -> sql
         let mut tx = begin(pool).await?;
         ordering_keys::without_jit(&mut tx).await?;
         legal_hold::keep_out(&mut tx).await?;
-        let covered = content::refusals(&mut tx, &running.scope, after, BATCH).await?;
+        let covered = content::refusals(&mut tx, &running.scope, after, BATCH_SIZE).await?;
         if let Some(last) = covered.last() {
             after = *last;
             erased_requests::record_event_ids(&mut tx, keys, &covered).await?;
             let gone = refusals::delete(&mut tx, &covered).await?;
-            sql::tally_rest(&mut tx, running.id, gone, 0, None).await?;
+            sql::add_final_counts(&mut tx, running.id, gone, 0, None).await?;
             tx.commit().await?;
             continue;
         }
+
         if !sql::is_current(&mut tx, running).await? {
             return Ok(());
         }
@@ -402,8 +423,9 @@ async fn finish(pool: &PgPool, keys: &DataKeys, running: &RunningErasure) -> sql
         } else {
             0
         };
+
         let (_, held) = content::count_refusals(&mut tx, &running.scope).await?;
-        sql::tally_rest(&mut tx, running.id, 0, messages, Some(held)).await?;
+        sql::add_final_counts(&mut tx, running.id, 0, messages, Some(held)).await?;
         bulk::move_cursor::<Erasure>(&mut tx, running.id, running.cursor, None).await?;
         return tx.commit().await;
     }

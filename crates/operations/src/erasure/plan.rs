@@ -1,4 +1,5 @@
-//! Counts what an erasure would remove, by taking the erasure's own steps without changing anything that they select.
+//! Counts what an erasure would remove, for its dry run. It uses the same search and decisions as the erasure itself,
+//! so that the two agree.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -37,6 +38,7 @@ pub(crate) async fn plan(
     let deadline = Instant::now() + limit;
     let mut range = scope.range();
     let mut plan = ErasurePlan::default();
+
     // The deliveries that the erasure would erase with an earlier one, before its search reaches them.
     let mut ahead = BTreeSet::new();
     let mut messages = BTreeSet::new();
@@ -44,13 +46,13 @@ pub(crate) async fn plan(
         let Some(mut found) = search(pool, keys, scope, (range, EXAMINED), deadline).await? else {
             return Ok(None);
         };
-        found.families.leave_out(&ahead);
-        let verdict = found.families.judge(unfinished);
-        plan.deliveries += verdict.erased.len() as i64;
-        plan.unfinished += (verdict.unfinished + verdict.cancelled.len()) as i64;
-        plan.left_unfinished += verdict.unfinished as i64;
-        plan.held += verdict.held as i64;
-        messages.extend(found.families.messages_of(&verdict));
+        found.families.exclude(&ahead);
+        let decision = found.families.decide(unfinished);
+        plan.deliveries += decision.erased.len() as i64;
+        plan.unfinished += (decision.unfinished + decision.cancelled.len()) as i64;
+        plan.left_unfinished += decision.unfinished as i64;
+        plan.held += decision.held as i64;
+        messages.extend(found.families.messages_of(&decision));
         let times = || {
             found
                 .families
@@ -64,13 +66,13 @@ pub(crate) async fn plan(
         if Instant::now() > deadline {
             return Ok(None);
         }
-        ahead.extend(verdict.erased);
+        ahead.extend(decision.erased);
         ahead.retain(|id| *id > end);
         range.after = end;
     }
-    let reach = (pool, &**keys, settings.configured.archive.as_ref());
+
     archive::count(
-        reach,
+        (pool, &**keys, settings.configured.archive.as_ref()),
         (scope, unfinished),
         messages,
         deadline.into(),

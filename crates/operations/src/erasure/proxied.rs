@@ -1,7 +1,7 @@
-//! Erases what proxies keep of requests and responses.
+//! Erases the requests and responses that proxies have stored.
 //!
-//! A proxied request has no source, tenant, type or ordering key. So only a filter of time and key selects it, and it has
-//! a key if that is written anywhere in what is stored, as a word of its own. Legal holds select it in the same way.
+//! A proxied request has no source, tenant, event type or ordering key. So only an erasure by time or key selects it,
+//! and it matches a key that appears as a whole word anywhere in its stored content. Legal holds match in the same way.
 
 use std::time::Instant;
 
@@ -22,12 +22,12 @@ use crate::approval::proxied::reject_erased;
 use crate::legal_hold;
 
 /// A response may have a megabyte.
-const PAGE: i64 = 50;
+const PAGE_SIZE: i64 = 50;
 
 /// The rows of one page that a filter selects.
 #[derive(Default)]
 struct Selected {
-    free: Vec<Content>,
+    erasable: Vec<Content>,
     held: i64,
     /// Where the next page begins.
     next: Option<Uuid>,
@@ -41,34 +41,37 @@ async fn select(
     conn: &mut PgConnection,
     keys: &DataKeys,
     scope: &Scope,
-    at: (Table, Uuid),
+    table: Table,
+    after: Uuid,
 ) -> sqlx::Result<Selected> {
     let query = "\
          select source, event, ordering_key, ids, after, last, tenant from hookgate.legal_holds where released_at is null";
     let mut holds: Vec<Scope> = sql!(query).all(conn).await?;
     holds.retain(may_select);
-    let page = store::page(conn, at.0, at.1, PAGE).await?;
+    let page = store::page(conn, table, after, PAGE_SIZE).await?;
     let mut selected = Selected {
         next: page.last().map(|row| row.id),
         ..Selected::default()
     };
+
     for mut row in page {
         let id = first_id_at(row.received_at);
         let is_in_time = |scope: &Scope| scope.after <= id && id <= scope.last;
         if !is_in_time(scope) {
             continue;
         }
-        let mut content = opened(
+
+        let mut content = decrypt(
             conn,
             keys,
             row.sealed_as,
             row.text.take(),
             row.bytes.take(),
-            at.0 == Table::Keys,
+            table == Table::Keys,
         )
         .await?;
         content.extend(
-            opened(
+            decrypt(
                 conn,
                 keys,
                 row.key.unwrap_or_default(),
@@ -83,19 +86,20 @@ async fn select(
                 && scope
                     .ordering_key
                     .as_ref()
-                    .is_none_or(|key| has(&content, key))
+                    .is_none_or(|key| contains_key(&content, key))
         };
+
         match covers(scope) {
             true if holds.iter().any(covers) => selected.held += 1,
-            true => selected.free.push(row),
+            true => selected.erasable.push(row),
             false => {}
         }
     }
     Ok(selected)
 }
 
-/// Both parts, each in a line of its own.
-async fn opened(
+/// Decrypts a stored text and stored bytes, and joins them with newlines for searching.
+async fn decrypt(
     conn: &mut PgConnection,
     keys: &DataKeys,
     id: Uuid,
@@ -112,6 +116,7 @@ async fn opened(
         },
         None => Vec::new(),
     };
+
     let bytes = if is_response {
         without_counters(&bytes)
     } else {
@@ -120,7 +125,7 @@ async fn opened(
     Ok([text.unwrap_or_default().into_bytes(), bytes, Vec::new()].join(&b'\n'))
 }
 
-/// A stored response without the headers whose numbers every response has.
+/// Removes headers such as `content-length` from a stored response, because a numeric key could match them by chance.
 fn without_counters(response: &[u8]) -> Vec<u8> {
     let mut lines = response.split_inclusive(|byte| *byte == b'\n');
     let may_name = |line: &&[u8]| {
@@ -141,33 +146,41 @@ fn without_counters(response: &[u8]) -> Vec<u8> {
     head.into_iter().chain(lines).flatten().copied().collect()
 }
 
-/// Whether `key` stands in the content, also with the escapes of a URL or of JSON, and not as a part of a longer id or
-/// address.
-fn has(content: &[u8], key: &str) -> bool {
-    fn goes_on(mut beside: impl Iterator<Item = char> + Clone, key: &str) -> bool {
-        let mut next = beside.clone();
-        let is_in_a_date = matches!(
-            (next.next(), next.next()),
-            (Some('-' | ':'), Some('0'..='9'))
-        );
-        is_in_a_date && key.len() <= 4 && key.bytes().all(|it| it.is_ascii_digit())
-            || beside
-                .find(|it| !matches!(it, '.' | '@'))
-                .is_some_and(|it| it.is_alphanumeric() || it == '_')
-    }
-    let is_in = |text: &str| {
-        let mut places = text.match_indices(key).map(|(at, _)| at);
-        places.any(|at| {
-            !goes_on(text[..at].chars().rev(), key) && !goes_on(text[at + key.len()..].chars(), key)
-        })
-    };
+/// Whether `key` appears in the content as a whole word. It may be URL-encoded or JSON-escaped.
+fn contains_key(content: &[u8], key: &str) -> bool {
     let text = String::from_utf8_lossy(content);
     // The start of a body is stored as a string in JSON, and so is escaped twice.
     let once = unescaped(&text);
-    is_in(&text)
-        || is_in(&once)
-        || is_in(&unescaped(&once))
-        || is_in(&percent_decode(content).decode_utf8_lossy())
+
+    contains_word(&text, key)
+        || contains_word(&once, key)
+        || contains_word(&unescaped(&once), key)
+        || contains_word(&percent_decode(content).decode_utf8_lossy(), key)
+}
+
+fn contains_word(text: &str, key: &str) -> bool {
+    text.match_indices(key).any(|(at, _)| {
+        let before = text[..at].chars().rev();
+        let after = text[at + key.len()..].chars();
+        !word_continues(before, key) && !word_continues(after, key)
+    })
+}
+
+/// Whether the characters next to `key`, read outwards, make it part of a longer id, email address, date or time.
+fn word_continues(mut adjacent: impl Iterator<Item = char> + Clone, key: &str) -> bool {
+    let is_short_number = key.len() <= 4 && key.bytes().all(|byte| byte.is_ascii_digit());
+    let mut next = adjacent.clone();
+    let looks_like_date = matches!(
+        (next.next(), next.next()),
+        (Some('-' | ':'), Some('0'..='9'))
+    );
+    if is_short_number && looks_like_date {
+        return true;
+    }
+
+    adjacent
+        .find(|c| !matches!(c, '.' | '@'))
+        .is_some_and(|c| c.is_alphanumeric() || c == '_')
 }
 
 /// Resolves the escapes of JSON, in a text that need not be JSON.
@@ -175,6 +188,7 @@ fn unescaped(mut text: &str) -> String {
     let mut plain = String::new();
     while let Some(at) = text.find('\\') {
         plain += &text[..at];
+
         // Two characters, six, or a pair of surrogates.
         let read = |length: usize| {
             Some((
@@ -183,6 +197,7 @@ fn unescaped(mut text: &str) -> String {
                 length,
             ))
         };
+
         let (character, length) = [2, 6, 12]
             .into_iter()
             .find_map(read)
@@ -200,23 +215,23 @@ pub(super) async fn count(
     scope: &Scope,
     deadline: Instant,
 ) -> sqlx::Result<(i64, i64, bool)> {
-    let (mut free, mut held) = (0, 0);
+    let (mut erasable, mut held) = (0, 0);
     for table in [Table::Holds, Table::Keys]
         .into_iter()
         .filter(|_| may_select(scope))
     {
         let mut next = Some(Uuid::nil());
         while let Some(after) = next {
-            let selected = select(&mut *single(pool).await?, keys, scope, (table, after)).await?;
-            free += selected.free.len() as i64;
+            let selected = select(&mut *single(pool).await?, keys, scope, table, after).await?;
+            erasable += selected.erasable.len() as i64;
             held += selected.held;
             next = selected.next;
             if next.is_some() && Instant::now() > deadline {
-                return Ok((free, held, false));
+                return Ok((erasable, held, false));
             }
         }
     }
-    Ok((free, held, true))
+    Ok((erasable, held, true))
 }
 
 /// A request that waits for approval is rejected, since nobody could see what they approve. Transaction: each page
@@ -235,11 +250,11 @@ pub(super) async fn erase(
         while let Some(after) = next {
             let mut tx = begin(pool).await?;
             legal_hold::keep_out(&mut tx).await?;
-            let selected = select(&mut tx, keys, &running.scope, (table, after)).await?;
-            for hold in selected.free.iter().filter_map(|row| row.awaits) {
+            let selected = select(&mut tx, keys, &running.scope, table, after).await?;
+            for hold in selected.erasable.iter().filter_map(|row| row.awaits) {
                 reject_erased(&mut tx, hold, &running.asked_by).await?;
             }
-            let ids: Vec<Uuid> = selected.free.iter().map(|row| row.id).collect();
+            let ids: Vec<Uuid> = selected.erasable.iter().map(|row| row.id).collect();
             held += selected.held;
             if !ids.is_empty() || selected.held > 0 {
                 store::erase(&mut tx, table, &ids).await?;
@@ -265,16 +280,22 @@ mod tests {
             "cus_10 cus_1-refund",
             "a=cus%5F1&b",
         ] {
-            assert!(super::has(content.as_bytes(), "cus_1"), "{content}");
+            assert!(
+                super::contains_key(content.as_bytes(), "cus_1"),
+                "{content}"
+            );
         }
         for content in [r#""for\nM\u00fcller.""#, r#""\"M\\u00fcller\"""#] {
-            assert!(super::has(content.as_bytes(), "Müller"), "{content}");
+            assert!(
+                super::contains_key(content.as_bytes(), "Müller"),
+                "{content}"
+            );
         }
         let response = super::without_counters(
             b"x-ratelimit-limit:50\nx-user:7\n\n{\"limit\":8,\"at\":\"2026-12-31\"}",
         );
         assert_eq!(
-            ["50", "7", "8", "12"].map(|key| super::has(&response, key)),
+            ["50", "7", "8", "12"].map(|key| super::contains_key(&response, key)),
             [false, true, true, false]
         );
         for content in [
@@ -285,7 +306,10 @@ mod tests {
             "cus_1@x.test",
             "",
         ] {
-            assert!(!super::has(content.as_bytes(), "cus_1"), "{content}");
+            assert!(
+                !super::contains_key(content.as_bytes(), "cus_1"),
+                "{content}"
+            );
         }
     }
 }

@@ -46,7 +46,7 @@ pub async fn ask(
     let scope = asked.filter.scope(&mut reading, end).await?;
     if may_join
         && !asked.plan
-        && let Some(there) = sql::same(&mut reading, &request).await?
+        && let Some(there) = sql::find_identical(&mut reading, &request).await?
     {
         return Ok(Started::Same(there));
     }
@@ -57,6 +57,7 @@ pub async fn ask(
              if a handler's `ordering_key` is new",
         ));
     };
+
     let caveat = operator
         .settings()
         .configured
@@ -77,6 +78,7 @@ pub async fn ask(
         }
         return Ok(Started::Planned(ErasurePlan { caveat, ..plan }));
     }
+
     let expected = plan.confirmed(&asked.filter, asked.count)?;
     let new = NewErasure {
         asked_by: actor,

@@ -9,7 +9,7 @@ use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
 use super::api::Erasure;
-use super::families::Verdict;
+use super::families::Decision;
 use crate::numbered::Numbered;
 use hookgate_api::ApiError;
 
@@ -78,7 +78,7 @@ pub(super) async fn insert(
 }
 
 /// Returns the running erasure that was started with an identical request, if there is one.
-pub(super) async fn same(
+pub(super) async fn find_identical(
     conn: &mut PgConnection,
     request: &Value,
 ) -> sqlx::Result<Option<Erasure>> {
@@ -140,11 +140,13 @@ pub(super) async fn subscriptions_in(
     } else {
         "$1::int is null"
     };
+
     let of_tenant = if scope.tenant.is_some() {
         "s.tenant = $2"
     } else {
         "$2::text is null"
     };
+
     let query = format!(
         "select u.id from hookgate.sources s
           cross join lateral (select id from hookgate.subscriptions where source = s.id offset 0) u
@@ -203,7 +205,7 @@ pub(super) async fn abandoned_lanes(
 }
 
 /// Stores what the erasure waits for, if that has changed.
-pub(super) async fn wait_for(
+pub(super) async fn set_wait_reason(
     conn: &mut PgConnection,
     id: i64,
     what: Option<&str>,
@@ -217,7 +219,7 @@ pub(super) async fn wait_for(
 
 /// Adds to the number of requests that were deleted from what the bucket log has set aside. Returns `false` if the
 /// erasure no longer runs. Locks its row, so that two gateways do not count the same request.
-pub(super) async fn tally_set_aside(
+pub(super) async fn add_set_aside_count(
     conn: &mut PgConnection,
     id: i64,
     requests: i64,
@@ -227,7 +229,7 @@ pub(super) async fn tally_set_aside(
 }
 
 /// Stores the number of objects that the erasure has to leave among those that the bucket log has set aside.
-pub(super) async fn leave_set_aside(
+pub(super) async fn store_left_set_aside(
     conn: &mut PgConnection,
     id: i64,
     objects: i64,
@@ -238,7 +240,11 @@ pub(super) async fn leave_set_aside(
 }
 
 /// Adds a batch's counts to the erasure's progress counters.
-pub(super) async fn tally(conn: &mut PgConnection, id: i64, done: &Verdict) -> sqlx::Result<()> {
+pub(super) async fn add_counts(
+    conn: &mut PgConnection,
+    id: i64,
+    done: &Decision,
+) -> sqlx::Result<()> {
     let query = "\
          update hookgate.erasures
             set erased = erased + $2, left_unfinished = left_unfinished + $3, left_held = left_held + $4 where id = $1";
@@ -255,7 +261,7 @@ pub(super) async fn tally(conn: &mut PgConnection, id: i64, done: &Verdict) -> s
 
 /// Adds to the numbers of refused requests and of messages that the erasure has deleted. `held` is the number of
 /// refused requests that it left, once that is known.
-pub(super) async fn tally_rest(
+pub(super) async fn add_final_counts(
     conn: &mut PgConnection,
     id: i64,
     refusals: u64,

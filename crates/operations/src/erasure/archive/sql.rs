@@ -1,5 +1,7 @@
-//! Queries for an erasure's progress in the archive: its cursor over the catalog, and its *debts*. These are deliveries
-//! to erase there that the cursor would not find, because they are messages or because it has passed them.
+//! Stores an erasure's progress in the archive: its cursor over the catalog, and its *follow-ups*.
+//!
+//! A follow-up (table `erasure_debts`) is an archived delivery that must be erased although the scan would miss it. It
+//! is either a message that an erased delivery published, or in an object that the cursor has already passed.
 
 use chrono::{DateTime, Utc};
 use hookgate_config::OUTBOX;
@@ -9,7 +11,7 @@ use hookgate_store::sql::sql;
 use sqlx::{AssertSqlSafe, PgConnection};
 use uuid::Uuid;
 
-use crate::erasure::shelf::Roots;
+use crate::erasure::archive_index::Roots;
 use hookgate_archive::{Object, catalog};
 
 /// SQL `from` and `where` clauses: the objects `o` that may have deliveries with content in the scope $1 to $7.
@@ -22,14 +24,14 @@ fn in_scope() -> String {
     )
 }
 
-/// SQL condition: the object `o` may have the debt `e`.
-const HAS_DEBT: &str =
+/// SQL condition: the object `o` may have the follow-up `e`.
+const HAS_FOLLOW_UP: &str =
     "(o.source, o.day) = (e.source, e.day) and e.delivery between o.first_id and o.last_id
                         and o.state in ('copied', 'stored')";
 
-/// Notes that deliveries were erased in Postgres. `messages` become debts, and so do `matches` if the archive has been
+/// Notes that deliveries were erased in Postgres. `messages` become follow-ups, and so do `matches` if the archive has been
 /// searched before. Uploads that are under way may have any of them.
-pub(crate) async fn owe(
+pub(crate) async fn add_follow_ups(
     conn: &mut PgConnection,
     id: i64,
     matches: &[Uuid],
@@ -37,24 +39,25 @@ pub(crate) async fn owe(
 ) -> sqlx::Result<()> {
     let query = "update hookgate.erasures set quiet_since = null where id = $1 returning archive_cursor > 0";
     let has_searched: bool = sql!(query, id).value(conn).await?;
-    let debts = [messages, if has_searched { matches } else { &[] }].concat();
-    if debts.is_empty() {
+    let follow_ups = [messages, if has_searched { matches } else { &[] }].concat();
+    if follow_ups.is_empty() {
         return Ok(());
     }
+
     let query = "\
          insert into hookgate.erasure_debts (erasure, delivery, source, day)
          select $1, n.id, coalesce((select s.name from hookgate.deliveries d join hookgate.sources s on s.id = d.source
                                      where d.id = n.id and d.id = any($2) limit 1), $4), n.day
            from unnest($2::uuid[], $3::date[]) as n(id, day) where n.day < (now() at time zone 'UTC')::date
              on conflict do nothing";
-    let days: Vec<_> = debts
+    let days: Vec<_> = follow_ups
         .iter()
         .map(|id| stamped_at(*id).map(|at| at.date_naive()))
         .collect();
-    sql!(query, id, &debts, days, OUTBOX).run(conn).await
+    sql!(query, id, &follow_ups, days, OUTBOX).run(conn).await
 }
 
-/// Whether the erasure has anything to do in the archive, or to wait for. If not, forgets its debts.
+/// Whether the erasure has anything to do in the archive, or to wait for. If not, forgets its follow-ups.
 pub(super) async fn has_work(
     conn: &mut PgConnection,
     id: i64,
@@ -63,7 +66,7 @@ pub(super) async fn has_work(
     let query = format!(
         "with work as (
              select exists (select {} and id > (select archive_cursor from hookgate.erasures where id = $8))
-                    or exists (select from hookgate.erasure_debts e join hookgate.archive_objects o on {HAS_DEBT}
+                    or exists (select from hookgate.erasure_debts e join hookgate.archive_objects o on {HAS_FOLLOW_UP}
                                 where e.erasure = $8)
                     -- An upload has no ids yet. Former versions of messages' objects may have what was erased here.
                     or exists (select from hookgate.archive_objects o
@@ -83,7 +86,7 @@ pub(super) async fn has_work(
 }
 
 /// Whether the erasure says what it waits for.
-pub(super) async fn says_why(conn: &mut PgConnection, id: i64) -> sqlx::Result<bool> {
+pub(super) async fn has_wait_reason(conn: &mut PgConnection, id: i64) -> sqlx::Result<bool> {
     sql!(
         "select waits_for is not null from hookgate.erasures where id = $1",
         id
@@ -92,7 +95,7 @@ pub(super) async fn says_why(conn: &mut PgConnection, id: i64) -> sqlx::Result<b
     .await
 }
 
-/// Returns a time after the erasure's last change, its cursor, and [`says_why`].
+/// Returns a time after the erasure's last change, its cursor, and [`has_wait_reason`].
 pub(super) async fn begin_step(
     conn: &mut PgConnection,
     id: i64,
@@ -147,14 +150,14 @@ pub(super) async fn deliveries_after(
     sql!(AssertSqlSafe(query), scope, after).value(conn).await
 }
 
-/// The debts that one object may have, with their source.
-pub(super) async fn next_debts(
+/// The follow-ups that one object may have, with their source.
+pub(super) async fn next_follow_ups(
     conn: &mut PgConnection,
     id: i64,
 ) -> sqlx::Result<Option<(String, Vec<Uuid>)>> {
     let query = format!(
-        "select o.source, array(select delivery from hookgate.erasure_debts e where e.erasure = $1 and {HAS_DEBT})
-           from (select o.* from hookgate.erasure_debts e join hookgate.archive_objects o on {HAS_DEBT}
+        "select o.source, array(select delivery from hookgate.erasure_debts e where e.erasure = $1 and {HAS_FOLLOW_UP})
+           from (select o.* from hookgate.erasure_debts e join hookgate.archive_objects o on {HAS_FOLLOW_UP}
                   where e.erasure = $1 limit 1) o"
     );
     sql!(AssertSqlSafe(query), id).optional(conn).await
@@ -167,7 +170,7 @@ pub(super) async fn lock_running(tx: &mut PgConnection, id: i64) -> sqlx::Result
 }
 
 /// Notes a change, which has erased this many deliveries. `archived` of them were only in the archive.
-pub(super) async fn tally(
+pub(super) async fn add_counts(
     tx: &mut PgConnection,
     id: i64,
     erased: usize,
@@ -181,7 +184,7 @@ pub(super) async fn tally(
 
 /// Notes that the roots are dealt with, and counts those that stay, unless another gateway has done so. `cursor` is
 /// where the step began.
-pub(super) async fn pass(
+pub(super) async fn advance_cursor(
     conn: &mut PgConnection,
     id: i64,
     (cursor, roots): (i64, &Roots),
@@ -189,7 +192,7 @@ pub(super) async fn pass(
 ) -> sqlx::Result<()> {
     let (next, paid) = match roots {
         Roots::Matches(object) => (object.id, &[][..]),
-        Roots::Debts(_, ids) => (cursor, ids.as_slice()),
+        Roots::FollowUps(_, ids) => (cursor, ids.as_slice()),
     };
     let query = "\
          with paid as (delete from hookgate.erasure_debts where erasure = $1 and delivery = any($4) returning 1)

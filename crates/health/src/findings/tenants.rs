@@ -1,4 +1,5 @@
-//! Finds the events of sources with `tenant_from` that no tenant's pause, limit or token reaches.
+//! Finds problems at sources with `tenant_from`: events without a single tenant, and events to which their tenant's
+//! pause does not apply.
 
 use hookgate_base::counted;
 use hookgate_config::findings::kinds;
@@ -9,12 +10,13 @@ use sqlx::PgConnection;
 use super::Finding;
 
 /// How many of the newest deliveries and of the oldest jobs are read.
-const EXAMINED: i64 = 5_000;
+const SAMPLE_SIZE: i64 = 5_000;
 
 pub(super) async fn missing(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
     if !tenants::are_read(conn).await? {
         return Ok(Vec::new());
     }
+
     let query = "\
          with recent as (
              select source, count(*) filter (where tenants > 1) as mixed, case when max(tenants) = 0 then count(tenants) end as bare
@@ -60,7 +62,7 @@ pub(super) async fn missing(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding
             ),
         ]
     };
-    Ok(sql!(query, EXAMINED)
+    Ok(sql!(query, SAMPLE_SIZE)
         .all(conn)
         .await?
         .into_iter()

@@ -12,9 +12,9 @@ use sqlx::PgConnection;
 use super::Finding;
 
 /// For this long, a failure or a missing event may pass by itself, and causes no alert.
-const PATIENCE: TimeDelta = TimeDelta::minutes(5);
+const GRACE_PERIOD: TimeDelta = TimeDelta::minutes(5);
 /// So many failures in a row cause an alert sooner.
-const FAILURES: i32 = 3;
+const FAILURE_THRESHOLD: i32 = 3;
 /// How long it is mentioned that events had to be recovered.
 const RECENT: TimeDelta = TimeDelta::hours(1);
 
@@ -70,7 +70,7 @@ fn missing(state: &Completeness) -> Option<Finding> {
     let finding = finding
         .count(*missing)
         .detail(json!({ "events": missing, "since": since, "reason": why }));
-    Some(if why.is_some() || is_older(state, *since, PATIENCE) {
+    Some(if why.is_some() || is_older(state, *since, GRACE_PERIOD) {
         finding
     } else {
         finding.notice()
@@ -110,7 +110,7 @@ fn failing(state: &Completeness) -> Option<Finding> {
     let finding = Finding::new(&kinds::REPAIR_FAILING, source, summary);
     let finding = finding.detail(json!({ "since": since, "reason": failure }));
     Some(
-        if *failures >= FAILURES || is_older(state, *since, PATIENCE) {
+        if *failures >= FAILURE_THRESHOLD || is_older(state, *since, GRACE_PERIOD) {
             finding
         } else {
             finding.notice()
@@ -125,7 +125,7 @@ fn overdue(state: &Completeness) -> Option<Finding> {
     let summary = format!("Reconciliation of source {source} is {minutes} minutes overdue");
     let finding =
         Finding::new(&kinds::REPAIR_OVERDUE, source, summary).detail(json!({ "since": since }));
-    is_older(state, Some(since), PATIENCE).then_some(finding)
+    is_older(state, Some(since), GRACE_PERIOD).then_some(finding)
 }
 
 /// Nothing is lost, so this needs no attention. But it causes an event, because repair would otherwise hide a broken

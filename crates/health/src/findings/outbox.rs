@@ -12,7 +12,7 @@ use sqlx::PgConnection;
 use super::Finding;
 
 /// How long a message may wait in the outbox before it counts as late.
-const LATE: Duration = Duration::from_secs(60);
+const LATE_AFTER: Duration = Duration::from_secs(60);
 
 pub(super) async fn late(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
     let finding = |(messages, seconds): (i64, i64)| {
@@ -26,7 +26,7 @@ pub(super) async fn late(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> 
             .count(messages)
             .detail(json!({ "messages": messages, "seconds": seconds }))
     };
-    Ok(outbox::late(conn, LATE)
+    Ok(outbox::late(conn, LATE_AFTER)
         .await?
         .into_iter()
         .map(finding)

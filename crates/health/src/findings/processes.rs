@@ -88,7 +88,7 @@ pub(super) async fn configuration(conn: &mut PgConnection) -> sqlx::Result<Vec<F
 
 /// How to run the events that another file has dropped, and what a person must know first. No rule can tell which of
 /// them are still wanted.
-pub fn replaying_dropped(handler: &str) -> String {
+pub fn advice_for_dropped_events(handler: &str) -> String {
     format!(
         "To run an event that a script skipped, use `hookgate replay ID --handler {handler}`; for many, use `--since` with \
          `--plan`. An event that `order = \"latest\"` dropped needs `--force`, which overwrites any newer state and repeats \
@@ -120,20 +120,23 @@ pub(super) async fn missed_events(conn: &mut PgConnection) -> sqlx::Result<Vec<F
             run =
                 format!("Check them with `{command} --plan`, then run them with `{command} --yes`");
         }
+
         if dropped == events {
             run = format!("List them with `{command} --plan` and replay them");
         }
         let mut advice = format!("{run}, or dismiss them with `{command} --dismiss`");
         if dropped > 0 {
             summary += &format!("; that configuration's order or script has dropped {dropped}");
-            advice += &format!(". {}", replaying_dropped(&handler));
+            advice += &format!(". {}", advice_for_dropped_events(&handler));
         }
+
         let detail = json!({ "events": events, "doubtful": doubtful, "dropped": dropped, "oldest": oldest, "newest": newest });
         Finding::new(&kinds::HANDLER_MISSED, &handler, summary)
             .advice(advice)
             .count(events)
             .detail(detail)
     };
+
     let mut found: Vec<Finding> = missed::by_handler(conn)
         .await?
         .into_iter()

@@ -7,7 +7,7 @@ use serde_json::json;
 use sqlx::PgConnection;
 
 use super::Finding;
-use crate::failing_steps::{self, ARCHIVE_BUCKET, FailingStep, OF_OTHERS, UNADOPTED};
+use crate::failing_steps::{self, ARCHIVE_BUCKET, FailingStep, UNADOPTED, UNADOPTED_FOREIGN};
 use hookgate_archive::archived;
 
 pub(super) async fn privileges(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
@@ -45,7 +45,7 @@ pub(super) async fn maintenance(conn: &mut PgConnection) -> sqlx::Result<Vec<Fin
                 return Finding::new(&kinds::ARCHIVE_UNADOPTED, "archive", error);
             }
             // Two databases may share the archive's prefix.
-            OF_OTHERS => {
+            UNADOPTED_FOREIGN => {
                 let advice = "If that database was lost, run `hookgate archive adopt`. Until then, restores and erasures miss its objects";
                 return Finding::new(&kinds::ARCHIVE_UNADOPTED, "other databases", error)
                     .advice(advice)
@@ -71,7 +71,8 @@ pub(super) async fn maintenance(conn: &mut PgConnection) -> sqlx::Result<Vec<Fin
             format!("{effect} (task `{step}`): {error}"),
         )
     };
-    let mut findings: Vec<_> = failing_steps::lasting(conn)
+
+    let mut findings: Vec<_> = failing_steps::persistent(conn)
         .await?
         .into_iter()
         .map(finding)

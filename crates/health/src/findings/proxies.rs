@@ -46,7 +46,7 @@ pub(super) async fn held(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> 
 }
 
 /// After how many seconds an approval whose request has not come again needs attention.
-const PATIENCE: i64 = 15 * 60;
+const UNUSED_APPROVAL_SECONDS: i64 = 15 * 60;
 
 /// The approver may believe that it is done.
 pub(super) async fn unsent(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
@@ -61,7 +61,7 @@ pub(super) async fn unsent(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>
             &format!("proxy.{proxy}"),
             format!("Proxy {proxy} has {requests}"),
         );
-        if age < PATIENCE {
+        if age < UNUSED_APPROVAL_SECONDS {
             finding.count(count).info().event_if(false)
         } else {
             finding.count(count)
@@ -86,27 +86,30 @@ pub(super) async fn faults(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>
             summary,
         ));
     }
+
     for (proxy, options, is_in_last_hour) in proxies::rekeyed(conn).await? {
         let what = if proxy.contains('/') {
             "The tool server /"
         } else {
             "Proxy "
         };
+
         let summary = format!(
             "{what}{proxy} has different keys or fewer approval rules than before, so a request may run twice or without approval. \
              What changed: {}",
             options.join(", ")
         );
         let finding = Finding::new(&kinds::PROXY_REKEYED, &format!("proxy.{proxy}"), summary);
-        let is_meant = options
+        let is_intended = options
             .iter()
             .all(|option| option.ends_with(proxies::DECLARED));
-        found.push(if is_in_last_hour && !is_meant {
+        found.push(if is_in_last_hour && !is_intended {
             finding
         } else {
             finding.info()
         });
     }
+
     for (proxy, count) in proxy_holds::unsettled(conn).await? {
         let requests = counted(count, "request", "requests");
         let summary = format!(
@@ -116,6 +119,7 @@ pub(super) async fn faults(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>
             Finding::new(&kinds::PROXY_UNSETTLED, &format!("proxy.{proxy}"), summary).count(count),
         );
     }
+
     for proxy in proxies::restored(conn).await? {
         let summary = format!(
             "Proxy {proxy} may have lost idempotency keys, because the database was restored or has failed over"

@@ -1,4 +1,6 @@
-//! Reads archived deliveries for an erasure or its plan, and follows their families from object to object.
+//! Loads archive objects for an erasure or its plan, and indexes their deliveries in memory. A delivery is erased
+//! together with the messages that it published (its *family*, see `families.rs`), so the objects that contain those
+//! are loaded too.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,26 +16,26 @@ use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
 use super::families::Families;
-use crate::archive::{cipher_of, covering, read};
+use crate::archive::{covering, read, request_cipher};
 use crate::legal_hold;
-use hookgate_archive::archived::{self, Described};
+use hookgate_archive::archived::{self, ArchivedDelivery};
 use hookgate_archive::{Archive, ArchiveError, Object, Record};
 
 /// How many deliveries one statement describes.
-const DESCRIBED: usize = 1_000;
+const BATCH_SIZE: usize = 1_000;
 
 /// An archived delivery that is not erased.
 #[derive(Debug)]
-pub(super) struct Shelved {
-    pub(super) described: Described,
+pub(super) struct IndexEntry {
+    pub(super) described: ArchivedDelivery,
     pub(super) children: Vec<Uuid>,
     pub(super) parents: Vec<Uuid>,
 }
 
 /// What is known of the objects that one step has read. It holds no payloads.
 #[derive(Debug, Default)]
-pub(super) struct Shelf {
-    pub(super) entries: BTreeMap<Uuid, Shelved>,
+pub(super) struct ArchiveIndex {
+    pub(super) entries: BTreeMap<Uuid, IndexEntry>,
     /// Each object as it was read, with the ids of its entries.
     pub(super) objects: BTreeMap<i64, (Object, Vec<Uuid>)>,
 }
@@ -44,41 +46,41 @@ pub(super) enum Roots {
     /// At the deliveries in this object that match the filter.
     Matches(Box<Object>),
     /// At these deliveries of a source, whether they match or not.
-    Debts(String, Vec<Uuid>),
+    FollowUps(String, Vec<Uuid>),
 }
 
 /// Reads the archive for one filter.
 #[derive(Clone, Copy)]
-pub(super) struct Reading<'a> {
+pub(super) struct Loader<'a> {
     pub(super) pool: &'a PgPool,
     pub(super) keys: &'a DataKeys,
     pub(super) archive: &'a Archive,
     pub(super) scope: &'a Scope,
 }
 
-impl Reading<'_> {
+impl Loader<'_> {
     /// Reads the objects that have the roots, and returns the roots' ids.
     pub(super) async fn roots(
         self,
-        shelf: &mut Shelf,
+        archive_index: &mut ArchiveIndex,
         roots: &Roots,
     ) -> Result<Vec<Uuid>, ArchiveError> {
         match roots {
             Roots::Matches(object) => {
-                self.add(shelf, object).await?;
-                Ok(shelf
+                self.add(archive_index, object).await?;
+                Ok(archive_index
                     .entries
                     .iter()
                     .filter(|(_, entry)| entry.described.member.matches)
                     .map(|(id, _)| *id)
                     .collect())
             }
-            Roots::Debts(source, ids) => {
-                self.add_covering(shelf, Some(source), ids).await?;
+            Roots::FollowUps(source, ids) => {
+                self.add_covering(archive_index, Some(source), ids).await?;
                 Ok(ids
                     .iter()
                     .copied()
-                    .filter(|id| shelf.entries.contains_key(id))
+                    .filter(|id| archive_index.entries.contains_key(id))
                     .collect())
             }
         }
@@ -87,21 +89,23 @@ impl Reading<'_> {
     /// Reads the families of `roots`, wherever their members are.
     pub(super) async fn families(
         self,
-        shelf: &mut Shelf,
+        archive_index: &mut ArchiveIndex,
         roots: &[Uuid],
     ) -> Result<Families, ArchiveError> {
         loop {
             let mut tx = begin(self.pool).await?;
             ordering_keys::without_jit(&mut tx).await?;
-            let families = Families::with(&mut tx, self.scope, roots, shelf).await?;
+            let families =
+                Families::load_with_archive(&mut tx, self.scope, roots, archive_index).await?;
             tx.commit().await?;
-            let known = shelf.objects.len();
-            self.add_covering(shelf, Some(OUTBOX), &families.descendants())
+            let known = archive_index.objects.len();
+            self.add_covering(archive_index, Some(OUTBOX), &families.descendants())
                 .await?;
-            self.add_covering(shelf, None, &families.absent_ancestors())
+            self.add_covering(archive_index, None, &families.absent_ancestors())
                 .await?;
+
             // A delivery with unread keys counts as held. Read its keys, and look again.
-            if shelf.objects.len() == known
+            if archive_index.objects.len() == known
                 && !stored_keys::read(self.pool, self.keys, &families.held()).await?
             {
                 return Ok(families);
@@ -111,29 +115,34 @@ impl Reading<'_> {
 
     async fn add_covering(
         self,
-        shelf: &mut Shelf,
+        archive_index: &mut ArchiveIndex,
         source: Option<&str>,
         ids: &[Uuid],
     ) -> Result<(), ArchiveError> {
         let objects = covering(&mut *single(self.pool).await?, source, ids).await?;
         for object in objects {
-            self.add(shelf, &object).await?;
+            self.add(archive_index, &object).await?;
         }
         Ok(())
     }
 
-    async fn add(self, shelf: &mut Shelf, object: &Object) -> Result<(), ArchiveError> {
-        if shelf.objects.contains_key(&object.id)
+    async fn add(
+        self,
+        archive_index: &mut ArchiveIndex,
+        object: &Object,
+    ) -> Result<(), ArchiveError> {
+        if archive_index.objects.contains_key(&object.id)
             || object.contents.erased == object.contents.deliveries
         {
             return Ok(());
         }
+
         let Some((object, mut records)) = read(self.pool, self.archive, object).await? else {
             return Ok(());
         };
         records.retain(|record| record.erased_at.is_none());
         let range = (object.contents.first_id, object.contents.last_id);
-        for records in records.chunks(DESCRIBED) {
+        for records in records.chunks(BATCH_SIZE) {
             let mut tx = begin(self.pool).await?;
             ordering_keys::without_jit(&mut tx).await?;
             let columns = self.columns(&mut tx, records).await?;
@@ -143,9 +152,9 @@ impl Reading<'_> {
                     continue;
                 };
                 let (children, parents) = (record.children.clone(), record.parents.clone());
-                shelf.entries.insert(
+                archive_index.entries.insert(
                     id,
-                    Shelved {
+                    IndexEntry {
                         described,
                         children,
                         parents,
@@ -154,7 +163,7 @@ impl Reading<'_> {
             }
             tx.commit().await?;
         }
-        shelf.objects.insert(
+        archive_index.objects.insert(
             object.id,
             (object, records.iter().map(|record| record.id).collect()),
         );
@@ -171,6 +180,7 @@ impl Reading<'_> {
                 "batch": one.batch, "handler_keys": one.handler_keys,
             })
         };
+
         let mut all: Value = records.iter().map(columns).collect();
         let holds = legal_hold::counts(conn).await?;
         if self.scope.ordering_key.is_none()
@@ -180,12 +190,14 @@ impl Reading<'_> {
         {
             return Ok(all);
         }
+
         for unread in archived::unread(conn, &all).await? {
             let Some((at, record)) =
                 position(records, unread.id).and_then(|at| Some((at, records.get(at)?)))
             else {
                 continue;
             };
+
             let (target, headers, body) = self.request(conn, record).await?;
             let received = RequestParts {
                 method: &record.method,
@@ -193,6 +205,7 @@ impl Reading<'_> {
                 headers: &headers,
                 body: &body,
             };
+
             let events = record.batch.as_ref().and_then(Value::as_array);
             let pointers = events.map_or(vec![None], |all| {
                 all.iter().map(|event| event["pointer"].as_str()).collect()
@@ -222,7 +235,8 @@ impl Reading<'_> {
         let Some(data_key) = request.data_key else {
             return Ok((record.target.clone(), request.headers, request.body));
         };
-        let Some((_, cipher)) = cipher_of(conn, self.keys, record).await? else {
+
+        let Some((_, cipher)) = request_cipher(conn, self.keys, record).await? else {
             return Ok(Default::default());
         };
         Ok(cipher.open_request(
@@ -241,33 +255,34 @@ fn position(records: &[Record], id: Uuid) -> Option<usize> {
     records.binary_search_by_key(&id, |record| record.id).ok()
 }
 
-impl Shelf {
+impl ArchiveIndex {
     /// The objects that have any of these deliveries, each with those that it has. Messages come before the deliveries
     /// that published them, because they can be found only as long as those are not erased.
-    pub(super) fn homes(&self, ids: &BTreeSet<Uuid>) -> Vec<(&Object, Vec<Uuid>)> {
+    pub(super) fn objects_containing(&self, ids: &BTreeSet<Uuid>) -> Vec<(&Object, Vec<Uuid>)> {
         let among = |all: &[Uuid]| {
             all.iter()
                 .copied()
                 .filter(|id| ids.contains(id))
                 .collect::<Vec<_>>()
         };
-        let mut homes: Vec<_> = self
+
+        let mut objects: Vec<_> = self
             .objects
             .values()
             .map(|(object, all)| (object, among(all)))
             .collect();
-        homes.retain(|(_, ids)| !ids.is_empty());
-        homes.sort_by_key(|(object, _)| {
+        objects.retain(|(_, ids)| !ids.is_empty());
+        objects.sort_by_key(|(object, _)| {
             (
                 object.place.source != OUTBOX,
                 std::cmp::Reverse(object.contents.first_id),
             )
         });
-        homes
+        objects
     }
 
     /// The entry of a delivery that is in the archive, and not in Postgres.
-    pub(super) fn only_archived(&self, id: &Uuid) -> Option<&Shelved> {
+    pub(super) fn only_archived(&self, id: &Uuid) -> Option<&IndexEntry> {
         self.entries
             .get(id)
             .filter(|entry| !entry.described.is_stored)

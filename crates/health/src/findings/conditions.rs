@@ -18,13 +18,13 @@ use sqlx::PgConnection;
 use super::Finding;
 
 /// Fewer excluded events may be chance.
-const FEWEST: usize = 5;
+const MIN_EXCLUDED_EVENTS: usize = 5;
 /// How many deliveries of each kind, filtered or not, are read for one handler, and how many events of each.
-const SAMPLE: usize = 10;
+const SAMPLE_SIZE: usize = 10;
 /// The most deliveries that are read for all handlers together.
-const MOST_READ: usize = 400;
+const MAX_DELIVERIES_READ: usize = 400;
 /// The largest body that is read, as it is unpacked.
-const LARGEST: usize = 1 << 20;
+const MAX_BODY_BYTES: usize = 1 << 20;
 
 pub(super) async fn unmatched(
     conn: &mut PgConnection,
@@ -33,10 +33,12 @@ pub(super) async fn unmatched(
     let Some(keys) = &receiving.data_keys else {
         return Ok(Vec::new());
     };
-    let recent = filtered::recent(conn, LARGEST as i32).await?;
+
+    let recent = filtered::recent(conn, MAX_BODY_BYTES as i32).await?;
     if recent.iter().all(|delivery| delivery.filtered.is_empty()) {
         return Ok(Vec::new());
     }
+
     let mut handlers = BTreeMap::<String, HashMap<i32, SubscriptionRow>>::new();
     for row in registry::subscriptions(conn, false).await? {
         if row.active && row.routing.when.is_some() {
@@ -46,24 +48,29 @@ pub(super) async fn unmatched(
                 .insert(row.source, row);
         }
     }
+
     let mut found = Vec::new();
-    let mut left = MOST_READ;
+    let mut budget = MAX_DELIVERIES_READ;
     for (handler, by_source) in &handlers {
-        found.extend(examine(conn, keys, (handler, by_source), &recent, &mut left).await?);
+        found.extend(examine(conn, keys, handler, by_source, &recent, &mut budget).await?);
     }
     Ok(found)
 }
 
+/// Evaluates one handler's condition on a sample of recent deliveries. Returns a finding if the same test fails on all
+/// of them because its field is missing or has another type. `budget` is the number of deliveries that may still be read.
 async fn examine(
     conn: &mut PgConnection,
     keys: &DataKeys,
-    (handler, by_source): (&str, &HashMap<i32, SubscriptionRow>),
+    handler: &str,
+    by_source: &HashMap<i32, SubscriptionRow>,
     recent: &[Recent],
-    left: &mut usize,
+    budget: &mut usize,
 ) -> sqlx::Result<Option<Finding>> {
     let Some(row) = by_source.values().min_by_key(|row| row.id) else {
         return Ok(None);
     };
+
     let patterns: Vec<Pattern> = row
         .patterns
         .iter()
@@ -74,6 +81,7 @@ async fn examine(
             .iter()
             .any(|it| it.matches(event_type.unwrap_or_default()))
     };
+
     let (mut excluded, mut others) = (Vec::new(), Vec::new());
     for delivery in recent {
         match by_source.get(&delivery.source) {
@@ -82,34 +90,39 @@ async fn examine(
             _ => {}
         }
     }
+
     let (Some(newest), Some(when)) = (excluded.first(), &row.routing.when) else {
         return Ok(None);
     };
     let filter = Filter::stored(when);
+
     // The others either met the condition, or came before it. One that meets it ends the search, so they are read first.
     let sample: Vec<&Recent> = others
         .iter()
-        .take(SAMPLE)
-        .chain(excluded.iter().take(SAMPLE))
+        .take(SAMPLE_SIZE)
+        .chain(excluded.iter().take(SAMPLE_SIZE))
         .copied()
         .collect();
+
+    // The tests that have failed in this way on every event so far.
     let mut flawed = None::<Vec<Miss>>;
     let mut events = 0;
     let mut is_only_cause = false;
     for delivery in sample {
-        let Some(fewer) = left.checked_sub(1) else {
+        let Some(fewer) = budget.checked_sub(1) else {
             return Ok(None);
         };
-        *left = fewer;
-        let Some(stored) = small(conn, keys, delivery).await? else {
+        *budget = fewer;
+        let Some(stored) = load_if_small(conn, keys, delivery).await? else {
             continue;
         };
+
         let count = stored.batch.as_ref().map_or(1, |batch| batch.len());
         let wanted = (0..)
             .take(count)
             .filter(|event| wants(matching::type_of(&stored, *event)));
         let asked: Vec<_> = wanted
-            .take(SAMPLE * SAMPLE)
+            .take(SAMPLE_SIZE * SAMPLE_SIZE)
             .map(|event| (event, &filter))
             .collect();
         for misses in matching::misses(
@@ -131,11 +144,13 @@ async fn examine(
             if misses.is_empty() {
                 return Ok(None);
             }
-            (flawed, events) = (Some(misses), events + 1);
+            flawed = Some(misses);
+            events += 1;
         }
     }
+
     let flawed = flawed
-        .filter(|_| is_only_cause && events >= FEWEST)
+        .filter(|_| is_only_cause && events >= MIN_EXCLUDED_EVENTS)
         .unwrap_or_default();
     let miss = flawed
         .iter()
@@ -145,7 +160,7 @@ async fn examine(
 }
 
 /// The request, unless it is too large, or is sealed with a key that this process lacks.
-async fn small(
+async fn load_if_small(
     conn: &mut PgConnection,
     keys: &DataKeys,
     delivery: &Recent,
@@ -156,7 +171,9 @@ async fn small(
     };
     Ok(stored.filter(|stored| {
         let coding = Coding::of(&headers::decode(&stored.headers));
-        coding.is_some_and(|coding| coding.decoded_len(&stored.body, LARGEST + 1) <= LARGEST)
+        coding.is_some_and(|coding| {
+            coding.decoded_len(&stored.body, MAX_BODY_BYTES + 1) <= MAX_BODY_BYTES
+        })
     }))
 }
 
@@ -177,6 +194,7 @@ fn finding(
         ),
         _ => ("requires a field that none of them has".to_owned(), ""),
     };
+
     let summary =
         format!("The condition of handler {handler} excludes all its recent events: {test} {why}");
     let mut finding = Finding::new(&kinds::CONDITION_UNMATCHED, handler, summary)

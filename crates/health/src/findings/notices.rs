@@ -1,4 +1,5 @@
-//! Finds what forwards, proxies and repair have done without proof.
+//! Reports 2xx responses whose body looks like an error, and the notices that other components have stored, for example
+//! when a proxy resent a request or a newer event superseded a job.
 
 use hookgate_base::counted;
 use hookgate_config::findings::kinds;
@@ -38,15 +39,15 @@ pub(super) async fn doubted(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding
         .collect())
 }
 
-pub(super) async fn noticed(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn recent(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
     Ok(notices::recent(conn)
         .await?
         .into_iter()
-        .filter_map(of_notice)
+        .filter_map(to_finding)
         .collect())
 }
 
-fn of_notice(
+fn to_finding(
     Notice {
         kind,
         about,

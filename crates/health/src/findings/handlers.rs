@@ -14,17 +14,17 @@ use serde_json::json;
 use sqlx::PgConnection;
 
 use super::sql::{self as facts, Backlog, Dead, Stopped};
-use super::{Finding, of_failing};
+use super::{Finding, failing_handlers};
 
 /// How long a job may be due before it counts as late.
-const LATE: Duration = Duration::from_secs(300);
+const LATE_AFTER: Duration = Duration::from_secs(300);
 /// How long a call is listed. hookgate does not learn that a person has undone it, so the finding must end by itself.
 /// The job's error keeps the facts.
-const LISTED: Duration = Duration::from_secs(3 * 24 * 3600);
+const LISTED_FOR: Duration = Duration::from_secs(3 * 24 * 3600);
 /// How long a call counts as recent. Otherwise one old call would silence the alerts for later ones.
 const RECENT: Duration = Duration::from_secs(600);
 /// How many pauses of tenants and endpoints get a finding each.
-const CUSTOMERS: usize = 20;
+const MAX_CUSTOMER_PAUSES: usize = 20;
 /// The subject of the finding about `pause --all`.
 pub(crate) const ALL_HANDLERS: &str = "all handlers";
 
@@ -113,8 +113,8 @@ pub(super) async fn queues(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>
         let found = [unserved(queue), late(queue), held(queue), retrying(queue)];
         found.map(|finding| finding.map(|finding| finding.event_if(!queue.takes_alerts)))
     };
-    let queues = facts::queues(conn, LATE).await?;
-    let failing = of_failing::handlers(conn, &queues).await?;
+    let queues = facts::queues(conn, LATE_AFTER).await?;
+    let failing = failing_handlers::handlers(conn, &queues).await?;
     Ok(queues
         .iter()
         .flat_map(findings)
@@ -188,6 +188,7 @@ fn retrying(
     if *retrying == 0 {
         return None;
     }
+
     let mut summary = format!(
         "Handler {handler} is retrying {}",
         counted(retrying, "failed event", "failed events")
@@ -213,6 +214,7 @@ pub(super) async fn breakers(conn: &mut PgConnection) -> sqlx::Result<Vec<Findin
     if open.is_empty() {
         return Ok(Vec::new());
     }
+
     let mut handler_pauses = pauses::list(conn).await?;
     handler_pauses.retain(|pause| pause.source.is_none() && pause.tenant.is_none());
     let is_paused = |handler: &str| {
@@ -259,6 +261,7 @@ pub(super) async fn pauses(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>
                 |tenant| format!("tenant {tenant}"),
             ),
         };
+
         let summary = format!("A pause is active for {about}");
         Finding::new(&kinds::PAUSE_ACTIVE, &about, summary).detail(json!(pause))
     };
@@ -269,12 +272,13 @@ pub(super) async fn pauses(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>
         let is_of_customer =
             pause.tenant.is_some() || pause.source.as_deref().is_some_and(is_endpoint);
         customers += usize::from(is_of_customer);
-        if is_of_customer && customers > CUSTOMERS {
+        if is_of_customer && customers > MAX_CUSTOMER_PAUSES {
             more.push(pause)
         } else {
             found.push(finding(pause))
         }
     }
+
     if !more.is_empty() {
         let summary = format!(
             "{} active for tenants or endpoints",
@@ -309,7 +313,7 @@ pub(super) async fn unsettled(conn: &mut PgConnection) -> sqlx::Result<Vec<Findi
             .recent_if(is_recent)
             .event_if(!takes_alerts)
     };
-    Ok(open_calls::unsettled(conn, LISTED)
+    Ok(open_calls::unsettled(conn, LISTED_FOR)
         .await?
         .into_iter()
         .map(finding)

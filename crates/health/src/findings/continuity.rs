@@ -43,7 +43,7 @@ pub(super) async fn went_back(conn: &mut PgConnection) -> sqlx::Result<Vec<Findi
 }
 
 /// What waits in the log of another database is not recorded, however well this one is.
-pub(super) fn correct_waiting(found: &mut [Finding]) {
+pub(super) fn adjust_intake_advice(found: &mut [Finding]) {
     if found
         .iter()
         .any(|finding| finding.kind == "store.foreign" && finding.about.starts_with("intake."))

@@ -1,4 +1,5 @@
-//! Findings about intake logs. What they say of a bucket was read beforehand, so none waits for it.
+//! Findings about intake logs: waiting requests, requests that can't be recorded, and a failing disk or bucket. They
+//! use the last listing of the bucket, and never wait for it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,7 +21,7 @@ use hookgate_config_history::report;
 /// How long it is shown that the order of a request was not checked.
 const RECENT: TimeDelta = TimeDelta::minutes(10);
 /// How long the bucket log may take to run empty once the database is there.
-const EMPTYING: Duration = Duration::from_secs(60);
+const MAX_DRAIN_TIME: Duration = Duration::from_secs(60);
 
 pub(super) fn logs(receiving: &Receiving) -> Vec<Finding> {
     let logs = &receiving.logs;
@@ -29,7 +30,7 @@ pub(super) fn logs(receiving: &Receiving) -> Vec<Finding> {
         logs.own
             .as_ref()
             .and_then(|own| own.behind_for())
-            .filter(|time| *time > EMPTYING)
+            .filter(|time| *time > MAX_DRAIN_TIME)
             .map(not_emptied),
     );
     let Some(report) = logs.report() else {
@@ -37,9 +38,11 @@ pub(super) fn logs(receiving: &Receiving) -> Vec<Finding> {
     };
     found.extend(waiting("intake", "the intake log", &report.status));
     match logs.bucket.as_deref().zip(report.bucket) {
-        Some((inspector, bucket)) => {
-            found.extend(set_aside(inspector).into_iter().chain(of_bucket(&bucket)))
-        }
+        Some((inspector, bucket)) => found.extend(
+            set_aside(inspector)
+                .into_iter()
+                .chain(bucket_findings(&bucket)),
+        ),
         None => found.extend(refused("intake", "the intake log", &report.status)),
     }
     found
@@ -59,7 +62,7 @@ pub(super) async fn faults(
             found.push(Finding::new(&kinds::INTAKE_DISK_FAILING, &host, summary));
         } else if !std::mem::replace(&mut is_bucket_named, true) {
             let url = own.as_ref().map(|bucket| bucket.url.as_str());
-            found.push(bucket_away(
+            found.push(bucket_unavailable(
                 &format!("The intake log on {host}"),
                 &fault,
                 url,
@@ -69,7 +72,7 @@ pub(super) async fn faults(
     Ok(found)
 }
 
-fn bucket_away(log: &str, fault: &str, url: Option<&str>) -> Finding {
+fn bucket_unavailable(log: &str, fault: &str, url: Option<&str>) -> Finding {
     let summary = format!("{log} can't use its bucket: {fault}");
     Finding::new(&kinds::INTAKE_BUCKET_AWAY, "intake", summary).detail(json!({ "url": url }))
 }
@@ -160,11 +163,16 @@ fn set_aside(inspector: &Inspector) -> Option<Finding> {
     (!reasons.is_empty()).then(|| finding.detail(json!({ "reasons": reasons })))
 }
 
-fn of_bucket(bucket: &BucketReport) -> Vec<Finding> {
+fn bucket_findings(bucket: &BucketReport) -> Vec<Finding> {
     let mut found = Vec::new();
     if let Some(fault) = &bucket.fault {
-        found.push(bucket_away("The intake log", fault, Some(&bucket.url)));
+        found.push(bucket_unavailable(
+            "The intake log",
+            fault,
+            Some(&bucket.url),
+        ));
     }
+
     if bucket
         .last_unchecked_at
         .is_some_and(|last| Utc::now() - last.0 < RECENT)

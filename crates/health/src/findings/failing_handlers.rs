@@ -1,4 +1,4 @@
-//! Finds handlers that handle nothing any more, whatever the kind of failure. A breaker sees only some kinds.
+//! Finds handlers whose jobs have all been failing for some time. A circuit breaker detects only some kinds of failure.
 //!
 //! Only events that began to fail after the handler's last success count. So bad events that are retried in a quiet hour
 //! cause no finding, and any success ends it.
@@ -16,11 +16,11 @@ use super::Finding;
 use super::sql::{self as facts, Backlog};
 
 /// For how many seconds nothing must have succeeded. A restart of the application takes less.
-const FAILING: i64 = 30;
+const MIN_FAILING_SECONDS: i64 = 30;
 /// The same for a destination that only asks hookgate to wait. Many limit their calls by the minute.
-const DEFERRED: i64 = 65;
+const MIN_DEFERRED_SECONDS: i64 = 65;
 /// The same if it has asked only once, with a long `Retry-After`.
-const DEFERRED_ONCE: i64 = 330;
+const MIN_DEFERRED_ONCE_SECONDS: i64 = 330;
 /// If fewer tenants or endpoints get 429, they have reached their own limits, and the handler is not failing.
 const MIN_LIMITED_CUSTOMERS: i64 = 3;
 
@@ -35,6 +35,7 @@ pub(super) async fn handlers(
     if suspects.is_empty() {
         return Ok(Vec::new());
     }
+
     let breakers = facts::breaker_names(conn).await?;
     let of_handler = |failing: &Failing| {
         let queue = queues
@@ -66,17 +67,20 @@ fn finding(failing: &Failing, jobs: i64) -> Option<Finding> {
         ..
     } = failing;
     let events = failing.events + i64::from(failing.has_earlier);
+
     // Jobs that a lane or a 429 keeps from being tried can't show whether the event is at fault, and are not handled either.
     let waiting = if *is_deferred {
         jobs - failing.events
     } else {
         failing.behind
     };
+
     let max_deferred = if failing.is_repeated {
-        DEFERRED
+        MIN_DEFERRED_SECONDS
     } else {
-        DEFERRED_ONCE
+        MIN_DEFERRED_ONCE_SECONDS
     };
+
     let is_failing = match is_deferred {
         true if failing
             .customers
@@ -85,16 +89,18 @@ fn finding(failing: &Failing, jobs: i64) -> Option<Finding> {
             false
         }
         true => *seconds >= max_deferred && events + waiting >= 2,
-        false => *seconds >= FAILING && (events >= 2 || waiting >= 2),
+        false => *seconds >= MIN_FAILING_SECONDS && (events >= 2 || waiting >= 2),
     };
     if !is_failing {
         return None;
     }
+
     let time = if *seconds < 120 {
         *seconds
     } else {
         seconds / 60 * 60
     };
+
     let mut summary = format!(
         "Handler {handler} has been failing for {}{}: {} {}",
         show_duration(Duration::from_secs(time.unsigned_abs())),
@@ -107,6 +113,7 @@ fn finding(failing: &Failing, jobs: i64) -> Option<Finding> {
     if waiting > 0 {
         summary += &format!(", {waiting} blocked");
     }
+
     let hint = match status {
         Some(401 | 403) => {
             "Check that the forward and its destination have the same secret or credentials. "
@@ -116,6 +123,7 @@ fn finding(failing: &Failing, jobs: i64) -> Option<Finding> {
         }
         _ => "",
     };
+
     let detail = json!({ "jobs": events, "waiting": waiting, "seconds": seconds, "status": status, "delivery": delivery });
     let mut finding = Finding::new(&kinds::HANDLER_FAILING, handler, summary)
         .count(events)

@@ -1,4 +1,5 @@
-//! Folds the findings about endpoints into one for each kind and template, so that their number is bounded by the file.
+//! Merges the findings about customer endpoints into one for each kind and template, so that their number does not grow
+//! with the number of customers.
 //!
 //! Among many customers, some always have a wrong secret or a revoked key. So what a customer can cause is named, but
 //! needs attention only if it is widespread.
@@ -12,18 +13,18 @@ use serde_json::json;
 use sqlx::PgConnection;
 
 use super::sql::{self as facts, Sampled};
-use super::{Finding, Severity, of_sources};
+use super::{Finding, Severity, sources};
 
 /// How many endpoints a finding names in its detail, and how many others in its summary.
-const NAMED: usize = 20;
-const SAID: usize = 3;
+const MAX_NAMES_IN_DETAIL: usize = 20;
+const MAX_NAMES_IN_SUMMARY: usize = 3;
 /// How many endpoints of a template the affected ones are compared with.
-const SAMPLE: i64 = 2_000;
-/// A problem is widespread if it affects at least `FEW` endpoints, and one in `SHARE`.
-const FEW: usize = 3;
-const SHARE: usize = 10;
-/// So many are widespread in any template. Not many more are read or remembered, so beyond them a share is too low.
-const MANY: usize = 4_000;
+const SAMPLE_SIZE: i64 = 2_000;
+/// A problem is widespread if it affects at least `MIN_AFFECTED` endpoints, and one in `AFFECTED_ONE_IN`.
+const MIN_AFFECTED: usize = 3;
+const AFFECTED_ONE_IN: usize = 10;
+/// This many affected endpoints always count as widespread. Not many more are tracked, so a ratio would be too low.
+const ALWAYS_WIDESPREAD: usize = 4_000;
 
 const REFUSED: &str = "request.refused";
 /// It causes an event even at one endpoint, because only a person can end it.
@@ -34,13 +35,13 @@ pub(super) type Samples = BTreeMap<String, Vec<Sampled>>;
 
 /// The endpoints that could have a problem.
 #[derive(Debug, Clone, Copy)]
-enum Among {
+enum PeerGroup {
     Sending,
     Repaired,
 }
 
 /// Returns `None` unless the finding needs attention, and one customer may be its cause.
-fn among(finding: &Finding) -> Option<Among> {
+fn peer_group(finding: &Finding) -> Option<PeerGroup> {
     if !is_endpoint(&finding.about) || finding.severity == Severity::Info {
         return None;
     }
@@ -53,10 +54,10 @@ fn among(finding: &Finding) -> Option<Among> {
             None
         }
         REFUSED | "delivery.parked" | "source.misdirected" | "source.untyped" => {
-            Some(Among::Sending)
+            Some(PeerGroup::Sending)
         }
-        "repair.failing" | "repair.missing" | GAP => Some(Among::Repaired),
-        kind => kind.starts_with("endpoint.").then_some(Among::Repaired),
+        "repair.failing" | "repair.missing" | GAP => Some(PeerGroup::Repaired),
+        kind => kind.starts_with("endpoint.").then_some(PeerGroup::Repaired),
     }
 }
 
@@ -76,13 +77,13 @@ pub(super) async fn samples(
 ) -> sqlx::Result<Samples> {
     let mut templates: BTreeSet<&str> = BTreeSet::new();
     for finding in findings {
-        templates.extend(among(finding).and(template_of(&finding.about)));
+        templates.extend(peer_group(finding).and(template_of(&finding.about)));
     }
     let mut samples = Samples::new();
     for template in templates {
         samples.insert(
             template.to_owned(),
-            facts::sample(&mut *conn, template, SAMPLE).await?,
+            facts::sample(&mut *conn, template, SAMPLE_SIZE).await?,
         );
     }
     Ok(samples)
@@ -101,6 +102,7 @@ pub(super) fn by_template(findings: Vec<Finding>, samples: &Samples) -> Vec<Find
             None => folded.push(finding),
         }
     }
+
     for ((template, kind), mut group) in groups {
         group.sort_by_key(Finding::rank);
         if !is_widespread(
@@ -110,14 +112,14 @@ pub(super) fn by_template(findings: Vec<Finding>, samples: &Samples) -> Vec<Find
                 .map(Vec::as_slice)
                 .unwrap_or_default(),
         ) {
-            let noted = |one: Finding| {
-                if among(&one).is_some() {
+            let downgrade = |one: Finding| {
+                if peer_group(&one).is_some() {
                     one.info().event_if(kind == GAP)
                 } else {
                     one
                 }
             };
-            group = group.into_iter().map(noted).collect();
+            group = group.into_iter().map(downgrade).collect();
         }
         // The template may have one of its own, for refusals that are the gateway's fault.
         group.extend(folded.extract_if(.., |own| own.about == template && family(own) == kind));
@@ -127,25 +129,28 @@ pub(super) fn by_template(findings: Vec<Finding>, samples: &Samples) -> Vec<Find
     folded
 }
 
-/// Without an endpoint that is known to be well, even one that is affected may stand for all.
+/// Whether enough endpoints are affected to need attention. If none is known to be healthy, one is enough.
 fn is_widespread(group: &[Finding], sample: &[Sampled]) -> bool {
-    let Some(peers) = group.iter().find_map(among) else {
+    let Some(peers) = group.iter().find_map(peer_group) else {
         return false;
     };
+
     let affected: HashSet<&str> = group
         .iter()
-        .filter(|one| among(one).is_some())
+        .filter(|one| peer_group(one).is_some())
         .map(|one| &*one.about)
         .collect();
-    let (mut ill, mut well) = (0, 0);
+    let (mut unhealthy, mut healthy) = (0, 0);
     for endpoint in sample {
         match peers {
-            _ if affected.contains(endpoint.name.as_str()) => ill += 1,
-            Among::Sending => well += usize::from(endpoint.is_sending),
-            Among::Repaired => well += usize::from(endpoint.is_repaired),
+            _ if affected.contains(endpoint.name.as_str()) => unhealthy += 1,
+            PeerGroup::Sending => healthy += usize::from(endpoint.is_sending),
+            PeerGroup::Repaired => healthy += usize::from(endpoint.is_repaired),
         }
     }
-    well == 0 || ill >= FEW && ill * SHARE >= ill + well || affected.len() >= MANY
+    healthy == 0
+        || unhealthy >= MIN_AFFECTED && unhealthy * AFFECTED_ONE_IN >= unhealthy + healthy
+        || affected.len() >= ALWAYS_WIDESPREAD
 }
 
 fn fold(template: String, group: &[Finding]) -> Option<Finding> {
@@ -162,18 +167,19 @@ fn fold(template: String, group: &[Finding]) -> Option<Finding> {
         .collect();
     if !others.is_empty() {
         let count = counted(others.len(), "other endpoint", "other endpoints");
-        let which = if others.len() > SAID {
+        let which = if others.len() > MAX_NAMES_IN_SUMMARY {
             ", such as"
         } else {
             ":"
         };
-        let said = others[..others.len().min(SAID)].join(", ");
+
+        let examples = others[..others.len().min(MAX_NAMES_IN_SUMMARY)].join(", ");
         finding.summary = format!(
-            "{}. This kind of problem also affects {count} of {template}{which} {said}",
+            "{}. This kind of problem also affects {count} of {template}{which} {examples}",
             finding.summary
         );
     }
-    finding.detail["endpoints"] = json!(names[..names.len().min(NAMED)]);
+    finding.detail["endpoints"] = json!(names[..names.len().min(MAX_NAMES_IN_DETAIL)]);
     finding.detail["endpoint_count"] = json!(names.len());
     finding.count = group.iter().map(|one| one.count).sum();
     finding.is_event = group.iter().any(|one| one.is_event);
@@ -186,13 +192,15 @@ fn fold(template: String, group: &[Finding]) -> Option<Finding> {
                 None => link.replace(&finding.about, &template),
             });
     }
+
     let finding = Finding {
         about: template,
         ..finding
     };
+
     let is_refused = family(&finding) == REFUSED && finding.needs_attention();
     Some(if is_refused {
-        of_sources::refused_together(finding, group)
+        sources::combine_rejections(finding, group)
     } else {
         finding
     })
@@ -259,7 +267,7 @@ mod tests {
         );
         assert_eq!(
             of_template.detail["endpoints"].as_array().unwrap().len(),
-            NAMED
+            MAX_NAMES_IN_DETAIL
         );
     }
 
@@ -275,11 +283,11 @@ mod tests {
         let beyond_the_sample =
             |endpoints| each(endpoints, |name| failing(&format!("{name}-late")));
         assert_eq!(
-            judged(beyond_the_sample(MANY - 1), 0),
+            judged(beyond_the_sample(ALWAYS_WIDESPREAD - 1), 0),
             "repair.failing info false"
         );
         assert_eq!(
-            judged(beyond_the_sample(MANY), 0),
+            judged(beyond_the_sample(ALWAYS_WIDESPREAD), 0),
             "repair.failing error true"
         );
 

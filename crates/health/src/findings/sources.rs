@@ -16,9 +16,9 @@ use super::Finding;
 use super::sql::{self as facts, RefusedRequests};
 
 /// This many refusals within ten minutes cause an alert.
-const BURST: i64 = 10;
+const BURST_THRESHOLD: i64 = 10;
 /// So do this many within an hour, because a source with little traffic never has a burst.
-const REPEATED: i64 = 3;
+const HOURLY_THRESHOLD: i64 = 3;
 
 pub(super) async fn refusals(
     conn: &mut PgConnection,
@@ -40,6 +40,7 @@ pub(super) async fn refusals(
         };
         sources.entry(source).or_insert(none).requests += 1;
     }
+
     let finding = |RefusedRequests {
                        source,
                        requests,
@@ -48,12 +49,14 @@ pub(super) async fn refusals(
                    }| {
         let refused = counted(requests, "request was", "requests were");
         let summary = format!("{refused} rejected in the last hour at source {source} ({reason})");
-        let kind = if recent >= BURST {
+        let kind = if recent >= BURST_THRESHOLD {
             &kinds::REFUSALS_BURST
         } else {
             &kinds::REQUEST_REFUSED
         };
-        let mut finding = Finding::new(kind, &source, summary).event_if(requests >= REPEATED);
+
+        let mut finding =
+            Finding::new(kind, &source, summary).event_if(requests >= HOURLY_THRESHOLD);
         if !with_kept.contains(source.as_str()) {
             finding =
                 finding.advice("See `hookgate refusals`. They were not quarantined, so the provider must resend them");
@@ -66,15 +69,16 @@ pub(super) async fn refusals(
 }
 
 /// Completes the finding that stands for the refusals of several endpoints. Those that need attention may add up to a burst.
-pub(super) fn refused_together(mut finding: Finding, group: &[Finding]) -> Finding {
+pub(super) fn combine_rejections(mut finding: Finding, group: &[Finding]) -> Finding {
     let alarming = group.iter().filter(|one| one.needs_attention());
     let recent: i64 = alarming
         .filter_map(|one| one.detail["requests"].as_i64())
         .sum();
     finding.detail["requests"] = json!(recent);
-    if recent < BURST {
+    if recent < BURST_THRESHOLD {
         return finding;
     }
+
     let Finding {
         about,
         summary,
@@ -94,6 +98,7 @@ pub(super) async fn misdirected(conn: &mut PgConnection) -> sqlx::Result<Vec<Fin
     if recent.is_empty() {
         return Ok(Vec::new());
     }
+
     let corrected = facts::corrected_urls(conn).await?;
 
     let finding = |Misdirected {
@@ -111,6 +116,7 @@ pub(super) async fn misdirected(conn: &mut PgConnection) -> sqlx::Result<Vec<Fin
                 "Give the provider the URL from `hookgate endpoints show {source}`, and have it resend them"
             );
         }
+
         if corrected.contains(&source) {
             finding = finding.notice().advice(
                 "Webhooks are arriving again. Make sure that the provider has resent these",
