@@ -457,7 +457,7 @@ impl Completion {
         // Transaction: the sources, handlers and limits commit together.
         let declared = async {
             let mut tx = begin(pool).await?;
-            hookgate_config_history::put(&mut tx, file, false).await?;
+            hookgate_config_history::activate(&mut tx, file, false).await?;
             if is_rejoin {
                 registry::advance_generation_after_restore(&mut tx).await?;
                 filters::record_reactivation(&mut tx, &file.fingerprint).await?;
@@ -479,7 +479,7 @@ impl Completion {
             self.has_waited() && super::has_intake_log(config) && self.reload.worker.is_none();
         let began = Instant::now();
         loop {
-            let verdict = own.judge(&mut *own.lock().await).await;
+            let verdict = own.refresh(&mut *own.lock().await).await;
             let verdict =
                 verdict.map_err(Error::database("the configuration in force can't be read"))?;
             if !(waits_for_workers && verdict.lacks_handlers)

@@ -160,7 +160,7 @@ pub(super) async fn start(
 
     let rows: Vec<_> = handlers.iter().map(Handler::row).collect();
     let table = RoutingTable::provisional(&config, &rows);
-    let file = FileSettings::of(&config, rows);
+    let file = FileSettings::new(&config, rows);
     let own = Arc::new(OwnProcess::new(
         pools.operator.clone(),
         file,

@@ -38,7 +38,7 @@ pub(super) fn start(
         ),
         keyed: TaskTracker::new(),
         stop: running.stop_ingest.clone(),
-        in_force: Arc::clone(&process.own.other_guards),
+        active_guards: Arc::clone(&process.own.other_guards),
         ingest: ingest.clone(),
         listeners: tokio::sync::Semaphore::new(proxy::MAX_LATE_RESPONSES),
     });

@@ -184,12 +184,12 @@ impl Reload {
                 .filter_map(left_behind),
         );
         // The reload has happened, so a failure from here on must not be reported as its refusal.
-        let verdict = with_timeout(TIME_LIMIT, self.process.own.judge(&mut own))
+        let verdict = with_timeout(TIME_LIMIT, self.process.own.refresh(&mut own))
             .await
             .ok();
         match &verdict {
             // The judgement has logged the notices that are new.
-            Some(verdict) if occasion == ReloadTrigger::Saved && verdict.is_in_force => {}
+            Some(verdict) if occasion == ReloadTrigger::Saved && verdict.is_active => {}
             Some(verdict) => warnings.extend(verdict.notices.iter().map(Notice::line)),
             None => warnings.push(
                 "the database did not say whether this file is in force: reload again".to_owned(),
@@ -197,8 +197,8 @@ impl Reload {
         }
         Ok(Reloaded {
             changes: prepared.changes.lines,
-            in_force: verdict.as_ref().is_some_and(|verdict| verdict.is_in_force),
-            routed_otherwise: verdict.is_some_and(|verdict| verdict.is_routed_otherwise),
+            in_force: verdict.as_ref().is_some_and(|verdict| verdict.is_active),
+            routed_otherwise: verdict.is_some_and(|verdict| verdict.has_other_routing),
             warnings,
         })
     }
@@ -248,7 +248,7 @@ impl Reload {
         let changes = before
             .changes_to(&accepted.config)
             .map_err(Error::configuration)?;
-        let file = FileSettings::of(
+        let file = FileSettings::new(
             &accepted.config,
             accepted.handlers.iter().map(Handler::row).collect(),
         );
@@ -320,7 +320,7 @@ impl Reload {
             former_fingerprint,
         } = prepared;
         let mut tx = begin(&self.process.pools.operator).await?;
-        hookgate_config_history::put(&mut tx, file, force).await?;
+        hookgate_config_history::activate(&mut tx, file, force).await?;
         let mut removed = if force {
             report::lost_sources(&mut tx).await?
         } else {

@@ -1,15 +1,36 @@
 //! Checks that `migrations/schema.sql` shows the schema that the migrations produce.
 
+mod config_revisions;
 mod minimum_version;
 mod together;
 
+use std::path::Path;
+
+use sqlx::migrate::Migrator;
 use sqlx::{AssertSqlSafe, PgPool};
 
-use crate::support::postgres::database;
+use crate::support::postgres::{database, use_fresh_databases};
+use crate::support::work::execute;
 
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/migrations/schema.sql");
 const RENDER: &str = include_str!("../../tools/schema/render.sql");
 const DESCRIPTIONS: &str = include_str!("../../tools/schema/descriptions.txt");
+
+/// Returns a database with the migrations before `version`.
+async fn database_before_migration(version: i64) -> PgPool {
+    use_fresh_databases();
+    let pool = database().await.pool().await;
+    let reset = "drop schema hookgate cascade; create schema hookgate; create table hookgate.migrations (version bigint)";
+    execute(&pool, reset).await;
+
+    let folder = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/migrations"));
+    for migration in Migrator::new(folder).await.unwrap().iter() {
+        if migration.version < version {
+            execute(&pool, migration.sql.as_str()).await;
+        }
+    }
+    pool
+}
 
 /// Runs the same query as `tools/schema/run`.
 async fn render_schema(pool: &PgPool) -> String {

@@ -1,5 +1,7 @@
-//! Shows the lower limits that are announced, and puts them in force: when an operator confirms them, or when they are
-//! due. An announcement counts only while the file of a running process asks for it.
+//! Delays a shorter retention, so that a wrong configuration file can't delete data at once.
+//!
+//! A lower limit is first *announced*. It becomes active when an operator confirms its code, or when its
+//! notice period ends. An announcement counts only while the file of a running process asks for it.
 
 use std::collections::BTreeMap;
 
@@ -14,10 +16,10 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 use sqlx::{PgConnection, PgPool, PgTransaction};
 
-use crate::written::{class_of, shown};
+use crate::file_settings::{class_of, shown};
 
 /// The most changes that a sentence names.
-const NAMED: usize = 10;
+const MAX_LISTED: usize = 10;
 
 /// A pending change to a shorter retention, which is configured but not yet active.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -41,7 +43,7 @@ pub struct LowerLimit {
 }
 
 impl Announcement {
-    fn of(announced: &[Announced], limits: &Limits) -> Option<Self> {
+    fn new(announced: &[Announced], limits: &Limits) -> Option<Self> {
         let change = |one: &Announced| LowerLimit {
             setting: one.setting.clone(),
             from: one.class.clone().or_else(|| {
@@ -63,13 +65,13 @@ impl Announcement {
         let mut phrases: Vec<String> = self
             .changes
             .iter()
-            .take(NAMED)
+            .take(MAX_LISTED)
             .map(LowerLimit::phrase)
             .collect();
-        if self.changes.len() > NAMED {
+        if self.changes.len() > MAX_LISTED {
             phrases.push(format!(
                 "{} more, which `hookgate config show` lists",
-                self.changes.len() - NAMED
+                self.changes.len() - MAX_LISTED
             ));
         }
         phrases.join(", ")
@@ -120,13 +122,13 @@ async fn wanted(conn: &mut PgConnection) -> sqlx::Result<Vec<Announced>> {
 
 /// What is announced, if anything.
 pub async fn current(conn: &mut PgConnection) -> sqlx::Result<Option<Announcement>> {
-    Ok(Announcement::of(
+    Ok(Announcement::new(
         &wanted(conn).await?,
         &store::limits(conn).await?,
     ))
 }
 
-/// Puts the announcement in force, if it has this code. Otherwise returns what is announced instead, as an error.
+/// Activates the announcement, if it has this code. Otherwise returns what is announced instead, as an error.
 /// Transaction: the limits, the end of the announcement and the audit record commit together.
 pub async fn confirm(
     pool: &PgPool,
@@ -136,7 +138,7 @@ pub async fn confirm(
     let mut tx = begin(pool).await?;
     registry::lock(&mut tx).await?;
     let wanted = wanted(&mut tx).await?;
-    match Announcement::of(&wanted, &store::limits(&mut tx).await?) {
+    match Announcement::new(&wanted, &store::limits(&mut tx).await?) {
         Some(announcement) if announcement.code == code => {
             apply(tx, &wanted, &announcement, actor).await?;
             Ok(Ok(announcement))
@@ -145,7 +147,7 @@ pub async fn confirm(
     }
 }
 
-/// Puts the limits in force whose notice has run out. Transaction: as in [`confirm`].
+/// Activates the limits whose notice has run out. Transaction: as in [`confirm`].
 pub(super) async fn apply_due(pool: &PgPool) -> sqlx::Result<()> {
     // Look without the lock first, because the lock stops the recording of webhooks.
     if !wanted(&mut *single(pool).await?)
@@ -162,13 +164,13 @@ pub(super) async fn apply_due(pool: &PgPool) -> sqlx::Result<()> {
         .into_iter()
         .filter(|one| one.is_due)
         .collect();
-    if let Some(announcement) = Announcement::of(&due, &store::limits(&mut tx).await?) {
+    if let Some(announcement) = Announcement::new(&due, &store::limits(&mut tx).await?) {
         apply(tx, &due, &announcement, "maintenance").await?;
     }
     Ok(())
 }
 
-/// Puts the limits in force, and commits.
+/// Activates the limits, and commits.
 async fn apply(
     mut tx: PgTransaction<'_>,
     lower: &[Announced],

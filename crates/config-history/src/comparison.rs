@@ -1,4 +1,7 @@
-//! Compares a process's file with the configuration in force.
+//! Compares a process's configuration file with the active configuration in the database.
+//!
+//! The two differ during a rollout, or if a process has the wrong file. The result lists the differences
+//! for operators, and the parts that this process may [revert](crate::revert) once no other process has them.
 
 use std::collections::BTreeMap;
 
@@ -11,14 +14,14 @@ use hookgate_store::sql::config::history::Revision;
 use hookgate_store::sql::config::registry::{HandlerRow, SourceRow};
 use sqlx::PgConnection;
 
+use crate::file_settings::{FileSettings, class_setting, shown};
+use crate::revert::Contested;
 use crate::revisions::active_order;
-use crate::taking_back::Contested;
-use crate::written::{FileSettings, class_setting, shown};
 
 /// The most differences that are named one by one.
-const NAMED: usize = 10;
+const MAX_LISTED: usize = 10;
 
-/// How a file relates to the configuration in force.
+/// How a file relates to the active configuration.
 #[derive(Debug, Default)]
 pub(super) struct Comparison {
     pub(super) limits: Limits,
@@ -27,15 +30,17 @@ pub(super) struct Comparison {
     /// A phrase for each other difference.
     pub(super) differences: Vec<String>,
     /// Whether the active routing differs from this process's configuration.
-    pub(super) is_routed_otherwise: bool,
+    pub(super) has_other_routing: bool,
     pub(super) lacks_handlers: bool,
-    /// The highest release that the file competes with.
-    pub(super) highest: i64,
-    /// What the process would put in force, if no other had it.
+    /// The highest release of all active settings. A file with a higher one overrides them all.
+    pub(super) highest_release: i64,
+    /// The releases of the active settings that this process's roles let it replace.
+    competing_releases: Vec<i64>,
+    /// What the process would activate, if no other had it.
     pub(super) contested: Vec<Contested>,
-    /// The orders in force of the file's handlers.
+    /// The active orders of the file's handlers.
     pub(super) orders: Vec<Revision>,
-    /// The guards in force of those proxies for which the file has others.
+    /// The active guards of those proxies for which the file has others.
     pub(super) other_guards: BTreeMap<String, Guards>,
 }
 
@@ -43,183 +48,237 @@ pub(super) async fn compare(
     conn: &mut PgConnection,
     file: &FileSettings,
 ) -> sqlx::Result<Comparison> {
-    let (leading, limits) = (store::leading(conn).await?, store::limits(conn).await?);
-    let (sources, handlers) = (store::sources(conn).await?, store::handlers(conn).await?);
+    let leading = store::leading(conn).await?;
+    let limits = store::limits(conn).await?;
+    let sources = store::sources(conn).await?;
+    let handlers = store::handlers(conn).await?;
     let announced: BTreeMap<String, i64> = store::announced(conn)
         .await?
         .into_iter()
         .map(|one| (one.setting, one.value))
         .collect();
+    let receives = file.runs(ProcessRole::Ingest);
+
     let mut asks_for = file.lower_than(&limits, &sources);
     asks_for.retain(|setting, value| announced.get(setting) == Some(value));
-
-    let (receives, works) = (
-        file.runs(ProcessRole::Ingest),
-        file.runs(ProcessRole::Worker),
-    );
-    let mut differences = Vec::new();
-    let mut releases = vec![file.release];
-    let mut is_routed_otherwise = false;
-    let mut classes = Vec::new();
-    let mut contested = Vec::new();
-    let mut differs = |kind: &str, name: &str, routing: Vec<&str>, has_other_digest: bool| {
-        is_routed_otherwise |= !routing.is_empty();
-        match (routing.is_empty(), has_other_digest) {
-            (false, _) => differences.push(format!(
-                "{kind} {name} has other settings in force: {}",
-                routing.join(", ")
-            )),
-            (true, true) => differences.push(format!(
-                "{kind} {name} has other settings in the file in force"
-            )),
-            (true, false) => {}
-        }
-        !routing.is_empty() || has_other_digest
-    };
-    let is_other = |own: Option<&String>, stored: &Option<String>| {
-        own.zip(stored.as_ref()).is_some_and(|(a, b)| a != b)
-    };
-    for source in &file.sources {
-        let Some(stored) = sources.get(&source.name) else {
-            continue;
-        };
-        let has_other_digest =
-            receives && is_other(file.source_digests.get(&source.name), &stored.digest);
-        let is_different = differs(
-            "source",
-            &source.name,
-            of_source(source, stored),
-            has_other_digest,
-        );
-        if receives && (is_different || stored.release > file.release) {
-            contested.push(Contested::source(stored));
-        }
-        releases.extend(receives.then_some(stored.release));
-        let setting = class_setting(&source.name);
-        if source.retention != stored.retention && !asks_for.contains_key(&setting) {
-            classes.push(format!(
-                "{setting} is {}, not {}",
-                stored.retention, source.retention
-            ));
-        }
-    }
-    let mut missing = Vec::new();
-    let mut orders = Vec::new();
-    for handler in &file.handlers {
-        let Some(stored) = handlers.get(&handler.name) else {
-            missing.push(format!(
-                "handler {} gets no events, because no worker has registered it",
-                handler.name
-            ));
-            continue;
-        };
-        orders.push(active_order(stored));
-        let has_other_digest =
-            works && is_other(file.handler_digests.get(&handler.name), &stored.digest);
-        let is_different = differs(
-            "handler",
-            &handler.name,
-            of_handler(handler, stored),
-            has_other_digest,
-        );
-        // Only a start or a reload brings a retired handler back.
-        if works && !stored.is_retired && (is_different || stored.release > file.release) {
-            contested.push(Contested::handler(stored));
-        }
-        releases.extend(works.then_some(stored.release));
-    }
-    let mut other_guards = BTreeMap::new();
-    let in_force = if receives && !file.proxies.is_empty() {
-        proxies::in_force(conn).await?
-    } else {
-        BTreeMap::new()
-    };
-    for (name, (release, guards)) in in_force {
-        let Some(is_different) = file.proxies.get(&name).map(|own| own.differs_from(&guards))
-        else {
-            continue;
-        };
-        contested.extend(
-            (is_different || release > file.release)
-                .then(|| Contested::proxy(&name, release, &guards)),
-        );
-        releases.push(release);
-        if is_different {
-            let table = if name.contains('/') { "/" } else { "proxy." };
-            differences.push(format!(
-                "{table}{name} has other keys or approvals in force, so it refuses some requests"
-            ));
-            other_guards.insert(name, guards);
-        }
-    }
-    let lacks_handlers = handlers.is_empty() || !missing.is_empty() || is_routed_otherwise;
-    differences.extend(missing);
-    differences.extend(classes);
-    for (setting, value) in file
-        .limits
-        .0
-        .iter()
-        .filter(|(setting, _)| !asks_for.contains_key(*setting))
-    {
-        match limits.get(setting) {
-            Some(kept) if kept == *value => {}
-            Some(kept) => differences.push(format!(
-                "{setting} is {}, not {}",
-                shown(setting, kept),
-                shown(setting, *value)
-            )),
-            None if receives => {
-                differences.push(format!("{setting} is not set, so nothing is deleted by it"))
-            }
-            None => {}
-        }
-    }
-    if differences.len() > NAMED {
-        let more = differences.split_off(NAMED).len();
-        differences.push(format!("{more} more"));
-    }
-    // The highest release of all sources and handlers, so that the step names a number that overrides each.
-    let all = sources
+    let highest_release = sources
         .values()
         .map(|source| source.release)
-        .chain(handlers.values().map(|handler| handler.release));
-    let highest = all.chain(leading.release).fold(file.release, i64::max);
-    releases.extend(leading.release.filter(|_| !differences.is_empty()));
-    if let Some(release) = releases
-        .into_iter()
-        .max()
-        .filter(|release| *release > file.release)
-    {
-        differences.insert(
-            0,
-            format!(
-                "release {release} is higher than its registry.release = {}",
-                file.release
-            ),
-        );
-    }
-    if let Some(fingerprint) = leading
-        .fingerprint
-        .filter(|_| receives && !differences.is_empty())
-    {
-        contested
-            .extend((fingerprint != file.fingerprint).then(|| Contested::limits(&fingerprint)));
-    }
-    Ok(Comparison {
+        .chain(handlers.values().map(|handler| handler.release))
+        .chain(leading.release)
+        .fold(file.release, i64::max);
+    let mut result = Comparison {
         limits,
         asks_for,
-        differences,
-        is_routed_otherwise,
-        lacks_handlers,
-        highest,
-        contested,
-        orders,
-        other_guards,
-    })
+        highest_release,
+        ..Comparison::default()
+    };
+
+    result.compare_sources(file, &sources);
+    result.compare_handlers(file, &handlers);
+    if receives && !file.proxies.is_empty() {
+        result.compare_proxies(file, proxies::active_guards(conn).await?);
+    }
+    result.find_missing_handlers(file, &handlers);
+    result.compare_retention_classes(file, &sources);
+    result.compare_limits(file);
+    result.summarize(file, leading.release);
+
+    if receives
+        && !result.differences.is_empty()
+        && let Some(fingerprint) = leading.fingerprint
+        && fingerprint != file.fingerprint
+    {
+        result.contested.push(Contested::limits(&fingerprint));
+    }
+    Ok(result)
 }
 
-fn of_source(own: &SourceRow, stored: &StoredSource) -> Vec<&'static str> {
-    named([
+impl Comparison {
+    fn compare_sources(&mut self, file: &FileSettings, active: &BTreeMap<String, StoredSource>) {
+        let receives = file.runs(ProcessRole::Ingest);
+        for source in &file.sources {
+            let Some(stored) = active.get(&source.name) else {
+                continue;
+            };
+
+            let has_other_digest = receives
+                && digests_differ(
+                    file.source_digests.get(&source.name),
+                    stored.digest.as_ref(),
+                );
+            let options = differing_source_options(source, stored);
+            let is_different =
+                self.add_difference("source", &source.name, &options, has_other_digest);
+
+            if receives {
+                self.competing_releases.push(stored.release);
+                if is_different || stored.release > file.release {
+                    self.contested.push(Contested::source(stored));
+                }
+            }
+        }
+    }
+
+    fn compare_handlers(&mut self, file: &FileSettings, active: &BTreeMap<String, StoredHandler>) {
+        let is_worker = file.runs(ProcessRole::Worker);
+        for handler in &file.handlers {
+            let Some(stored) = active.get(&handler.name) else {
+                continue;
+            };
+            self.orders.push(active_order(stored));
+
+            let has_other_digest = is_worker
+                && digests_differ(
+                    file.handler_digests.get(&handler.name),
+                    stored.digest.as_ref(),
+                );
+            let options = differing_handler_options(handler, stored);
+            let is_different =
+                self.add_difference("handler", &handler.name, &options, has_other_digest);
+
+            if is_worker {
+                self.competing_releases.push(stored.release);
+                // Only a start or a reload brings a retired handler back.
+                if !stored.is_retired && (is_different || stored.release > file.release) {
+                    self.contested.push(Contested::handler(stored));
+                }
+            }
+        }
+    }
+
+    /// Describes how a source or handler differs, and returns whether it does. The database has the values
+    /// of the routing options, and only a digest of the others.
+    fn add_difference(
+        &mut self,
+        kind: &str,
+        name: &str,
+        routing_options: &[&str],
+        has_other_digest: bool,
+    ) -> bool {
+        let difference = if !routing_options.is_empty() {
+            self.has_other_routing = true;
+            format!(
+                "{kind} {name} has other settings in force: {}",
+                routing_options.join(", ")
+            )
+        } else if has_other_digest {
+            format!("{kind} {name} has other settings in the file in force")
+        } else {
+            return false;
+        };
+        self.differences.push(difference);
+        true
+    }
+
+    fn compare_proxies(&mut self, file: &FileSettings, active: BTreeMap<String, (i64, Guards)>) {
+        for (name, (release, guards)) in active {
+            let Some(own) = file.proxies.get(&name) else {
+                continue;
+            };
+
+            let is_different = own.differs_from(&guards);
+            self.competing_releases.push(release);
+            if is_different || release > file.release {
+                self.contested
+                    .push(Contested::proxy(&name, release, &guards));
+            }
+
+            if is_different {
+                let table = if name.contains('/') { "/" } else { "proxy." };
+                self.differences.push(format!(
+                    "{table}{name} has other keys or approvals in force, so it refuses some requests"
+                ));
+                self.other_guards.insert(name, guards);
+            }
+        }
+    }
+
+    fn find_missing_handlers(
+        &mut self,
+        file: &FileSettings,
+        active: &BTreeMap<String, StoredHandler>,
+    ) {
+        self.lacks_handlers = active.is_empty() || self.has_other_routing;
+        for handler in &file.handlers {
+            if !active.contains_key(&handler.name) {
+                self.lacks_handlers = true;
+                self.differences.push(format!(
+                    "handler {} gets no events, because no worker has registered it",
+                    handler.name
+                ));
+            }
+        }
+    }
+
+    fn compare_retention_classes(
+        &mut self,
+        file: &FileSettings,
+        active: &BTreeMap<String, StoredSource>,
+    ) {
+        for source in &file.sources {
+            let setting = class_setting(&source.name);
+            if let Some(stored) = active.get(&source.name)
+                && source.retention != stored.retention
+                && !self.asks_for.contains_key(&setting)
+            {
+                self.differences.push(format!(
+                    "{setting} is {}, not {}",
+                    stored.retention, source.retention
+                ));
+            }
+        }
+    }
+
+    fn compare_limits(&mut self, file: &FileSettings) {
+        for (setting, value) in &file.limits.0 {
+            if self.asks_for.contains_key(setting) {
+                continue;
+            }
+
+            let difference = match self.limits.get(setting) {
+                Some(active) if active != *value => format!(
+                    "{setting} is {}, not {}",
+                    shown(setting, active),
+                    shown(setting, *value)
+                ),
+                None if file.runs(ProcessRole::Ingest) => {
+                    format!("{setting} is not set, so nothing is deleted by it")
+                }
+                _ => continue,
+            };
+            self.differences.push(difference);
+        }
+    }
+
+    /// Shortens the list of differences. If a higher release overrides the file, that is said first.
+    fn summarize(&mut self, file: &FileSettings, release_of_limits: Option<i64>) {
+        if self.differences.len() > MAX_LISTED {
+            let more = self.differences.split_off(MAX_LISTED).len();
+            self.differences.push(format!("{more} more"));
+        }
+
+        if !self.differences.is_empty() {
+            self.competing_releases.extend(release_of_limits);
+        }
+        if let Some(&release) = self.competing_releases.iter().max()
+            && release > file.release
+        {
+            let cause = format!(
+                "release {release} is higher than its registry.release = {}",
+                file.release
+            );
+            self.differences.insert(0, cause);
+        }
+    }
+}
+
+fn digests_differ(own: Option<&String>, stored: Option<&String>) -> bool {
+    own.zip(stored).is_some_and(|(own, stored)| own != stored)
+}
+
+fn differing_source_options(own: &SourceRow, stored: &StoredSource) -> Vec<&'static str> {
+    differing([
         ("provider", own.provider != stored.provider),
         ("template", own.is_template != stored.is_template),
         ("tenant", own.tenant != stored.tenant),
@@ -229,36 +288,33 @@ fn of_source(own: &SourceRow, stored: &StoredSource) -> Vec<&'static str> {
     ])
 }
 
-fn of_handler(own: &HandlerRow, stored: &StoredHandler) -> Vec<&'static str> {
+fn differing_handler_options(own: &HandlerRow, stored: &StoredHandler) -> Vec<&'static str> {
     let routing = &own.routing;
-    let in_force = &stored.routing.0;
-    named([
+    let active = &stored.routing.0;
+    differing([
         ("kind", own.kind != stored.kind),
         ("from", own.from != stored.sources),
         ("events", own.patterns != stored.patterns),
         ("order", own.ordering != stored.ordering),
+        ("ordering_key", routing.ordering_key != active.ordering_key),
+        ("version", routing.version != active.version),
+        ("reorder_window", routing.reorder_ms != active.reorder_ms),
         (
-            "ordering_key",
-            routing.ordering_key != in_force.ordering_key,
-        ),
-        ("version", routing.version != in_force.version),
-        ("reorder_window", routing.reorder_ms != in_force.reorder_ms),
-        (
-            if routing.quiet_ms.max(in_force.quiet_ms) > 0 {
+            if routing.quiet_ms.max(active.quiet_ms) > 0 {
                 "debounce"
             } else {
                 "delay"
             },
-            (routing.delay_ms, routing.quiet_ms) != (in_force.delay_ms, in_force.quiet_ms),
+            (routing.delay_ms, routing.quiet_ms) != (active.delay_ms, active.quiet_ms),
         ),
-        ("on_failure", routing.halts != in_force.halts),
-        ("when", routing.when != in_force.when),
-        ("hold_when", routing.hold_when != in_force.hold_when),
-        ("respond", routing.respond != in_force.respond),
+        ("on_failure", routing.halts != active.halts),
+        ("when", routing.when != active.when),
+        ("hold_when", routing.hold_when != active.hold_when),
+        ("respond", routing.respond != active.respond),
     ])
 }
 
-fn named<const N: usize>(settings: [(&'static str, bool); N]) -> Vec<&'static str> {
+fn differing<const N: usize>(settings: [(&'static str, bool); N]) -> Vec<&'static str> {
     settings
         .into_iter()
         .filter(|(_, differs)| *differs)

@@ -1,8 +1,14 @@
-//! Decides which configuration is in force. The database holds it, and every process compares its own file with it.
+//! Decides which configuration is *active*. Processes that share a database can have different files, for
+//! example during a rollout. So the database holds the active settings, and each process compares its own
+//! file with them ([`own_process`]).
 //!
-//! Promise: data is deleted only by the limits in force, whichever process deletes it. A file can raise a limit at
-//! once. A lower limit is only announced, and takes effect through [`announcement`]. What no running
-//! process has any more goes back to the others, through [`taking_back`].
+//! - A process [activates](activate) its file when it starts or reloads, unless the active settings have
+//!   a higher `registry.release`.
+//! - Data is deleted only by the active *limits*, such as retention periods. A file can raise a limit at
+//!   once. A lower limit is first [announced](announcement), so that a wrong file deletes nothing.
+//! - Active settings that no running process has any more are [reverted](revert).
+//! - Settings that can keep events from a handler are recorded as [`revisions`], so that the [`missed`]
+//!   events can be found after a rollback.
 
 #![allow(
     missing_docs,
@@ -15,15 +21,15 @@ extern crate hookgate_base;
 
 pub mod announcement;
 mod comparison;
+mod file_settings;
 pub mod missed;
 pub mod own_process;
 mod proxies;
 pub mod removed_sources;
 pub mod report;
+mod revert;
 mod revisions;
 mod stored_locations;
-mod taking_back;
-mod written;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -37,25 +43,26 @@ use hookgate_store::sql::config::registry::{self as registry_rows, HandlerRow, S
 use hookgate_store::sql::retention::partitions;
 use sqlx::PgConnection;
 
-use taking_back::Part;
-pub use written::FileSettings;
+pub use file_settings::FileSettings;
+use revert::Part;
 
 /// How long a lower limit is announced before it takes effect by itself. The time covers a weekend.
-const NOTICE: Duration = Duration::from_secs(3 * 86_400);
+const NOTICE_PERIOD: Duration = Duration::from_secs(3 * 86_400);
 
-/// By what right a file is put in force.
+/// Why a file is being activated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Claim<'a> {
+enum Trigger<'a> {
     /// Its process starts or reloads.
-    Declared,
+    StartOrReload,
+    /// An operator runs `hookgate reload --force`.
     Forced,
-    /// No running process has these parts as they are in force. The others stay as they are.
-    Back(&'a BTreeSet<Part>),
+    /// No running process has the active settings of these parts. The other parts stay as they are.
+    Revert(&'a BTreeSet<Part>),
 }
 
-impl Claim<'_> {
+impl Trigger<'_> {
     fn covers(self, part: &Part) -> bool {
-        if let Self::Back(parts) = self {
+        if let Self::Revert(parts) = self {
             parts.contains(part)
         } else {
             true
@@ -63,36 +70,37 @@ impl Claim<'_> {
     }
 }
 
-/// Puts a file in force as far as it may: the sources and limits if its process receives webhooks, and the handlers if
+/// Activates a file as far as it may: the sources and limits if its process receives webhooks, and the handlers if
 /// it runs them, unless a higher release has set them. With `force`, neither roles nor releases matter.
 ///
 /// The caller's transaction holds the registry's lock until it ends.
-pub async fn put(tx: &mut PgConnection, file: &FileSettings, force: bool) -> sqlx::Result<()> {
-    claim(
-        tx,
-        file,
-        if force {
-            Claim::Forced
-        } else {
-            Claim::Declared
-        },
-    )
-    .await
+pub async fn activate(tx: &mut PgConnection, file: &FileSettings, force: bool) -> sqlx::Result<()> {
+    let trigger = if force {
+        Trigger::Forced
+    } else {
+        Trigger::StartOrReload
+    };
+    apply(tx, file, trigger).await
 }
 
-async fn claim(tx: &mut PgConnection, file: &FileSettings, claim: Claim<'_>) -> sqlx::Result<()> {
-    let force = claim == Claim::Forced;
-    let (has_sources, has_handlers) = (
-        force || file.runs(ProcessRole::Ingest),
-        force || file.runs(ProcessRole::Worker),
-    );
+async fn apply(
+    tx: &mut PgConnection,
+    file: &FileSettings,
+    trigger: Trigger<'_>,
+) -> sqlx::Result<()> {
+    let force = trigger == Trigger::Forced;
+    let has_sources = force || file.runs(ProcessRole::Ingest);
+    let has_handlers = force || file.runs(ProcessRole::Worker);
+
     // Look before taking the lock, which stops the recording of webhooks.
     let is_new_to_limits = has_sources && !store::limits(tx).await?.are_set();
     let may_be_shorter = is_new_to_limits
         && store::leading(tx).await?.release.is_some()
         && would_delete(tx, &file.limits).await?;
-    let has_source = |name: &String| has_sources && claim.covers(&Part::Source(name.clone()));
-    let has_handler = |name: &String| has_handlers && claim.covers(&Part::Handler(name.clone()));
+
+    // Select the parts of the file that are to be activated.
+    let has_source = |name: &String| has_sources && trigger.covers(&Part::Source(name.clone()));
+    let has_handler = |name: &String| has_handlers && trigger.covers(&Part::Handler(name.clone()));
     let names: Vec<&str> = file
         .sources
         .iter()
@@ -110,40 +118,45 @@ async fn claim(tx: &mut PgConnection, file: &FileSettings, claim: Claim<'_>) -> 
         (file.source_digests.clone(), file.handler_digests.clone());
     source_digests.retain(|name, _| has_source(name));
     handler_digests.retain(|name, _| has_handler(name));
+
     registry_rows::lock(tx).await?;
     store::record_declared(tx, &file.fingerprint).await?;
-    if claim != Claim::Declared {
+    if trigger != Trigger::StartOrReload {
         let handlers: Vec<&str> = handlers.iter().map(|handler| &*handler.name).collect();
         store::lower_release(tx, &names, &handlers, file.release).await?;
     }
+
     let (mut sources, mut changed) = match has_sources {
-        true => put_limits(tx, file, claim, may_be_shorter).await?,
+        true => activate_limits(tx, file, trigger, may_be_shorter).await?,
         false => (Vec::new(), false),
     };
     sources.retain(|source| has_source(&source.name));
     if handlers.iter().any(|handler| handler.from == OUTBOX) {
         sources.push(registry::internal_source(OUTBOX));
     }
+
     filters::record_changes(
         tx,
         &handlers,
         file.release,
         &file.fingerprint,
-        matches!(claim, Claim::Back(_)),
+        matches!(trigger, Trigger::Revert(_)),
     )
     .await?;
     registry::declare_on(tx, &sources, &handlers, file.release, &file.sources).await?;
     filters::open_gaps_after_restore(tx).await?;
+
     if has_sources {
         removed_sources::unmark(tx, &names).await?;
-        changed |= proxies::put(tx, file, claim).await?;
+        changed |= proxies::activate(tx, file, trigger).await?;
         changed |= store::set_digests(tx, "source", &source_digests, file.release).await?;
     }
     if has_handlers {
         changed |= store::set_digests(tx, "handler", &handler_digests, file.release).await?;
     }
+
     // A release that was only lowered changes no row of the registry, and the processes must compare again.
-    if changed || claim != Claim::Declared {
+    if changed || trigger != Trigger::StartOrReload {
         registry_rows::increment_generation(tx).await?;
     }
     Ok(())
@@ -154,18 +167,19 @@ async fn claim(tx: &mut PgConnection, file: &FileSettings, claim: Claim<'_>) -> 
 ///
 /// A database from before the limits were stored has none. If the file's would delete something there
 /// (`may_be_shorter`), they may be lower than those that applied so far, so they are announced too.
-async fn put_limits(
+async fn activate_limits(
     tx: &mut PgConnection,
     file: &FileSettings,
-    claim: Claim<'_>,
+    trigger: Trigger<'_>,
     may_be_shorter: bool,
 ) -> sqlx::Result<(Vec<SourceRow>, bool)> {
     let before = store::leading(tx).await?.release;
     let mut limits = store::limits(tx).await?;
-    let leads = match claim {
-        Claim::Declared => before.is_none_or(|release| release <= file.release),
-        Claim::Forced | Claim::Back(_) => claim.covers(&Part::Limits),
+    let leads = match trigger {
+        Trigger::StartOrReload => before.is_none_or(|release| release <= file.release),
+        Trigger::Forced | Trigger::Revert(_) => trigger.covers(&Part::Limits),
     };
+
     let mut changed = false;
     if leads {
         store::lead(tx, file.release, &file.fingerprint).await?;
@@ -177,33 +191,37 @@ async fn put_limits(
             changed |= store::set_limits(tx, &limits).await?;
         }
     }
+
     let stored = store::sources(tx).await?;
     let lower = file.lower_than(&limits, &stored);
     let mut announced: BTreeMap<String, i64> = lower.clone();
     announced.retain(|setting, _| leads || !file.limits.0.contains_key(setting));
+
     let mut sources = file.sources.clone();
     for source in &mut sources {
-        let setting = written::class_setting(&source.name);
-        if let Some(in_force) = stored
+        let setting = file_settings::class_setting(&source.name);
+        if let Some(active) = stored
             .get(&source.name)
             .filter(|_| lower.contains_key(&setting))
         {
-            source.retention.clone_from(&in_force.retention);
-            if in_force.release > file.release {
+            source.retention.clone_from(&active.retention);
+            if active.release > file.release {
                 announced.remove(&setting);
             }
         }
     }
+
     // Raising the release is a deliberate act. With an equal one, this may be a stray process with the wrong file.
     let is_raised = before.is_some_and(|release| release < file.release);
-    let is_deliberate = !matches!(claim, Claim::Back(_)) && (is_raised || !limits.are_set());
+    let is_deliberate = !matches!(trigger, Trigger::Revert(_)) && (is_raised || !limits.are_set());
     changed |= store::announce(
         tx,
         &announced,
         file.release,
-        is_deliberate.then_some(NOTICE),
+        is_deliberate.then_some(NOTICE_PERIOD),
     )
     .await?;
+
     // A file of any release takes an announcement back, so that going back to the earlier file saves the data.
     let content: Vec<String> = file
         .settings()
@@ -231,6 +249,7 @@ async fn would_delete(conn: &mut PgConnection, limits: &Limits) -> sqlx::Result<
             return Ok(true);
         }
     }
+
     // Receipts expire all the time, so a few have always outlived their limit.
     if let Some(end) = before(
         retention
@@ -240,5 +259,6 @@ async fn would_delete(conn: &mut PgConnection, limits: &Limits) -> sqlx::Result<
     {
         return Ok(true);
     }
+
     store::quarantine_exceeds(conn, limits.quarantine()).await
 }

@@ -1,4 +1,8 @@
-//! Queries for the table `missed_jobs`: the events that missed a handler while another file was in force.
+//! Queries for the table `missed_jobs`: each handler's list of the events that it missed because of a setting
+//! that was later rolled back. An entry is closed when the event gets a job, or an operator dismisses it.
+//!
+//! An event is *doubtful* if running it could repeat an effect, so an operator must confirm it. It is
+//! *dropped* if it had a job that an order or script ended without a run. Only a replay runs those.
 
 use chrono::{DateTime, Utc};
 use hookgate_store::sql::admin::replays::Queued;
@@ -9,20 +13,31 @@ use hookgate_store::sql::sql;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
-/// An event that missed a handler, with the type that it is to get, if that is not the stored one.
-pub type Found<'a> = (&'a Candidate, i32, Option<&'a str>);
+/// An event that a handler missed.
+#[derive(Debug)]
+pub struct MissedEvent<'a> {
+    pub delivery: &'a Candidate,
+    /// Its index in the delivery.
+    pub event: i32,
+    /// The type that it is to get, if the stored one is wrong.
+    pub new_type: Option<&'a str>,
+}
 
-/// Notes that these events missed a gap's handler.
-pub async fn add(conn: &mut PgConnection, gap: &Gap, events: &[Found<'_>]) -> sqlx::Result<()> {
+/// Records that these events missed a gap's handler.
+pub async fn add(
+    conn: &mut PgConnection,
+    gap: &Gap,
+    events: &[MissedEvent<'_>],
+) -> sqlx::Result<()> {
     let query = "\
          insert into hookgate.missed_jobs (handler, delivery, event, received_at, is_doubtful, event_type)
          select $1, * from unnest($2::uuid[], $3::int[], $4::timestamptz[], $5::bool[], $6::text[]) on conflict do nothing";
     sql!(query, gap.handler_id)
-        .bind_column(events, |(delivery, ..)| delivery.id)
-        .bind_column(events, |(_, event, _)| *event)
-        .bind_column(events, |(delivery, ..)| delivery.received_at)
-        .bind_column(events, |(delivery, ..)| delivery.is_doubtful)
-        .bind_column(events, |(.., event_type)| *event_type)
+        .bind_column(events, |missed| missed.delivery.id)
+        .bind_column(events, |missed| missed.event)
+        .bind_column(events, |missed| missed.delivery.received_at)
+        .bind_column(events, |missed| missed.delivery.is_doubtful)
+        .bind_column(events, |missed| missed.new_type)
         .run(conn)
         .await
 }
@@ -35,7 +50,7 @@ pub async fn forget_retyped(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Resu
 
 /// Lists those events of the deliveries `$1` that have never been handled, and whose last attempt `a` for the subscription `u`
 /// meets a condition. An event that was taken off the list before that attempt returns to it.
-fn adding_dropped(condition: &str) -> AssertSqlSafe<String> {
+fn add_dropped_sql(condition: &str) -> AssertSqlSafe<String> {
     AssertSqlSafe(format!(
         "with found as materialized (
              select u.handler, a.delivery, e.event, d.received_at, a.ended_at
@@ -63,7 +78,7 @@ fn adding_dropped(condition: &str) -> AssertSqlSafe<String> {
 
 /// Lists the events of these deliveries that rolled back skip rules have dropped for a gap's handler.
 pub async fn add_dropped(conn: &mut PgConnection, gap: &Gap, ids: &[Uuid]) -> sqlx::Result<()> {
-    let query = adding_dropped(
+    let query = add_dropped_sql(
         "exists (select from hookgate.selection_gaps g
                   where g.id = $2 and g.handler = u.handler and a.ended_at >= g.dropped_since
                     and case g.aspect when 'script' then a.outcome = 'skipped' and a.script <> all(g.scripts)
@@ -81,7 +96,7 @@ pub async fn add_replaced(
     since: DateTime<Utc>,
 ) -> sqlx::Result<()> {
     sql!(
-        adding_dropped("a.outcome in ('superseded', 'stale') and a.ended_at >= $2"),
+        add_dropped_sql("a.outcome in ('superseded', 'stale') and a.ended_at >= $2"),
         ids,
         since
     )
@@ -149,7 +164,7 @@ pub fn place(received_at: DateTime<Utc>) -> Place {
 }
 
 /// Takes the events of these new jobs off the list.
-pub async fn settle(conn: &mut PgConnection, jobs: &[Queued<'_>]) -> sqlx::Result<()> {
+pub async fn close_for_jobs(conn: &mut PgConnection, jobs: &[Queued<'_>]) -> sqlx::Result<()> {
     let mut events: Vec<(Uuid, i32, i32)> = Vec::new();
     for Queued { job, .. } in jobs {
         let all = job.elements.iter().flatten().chain([&job.event]);
@@ -171,7 +186,7 @@ pub async fn settle(conn: &mut PgConnection, jobs: &[Queued<'_>]) -> sqlx::Resul
         .await
 }
 
-/// Notes that a handler is not to get the events that it missed. Returns their number.
+/// Records that a handler is not to get the events that it missed. Returns their number.
 pub async fn dismiss(conn: &mut PgConnection, handler: &str) -> sqlx::Result<u64> {
     let query = format!("update hookgate.missed_jobs set closed_at = now() where {OPEN}");
     sql!(AssertSqlSafe(query), handler).affected(conn).await

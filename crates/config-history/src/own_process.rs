@@ -1,5 +1,9 @@
-//! Keeps this process in step with the configuration in force, and tells the database and the log whether its own file
-//! is that configuration.
+//! Keeps this process in step with the active configuration, which the database holds for all processes.
+//!
+//! One task polls the registry's generation. When it changes, the task compares this process's file with
+//! the active settings, and stores the result in the table `processes` for `status` and for the other
+//! processes. A second task sends heartbeats, and [reverts](crate::revert) the settings of processes whose
+//! heartbeats have stopped.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -25,16 +29,16 @@ use uuid::Uuid;
 
 use crate::comparison::compare;
 use crate::report::{self, About, Notice};
-use crate::taking_back::{self, Contested};
+use crate::revert::{self, Contested};
 use crate::{FileSettings, announcement, revisions};
 
-/// How often to look whether the configuration in force has changed.
-const POLL: Duration = Duration::from_secs(1);
+/// How often to look whether the active configuration has changed.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How often to tell the database that this process runs.
-const BEAT: Duration = Duration::from_secs(5);
-/// At how many beats in a row settings must be abandoned before they are taken back. That leaves a process 15 seconds to
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
+/// At how many beats in a row settings must be orphaned before they are reverted. That leaves a process 15 seconds to
 /// restart, and every process time to report after an outage of the database.
-const PATIENCE: u32 = 4;
+const HEARTBEATS_BEFORE_REVERT: u32 = 4;
 const TIME_LIMIT: Duration = Duration::from_secs(30);
 
 /// This process, as one of several that may share the database.
@@ -45,11 +49,11 @@ pub struct OwnProcess {
     address: Option<SocketAddr>,
     /// Whether `hookgate reload` can reach this process.
     takes_reloads: bool,
-    /// The retention in force, as last read.
+    /// The active retention, as last read.
     pub retention: Arc<ArcSwap<Retention>>,
-    /// Notified when the retention in force has changed.
+    /// Notified when the active retention has changed.
     pub retention_changed: Arc<Notify>,
-    /// The guards in force of those proxies for which the file has others, as last read.
+    /// The active guards of those proxies for which the file has others, as last read.
     pub other_guards: Arc<ArcSwap<BTreeMap<String, Guards>>>,
     /// Set once the logs are open.
     pub logs: OnceLock<Logs>,
@@ -64,8 +68,7 @@ pub struct FileState {
     compared: Option<i64>,
     asks_for_less: bool,
     contested: Vec<Contested>,
-    /// What was abandoned at the last beats, and at how many in a row.
-    abandoned: (Vec<Contested>, u32),
+    orphaned: OrphanedParts,
     logged: Vec<Notice>,
     /// Whether the log has said that this process shares no intake log with the others.
     is_unshared: bool,
@@ -77,16 +80,29 @@ impl FileState {
     }
 
     pub fn replace(&mut self, file: FileSettings) {
-        (self.file, self.compared, self.contested) = (file, None, Vec::new());
+        self.file = file;
+        self.compared = None;
+        self.contested.clear();
+    }
+
+    fn contested_names(&self, name: fn(&Contested) -> Option<&String>) -> Vec<String> {
+        self.contested.iter().filter_map(name).cloned().collect()
     }
 }
 
-/// Whether a process's file is in force.
+/// The parts whose active settings no running process has, and for how many heartbeats in a row.
 #[derive(Debug, Default)]
-pub struct Verdict {
-    pub is_in_force: bool,
+struct OrphanedParts {
+    parts: Vec<Contested>,
+    heartbeats: u32,
+}
+
+/// Whether a process's file is active.
+#[derive(Debug, Default)]
+pub struct FileStatus {
+    pub is_active: bool,
     /// Whether the active routing differs from this process's configuration.
-    pub is_routed_otherwise: bool,
+    pub has_other_routing: bool,
     /// Whether no handler is registered at all, or not all that the file has, as it has them.
     pub lacks_handlers: bool,
     pub notices: Vec<Notice>,
@@ -113,26 +129,28 @@ impl OwnProcess {
                 compared: None,
                 asks_for_less: false,
                 contested: Vec::new(),
-                abandoned: Default::default(),
+                orphaned: Default::default(),
                 logged: Vec::new(),
                 is_unshared: false,
             }),
         }
     }
 
-    /// Keeps [`Self::follow`] from comparing, for as long as the database and the file are being changed. Call this
+    /// Keeps the background tasks from comparing, for as long as the database and the file are being changed. Call this
     /// before taking a connection.
     pub async fn lock(&self) -> MutexGuard<'_, FileState> {
         self.state.lock().await
     }
 
-    /// Compares the file with the configuration in force, stores the result, and logs what is new in it.
-    pub async fn judge(&self, state: &mut FileState) -> sqlx::Result<Verdict> {
+    /// Compares the file with the active configuration, stores the result, and logs what is new in it.
+    pub async fn refresh(&self, state: &mut FileState) -> sqlx::Result<FileStatus> {
         let mut conn = single(&self.pool).await?;
         let file = &state.file;
-        // Read the generation first. If it changes during the comparison, the next look compares again.
+
+        // Read the generation first. If it changes during the comparison, the next poll compares again.
         let generation = registry::generation(&mut conn).await?;
         let found = compare(&mut conn, file).await?;
+
         self.other_guards.store(Arc::new(found.other_guards));
         let retention = found.limits.retention();
         let before = self.retention.load_full();
@@ -140,6 +158,7 @@ impl OwnProcess {
             self.retention.store(Arc::new(retention));
             self.retention_changed.notify_one();
         }
+
         let row = ProcessRow {
             id: self.id,
             host: rustix::system::uname()
@@ -153,7 +172,7 @@ impl OwnProcess {
             fingerprint: file.fingerprint.clone(),
             differences: found.differences,
             asks_for_less: !found.asks_for.is_empty(),
-            step: self.step(found.highest),
+            step: self.activation_advice(found.highest_release),
             seen_at: Stamp(chrono::Utc::now()),
         };
         let received = file
@@ -167,66 +186,63 @@ impl OwnProcess {
             .map(|(setting, value)| format!("{setting}={value}"))
             .collect();
         let log_state = (file.intake_log, self.holds_requests());
+
         let mut revisions = revisions::from_file(file);
         revisions.extend(found.orders);
-        let mut marks = taking_back::marks(file);
-        marks.extend(revisions.iter().map(|revision| revision.config_hash));
+        let mut config_hashes = revert::config_hashes(file);
+        config_hashes.extend(revisions.iter().map(|revision| revision.config_hash));
         processes::upsert(
             &mut conn,
             &row,
             &received,
             &asks_for,
             log_state,
-            (&file.secret_marks, &marks),
+            (&file.secret_usage_ids, &config_hashes),
         )
         .await?;
         history::record(&mut conn, &revisions).await?;
-        let notices: Vec<Notice> = Notice::of_process(&row)
+
+        let notices: Vec<Notice> = Notice::for_process(&row)
             .into_iter()
             .chain(report::shared(&mut conn).await?)
             .collect();
         conn.done().await?;
 
         log(&state.logged, &notices);
-        (state.compared, state.asks_for_less) = (Some(generation), row.asks_for_less);
+        state.compared = Some(generation);
+        state.asks_for_less = row.asks_for_less;
         state.contested = found.contested;
         state.logged.clone_from(&notices);
-        let is_in_force = row.differences.is_empty() && !row.asks_for_less;
-        let (is_routed_otherwise, lacks_handlers) =
-            (found.is_routed_otherwise, found.lacks_handlers);
-        Ok(Verdict {
-            is_in_force,
-            is_routed_otherwise,
-            lacks_handlers,
+
+        let is_active = row.differences.is_empty() && !row.asks_for_less;
+        Ok(FileStatus {
+            is_active,
+            has_other_routing: found.has_other_routing,
+            lacks_handlers: found.lacks_handlers,
             notices,
         })
     }
 
-    /// The provider of each source that this process receives, and the sources whose settings in force are not its own.
+    /// The provider of each source that this process receives, and the sources whose active settings are not its own.
     /// `None` until its file has been compared.
     pub async fn providers(&self) -> Option<(Arc<BTreeMap<String, Provider>>, Vec<String>)> {
         let state = self.lock().await;
-        let unsettled = state
-            .contested
-            .iter()
-            .filter_map(Contested::source_name)
-            .cloned()
-            .collect();
+        let contested = state.contested_names(Contested::source_name);
         state
             .compared
-            .map(|_| (Arc::clone(&state.file.providers), unsettled))
+            .map(|_| (Arc::clone(&state.file.providers), contested))
     }
 
     fn holds_requests(&self) -> bool {
         self.logs.get().is_none_or(Logs::may_hold_requests)
     }
 
-    fn step(&self, highest: i64) -> String {
+    fn activation_advice(&self, highest_release: i64) -> String {
         let step = match self.takes_reloads {
             true => "run `hookgate reload --force` on that process".to_owned(),
             false => format!(
                 "set `registry.release = {}` in it and restart every process with it",
-                highest.saturating_add(1)
+                highest_release.saturating_add(1)
             ),
         };
         format!(
@@ -249,7 +265,7 @@ impl OwnProcess {
     async fn poll_forever(self: Arc<Self>, poller: Poller) {
         loop {
             let generation = poller
-                .poll(&[], POLL)
+                .poll(&[], POLL_INTERVAL)
                 .await
                 .map(|seen| seen.result.generation);
             let mut state = self.lock().await;
@@ -263,11 +279,14 @@ impl OwnProcess {
     }
 
     async fn send_heartbeats(self: Arc<Self>, poller: Poller) {
-        let mut tick = tokio::time::interval_at(tokio::time::Instant::now() + BEAT, BEAT);
+        let mut tick = tokio::time::interval_at(
+            tokio::time::Instant::now() + HEARTBEAT_INTERVAL,
+            HEARTBEAT_INTERVAL,
+        );
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             tick.tick().await;
-            outage::record_result("configuration", &self.beat(&poller).await);
+            outage::record_result("configuration", &self.heartbeat(&poller).await);
         }
     }
 
@@ -276,14 +295,9 @@ impl OwnProcess {
     /// Transaction: they close together with the gaps that they open.
     pub async fn close_orphaned_skip_rules(&self) -> sqlx::Result<()> {
         let state = self.lock().await;
-        let [handlers, sources] = [Contested::handler_name, Contested::source_name].map(|name| {
-            state
-                .contested
-                .iter()
-                .filter_map(name)
-                .cloned()
-                .collect::<Vec<String>>()
-        });
+        let handlers = state.contested_names(Contested::handler_name);
+        let sources = state.contested_names(Contested::source_name);
+
         let mut tx = begin(&self.pool).await?;
         let is_current = state.compared == Some(registry::generation(&mut tx).await?);
         if is_current && skip_rules::close_orphans(&mut tx, self.id, &handlers, &sources).await? {
@@ -300,60 +314,70 @@ impl OwnProcess {
         })
         .await?;
         if state.compared != Some(generation) {
-            self.judge(state).await?;
+            self.refresh(state).await?;
         }
         Ok(())
     }
 
-    async fn beat(&self, poller: &Poller) -> sqlx::Result<()> {
-        let beat = poller.piggyback_or_run(&self.pool, || {
+    async fn heartbeat(&self, poller: &Poller) -> sqlx::Result<()> {
+        let heartbeat = poller.piggyback_or_run(&self.pool, || {
             processes::heartbeat_statement(
                 self.id,
                 self.holds_requests(),
                 self.logs.get().and_then(Logs::fault),
             )
         });
-        let (rows, compared) = tokio::join!(beat, self.compare_logs(poller));
+        let (rows, compared) = tokio::join!(heartbeat, self.compare_logs(poller));
         let mut state = self.lock().await;
+
         // A failure begins the count anew, because the other processes may not have reached the database either.
-        let before = std::mem::take(&mut state.abandoned);
-        match rows?.first().map(|row| row.try_get(0)).transpose()? {
+        let before = std::mem::take(&mut state.orphaned);
+        let was_reverted: Option<bool> = rows?.first().map(|row| row.try_get(0)).transpose()?;
+        match was_reverted {
+            // The row of this process is gone. The next comparison stores it again.
             None => state.compared = None,
             Some(true) => {
                 with_timeout(
                     TIME_LIMIT,
-                    taking_back::come_back(&self.pool, self.id, &state.file),
+                    revert::reactivate(&self.pool, self.id, &state.file),
                 )
                 .await?
             }
             Some(false) if state.contested.is_empty() => {}
             Some(false) => {
-                with_timeout(TIME_LIMIT, self.watch_contested(&mut state, before)).await?
+                with_timeout(TIME_LIMIT, self.revert_if_orphaned(&mut state, before)).await?
             }
         }
+
         if state.asks_for_less {
             with_timeout(TIME_LIMIT, announcement::apply_due(&self.pool)).await?;
         }
         compared
     }
 
-    /// Takes back what has been abandoned for long enough. `before` is what the previous beat found.
-    async fn watch_contested(
+    /// Reverts what has been orphaned for long enough. `before` is what the previous beat found.
+    async fn revert_if_orphaned(
         &self,
         state: &mut FileState,
-        before: (Vec<Contested>, u32),
+        before: OrphanedParts,
     ) -> sqlx::Result<()> {
         let found =
-            taking_back::abandoned(&mut *single(&self.pool).await?, self.id, &state.contested)
-                .await?;
-        let beats = if found == before.0 { before.1 + 1 } else { 1 };
-        if !found.is_empty() && beats >= PATIENCE {
-            return taking_back::take_back(&self.pool, self.id, &state.file, &found).await;
+            revert::orphaned(&mut *single(&self.pool).await?, self.id, &state.contested).await?;
+        let heartbeats = if found == before.parts {
+            before.heartbeats + 1
+        } else {
+            1
+        };
+        if !found.is_empty() && heartbeats >= HEARTBEATS_BEFORE_REVERT {
+            return revert::revert_orphaned(&self.pool, self.id, &state.file, &found).await;
         }
-        state.abandoned = if found.is_empty() {
+        state.orphaned = if found.is_empty() {
             Default::default()
         } else {
-            (found, beats)
+            OrphanedParts {
+                parts: found,
+                heartbeats,
+            }
         };
         Ok(())
     }
@@ -365,6 +389,7 @@ impl OwnProcess {
             return Ok(());
         }
         drop(state);
+
         let rows = poller
             .piggyback_or_run(&self.pool, processes::counting_without_common_order)
             .await?;

@@ -1,4 +1,5 @@
-//! Puts the guards of a file's proxies in force, and says when that gives requests other keys.
+//! Activates the *guards* of a file's proxies: the settings that decide a request's idempotency key and
+//! approvals. Warns if the change gives retries of earlier requests other keys, or removes an approval.
 
 use hookgate_config::Guards;
 use hookgate_proxy::sql::proxies as store;
@@ -6,27 +7,29 @@ use hookgate_store::sql::admin::audit::audit;
 use serde_json::json;
 use sqlx::PgConnection;
 
-use crate::taking_back::Part;
-use crate::{Claim, FileSettings};
+use crate::revert::Part;
+use crate::{FileSettings, Trigger};
 
 /// Returns whether anything changed. The caller has locked the registry.
-pub(super) async fn put(
+pub(super) async fn activate(
     tx: &mut PgConnection,
     file: &FileSettings,
-    claim: Claim<'_>,
+    trigger: Trigger<'_>,
 ) -> sqlx::Result<bool> {
     if file.proxies.is_empty() {
         return Ok(false);
     }
-    let stored = store::in_force(tx).await?;
+    let stored = store::active_guards(tx).await?;
     let mut changed = false;
     for (name, guards) in file
         .proxies
         .iter()
-        .filter(|(name, _)| claim.covers(&Part::Proxy((*name).clone())))
+        .filter(|(name, _)| trigger.covers(&Part::Proxy((*name).clone())))
     {
         let rekeyed: Vec<String> = match stored.get(name) {
-            Some((release, _)) if *release > file.release && claim == Claim::Declared => continue,
+            Some((release, _)) if *release > file.release && trigger == Trigger::StartOrReload => {
+                continue;
+            }
             Some((release, before)) if *release == file.release && !before.differs_from(guards) => {
                 continue;
             }
@@ -35,19 +38,19 @@ pub(super) async fn put(
                     .tools_rekeyed_by(guards)
                     .map(|route| format!("route.{route} (its tools)"));
                 // Nobody has asked for this, if the newer gateway has only crashed.
-                let how = if matches!(claim, Claim::Back(_)) {
+                let how = if matches!(trigger, Trigger::Revert(_)) {
                     " (an earlier file is in force again)"
                 } else {
                     store::DECLARED
                 };
-                let unheld = before
+                let removed_approvals = before
                     .approvals_removed_by(guards)
                     .map(|route| format!("route.{route}.hold_when{how}"));
                 before
                     .rekeyed_by(guards)
                     .into_iter()
                     .chain(of_tools)
-                    .chain(unheld)
+                    .chain(removed_approvals)
                     .collect()
             }
             None => {

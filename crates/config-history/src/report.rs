@@ -1,4 +1,4 @@
-//! Says what an operator must know about the configuration in force. The log, `reload` and `status` use these words.
+//! Says what an operator must know about the active configuration. The log, `reload` and `status` use these words.
 
 use hookgate_config::findings::kinds;
 use hookgate_store::sql::config::processes::{self, ProcessRow};
@@ -9,7 +9,7 @@ use sqlx::PgConnection;
 use crate::announcement;
 
 /// The most sources that a sentence names.
-const NAMED: usize = 10;
+const MAX_LISTED: usize = 10;
 
 /// Something about the configuration that needs attention.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,7 +22,7 @@ pub struct Notice {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum About {
-    /// The file of a running process is not in force.
+    /// The file of a running process is not active.
     File,
     /// A shorter retention is announced.
     Retention,
@@ -33,8 +33,8 @@ pub enum About {
 }
 
 impl Notice {
-    /// The notice about a process whose file is not in force.
-    pub(super) fn of_process(process: &ProcessRow) -> Option<Self> {
+    /// The notice about a process whose file is not active.
+    pub(super) fn for_process(process: &ProcessRow) -> Option<Self> {
         (!process.differences.is_empty()).then(|| Self {
             about: About::File,
             sentence: format!(
@@ -81,7 +81,7 @@ pub async fn notices(conn: &mut PgConnection) -> sqlx::Result<Vec<Notice>> {
     let mut notices: Vec<Notice> = processes::running(conn)
         .await?
         .iter()
-        .filter_map(Notice::of_process)
+        .filter_map(Notice::for_process)
         .collect();
     notices.extend(shared(conn).await?);
     Ok(notices)
@@ -106,8 +106,8 @@ pub(super) async fn shared(conn: &mut PgConnection) -> sqlx::Result<Vec<Notice>>
     }
     let lost = lost_sources(conn).await?;
     let lost = (!lost.is_empty()).then(|| {
-        let more = if lost.len() > NAMED { format!(" and {} more", lost.len() - NAMED) } else { String::new() };
-        let names = lost.iter().take(NAMED).map(String::as_str).collect::<Vec<_>>().join(", ");
+        let more = if lost.len() > MAX_LISTED { format!(" and {} more", lost.len() - MAX_LISTED) } else { String::new() };
+        let names = lost.iter().take(MAX_LISTED).map(String::as_str).collect::<Vec<_>>().join(", ");
         Notice {
             about: About::Senders,
             sentence: format!(
@@ -132,10 +132,10 @@ async fn holds_left_behind(conn: &mut PgConnection) -> sqlx::Result<Option<Notic
     let holds = renames::holds_left_behind(conn, now, &gone).await?;
     let mut named: Vec<String> = holds
         .iter()
-        .take(NAMED)
+        .take(MAX_LISTED)
         .map(|(id, source)| format!("{id} (source {source})"))
         .collect();
-    named.extend((holds.len() > NAMED).then(|| format!("{} more", holds.len() - NAMED)));
+    named.extend((holds.len() > MAX_LISTED).then(|| format!("{} more", holds.len() - MAX_LISTED)));
     Ok((!holds.is_empty()).then(|| Notice {
         about: About::Holds,
         sentence: format!(

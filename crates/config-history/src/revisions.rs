@@ -147,7 +147,7 @@ mod tests {
     fn the_hash_of_an_extraction_rule_is_that_of_earlier_releases() {
         let file = "[source.shop]\nprovider = 'github'\nsecrets = [{ literal = 'a secret of some length' }]\n\
                     event_type = ['header:x-kind']\nordering_key = ['json:/id', 'form:id']\nversion = ['query:v']\n";
-        let file = FileSettings::of(
+        let file = FileSettings::new(
             &Settings::from_toml(file, &BTreeMap::new(), Mode::Dev).unwrap(),
             Vec::new(),
         );

@@ -82,9 +82,9 @@ impl ActiveHandler {
 
     /// Records the `hold_when` that is in force. Every search does this before it claims.
     pub(crate) fn refresh_hold_condition(&self, table: &RoutingTable) {
-        let in_force = table.hold_when(&self.handler.name);
+        let active_condition = table.hold_when(&self.handler.name);
         *locked(&self.active_hold_condition) =
-            in_force.filter(|when| self.handler.hold_when.as_ref() != Some(&**when));
+            active_condition.filter(|when| self.handler.hold_when.as_ref() != Some(&**when));
     }
 
     /// Applies the `hold_when` that is in force, so that a process with an outdated file runs nothing unapproved.

@@ -155,7 +155,8 @@ pub(super) async fn run_forever(
             .await;
         round
             .run("lanes", async {
-                rows.lanes(pool, in_force(pool).await?.receipts).await
+                rows.lanes(pool, active_retention(pool).await?.receipts)
+                    .await
             })
             .await;
         let breakers = query(pool, async |conn| {
@@ -195,7 +196,8 @@ pub(super) async fn run_forever(
             .await;
         round
             .run_on(&["calls"], "calls", async {
-                rows.calls(pool, in_force(pool).await?.receipts).await
+                rows.calls(pool, active_retention(pool).await?.receipts)
+                    .await
             })
             .await;
         round
@@ -244,15 +246,19 @@ pub(super) async fn run_forever(
             )
             .await;
         let replays = async {
-            rows.replays(pool, in_force(pool).await?.receipts.max(ANSWER_KEPT))
-                .await
+            rows.replays(
+                pool,
+                active_retention(pool).await?.receipts.max(ANSWER_KEPT),
+            )
+            .await
         };
         round
             .run_on(&["replays", "bulk_replays"], "replays", replays)
             .await;
         round
             .run("former_secrets", async {
-                rows.secret_uses(pool, in_force(pool).await?.receipts).await
+                rows.secret_uses(pool, active_retention(pool).await?.receipts)
+                    .await
             })
             .await;
         round
@@ -278,7 +284,7 @@ pub(super) async fn run_forever(
 }
 
 /// Reads the retention in force. Each task that deletes reads it anew, because an earlier task may have taken a minute.
-async fn in_force(pool: &PgPool) -> sqlx::Result<Retention> {
+async fn active_retention(pool: &PgPool) -> sqlx::Result<Retention> {
     Ok(configuration::limits(&mut *single(pool).await?)
         .await?
         .retention())
@@ -313,7 +319,7 @@ async fn publish_compensations(pool: &PgPool) -> sqlx::Result<()> {
 }
 
 async fn keep_erasures(pool: &PgPool) -> sqlx::Result<()> {
-    let age = in_force(pool).await?.receipts;
+    let age = active_retention(pool).await?.receipts;
     let mut conn = single(pool).await?;
     erasures::rescan_for_late(&mut conn).await?;
     erasures::purge(&mut conn, age).await?;
@@ -324,7 +330,7 @@ async fn keep_erasures(pool: &PgPool) -> sqlx::Result<()> {
 const ANSWER_KEPT: Duration = Duration::from_secs(24 * 3600);
 
 async fn purge_request_keys(pool: &PgPool) -> sqlx::Result<()> {
-    let age = in_force(pool).await?.receipts;
+    let age = active_retention(pool).await?.receipts;
     let mut conn = single(pool).await?;
     request_keys::clear_responses(&mut conn, ANSWER_KEPT).await?;
     request_keys::purge(&mut conn, age.max(ANSWER_KEPT)).await?;
@@ -333,7 +339,7 @@ async fn purge_request_keys(pool: &PgPool) -> sqlx::Result<()> {
 
 /// Leaves the rest to the next round before the task's time is up.
 async fn purge_proxy_keys(pool: &PgPool) -> sqlx::Result<()> {
-    let retention = &in_force(pool).await?;
+    let retention = &active_retention(pool).await?;
     let began = tokio::time::Instant::now();
     while query(pool, async |conn| {
         proxy_keys::purge(conn, KEYS_A_BATCH).await
@@ -346,7 +352,7 @@ async fn purge_proxy_keys(pool: &PgPool) -> sqlx::Result<()> {
 }
 
 async fn purge_refusals(pool: &PgPool) -> sqlx::Result<()> {
-    let retention = &in_force(pool).await?;
+    let retention = &active_retention(pool).await?;
     let limit = REFUSALS_A_BATCH as i64;
     while query(pool, async |conn| {
         refusals::purge(conn, retention, limit).await

@@ -95,8 +95,8 @@ async fn claim(request: &Request, attempt: Attempt<'_>, reply: &mut Reply) -> Pr
         .keys
         .claim(request, proxy.agreed_guards(attempt.parts), &shared.stop)
         .await;
-    if let ClaimResult::Stale(in_force) = found {
-        proxy.guards_seen.store(Some(in_force));
+    if let ClaimResult::Stale(active_guards) = found {
+        proxy.guards_seen.store(Some(active_guards));
         found = shared
             .keys
             .claim(request, proxy.agreed_guards(attempt.parts), &shared.stop)

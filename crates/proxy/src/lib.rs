@@ -152,7 +152,7 @@ pub struct Shared {
     pub keyed: TaskTracker,
     pub stop: CancellationToken,
     /// The guards in force, of the proxies for which this process's file has others.
-    pub in_force: Arc<ArcSwap<BTreeMap<String, Guards>>>,
+    pub active_guards: Arc<ArcSwap<BTreeMap<String, Guards>>>,
     /// The places for connections that are kept open for a late answer.
     pub listeners: Semaphore,
     /// Keeps the log of agents' calls.
@@ -276,25 +276,25 @@ impl Proxy {
 
     fn is_outdated(&self, shared: &Shared, parts: &Parts) -> bool {
         shared
-            .in_force
+            .active_guards
             .load()
             .get(self.name.as_str())
-            .is_some_and(|in_force| self.is_weaker_than(in_force, parts))
+            .is_some_and(|active_guards| self.is_weaker_than(active_guards, parts))
     }
 
     /// The version of the guards that a claim last found in force, if this gateway keeps them for this request.
     fn agreed_guards(&self, parts: &Parts) -> Option<Uuid> {
         let seen = self.guards_seen.load();
         seen.as_deref()
-            .filter(|(_, in_force)| !self.is_weaker_than(in_force, parts))
+            .filter(|(_, active_guards)| !self.is_weaker_than(active_guards, parts))
             .map(|(version, _)| *version)
     }
 
     /// Whether this gateway's configuration protects the request less than the active one does.
-    fn is_weaker_than(&self, in_force: &Guards, parts: &Parts) -> bool {
+    fn is_weaker_than(&self, active_guards: &Guards, parts: &Parts) -> bool {
         message::methods(parts).any(|it| {
             self.guards
-                .conflict_for_request(in_force, it.as_str(), parts.uri.path())
+                .conflict_for_request(active_guards, it.as_str(), parts.uri.path())
         })
     }
 

@@ -1,31 +1,14 @@
 //! Tests migration 0091, which rejects old gateways and removes the data that was written for them.
 
-use std::path::Path;
-
-use sqlx::migrate::Migrator;
 use sqlx::{AssertSqlSafe, PgPool};
 
+use super::database_before_migration;
 use crate::support::gateway::start;
-use crate::support::postgres::{database, use_fresh_databases};
+use crate::support::postgres::database;
 use crate::support::rows::count;
 use crate::support::work::execute;
 
 const MIGRATION: &str = include_str!("../../../migrations/0091_minimum_version.sql");
-
-async fn database_before_migration() -> PgPool {
-    use_fresh_databases();
-    let pool = database().await.pool().await;
-    let reset = "drop schema hookgate cascade; create schema hookgate; create table hookgate.migrations (version bigint)";
-    execute(&pool, reset).await;
-
-    let folder = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/migrations"));
-    for migration in Migrator::new(folder).await.unwrap().iter() {
-        if migration.version < 91 {
-            execute(&pool, migration.sql.as_str()).await;
-        }
-    }
-    pool
-}
 
 /// The statements with which a binary from before 0091 registers. Only a supported one sets the last column.
 fn registrations(name: &str, is_supported: bool) -> [String; 2] {
@@ -55,7 +38,7 @@ async fn strings(pool: &PgPool, query: &'static str) -> Vec<String> {
 
 #[tokio::test]
 async fn old_gateways_block_the_migration_and_cannot_register_afterwards() {
-    let pool = database_before_migration().await;
+    let pool = database_before_migration(91).await;
     let old = registrations("old", false);
     let supported = registrations("supported", true).join(";");
     let pull_lease =
@@ -92,7 +75,7 @@ async fn old_gateways_block_the_migration_and_cannot_register_afterwards() {
 
 #[tokio::test]
 async fn the_data_of_the_removed_guards_is_cleaned_up() {
-    let pool = database_before_migration().await;
+    let pool = database_before_migration(91).await;
     let data = "
         insert into hookgate.sources (name, provider, release, aliases, former_tenants, tenant_place)
         values ('shop', 'stripe', 0, '{2}', '{}', null), ('renamed', 'stripe', 0, '{1}', '{former}', '[]');

@@ -108,14 +108,14 @@ fn show(screen: Screen, shown: &Configuration) {
     }
     let mut processes = Table::new(["HOST", "PID", "ROLES", "RELEASE", "FINGERPRINT", "FILE"]);
     for process in &shown.processes {
-        let is_in_force = process.differences.is_empty() && !process.asks_for_less;
+        let is_active = process.differences.is_empty() && !process.asks_for_less;
         processes.row([
             text(&process.host),
             text(&process.pid),
             process.roles.join(","),
             text(&process.release),
             text(&process.fingerprint),
-            if is_in_force {
+            if is_active {
                 "in force"
             } else {
                 "not in force"

@@ -2,7 +2,6 @@
 
 pub mod api;
 mod catch_up;
-mod misread;
 mod redrive;
 pub mod rescan;
 pub mod retire;

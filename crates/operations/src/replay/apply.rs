@@ -217,7 +217,7 @@ pub(super) async fn apply(
         }
     }
 
-    missed::settle(&mut *tx, &queued).await?;
+    missed::close_for_jobs(&mut *tx, &queued).await?;
     let runs_uncertain = !request.leaves_uncertain;
     for (subscription, deliveries) in &dead {
         restored::revive(&mut *tx, deliveries, *subscription, runs_uncertain).await?;

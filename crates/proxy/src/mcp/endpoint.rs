@@ -34,7 +34,7 @@ struct Sources {
     router: Router,
     tools: Arc<Tools>,
     limits: BodyLimits,
-    in_force: ActiveGuards,
+    active_guards: ActiveGuards,
 }
 
 /// The guards in force, where this process's file has others.
@@ -45,13 +45,13 @@ pub fn beside_sources(
     router: Router,
     tools: Arc<Tools>,
     limits: BodyLimits,
-    in_force: ActiveGuards,
+    active_guards: ActiveGuards,
 ) -> Router {
     let sources = Sources {
         router: router.clone(),
         tools,
         limits,
-        in_force,
+        active_guards,
     };
     router.route("/mcp/{*address}", any(serve_source).with_state(sources))
 }
@@ -71,10 +71,14 @@ async fn serve_source(State(sources): State<Sources>, request: Request) -> Respo
         return response::unknown_source();
     };
     let guarded = tools_of(declared_name(name));
-    let in_force = sources.in_force.load_full();
-    let guards = offered.guards.get(&guarded).zip(in_force.get(&guarded));
-    let is_outdated =
-        |tool: &String| guards.is_some_and(|(own, in_force)| own.conflict_for_tool(in_force, tool));
+    let active_guards = sources.active_guards.load_full();
+    let guards = offered
+        .guards
+        .get(&guarded)
+        .zip(active_guards.get(&guarded));
+    let is_outdated = |tool: &String| {
+        guards.is_some_and(|(own, active_guards)| own.conflict_for_tool(active_guards, tool))
+    };
     let outdated = tools
         .iter()
         .map(|tool| tool.name.to_string())

@@ -11,7 +11,9 @@ use sqlx::types::Json;
 pub const DECLARED: &str = " (by a start or a reload)";
 
 /// The release and the guards of each proxy.
-pub async fn in_force(conn: &mut PgConnection) -> sqlx::Result<BTreeMap<String, (i64, Guards)>> {
+pub async fn active_guards(
+    conn: &mut PgConnection,
+) -> sqlx::Result<BTreeMap<String, (i64, Guards)>> {
     let rows: Vec<(String, i64, Json<Guards>)> =
         sql!("select name, release, guards from hookgate.proxies")
             .all(conn)

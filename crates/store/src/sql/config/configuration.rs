@@ -1,4 +1,4 @@
-//! Queries for the configuration in force: the tables `configuration`, `limits`, `announced_limits` and
+//! Queries for the active configuration: the tables `configuration`, `limits`, `announced_limits` and
 //! `setting_digests`. Callers that write must have locked the registry.
 
 use std::collections::BTreeMap;
@@ -27,7 +27,7 @@ pub const KEEP: &str = "archive.keep";
 /// The prefix under which the previous release (d1b99aa8) stores the retention of payloads while there is an archive.
 const BEFORE_ARCHIVE: &str = "before_archive.";
 
-/// The retention while none is in force: a thousand years, which is the most that a file may ask for.
+/// The retention while none is active: a thousand years, which is the most that a file may ask for.
 pub const FOR_EVER: Duration = Duration::from_secs(365_000 * 86_400);
 
 /// How long and how much is kept, by setting. The values are milliseconds, requests or bytes.
@@ -40,7 +40,7 @@ impl Limits {
         !self.0.is_empty()
     }
 
-    /// The value in force. Without an archive there is no row for it.
+    /// The active value. Without an archive there is no row for it.
     pub fn get(&self, setting: &str) -> Option<i64> {
         self.0
             .get(setting)
@@ -104,7 +104,7 @@ impl Limits {
     }
 }
 
-/// The limits in force.
+/// The active limits.
 pub async fn limits(conn: &mut PgConnection) -> sqlx::Result<Limits> {
     let rows: Vec<(String, i64)> = sql!("select setting, value from hookgate.limits")
         .all(conn)
@@ -112,7 +112,7 @@ pub async fn limits(conn: &mut PgConnection) -> sqlx::Result<Limits> {
     Ok(Limits::from_rows(rows.into_iter().collect()))
 }
 
-/// Puts limits in force, and leaves the others. Returns whether anything changed.
+/// Activates limits, and leaves the others. Returns whether anything changed.
 pub async fn set_limits(conn: &mut PgConnection, new: &Limits) -> sqlx::Result<bool> {
     let mut all = limits(conn).await?;
     all.0.extend(new.0.clone());
@@ -183,7 +183,7 @@ pub async fn lower_release(
     sql!(query, sources, handlers, release).run(conn).await
 }
 
-/// A source as it is in force.
+/// A source as it is active.
 #[derive(Debug, Clone, FromRow)]
 pub struct StoredSource {
     pub name: String,
@@ -212,7 +212,7 @@ pub async fn sources(conn: &mut PgConnection) -> sqlx::Result<BTreeMap<String, S
         .collect())
 }
 
-/// A handler as it is in force.
+/// A handler as it is active.
 #[derive(Debug, Clone, FromRow)]
 pub struct StoredHandler {
     pub name: String,
@@ -355,12 +355,12 @@ pub async fn withdraw(conn: &mut PgConnection, settings: &[String]) -> sqlx::Res
     Ok(sql!(query, settings).affected(conn).await? > 0)
 }
 
-/// A lower limit that is not in force yet.
+/// A lower limit that is not active yet.
 #[derive(Debug, Clone, FromRow)]
 pub struct Announced {
     pub setting: String,
     pub value: i64,
-    /// The class in force, if the setting is the retention class of a source.
+    /// The active class, if the setting is the retention class of a source.
     pub class: Option<String>,
     pub due_at: Option<Stamp>,
     /// Whether the file of a running process still asks for it.

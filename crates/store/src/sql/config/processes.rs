@@ -1,5 +1,5 @@
 //! Queries for the table `processes`, which lists the running processes of every role, and says whether their files
-//! are in force.
+//! are active.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -14,11 +14,11 @@ pub const RUNNING: &str = "seen_at > clock_timestamp() - interval '20 seconds'";
 /// SQL condition: the process is running, or may only be cut off from the database.
 pub const RECENT: &str = "seen_at > now() - interval '1 day'";
 
-/// SQL condition: a running process that meets a condition has this mark. With `is true`, Postgres hashes the marks once,
+/// SQL condition: a running process that meets a condition has this hash. With `is true`, Postgres hashes the hashes once,
 /// and only if a row asks. A join may read them all for each row.
-pub(crate) fn has_config_hash(processes: &str, mark: &str) -> String {
+pub(crate) fn has_config_hash(processes: &str, config_hash: &str) -> String {
     format!(
-        "(({mark} in (select unnest(marks) from hookgate.processes where {RUNNING} and {processes})) is true)"
+        "(({config_hash} in (select unnest(marks) from hookgate.processes where {RUNNING} and {processes})) is true)"
     )
 }
 
@@ -46,7 +46,7 @@ pub struct ProcessRow {
 }
 
 /// Stores a process with the sources that it receives, the lower limits that it asks for, and its `intake.log` with
-/// whether that holds requests, and the ids of its secrets with its own marks. Deletes
+/// whether that holds requests, and the ids of its secrets with its own hashes. Deletes
 /// the rows of processes that have ended: those that have long been silent, and the one that had this address before.
 pub async fn upsert(
     conn: &mut PgConnection,
@@ -54,7 +54,7 @@ pub async fn upsert(
     sources: &[&str],
     asks_for: &[String],
     (intake_log, holds_requests): (&str, bool),
-    (secret_marks, marks): (&[i32], &[i64]),
+    (secret_usage_ids, config_hashes): (&[i32], &[i64]),
 ) -> sqlx::Result<()> {
     let query = "\
          with ended as (
@@ -101,8 +101,8 @@ pub async fn upsert(
         asks_for,
         intake_log,
         holds_requests,
-        secret_marks,
-        marks,
+        secret_usage_ids,
+        config_hashes,
         crate::database::schema_version()
     )
     .run(conn)
@@ -131,10 +131,10 @@ pub async fn intake_faults(conn: &mut PgConnection) -> sqlx::Result<Vec<(String,
     sql!(AssertSqlSafe(query)).all(conn).await
 }
 
-/// Returns each mark `settings[i]` that no running process has, unless one that ranks above the process `id` has the mark
+/// Returns each hash `settings[i]` that no running process has, unless one that ranks above the process `id` has the hash
 /// `names[i]`.
 ///
-/// Returns none while a process may run whose marks are unknown: one that has just
+/// Returns none while a process may run whose hashes are unknown: one that has just
 /// declared its file and not stored its row yet.
 pub async fn unclaimed(
     conn: &mut PgConnection,
@@ -161,13 +161,13 @@ pub async fn unclaimed(
         .await
 }
 
-/// Notes in the rows of silent processes that settings with these marks are taken from them. They may only be cut off.
-pub async fn overrule(conn: &mut PgConnection, marks: &[i64]) -> sqlx::Result<()> {
+/// Notes in the rows of silent processes that settings with these hashes are taken from them. They may only be cut off.
+pub async fn overrule(conn: &mut PgConnection, config_hashes: &[i64]) -> sqlx::Result<()> {
     let query = "\
          update hookgate.processes set is_overruled = true
           where id in (select id from (select id, unnest(marks) as mark from hookgate.processes) p
                         where mark in (select unnest($1::bigint[])))";
-    sql!(query, marks).run(conn).await
+    sql!(query, config_hashes).run(conn).await
 }
 
 pub async fn end_overruling(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<()> {
@@ -236,7 +236,7 @@ pub async fn unreceived(conn: &mut PgConnection, by_accident: bool) -> sqlx::Res
     sql!(AssertSqlSafe(query), by_accident).values(conn).await
 }
 
-/// Whether sources are in force, although no running process receives webhooks.
+/// Whether sources are active, although no running process receives webhooks.
 pub async fn none_receives(conn: &mut PgConnection) -> sqlx::Result<bool> {
     let query = format!(
         "select exists (select from hookgate.setting_digests where kind = 'source' and name not in ('@outbox', 'hookgate'))

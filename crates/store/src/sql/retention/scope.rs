@@ -140,11 +140,11 @@ impl RequestKind {
             }
         };
         let tenant = stored(&format!("(chr(1) || {scope}.tenant)"));
-        let in_force = "(select d.handler_keys -> z.tenant_place::text from hookgate.sources z where z.id = d.source)";
+        let current_tenants = "(select d.handler_keys -> z.tenant_place::text from hookgate.sources z where z.id = d.source)";
         let has_tenant = if is_hold {
             has_key(&tenant)
         } else {
-            format!("({in_force} ? {tenant})")
+            format!("({current_tenants} ? {tenant})")
         };
         format!(
             "d.id > {scope}.after and d.id <= {scope}.last

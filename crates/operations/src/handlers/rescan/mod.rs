@@ -3,6 +3,9 @@
 //! [`hookgate_store::sql::config::history`] describes the history of the configuration that it works
 //! from. Every gateway runs this task, and they share the work through row locks.
 
+mod extraction_scan;
+mod gap_scan;
+
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -13,7 +16,6 @@ use hookgate_store::poller::WorkFlag;
 use hookgate_store::wake::Wake;
 use sqlx::PgPool;
 
-use super::{catch_up, misread};
 use hookgate_config_history::own_process::OwnProcess;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -32,8 +34,9 @@ pub async fn run(pool: PgPool, keys: Arc<DataKeys>, wake: Arc<Wake>, own: Arc<Ow
             let closed = with_timeout(CLOSE_TIMEOUT, own.close_orphaned_skip_rules()).await;
             outage::record_result("configuration", &closed);
 
-            let has_more_gaps = take_turn(|| catch_up::scan_batch(&pool, &keys, &wake)).await;
-            let has_more_rules = take_turn(|| misread::scan_batch(&pool, &keys, &wake, &own)).await;
+            let has_more_gaps = take_turn(|| gap_scan::scan_batch(&pool, &keys, &wake)).await;
+            let has_more_rules =
+                take_turn(|| extraction_scan::scan_batch(&pool, &keys, &wake, &own)).await;
             if !has_more_gaps && !has_more_rules {
                 break;
             }

@@ -1,7 +1,9 @@
-//! Reads the deliveries of a file that no process has any more again, if it looked for types, keys or versions elsewhere.
+//! Scans the deliveries that were recorded with an extraction rule which no process uses any more. Such a
+//! rule says where a source finds an event's type, ordering key and version.
 //!
-//! Promise: an event that has missed a handler by its type, or has given way to one whose key or version was read in
-//! another way, is treated like any event that missed a handler. Its stored type changes only when it gets its job.
+//! The type is extracted again from the stored request, with this process's rule. If a handler wants the
+//! new type, the event counts as missed. Its stored type changes only when it gets its job. Events that
+//! were superseded while two rules' keys or versions were mixed are listed for an operator.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +20,8 @@ use hookgate_store::wake::Wake;
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
-use super::catch_up::{AT_ONCE, NewTypes, examine};
+use super::gap_scan::{NewTypes, scan_deliveries};
+use crate::handlers::catch_up::BATCH_SIZE;
 use hookgate_config_history::missed;
 use hookgate_config_history::own_process::OwnProcess;
 
@@ -34,12 +37,14 @@ pub(super) async fn scan_batch(
     let Some((providers, contested)) = own.providers().await else {
         return Ok(false);
     };
+
     let mut tx = begin(pool).await?;
     let rule = extraction::lock_oldest_orphan(&mut tx, own.id, &contested).await?;
     let Some((provider, rule)) = rule.and_then(|one| Some((*providers.get(&one.source)?, one)))
     else {
         return tx.rollback().await.map(|()| false);
     };
+
     let mut queued = 0;
     if !rule.is_scan_begun {
         registry::lock(&mut tx).await?;
@@ -50,12 +55,13 @@ pub(super) async fn scan_batch(
         extraction::delete(&mut tx, &rule).await?;
         registry::increment_generation(&mut tx).await?;
     } else {
-        let ids = extraction::next_batch(&mut tx, &rule, AT_ONCE).await?;
+        let ids = extraction::next_batch(&mut tx, &rule, BATCH_SIZE).await?;
         if !ids.is_empty() {
-            queued = read_again(&mut tx, keys, &rule, &provider, &ids).await?;
+            queued = extract_again(&mut tx, keys, &rule, &provider, &ids).await?;
         }
     }
     tx.commit().await?;
+
     if queued > 0 {
         tracing::info!(source = rule.source, events = queued, "handler.caught_up");
         wake.notify();
@@ -64,7 +70,7 @@ pub(super) async fn scan_batch(
 }
 
 /// Lists what handlers have missed among these deliveries. Returns the number of events that have got a job.
-async fn read_again(
+async fn extract_again(
     tx: &mut PgConnection,
     keys: &DataKeys,
     rule: &OrphanedRule,
@@ -76,6 +82,7 @@ async fn read_again(
         missed::add_replaced(tx, ids, since).await?;
     }
     missed::forget_retyped(tx, ids).await?;
+
     let gaps = gaps::for_source(tx, &rule.source, rule.period, rule.is_outlived).await?;
     let mut candidates = BTreeSet::new();
     for gap in &gaps {
@@ -86,6 +93,7 @@ async fn read_again(
                 .map(|candidate| candidate.id),
         );
     }
+
     let mut types = NewTypes::new();
     for id in candidates {
         if let Some(stored) = deliveries::load(tx, keys, id, None).await? {
@@ -96,10 +104,11 @@ async fn read_again(
             );
         }
     }
+
     let retyped: Vec<Uuid> = types.keys().map(|(id, _)| *id).collect();
     let mut queued = 0;
     for gap in gaps.iter().filter(|_| !retyped.is_empty()) {
-        queued += examine(tx, keys, gap, &retyped, &types).await?;
+        queued += scan_deliveries(tx, keys, gap, &retyped, &types).await?;
     }
     Ok(queued)
 }
@@ -118,6 +127,7 @@ fn other_types(provider: &Provider, stored: &Stored) -> Vec<(i32, String)> {
         Some(events) => events.iter().map(|event| &event.event_type).collect(),
         None => vec![&stored.event_type],
     };
+
     let events = (0..).zip(provider.claimed_events(&request)).zip(former);
     events
         .filter_map(|((index, event), former)| {

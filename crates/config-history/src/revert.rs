@@ -1,8 +1,9 @@
-//! Takes back the settings in force that no running process has in its file, as after the rollback of a release.
+//! Reverts active settings that no running process has in its file. If a deploy is rolled back by stopping
+//! its processes, the remaining processes activate their own files again.
 //!
-//! Each source, handler and proxy and the limits are a *part*. A part is taken only by the process that would have won
-//! without the one that is gone: that with the highest release, and among equals the newest file. Afterwards a running
-//! process has it, so nobody takes it again.
+//! This is decided for each *part*: a source, a handler, a proxy, or the limits. Every process stores hashes
+//! of its parts. A part is *orphaned* if no running process has the hash of its active settings. Only the
+//! process with the highest release reverts it, and among equals the one with the newest file.
 
 use hookgate_config::{Guards, ProcessRole};
 use hookgate_store::database::begin;
@@ -15,12 +16,12 @@ use uuid::Uuid;
 
 use crate::comparison::compare;
 use crate::revisions::config_hash;
-use crate::{Claim, FileSettings};
+use crate::{FileSettings, Trigger};
 
 /// The most parts that the log and the audit trail name.
-const NAMED: usize = 20;
+const MAX_LISTED: usize = 20;
 
-/// What a file can put in force by itself.
+/// A part of the configuration that is activated as a whole.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Part {
     Limits,
@@ -39,18 +40,18 @@ impl Part {
         }
     }
 
-    /// The mark of a process that may declare this part.
-    fn mark(&self) -> i64 {
+    /// A process stores this hash if its roles let it activate the part.
+    fn name_hash(&self) -> i64 {
         config_hash(&json!(self.name()))
     }
 }
 
-/// A part that is in force otherwise than a process's file has it, and that its roles let it declare.
+/// A part whose active settings differ from a process's file, and that its roles let it activate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Contested {
     part: Part,
-    /// The mark of a process whose file has the part as it is in force.
-    mark: i64,
+    /// The hash of the part's active settings.
+    settings_hash: i64,
 }
 
 impl Contested {
@@ -73,22 +74,22 @@ impl Contested {
     pub(super) fn limits(fingerprint: &str) -> Self {
         Self {
             part: Part::Limits,
-            mark: config_hash(&json!(["limits", fingerprint])),
+            settings_hash: config_hash(&json!(["limits", fingerprint])),
         }
     }
 
     pub(super) fn source(it: &StoredSource) -> Self {
-        let mark = config_hash(&json!(["source", it.name, it.release, it.digest]));
+        let settings_hash = config_hash(&json!(["source", it.name, it.release, it.digest]));
         Self {
             part: Part::Source(it.name.clone()),
-            mark,
+            settings_hash,
         }
     }
 
     pub(super) fn proxy(name: &str, release: i64, guards: &Guards) -> Self {
         Self {
             part: Part::Proxy(name.to_owned()),
-            mark: config_hash(&json!(["proxy", name, release, guards.without_api()])),
+            settings_hash: config_hash(&json!(["proxy", name, release, guards.without_api()])),
         }
     }
 
@@ -105,16 +106,17 @@ impl Contested {
         ]);
         Self {
             part: Part::Handler(it.name.clone()),
-            mark: config_hash(&json!(["handler", it.name, it.release, settings])),
+            settings_hash: config_hash(&json!(["handler", it.name, it.release, settings])),
         }
     }
 }
 
-/// The marks of a process with this file. It has its settings whatever its roles, because it can force them.
-pub(super) fn marks(file: &FileSettings) -> Vec<i64> {
-    let mut marks = vec![Contested::limits(&file.fingerprint).mark];
+/// The hashes that a process with this file stores. Its settings count whatever its roles, because it can
+/// force them.
+pub(super) fn config_hashes(file: &FileSettings) -> Vec<i64> {
+    let mut hashes = vec![Contested::limits(&file.fingerprint).settings_hash];
     for it in &file.sources {
-        marks.push(config_hash(&json!([
+        hashes.push(config_hash(&json!([
             "source",
             it.name,
             file.release,
@@ -130,65 +132,67 @@ pub(super) fn marks(file: &FileSettings) -> Vec<i64> {
             it.routing,
             file.handler_digests.get(&it.name)
         ]);
-        marks.push(config_hash(&json!([
+        hashes.push(config_hash(&json!([
             "handler",
             it.name,
             file.release,
             settings
         ])));
     }
-    marks.extend(
+    hashes.extend(
         file.proxies
             .iter()
-            .map(|(name, guards)| Contested::proxy(name, file.release, guards).mark),
+            .map(|(name, guards)| Contested::proxy(name, file.release, guards).settings_hash),
     );
+
     if file.runs(ProcessRole::Ingest) {
-        marks.push(Part::Limits.mark());
-        marks.extend(
+        hashes.push(Part::Limits.name_hash());
+        hashes.extend(
             file.proxies
                 .keys()
-                .map(|name| Part::Proxy(name.clone()).mark()),
+                .map(|name| Part::Proxy(name.clone()).name_hash()),
         );
-        marks.extend(
+        hashes.extend(
             file.sources
                 .iter()
-                .map(|source| Part::Source(source.name.clone()).mark()),
+                .map(|source| Part::Source(source.name.clone()).name_hash()),
         );
     }
+
     if file.runs(ProcessRole::Worker) {
-        marks.extend(
+        hashes.extend(
             file.handlers
                 .iter()
-                .map(|handler| Part::Handler(handler.name.clone()).mark()),
+                .map(|handler| Part::Handler(handler.name.clone()).name_hash()),
         );
     }
-    marks
+    hashes
 }
 
-/// Those of the parts that no running process has, and that are this process's to take.
-pub(super) async fn abandoned(
+/// Those of the parts that no running process has, and that are this process's to revert.
+pub(super) async fn orphaned(
     conn: &mut PgConnection,
     process: Uuid,
     contested: &[Contested],
 ) -> sqlx::Result<Vec<Contested>> {
     let (settings, names): (Vec<i64>, Vec<i64>) = contested
         .iter()
-        .map(|one| (one.mark, one.part.mark()))
+        .map(|one| (one.settings_hash, one.part.name_hash()))
         .unzip();
     let mut free = processes::unclaimed(conn, process, &settings, &names).await?;
     free.sort_unstable();
     Ok(contested
         .iter()
-        .filter(|one| free.binary_search(&one.mark).is_ok())
+        .filter(|one| free.binary_search(&one.settings_hash).is_ok())
         .cloned()
         .collect())
 }
 
-/// Puts the file in force for those of these parts that are still abandoned. A lower limit is only announced, and never
+/// Activates the file for those of these parts that are still orphaned. A lower limit is only announced, and never
 /// becomes due by this.
 ///
 /// Transaction: the settings, the gaps that they close and the audit record commit together.
-pub(super) async fn take_back(
+pub(super) async fn revert_orphaned(
     pool: &PgPool,
     process: Uuid,
     file: &FileSettings,
@@ -196,29 +200,35 @@ pub(super) async fn take_back(
 ) -> sqlx::Result<()> {
     let mut tx = begin(pool).await?;
     registry::lock(&mut tx).await?;
+
     let mut contested = compare(&mut tx, file).await?.contested;
-    let known: std::collections::HashSet<i64> = parts.iter().map(|one| one.mark).collect();
-    contested.retain(|one| known.contains(&one.mark));
-    let taken = abandoned(&mut tx, process, &contested).await?;
-    if taken.is_empty() {
+    let known: std::collections::HashSet<i64> = parts.iter().map(|one| one.settings_hash).collect();
+    contested.retain(|one| known.contains(&one.settings_hash));
+    let reverted = orphaned(&mut tx, process, &contested).await?;
+    if reverted.is_empty() {
         return tx.rollback().await;
     }
+
     processes::overrule(
         &mut tx,
-        &taken.iter().map(|one| one.mark).collect::<Vec<_>>(),
+        &reverted
+            .iter()
+            .map(|one| one.settings_hash)
+            .collect::<Vec<_>>(),
     )
     .await?;
-    let names: Vec<String> = taken
+    let names: Vec<String> = reverted
         .iter()
-        .take(NAMED)
+        .take(MAX_LISTED)
         .map(|one| one.part.name())
         .collect();
-    crate::claim(
+    crate::apply(
         &mut tx,
         file,
-        Claim::Back(&taken.into_iter().map(|one| one.part).collect()),
+        Trigger::Revert(&reverted.into_iter().map(|one| one.part).collect()),
     )
     .await?;
+
     let host = rustix::system::uname()
         .nodename()
         .to_string_lossy()
@@ -226,6 +236,7 @@ pub(super) async fn take_back(
     let detail = json!({ "parts": names, "after": file.fingerprint, "release": file.release });
     audit(&mut tx, "maintenance", "config.take_back", &host, &detail).await?;
     tx.commit().await?;
+
     tracing::warn!(
         parts = names.join(", "),
         "config.taken_back: no running process had the settings in force, so this process's file applies again"
@@ -233,14 +244,16 @@ pub(super) async fn take_back(
     Ok(())
 }
 
-/// Declares the file of a process that was taken for gone, as its start did. Transaction: together with its row.
-pub(super) async fn come_back(
+/// Activates the file of a process whose settings were reverted while it was only disconnected.
+///
+/// Transaction: the settings commit together with the process's row.
+pub(super) async fn reactivate(
     pool: &PgPool,
     process: Uuid,
     file: &FileSettings,
 ) -> sqlx::Result<()> {
     let mut tx = begin(pool).await?;
-    crate::put(&mut tx, file, false).await?;
+    crate::activate(&mut tx, file, false).await?;
     processes::end_overruling(&mut tx, process).await?;
     tx.commit().await
 }

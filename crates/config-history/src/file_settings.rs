@@ -1,4 +1,5 @@
-//! Extracts from a process's file the part that the database holds.
+//! Extracts the settings that processes must agree on from a configuration file: sources, handlers, proxies
+//! and retention limits. They have the form in which the database stores the active ones, for comparison.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,7 +27,7 @@ pub struct FileSettings {
     /// The value of `intake.log`.
     pub(super) intake_log: &'static str,
     /// The ids under which the uses of its secrets are stored.
-    pub(super) secret_marks: Vec<i32>,
+    pub(super) secret_usage_ids: Vec<i32>,
     pub(super) limits: Limits,
     pub(super) sources: Vec<SourceRow>,
     pub(super) handlers: Vec<HandlerRow>,
@@ -43,7 +44,7 @@ pub struct FileSettings {
 }
 
 impl FileSettings {
-    pub fn of(config: &Settings, handlers: Vec<HandlerRow>) -> Self {
+    pub fn new(config: &Settings, handlers: Vec<HandlerRow>) -> Self {
         let sources = config.sources.values().map(|source| SourceRow {
             name: source.name.to_string(),
             provider: source.provider.name.to_owned(),
@@ -112,7 +113,7 @@ impl FileSettings {
             release: config.registry.release,
             fingerprint: config.fingerprint(),
             roles: config.server.roles.clone(),
-            secret_marks: config
+            secret_usage_ids: config
                 .sources
                 .values()
                 .flat_map(|source| source.keys.iter().map(usage_id_for))
@@ -161,8 +162,8 @@ impl FileSettings {
         sources: &BTreeMap<String, StoredSource>,
     ) -> BTreeMap<String, i64> {
         let mut lower = self.limits.0.clone();
-        lower.retain(|setting, value| limits.get(setting).is_none_or(|in_force| *value < in_force));
-        // The first limits may be announced. The archive must then come into force together with them.
+        lower.retain(|setting, value| limits.get(setting).is_none_or(|active| *value < active));
+        // The first limits may be announced. The archive must then become active together with them.
         lower.extend(
             self.limits
                 .get(ARCHIVE)
@@ -180,11 +181,11 @@ impl FileSettings {
                 .find(|(_, class)| class.as_str() == name)
         };
         for source in &self.sources {
-            if let Some((_, in_force)) = sources
+            if let Some((_, active)) = sources
                 .get(&source.name)
                 .and_then(|stored| class(&stored.retention))
                 && let Some((value, wanted)) = class(&source.retention)
-                && retention.of(wanted) < retention.of(in_force)
+                && retention.of(wanted) < retention.of(active)
             {
                 lower.insert(class_setting(&source.name), value);
             }
