@@ -2,7 +2,7 @@
 //!
 //! A start checks the configuration (`gateway/acceptance.rs`, as `check` and a reload do), binds the listeners and
 //! builds the roles (`gateway/parts.rs`). None of that needs the database. `gateway/completion.rs` then connects,
-//! checks the schema and puts the file in force, while the listeners already serve. `gateway/reload.rs` applies a
+//! checks the schema and activates the file, while the listeners already serve. `gateway/reload.rs` applies a
 //! changed file, and `gateway/running.rs` stops the roles.
 
 use std::collections::BTreeMap;

@@ -469,7 +469,7 @@ impl Completion {
             .map_err(Error::database("sources and handlers can't be declared"))
     }
 
-    /// Compares the file with the configuration in force.
+    /// Compares the file with the active configuration.
     ///
     /// A handler gets only the events that are recorded after a worker has registered it. Workers that started in the same
     /// outage do that about now. So a process without a worker gives them time, before it records all that it buffered.

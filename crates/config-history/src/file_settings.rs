@@ -18,7 +18,7 @@ use hookgate_store::sql::config::registry::{HandlerRow, SourceRow};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-/// What a process's file says, whether or not the process has the roles that put it in force.
+/// What a process's file says, whether or not the process has the roles that activate it.
 #[derive(Debug)]
 pub struct FileSettings {
     pub(super) release: i64,

@@ -48,7 +48,7 @@ pub struct ActiveHandler {
     pub(crate) pulled_at: Mutex<Option<Instant>>,
     /// Set when a reload removes or replaces this handler. Its claimed jobs are then requeued instead of started.
     pub(crate) is_replaced: AtomicBool,
-    /// The `hold_when` that was in force at the last search, if this process's file says something else.
+    /// The `hold_when` that was active at the last search, if this process's file says something else.
     active_hold_condition: Mutex<Option<Arc<HoldWhen>>>,
 }
 
@@ -80,14 +80,14 @@ impl ActiveHandler {
         }
     }
 
-    /// Records the `hold_when` that is in force. Every search does this before it claims.
+    /// Records the `hold_when` that is active. Every search does this before it claims.
     pub(crate) fn refresh_hold_condition(&self, table: &RoutingTable) {
         let active_condition = table.hold_when(&self.handler.name);
         *locked(&self.active_hold_condition) =
             active_condition.filter(|when| self.handler.hold_when.as_ref() != Some(&**when));
     }
 
-    /// Applies the `hold_when` that is in force, so that a process with an outdated file runs nothing unapproved.
+    /// Applies the `hold_when` that is active, so that a process with an outdated file runs nothing unapproved.
     pub(crate) fn apply_hold_condition(&self, delivery: Delivery) -> Delivery {
         let when = locked(&self.active_hold_condition).clone();
         delivery.held_under(when.as_deref())

@@ -116,7 +116,7 @@ impl Round {
     }
 }
 
-/// Runs a round at each tick, and whenever the retention in force has changed. While there is an archive, it leaves
+/// Runs a round at each tick, and whenever the active retention has changed. While there is an archive, it leaves
 /// the days to whoever waits for `archiving_due`.
 pub(super) async fn run_forever(
     Pools {
@@ -283,7 +283,7 @@ pub(super) async fn run_forever(
     }
 }
 
-/// Reads the retention in force. Each task that deletes reads it anew, because an earlier task may have taken a minute.
+/// Reads the active retention. Each task that deletes reads it anew, because an earlier task may have taken a minute.
 async fn active_retention(pool: &PgPool) -> sqlx::Result<Retention> {
     Ok(configuration::limits(&mut *single(pool).await?)
         .await?

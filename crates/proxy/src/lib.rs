@@ -5,7 +5,7 @@
 //! - Reads, and requests without a key, are streamed and need no database.
 //! - A request with a key is claimed before it is sent, and goes on to its end if its caller leaves.
 //! - A request that may have taken effect is sent again only if the API drops repeats, or on proof, or a person's word.
-//! - Nothing is sent after the claim's lease has ended, or against the guards that are in force.
+//! - Nothing is sent after the claim's lease has ended, or against the guards that are active.
 //! - A stored response goes only to the credentials that got it first.
 //!
 //! This file routes each request. One with a key goes to `keyed`, which identifies its `caller`, claims its key in
@@ -151,7 +151,7 @@ pub struct Shared {
     /// The requests with a key, which a stopping process waits for.
     pub keyed: TaskTracker,
     pub stop: CancellationToken,
-    /// The guards in force, of the proxies for which this process's file has others.
+    /// The active guards, of the proxies for which this process's file has others.
     pub active_guards: Arc<ArcSwap<BTreeMap<String, Guards>>>,
     /// The places for connections that are kept open for a late answer.
     pub listeners: Semaphore,
@@ -282,7 +282,7 @@ impl Proxy {
             .is_some_and(|active_guards| self.is_weaker_than(active_guards, parts))
     }
 
-    /// The version of the guards that a claim last found in force, if this gateway keeps them for this request.
+    /// The version of the guards that a claim last found active, if this gateway keeps them for this request.
     fn agreed_guards(&self, parts: &Parts) -> Option<Uuid> {
         let seen = self.guards_seen.load();
         seen.as_deref()

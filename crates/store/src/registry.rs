@@ -187,7 +187,7 @@ impl RoutingTable {
         self.by_handler.get(handler).into_iter().flatten()
     }
 
-    /// The handler's `hold_when` that is in force. Only active subscriptions follow a change of it.
+    /// The handler's `hold_when` that is active. Only active subscriptions follow a change of it.
     pub fn hold_when(&self, handler: &str) -> Option<Arc<HoldWhen>> {
         self.of_handler(handler)
             .find(|subscription| subscription.active)?

@@ -77,7 +77,7 @@ pub(super) async fn run(
     told
 }
 
-/// Keeps the demo out of a gateway's database: it would put its sources in force, and its handlers would take real events.
+/// Keeps the demo out of a gateway's database: it would activate its sources, and its handlers would take real events.
 async fn choose_database(
     screen: Screen,
     stage: &mut DemoEnvironment,

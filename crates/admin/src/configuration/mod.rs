@@ -1,4 +1,4 @@
-//! Shows the configuration in force, and confirms a shorter retention.
+//! Shows the active configuration, and confirms a shorter retention.
 
 pub mod api;
 pub(crate) mod routes;

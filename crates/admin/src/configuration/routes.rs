@@ -1,4 +1,4 @@
-//! `/configuration`: shows which configuration is in force, and confirms a shorter retention.
+//! `/configuration`: shows which configuration is active, and confirms a shorter retention.
 
 use hookgate_receive::ownership::OwnershipError;
 use hookgate_store::database::begin;

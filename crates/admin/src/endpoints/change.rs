@@ -86,7 +86,7 @@ pub(super) struct Decided {
 pub(super) struct Case<'a> {
     pub(super) name: &'a EndpointName,
     pub(super) stored: Option<&'a Stored>,
-    /// The id of the template's row, if the configuration in force has the template.
+    /// The id of the template's row, if the active configuration has the template.
     pub(super) template: Option<i32>,
     pub(super) configured: &'a Configured,
     pub(super) now: DateTime<Utc>,

@@ -1,4 +1,4 @@
-//! `config`: shows which configuration is in force, and confirms a shorter retention.
+//! `config`: shows which configuration is active, and confirms a shorter retention.
 
 use std::time::Duration;
 

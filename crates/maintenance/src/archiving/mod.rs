@@ -55,7 +55,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// A pass that has made no step for this long waits on a dead connection. It is given up.
 const STALL_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Makes a pass whenever `due` is notified. `archive` is `None` if this process's file has none, although one is in force.
+/// Makes a pass whenever `due` is notified. `archive` is `None` if this process's file has none, although one is active.
 pub(super) async fn run_forever(
     pool: &PgPool,
     archive: Option<&Archive>,
@@ -176,7 +176,7 @@ impl Pass<'_> {
         }
     }
 
-    /// Discards the objects that have outlived the `archive.keep` in force.
+    /// Discards the objects that have outlived the active `archive.keep`.
     /// Transaction: one for each batch. A new legal hold waits until it has committed.
     async fn expire(&self) -> sqlx::Result<()> {
         while self.archive.is_some() {
@@ -204,7 +204,7 @@ impl Pass<'_> {
         Ok(())
     }
 
-    /// Whether the day has expired by the retention in force now, which may have been raised while the pass ran.
+    /// Whether the day has expired by the active retention now, which may have been raised while the pass ran.
     pub(super) async fn is_expired(&self, day: &Day) -> sqlx::Result<bool> {
         self.lease.step();
         let mut conn = single(self.pool).await?;

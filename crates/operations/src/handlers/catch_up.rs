@@ -19,8 +19,8 @@ use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
 use super::api::{CatchUpRequest, CaughtUp};
-use crate::must_exist;
 use crate::replay::job;
+use crate::{BATCHES, must_exist};
 use hookgate_api::ApiError;
 use hookgate_config_history::missed;
 

@@ -64,7 +64,7 @@ async fn add(
         &caller.name,
     )
     .await?;
-    // The hold is in force, so a failure to count must not fail the request.
+    // The hold is active, so a failure to count must not fail the request.
     let counted = erasure::plan(&operator, &scope, false, COUNTING)
         .await
         .ok()

@@ -84,7 +84,7 @@ pub enum ClaimResult {
     Rejected,
     /// The same request was sent under the same key with other credentials.
     OtherCaller,
-    /// The guards in force are not those that the request was checked against, but these, with this version.
+    /// The active guards are not those that the request was checked against, but these, with this version.
     Stale(Arc<(Uuid, Guards)>),
     /// The key can't be checked now. The cause is logged, and nothing may be sent.
     Unavailable,

@@ -34,7 +34,7 @@ const MAX_BATCH_BYTES: usize = 4 << 20;
 const LINGER: Duration = Duration::from_millis(200);
 /// How long a claim may wait in the queue. During an outage, its caller gets an answer instead.
 const MAX_QUEUE_TIME: Duration = Duration::from_secs(4);
-/// How long the retention in force is used before it is read again.
+/// How long the active retention is used before it is read again.
 const RETENTION_CACHE_TTL: Duration = Duration::from_secs(5);
 /// How often, and after which first and longest pause, a write that ends an attempt is tried.
 const RETRIES: (u32, Backoff) = (

@@ -37,7 +37,7 @@ struct Sources {
     active_guards: ActiveGuards,
 }
 
-/// The guards in force, where this process's file has others.
+/// The active guards, where this process's file has others.
 type ActiveGuards = Arc<ArcSwap<BTreeMap<String, Guards>>>;
 
 /// Adds `/mcp/SOURCE` to the router of `/in/SOURCE`.

@@ -34,7 +34,7 @@ const INSTRUCTIONS: &str = "Each of these tools that changes something takes eff
 #[derive(Clone)]
 pub(super) struct Server {
     pub(super) tools: Arc<Vec<Tool>>,
-    /// Those of a source whose keys or approvals are others than in force. A proxy checks its own.
+    /// Those of a source whose keys or approvals differ from the active ones. A proxy checks its own.
     pub(super) outdated: Vec<String>,
     pub(super) target: Target,
 }

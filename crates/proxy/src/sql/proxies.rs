@@ -1,4 +1,4 @@
-//! Queries for the tables `proxies`, which has each proxy's guards as they are in force, and `proxy_faults`.
+//! Queries for the tables `proxies`, which has each proxy's active guards, and `proxy_faults`.
 
 use std::collections::BTreeMap;
 

@@ -554,7 +554,7 @@ pub(crate) async fn created_at(
     sql!(query, source, oldest).value(conn).await
 }
 
-/// Since when all receipts are kept. The retention in force does not tell alone, because it may have been shorter.
+/// Since when all receipts are kept. The active retention does not tell alone, because it may have been shorter.
 pub(crate) async fn receipts_from(conn: &mut PgConnection) -> sqlx::Result<DateTime<Utc>> {
     let retention = configuration::limits(conn).await?.retention().receipts;
     let purged: Uuid = sql!("select kept_from from hookgate.guard_horizon")
