@@ -20,10 +20,10 @@ use sqlx::PgPool;
 use hookgate_health::alerts::event;
 use sql::{self as store, Unalerted};
 
-const POLL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const TIME_LIMIT: Duration = Duration::from_secs(30);
 /// The most jobs, and the most proxied requests, that one look reports.
-const AT_ONCE: i64 = 50;
+const MAX_BATCH_SIZE: i64 = 50;
 
 /// Looks for new holds until the future is dropped. `dashboard` gives the dashboard's URL as it is configured now.
 pub async fn watch(
@@ -33,10 +33,13 @@ pub async fn watch(
     dashboard: impl AsyncFn() -> Option<String>,
 ) {
     loop {
-        poller.wait(&[WorkFlag::UnalertedHolds], POLL).await;
+        poller
+            .wait(&[WorkFlag::UnalertedHolds], POLL_INTERVAL)
+            .await;
         if !receiving.is_on() {
             continue;
         }
+
         let look = async {
             if !with_poll_timeout(is_due(&pool)).await? {
                 return Ok(());
@@ -56,11 +59,12 @@ async fn is_due(pool: &PgPool) -> sqlx::Result<bool> {
 /// crash in between, it is recorded again under the same id, and so is a duplicate.
 async fn report(pool: &PgPool, receiving: &Receiving, dashboard: Option<&str>) -> sqlx::Result<()> {
     let mut tx = begin(pool).await?;
-    if !store::take_turn(&mut tx).await? {
+    if !store::try_lock(&mut tx).await? {
         return tx.rollback().await;
     }
+
     let mut done = Vec::new();
-    for hold in store::due(&mut tx, AT_ONCE).await? {
+    for hold in store::due(&mut tx, MAX_BATCH_SIZE).await? {
         // An alert about a held alert would cause the next one.
         if hold.is_waiting && hold.source.as_deref() != Some(SOURCE) {
             // A restored backup uses numbers again, so the id has the time too.
@@ -77,7 +81,7 @@ async fn report(pool: &PgPool, receiving: &Receiving, dashboard: Option<&str>) -
         }
         done.push(hold.id);
     }
-    store::done(&mut tx, &done).await?;
+    store::mark_alerted(&mut tx, &done).await?;
     tx.commit().await
 }
 
@@ -104,11 +108,13 @@ fn problem(hold: &Unalerted, dashboard: Option<&str>) -> Problem {
         ),
         (None, None) => (format!("A request to proxy {about}"), "request"),
     };
+
     let waits = match (is_uncertain, is_replay) {
         (true, _) => "may have taken effect, and waits for a decision",
         (false, true) => "is a replay of a finished job, and waits for approval",
         (false, false) => "waits for approval",
     };
+
     let url = dashboard.map(|base| format!("{}/#/held?id={id}", base.trim_end_matches('/')));
     let advice = url
         .clone()

@@ -10,67 +10,70 @@ use hookgate_store::sql::system::clock_corrections;
 use sqlx::PgPool;
 
 /// Clock jumps up to this size are ignored, because they delay jobs only briefly.
-const JUMP: Duration = Duration::from_secs(5);
+const MAX_IGNORED_JUMP: Duration = Duration::from_secs(5);
 
-const SLOW: Duration = Duration::from_secs(1);
+const MAX_QUERY_TIME: Duration = Duration::from_secs(1);
 
 /// The last reading of the database's clock, and the monotonic time at which it was taken.
 #[derive(Debug, Default)]
-pub(super) struct Followed(Option<(DateTime<Utc>, Instant)>);
+pub(super) struct ClockTracker(Option<(DateTime<Utc>, Instant)>);
 
 /// Whether the clock has jumped since the last check, and in which direction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Set {
-    Not,
+enum Jump {
+    None,
     Back,
     Forward,
 }
 
-impl Followed {
+impl ClockTracker {
     /// Detects a clock jump. If there is no earlier reading to compare with, returns `Back`, because the clock may have
     /// been set back while no gateway was running.
-    fn set(&self, now: DateTime<Utc>, at: Instant) -> Set {
-        let Some((then, asked)) = self.0 else {
-            return Set::Back;
+    fn detect_jump(&self, now: DateTime<Utc>, at: Instant) -> Jump {
+        let Some((then, queried_at)) = self.0 else {
+            return Jump::Back;
         };
-        let expected = then + (at - asked);
-        if now + JUMP < expected {
-            Set::Back
-        } else if now > expected + JUMP {
-            Set::Forward
+        let expected = then + (at - queried_at);
+        if now + MAX_IGNORED_JUMP < expected {
+            Jump::Back
+        } else if now > expected + MAX_IGNORED_JUMP {
+            Jump::Forward
         } else {
-            Set::Not
+            Jump::None
         }
     }
 
     /// Takes the poller's reading, if it shows that the clock has simply gone on. Otherwise [`follow`] has to check.
-    pub(super) fn goes_on(&mut self, seen: &CompletedPoll) -> bool {
-        let goes_on = self.set(seen.result.now, seen.began) == Set::Not;
-        if goes_on {
+    pub(super) fn accept_if_steady(&mut self, seen: &CompletedPoll) -> bool {
+        let is_steady = self.detect_jump(seen.result.now, seen.began) == Jump::None;
+        if is_steady {
             self.0 = Some((seen.result.now, seen.began));
         }
-        goes_on
+        is_steady
     }
 }
 
 /// Checks the clock once, and repairs the effects of a jump. After any jump, creates missing partitions. After a
 /// backward jump, also corrects jobs and lanes whose due times are now too far in the future.
-pub(super) async fn follow(pool: &PgPool, followed: &mut Followed) -> sqlx::Result<()> {
+pub(super) async fn follow(pool: &PgPool, tracker: &mut ClockTracker) -> sqlx::Result<()> {
     let mut conn = single(pool).await?;
-    let asked = Instant::now();
+    let queried_at = Instant::now();
     let now = days::now(&mut conn).await?;
     conn.done().await?;
     let at = Instant::now();
+
     // If the query was slow, `now` may have been read long before `at`. That gap would look like a clock jump, so skip
     // this check.
-    if at - asked > SLOW {
+    if at - queried_at > MAX_QUERY_TIME {
         return Ok(());
     }
-    let set = followed.set(now, at);
-    if set != Set::Not {
+
+    let jump = tracker.detect_jump(now, at);
+    if jump != Jump::None {
         partition_creation::ensure(pool).await?;
     }
-    if set == Set::Back {
+
+    if jump == Jump::Back {
         let mut rows = 0;
         for correction in clock_corrections::CORRECTIONS {
             rows += query(pool, async |conn| {
@@ -78,6 +81,7 @@ pub(super) async fn follow(pool: &PgPool, followed: &mut Followed) -> sqlx::Resu
             })
             .await?;
         }
+
         if rows > 0 {
             tracing::warn!(
                 rows,
@@ -86,11 +90,11 @@ pub(super) async fn follow(pool: &PgPool, followed: &mut Followed) -> sqlx::Resu
             // A worker that was claiming jobs during the correction may have read a job's uncorrected due time, and may
             // still postpone the job's lane because of it. Forget the clock reading, so that the next check repeats the
             // correction.
-            followed.0 = None;
+            tracker.0 = None;
             return Ok(());
         }
     }
-    followed.0 = Some((now, at));
+    tracker.0 = Some((now, at));
     Ok(())
 }
 
@@ -100,26 +104,26 @@ mod tests {
 
     #[test]
     fn a_clock_that_was_set_is_told_from_one_that_goes_on() {
-        let (then, asked) = (
+        let (then, queried_at) = (
             DateTime::from_timestamp(1_800_000_000, 0).expect("a time"),
             Instant::now(),
         );
         assert_eq!(
-            Followed::default().set(then, asked),
-            Set::Back,
+            ClockTracker::default().detect_jump(then, queried_at),
+            Jump::Back,
             "it may have been set before this process began"
         );
-        let followed = Followed(Some((then, asked)));
+        let tracker = ClockTracker(Some((then, queried_at)));
         let after = |seconds: i64| {
-            followed.set(
+            tracker.detect_jump(
                 then + chrono::TimeDelta::seconds(seconds),
-                asked + Duration::from_secs(10),
+                queried_at + Duration::from_secs(10),
             )
         };
-        assert_eq!([after(10), after(8), after(14)], [Set::Not; 3]);
+        assert_eq!([after(10), after(8), after(14)], [Jump::None; 3]);
         assert_eq!(
             (after(0), after(-86_400), after(20), after(86_400)),
-            (Set::Back, Set::Back, Set::Forward, Set::Forward)
+            (Jump::Back, Jump::Back, Jump::Forward, Jump::Forward)
         );
     }
 }

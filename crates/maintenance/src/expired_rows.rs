@@ -1,5 +1,5 @@
-//! Deletes the rows that outlive their payloads: idle lanes, objects' marks, receipts, what guards handlers' effects, and records of
-//! replays and of secrets' uses.
+//! Deletes expired rows from the tables that are not dropped with the daily partitions: idle lanes, object watermarks,
+//! receipts, the records that keep handlers from repeating an effect (*guards*), replays, and secrets' last-use times.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -21,7 +21,7 @@ use uuid::Uuid;
 use crate::sweep::Sweep;
 
 /// The time between two sweeps of `secret_uses`, which has a row for each endpoint.
-const SELDOM: Duration = Duration::from_secs(3600);
+const SECRET_USES_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// The sweeps of these tables. In each method, `horizon` is `retention.receipts`.
 #[derive(Debug, Default)]
@@ -33,26 +33,26 @@ pub(super) struct ExpiredRows {
 impl ExpiredRows {
     /// The sweep of a table that has a maintenance task to itself.
     fn sweep(&mut self, table: &'static str) -> &mut Sweep {
-        self.one_of(1, table)
+        self.shared_among(1, table)
     }
 
     /// The sweep of one of the `tables` that share a maintenance task.
-    fn one_of(&mut self, tables: usize, table: &'static str) -> &mut Sweep {
+    fn shared_among(&mut self, tables: usize, table: &'static str) -> &mut Sweep {
         self.sweeps
             .entry(table)
-            .or_insert_with(|| Sweep::one_of(tables as u32))
+            .or_insert_with(|| Sweep::shared_among(tables as u32))
     }
 
     pub(super) async fn lanes(&mut self, pool: &PgPool, horizon: Duration) -> sqlx::Result<()> {
         let ages = (lanes::IDLE_LANE_RETENTION, horizon);
-        let sweep = self.one_of(2, "lanes");
+        let sweep = self.shared_among(2, "lanes");
         sweep
             .by_pages(pool, "lanes", |conn, (on, rows)| {
                 Box::pin(lanes::purge_idle(conn, on, ages, rows))
             })
             .await?;
 
-        let sweep = self.one_of(2, "object_marks");
+        let sweep = self.shared_among(2, "object_marks");
         sweep
             .by_pages(pool, "object_marks", |conn, (on, rows)| {
                 Box::pin(objects::purge_watermarks(conn, on, horizon, rows))
@@ -62,7 +62,7 @@ impl ExpiredRows {
 
     /// Deletes the records of the command requests that belong to a task.
     pub(super) async fn calls(&mut self, pool: &PgPool, horizon: Duration) -> sqlx::Result<()> {
-        let Some(end) = first_kept(pool, horizon).await? else {
+        let Some(end) = first_retained_id(pool, horizon).await? else {
             return Ok(());
         };
         self.sweep("calls")
@@ -78,7 +78,7 @@ impl ExpiredRows {
         horizon: Duration,
         empty: &[String],
     ) -> sqlx::Result<()> {
-        let Some(end) = first_kept(pool, horizon).await? else {
+        let Some(end) = first_retained_id(pool, horizon).await? else {
             return Ok(());
         };
         query(pool, async |conn| {
@@ -89,7 +89,8 @@ impl ExpiredRows {
             if empty.iter().any(|name| name == table) {
                 continue;
             }
-            let sweep = self.one_of(GUARDS.len(), table);
+
+            let sweep = self.shared_among(GUARDS.len(), table);
             sweep
                 .by_index(pool, |conn, rows| {
                     Box::pin(expired::purge(conn, table, end, rows))
@@ -101,7 +102,7 @@ impl ExpiredRows {
 
     /// Deletes receipts, and the conflicts with the same keys.
     pub(super) async fn receipts(&mut self, pool: &PgPool, horizon: Duration) -> sqlx::Result<()> {
-        let Some(end) = first_kept(pool, horizon).await? else {
+        let Some(end) = first_retained_id(pool, horizon).await? else {
             return Ok(());
         };
         let sweep = self.sweep("receipts");
@@ -123,13 +124,13 @@ impl ExpiredRows {
 
     /// Deletes the records of replays whose deliveries are gone, and bulk replays that have long ended.
     pub(super) async fn replays(&mut self, pool: &PgPool, horizon: Duration) -> sqlx::Result<()> {
-        let Some(end) = first_kept(pool, horizon).await? else {
+        let Some(end) = first_retained_id(pool, horizon).await? else {
             return Ok(());
         };
-        self.one_of(2, "replays")
+        self.shared_among(2, "replays")
             .by_index(pool, |conn, rows| Box::pin(replays::purge(conn, end, rows)))
             .await?;
-        let bulk = self.one_of(2, "bulk_replays");
+        let bulk = self.shared_among(2, "bulk_replays");
         bulk.by_index(pool, |conn, rows| {
             Box::pin(replays::purge_bulk(conn, horizon, rows))
         })
@@ -144,7 +145,7 @@ impl ExpiredRows {
     ) -> sqlx::Result<()> {
         if self
             .secret_uses_swept_at
-            .is_none_or(|at| at.elapsed() >= SELDOM)
+            .is_none_or(|at| at.elapsed() >= SECRET_USES_INTERVAL)
         {
             self.sweep("secret_uses")
                 .by_pages(pool, "secret_uses", |conn, (on, rows)| {
@@ -167,7 +168,10 @@ impl ExpiredRows {
 }
 
 /// The first delivery id that is not older than `horizon`, by the database's clock. `None` if no id can be older.
-pub(super) async fn first_kept(pool: &PgPool, horizon: Duration) -> sqlx::Result<Option<Uuid>> {
+pub(super) async fn first_retained_id(
+    pool: &PgPool,
+    horizon: Duration,
+) -> sqlx::Result<Option<Uuid>> {
     let horizon = TimeDelta::from_std(horizon).unwrap_or(TimeDelta::MAX);
     Ok(partitions::now(&mut *single(pool).await?)
         .await?

@@ -19,12 +19,12 @@ use crate::archiving::{self, Pass};
 use crate::retention::Expiry;
 use hookgate_operations::legal_hold::{self, HoldCounts};
 
-/// `EXAMINED` is the maximum number of deliveries that one query checks for legal holds. `BATCH` is the maximum number
+/// `SCAN_BATCH_SIZE` is the maximum number of deliveries that one query checks for legal holds. `DELETE_BATCH_SIZE` is the maximum number
 /// that one transaction deletes.
-const EXAMINED: i64 = 20_000;
-const BATCH: i64 = 500;
+const SCAN_BATCH_SIZE: i64 = 20_000;
+const DELETE_BATCH_SIZE: i64 = 500;
 /// The time limit for deleting one day's deliveries. The next maintenance run deletes more.
-const TIME: Duration = Duration::from_secs(10);
+const TIME_PER_DAY: Duration = Duration::from_secs(10);
 
 /// Remembers the days whose remaining deliveries are all under a legal hold. Nothing more can be deleted from these
 /// days, so they are skipped until a hold is created or released.
@@ -63,6 +63,7 @@ impl HeldDays {
             self.done.clear();
             self.unfinished.clear();
         }
+
         if self.done.get(day) == Some(&counts) {
             return Ok(Some(Expiry::Held));
         }
@@ -74,13 +75,20 @@ impl HeldDays {
         if !day.may_be_held(&mut *single(pool).await?).await? {
             return Ok(None);
         }
+
         let by_key = day.held_by_key(&mut *single(pool).await?).await?;
         if let Some(range) = by_key
-            && !stored_keys::read_range(pool, &self.data_keys, (range, None), Instant::now() + TIME)
-                .await?
+            && !stored_keys::read_range(
+                pool,
+                &self.data_keys,
+                (range, None),
+                Instant::now() + TIME_PER_DAY,
+            )
+            .await?
         {
             return Ok(Some(Expiry::Held));
         }
+
         if !is_held(pool, day).await? {
             return Ok(None);
         }
@@ -90,7 +98,7 @@ impl HeldDays {
             return Ok(Some(Expiry::Unarchived));
         }
         archiving::mark_day_stored(pool, day).await?;
-        match delete_others(
+        match delete_unprotected(
             pool,
             day,
             unfinished.map_or(Uuid::nil(), |(_, last)| last),
@@ -114,7 +122,9 @@ impl HeldDays {
 async fn is_held(pool: &PgPool, day: &Day) -> sqlx::Result<bool> {
     let mut after = Uuid::nil();
     loop {
-        let next = day.next(&mut *single(pool).await?, after, EXAMINED).await?;
+        let next = day
+            .next(&mut *single(pool).await?, after, SCAN_BATCH_SIZE)
+            .await?;
         if next.iter().any(|(_, held)| *held) {
             return Ok(true);
         }
@@ -125,7 +135,7 @@ async fn is_held(pool: &PgPool, day: &Day) -> sqlx::Result<bool> {
     }
 }
 
-/// How far [`delete_others`] got.
+/// How far [`delete_unprotected`] got.
 enum Deleted {
     All,
     /// Time ran out after this id.
@@ -137,36 +147,36 @@ enum Deleted {
 /// Deletes the day's deliveries that no legal hold protects, starting after the id `after`.
 ///
 /// Transaction: one per batch. A new legal hold or restore waits until the current batch has committed.
-async fn delete_others(
+async fn delete_unprotected(
     pool: &PgPool,
     day: &Day,
     mut after: Uuid,
     pass: Option<&Pass<'_>>,
 ) -> sqlx::Result<Deleted> {
     let started = Instant::now();
-    while started.elapsed() < TIME {
+    while started.elapsed() < TIME_PER_DAY {
         let mut tx = begin(pool).await?;
         if restored::keeps(&mut tx, day).await? {
             break;
         }
         legal_hold::keep_out(&mut tx).await?;
-        let next = day.next(&mut tx, after, BATCH).await?;
+        let next = day.next(&mut tx, after, DELETE_BATCH_SIZE).await?;
         let Some((last, _)) = next.last() else {
             return Ok(Deleted::All);
         };
         after = *last;
-        let others: Vec<Uuid> = next
+        let unprotected: Vec<Uuid> = next
             .iter()
             .filter(|(_, held)| !held)
             .map(|(id, _)| *id)
             .collect();
-        if !others.is_empty() {
+        if !unprotected.is_empty() {
             if let Some(pass) = pass
-                && !pass.has(&mut tx, day, &others).await?
+                && !pass.has(&mut tx, day, &unprotected).await?
             {
                 return Ok(Deleted::UntilUnarchived);
             }
-            day.delete(&mut tx, &others).await?;
+            day.delete(&mut tx, &unprotected).await?;
         }
         tx.commit().await?;
     }

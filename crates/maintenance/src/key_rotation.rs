@@ -23,7 +23,7 @@ use tokio::time::Instant;
 /// How long a data key is used to encrypt new payloads.
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// How often to check whether a new data key is due.
-const POLL: Duration = Duration::from_secs(600);
+const POLL_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Why a gateway can't start with its configured keys.
 #[derive(Debug, thiserror::Error)]
@@ -89,7 +89,7 @@ pub async fn keep(keys: Arc<DataKeys>, pool: PgPool, continuity: Arc<Continuity>
         return;
     }
     // Skip the immediate first tick, because [`start`] has just checked the key.
-    let mut tick = tokio::time::interval_at(Instant::now() + POLL, POLL);
+    let mut tick = tokio::time::interval_at(Instant::now() + POLL_INTERVAL, POLL_INTERVAL);
     loop {
         tick.tick().await;
         // If creating a new data key fails, the previous key stays in use.
@@ -144,6 +144,7 @@ pub async fn rewrap(pool: &PgPool, secrets: &Secrets, forget: bool) -> sqlx::Res
             )),
         }
     }
+
     let detail = json!({ "sealed": done.sealed, "forgotten": &done.forgotten });
     audit(
         &mut tx,
@@ -173,12 +174,12 @@ async fn rewrap_endpoints(
             return tx.commit().await;
         };
         after = last.source;
-        let mut anew = Vec::new();
+        let mut resealed = Vec::new();
         for row in &rows {
             match Credentials::reseal(sealing, &row.name, &row.key_id, &row.sealed) {
                 Ok(sealed) => {
                     done.sealed += 1;
-                    anew.extend(
+                    resealed.extend(
                         (sealing.age_of(&row.key_id) != KeyAge::Current)
                             .then_some((row.source, sealed)),
                     );
@@ -188,8 +189,9 @@ async fn rewrap_endpoints(
                     .push((format!("endpoint {}", row.name), why)),
             }
         }
-        if !anew.is_empty() {
-            endpoints::replace_sealed(&mut tx, &anew).await?;
+
+        if !resealed.is_empty() {
+            endpoints::replace_sealed(&mut tx, &resealed).await?;
         }
         tx.commit().await?;
     }

@@ -119,13 +119,13 @@ async fn rescue_forever(
 
 /// Runs as often as crash recovery, because a jump of the clock can stall jobs until their due times are corrected.
 async fn follow_clock(pool: &PgPool, poller: &Poller, lease: Duration) {
-    let mut followed = clock::Followed::default();
+    let mut tracker = clock::ClockTracker::default();
     loop {
-        noted("clock_set", clock::follow(pool, &mut followed)).await;
+        noted("clock_set", clock::follow(pool, &mut tracker)).await;
         while poller
             .poll(&[], lease / 4)
             .await
-            .is_some_and(|seen| followed.goes_on(&seen))
+            .is_some_and(|seen| tracker.accept_if_steady(&seen))
         {}
     }
 }

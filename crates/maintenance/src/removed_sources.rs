@@ -1,8 +1,9 @@
-//! Goes through the removed sources and deleted endpoints once a day, and deletes those that nothing refers to.
+//! Deletes the rows of removed sources and deleted endpoints, once nothing refers to them. It runs once a day.
 //!
-//! Deliveries have no index by source, and some have no receipt. But a source gets none after its removal. So once the
-//! removal is older than any retention, its deliveries can only be among the few that outlast theirs: held, restored,
-//! unfinished, or waiting for the archive. A pass reads those, and may take many rounds.
+//! Deliveries have no index by source, so checking for references needs a scan. But a source gets no deliveries after its
+//! removal. Once the removal is older than any retention period, only the few deliveries that have outlived their
+//! retention can refer to it: those that are held, restored, unfinished or waiting for the archive. A *pass* scans only
+//! these, for a few seconds in each maintenance round.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -12,24 +13,24 @@ use hookgate_store::sql::config::{endpoints, registry};
 use sqlx::PgPool;
 use uuid::Uuid;
 
-use crate::expired_rows::first_kept;
+use crate::expired_rows::first_retained_id;
 use hookgate_config_history::removed_sources as store;
 
 /// The time from the end of one pass to the next.
-const REST: Duration = Duration::from_secs(86_400);
+const PASS_INTERVAL: Duration = Duration::from_secs(86_400);
 /// For how long after a removal requests may still have been accepted, by a gateway that was cut off from the database.
-const CUT_OFF: Duration = Duration::from_secs(30 * 86_400);
+const GRACE_PERIOD: Duration = Duration::from_secs(30 * 86_400);
 /// How long a round works on a pass.
-const A_ROUND: Duration = Duration::from_secs(3);
+const TIME_PER_ROUND: Duration = Duration::from_secs(3);
 /// The most sources for which the old deliveries are read once.
-const CANDIDATES: usize = 10_000;
+const MAX_CANDIDATES: usize = 10_000;
 /// The most sources of one statement. Recording waits while this many are deleted.
-const SOURCES_A_STEP: i64 = 100;
-const DELIVERIES_A_STEP: i64 = 5000;
+const SOURCES_PER_STEP: i64 = 100;
+const DELIVERIES_PER_STEP: i64 = 5000;
 
 #[derive(Debug, Default)]
 pub(super) struct RemovedSources {
-    rested_at: Option<Instant>,
+    finished_at: Option<Instant>,
     stage: Stage,
     /// The last id that this pass has listed. `None` once it has listed all.
     listed: Option<i32>,
@@ -45,7 +46,7 @@ enum Stage {
     Marking,
     Listing,
     /// Reads the deliveries between these ids.
-    Reading(Uuid, Uuid),
+    Scanning(Uuid, Uuid),
     Deleting,
 }
 
@@ -59,68 +60,71 @@ impl RemovedSources {
             };
         }
         let began = Instant::now();
-        if self.is_resting() || !store::is_known(&mut *single(pool).await?).await? {
+        if self.is_between_passes() || !store::is_known(&mut *single(pool).await?).await? {
             return Ok(());
         }
-        while !self.is_resting() && began.elapsed() < A_ROUND {
+        while !self.is_between_passes() && began.elapsed() < TIME_PER_ROUND {
             self.stage = self.step(pool).await?;
         }
         Ok(())
     }
 
-    fn is_resting(&self) -> bool {
-        self.rested_at.is_some_and(|at| at.elapsed() < REST)
+    fn is_between_passes(&self) -> bool {
+        self.finished_at
+            .is_some_and(|at| at.elapsed() < PASS_INTERVAL)
     }
 
     /// Returns the next stage. A step that fails or is interrupted can be repeated.
     async fn step(&mut self, pool: &PgPool) -> sqlx::Result<Stage> {
-        let age = self.horizon + CUT_OFF;
+        let age = self.horizon + GRACE_PERIOD;
         Ok(match (self.stage, self.listed) {
             (Stage::Marking, _) => {
                 let marked =
-                    query(pool, async |conn| store::mark(conn, SOURCES_A_STEP).await).await?;
+                    query(pool, async |conn| store::mark(conn, SOURCES_PER_STEP).await).await?;
                 self.listed = Some(0);
-                if marked < SOURCES_A_STEP.unsigned_abs() {
+                if marked < SOURCES_PER_STEP.unsigned_abs() {
                     Stage::Listing
                 } else {
                     Stage::Marking
                 }
             }
-            (Stage::Listing, Some(after)) if self.candidates.len() < CANDIDATES => {
+            (Stage::Listing, Some(after)) if self.candidates.len() < MAX_CANDIDATES => {
                 let mut conn = single(pool).await?;
-                let ids = store::older(&mut conn, age, after, SOURCES_A_STEP).await?;
+                let ids = store::older(&mut conn, age, after, SOURCES_PER_STEP).await?;
                 self.candidates
                     .extend(store::unneeded(&mut conn, &ids, age).await?);
                 self.listed = ids.last().copied();
                 Stage::Listing
             }
             (_, None) if self.candidates.is_empty() => {
-                self.rested_at = Some(Instant::now());
+                self.finished_at = Some(Instant::now());
                 Stage::Marking
             }
             _ if self.candidates.is_empty() => Stage::Listing,
-            (Stage::Listing, _) => Stage::Reading(
+            (Stage::Listing, _) => Stage::Scanning(
                 Uuid::nil(),
-                first_kept(pool, self.horizon).await?.unwrap_or_default(),
+                first_retained_id(pool, self.horizon)
+                    .await?
+                    .unwrap_or_default(),
             ),
-            (Stage::Reading(after, end), _) => {
+            (Stage::Scanning(after, end), _) => {
                 let (last, used) = store::of_deliveries(
                     &mut *single(pool).await?,
                     (after, end),
-                    DELIVERIES_A_STEP,
+                    DELIVERIES_PER_STEP,
                 )
                 .await?;
                 for source in used {
                     self.candidates.remove(&source);
                 }
-                last.map_or(Stage::Deleting, |last| Stage::Reading(last, end))
+                last.map_or(Stage::Deleting, |last| Stage::Scanning(last, end))
             }
             (Stage::Deleting, _) => {
                 let ids: Vec<i32> = self
                     .candidates
                     .iter()
                     .copied()
-                    .take(SOURCES_A_STEP as usize)
+                    .take(SOURCES_PER_STEP as usize)
                     .collect();
                 delete(pool, &ids, age).await?;
                 self.candidates.retain(|id| !ids.contains(id));

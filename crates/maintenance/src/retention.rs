@@ -18,20 +18,21 @@ use uuid::Uuid;
 
 use crate::archiving::{self, Pass};
 use crate::held_days::HeldDays;
-use crate::kept_days::{Keeper, KeptDays};
+use crate::kept_days::{BlockingHandler, KeptDays};
 use hookgate_operations::archive;
 use hookgate_operations::legal_hold::{self, HoldCounts};
 
 /// The partitioned tables, in deletion order. `deliveries` comes first: once a day's deliveries are gone, no replay can
 /// queue a new job for that day.
-const PARENTS: [&str; 3] = ["deliveries", "copies", "attempts"];
+const PARENTS: [&str; 3] = [DELIVERIES, "copies", "attempts"];
+const DELIVERIES: &str = "deliveries";
 /// The number of statements needed to drop a day's partitions: one detach and one drop per table.
 const STATEMENTS: usize = 2 * PARENTS.len();
 /// How many rows one statement deletes.
-const BATCH: i64 = 1000;
+const BATCH_SIZE: i64 = 1000;
 
 /// How often one pass writes a day that keeps changing. The next pass goes on.
-const WRITINGS: usize = 3;
+const MAX_ARCHIVE_WRITES: usize = 3;
 
 /// The result of trying to drop an expired day's partitions.
 #[derive(Debug, PartialEq, Eq)]
@@ -53,12 +54,12 @@ pub(crate) enum Expiry {
 pub(super) async fn drop_days(
     pool: &PgPool,
     retention: &Retention,
-    told: &mut KeptDays,
+    warnings: &mut KeptDays,
     held: &mut HeldDays,
     mut pass: Option<&mut Pass<'_>>,
 ) -> sqlx::Result<()> {
     let mut kept = Vec::new();
-    let asks = told.asks(Instant::now());
+    let is_check_due = warnings.is_check_due(Instant::now());
     let now = partitions::now(&mut *single(pool).await?).await?;
     let mut outcome = Ok(());
     for class in RetentionClass::ALL {
@@ -66,6 +67,7 @@ pub(super) async fn drop_days(
         let Some(end) = now.checked_sub_signed(horizon) else {
             continue;
         };
+
         // Don't inline this query into the `for` line below. The query's connection would then stay checked out for the
         // whole loop, while the loop body waits for a second connection.
         let days = expired::days(&mut *single(pool).await?, class.as_str(), end).await?;
@@ -78,7 +80,7 @@ pub(super) async fn drop_days(
                 Ok(Expiry::Dropped) => {
                     tracing::info!(class = day.class, day = %day.day, "retention.dropped")
                 }
-                Ok(Expiry::Kept) if asks => {
+                Ok(Expiry::Kept) if is_check_due => {
                     let handlers = day.wanted_by(&mut *single(pool).await?).await?;
                     kept.push((day, handlers));
                 }
@@ -92,16 +94,18 @@ pub(super) async fn drop_days(
             }
         }
     }
-    let news = if asks {
-        told.news(kept, Instant::now())
+
+    let due_warnings = if is_check_due {
+        warnings.due_warnings(kept, Instant::now())
     } else {
         Vec::new()
     };
-    for Keeper {
+
+    for BlockingHandler {
         handler,
         days,
         oldest,
-    } in news
+    } in due_warnings
     {
         tracing::warn!(
             handler, days, class = oldest.class, oldest = %oldest.day,
@@ -128,19 +132,20 @@ async fn archive_and_drop(
     pass: &mut Pass<'_>,
 ) -> sqlx::Result<Expiry> {
     // A gateway was killed while it had the day detached.
-    if let Some(attachment) = attachment_of(pool, day, PARENTS[0])
+    if let Some(attachment) = attachment_of(pool, day, DELIVERIES)
         .await?
         .filter(|it| *it != Attachment::Attached)
     {
-        day.detach(&mut *pool.acquire().await?, PARENTS[0], attachment)
+        day.detach(&mut *pool.acquire().await?, DELIVERIES, attachment)
             .await?;
         attach_again(pool, day, Some(pass)).await?;
     }
-    let mut writings = 0;
+
+    let mut writes = 0;
     while pass.is_expired(day).await? {
         let expiry = drop_day_with_retries(pool, day, held, Some(pass)).await?;
-        writings += 1;
-        if expiry != Expiry::Unarchived || writings > WRITINGS || !pass.write(day).await {
+        writes += 1;
+        if expiry != Expiry::Unarchived || writes > MAX_ARCHIVE_WRITES || !pass.write(day).await {
             return Ok(expiry);
         }
     }
@@ -151,12 +156,12 @@ async fn archive_and_drop(
 /// may have missed them.
 async fn attach_again(pool: &PgPool, day: &Day, pass: Option<&Pass<'_>>) -> sqlx::Result<()> {
     let Some(pass) = pass else {
-        return day.attach(&mut *pool.acquire().await?, PARENTS[0]).await;
+        return day.attach(&mut *pool.acquire().await?, DELIVERIES).await;
     };
     // Transaction: the erasures go back together with the day's return.
     let mut tx = begin(pool).await?;
     pass.check_lease(&mut tx).await?;
-    day.attach(&mut tx, PARENTS[0]).await?;
+    day.attach(&mut tx, DELIVERIES).await?;
     let first = partitions::first_id(day.day);
     let end = day.day.succ_opt().map_or(Uuid::max(), partitions::first_id);
     erasures::rescan(&mut tx, first, end).await?;
@@ -185,6 +190,8 @@ async fn drop_day_with_retries(
     drop_day(pool, day, held, pass).await
 }
 
+/// Drops one day, unless a restore, an unfinished job, a legal hold or the archive still needs it. These are checked
+/// before the partition is detached, and again afterwards, when nothing can change any more.
 async fn drop_day(
     pool: &PgPool,
     day: &Day,
@@ -196,30 +203,34 @@ async fn drop_day(
             .await
             .map(|()| Expiry::Restored);
     }
-    if let Some(attachment) = attachment_of(pool, day, PARENTS[0]).await? {
+
+    if let Some(attachment) = attachment_of(pool, day, DELIVERIES).await? {
         if attachment == Attachment::Attached && is_wanted(pool, day).await? {
             return Ok(Expiry::Kept);
         }
+
         let holds = legal_hold::counts(&mut *single(pool).await?).await?;
         if holds.made > holds.released {
             let mut tx = begin(pool).await?;
             partitions::allow_deletes(&mut tx, day.class, day.day).await?;
             tx.commit().await?;
         }
+
         let stays = match held.keeps(pool, day, holds, pass).await? {
             None if !is_archived(day, pass).await? => Some(Expiry::Unarchived),
             stays => stays,
         };
         if let Some(expiry) = stays {
             if attachment != Attachment::Attached {
-                day.detach(&mut *pool.acquire().await?, PARENTS[0], attachment)
+                day.detach(&mut *pool.acquire().await?, DELIVERIES, attachment)
                     .await?;
                 attach_again(pool, day, pass).await?;
             }
             return Ok(expiry);
         }
-        day.detach(&mut *pool.acquire().await?, PARENTS[0], attachment)
+        day.detach(&mut *pool.acquire().await?, DELIVERIES, attachment)
             .await?;
+
         // Check again for unfinished jobs, because a replay may have queued one since the check above. `detach` waits
         // until running replays have committed, so any such job is visible now.
         let expiry = if is_wanted(pool, day).await? {
@@ -232,11 +243,13 @@ async fn drop_day(
         if expiry == Expiry::Restored {
             return archive::reattach(pool, day).await.map(|()| expiry);
         }
+
         if expiry != Expiry::Dropped {
             attach_again(pool, day, pass).await?;
             return Ok(expiry);
         }
     }
+
     if drop_history(pool, day).await? {
         return Ok(Expiry::Dropped);
     }
@@ -249,15 +262,16 @@ async fn drop_day(
 /// day has begun meanwhile. Transaction: one for each batch and partition. A new restore waits until it has committed.
 async fn drop_history(pool: &PgPool, day: &Day) -> sqlx::Result<bool> {
     for table in expired::DEPENDENT_TABLES {
-        let mut gone = BATCH as u64;
-        while gone == BATCH as u64 {
+        let mut gone = BATCH_SIZE as u64;
+        while gone == BATCH_SIZE as u64 {
             let Some(mut tx) = unless_restored(pool, day).await? else {
                 return Ok(false);
             };
-            gone = day.purge(&mut tx, table, BATCH).await?;
+            gone = day.purge(&mut tx, table, BATCH_SIZE).await?;
             tx.commit().await?;
         }
     }
+
     for parent in &PARENTS[1..] {
         if let Some(attachment) = attachment_of(pool, day, parent).await? {
             day.detach(&mut *pool.acquire().await?, parent, attachment)
@@ -292,10 +306,12 @@ async fn drop_unless_held(
     let Some(mut tx) = unless_restored(pool, day).await? else {
         return Ok(Expiry::Restored);
     };
+
     // A restore that is over already may have attached the day again.
-    if day.attachment(&mut tx, PARENTS[0]).await? == Some(Attachment::Attached) {
+    if day.attachment(&mut tx, DELIVERIES).await? == Some(Attachment::Attached) {
         return Ok(Expiry::Restored);
     }
+
     match pass {
         Some(pass) => pass.check_lease(&mut tx).await?,
         // An archive has come into force since the round began.
@@ -307,7 +323,7 @@ async fn drop_unless_held(
         return Ok(Expiry::Held);
     }
     archiving::close(&mut tx, day).await?;
-    day.drop(&mut tx, PARENTS[0]).await?;
+    day.drop(&mut tx, DELIVERIES).await?;
     tx.commit().await?;
     Ok(Expiry::Dropped)
 }

@@ -1,4 +1,5 @@
-//! Runs the slow maintenance tasks, and stores which of them failed, so that every process can report it.
+//! Runs a *round* of the slow maintenance tasks every minute: creates partitions, corrects lane counters, and deletes
+//! expired data. Stores which tasks failed, so that every process can report them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,16 +30,16 @@ use crate::{TIME_LIMIT, archiving, held_days, kept_days, retention};
 use hookgate_health::failing_steps::{self, FailingStep};
 
 /// The interval between runs of the slower maintenance tasks.
-const SLOW: Duration = Duration::from_secs(60);
+const ROUND_INTERVAL: Duration = Duration::from_secs(60);
 /// Every so many rounds also purge empty tables, which finds a missing privilege before it matters.
-const THOROUGH: u64 = 15;
+const FULL_ROUND_EVERY: u64 = 15;
 /// How long an unused circuit breaker's row is kept after its open period has ended. This exceeds the longest default
 /// retry delay (`backoff_cap`), so the row still exists when a waiting job is retried.
-const UNUSED_BREAKER: Duration = Duration::from_secs(2 * 3600);
-const COUNTERS_A_BATCH: i64 = 500;
-const REFUSALS_A_BATCH: u64 = 1000;
-const KEYS_A_BATCH: i64 = 1000;
-const JOBS_A_BATCH: i64 = 1000;
+const UNUSED_BREAKER_RETENTION: Duration = Duration::from_secs(2 * 3600);
+const COUNTER_BATCH_SIZE: i64 = 500;
+const REFUSAL_BATCH_SIZE: u64 = 1000;
+const KEY_BATCH_SIZE: i64 = 1000;
+const JOB_BATCH_SIZE: i64 = 1000;
 
 /// The outcomes of one run of the tasks.
 #[derive(Debug, Default)]
@@ -52,7 +53,7 @@ pub(super) struct Round {
 impl Round {
     /// Runs a task with a timeout, and logs the result. An outage of the database says nothing about the task.
     async fn run<T>(&mut self, task: &'static str, work: impl Future<Output = sqlx::Result<T>>) {
-        self.note(task, &with_timeout(TIME_LIMIT, work).await);
+        self.record(task, &with_timeout(TIME_LIMIT, work).await);
     }
 
     /// Like [`Self::run`], for a task that has nothing to do if `tables` are empty.
@@ -70,15 +71,14 @@ impl Round {
         }
     }
 
-    pub(super) fn note<T>(&mut self, task: &'static str, outcome: &sqlx::Result<T>) {
+    pub(super) fn record<T>(&mut self, task: &'static str, outcome: &sqlx::Result<T>) {
         outage::record_result(task, outcome);
         let Err(error) = outcome else {
             return self.passed.push(task);
         };
-        if let Some(refusal) = ErrorClass::from_error(error).filter(|refusal| !refusal.is_outage())
-        {
+        if let Some(class) = ErrorClass::from_error(error).filter(|class| !class.is_outage()) {
             let is_timeout = matches!(
-                refusal,
+                class,
                 ErrorClass::Locked | ErrorClass::Canceled | ErrorClass::Conflict
             );
             self.failed.push(FailingStep {
@@ -90,7 +90,7 @@ impl Round {
     }
 
     /// Notes the outcome of a task that needs more than the database.
-    pub(super) fn note_failure(&mut self, task: &'static str, error: Option<String>) {
+    pub(super) fn record_failure(&mut self, task: &'static str, error: Option<String>) {
         match error {
             Some(error) => self.failed.push(FailingStep {
                 step: task.to_owned(),
@@ -128,11 +128,12 @@ pub(super) async fn run_forever(
     retention_changed: &Notify,
     (has_archive, archiving_due): (bool, &Notify),
 ) {
-    let mut tick = interval(SLOW);
+    let mut tick = interval(ROUND_INTERVAL);
     let mut rows = ExpiredRows::default();
     let mut removed = RemovedSources::default();
     let mut kept = kept_days::KeptDays::default();
     let mut held = held_days::HeldDays::new(data_keys);
+
     // The first run covers the changes until now.
     retention_changed.notified().now_or_never();
     let mut rounds = 0_u64;
@@ -144,11 +145,11 @@ pub(super) async fn run_forever(
         // A round takes its connections unchecked, and must not delete by the limits of a backup.
         let _ = with_timeout(TIME_LIMIT, continuity.require(pool)).await;
         let mut round = Round::default();
-        if !rounds.is_multiple_of(THOROUGH) {
+        if !rounds.is_multiple_of(FULL_ROUND_EVERY) {
             let empty = async { pages::empty_tables(&mut *single(pool).await?).await };
             round.empty = with_timeout(TIME_LIMIT, empty).await.unwrap_or_default();
         }
-        let empty = round.empty.clone();
+
         // A failed task does not stop the others.
         round
             .run("partitions", partition_creation::ensure(pool))
@@ -159,8 +160,9 @@ pub(super) async fn run_forever(
                     .await
             })
             .await;
+
         let breakers = query(pool, async |conn| {
-            breakers::delete_unused(conn, UNUSED_BREAKER).await
+            breakers::delete_unused(conn, UNUSED_BREAKER_RETENTION).await
         });
         round.run_on(&["breakers"], "breakers", breakers).await;
         round.run("audit", correct_lane_counters(pool)).await;
@@ -177,6 +179,7 @@ pub(super) async fn run_forever(
                 publish_compensations(pool),
             )
             .await;
+
         let limits = async { configuration::limits(&mut *single(pool).await?).await };
         match with_timeout(TIME_LIMIT, limits).await {
             Ok(limits) if has_archive || limits.archives() => archiving_due.notify_one(),
@@ -187,92 +190,13 @@ pub(super) async fn run_forever(
                         retention::drop_days(pool, &limits.retention(), &mut kept, &mut held, None),
                     )
                     .await;
-                round.note_failure(archiving::STEP, None);
+                round.record_failure(archiving::STEP, None);
             }
-            unread => round.note("days", &unread),
+            unread => round.record("days", &unread),
         }
-        round
-            .run_on(&["refusals"], "refusals", purge_refusals(pool))
-            .await;
-        round
-            .run_on(&["calls"], "calls", async {
-                rows.calls(pool, active_retention(pool).await?.receipts)
-                    .await
-            })
-            .await;
-        round
-            .run_on(&["erasures"], "erasures", keep_erasures(pool))
-            .await;
-        round
-            .run_on(&["request_keys"], "request_keys", purge_request_keys(pool))
-            .await;
-        round
-            .run_on(
-                &["proxy_keys", "proxy_holds"],
-                "proxy_keys",
-                purge_proxy_keys(pool),
-            )
-            .await;
-        round
-            .run(
-                "files_seen",
-                query(pool, async |conn| {
-                    hookgate_store::sql::system::restore_counters::record_files(conn, false).await
-                }),
-            )
-            .await;
-        round
-            .run("guards", async {
-                rows.guards(pool, links_kept(pool).await?, &empty).await
-            })
-            .await;
-        round
-            .run_on(&["receipts"], "receipts", async {
-                rows.receipts(pool, links_kept(pool).await?).await
-            })
-            .await;
-        round
-            .run_on(
-                &["expired_receipts"],
-                "expired_receipts",
-                rows.expired_receipts(pool),
-            )
-            .await;
-        round
-            .run_on(
-                &["erased_events"],
-                "erased_events",
-                rows.erased_events(pool),
-            )
-            .await;
-        let replays = async {
-            rows.replays(
-                pool,
-                active_retention(pool).await?.receipts.max(ANSWER_KEPT),
-            )
-            .await
-        };
-        round
-            .run_on(&["replays", "bulk_replays"], "replays", replays)
-            .await;
-        round
-            .run("former_secrets", async {
-                rows.secret_uses(pool, active_retention(pool).await?.receipts)
-                    .await
-            })
-            .await;
-        round
-            .run("removed_sources", async {
-                removed.run(pool, links_kept(pool).await?).await
-            })
-            .await;
-        round
-            .run_on(
-                &["scripts"],
-                "scripts",
-                query(pool, async |conn| scripts::delete_unused(conn).await),
-            )
-            .await;
+
+        purge_tables(&mut round, pool, &mut rows, &mut removed).await;
+
         // A task that has failed is tried again, whatever its table holds.
         rounds = if round.failed.is_empty() {
             rounds + 1
@@ -281,6 +205,104 @@ pub(super) async fn run_forever(
         };
         round.end(pool).await;
     }
+}
+
+/// Deletes the expired rows of the tables that are not partitioned by day.
+async fn purge_tables(
+    round: &mut Round,
+    pool: &PgPool,
+    rows: &mut ExpiredRows,
+    removed: &mut RemovedSources,
+) {
+    let empty = round.empty.clone();
+
+    round
+        .run_on(&["refusals"], "refusals", purge_refusals(pool))
+        .await;
+    round
+        .run_on(&["calls"], "calls", async {
+            rows.calls(pool, active_retention(pool).await?.receipts)
+                .await
+        })
+        .await;
+    round
+        .run_on(&["erasures"], "erasures", maintain_erasures(pool))
+        .await;
+    round
+        .run_on(&["request_keys"], "request_keys", purge_request_keys(pool))
+        .await;
+    round
+        .run_on(
+            &["proxy_keys", "proxy_holds"],
+            "proxy_keys",
+            purge_proxy_keys(pool),
+        )
+        .await;
+    round
+        .run(
+            "files_seen",
+            query(pool, async |conn| {
+                hookgate_store::sql::system::restore_counters::record_files(conn, false).await
+            }),
+        )
+        .await;
+
+    round
+        .run("guards", async {
+            rows.guards(pool, link_retention(pool).await?, &empty).await
+        })
+        .await;
+    round
+        .run_on(&["receipts"], "receipts", async {
+            rows.receipts(pool, link_retention(pool).await?).await
+        })
+        .await;
+    round
+        .run_on(
+            &["expired_receipts"],
+            "expired_receipts",
+            rows.expired_receipts(pool),
+        )
+        .await;
+    round
+        .run_on(
+            &["erased_events"],
+            "erased_events",
+            rows.erased_events(pool),
+        )
+        .await;
+
+    let replays = async {
+        rows.replays(
+            pool,
+            active_retention(pool)
+                .await?
+                .receipts
+                .max(RESPONSE_RETENTION),
+        )
+        .await
+    };
+    round
+        .run_on(&["replays", "bulk_replays"], "replays", replays)
+        .await;
+    round
+        .run("former_secrets", async {
+            rows.secret_uses(pool, active_retention(pool).await?.receipts)
+                .await
+        })
+        .await;
+    round
+        .run("removed_sources", async {
+            removed.run(pool, link_retention(pool).await?).await
+        })
+        .await;
+    round
+        .run_on(
+            &["scripts"],
+            "scripts",
+            query(pool, async |conn| scripts::delete_unused(conn).await),
+        )
+        .await;
 }
 
 /// Reads the active retention. Each task that deletes reads it anew, because an earlier task may have taken a minute.
@@ -292,7 +314,7 @@ async fn active_retention(pool: &PgPool) -> sqlx::Result<Retention> {
 
 /// How long receipts and guards are kept. They link deliveries to their messages, and the archive must still find these
 /// links when it writes a day. That is up to a day after a delivery has expired, and the writing may take another.
-async fn links_kept(pool: &PgPool) -> sqlx::Result<Duration> {
+async fn link_retention(pool: &PgPool) -> sqlx::Result<Duration> {
     const UNTIL_ARCHIVED: Duration = Duration::from_secs(2 * 86_400);
     let limits = configuration::limits(&mut *single(pool).await?).await?;
     let Retention {
@@ -313,12 +335,12 @@ async fn links_kept(pool: &PgPool) -> sqlx::Result<Duration> {
 /// already dead. The transaction locks the dead jobs, so that an operator can't requeue them at the same time.
 async fn publish_compensations(pool: &PgPool) -> sqlx::Result<()> {
     let mut tx = begin(pool).await?;
-    let jobs = compensations::lock_unpublished(&mut tx, JOBS_A_BATCH).await?;
+    let jobs = compensations::lock_unpublished(&mut tx, JOB_BATCH_SIZE).await?;
     compensations::publish(&mut tx, &jobs).await?;
     tx.commit().await
 }
 
-async fn keep_erasures(pool: &PgPool) -> sqlx::Result<()> {
+async fn maintain_erasures(pool: &PgPool) -> sqlx::Result<()> {
     let age = active_retention(pool).await?.receipts;
     let mut conn = single(pool).await?;
     erasures::rescan_for_late(&mut conn).await?;
@@ -327,13 +349,13 @@ async fn keep_erasures(pool: &PgPool) -> sqlx::Result<()> {
 }
 
 /// How long the response to an operator's request with an `Idempotency-Key` is kept for retries.
-const ANSWER_KEPT: Duration = Duration::from_secs(24 * 3600);
+const RESPONSE_RETENTION: Duration = Duration::from_secs(24 * 3600);
 
 async fn purge_request_keys(pool: &PgPool) -> sqlx::Result<()> {
     let age = active_retention(pool).await?.receipts;
     let mut conn = single(pool).await?;
-    request_keys::clear_responses(&mut conn, ANSWER_KEPT).await?;
-    request_keys::purge(&mut conn, age.max(ANSWER_KEPT)).await?;
+    request_keys::clear_responses(&mut conn, RESPONSE_RETENTION).await?;
+    request_keys::purge(&mut conn, age.max(RESPONSE_RETENTION)).await?;
     conn.done().await
 }
 
@@ -342,10 +364,10 @@ async fn purge_proxy_keys(pool: &PgPool) -> sqlx::Result<()> {
     let retention = &active_retention(pool).await?;
     let began = tokio::time::Instant::now();
     while query(pool, async |conn| {
-        proxy_keys::purge(conn, KEYS_A_BATCH).await
+        proxy_keys::purge(conn, KEY_BATCH_SIZE).await
     })
     .await?
-        >= KEYS_A_BATCH
+        >= KEY_BATCH_SIZE
         && began.elapsed() < TIME_LIMIT / 2
     {}
     query(pool, async |conn| proxy_holds::purge(conn, retention).await).await
@@ -353,12 +375,12 @@ async fn purge_proxy_keys(pool: &PgPool) -> sqlx::Result<()> {
 
 async fn purge_refusals(pool: &PgPool) -> sqlx::Result<()> {
     let retention = &active_retention(pool).await?;
-    let limit = REFUSALS_A_BATCH as i64;
+    let limit = REFUSAL_BATCH_SIZE as i64;
     while query(pool, async |conn| {
         refusals::purge(conn, retention, limit).await
     })
     .await?
-        >= REFUSALS_A_BATCH
+        >= REFUSAL_BATCH_SIZE
     {}
     Ok(())
 }
@@ -368,7 +390,7 @@ async fn purge_refusals(pool: &PgPool) -> sqlx::Result<()> {
 /// Transaction: all corrections commit together.
 async fn correct_lane_counters(pool: &PgPool) -> sqlx::Result<()> {
     let mut tx = begin(pool).await?;
-    let suspects = lanes::miscounted(&mut tx, COUNTERS_A_BATCH).await?;
+    let suspects = lanes::miscounted(&mut tx, COUNTER_BATCH_SIZE).await?;
     if suspects.is_empty() {
         return Ok(());
     }

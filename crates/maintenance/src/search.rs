@@ -1,7 +1,7 @@
-//! Keeps searches quick: indexes closed days, and sums up past hours.
+//! Keeps searches and traffic charts fast: builds indexes on the partitions of past days, and computes hourly totals.
 //!
-//! Promise: neither blocks recording, and any number of gateways may do both at once. Searches give the same answers
-//! while something is missing, only later.
+//! Promise: neither blocks recording, and any number of gateways may do both at once. Without an index or a total, a
+//! query returns the same result more slowly.
 
 use std::time::{Duration, Instant};
 
@@ -23,17 +23,17 @@ use crate::round::Round;
 use hookgate_operations::traffic;
 
 /// The interval between two looks for work.
-const ROUND: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_secs(60);
 /// How long after its end a day or an hour counts as closed.
-const SETTLED: Duration = Duration::from_secs(5 * 60);
+const CLOSED_AFTER: Duration = Duration::from_secs(5 * 60);
 /// How long a gateway has to begin the build that it has reserved.
-const RESERVED: Duration = Duration::from_secs(30);
+const RESERVATION_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time limit for building one index.
-const BUILDING: Duration = Duration::from_secs(3600);
+const BUILD_TIMEOUT: Duration = Duration::from_secs(3600);
 /// How long one round looks for later attempts and duplicates in hours that are summed up.
-const RECOUNTING: Duration = Duration::from_secs(2);
+const RECOUNT_BUDGET: Duration = Duration::from_secs(2);
 /// How often an hour is checked if nothing suggests a change.
-const RECHECK: Duration = Duration::from_secs(24 * 3600);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
 pub(super) fn start(tasks: &mut Supervisor, pool: &PgPool) {
     tasks.spawn_after_startup("search_indexes", pool, |pool| async move {
@@ -48,12 +48,12 @@ async fn repeat<Work>(pool: &PgPool, step: &'static str, work: impl Fn() -> Work
 where
     Work: Future<Output = sqlx::Result<()>>,
 {
-    let mut tick = interval(ROUND);
+    let mut tick = interval(POLL_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
         let mut round = Round::default();
-        round.note(step, &work().await);
+        round.record(step, &work().await);
         round.end(pool).await;
     }
 }
@@ -65,21 +65,24 @@ async fn index_days(pool: &PgPool) -> sqlx::Result<()> {
     for (partition, index) in with_timeout(TIME_LIMIT, missing_indexes(pool)).await? {
         if !with_timeout(
             TIME_LIMIT,
-            query(pool, async |conn| days::reserve(conn, RESERVED).await),
+            query(pool, async |conn| {
+                days::reserve(conn, RESERVATION_TIMEOUT).await
+            }),
         )
         .await?
         {
             break;
         }
+
         let began = Instant::now();
-        outcome =
-            outcome.and(with_timeout(BUILDING + TIME_LIMIT, build(pool, &partition, index)).await);
+        outcome = outcome
+            .and(with_timeout(BUILD_TIMEOUT + TIME_LIMIT, build(pool, &partition, index)).await);
         with_timeout(
             TIME_LIMIT,
             query(pool, async |conn| days::release(conn).await),
         )
         .await?;
-        rest(began).await;
+        throttle(began).await;
     }
     outcome
 }
@@ -88,7 +91,7 @@ async fn missing_indexes(pool: &PgPool) -> sqlx::Result<Vec<(Partition, Index)>>
     let mut conn = single(pool).await?;
     let now = partitions::now(&mut conn).await?;
     let open = now
-        .checked_sub_signed(TimeDelta::from_std(SETTLED).unwrap_or_default())
+        .checked_sub_signed(TimeDelta::from_std(CLOSED_AFTER).unwrap_or_default())
         .unwrap_or(now)
         .date_naive();
     let closed = days::partitions(&mut conn)
@@ -113,7 +116,7 @@ async fn build(pool: &PgPool, partition: &Partition, index: Index) -> sqlx::Resu
     }
     let mut conn = acquire(pool).await?.detach();
     if !is_pooled(pool) {
-        days::allow_time(&mut conn, BUILDING).await?;
+        days::allow_time(&mut conn, BUILD_TIMEOUT).await?;
     }
     partition.build(&mut conn, index).await?;
     tracing::debug!(class = partition.class, day = %partition.day, ?index, "search.indexed");
@@ -123,25 +126,27 @@ async fn build(pool: &PgPool, partition: &Partition, index: Index) -> sqlx::Resu
 /// Checks the hours that are new or may have changed. If one fails, goes on with the others and then returns that error.
 async fn sum_hours(pool: &PgPool) -> sqlx::Result<()> {
     let listing = query(pool, async |conn| {
-        hours::follow_days(conn, SETTLED).await?;
-        hours::due(conn, RECHECK).await
+        hours::follow_days(conn, CLOSED_AFTER).await?;
+        hours::due(conn, RECHECK_INTERVAL).await
     });
     let mut outcome = Ok(());
     let mut recounted = Duration::ZERO;
     for due in with_timeout(TIME_LIMIT, listing).await? {
-        if recounted > RECOUNTING {
+        if recounted > RECOUNT_BUDGET {
             break;
         }
+
         let began = Instant::now();
         match with_timeout(4 * TIME_LIMIT, check(pool, &due)).await {
             // The database is away.
             Err(error) if error.as_database_error().is_none() => return Err(error),
             checked => outcome = outcome.and(checked),
         }
+
         if !due.is_invalid && !due.has_new_places {
             recounted += began.elapsed();
         }
-        rest(began).await;
+        throttle(began).await;
     }
     outcome
 }
@@ -168,6 +173,6 @@ async fn check(pool: &PgPool, due: &Due) -> sqlx::Result<()> {
 }
 
 /// Pauses for as long as the work since `began` took, so that catching up leaves the database time for recording.
-async fn rest(began: Instant) {
-    sleep(began.elapsed().min(ROUND)).await;
+async fn throttle(began: Instant) {
+    sleep(began.elapsed().min(POLL_INTERVAL)).await;
 }

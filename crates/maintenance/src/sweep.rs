@@ -1,7 +1,7 @@
-//! Deletes the expired rows of one table in steps, faster than a busy gateway makes them.
+//! Deletes the expired rows of one table in batches, fast enough to keep up with a busy gateway.
 //!
-//! Time sets both measures. A step grows or shrinks so that it stays far below the statement timeout, on any disk. And
-//! a run earns its time with the rows that it deletes, so it is short while there is little to do.
+//! The batch size adapts to how long the last batch took, so that it stays far below the statement timeout on any disk.
+//! A run's time limit grows with the number of rows that it deletes, so a run with little to do ends early.
 
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -13,15 +13,16 @@ use hookgate_store::sql::retention::pages;
 use sqlx::{PgConnection, PgPool};
 
 /// How long a step should take. A request for a lane that a step has locked waits for as long.
-const STEP: Duration = Duration::from_millis(250);
+const TARGET_STEP_TIME: Duration = Duration::from_millis(250);
 /// The fewest and the most rows that a step may delete.
-const ROWS: (i64, i64) = (100, 10_000);
+const MIN_ROWS: i64 = 100;
+const MAX_ROWS: i64 = 10_000;
 /// How long a run may search without finding anything.
-const SEARCH: Duration = Duration::from_secs(2);
+const BASE_RUN_TIME: Duration = Duration::from_secs(2);
 /// The time that each deleted row adds to a run.
-const EARNED: Duration = Duration::from_millis(1);
+const TIME_PER_ROW: Duration = Duration::from_millis(1);
 /// The longest run, which leaves a margin to the time limit of a maintenance task.
-const LONGEST: Duration = Duration::from_secs(45);
+const MAX_RUN_TIME: Duration = Duration::from_secs(45);
 
 /// A running statement that deletes expired rows, and returns how many.
 type Purging<'c> = BoxFuture<'c, sqlx::Result<u64>>;
@@ -31,7 +32,7 @@ type Purging<'c> = BoxFuture<'c, sqlx::Result<u64>>;
 pub(super) struct Sweep {
     /// The most rows that the next step deletes.
     rows: i64,
-    longest: Duration,
+    max_time: Duration,
     /// The page at which the next step begins, modulo the size of the table. It is random at first, so that gateways
     /// work on different pages, and get to the end of a large table however often they restart.
     page: i64,
@@ -39,10 +40,10 @@ pub(super) struct Sweep {
 
 impl Sweep {
     /// The sweep of one of the `tables` that share a maintenance task.
-    pub(super) fn one_of(tables: u32) -> Self {
+    pub(super) fn shared_among(tables: u32) -> Self {
         Self {
-            rows: 10 * ROWS.0,
-            longest: LONGEST / tables,
+            rows: 10 * MIN_ROWS,
+            max_time: MAX_RUN_TIME / tables,
             page: rand::random::<u32>().into(),
         }
     }
@@ -54,7 +55,7 @@ impl Sweep {
         pool: &PgPool,
         purge: impl for<'c> Fn(&'c mut PgConnection, i64) -> Purging<'c>,
     ) -> sqlx::Result<()> {
-        let mut run = Run::new(self.longest);
+        let mut run = Run::new(self.max_time);
         while run.has_time() && !self.step(pool, &mut run, &purge, self.rows).await? {}
         Ok(())
     }
@@ -68,10 +69,11 @@ impl Sweep {
         purge: impl for<'c> Fn(&'c mut PgConnection, (Range<i64>, i64)) -> Purging<'c>,
     ) -> sqlx::Result<()> {
         let all = pages::count(&mut *single(pool).await?, table).await?;
-        let mut run = Run::new(self.longest);
+        let mut run = Run::new(self.max_time);
         let mut left = all;
         while left > 0 && run.has_time() {
             let first = self.page % all;
+
             // The pages are limited too, because a step that finds no rows must not take too long either.
             let end = all.min(first + left.min(self.rows / 2));
             self.page = first;
@@ -120,29 +122,31 @@ impl Sweep {
 
 /// The size of the step after one of `rows` that `took` this long. It at most doubles.
 fn resized(rows: i64, took: Duration) -> i64 {
-    ((rows as f64 * STEP.div_duration_f64(took).min(2.0)) as i64).clamp(ROWS.0, ROWS.1)
+    ((rows as f64 * TARGET_STEP_TIME.div_duration_f64(took).min(2.0)) as i64)
+        .clamp(MIN_ROWS, MAX_ROWS)
 }
 
 struct Run {
     began: Instant,
-    longest: Duration,
+    max_time: Duration,
     deleted: u64,
-    /// The time of the steps that reached their limit. It is free, so that a slow database gets through its backlog too.
+    /// The time of the steps that reached their limit. It does not count against the run,
+    /// so that a slow database gets through its backlog too.
     busy: Duration,
 }
 
 impl Run {
-    fn new(longest: Duration) -> Self {
+    fn new(max_time: Duration) -> Self {
         Self {
             began: Instant::now(),
-            longest,
+            max_time,
             deleted: 0,
             busy: Duration::ZERO,
         }
     }
 
     fn allowed(&self) -> Duration {
-        (SEARCH + self.busy + EARNED.mul_f64(self.deleted as f64)).min(self.longest)
+        (BASE_RUN_TIME + self.busy + TIME_PER_ROW.mul_f64(self.deleted as f64)).min(self.max_time)
     }
 
     fn has_time(&self) -> bool {
@@ -172,7 +176,7 @@ mod tests {
         let seconds = |deleted| {
             Run {
                 deleted,
-                ..Run::new(LONGEST)
+                ..Run::new(MAX_RUN_TIME)
             }
             .allowed()
             .as_secs()
@@ -184,7 +188,7 @@ mod tests {
         assert_eq!(
             Run {
                 busy: Duration::from_secs(30),
-                ..Run::new(LONGEST)
+                ..Run::new(MAX_RUN_TIME)
             }
             .allowed()
             .as_secs(),

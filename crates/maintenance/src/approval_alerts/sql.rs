@@ -26,7 +26,7 @@ pub(crate) struct Unalerted {
 }
 
 /// Makes this transaction the only one that sends alerts. Returns `false` if another one is.
-pub(crate) async fn take_turn(conn: &mut PgConnection) -> sqlx::Result<bool> {
+pub(crate) async fn try_lock(conn: &mut PgConnection) -> sqlx::Result<bool> {
     sql!("select pg_try_advisory_xact_lock(hashtextextended('hookgate approval alerts', 0))")
         .value(conn)
         .await
@@ -57,7 +57,7 @@ pub(crate) async fn due(conn: &mut PgConnection, limit: i64) -> sqlx::Result<Vec
 }
 
 /// Notes that these holds need no further alert. Passes over one that is being decided, so that this waits for nobody.
-pub(crate) async fn done(conn: &mut PgConnection, ids: &[i64]) -> sqlx::Result<()> {
+pub(crate) async fn mark_alerted(conn: &mut PgConnection, ids: &[i64]) -> sqlx::Result<()> {
     let query = "\
          with jobs as (
              update hookgate.holds set alerted_at = clock_timestamp()

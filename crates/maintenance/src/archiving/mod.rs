@@ -325,7 +325,7 @@ impl Pass<'_> {
     /// Stores the outcome, so that every process can report it.
     async fn report(self, days: &sqlx::Result<()>) {
         let mut round = Round::default();
-        round.note("days", days);
+        round.record("days", days);
         let failure = self.failure.map(|failure| match self.waiting.iter().min() {
             Some(oldest) => {
                 let days = counted(self.waiting.len(), "expired day stays", "expired days stay");
@@ -337,7 +337,7 @@ impl Pass<'_> {
             metrics::counter!(telemetry::ARCHIVE_FAILURES).increment(1);
             tracing::error!(error, "archive.failing");
         }
-        round.note_failure(STEP, failure);
+        round.record_failure(STEP, failure);
         round.end(self.pool).await;
     }
 }

@@ -27,7 +27,7 @@ pub(crate) async fn watch(pool: &PgPool, archive: Option<&Archive>) {
         }
 
         let mut round = Round::default();
-        round.note_failure(ARCHIVE_BUCKET, error);
+        round.record_failure(ARCHIVE_BUCKET, error);
         is_cleared = round.end(pool).await && is_well;
     }
 }

@@ -90,7 +90,7 @@ async fn scan(pool: &PgPool, archive: &Archive) -> Result<bool, ArchiveError> {
     ] {
         let found = counted(objects, "object", "objects");
         let error = format!("The archive has {at_least}{found} that {whose} does not know");
-        round.note_failure(step, (objects > 0).then_some(error));
+        round.record_failure(step, (objects > 0).then_some(error));
     }
     round.store(pool).await?;
     Ok(own + foreign > 0)
