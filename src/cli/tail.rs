@@ -26,7 +26,7 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
     let mut feed = Feed::new(args.filters.query(), Start::At(Utc::now()));
     // Unlike later requests, this first one fails the command if the gateway is unreachable or refuses the token.
     let mut new = feed.next(&api).await?;
-    args.filters.note_names(&api, screen.json).await;
+    args.filters.warn_about_names(&api, screen.json).await;
     if !screen.json {
         return Err(
             watch::print_until_refused(screen, &api, Utc::now(), args.filters.query()).await,

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use hookgate_admin::endpoints::api::{Effect, EndpointChanged, EndpointShown};
-use hookgate_admin::endpoints::{self as actions, Asked, Change, Refusal, Selection, Values};
+use hookgate_admin::endpoints::{
+    self as actions, Change, ChangeError, ChangeRequest, Selection, Values,
+};
 use hookgate_admin::listener::Settings;
 use hookgate_base::Startup;
 use hookgate_store::database::single;
@@ -77,7 +79,7 @@ impl Endpoints {
         specs: Vec<EndpointSpec>,
     ) -> Result<Vec<Result<Endpoint, EndpointError>>, EndpointError> {
         let settings = self.ready()?;
-        let asked: Vec<Asked> = specs.into_iter().map(EndpointSpec::asked).collect();
+        let asked: Vec<ChangeRequest> = specs.into_iter().map(EndpointSpec::asked).collect();
         let done = actions::apply(&self.pool, &settings.configured, &self.actor, &asked).await?;
         Ok(done
             .into_iter()
@@ -96,7 +98,7 @@ impl Endpoints {
             .secret(secret)
             .overlap(overlap)
             .values;
-        self.change(actions::asked(name, Change::Update(values)))
+        self.change(actions::change_request(name, Change::Update(values)))
             .await
     }
 
@@ -106,24 +108,30 @@ impl Endpoints {
         name: &str,
         overlap: Duration,
     ) -> Result<Endpoint, EndpointError> {
-        self.change(actions::asked(name, Change::RotateUrl(Some(overlap))))
-            .await
+        self.change(actions::change_request(
+            name,
+            Change::RotateUrl(Some(overlap)),
+        ))
+        .await
     }
 
     /// Makes an endpoint answer 404 until it is enabled. Its queued jobs still run.
     pub async fn disable(&self, name: &str) -> Result<Endpoint, EndpointError> {
-        self.change(actions::asked(name, Change::Disable)).await
+        self.change(actions::change_request(name, Change::Disable))
+            .await
     }
 
     /// Lets a disabled endpoint receive again.
     pub async fn enable(&self, name: &str) -> Result<Endpoint, EndpointError> {
-        self.change(actions::asked(name, Change::Enable)).await
+        self.change(actions::change_request(name, Change::Enable))
+            .await
     }
 
     /// Wipes an endpoint's URL, secrets and metadata. Its deliveries stay, and its queued jobs still run. Only its
     /// tenant can have the name again.
     pub async fn delete(&self, name: &str) -> Result<Endpoint, EndpointError> {
-        self.change(actions::asked(name, Change::Delete)).await
+        self.change(actions::change_request(name, Change::Delete))
+            .await
     }
 
     /// The endpoint of this name, unless there is none or it is deleted.
@@ -150,7 +158,7 @@ impl Endpoints {
         Ok(page.items.into_iter().map(Endpoint::read).collect())
     }
 
-    async fn change(&self, asked: Asked) -> Result<Endpoint, EndpointError> {
+    async fn change(&self, asked: ChangeRequest) -> Result<Endpoint, EndpointError> {
         let settings = self.ready()?;
         let done = actions::apply_one(&self.pool, &settings.configured, &self.actor, asked).await?;
         done.map(Endpoint).map_err(refused)
@@ -233,10 +241,10 @@ impl EndpointSpec {
         Some(object)
     }
 
-    fn asked(self) -> Asked {
+    fn asked(self) -> ChangeRequest {
         match self.mistake {
-            Some(mistake) => Err(Refusal::Invalid(mistake.to_owned())),
-            None => actions::asked(&self.name, Change::Put(self.values)),
+            Some(mistake) => Err(ChangeError::Invalid(mistake.to_owned())),
+            None => actions::change_request(&self.name, Change::Put(self.values)),
         }
     }
 }
@@ -389,10 +397,10 @@ pub enum EndpointError {
     Database(#[from] sqlx::Error),
 }
 
-fn refused(refusal: Refusal) -> EndpointError {
+fn refused(refusal: ChangeError) -> EndpointError {
     match refusal {
-        Refusal::Invalid(why) => EndpointError::Invalid(why),
-        Refusal::NotFound => EndpointError::NotFound,
-        Refusal::Conflict(why) => EndpointError::Conflict(why),
+        ChangeError::Invalid(why) => EndpointError::Invalid(why),
+        ChangeError::NotFound => EndpointError::NotFound,
+        ChangeError::Conflict(why) => EndpointError::Conflict(why),
     }
 }

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use axum::Router;
-use hookgate_admin::listener::{self as admin, Operator, ReloadRequest, Reloader, Searches};
+use hookgate_admin::listener::{self as admin, Operator, ReloadRequest, Reloader};
+use hookgate_api::reading::ReadLimiter;
 use hookgate_config::ProcessRole;
 use hookgate_deliver::Pulls;
 use hookgate_receive::intake::Occupancy;
@@ -99,7 +100,7 @@ fn operator(
     } = process;
     let wake = Arc::clone(wake);
     Ok(Operator {
-        searches: Searches::in_half_of(&pools.operator),
+        searches: ReadLimiter::in_half_of(&pools.operator),
         pool: pools.operator.clone(),
         settings: Arc::clone(api_settings),
         metrics: telemetry::metrics()?,

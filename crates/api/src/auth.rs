@@ -75,7 +75,7 @@ pub struct Caller {
 }
 
 impl Caller {
-    pub fn of(token: &OperatorToken) -> Self {
+    pub fn from_token(token: &OperatorToken) -> Self {
         Self::named(&token.name, token.role)
     }
 
@@ -126,10 +126,10 @@ pub async fn identify(
     let given = bearer(&parts.headers).unwrap_or_default();
     let caller = if let Some(token) = holder(&settings.tokens, given).filter(|_| !given.is_empty())
     {
-        Caller::of(token)
+        Caller::from_token(token)
     } else if let Some(confined) = tenant_tokens::holder(&operator, given).await? {
         confined
-    } else if tenant_tokens::is_made(given) {
+    } else if tenant_tokens::is_generated(given) {
         // It has expired or is revoked. Its holder must not get more that way, as on a gateway without tokens.
         return Err(ApiError::Unauthorized);
     } else if settings.tokens.is_empty() {

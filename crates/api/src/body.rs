@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 
 use crate::error::ApiError;
-use crate::openapi::{Description, Reads};
+use crate::openapi::{DescribeRequest, Description};
 
 /// A type that can be parsed from the JSON body of an API request.
 pub trait RequestBody: DeserializeOwned + JsonSchema {
@@ -17,7 +17,7 @@ pub trait RequestBody: DeserializeOwned + JsonSchema {
     /// Whether an empty body means `{}`.
     const IS_OPTIONAL: bool = false;
     /// The maximum size of the body, in bytes.
-    const LARGEST: usize = crate::LARGEST_BODY;
+    const MAX_BYTES: usize = crate::MAX_BODY_BYTES;
 
     fn read(body: &[u8]) -> Result<Self, ApiError> {
         let refuse = |why: String| {
@@ -55,7 +55,7 @@ impl<S: Send + Sync, T: RequestBody> FromRequest<S> for Body<T> {
     type Rejection = ApiError;
 
     async fn from_request(mut request: Request, state: &S) -> Result<Self, ApiError> {
-        DefaultBodyLimit::max(T::LARGEST).apply(&mut request);
+        DefaultBodyLimit::max(T::MAX_BYTES).apply(&mut request);
         let body = Bytes::from_request(request, state)
             .await
             .map_err(|refused| match refused.into_response().status() {
@@ -66,7 +66,7 @@ impl<S: Send + Sync, T: RequestBody> FromRequest<S> for Body<T> {
     }
 }
 
-impl<T: RequestBody> Reads for Body<T> {
+impl<T: RequestBody> DescribeRequest for Body<T> {
     fn describe(route: &mut Description<'_>) {
         debug_assert!(
             T::read(T::EXAMPLE.as_bytes()).is_ok(),

@@ -13,7 +13,7 @@ use reqwest::Url;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::deployed::Deployed;
+use crate::deployed::DeployedHandlers;
 use crate::login::SignIn;
 use hookgate_archive::Archive;
 
@@ -30,19 +30,19 @@ pub struct Configured {
     /// Changes of endpoints run one at a time. They wait here, so that they leave the pool's connections to heartbeats.
     pub changing_endpoints: tokio::sync::Mutex<()>,
     pub(crate) sign_in: SignIn,
-    pub tenant_tokens: crate::tenant_tokens::InFile,
+    pub tenant_tokens: crate::tenant_tokens::ConfiguredTokens,
     pub archive: Option<Archive>,
     /// Why the buckets may keep what an erasure deletes.
     pub erasure_caveat: Option<&'static str>,
     /// The names of the circuit breakers that the configured forwards use.
     pub breakers: BTreeSet<String>,
     /// Where each configured forward leads, by its name.
-    pub destinations: BTreeMap<String, Leads>,
-    pub deployed: Deployed,
+    pub destinations: BTreeMap<String, ForwardTarget>,
+    pub deployed: DeployedHandlers,
 }
 
 #[derive(Debug)]
-pub struct Leads {
+pub struct ForwardTarget {
     /// The URL, or those of all servers, without credentials and query.
     pub to: String,
     /// Where within the server, such as `topic hooks`.
@@ -51,8 +51,8 @@ pub struct Leads {
     pub transform: Option<String>,
 }
 
-impl Leads {
-    fn of(forward: &ForwardSettings) -> Self {
+impl ForwardTarget {
+    fn new(forward: &ForwardSettings) -> Self {
         let first = forward.shown_to();
         let servers: Vec<String> = [&first]
             .into_iter()
@@ -102,7 +102,7 @@ pub struct Address {
 }
 
 impl Address {
-    fn of(source: &config::Source, server: &config::Server) -> Self {
+    fn new(source: &config::Source, server: &config::Server) -> Self {
         let key = if source.url_key.is_some() { "/***" } else { "" };
         let path = format!("/in/{}{key}", source.name);
         Self {
@@ -140,7 +140,7 @@ impl Configured {
                 .iter()
                 .map(|secret| secret.name().map(ToString::to_string));
             let secrets = names.zip(source.keys.iter().map(usage_id_for)).collect();
-            let address = Address::of(source, &config.server);
+            let address = Address::new(source, &config.server);
             let kept = config.retention.of(source.retention);
             let is_template = source.template;
             let public_url = public_url(source, &config.server);
@@ -159,7 +159,7 @@ impl Configured {
         let destinations = config
             .forwards
             .iter()
-            .map(|forward| (forward.name.to_string(), Leads::of(forward)));
+            .map(|forward| (forward.name.to_string(), ForwardTarget::new(forward)));
         let breakers = config
             .forwards
             .iter()
@@ -182,13 +182,13 @@ impl Configured {
                 .map(|(name, source)| (name.to_string(), source.clone()))
                 .collect(),
             changing_endpoints: tokio::sync::Mutex::default(),
-            sign_in: SignIn::of(config),
-            tenant_tokens: crate::tenant_tokens::InFile::of(config),
+            sign_in: SignIn::from_config(config),
+            tenant_tokens: crate::tenant_tokens::ConfiguredTokens::from_config(config),
             archive,
             erasure_caveat: store.as_ref().and_then(config::S3Settings::keeps_deleted),
             breakers,
             destinations: destinations.collect(),
-            deployed: Deployed::of(config),
+            deployed: DeployedHandlers::from_config(config),
         }
     }
 

@@ -7,7 +7,7 @@ use crate::error::ApiError;
 
 /// The most items that a replay, an erasure or a release from quarantine may affect without the operator confirming
 /// their number.
-pub const UNCONFIRMED: i64 = 1_000;
+pub const MAX_UNCONFIRMED_ITEMS: i64 = 1_000;
 
 /// Whether the operator's `count` is within 10% of `expected`, the actual number of items. The margin allows for
 /// changes since the operator counted.
@@ -27,14 +27,14 @@ pub fn confirm_jobs(jobs: i64, count: i64) -> Result<(), ApiError> {
 }
 
 /// The longest reason that is accepted, in characters.
-const REASON: usize = 500;
+const MAX_REASON_CHARS: usize = 500;
 
 /// Trims an operator's reason, and checks that it is not too long and has no NUL. A blank reason becomes `None`.
 pub fn reason(text: Option<&str>) -> Result<Option<&str>, ApiError> {
     match text.map(str::trim).filter(|text| !text.is_empty()) {
-        Some(text) if text.chars().count() > REASON || text.contains('\0') => {
+        Some(text) if text.chars().count() > MAX_REASON_CHARS || text.contains('\0') => {
             Err(ApiError::Invalid(format!(
-                "the reason must be text of at most {REASON} characters"
+                "the reason must be text of at most {MAX_REASON_CHARS} characters"
             )))
         }
         reason => Ok(reason),

@@ -28,47 +28,47 @@ impl<T> Page<T> {
     }
 }
 
-pub fn of_delivery(id: Uuid) -> String {
+pub fn encode_delivery(id: Uuid) -> String {
     URL_SAFE_NO_PAD.encode(id.as_bytes())
 }
 
-pub fn delivery(cursor: &str) -> Result<Uuid, ApiError> {
+pub fn decode_delivery(cursor: &str) -> Result<Uuid, ApiError> {
     Ok(Uuid::from_bytes(bytes(cursor)?))
 }
 
-pub fn of_lane(lane: &[u8]) -> String {
+pub fn encode_lane(lane: &[u8]) -> String {
     URL_SAFE_NO_PAD.encode(lane)
 }
 
-pub fn lane(cursor: &str) -> Result<LaneKey, ApiError> {
+pub fn decode_lane(cursor: &str) -> Result<LaneKey, ApiError> {
     bytes(cursor)
 }
 
-pub fn of_job(key: JobKey) -> String {
+pub fn encode_job(key: JobKey) -> String {
     let numbers = [key.event, key.subscription, key.run]
         .map(i32::to_be_bytes)
         .concat();
     URL_SAFE_NO_PAD.encode([key.delivery.as_bytes().as_slice(), &numbers].concat())
 }
 
-pub fn job(cursor: &str) -> Result<JobKey, ApiError> {
+pub fn decode_job(cursor: &str) -> Result<JobKey, ApiError> {
     let bytes: [u8; 28] = bytes(cursor)?;
     let number =
         |at: usize| i32::from_be_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);
     let delivery = Uuid::from_bytes(std::array::from_fn(|at| bytes[at]));
     Ok(JobKey {
         delivery,
-        event: number(16),
-        subscription: number(20),
-        run: number(24),
+        event: decode_number(16),
+        subscription: decode_number(20),
+        run: decode_number(24),
     })
 }
 
-pub fn of_number(id: i64) -> String {
+pub fn encode_number(id: i64) -> String {
     URL_SAFE_NO_PAD.encode(id.to_be_bytes())
 }
 
-pub fn number(cursor: &str) -> Result<i64, ApiError> {
+pub fn decode_number(cursor: &str) -> Result<i64, ApiError> {
     Ok(i64::from_be_bytes(bytes(cursor)?))
 }
 
@@ -97,9 +97,12 @@ mod tests {
             subscription: 2,
             run: i32::MAX,
         };
-        assert_eq!(job(&of_job(key)).unwrap(), key);
-        assert_eq!(delivery(&of_delivery(key.delivery)).unwrap(), key.delivery);
-        assert!(delivery(&of_job(key)).is_err());
-        assert!(delivery("?").is_err());
+        assert_eq!(decode_job(&encode_job(key)).unwrap(), key);
+        assert_eq!(
+            decode_delivery(&encode_delivery(key.delivery)).unwrap(),
+            key.delivery
+        );
+        assert!(decode_delivery(&encode_job(key)).is_err());
+        assert!(decode_delivery("?").is_err());
     }
 }

@@ -7,7 +7,7 @@ use hookgate_config::{ForwardSettings, Reference, Settings};
 use hookgate_destination::compose::OwnSchemes;
 
 #[derive(Debug, Default)]
-pub struct Deployed {
+pub struct DeployedHandlers {
     pub handlers: BTreeMap<String, Handler>,
     pub schemes: OwnSchemes,
 }
@@ -24,16 +24,16 @@ pub struct Handler {
     pub secrets: Vec<String>,
 }
 
-impl Deployed {
-    pub fn of(config: &Settings) -> Self {
+impl DeployedHandlers {
+    pub fn from_config(config: &Settings) -> Self {
         let forwards = config
             .forwards
             .iter()
-            .map(|it| (it.name.to_string(), Handler::of_forward(it)));
+            .map(|it| (it.name.to_string(), Handler::from_forward(it)));
         let pulls = config.pulls.iter().map(|it| {
             (
                 it.name.to_string(),
-                Handler::of(&it.from, &it.events, &it.when, it.hold_when.clone()),
+                Handler::new(&it.from, &it.events, &it.when, it.hold_when.clone()),
             )
         });
         Self {
@@ -44,7 +44,7 @@ impl Deployed {
 }
 
 impl Handler {
-    fn of(
+    fn new(
         from: &Pattern,
         events: &[Pattern],
         when: &[Condition],
@@ -61,7 +61,7 @@ impl Handler {
         }
     }
 
-    fn of_forward(forward: &ForwardSettings) -> Self {
+    fn from_forward(forward: &ForwardSettings) -> Self {
         let (mut masked, mut secrets) = (forward.clone(), Vec::new());
         let env = forward
             .transform_env
@@ -79,7 +79,7 @@ impl Handler {
         Self {
             forward: Some(masked),
             secrets,
-            ..Self::of(
+            ..Self::new(
                 &forward.from,
                 &forward.events,
                 &forward.when,

@@ -27,10 +27,10 @@ use uuid::Uuid;
 
 use crate::auth::Caller;
 use crate::routes::{API, Route};
-use crate::{LARGEST_BODY, LARGEST_BULK_BODY, Operator};
+use crate::{MAX_BODY_BYTES, MAX_BULK_BODY_BYTES, Operator};
 
 /// If a claimed key has no stored response after this many seconds, the gateway that claimed it has probably crashed.
-const LONGEST_RUN: f64 = 60.0;
+const MAX_REQUEST_SECONDS: f64 = 60.0;
 
 /// Whether this module handles `Idempotency-Key` for a route. It handles the API's POST routes, with these exceptions:
 ///
@@ -72,9 +72,9 @@ pub(crate) async fn once(
     let id = Uuid::from_bytes(std::array::from_fn(|at| digest[at]));
     let (parts, body) = request.into_parts();
     let largest = if route.as_str().ends_with("/bulk") {
-        LARGEST_BULK_BODY
+        MAX_BULK_BODY_BYTES
     } else {
-        LARGEST_BODY
+        MAX_BODY_BYTES
     };
     let body = to_bytes(body, largest)
         .await
@@ -155,7 +155,7 @@ fn state_of(earlier: &mut EarlierRequest) -> Taken {
         .status
         .and_then(|status| StatusCode::from_u16(status.cast_unsigned()).ok());
     match (status, earlier.headers.take().zip(earlier.body.take())) {
-        (None, _) if earlier.age < LONGEST_RUN => Taken::Running,
+        (None, _) if earlier.age < MAX_REQUEST_SECONDS => Taken::Running,
         (None, _) => Taken::Uncertain,
         (Some(status), _) if status.is_server_error() => Taken::Uncertain,
         (Some(_), None) => Taken::Gone { location: None },

@@ -50,7 +50,7 @@ use hookgate_receive::rejected::release::Receiving;
 use metrics_exporter_prometheus::PrometheusHandle;
 use sqlx::PgPool;
 
-use reading::Searches;
+use reading::ReadLimiter;
 use settings::Settings;
 
 pub use auth::Caller;
@@ -66,9 +66,9 @@ pub use path::{ActionPath, Number, Path, Segment};
 pub use routes::{JsonResult, OperatorState, Route, Routes};
 
 /// The maximum size of a request body, in bytes.
-pub const LARGEST_BODY: usize = 64 * 1024;
+pub const MAX_BODY_BYTES: usize = 64 * 1024;
 /// The same for a request that lists many endpoints or jobs.
-pub const LARGEST_BULK_BODY: usize = 8 * 1024 * 1024;
+pub const MAX_BULK_BODY_BYTES: usize = 8 * 1024 * 1024;
 
 /// Everything that the operator listener needs.
 pub struct Operator {
@@ -76,7 +76,7 @@ pub struct Operator {
     /// Ingest has a separate pool, so the dashboard and ingest never wait for each other's connections.
     pub pool: PgPool,
     /// Limits how many read requests can use the connection pool at once.
-    pub searches: Searches,
+    pub searches: ReadLimiter,
     /// The accepted tokens, and the sources and forwards that this process is configured with.
     pub settings: Arc<ArcSwap<Settings>>,
     /// Renders `/metrics`.

@@ -26,15 +26,15 @@ use subtle::ConstantTimeEq;
 use crate::auth::{self, Caller};
 use crate::body::{Body, RequestBody};
 use crate::error::ApiError;
-use crate::openapi::{Answers, Description, Reads};
+use crate::openapi::{DescribeRequest, DescribeResponse, Description};
 use crate::routes::{JsonResult, OperatorState};
 use crate::{Operator, tenant_tokens};
-use cookie::Signed;
+use cookie::VerifiedCookie;
 pub use logouts::Logouts;
 pub(crate) use people::SignIn;
 
 /// How long a session lasts.
-const LENGTH: Duration = Duration::from_secs(12 * 3600);
+const SESSION_LIFETIME: Duration = Duration::from_secs(12 * 3600);
 pub(crate) const COOKIE: &str = "hookgate_session";
 /// The header in which a state-changing request sends the session's CSRF token. No other site can read or set it.
 pub(crate) const CSRF: &str = "hookgate-csrf";
@@ -49,7 +49,7 @@ const DURING_OUTAGES: [&str; 5] = [
     "/metrics",
 ];
 
-impl Reads for Extension<Arc<Logouts>> {}
+impl DescribeRequest for Extension<Arc<Logouts>> {}
 
 /// The caller's own name, role and CSRF token.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -67,7 +67,7 @@ pub struct Session {
 }
 
 impl Session {
-    fn of(caller: Caller, logout_url: Option<String>) -> Self {
+    fn new(caller: Caller, logout_url: Option<String>) -> Self {
         let tenant = caller.tenant.as_deref().map(str::to_owned);
         Self {
             name: caller.name.to_string(),
@@ -102,7 +102,7 @@ pub async fn show(
             .filter(|proxy| headers.contains_key(proxy.user_header.as_str()))
             .and_then(|proxy| proxy.logout_url.clone())
     };
-    Ok(Json(Session::of(caller, logout_url)))
+    Ok(Json(Session::new(caller, logout_url)))
 }
 
 /// The login methods that are configured.
@@ -163,7 +163,7 @@ pub async fn login(
         ));
     }
     let given = asked.token.trim().as_bytes();
-    let end = Utc::now().timestamp() + LENGTH.as_secs() as i64;
+    let end = Utc::now().timestamp() + SESSION_LIFETIME.as_secs() as i64;
     let (signed, value) = if let Some(token) = auth::holder(&settings.tokens, given) {
         cookie::issue(&settings, token, end)
     } else {
@@ -182,9 +182,9 @@ pub async fn login(
     Ok((
         [(
             header::SET_COOKIE,
-            cookie::set(COOKIE, &value, LENGTH, &headers)?,
+            cookie::set(COOKIE, &value, SESSION_LIFETIME, &headers)?,
         )],
-        Json(Session::of(signed.caller, None)),
+        Json(Session::new(signed.caller, None)),
     ))
 }
 
@@ -216,9 +216,9 @@ pub async fn logout(
 }
 
 /// Only a logout that every gateway knows of is answered like this.
-impl Answers for NoContent {
+impl DescribeResponse for NoContent {
     fn describe(route: &mut Description<'_>) {
-        route.answers(
+        route.add_response(
             StatusCode::NO_CONTENT,
             "The session has ended, and the cookie is removed",
             None,
@@ -251,7 +251,7 @@ pub(crate) async fn caller(
     );
     // Of several logins, the page uses the one whose CSRF token it has.
     given.sort_by_key(|signed| !is_own(&signed.caller));
-    for Signed {
+    for VerifiedCookie {
         login,
         mut caller,
         confined,

@@ -14,8 +14,8 @@ use crate::error::Problem;
 use crate::routes::Route;
 use crate::{idempotent_requests, login};
 
-pub(crate) use typed::Typed;
-pub use typed::{Accepted, Answers, Created, Reads};
+pub(crate) use typed::DescribeHandler;
+pub use typed::{Accepted, Created, DescribeRequest, DescribeResponse};
 
 /// Collects the schemas of all types. Request and response schemas are generated separately, because a type can be
 /// deserialized and serialized in different forms.
@@ -83,7 +83,7 @@ impl Description<'_> {
     }
 
     /// Documents a response with this status, media type and schema.
-    pub fn answers(&mut self, status: StatusCode, says: &str, content: Option<(&str, Value)>) {
+    pub fn add_response(&mut self, status: StatusCode, says: &str, content: Option<(&str, Value)>) {
         let mut answer = json!({ "description": says });
         if let Some((media, schema)) = content {
             answer["content"] = json!({ media: { "schema": schema } });
@@ -92,10 +92,10 @@ impl Description<'_> {
     }
 
     /// Documents a response with this status and a JSON body of type `T`.
-    pub fn answers_json<T: JsonSchema>(&mut self, status: StatusCode) {
+    pub fn add_json_response<T: JsonSchema>(&mut self, status: StatusCode) {
         let schema = self.schema::<T>();
         let says = status.canonical_reason().unwrap_or_default();
-        self.answers(status, says, Some(("application/json", schema.to_value())));
+        self.add_response(status, says, Some(("application/json", schema.to_value())));
     }
 
     pub fn schema<T: JsonSchema>(&mut self) -> Schema {

@@ -13,9 +13,9 @@ use uuid::Uuid;
 use crate::auth::Caller;
 use crate::error::ApiError;
 
-/// The default number of rows in a page. Clients may request up to `LONGEST_PAGE`.
-const PAGE: i64 = 50;
-const LONGEST_PAGE: i64 = 200;
+/// The default number of rows in a page. Clients may request up to `MAX_PAGE_SIZE`.
+const DEFAULT_PAGE_SIZE: i64 = 50;
+const MAX_PAGE_SIZE: i64 = 200;
 
 /// A query parameter that a route takes.
 #[derive(Debug, Clone, Copy)]
@@ -118,7 +118,7 @@ impl Parameter {
             Form::Time => json!({"type": "string", "format": "date-time"}),
             Form::Index => json!({"type": "integer", "minimum": 0, "maximum": i32::MAX}),
             Form::Limit => {
-                json!({"type": "integer", "minimum": 1, "maximum": LONGEST_PAGE, "default": PAGE})
+                json!({"type": "integer", "minimum": 1, "maximum": MAX_PAGE_SIZE, "default": DEFAULT_PAGE_SIZE})
             }
         }
     }
@@ -141,7 +141,7 @@ impl<S: Sync> FromRequestParts<S> for Parameters {
 
 impl Parameters {
     /// Parses the query string. A parameter that is repeated or not in `known` is an error.
-    pub fn of(uri: &Uri, known: &'static [Parameter]) -> Result<Self, ApiError> {
+    pub fn parse(uri: &Uri, known: &'static [Parameter]) -> Result<Self, ApiError> {
         let Query(given) = Query::<Vec<(String, String)>>::try_from_uri(uri)
             .map_err(|_| ApiError::invalid("the query string is not of the form name=value&…"))?;
         for (n, (name, value)) in given.iter().enumerate() {
@@ -203,12 +203,12 @@ impl Parameters {
 
     pub fn limit(&self) -> Result<i64, ApiError> {
         let Some(text) = self.get("limit") else {
-            return Ok(PAGE);
+            return Ok(DEFAULT_PAGE_SIZE);
         };
         match i64::from_str(text) {
-            Ok(limit) if (1..=LONGEST_PAGE).contains(&limit) => Ok(limit),
+            Ok(limit) if (1..=MAX_PAGE_SIZE).contains(&limit) => Ok(limit),
             _ => Err(ApiError::Invalid(format!(
-                "limit must be a whole number from 1 to {LONGEST_PAGE}"
+                "limit must be a whole number from 1 to {MAX_PAGE_SIZE}"
             ))),
         }
     }
@@ -299,7 +299,7 @@ mod tests {
 
     fn of(query: &str, known: &'static [Parameter]) -> Result<Parameters, String> {
         let uri = format!("/x?{query}").parse().unwrap();
-        Parameters::of(&uri, known).map_err(|e| e.to_string())
+        Parameters::parse(&uri, known).map_err(|e| e.to_string())
     }
 
     #[test]

@@ -6,7 +6,7 @@ use http::request::Parts;
 use serde_json::{Value, json};
 
 use crate::error::ApiError;
-use crate::openapi::{Description, Reads};
+use crate::openapi::{DescribeRequest, Description};
 
 /// A type that can be parsed from one segment of a URL path.
 pub trait Segment: Sized {
@@ -46,7 +46,7 @@ impl<S: Send + Sync, T: Segment> FromRequestParts<S> for Path<T> {
     }
 }
 
-impl<T: Segment> Reads for Path<T> {
+impl<T: Segment> DescribeRequest for Path<T> {
     fn describe(route: &mut Description<'_>) {
         route.segment(T::schema());
     }
@@ -66,7 +66,7 @@ impl<S: Send + Sync, T: Segment, A: Segment> FromRequestParts<S> for ActionPath<
     }
 }
 
-impl<T: Segment, A: Segment> Reads for ActionPath<T, A> {
+impl<T: Segment, A: Segment> DescribeRequest for ActionPath<T, A> {
     fn describe(route: &mut Description<'_>) {
         route.segment(T::schema());
         route.segment(A::schema());

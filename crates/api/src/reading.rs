@@ -12,16 +12,16 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use crate::Operator;
 
 /// How long a read may wait for a connection. An error is better than a dashboard that hangs.
-const WAIT: Duration = Duration::from_secs(5);
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long one statement of a read may take.
-const STATEMENT: Duration = Duration::from_secs(5);
+const STATEMENT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Limits concurrent reads to half of the pool. The other half stays free for worker heartbeats, maintenance and
 /// readiness checks, so that dashboards can't delay these tasks.
 #[derive(Debug)]
-pub struct Searches(Semaphore);
+pub struct ReadLimiter(Semaphore);
 
-impl Searches {
+impl ReadLimiter {
     /// Allows half as many reads as the pool has connections.
     pub fn in_half_of(pool: &PgPool) -> Self {
         let connections = pool.options().get_max_connections() as usize;
@@ -29,14 +29,14 @@ impl Searches {
     }
 }
 
-/// A read-only transaction. While it exists, it counts towards the limit on concurrent reads ([`Searches`]).
+/// A read-only transaction. While it exists, it counts towards the limit on concurrent reads ([`ReadLimiter`]).
 #[derive(Debug)]
-pub struct Reading<'o> {
+pub struct ReadTransaction<'o> {
     snapshot: Transaction<'static, Postgres>,
     _place: SemaphorePermit<'o>,
 }
 
-impl Deref for Reading<'_> {
+impl Deref for ReadTransaction<'_> {
     type Target = PgConnection;
 
     fn deref(&self) -> &PgConnection {
@@ -44,7 +44,7 @@ impl Deref for Reading<'_> {
     }
 }
 
-impl DerefMut for Reading<'_> {
+impl DerefMut for ReadTransaction<'_> {
     fn deref_mut(&mut self) -> &mut PgConnection {
         &mut self.snapshot
     }
@@ -55,7 +55,7 @@ impl Operator {
     ///
     /// The transaction is read-only, so Postgres itself refuses any write. The timeout and read-only mode are set per
     /// transaction, because a connection pooler may not keep the settings of a session.
-    pub async fn read(&self) -> sqlx::Result<Reading<'_>> {
+    pub async fn read(&self) -> sqlx::Result<ReadTransaction<'_>> {
         let reading = async {
             let place = self
                 .searches
@@ -63,12 +63,12 @@ impl Operator {
                 .acquire()
                 .await
                 .map_err(|_| sqlx::Error::PoolClosed)?;
-            Ok(Reading {
+            Ok(ReadTransaction {
                 snapshot: self.begin().await?,
                 _place: place,
             })
         };
-        tokio::time::timeout(WAIT, reading)
+        tokio::time::timeout(CONNECTION_TIMEOUT, reading)
             .await
             .unwrap_or(Err(sqlx::Error::PoolTimedOut))
     }
@@ -81,19 +81,17 @@ impl Operator {
         loop {
             match database::begin_snapshot(&self.pool).await {
                 Ok(mut reading) => {
-                    session::set_statement_timeout(&mut reading, STATEMENT).await?;
+                    session::set_statement_timeout(&mut reading, STATEMENT_TIMEOUT).await?;
                     return Ok(reading);
                 }
-                Err(error) if dead_at_most > 0 && is_of_a_dead_connection(&error) => {
-                    dead_at_most -= 1
-                }
+                Err(error) if dead_at_most > 0 && is_connection_error(&error) => dead_at_most -= 1,
                 Err(error) => return Err(error),
             }
         }
     }
 }
 
-fn is_of_a_dead_connection(error: &sqlx::Error) -> bool {
+fn is_connection_error(error: &sqlx::Error) -> bool {
     matches!(error, sqlx::Error::Io(_))
         || ErrorClass::from_error(error) == Some(ErrorClass::Restarting)
 }

@@ -14,7 +14,7 @@ use hookgate_base::Startup;
 
 use crate::auth::{Caller, Role};
 use crate::error::ApiError;
-use crate::openapi::{Description, Typed};
+use crate::openapi::{DescribeHandler, Description};
 use crate::parameters::{Parameter, Parameters};
 use crate::{Operator, idempotent_requests};
 
@@ -84,7 +84,7 @@ pub struct Routes {
 
 impl Routes {
     /// Adds a read-only API route. Any valid token may call it, unless it is confined to a tenant.
-    pub fn get<T, H: Handler<T, Arc<Operator>> + Typed<T>>(
+    pub fn get<T, H: Handler<T, Arc<Operator>> + DescribeHandler<T>>(
         self,
         path: &str,
         says: &'static str,
@@ -100,7 +100,7 @@ impl Routes {
 
     /// Like [`Routes::get`], and open to callers who are confined to a tenant. The handler must show nothing of other
     /// tenants, and answer their ids like unknown ones. A list must take [`super::parameters::TENANT`].
-    pub fn get_for_tenants<T, H: Handler<T, Arc<Operator>> + Typed<T>>(
+    pub fn get_for_tenants<T, H: Handler<T, Arc<Operator>> + DescribeHandler<T>>(
         self,
         path: &str,
         says: &'static str,
@@ -120,7 +120,7 @@ impl Routes {
     }
 
     /// Adds an API route that modifies data. Callers need at least `role`.
-    pub fn post<T, H: Handler<T, Arc<Operator>> + Typed<T>>(
+    pub fn post<T, H: Handler<T, Arc<Operator>> + DescribeHandler<T>>(
         self,
         role: Role,
         path: &str,
@@ -135,7 +135,7 @@ impl Routes {
     }
 
     /// Like [`Routes::post`], with the duties of [`Routes::get_for_tenants`].
-    pub fn post_for_tenants<T, H: Handler<T, Arc<Operator>> + Typed<T>>(
+    pub fn post_for_tenants<T, H: Handler<T, Arc<Operator>> + DescribeHandler<T>>(
         self,
         role: Role,
         path: &str,
@@ -174,7 +174,7 @@ impl Routes {
 
     /// Adds a route outside `/api/v1`. The route ignores query parameters instead of refusing them, because monitoring
     /// tools and browsers may add their own.
-    pub fn beside<T, H: Handler<T, Arc<Operator>> + Typed<T>>(
+    pub fn beside<T, H: Handler<T, Arc<Operator>> + DescribeHandler<T>>(
         self,
         method: &'static str,
         path: &str,
@@ -254,7 +254,7 @@ async fn admit(
     if let Some(role) = role.filter(|role| caller.role < *role) {
         return Err(ApiError::RoleTooLow(role.as_str()));
     }
-    let mut parameters = Parameters::of(request.uri(), known)?;
+    let mut parameters = Parameters::parse(request.uri(), known)?;
     parameters.confine(caller)?;
     request.extensions_mut().insert(parameters);
     Ok(next.run(request).await)

@@ -18,7 +18,7 @@ use sql as store;
 const PREFIX: &str = "hgc_";
 
 /// Makes a token to store.
-pub fn make() -> String {
+pub fn generate() -> String {
     format!(
         "{PREFIX}{}",
         BASE64_URL_SAFE_NO_PAD.encode(rand::random::<[u8; 32]>())
@@ -26,16 +26,16 @@ pub fn make() -> String {
 }
 
 /// Whether the text has the form of a token that was made at run time.
-pub(super) fn is_made(given: &[u8]) -> bool {
+pub(super) fn is_generated(given: &[u8]) -> bool {
     given.starts_with(PREFIX.as_bytes())
 }
 
 /// The holders of the file's `[[operator.tenant_token]]`, by their tokens' hashes.
 #[derive(Default)]
-pub struct InFile(HashMap<[u8; 32], Caller>);
+pub struct ConfiguredTokens(HashMap<[u8; 32], Caller>);
 
-impl InFile {
-    pub(super) fn of(config: &config::Settings) -> Self {
+impl ConfiguredTokens {
+    pub(super) fn from_config(config: &config::Settings) -> Self {
         let tokens = config.operator.tenant_token.iter().flatten();
         let holders = tokens.map(|token| {
             let holder = caller(&token.tenant, token.name.as_str(), Role::of(token.role));
@@ -53,7 +53,7 @@ impl InFile {
 }
 
 /// `Debug` is written by hand, so that its output contains no hash.
-impl std::fmt::Debug for InFile {
+impl std::fmt::Debug for ConfiguredTokens {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_tuple("InFile").field(&self.0.len()).finish()
     }
@@ -72,7 +72,7 @@ pub(super) async fn holder(operator: &Operator, given: &[u8]) -> sqlx::Result<Op
     let hash = TokenHash::from_token(given);
     match given {
         [] => Ok(None),
-        _ if is_made(given) => by_hash(operator, hash).await,
+        _ if is_generated(given) => by_hash(operator, hash).await,
         _ => Ok(in_file(operator, hash)),
     }
 }

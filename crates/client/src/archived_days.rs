@@ -8,7 +8,7 @@ use crate::client::Client;
 use crate::table::sanitize;
 
 /// The most days of sources that are counted.
-const MOST: usize = 1_000;
+const MAX_DAYS: usize = 1_000;
 
 /// The members of an archived day that are needed here.
 #[derive(Deserialize)]
@@ -24,7 +24,10 @@ struct ArchivedDay {
 pub(crate) async fn mention(client: &Client, selection: &[(&'static str, String)]) {
     let mut range = selection.to_vec();
     range.retain(|(name, _)| ["source", "after", "before"].contains(name));
-    let Ok((mut days, next)) = client.list::<ArchivedDay>("archive", &range, MOST).await else {
+    let Ok((mut days, next)) = client
+        .list::<ArchivedDay>("archive", &range, MAX_DAYS)
+        .await
+    else {
         return;
     };
     days.retain(|day| day.restored_until.is_none());

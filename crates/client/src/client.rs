@@ -31,7 +31,7 @@ const TOKEN: &str = "HOOKGATE_TOKEN";
 const ADDRESS: &str = "HOOKGATE_API";
 
 /// The API's maximum page size.
-const PAGE: usize = 200;
+const MAX_PAGE_SIZE: usize = 200;
 
 const PAST_BASIC: &str =
     "let the proxy pass requests for api/v1/ without its own login: the gateway checks their token";
@@ -101,7 +101,7 @@ impl Client {
             .advise(PAST_BASIC));
         }
         Ok(Self {
-            http: Arc::new(http_client(&base.of("")?)?),
+            http: Arc::new(http_client(&base.join("")?)?),
             base,
             token,
         })
@@ -166,7 +166,7 @@ impl Client {
         // A short or empty page need not be the last one. The list ends only at a page without `next`.
         loop {
             let mut query = filters.to_vec();
-            query.push(("limit", PAGE.min(most - items.len()).to_string()));
+            query.push(("limit", MAX_PAGE_SIZE.min(most - items.len()).to_string()));
             query.extend(next.take().map(|cursor: String| ("cursor", cursor)));
             let page: Page<ApiResponse<T>> = json(&self.send(path, &query, None).await?)?;
             items.extend(page.items);
@@ -197,7 +197,7 @@ impl Client {
         query: &[(&str, String)],
         json: Option<Vec<u8>>,
     ) -> Result<Bytes, Failure> {
-        let mut url = self.base.of(path)?;
+        let mut url = self.base.join(path)?;
         if !query.is_empty() {
             url.query_pairs_mut().extend_pairs(query);
         }

@@ -48,7 +48,7 @@ pub(crate) struct Columns<'a, T> {
 }
 
 impl<'a, T> Columns<'a, T> {
-    pub(crate) fn of(items: impl IntoIterator<Item = &'a T>) -> Self {
+    pub(crate) fn new(items: impl IntoIterator<Item = &'a T>) -> Self {
         let items = Vec::from_iter(items);
         Self {
             table: Table {

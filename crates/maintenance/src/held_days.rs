@@ -159,7 +159,7 @@ async fn delete_unprotected(
         if restored::keeps(&mut tx, day).await? {
             break;
         }
-        legal_hold::keep_out(&mut tx).await?;
+        legal_hold::block_new_holds(&mut tx).await?;
         let next = day.next(&mut tx, after, DELETE_BATCH_SIZE).await?;
         let Some((last, _)) = next.last() else {
             return Ok(Deleted::All);

@@ -318,7 +318,7 @@ async fn drop_unless_held(
         None if configuration::limits(&mut tx).await?.archives() => return Ok(Expiry::Unarchived),
         None => {}
     }
-    legal_hold::keep_out(&mut tx).await?;
+    legal_hold::block_new_holds(&mut tx).await?;
     if legal_hold::counts(&mut tx).await?.made != holds.made {
         return Ok(Expiry::Held);
     }

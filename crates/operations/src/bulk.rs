@@ -22,7 +22,7 @@ pub(super) use self::sql::move_cursor;
 use crate::numbered::{self, Numbered};
 use hookgate_api::ApiError;
 use hookgate_api::Json;
-use hookgate_api::openapi::{Accepted, Answers, Description};
+use hookgate_api::openapi::{Accepted, DescribeResponse, Description};
 use hookgate_base::states;
 use hookgate_store::database::{begin, single, with_poll_timeout, with_timeout};
 use hookgate_store::lease::{Lease, LeaseRow};
@@ -32,11 +32,11 @@ use hookgate_store::sql::admin::audit::audit;
 use hookgate_store::sql::{DecodeRow, Statement};
 
 /// The pause between two rounds if there is nothing to do.
-const IDLE: Duration = Duration::from_secs(1);
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 /// The timeout for one round over all running operations of a kind.
-const ROUND: Duration = Duration::from_secs(60);
+const ROUND_TIMEOUT: Duration = Duration::from_secs(60);
 /// The maximum number of deliveries that one query examines when looking for the next batch.
-pub(super) const EXAMINED: i64 = 5_000;
+pub(super) const MAX_SCANNED_DELIVERIES: i64 = 5_000;
 
 states! {
     /// The state of a bulk operation. Only a replay can be paused.
@@ -75,7 +75,7 @@ pub(super) async fn run<B: BulkOperation, Row, Advance>(
     Advance: Future<Output = sqlx::Result<bool>>,
 {
     loop {
-        let round = with_timeout(ROUND, async {
+        let round = with_timeout(ROUND_TIMEOUT, async {
             let rows: Vec<Row> = with_poll_timeout(async {
                 Statement::new(running).all(&mut *single(pool).await?).await
             })
@@ -94,8 +94,8 @@ pub(super) async fn run<B: BulkOperation, Row, Advance>(
         outage::record_result(B::PATH, &round);
         match round {
             Ok(true) => tokio::time::sleep(tick).await,
-            Ok(false) => poller.wait(flags, IDLE).await,
-            Err(_) => tokio::time::sleep(IDLE).await,
+            Ok(false) => poller.wait(flags, IDLE_INTERVAL).await,
+            Err(_) => tokio::time::sleep(IDLE_INTERVAL).await,
         }
     }
 }
@@ -201,14 +201,14 @@ impl<Plan: Serialize, B: Serialize> IntoResponse for Started<Plan, B> {
     }
 }
 
-impl<Plan: JsonSchema, B: BulkOperation> Answers for Started<Plan, B> {
+impl<Plan: JsonSchema, B: BulkOperation> DescribeResponse for Started<Plan, B> {
     fn describe(route: &mut Description<'_>) {
         let either = json!({"anyOf": [route.schema::<Plan>(), route.schema::<B>()]});
         let says = format!(
             "Nothing new was started. With `plan`, the body counts what would be affected. Otherwise it describes {}",
             B::SAME
         );
-        route.answers(StatusCode::OK, &says, Some(("application/json", either)));
-        route.answers_json::<B>(StatusCode::ACCEPTED);
+        route.add_response(StatusCode::OK, &says, Some(("application/json", either)));
+        route.add_json_response::<B>(StatusCode::ACCEPTED);
     }
 }

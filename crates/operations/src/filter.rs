@@ -20,8 +20,8 @@ use crate::deliveries::api::DeliveryState;
 use hookgate_api::{ApiError, Operator, Parameter, Parameters, bound};
 
 /// The time limit for counting the deliveries that a filter selects, and for reading their keys.
-pub(super) const COUNTING: Duration = Duration::from_secs(20);
-const MOST_IDS: usize = 1_000;
+pub(super) const COUNT_TIMEOUT: Duration = Duration::from_secs(20);
+const MAX_IDS: usize = 1_000;
 
 pub(super) const EVENT: Parameter =
     Parameter::text("event", "An event type; `*` matches any characters");
@@ -196,10 +196,10 @@ impl DeliveryFilter {
         if self
             .ids
             .as_ref()
-            .is_some_and(|ids| !(1..=MOST_IDS).contains(&ids.len()))
+            .is_some_and(|ids| !(1..=MAX_IDS).contains(&ids.len()))
         {
             return Err(ApiError::Invalid(format!(
-                "filter.ids must have 1 to {MOST_IDS} delivery ids"
+                "filter.ids must have 1 to {MAX_IDS} delivery ids"
             )));
         }
         Ok(())
@@ -379,7 +379,7 @@ pub(super) async fn read_keys(operator: &Operator, range: Range) -> Result<(), A
         &operator.pool,
         &operator.data_keys,
         (range, None),
-        Instant::now() + COUNTING,
+        Instant::now() + COUNT_TIMEOUT,
     )
     .await?
     {

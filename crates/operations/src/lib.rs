@@ -49,11 +49,11 @@ use sqlx::PgConnection;
 use hookgate_api::ApiError;
 
 /// The maximum number of jobs per transaction.
-const BATCH: i64 = 500;
+const MAX_JOBS_PER_BATCH: i64 = 500;
 
 /// The maximum number of transactions per call, so that a call returns within seconds. If jobs remain, the caller
 /// repeats the call.
-const BATCHES: usize = 40;
+const MAX_BATCHES_PER_CALL: usize = 40;
 
 /// Returns an error if the handler or the source is unknown, or if the handler was never subscribed to the source.
 pub async fn must_exist(

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
-use hookgate_admin::sample::{Signed, Wish, signed};
+use hookgate_admin::sample::{SampleSpec, SignedRequest, signed};
 use hookgate_client::format::text;
 use hookgate_client::{Client, Failure, Screen, http_client};
 use hookgate_net::http::caller::Caller;
@@ -164,12 +164,12 @@ impl Scenario {
     }
 
     /// A request with its event's id.
-    fn request(&self, sender: &Sender) -> Result<(String, Signed), Failure> {
+    fn request(&self, sender: &Sender) -> Result<(String, SignedRequest), Failure> {
         // With the id of an earlier run on the same database, the request would be a duplicate.
         let id = Uuid::now_v7().to_string();
         let url = send::ingest_url(self.ingest.clone(), &sender.source)?;
         let request = signed(
-            &Wish::new(&sender.provider, sender.event, &id, url.as_str()),
+            &SampleSpec::new(&sender.provider, sender.event, &id, url.as_str()),
             &sender.key,
         )?;
         Ok((id, request))
@@ -179,7 +179,7 @@ impl Scenario {
         &mut self,
         kind: RequestKind,
         sender: &Sender,
-        request: Signed,
+        request: SignedRequest,
     ) -> Result<(), Failure> {
         let url = send::ingest_url(self.ingest.clone(), &sender.source)?;
         let answer = send::post(&self.http, &url, request).await?;

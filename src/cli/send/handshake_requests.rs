@@ -1,7 +1,7 @@
 //! Builds a provider's handshake requests, so that users can test the gateway's responses before they connect the
 //! provider.
 
-use hookgate_admin::sample::{Signed, put, query, unsignable};
+use hookgate_admin::sample::{SignedRequest, put, query, unsignable};
 use hookgate_client::Failure;
 use hookgate_providers::handshake::{Answer, Handshake, Member, Proof, When};
 use hookgate_providers::{Headers, Locate, Provider, Secret, Unsigned, sign};
@@ -21,7 +21,7 @@ pub(super) struct HandshakeOptions<'a> {
 }
 
 /// Builds a request for each of the provider's handshakes.
-pub(super) fn requests(wish: &HandshakeOptions<'_>) -> Result<Vec<Signed>, Failure> {
+pub(super) fn requests(wish: &HandshakeOptions<'_>) -> Result<Vec<SignedRequest>, Failure> {
     let handshakes = wish.provider.handshake;
     if handshakes.is_empty() {
         return Err(Failure::no(format!(
@@ -35,7 +35,7 @@ pub(super) fn requests(wish: &HandshakeOptions<'_>) -> Result<Vec<Signed>, Failu
         .collect()
 }
 
-fn request(handshake: &Handshake, wish: &HandshakeOptions<'_>) -> Result<Signed, Failure> {
+fn request(handshake: &Handshake, wish: &HandshakeOptions<'_>) -> Result<SignedRequest, Failure> {
     let mut asked = DraftRequest::default();
     for place in asked_for(&handshake.answer) {
         asked.set_value(place, CHALLENGE);
@@ -84,7 +84,7 @@ fn request(handshake: &Handshake, wish: &HandshakeOptions<'_>) -> Result<Signed,
     let mut signed = asked.finished(wish.provider);
     if handshake.proof == Proof::Signature {
         let url = format!("{}{}", wish.url, signed.query);
-        let Signed {
+        let SignedRequest {
             method,
             headers,
             body,
@@ -164,7 +164,7 @@ impl<'a> DraftRequest<'a> {
         }
     }
 
-    fn finished(mut self, provider: &Provider) -> Signed {
+    fn finished(mut self, provider: &Provider) -> SignedRequest {
         let method = self
             .method
             .or(provider.methods.first().copied())
@@ -189,7 +189,7 @@ impl<'a> DraftRequest<'a> {
         } else {
             format!("?{}", query(&self.query))
         };
-        Signed {
+        SignedRequest {
             method,
             query,
             headers: self.headers,

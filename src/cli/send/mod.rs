@@ -7,7 +7,9 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use hookgate_admin::endpoints::api::EndpointShown;
-use hookgate_admin::sample::{HandshakeOptions, Signed, signed, signed_as_written, unsignable};
+use hookgate_admin::sample::{
+    HandshakeOptions, SignedRequest, signed, signed_as_written, unsignable,
+};
 use hookgate_base::with_causes;
 use hookgate_client::{
     Api, Client, Exit, Failure, Invocation, Table, http_client, local_url, sanitize,
@@ -250,7 +252,7 @@ impl Plan<'_> {
     }
 
     /// Refuses an `--id` that has no effect on a file, which would be dropped as a duplicate the second time.
-    fn check_id(&self, event: &str, request: &Signed) -> Result<(), Failure> {
+    fn check_id(&self, event: &str, request: &SignedRequest) -> Result<(), Failure> {
         let provider = &self.source.provider;
         if self.args.id.is_some() && request.id(provider).is_none() {
             eprintln!(
@@ -278,7 +280,7 @@ impl Plan<'_> {
     }
 
     /// Without `id`, a file keeps its own, and anything else gets a new one.
-    fn request(&self, event: &str, id: Option<&str>) -> Result<Signed, Failure> {
+    fn request(&self, event: &str, id: Option<&str>) -> Result<SignedRequest, Failure> {
         let sign = if id.is_some() || self.data.is_none() {
             signed
         } else {
@@ -381,7 +383,7 @@ fn below(base: &Url, path: &str) -> Result<Url, Failure> {
 pub(super) async fn post(
     http: &Caller,
     to: &Url,
-    request: Signed,
+    request: SignedRequest,
 ) -> Result<GatewayResponse, Failure> {
     let lost = |error: CallError| {
         Failure::new(

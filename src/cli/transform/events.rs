@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use bytes::Bytes;
-use hookgate_admin::sample::{Wish, unsigned};
+use hookgate_admin::sample::{SampleSpec, unsigned};
 use hookgate_api::Page;
 use hookgate_base::headers;
 use hookgate_client::{Api, Client, Failure, Id, Invocation};
@@ -128,9 +128,9 @@ pub(super) fn made(
     let data = args.data.as_deref().map(read).transpose()?;
     let id = Uuid::now_v7().to_string();
     let event = args.event.as_deref().unwrap_or_default();
-    let wish = Wish {
+    let wish = SampleSpec {
         data: data.as_deref(),
-        ..Wish::new(&provider, event, &id, "")
+        ..SampleSpec::new(&provider, event, &id, "")
     };
     let (own, body) = unsigned(&wish)?;
     let is_replaced = |name: &str| args.header.iter().any(|(given, _)| given == name);

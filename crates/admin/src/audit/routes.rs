@@ -18,7 +18,7 @@ pub(crate) fn table(routes: Routes) -> Routes {
 }
 
 /// The most audit entries that a filtered search scans for one page.
-const EXAMINED: i64 = 10_000;
+const MAX_SCANNED_ENTRIES: i64 = 10_000;
 
 const SEARCH: &[Parameter] = &[
     Parameter::text(
@@ -44,7 +44,7 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
     let limit = parameters.limit()?;
     let below = parameters
         .get("cursor")
-        .map(cursor::number)
+        .map(cursor::decode_number)
         .transpose()?
         .unwrap_or(i64::MAX);
     let filter = Filter {
@@ -56,21 +56,24 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
         before: parameters.time("before")?,
     };
     let mut reading = operator.read().await?;
-    // A filtered search scans at most `EXAMINED` rows. If the page is not full, the next page starts where the scan
+    // A filtered search scans at most `MAX_SCANNED_ENTRIES` rows. If the page is not full, the next page starts where the scan
     // ended.
     let (end, examined) = match filter.is_open() {
         true => (None, limit + 1),
-        false => (sql::nth(&mut reading, below, EXAMINED).await?, EXAMINED),
+        false => (
+            sql::nth(&mut reading, below, MAX_SCANNED_ENTRIES).await?,
+            MAX_SCANNED_ENTRIES,
+        ),
     };
     let items = sql::list(&mut reading, below, examined, &filter, limit + 1).await?;
-    let page = Page::cut(items, limit, |last| cursor::of_number(last.id));
+    let page = Page::cut(items, limit, |last| cursor::encode_number(last.id));
     // The scan runs from newest to oldest. Once it reaches entries older than `filter.after`, no further entry can
     // match, so there is no next page.
     let end = end
         .filter(|(_, at)| filter.after.is_none_or(|after| *at >= after))
         .map(|(id, _)| id);
     Ok(Json(Page {
-        next: page.next.or(end.map(cursor::of_number)),
+        next: page.next.or(end.map(cursor::encode_number)),
         ..page
     }))
 }

@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 use hookgate_api::RequestBody;
 
 /// The most endpoints in one request.
-pub const MOST_AT_ONCE: usize = 1_000;
+pub const MAX_ENDPOINTS_PER_REQUEST: usize = 1_000;
 
 /// Creates or updates an endpoint. Omitted fields keep their values.
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -54,14 +54,14 @@ impl RequestBody for EndpointRequest {
 #[serde(deny_unknown_fields)]
 pub struct EndpointsRequest {
     /// Up to 1,000 endpoints.
-    #[schemars(length(max = MOST_AT_ONCE))]
+    #[schemars(length(max = MAX_ENDPOINTS_PER_REQUEST))]
     pub endpoints: Vec<EndpointRequest>,
 }
 
 impl RequestBody for EndpointsRequest {
     const EXAMPLE: &'static str =
         r#"{"endpoints": [{"name": "shopify.acme", "secret": "SECRET"}]}"#;
-    const LARGEST: usize = hookgate_api::LARGEST_BULK_BODY;
+    const MAX_BYTES: usize = hookgate_api::MAX_BULK_BODY_BYTES;
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]

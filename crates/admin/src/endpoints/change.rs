@@ -13,13 +13,13 @@ use hookgate_store::sql::search::Stamp;
 use serde_json::{Map, Value, json};
 
 use super::api::SecretShown;
-use super::sql::Stored;
+use super::sql::StoredEndpoint;
 use hookgate_api::ApiError;
 use hookgate_api::configured::Configured;
 
 /// How long a replaced secret or URL stays valid, unless the request says otherwise.
-const OVERLAP: Duration = Duration::from_secs(86_400);
-const LONGEST_OVERLAP: Duration = Duration::from_secs(30 * 86_400);
+const DEFAULT_OVERLAP: Duration = Duration::from_secs(86_400);
+const MAX_OVERLAP: Duration = Duration::from_secs(30 * 86_400);
 
 /// What an operator or a program asks of one endpoint.
 #[derive(Debug, Clone)]
@@ -47,7 +47,7 @@ pub struct Values {
 
 /// Why a change of one endpoint is refused. The text quotes no secret.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum ChangeError {
     #[error("{0}")]
     Invalid(String),
     #[error("there is no such endpoint; `hookgate endpoints list` shows them")]
@@ -56,17 +56,17 @@ pub enum Refusal {
     Conflict(String),
 }
 
-impl From<Refusal> for ApiError {
-    fn from(refusal: Refusal) -> Self {
+impl From<ChangeError> for ApiError {
+    fn from(refusal: ChangeError) -> Self {
         match refusal {
-            Refusal::Invalid(why) => Self::Invalid(why),
-            Refusal::NotFound => Self::Unknown(refusal.to_string()),
-            Refusal::Conflict(why) => Self::Conflict(why),
+            ChangeError::Invalid(why) => Self::Invalid(why),
+            ChangeError::NotFound => Self::Unknown(refusal.to_string()),
+            ChangeError::Conflict(why) => Self::Conflict(why),
         }
     }
 }
 
-impl From<TooMany> for Refusal {
+impl From<TooMany> for ChangeError {
     fn from(error: TooMany) -> Self {
         Self::Conflict(error.to_string())
     }
@@ -74,7 +74,7 @@ impl From<TooMany> for Refusal {
 
 /// A change that has an effect.
 #[derive(Debug)]
-pub(super) struct Decided {
+pub(super) struct PlannedChange {
     pub(super) row: EndpointUpdate,
     pub(super) is_new: bool,
     /// The action and the detail for the audit trail. The detail names what changed, but not its values.
@@ -83,18 +83,18 @@ pub(super) struct Decided {
 }
 
 /// One endpoint, and what a decision about it depends on.
-pub(super) struct Case<'a> {
+pub(super) struct ChangeContext<'a> {
     pub(super) name: &'a EndpointName,
-    pub(super) stored: Option<&'a Stored>,
+    pub(super) stored: Option<&'a StoredEndpoint>,
     /// The id of the template's row, if the active configuration has the template.
     pub(super) template: Option<i32>,
     pub(super) configured: &'a Configured,
     pub(super) now: DateTime<Utc>,
 }
 
-impl Case<'_> {
+impl ChangeContext<'_> {
     /// Returns `None` if the endpoint already is as the change asks.
-    pub(super) fn decide(&self, change: &Change) -> Result<Option<Decided>, Refusal> {
+    pub(super) fn decide(&self, change: &Change) -> Result<Option<PlannedChange>, ChangeError> {
         match change {
             Change::Put(values) => self.put(values),
             Change::Update(values) => self.existing().and_then(|_| self.put(values)),
@@ -109,21 +109,21 @@ impl Case<'_> {
                 EndpointState::Disabled,
                 "endpoint.disable",
             )),
-            Change::Delete => Ok(deleted(self.stored.ok_or(Refusal::NotFound)?)),
+            Change::Delete => Ok(deleted(self.stored.ok_or(ChangeError::NotFound)?)),
         }
     }
 
-    fn existing(&self) -> Result<&Stored, Refusal> {
-        let stored = self.stored.ok_or(Refusal::NotFound)?;
+    fn existing(&self) -> Result<&StoredEndpoint, ChangeError> {
+        let stored = self.stored.ok_or(ChangeError::NotFound)?;
         if stored.state == EndpointState::Deleted {
-            return Err(Refusal::Conflict(
+            return Err(ChangeError::Conflict(
                 "the endpoint is deleted: create it again, which gives a new URL".into(),
             ));
         }
         Ok(stored)
     }
 
-    fn put(&self, values: &Values) -> Result<Option<Decided>, Refusal> {
+    fn put(&self, values: &Values) -> Result<Option<PlannedChange>, ChangeError> {
         let (settings, template) = self.template()?;
         check(settings, values)?;
         let until = self.end_of(values.overlap)?;
@@ -135,16 +135,16 @@ impl Case<'_> {
             .as_deref()
             .or(live.map(|live| live.tenant.as_str()))
             .unwrap_or(self.name.id());
-        check_tenant(tenant).map_err(|why| Refusal::Invalid(format!("tenant: {why}")))?;
+        check_tenant(tenant).map_err(|why| ChangeError::Invalid(format!("tenant: {why}")))?;
         // Clients remove these from a URL's path, so they could not delete the tenant:
         // <https://www.rfc-editor.org/rfc/rfc3986#section-5.2.4>.
         if self.stored.is_none() && matches!(tenant, "." | "..") {
-            return Err(Refusal::Invalid(
+            return Err(ChangeError::Invalid(
                 "tenant: a tenant can't be `.` or `..`: choose another name".into(),
             ));
         }
         if let Some(stored) = self.stored.filter(|stored| stored.tenant != tenant) {
-            return Err(Refusal::Conflict(format!(
+            return Err(ChangeError::Conflict(format!(
                 "tenant: this name and its deliveries belong to {}, even after a deletion: choose another ID",
                 stored.tenant
             )));
@@ -165,16 +165,18 @@ impl Case<'_> {
             credentials.repair.clone_from(repair);
             changed.push("repair");
         }
-        let mut row = live.map(Stored::written).unwrap_or_else(|| EndpointUpdate {
-            name: self.name.to_string(),
-            template,
-            tenant: tenant.to_owned(),
-            state: EndpointState::Enabled,
-            metadata: json!({}),
-            sealed: None,
-            secrets: json!([]),
-            has_repair: false,
-        });
+        let mut row = live
+            .map(StoredEndpoint::written)
+            .unwrap_or_else(|| EndpointUpdate {
+                name: self.name.to_string(),
+                template,
+                tenant: tenant.to_owned(),
+                state: EndpointState::Enabled,
+                metadata: json!({}),
+                sealed: None,
+                secrets: json!([]),
+                has_repair: false,
+            });
         if let Some(metadata) = values
             .metadata
             .as_ref()
@@ -193,7 +195,7 @@ impl Case<'_> {
             "endpoint.change"
         };
         let detail = json!({ "tenant": tenant, "set": changed });
-        Ok(Some(Decided {
+        Ok(Some(PlannedChange {
             row: self.with(row, &credentials)?,
             is_new,
             action,
@@ -201,14 +203,14 @@ impl Case<'_> {
         }))
     }
 
-    fn rotate_url(&self, overlap: Option<Duration>) -> Result<Decided, Refusal> {
+    fn rotate_url(&self, overlap: Option<Duration>) -> Result<PlannedChange, ChangeError> {
         let until = self.end_of(overlap)?;
         let stored = self.existing()?;
         let mut credentials = self.open(stored)?;
         credentials.rotate_url(self.now, until)?;
         let detail = json!({ "tenant": stored.tenant, "former_url_expires_at": Stamp(until) });
         let row = self.with(stored.written(), &credentials)?;
-        Ok(Decided {
+        Ok(PlannedChange {
             row,
             is_new: false,
             action: "endpoint.rotate_url",
@@ -216,32 +218,33 @@ impl Case<'_> {
         })
     }
 
-    fn template(&self) -> Result<(&SourceSettings, i32), Refusal> {
+    fn template(&self) -> Result<(&SourceSettings, i32), ChangeError> {
         let name = self.name.template();
         let settings = self.configured.templates.get(name).ok_or_else(|| {
-            Refusal::Invalid(format!(
+            ChangeError::Invalid(format!(
                 "name: there is no template {name}: declare [source.{name}] with template = true"
             ))
         })?;
         let id = self.template.ok_or_else(|| {
-            Refusal::Conflict(format!(
+            ChangeError::Conflict(format!(
                 "the template {name} is in this gateway's file, but not in force: run `hookgate reload`"
             ))
         })?;
         Ok((settings, id))
     }
 
-    fn end_of(&self, overlap: Option<Duration>) -> Result<DateTime<Utc>, Refusal> {
+    fn end_of(&self, overlap: Option<Duration>) -> Result<DateTime<Utc>, ChangeError> {
         let overlap =
-            Some(overlap.unwrap_or(OVERLAP)).filter(|overlap| *overlap <= LONGEST_OVERLAP);
+            Some(overlap.unwrap_or(DEFAULT_OVERLAP)).filter(|overlap| *overlap <= MAX_OVERLAP);
         let overlap = overlap.and_then(|overlap| TimeDelta::from_std(overlap).ok());
         Ok(self.now
-            + overlap.ok_or_else(|| Refusal::Invalid("overlap: it may be at most 30d".into()))?)
+            + overlap
+                .ok_or_else(|| ChangeError::Invalid("overlap: it may be at most 30d".into()))?)
     }
 
-    fn open(&self, stored: &Stored) -> Result<Credentials, Refusal> {
-        stored.credentials(&self.configured.endpoint_keys).ok_or(Refusal::NotFound)?.map_err(|why| {
-            Refusal::Conflict(format!(
+    fn open(&self, stored: &StoredEndpoint) -> Result<Credentials, ChangeError> {
+        stored.credentials(&self.configured.endpoint_keys).ok_or(ChangeError::NotFound)?.map_err(|why| {
+            ChangeError::Conflict(format!(
                 "the endpoint can't be read: {why}. If the key is lost, delete the endpoint and create it again"
             ))
         })
@@ -252,11 +255,11 @@ impl Case<'_> {
         &self,
         row: EndpointUpdate,
         credentials: &Credentials,
-    ) -> Result<EndpointUpdate, Refusal> {
+    ) -> Result<EndpointUpdate, ChangeError> {
         let sealed: Sealed = credentials
             .seal(&self.configured.endpoint_keys, &row.name)
             .ok_or_else(|| {
-                Refusal::Conflict(
+                ChangeError::Conflict(
                     "`secrets.sealing_key` is not set: start every gateway with the same key"
                         .into(),
                 )
@@ -276,8 +279,8 @@ impl Case<'_> {
     }
 }
 
-fn check(template: &SourceSettings, values: &Values) -> Result<(), Refusal> {
-    let invalid = |member: &str, why: &str| Refusal::Invalid(format!("{member}: {why}"));
+fn check(template: &SourceSettings, values: &Values) -> Result<(), ChangeError> {
+    let invalid = |member: &str, why: &str| ChangeError::Invalid(format!("{member}: {why}"));
     if let Some(metadata) = &values.metadata {
         check_metadata(metadata).map_err(|why| invalid("metadata", &why.to_string()))?;
     }
@@ -300,14 +303,18 @@ fn check(template: &SourceSettings, values: &Values) -> Result<(), Refusal> {
     if let Some(Some(repair)) = &values.repair {
         template
             .repair_of_endpoint(repair.expose())
-            .map_err(|why| Refusal::Invalid(why.into()))?;
+            .map_err(|why| ChangeError::Invalid(why.into()))?;
     }
     Ok(())
 }
 
 /// The credentials stay sealed, so this works without their key.
-fn switched(stored: &Stored, state: EndpointState, action: &'static str) -> Option<Decided> {
-    (stored.state != state).then(|| Decided {
+fn switched(
+    stored: &StoredEndpoint,
+    state: EndpointState,
+    action: &'static str,
+) -> Option<PlannedChange> {
+    (stored.state != state).then(|| PlannedChange {
         row: EndpointUpdate {
             state,
             ..stored.written()
@@ -318,7 +325,7 @@ fn switched(stored: &Stored, state: EndpointState, action: &'static str) -> Opti
     })
 }
 
-fn deleted(stored: &Stored) -> Option<Decided> {
+fn deleted(stored: &StoredEndpoint) -> Option<PlannedChange> {
     let decided = switched(stored, EndpointState::Deleted, "endpoint.delete")?;
     let row = EndpointUpdate {
         metadata: json!({}),
@@ -327,5 +334,5 @@ fn deleted(stored: &Stored) -> Option<Decided> {
         has_repair: false,
         ..decided.row
     };
-    Some(Decided { row, ..decided })
+    Some(PlannedChange { row, ..decided })
 }

@@ -12,8 +12,8 @@ use chrono::Utc;
 use sqlx::{PgConnection, PgPool};
 
 use api::{Effect, EndpointChanged, EndpointShown};
-use change::Case;
-pub use change::{Change, Refusal, Values};
+use change::ChangeContext;
+pub use change::{Change, ChangeError, Values};
 use hookgate_api::Page;
 use hookgate_api::configured::Configured;
 use hookgate_config::declared_name;
@@ -23,19 +23,19 @@ use hookgate_store::endpoint::{EndpointName, EndpointState};
 use hookgate_store::sql::admin::audit::audit_each;
 use hookgate_store::sql::config::endpoints as store;
 use hookgate_store::sql::search::Stamp;
-use sql::Stored;
+use sql::StoredEndpoint;
 
 /// How long a change waits for the other changes of this process.
-const TURN: Duration = Duration::from_secs(20);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A change for the endpoint of this name, or why the request for it is refused.
-pub type Asked = Result<(EndpointName, Change), Refusal>;
+pub type ChangeRequest = Result<(EndpointName, Change), ChangeError>;
 
 /// Checks the name that a change is asked for.
-pub fn asked(name: &str, change: Change) -> Asked {
+pub fn change_request(name: &str, change: Change) -> ChangeRequest {
     Ok((
         name.parse()
-            .map_err(|why| Refusal::Invalid(format!("name: {why}")))?,
+            .map_err(|why| ChangeError::Invalid(format!("name: {why}")))?,
         change,
     ))
 }
@@ -45,8 +45,8 @@ pub async fn apply_one(
     pool: &PgPool,
     configured: &Configured,
     actor: &str,
-    asked: Asked,
-) -> sqlx::Result<Result<EndpointChanged, Refusal>> {
+    asked: ChangeRequest,
+) -> sqlx::Result<Result<EndpointChanged, ChangeError>> {
     apply(pool, configured, actor, &[asked])
         .await?
         .pop()
@@ -59,8 +59,8 @@ pub async fn apply(
     pool: &PgPool,
     configured: &Configured,
     actor: &str,
-    asked: &[Asked],
-) -> sqlx::Result<Vec<Result<EndpointChanged, Refusal>>> {
+    asked: &[ChangeRequest],
+) -> sqlx::Result<Vec<Result<EndpointChanged, ChangeError>>> {
     let mut seen = HashSet::new();
     let mut results = Vec::with_capacity(asked.len());
     for batch in asked.chunks(store::MAX_BATCH_SIZE) {
@@ -74,9 +74,9 @@ async fn apply_together<'a>(
     pool: &PgPool,
     configured: &Configured,
     actor: &str,
-    asked: &'a [Asked],
+    asked: &'a [ChangeRequest],
     seen: &mut HashSet<&'a EndpointName>,
-) -> sqlx::Result<Vec<Result<EndpointChanged, Refusal>>> {
+) -> sqlx::Result<Vec<Result<EndpointChanged, ChangeError>>> {
     let names: Vec<&str> = asked
         .iter()
         .flatten()
@@ -84,7 +84,7 @@ async fn apply_together<'a>(
         .collect();
     let templates: BTreeSet<&str> = names.iter().copied().map(declared_name).collect();
     let templates: Vec<&str> = templates.into_iter().collect();
-    let turn = tokio::time::timeout(TURN, configured.changing_endpoints.lock()).await;
+    let turn = tokio::time::timeout(LOCK_TIMEOUT, configured.changing_endpoints.lock()).await;
     let turn = turn.map_err(|_| sqlx::Error::PoolTimedOut)?;
     let mut tx = begin(pool).await?;
     let now = store::lock(&mut tx).await?;
@@ -98,10 +98,10 @@ async fn apply_together<'a>(
     for one in asked {
         let decided = one
             .as_ref()
-            .map_err(Refusal::clone)
+            .map_err(ChangeError::clone)
             .and_then(|(name, change)| {
                 if !seen.insert(name) {
-                    return Err(Refusal::Invalid(
+                    return Err(ChangeError::Invalid(
                         "name: the request has it twice, and only the first counts".into(),
                     ));
                 }
@@ -109,7 +109,7 @@ async fn apply_together<'a>(
                 let template = templates.get(name.template()).copied();
                 Ok((
                     name.as_str(),
-                    Case {
+                    ChangeContext {
                         name,
                         stored,
                         template,
@@ -145,13 +145,17 @@ async fn apply_together<'a>(
         let (name, result) = effect?;
         Ok(EndpointChanged {
             result,
-            endpoint: shown(stored.get(name).ok_or(Refusal::NotFound)?, configured, true),
+            endpoint: shown(
+                stored.get(name).ok_or(ChangeError::NotFound)?,
+                configured,
+                true,
+            ),
         })
     });
     Ok(results.collect())
 }
 
-fn by_name(rows: Vec<Stored>) -> HashMap<String, Stored> {
+fn by_name(rows: Vec<StoredEndpoint>) -> HashMap<String, StoredEndpoint> {
     rows.into_iter()
         .map(|row| (row.name.clone(), row))
         .collect()
@@ -161,7 +165,7 @@ fn by_name(rows: Vec<Stored>) -> HashMap<String, Stored> {
 async fn write(
     conn: &mut PgConnection,
     rows: &[store::EndpointUpdate],
-) -> sqlx::Result<Vec<Stored>> {
+) -> sqlx::Result<Vec<StoredEndpoint>> {
     store::write(&mut *conn, rows).await?;
     let names: Vec<&str> = rows.iter().map(|row| row.name.as_str()).collect();
     let stored = sql::named(&mut *conn, &names).await?;
@@ -239,7 +243,7 @@ pub async fn list(
     Ok(Page::cut(items, limit, |last| last.name.clone()))
 }
 
-fn shown(row: &Stored, configured: &Configured, with_key: bool) -> EndpointShown {
+fn shown(row: &StoredEndpoint, configured: &Configured, with_key: bool) -> EndpointShown {
     let (template, id) = row.name.split_once('.').unwrap_or_default();
     let now = Stamp(Utc::now());
     let credentials = row

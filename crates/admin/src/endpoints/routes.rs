@@ -7,9 +7,9 @@ use hookgate_store::endpoint::{EndpointName, EndpointState, RepairOptions};
 
 use super::api::{
     EndpointChanged, EndpointOutcome, EndpointRequest, EndpointSecretRequest, EndpointShown,
-    EndpointsChanged, EndpointsRequest, MOST_AT_ONCE, RotateUrlRequest,
+    EndpointsChanged, EndpointsRequest, MAX_ENDPOINTS_PER_REQUEST, RotateUrlRequest,
 };
-use super::{Asked, Change, Refusal, Selection, Values};
+use super::{Change, ChangeError, ChangeRequest, Selection, Values};
 use hookgate_api::{
     ApiError, Body, CURSOR, Caller, Json, JsonResult, LIMIT, OperatorState, Page, Parameter,
     Parameters, Path, Role, Routes, TENANT, cursor,
@@ -98,13 +98,13 @@ async fn show(
         sees_keys(&caller),
     )
     .await?;
-    Ok(Json(shown.ok_or(Refusal::NotFound)?))
+    Ok(Json(shown.ok_or(ChangeError::NotFound)?))
 }
 
 async fn change(
     operator: &OperatorState,
     caller: &Caller,
-    asked: Asked,
+    asked: ChangeRequest,
 ) -> JsonResult<EndpointChanged> {
     let settings = operator.settings();
     Ok(Json(
@@ -112,13 +112,13 @@ async fn change(
     ))
 }
 
-fn overlap(text: Option<&str>) -> Result<Option<Duration>, Refusal> {
+fn overlap(text: Option<&str>) -> Result<Option<Duration>, ChangeError> {
     text.map(parse_duration)
         .transpose()
-        .map_err(|why| Refusal::Invalid(format!("overlap: {why}")))
+        .map_err(|why| ChangeError::Invalid(format!("overlap: {why}")))
 }
 
-fn asked(request: EndpointRequest) -> Asked {
+fn parse_request(request: EndpointRequest) -> ChangeRequest {
     let values = Values {
         overlap: overlap(request.overlap.as_deref())?,
         tenant: request.tenant,
@@ -128,7 +128,7 @@ fn asked(request: EndpointRequest) -> Asked {
             .repair
             .map(|repair| repair.as_object().cloned().map(RepairOptions::from)),
     };
-    super::asked(&request.name, Change::Put(values))
+    super::change_request(&request.name, Change::Put(values))
 }
 
 async fn put(
@@ -136,7 +136,7 @@ async fn put(
     caller: Caller,
     Body(request): Body<EndpointRequest>,
 ) -> JsonResult<EndpointChanged> {
-    change(&operator, &caller, asked(request)).await
+    change(&operator, &caller, parse_request(request)).await
 }
 
 async fn put_all(
@@ -144,20 +144,20 @@ async fn put_all(
     caller: Caller,
     Body(EndpointsRequest { endpoints }): Body<EndpointsRequest>,
 ) -> JsonResult<EndpointsChanged> {
-    if endpoints.len() > MOST_AT_ONCE {
+    if endpoints.len() > MAX_ENDPOINTS_PER_REQUEST {
         return Err(ApiError::Invalid(format!(
-            "endpoints: send at most {MOST_AT_ONCE} in one request"
+            "endpoints: send at most {MAX_ENDPOINTS_PER_REQUEST} in one request"
         )));
     }
-    let (names, all): (Vec<String>, Vec<Asked>) = endpoints
+    let (names, all): (Vec<String>, Vec<ChangeRequest>) = endpoints
         .into_iter()
-        .map(|request| (request.name.clone(), asked(request)))
+        .map(|request| (request.name.clone(), parse_request(request)))
         .unzip();
     let settings = operator.settings();
     let results = super::apply(&operator.pool, &settings.configured, &caller.name, &all).await?;
     let refused = results.iter().filter(|result| result.is_err()).count();
     let items = names.into_iter().zip(results).map(|(name, result)| {
-        let problem = result.as_ref().err().map(Refusal::to_string);
+        let problem = result.as_ref().err().map(ChangeError::to_string);
         EndpointOutcome {
             name,
             endpoint: result.ok(),

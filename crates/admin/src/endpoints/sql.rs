@@ -17,7 +17,7 @@ const COLUMNS: &str = "\
 
 /// An endpoint's row.
 #[derive(Debug, FromRow)]
-pub(super) struct Stored {
+pub(super) struct StoredEndpoint {
     pub(super) source: i32,
     template: i32,
     pub(super) name: String,
@@ -32,7 +32,7 @@ pub(super) struct Stored {
     pub(super) changed_at: Stamp,
 }
 
-impl Stored {
+impl StoredEndpoint {
     /// Returns `None` for a deleted endpoint.
     pub(super) fn credentials(
         &self,
@@ -66,7 +66,10 @@ impl Stored {
 
 /// The endpoints with these names, deleted ones too. `offset 0` keeps the lookups by index while the tables grow faster
 /// than their statistics.
-pub(super) async fn named(conn: &mut PgConnection, names: &[&str]) -> sqlx::Result<Vec<Stored>> {
+pub(super) async fn named(
+    conn: &mut PgConnection,
+    names: &[&str],
+) -> sqlx::Result<Vec<StoredEndpoint>> {
     let query = format!(
         "select {COLUMNS} from unnest($1::text[]) as w(name)
           cross join lateral (select * from hookgate.sources where name = w.name offset 0) s
@@ -97,7 +100,7 @@ pub(super) async fn page(
     (prefix, tenant, state): (&str, Option<&str>, Option<&EndpointState>),
     after: &str,
     limit: i64,
-) -> sqlx::Result<Vec<Stored>> {
+) -> sqlx::Result<Vec<StoredEndpoint>> {
     let of_tenant = if tenant.is_some() {
         "s.tenant = $4"
     } else {

@@ -67,7 +67,7 @@ async fn apply(
         ),
     };
 
-    let state = IncidentState::of(&record);
+    let state = IncidentState::from_record(&record);
     let (audited_as, alert) = match action {
         Action::Acknowledge if state == IncidentState::Open => {
             ("incident.acknowledge", record.acknowledge(actor, now))
@@ -102,7 +102,7 @@ fn response(record: &Record, changed: bool) -> IncidentChange {
     let muted_until = record.muted_until.map(Stamp);
     IncidentChange {
         id: record.id.clone(),
-        state: IncidentState::of(record),
+        state: IncidentState::from_record(record),
         muted_until,
         changed,
     }

@@ -31,9 +31,9 @@ pub use crate::reload::api::{ReloadRequest, Reloaded};
 pub use crate::reload::routes::Reloader;
 use hookgate_api::ApiError;
 pub use hookgate_api::configured::Configured;
-pub use hookgate_api::reading::Searches;
+pub use hookgate_api::reading::ReadLimiter as Searches;
 pub use hookgate_api::settings::Settings;
-use hookgate_api::{LARGEST_BODY, auth, routes};
+use hookgate_api::{MAX_BODY_BYTES, auth, routes};
 pub use hookgate_api::{Operator, Reload};
 pub use hookgate_api::{OperatorToken, Role};
 pub use hookgate_base::sealing::DataKeys;
@@ -69,7 +69,7 @@ pub fn router(operator: Arc<Operator>) -> Router {
         .fallback(unknown_path)
         .method_not_allowed_fallback(wrong_method)
         // The limit of `tower-http` would answer in plain text, and not as `application/problem+json`.
-        .layer(DefaultBodyLimit::max(LARGEST_BODY))
+        .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
         .layer(from_fn_with_state(
             operator.clone(),
             auth::refuse_other_sites,

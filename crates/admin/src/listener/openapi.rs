@@ -7,7 +7,7 @@ use http::{StatusCode, header};
 use serde_json::{Value, json};
 
 use super::route_table;
-use hookgate_api::openapi::{Answers, Description, document};
+use hookgate_api::openapi::{DescribeResponse, Description, document};
 
 /// Returns the OpenAPI document of the operator API.
 pub fn openapi() -> &'static Value {
@@ -33,9 +33,9 @@ impl IntoResponse for File {
     }
 }
 
-impl Answers for File {
+impl DescribeResponse for File {
     fn describe(route: &mut Description<'_>) {
-        route.answers(
+        route.add_response(
             StatusCode::OK,
             "This document",
             Some(("application/json", json!({"type": "object"}))),

@@ -20,18 +20,18 @@ use crate::status::health;
 use hookgate_health::readiness::Vitals;
 
 /// How long a check's result is reused. A check takes no longer, so two never run at once.
-const FRESH: Duration = hookgate_health::readiness::TIME_LIMIT;
+const RESULT_TTL: Duration = hookgate_health::readiness::TIME_LIMIT;
 /// How long a gateway that can buffer waits for a check. A silent database takes the check's whole time limit, and by
 /// then a probe with Kubernetes' default timeout has failed.
-const PATIENCE: Duration = Duration::from_millis(250);
+const MAX_WAIT_WHILE_BUFFERING: Duration = Duration::from_millis(250);
 
 /// When a check began, and whether it found the process ready.
-type Verdict = (Instant, Shared<BoxFuture<'static, bool>>);
+type CheckResult = (Instant, Shared<BoxFuture<'static, bool>>);
 
 struct Probes {
     vitals: Vitals,
     stopping: CancellationToken,
-    latest: Mutex<Option<Verdict>>,
+    latest: Mutex<Option<CheckResult>>,
 }
 
 /// The two routes. They also answer HEAD. Once `stopping` is cancelled, the process is not ready.
@@ -68,16 +68,18 @@ impl Probes {
     async fn is_ready(&self) -> bool {
         let (began, verdict) = self.verdict();
         if self.vitals.can_buffer() {
-            timeout_at(began + PATIENCE, verdict).await.unwrap_or(true)
+            timeout_at(began + MAX_WAIT_WHILE_BUFFERING, verdict)
+                .await
+                .unwrap_or(true)
         } else {
             verdict.await
         }
     }
 
-    fn verdict(&self) -> Verdict {
+    fn verdict(&self) -> CheckResult {
         let mut latest = locked(&self.latest);
         let before = match latest.take() {
-            Some(fresh) if fresh.0.elapsed() < FRESH => return latest.insert(fresh).clone(),
+            Some(fresh) if fresh.0.elapsed() < RESULT_TTL => return latest.insert(fresh).clone(),
             stale => stale.map(|(_, verdict)| verdict),
         };
         // In a task of its own, the check is not cancelled when the client that caused it hangs up.

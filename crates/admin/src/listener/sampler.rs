@@ -20,16 +20,16 @@ use hookgate_api::Operator;
 use hookgate_operations::deliveries::api::JobState;
 use hookgate_operations::traffic;
 
-const EVERY: Duration = Duration::from_secs(15);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(15);
 
 /// A warning is logged if a database session keeps a snapshot open for longer than this. While the snapshot is open,
 /// Postgres can't vacuum dead rows, and these rows slow down every query.
-const LONG: Duration = Duration::from_secs(300);
+const SNAPSHOT_WARNING_AGE: Duration = Duration::from_secs(300);
 
 /// Updates the gauges until `shutdown`. A failed read is counted, and the gauges keep their values.
 pub async fn sample_forever(operator: Arc<Operator>, shutdown: CancellationToken) {
     let mut sampler = Sampler::default();
-    let mut tick = tokio::time::interval(EVERY);
+    let mut tick = tokio::time::interval(SAMPLE_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     while shutdown.run_until_cancelled(tick.tick()).await.is_some() {
         let sampled = sampler.sample(&operator).await;
@@ -46,7 +46,7 @@ pub async fn sample_forever(operator: Arc<Operator>, shutdown: CancellationToken
 
 /// Counts the reads that are missed while the start waits for the database, so that alerts fire as in any outage.
 pub async fn miss_samples(operator: Arc<Operator>, startup: Startup) {
-    while tokio::time::timeout(EVERY, startup.completed())
+    while tokio::time::timeout(SAMPLE_INTERVAL, startup.completed())
         .await
         .is_err()
     {
@@ -72,7 +72,7 @@ struct Series {
 }
 
 impl Series {
-    fn of_incident(kind: IncidentKind, about: &str) -> Self {
+    fn for_incident(kind: IncidentKind, about: &str) -> Self {
         Self {
             metric: telemetry::INCIDENTS,
             labels: vec![
@@ -111,7 +111,7 @@ impl Sampler {
             tracing::warn!(%holder, seconds, "snapshot.held: dead rows pile up until its transaction ends");
         }
         for incident in status.alerting() {
-            found.push((Series::of_incident(incident.kind, &incident.about), 1.0));
+            found.push((Series::for_incident(incident.kind, &incident.about), 1.0));
         }
         for finding in status.findings {
             let labels = [
@@ -132,10 +132,10 @@ impl Sampler {
         Ok(())
     }
 
-    /// Returns the oldest open database snapshot if it is older than `LONG`. To avoid repeated warnings, returns `None`
+    /// Returns the oldest open database snapshot if it is older than `SNAPSHOT_WARNING_AGE`. To avoid repeated warnings, returns `None`
     /// if the previous sample found the same session over the limit.
     fn snapshot_to_warn_about(&mut self, oldest: Option<OldestSnapshot>) -> Option<OldestSnapshot> {
-        let long = oldest.filter(|oldest| oldest.seconds > LONG.as_secs_f64());
+        let long = oldest.filter(|oldest| oldest.seconds > SNAPSHOT_WARNING_AGE.as_secs_f64());
         let holder = long.as_ref().map(|oldest| oldest.holder.clone());
         let is_new = holder != self.warned_holder;
         self.warned_holder = holder;
@@ -144,7 +144,7 @@ impl Sampler {
 
     /// Reports the one incident that is known without the database.
     fn show_outage(&mut self) {
-        let series = Series::of_incident(IncidentKind::Storage, "database");
+        let series = Series::for_incident(IncidentKind::Storage, "database");
         series.set(1.0);
         self.shown.insert(series);
     }

@@ -14,7 +14,7 @@ use hookgate_store::database::begin;
 use hookgate_store::sql::admin::audit::audit;
 
 /// The most repairs of one source that may be unfinished. They share the provider's rate limit.
-const UNFINISHED: i64 = 10;
+const MAX_UNFINISHED_REPAIRS: i64 = 10;
 
 /// Queues a comparison. Returns `None` if the source has no repair. Transaction: the request and, unless it is a plan, its
 /// audit record commit together.
@@ -28,9 +28,9 @@ async fn start(
         return Ok(None);
     };
     // Asking has locked the source, so concurrent requests are counted too.
-    if sql::unfinished(&mut tx, request.source).await? > UNFINISHED {
+    if sql::unfinished(&mut tx, request.source).await? > MAX_UNFINISHED_REPAIRS {
         return Err(ApiError::Conflict(format!(
-            "{UNFINISHED} repairs of this source are unfinished: wait for them, or cancel one (`hookgate repair list`)"
+            "{MAX_UNFINISHED_REPAIRS} repairs of this source are unfinished: wait for them, or cancel one (`hookgate repair list`)"
         )));
     }
     let taken = sql::gaps(&mut tx, gap.as_slice()).await?;

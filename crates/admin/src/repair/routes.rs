@@ -156,7 +156,7 @@ async fn missing(
     Ok(Json(Page::cut(
         sql::missing(&mut reading, &name, &after, limit + 1).await?,
         limit,
-        cursor_of,
+        encode_cursor,
     )))
 }
 
@@ -180,14 +180,14 @@ async fn dismiss(
 async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<Repair>> {
     let below = parameters
         .get("cursor")
-        .map_or(Ok(i64::MAX), cursor::number)?;
+        .map_or(Ok(i64::MAX), cursor::decode_number)?;
     let source = parameters.get("source");
     let limit = parameters.limit()?;
     let mut reading = operator.read().await?;
     must_exist(&mut reading, None, source).await?;
     let items = sql::repairs(&mut reading, source, below, limit + 1).await?;
     Ok(Json(Page::cut(items, limit, |last| {
-        cursor::of_number(last.id)
+        cursor::encode_number(last.id)
     })))
 }
 
@@ -214,7 +214,7 @@ async fn events(
     Ok(Json(Page::cut(
         sql::found(&mut reading, id, &after, limit + 1).await?,
         limit,
-        cursor_of,
+        encode_cursor,
     )))
 }
 
@@ -236,7 +236,7 @@ async fn cancel(
 }
 
 /// The cursor holds the event's time too, because its row is gone once the event has arrived.
-fn cursor_of(event: &MissingEvent) -> String {
+fn encode_cursor(event: &MissingEvent) -> String {
     format!(
         "{}.{}",
         event.happened_at.0.timestamp_micros(),

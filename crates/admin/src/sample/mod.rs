@@ -15,7 +15,7 @@ use error::SampleError;
 
 /// The parameters for building a sample webhook request.
 #[derive(Debug, Clone, Copy)]
-pub struct Wish<'a> {
+pub struct SampleSpec<'a> {
     pub provider: &'a Provider,
     pub event: &'a str,
     /// The provider's id of the event, by which the gateway detects duplicates.
@@ -30,7 +30,7 @@ pub struct Wish<'a> {
     pub now: i64,
 }
 
-impl<'a> Wish<'a> {
+impl<'a> SampleSpec<'a> {
     /// The event's sample as of now, without a token.
     pub fn new(provider: &'a Provider, event: &'a str, id: &'a str, url: &'a str) -> Self {
         Self {
@@ -47,7 +47,7 @@ impl<'a> Wish<'a> {
 
 /// A signed request, ready to send.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Signed {
+pub struct SignedRequest {
     pub method: &'static str,
     /// The URL's query string, including the `?`. Empty if there is no query.
     pub query: String,
@@ -55,7 +55,7 @@ pub struct Signed {
     pub body: Vec<u8>,
 }
 
-impl Signed {
+impl SignedRequest {
     /// The events that a gateway finds in this request.
     pub fn events(&self, provider: &Provider) -> Vec<Event> {
         let url = format!("/{}", self.query);
@@ -141,10 +141,10 @@ fn with_wrong_token(body: &[u8], token: &Token) -> Option<Vec<u8>> {
 }
 
 /// Makes and signs the request. The id in `wish.data` is replaced, unless the provider has no single place for one:
-/// [`Signed::id`] has the result.
-pub fn signed(wish: &Wish<'_>, secret: &Secret) -> Result<Signed, SampleError> {
+/// [`SignedRequest::id`] has the result.
+pub fn signed(wish: &SampleSpec<'_>, secret: &Secret) -> Result<SignedRequest, SampleError> {
     let provider = wish.provider;
-    let has_id = |request: &Signed| request.id(provider).as_deref() == Some(wish.id);
+    let has_id = |request: &SignedRequest| request.id(provider).as_deref() == Some(wish.id);
     let written = signed_as_written(wish, secret)?;
     if has_id(&written) {
         return Ok(written);
@@ -161,7 +161,7 @@ pub fn signed(wish: &Wish<'_>, secret: &Secret) -> Result<Signed, SampleError> {
         .filter_map(|place| own_body::with_id(provider, &written, place, wish.id));
     let requests = bodies.filter_map(|body| {
         signed_as_written(
-            &Wish {
+            &SampleSpec {
                 data: Some(&body),
                 ..*wish
             },
@@ -178,17 +178,20 @@ pub fn signed(wish: &Wish<'_>, secret: &Secret) -> Result<Signed, SampleError> {
 }
 
 /// Like [`signed`], but `wish.data` is sent byte for byte, and so keeps an id that is in it.
-pub fn signed_as_written(wish: &Wish<'_>, secret: &Secret) -> Result<Signed, SampleError> {
+pub fn signed_as_written(
+    wish: &SampleSpec<'_>,
+    secret: &Secret,
+) -> Result<SignedRequest, SampleError> {
     let (headers, body) = unsigned(wish)?;
     with_signature(wish, headers, body, secret)
 }
 
 fn with_signature(
-    wish: &Wish<'_>,
+    wish: &SampleSpec<'_>,
     mut headers: Headers,
     body: Vec<u8>,
     secret: &Secret,
-) -> Result<Signed, SampleError> {
+) -> Result<SignedRequest, SampleError> {
     let query = token_query(wish);
     let url = format!("{}{query}", wish.url);
     let method = wish.provider.methods.first().copied().unwrap_or("POST");
@@ -210,7 +213,7 @@ fn with_signature(
     } else {
         String::new()
     };
-    Ok(Signed {
+    Ok(SignedRequest {
         method,
         query,
         headers,
@@ -220,7 +223,7 @@ fn with_signature(
 
 /// Returns a query string containing the secret token, for providers that send the token in the URL. Empty for other
 /// providers.
-fn token_query(wish: &Wish<'_>) -> String {
+fn token_query(wish: &SampleSpec<'_>) -> String {
     match (token_parameter(&wish.provider.scheme), wish.token) {
         (Some(name), Some(token)) => format!("?{}", query(&[(name, token)])),
         _ => String::new(),
@@ -243,7 +246,7 @@ pub fn query(pairs: &[(&str, &str)]) -> String {
 }
 
 /// The headers and the body of the request, before it is signed.
-pub fn unsigned(wish: &Wish<'_>) -> Result<(Headers, Vec<u8>), SampleError> {
+pub fn unsigned(wish: &SampleSpec<'_>) -> Result<(Headers, Vec<u8>), SampleError> {
     let provider = wish.provider;
     let (headers, body) = match provider.sample(wish.event) {
         Some(sample) => {
@@ -286,7 +289,7 @@ pub(crate) fn filled(body: Vec<u8>, token: Option<&str>) -> Vec<u8> {
 }
 
 /// Builds a generic JSON event. The id and event type go into the locations that the provider's rules specify.
-fn described(wish: &Wish<'_>) -> (Headers, Vec<u8>) {
+fn described(wish: &SampleSpec<'_>) -> (Headers, Vec<u8>) {
     let mut headers = Headers::new();
     headers.push("content-type", "application/json");
     let mut body = json!({"id": wish.id, "type": wish.event, "created_at": wish.now, "data": {"note": "sent by hookgate"}});
@@ -368,8 +371,8 @@ mod tests {
     const URL: &str = "http://127.0.0.1/in/x";
     const SECRET: &str = "whsec_aG9va2dhdGUgdGVzdCBrZXksIDI0IGJ5dGVz";
 
-    fn wish<'a>(provider: &'a Provider, event: &'a str) -> Wish<'a> {
-        Wish {
+    fn wish<'a>(provider: &'a Provider, event: &'a str) -> SampleSpec<'a> {
+        SampleSpec {
             provider,
             event,
             id: "0198-1",
@@ -382,7 +385,7 @@ mod tests {
 
     fn verdict(
         provider: &Provider,
-        signed: &Signed,
+        signed: &SignedRequest,
         secret: &Secret,
     ) -> Result<(String, String), String> {
         let url = format!("{URL}{}", signed.query);
@@ -481,7 +484,7 @@ mod tests {
                 SECRET
             };
             let secret = Secret::new(token).expect("not empty");
-            let wish = Wish {
+            let wish = SampleSpec {
                 token: Some(token),
                 ..wish(provider, provider.samples[0].event)
             };

@@ -6,7 +6,7 @@ use hookgate_providers::fields::layout::{Layout, document_field, range};
 use hookgate_providers::{Headers, Locate, Provider, Sample, element};
 use serde_json::Value;
 
-use super::Signed;
+use super::SignedRequest;
 
 const CONTENT_TYPE: &str = "content-type";
 const FORM: &str = "application/x-www-form-urlencoded";
@@ -69,7 +69,7 @@ fn multipart_type(body: &[u8]) -> Option<String> {
 /// The body with `id` at `place`. Further events of a batch get `ID-2` and so on. `None` if the body has no such place.
 pub(super) fn with_id(
     provider: &Provider,
-    request: &Signed,
+    request: &SignedRequest,
     place: &Locate,
     id: &str,
 ) -> Option<Vec<u8>> {
@@ -156,7 +156,7 @@ fn spliced(bytes: &[u8], old: Range<usize>, new: &str) -> Vec<u8> {
 mod tests {
     use hookgate_providers::{ALL, Secret, find};
 
-    use crate::sample::{Wish, signed};
+    use crate::sample::{SampleSpec, signed};
 
     fn secret() -> Secret {
         Secret::new("whsec_aG9va2dhdGUgdGVzdCBrZXksIDI0IGJ5dGVz").unwrap()
@@ -169,13 +169,13 @@ mod tests {
             .iter()
             .flat_map(|provider| provider.samples.iter().map(move |it| (*provider, it)))
         {
-            let wish = Wish::new(provider, sample.event, "1001", "http://127.0.0.1/in/x");
+            let wish = SampleSpec::new(provider, sample.event, "1001", "http://127.0.0.1/in/x");
             let Ok(saved) = signed(&wish, &secret()) else {
                 continue;
             };
             if saved.id(provider).as_deref() == Some("1001") {
                 let again = signed(
-                    &Wish {
+                    &SampleSpec {
                         id: "2002",
                         data: Some(&saved.body),
                         ..wish
@@ -228,9 +228,9 @@ mod tests {
                 r#"{"events":[{"webhookEventId":"7"},{"webhookEventId":"7-2"}]}"#,
             ),
         ] {
-            let wish = Wish {
+            let wish = SampleSpec {
                 data: Some(body.as_bytes()),
-                ..Wish::new(find(provider).unwrap(), "x", "7", "")
+                ..SampleSpec::new(find(provider).unwrap(), "x", "7", "")
             };
             let request = signed(&wish, &secret()).unwrap();
             assert_eq!(

@@ -42,9 +42,9 @@ const TEMPLATE: Parameter = Parameter::word(
 );
 
 /// How long a pairing window stays open if the request specifies no duration.
-const WINDOW: Duration = Duration::from_secs(600);
-const SHORTEST: Duration = Duration::from_secs(1);
-const LONGEST: Duration = Duration::from_secs(86_400);
+const DEFAULT_PAIRING_WINDOW: Duration = Duration::from_secs(600);
+const MIN_PAIRING_WINDOW: Duration = Duration::from_secs(1);
+const MAX_PAIRING_WINDOW: Duration = Duration::from_secs(86_400);
 
 const NO_SOURCE: ApiError = ApiError::NotFound("there is no such source");
 
@@ -228,10 +228,10 @@ async fn pair(
 
 fn length(asked: PairRequest) -> Result<Duration, ApiError> {
     let Some(text) = asked.r#for else {
-        return Ok(WINDOW);
+        return Ok(DEFAULT_PAIRING_WINDOW);
     };
     let length = parse_duration(&text).map_err(ApiError::Invalid)?;
-    if (SHORTEST..=LONGEST).contains(&length) {
+    if (MIN_PAIRING_WINDOW..=MAX_PAIRING_WINDOW).contains(&length) {
         return Ok(length);
     }
     Err(ApiError::Invalid(format!(
@@ -265,7 +265,7 @@ mod tests {
     #[test]
     fn a_window_is_neither_endless_nor_over_at_once() {
         let length = |body: &[u8]| PairRequest::read(body).and_then(length);
-        assert_eq!(length(b"").ok(), Some(WINDOW));
+        assert_eq!(length(b"").ok(), Some(DEFAULT_PAIRING_WINDOW));
         assert_eq!(
             length(br#"{"for": "90s"}"#).ok(),
             Some(Duration::from_secs(90))

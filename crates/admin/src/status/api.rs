@@ -40,7 +40,7 @@ states! {
 }
 
 impl IncidentState {
-    pub(crate) fn of(record: &Record) -> Self {
+    pub(crate) fn from_record(record: &Record) -> Self {
         match record.acknowledged_by {
             _ if record.is_muted() => Self::Muted,
             Some(_) => Self::Acknowledged,

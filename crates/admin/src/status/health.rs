@@ -10,7 +10,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::json;
 
-use hookgate_api::openapi::{Answers, Description};
+use hookgate_api::openapi::{DescribeResponse, Description};
 use hookgate_api::{Json, Operator, OperatorState};
 use hookgate_health::readiness::{Readiness, Vitals};
 
@@ -46,9 +46,9 @@ impl IntoResponse for Metrics {
     }
 }
 
-impl Answers for Metrics {
+impl DescribeResponse for Metrics {
     fn describe(route: &mut Description<'_>) {
-        route.answers(
+        route.add_response(
             StatusCode::OK,
             "Prometheus text",
             Some(("text/plain", json!({"type": "string"}))),
@@ -96,9 +96,9 @@ impl IntoResponse for ReadinessResponse {
     }
 }
 
-impl Answers for ReadinessResponse {
+impl DescribeResponse for ReadinessResponse {
     fn describe(route: &mut Description<'_>) {
-        route.answers_json::<Readiness>(StatusCode::OK);
-        route.answers_json::<Readiness>(StatusCode::SERVICE_UNAVAILABLE);
+        route.add_json_response::<Readiness>(StatusCode::OK);
+        route.add_json_response::<Readiness>(StatusCode::SERVICE_UNAVAILABLE);
     }
 }

@@ -6,7 +6,7 @@ use hookgate_store::sql::search::Stamp;
 use super::api::{Attention, Incident, IncidentState, Problem};
 use super::health;
 use hookgate_api::Operator;
-use hookgate_api::reading::Reading;
+use hookgate_api::reading::ReadTransaction;
 use hookgate_health::alerts;
 use hookgate_health::alerts::lifecycle::Record;
 use hookgate_health::findings::incident::{self, Detected};
@@ -35,7 +35,7 @@ impl Snapshot {
     /// Like [`Self::read`], but continues in the transaction that `reading` returns.
     pub(crate) async fn read_after<'o>(
         operator: &'o Operator,
-        reading: impl Future<Output = sqlx::Result<Reading<'o>>>,
+        reading: impl Future<Output = sqlx::Result<ReadTransaction<'o>>>,
     ) -> sqlx::Result<Self> {
         let obstacles =
             hookgate_health::readiness::failed_recording_checks(health::vitals(operator)).await?;
@@ -99,7 +99,7 @@ impl Snapshot {
             about: incident.about.clone(),
             title: incident.kind.title().to_owned(),
             severity: worst.map_or(Severity::Warning, |cause| cause.severity.clone()),
-            state: record.map_or(IncidentState::Open, IncidentState::of),
+            state: record.map_or(IncidentState::Open, IncidentState::from_record),
             opened_at: record.map(|record| Stamp(record.opened_at)),
             acknowledged_by: record.and_then(|record| record.acknowledged_by.clone()),
             muted_until: record.and_then(|record| record.muted_until).map(Stamp),

@@ -14,7 +14,7 @@ use sqlx::PgPool;
 
 use crate::endpoints::{self, Change};
 use api::{NewTenantToken, TenantDeletion, TenantDeletionRequest, TenantToken};
-use hookgate_api::confirmation::{UNCONFIRMED, reason};
+use hookgate_api::confirmation::{MAX_UNCONFIRMED_ITEMS, reason};
 use hookgate_api::{ApiError, Operator, tenant_tokens};
 use hookgate_operations::bulk::Started;
 use hookgate_operations::erasure::{self, ErasureRequest};
@@ -23,13 +23,13 @@ use hookgate_operations::numbered;
 use sql::Grant;
 
 /// The number of endpoints that one transaction deletes.
-const BATCH: i64 = 500;
+const DELETE_BATCH_SIZE: i64 = 500;
 /// Within this time, every gateway that reaches the database has stopped receiving for a deleted endpoint.
-const SPREAD: Duration = Duration::from_secs(1);
+const PROPAGATION_DELAY: Duration = Duration::from_secs(1);
 
 /// Makes a token. Transaction: its hash and its audit record commit together.
 async fn add_token(pool: &PgPool, grant: &Grant<'_>, actor: &str) -> sqlx::Result<NewTenantToken> {
-    let token = tenant_tokens::make();
+    let token = tenant_tokens::generate();
     let mut tx = begin(pool).await?;
     let stored = sql::insert(
         &mut tx,
@@ -105,7 +105,7 @@ async fn delete(
             erasing.count = Some(
                 content
                     .confirmed(&erasing.filter, asked.count)?
-                    .max(UNCONFIRMED),
+                    .max(MAX_UNCONFIRMED_ITEMS),
             );
         }
         done.content = Some(content);
@@ -123,7 +123,7 @@ async fn delete(
     if asked.erase {
         // An erasure covers only what has arrived before it starts.
         if done.endpoints > 0 {
-            tokio::time::sleep(SPREAD).await;
+            tokio::time::sleep(PROPAGATION_DELAY).await;
         }
         erasing.plan = false;
         if let Started::New(erasure) = erasure::ask(operator, &erasing, actor, false).await? {
@@ -165,7 +165,13 @@ async fn delete_endpoints(
     let settings = operator.settings();
     let (mut after, mut count) = (0, 0);
     loop {
-        let batch = sql::endpoints(&mut *operator.read().await?, tenant, after, BATCH).await?;
+        let batch = sql::endpoints(
+            &mut *operator.read().await?,
+            tenant,
+            after,
+            DELETE_BATCH_SIZE,
+        )
+        .await?;
         let Some((last, _)) = batch.last() else {
             return Ok(count);
         };
@@ -173,7 +179,7 @@ async fn delete_endpoints(
         if let Some(actor) = actor {
             let asked: Vec<_> = batch
                 .iter()
-                .map(|(_, name)| endpoints::asked(name, Change::Delete))
+                .map(|(_, name)| endpoints::change_request(name, Change::Delete))
                 .collect();
             for result in
                 endpoints::apply(&operator.pool, &settings.configured, actor, &asked).await?

@@ -25,8 +25,8 @@ pub(crate) fn table(routes: Routes) -> Routes {
         .post(Role::Operate, "/tenant-tokens/{id}/revoke", "Revokes a tenant token, and ends its sessions", revoke_token)
 }
 
-const SHORTEST: Duration = Duration::from_secs(1);
-const LONGEST: Duration = Duration::from_secs(366 * 86_400);
+const MIN_TOKEN_LIFETIME: Duration = Duration::from_secs(1);
+const MAX_TOKEN_LIFETIME: Duration = Duration::from_secs(366 * 86_400);
 
 async fn delete(
     operator: OperatorState,
@@ -67,7 +67,7 @@ async fn add_token(
         .map_err(|why| ApiError::Invalid(format!("name: write it like a tenant: {why}")))?;
     let lasts = parse_duration(asked.expires_in.as_deref().unwrap_or("24h"))
         .map_err(|why| ApiError::Invalid(format!("expires_in: {why}")))?;
-    if !(SHORTEST..=LONGEST).contains(&lasts) {
+    if !(MIN_TOKEN_LIFETIME..=MAX_TOKEN_LIFETIME).contains(&lasts) {
         return Err(ApiError::invalid(
             "expires_in: a token lasts from 1s to 366d",
         ));

@@ -13,7 +13,7 @@ use serde_json::json;
 use uuid::Uuid;
 
 use crate::sample::error::SampleError;
-use crate::sample::{Signed, Wish, filled, signed, unsigned};
+use crate::sample::{SampleSpec, SignedRequest, filled, signed, unsigned};
 use api::{EventSample, TestEvent, TestEventRequest};
 use hookgate_api::openapi::Created;
 use hookgate_api::{
@@ -29,7 +29,7 @@ pub(crate) fn table(routes: Routes) -> Routes {
 
 /// The type of the sample for a provider that has none.
 const PLAIN: &str = "test.event";
-const LONGEST_TYPE: usize = 200;
+const MAX_EVENT_TYPE_LENGTH: usize = 200;
 
 async fn samples(
     operator: OperatorState,
@@ -41,7 +41,7 @@ async fn samples(
     let mut items = Vec::new();
     for event in known.chain(provider.samples.is_empty().then_some(PLAIN)) {
         let id = new_id(provider);
-        let (_, body) = unsigned(&Wish::new(provider, event, &id, ""))
+        let (_, body) = unsigned(&SampleSpec::new(provider, event, &id, ""))
             .map_err(|why| ApiError::Conflict(why.to_string()))?;
         items.push(EventSample {
             event: event.to_owned(),
@@ -58,9 +58,9 @@ async fn send(
     Path(name): Path<String>,
     Body(TestEventRequest { event, body }): Body<TestEventRequest>,
 ) -> Result<Created<TestEvent>, ApiError> {
-    if event.len() > LONGEST_TYPE || event.contains(char::is_control) {
+    if event.len() > MAX_EVENT_TYPE_LENGTH || event.contains(char::is_control) {
         return Err(ApiError::Invalid(format!(
-            "event: give the event's type, as one line of at most {LONGEST_TYPE} bytes"
+            "event: give the event's type, as one line of at most {MAX_EVENT_TYPE_LENGTH} bytes"
         )));
     }
     let target = target(&operator, &name).await?;
@@ -107,12 +107,12 @@ async fn target(operator: &Operator, name: &str) -> Result<Target, ApiError> {
 }
 
 /// Signs with the first secret that can. A public key, for example, only verifies.
-fn sign(target: &Target, event: &str, body: Option<&str>) -> Result<Signed, SampleError> {
+fn sign(target: &Target, event: &str, body: Option<&str>) -> Result<SignedRequest, SampleError> {
     let provider = target.provider();
     let (id, url) = (new_id(provider), target.url());
-    let wish = Wish {
+    let wish = SampleSpec {
         now: target.now(),
-        ..Wish::new(provider, event, &id, &url)
+        ..SampleSpec::new(provider, event, &id, &url)
     };
     let with = |secret: &Secret| {
         let token = str::from_utf8(secret.expose()).ok();
@@ -124,7 +124,7 @@ fn sign(target: &Target, event: &str, body: Option<&str>) -> Result<Signed, Samp
             )
         });
         signed(
-            &Wish {
+            &SampleSpec {
                 token,
                 data: body.as_deref(),
                 ..wish

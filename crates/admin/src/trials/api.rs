@@ -105,7 +105,7 @@ pub(super) struct TrialResult {
 }
 
 impl TrialResult {
-    pub(super) fn of(outcome: TrialOutcome, reasons: Vec<String>) -> Self {
+    pub(super) fn new(outcome: TrialOutcome, reasons: Vec<String>) -> Self {
         Self {
             outcome,
             reasons,

@@ -15,13 +15,13 @@ use hookgate_store::sql::queue::jobs::Job;
 use hookgate_store::sql::requests::deliveries::Stored;
 
 use super::api::{DeployedText, Trial, TrialOutcome, TrialRequest, TrialResult};
-use super::message::{Maker, without_secret};
+use super::message::{MessageBuilder, without_secret};
 use super::written;
 use hookgate_api::configured::Configured;
 use hookgate_api::deployed::Handler;
 
 /// A delivery, and what became of it when it arrived.
-pub(super) struct Arrived<'a> {
+pub(super) struct StoredDelivery<'a> {
     pub(super) stored: &'a Stored,
     pub(super) provider: &'a Provider,
     /// The events that are no duplicates.
@@ -39,9 +39,9 @@ pub(super) struct Draft {
     /// Its other conditions.
     deployed: Option<Filter>,
     /// `None` if there is neither a forward nor a script.
-    maker: Option<Maker>,
+    maker: Option<MessageBuilder>,
     /// The forward as it is deployed, if another script is tried.
-    deployed_maker: Option<Maker>,
+    deployed_maker: Option<MessageBuilder>,
     hold_when: Option<HoldWhen>,
     /// The forward's `hold`.
     holds: bool,
@@ -105,10 +105,11 @@ impl Draft {
         let (mut maker, mut deployed_maker) = (None, None);
         if let Some(mut settings) = settings {
             settings.transform = script;
-            maker = Some(Maker::new(settings, schemes.clone(), forward.is_none(), now).await?);
+            maker =
+                Some(MessageBuilder::new(settings, schemes.clone(), forward.is_none(), now).await?);
         }
         if let Some(forward) = forward.filter(|_| text != own_text) {
-            let made = Maker::new(forward.clone(), schemes.clone(), false, now).await;
+            let made = MessageBuilder::new(forward.clone(), schemes.clone(), false, now).await;
             deployed_maker = Some(made.map_err(|why| format!("the deployed script fails: {why}"))?);
         }
         trial.toml = written::settings(&when, !hidden.is_empty(), text)?;
@@ -161,11 +162,11 @@ impl Draft {
     /// The result of what is tried, and that of the deployed handler if it differs.
     pub(super) async fn judge(
         &self,
-        arrived: &Arrived<'_>,
+        arrived: &StoredDelivery<'_>,
         event: i32,
     ) -> (TrialResult, Option<TrialResult>) {
         let stored = arrived.stored;
-        let filtered = |reasons| TrialResult::of(TrialOutcome::Filtered, reasons);
+        let filtered = |reasons| TrialResult::new(TrialOutcome::Filtered, reasons);
         if !self.takes_source(&stored.source) {
             return (
                 filtered(vec![
@@ -184,7 +185,7 @@ impl Draft {
         }
         if !arrived.own.contains(&event) {
             let why = "this event is a duplicate, so it gets no job".to_owned();
-            return (TrialResult::of(TrialOutcome::Duplicate, vec![why]), None);
+            return (TrialResult::new(TrialOutcome::Duplicate, vec![why]), None);
         }
         let maker = self.maker.as_ref();
         let deployed_maker = self.deployed_maker.as_ref().or(maker);
@@ -209,15 +210,15 @@ impl Draft {
     /// Applies a condition to the event, and to those that may share its job.
     fn route(
         &self,
-        arrived: &Arrived<'_>,
+        arrived: &StoredDelivery<'_>,
         event: i32,
         when: Option<&Filter>,
-        maker: Option<&Maker>,
+        maker: Option<&MessageBuilder>,
     ) -> Routed {
-        let Arrived {
+        let StoredDelivery {
             stored, provider, ..
         } = *arrived;
-        let is_whole = arrived.is_batch && maker.is_some_and(Maker::sends_whole);
+        let is_whole = arrived.is_batch && maker.is_some_and(MessageBuilder::sends_whole);
         let mut passing = if is_whole {
             arrived.own.clone()
         } else {
@@ -253,8 +254,8 @@ impl Draft {
     async fn result(
         &self,
         routed: Routed,
-        maker: Option<&Maker>,
-        arrived: &Arrived<'_>,
+        maker: Option<&MessageBuilder>,
+        arrived: &StoredDelivery<'_>,
         event: i32,
     ) -> TrialResult {
         let Routed {
@@ -271,7 +272,7 @@ impl Draft {
             if !passing.is_empty() {
                 reasons.push(format!("the destination still gets it: {whole}"));
             }
-            return TrialResult::of(TrialOutcome::Filtered, reasons);
+            return TrialResult::new(TrialOutcome::Filtered, reasons);
         }
         let job = Job {
             elements: is_whole.then_some(passing),
@@ -279,7 +280,7 @@ impl Draft {
         };
         let mut result = match maker {
             Some(maker) => maker.make(arrived.stored, &job, arrived.provider).await,
-            None => TrialResult::of(TrialOutcome::Matched, Vec::new()),
+            None => TrialResult::new(TrialOutcome::Matched, Vec::new()),
         };
         if is_whole && result.message.is_some() {
             result.reasons.push(whole);

@@ -17,12 +17,12 @@ use hookgate_api::masking;
 use hookgate_operations::deliveries::api::Body;
 
 /// A forward with its compiled script.
-pub(super) struct Maker {
+pub(super) struct MessageBuilder {
     forward: ForwardSettings,
     composer: Composer,
 }
 
-impl Maker {
+impl MessageBuilder {
     /// `now` is the time of all signatures.
     pub(super) async fn new(
         forward: ForwardSettings,
@@ -137,7 +137,7 @@ impl Maker {
             subject,
             args,
             headers: masking::headers(&lines, Some(provider)),
-            body: Body::of(
+            body: Body::preview(
                 &Request {
                     method: "POST",
                     url: "/",

@@ -20,7 +20,7 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use api::{Trial, TrialOutcome, TrialRequest, TrialResult, TriedEvent};
-use draft::{Arrived, Draft};
+use draft::{Draft, StoredDelivery};
 use hookgate_api::{
     ApiError, Body, Json, JsonResult, Operator, OperatorState, Role, Routes, cursor,
 };
@@ -39,13 +39,13 @@ pub(crate) fn table(routes: Routes) -> Routes {
 }
 
 /// A response gets no further event once it has this many, is this large, or has taken this long.
-const EVENTS: usize = 25;
-const BYTES: usize = 4 << 20;
-const TIME: Duration = Duration::from_secs(3);
+const MAX_EVENTS: usize = 25;
+const MAX_RESPONSE_BYTES: usize = 4 << 20;
+const TIME_LIMIT: Duration = Duration::from_secs(3);
 /// How many deliveries are listed at once, of which a handler may take few.
-const LISTED: i64 = 200;
+const DELIVERIES_PER_QUERY: i64 = 200;
 /// How long a trial waits for its turn.
-const WAIT: Duration = Duration::from_secs(10);
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
 
 static TURN: Semaphore = Semaphore::const_new(1);
 
@@ -56,7 +56,7 @@ async fn route(
     let busy = |_| {
         ApiError::Conflict("another trial is still running in this gateway: try again".to_owned())
     };
-    let turn = timeout(WAIT, TURN.acquire()).await.map_err(busy)?;
+    let turn = timeout(QUEUE_TIMEOUT, TURN.acquire()).await.map_err(busy)?;
     // A script runs on when its caller hangs up, so the turn must not end with the request.
     let running = tokio::spawn(async move {
         let _turn = turn;
@@ -104,7 +104,7 @@ async fn run(operator: &Operator, asked: &TrialRequest) -> Result<Trial, ApiErro
         .map(|handler| &handler.from)
         .filter(|from| from.is_exact() && asked.delivery.is_none());
     let source = asked.source.as_deref().or(only.map(|from| from.as_str()));
-    let mut walk = Walk {
+    let mut walk = TrialRun {
         operator,
         draft,
         trial,
@@ -117,7 +117,7 @@ async fn run(operator: &Operator, asked: &TrialRequest) -> Result<Trial, ApiErro
 }
 
 /// Goes back through the deliveries until the trial has `next` or `error`.
-struct Walk<'a> {
+struct TrialRun<'a> {
     operator: &'a Operator,
     draft: Draft,
     trial: Trial,
@@ -127,7 +127,7 @@ struct Walk<'a> {
     bytes: usize,
 }
 
-impl Walk<'_> {
+impl TrialRun<'_> {
     async fn deliveries(
         &mut self,
         source: Option<&str>,
@@ -140,7 +140,8 @@ impl Walk<'_> {
             below,
         };
         loop {
-            let page = deliveries::newest(self.operator, source, range, LISTED).await?;
+            let page =
+                deliveries::newest(self.operator, source, range, DELIVERIES_PER_QUERY).await?;
             for summary in &page.items {
                 self.delivery(summary, if summary.id == newest { event } else { 0 })
                     .await?;
@@ -149,8 +150,8 @@ impl Walk<'_> {
                 }
             }
             let Some(next) = page.next else { return Ok(()) };
-            range.below = cursor::delivery(&next)?;
-            if self.began.elapsed() > TIME {
+            range.below = cursor::decode_delivery(&next)?;
+            if self.began.elapsed() > TIME_LIMIT {
                 self.trial.next = Some(format!(
                     "{}.0",
                     Uuid::from_u128(range.below.as_u128().saturating_sub(1))
@@ -172,7 +173,7 @@ impl Walk<'_> {
             Err(why) => {
                 self.add(item(
                     summary,
-                    TrialResult::of(TrialOutcome::Unavailable, vec![why]),
+                    TrialResult::new(TrialOutcome::Unavailable, vec![why]),
                 ));
                 return Ok(());
             }
@@ -196,7 +197,7 @@ impl Walk<'_> {
         let own = own
             .filter(|_| !is_parked)
             .unwrap_or_else(|| (0..summary.events).collect());
-        let arrived = Arrived {
+        let arrived = StoredDelivery {
             stored: &stored,
             provider: &provider,
             own,
@@ -230,8 +231,9 @@ impl Walk<'_> {
 
     /// Leaves this event to the next request if a limit is reached.
     fn ends_before(&mut self, delivery: Uuid, event: i32) -> bool {
-        let is_full =
-            self.trial.items.len() >= EVENTS || self.bytes > BYTES || self.began.elapsed() > TIME;
+        let is_full = self.trial.items.len() >= MAX_EVENTS
+            || self.bytes > MAX_RESPONSE_BYTES
+            || self.began.elapsed() > TIME_LIMIT;
         self.trial.next = is_full.then(|| format!("{delivery}.{event}"));
         is_full
     }

@@ -24,11 +24,11 @@ use crate::settings::Settings;
 use crate::{ApiError, Caller, OperatorToken, Role};
 
 /// The most cookies of our name that are checked in one request. A browser has one for each path and domain.
-const MOST: usize = 16;
+const MAX_COOKIES_CHECKED: usize = 16;
 
 /// What a cookie with a valid MAC stands for.
 #[derive(Debug)]
-pub(super) struct Signed {
+pub(super) struct VerifiedCookie {
     pub(super) login: Login,
     pub(super) caller: Caller,
     /// Where a person can log out at their provider too.
@@ -37,13 +37,13 @@ pub(super) struct Signed {
     pub(super) confined: Option<TokenHash>,
 }
 
-impl Signed {
+impl VerifiedCookie {
     /// `terms` is the cookie's value without its MAC.
     fn new(settings: &Settings, token: &OperatorToken, terms: &str, end: i64) -> Self {
         let id = Sha256::digest(mac(settings, token, "session", terms)).into();
         let caller = Caller {
             csrf: Some(mac(settings, token, "csrf", terms)),
-            ..Caller::of(token)
+            ..Caller::from_token(token)
         };
         Self {
             login: Login {
@@ -59,17 +59,25 @@ impl Signed {
 }
 
 /// Makes a login that lasts until `end`, and the value of its cookie.
-pub(super) fn issue(settings: &Settings, token: &OperatorToken, end: i64) -> (Signed, String) {
+pub(super) fn issue(
+    settings: &Settings,
+    token: &OperatorToken,
+    end: i64,
+) -> (VerifiedCookie, String) {
     let terms = format!("{end}.{:032x}", rand::random::<u128>());
     (
-        Signed::new(settings, token, &terms, end),
+        VerifiedCookie::new(settings, token, &terms, end),
         format!("{terms}.{}", mac(settings, token, "session", &terms)),
     )
 }
 
 /// Like [`issue`] for a token that is confined to a tenant. Its cookie begins with its hash and `~`, so that the MAC can be
 /// checked before the database is asked.
-pub(super) fn issue_confined(settings: &Settings, hash: TokenHash, end: i64) -> (Signed, String) {
+pub(super) fn issue_confined(
+    settings: &Settings,
+    hash: TokenHash,
+    end: i64,
+) -> (VerifiedCookie, String) {
     let (signed, value) = issue(settings, &stand_in(hash), end);
     (signed, format!("{hash}~{value}"))
 }
@@ -107,7 +115,7 @@ pub(super) fn set(
 }
 
 /// The request's session cookies, of tokens and of people, that are genuine and have not expired.
-pub(super) fn given(settings: &Settings, headers: &HeaderMap, now: i64) -> Vec<Signed> {
+pub(super) fn given(settings: &Settings, headers: &HeaderMap, now: i64) -> Vec<VerifiedCookie> {
     let sign_in = &settings.configured.sign_in;
     let of_person = |value: &str| sign_in.oidc.as_ref()?.session(sign_in, value, now);
     values(headers, COOKIE)
@@ -132,10 +140,10 @@ pub(super) fn values<'h>(
             .strip_prefix(name)?
             .strip_prefix('=')
     });
-    values.take(MOST)
+    values.take(MAX_COOKIES_CHECKED)
 }
 
-fn read(settings: &Settings, cookie: &str, now: i64) -> Option<Signed> {
+fn read(settings: &Settings, cookie: &str, now: i64) -> Option<VerifiedCookie> {
     let Some((hash, cookie)) = cookie.split_once('~') else {
         return signed_by(&settings.tokens, settings, cookie, now);
     };
@@ -151,7 +159,7 @@ fn signed_by(
     settings: &Settings,
     cookie: &str,
     now: i64,
-) -> Option<Signed> {
+) -> Option<VerifiedCookie> {
     let (terms, given) = cookie
         .rsplit_once('.')
         .filter(|(_, given)| !given.is_empty())?;
@@ -173,7 +181,7 @@ fn signed_by(
         .filter(|token| !token.secret.expose_secret().is_empty());
     usable
         .find(signed)
-        .map(|token| Signed::new(settings, token, terms, end))
+        .map(|token| VerifiedCookie::new(settings, token, terms, end))
 }
 
 fn mac(settings: &Settings, token: &OperatorToken, purpose: &str, terms: &str) -> String {

@@ -13,11 +13,11 @@ use crate::Operator;
 use crate::login::sql::{self as logouts, Login};
 
 /// How long a request waits for the database.
-const WAIT: Duration = Duration::from_secs(5);
+const DATABASE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause before a logout is stored again, after the database did not take it.
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The most logins that a process remembers.
-const MOST: usize = 10_000;
+const MAX_CACHED_LOGINS: usize = 10_000;
 
 /// What this process knows of a login.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,7 +34,7 @@ pub struct Logouts(Mutex<HashMap<[u8; 32], (State, i64)>>);
 impl Logouts {
     /// Notes a new login.
     pub(super) fn opened(&self, login: &Login) {
-        self.note(login, State::Open);
+        self.remember(login, State::Open);
     }
 
     /// Whether the login was open when it was last used here.
@@ -48,20 +48,20 @@ impl Logouts {
             return Ok(true);
         }
         // This does not queue behind searches, because a change such as a pause must not wait for them.
-        let has_ended = with_timeout(WAIT, async {
+        let has_ended = with_timeout(DATABASE_TIMEOUT, async {
             logouts::has(&mut *operator.begin().await?, login).await
         })
         .await?;
-        self.note(login, if has_ended { State::Ended } else { State::Open });
+        self.remember(login, if has_ended { State::Ended } else { State::Open });
         Ok(has_ended)
     }
 
     /// Ends a login. If that can't be stored in time, the login has ended in this process, which keeps trying.
     pub(super) async fn add(&self, pool: &PgPool, login: Login) -> sqlx::Result<()> {
-        self.note(&login, State::Ended);
+        self.remember(&login, State::Ended);
         // A task of its own goes on if the browser is closed meanwhile.
         let storing = tokio::spawn(store(pool.clone(), login));
-        with_timeout(WAIT, async {
+        with_timeout(DATABASE_TIMEOUT, async {
             storing.await.unwrap_or(Err(sqlx::Error::WorkerCrashed))
         })
         .await
@@ -72,9 +72,9 @@ impl Logouts {
     }
 
     /// A login that has ended stays so, even if a check that began earlier finds it open.
-    fn note(&self, login: &Login, state: State) {
+    fn remember(&self, login: &Login, state: State) {
         let mut known = locked(&self.0);
-        if known.len() >= MOST && !known.contains_key(&login.id) {
+        if known.len() >= MAX_CACHED_LOGINS && !known.contains_key(&login.id) {
             let oldest = known
                 .iter()
                 .min_by_key(|(_, (_, end))| *end)
@@ -94,7 +94,7 @@ async fn store(pool: PgPool, login: Login) -> sqlx::Result<()> {
     let mut at_once = pool.size();
     loop {
         let stored = with_timeout(
-            WAIT,
+            DATABASE_TIMEOUT,
             query(&pool, async |conn| logouts::add(conn, &login).await),
         )
         .await;
@@ -103,7 +103,7 @@ async fn store(pool: PgPool, login: Login) -> sqlx::Result<()> {
         }
         match at_once.checked_sub(1) {
             Some(left) => at_once = left,
-            None => tokio::time::sleep(AGAIN).await,
+            None => tokio::time::sleep(RETRY_DELAY).await,
         }
     }
 }

@@ -10,9 +10,9 @@ use super::proxy::TrustedProxy;
 use crate::{ApiError, Caller, Role};
 
 /// The most characters of a person's name.
-const LONGEST_NAME: usize = 255;
+const MAX_NAME_CHARS: usize = 255;
 /// The most groups that a refusal lists.
-const LISTED: usize = 30;
+const MAX_LISTED_GROUPS: usize = 30;
 
 /// The configured ways for people to sign in.
 #[derive(Debug, Default)]
@@ -34,8 +34,8 @@ impl Person {
     /// A name without `@` gets `@` and `way`. No token's name has that character, so a person is never taken for a
     /// token or for `local`. Returns `None` if the text can't serve as a name.
     pub(super) fn new(name: &str, way: &str, groups: Vec<String>) -> Option<Self> {
-        let is_name =
-            (1..=LONGEST_NAME).contains(&name.chars().count()) && !name.contains(char::is_control);
+        let is_name = (1..=MAX_NAME_CHARS).contains(&name.chars().count())
+            && !name.contains(char::is_control);
         is_name.then(|| Self {
             name: if name.contains('@') {
                 name.to_owned()
@@ -48,7 +48,7 @@ impl Person {
 }
 
 impl SignIn {
-    pub(crate) fn of(config: &config::Settings) -> Self {
+    pub(crate) fn from_config(config: &config::Settings) -> Self {
         let operator = &config.operator;
         // The roles come in ascending order, so the highest stays.
         let roles = operator.groups.iter().flat_map(|groups| groups.roles());
@@ -84,13 +84,13 @@ impl SignIn {
         }
         let listed = groups
             .iter()
-            .take(LISTED)
+            .take(MAX_LISTED_GROUPS)
             .map(String::as_str)
             .collect::<Vec<_>>()
             .join(", ");
         Err(ApiError::no_role(match groups.len() {
             0 => format!("You are signed in as {name}, but {origin} names no group"),
-            1..=LISTED => format!(
+            1..=MAX_LISTED_GROUPS => format!(
                 "You are signed in as {name}, but none of your groups has a role here: {listed}"
             ),
             all => format!(

@@ -5,7 +5,7 @@ use sqlx::PgConnection;
 
 /// The most rows of one token. While a token has this many, all its logins that are older than these count as ended, so
 /// the rows of those can go.
-const MOST: i64 = 10_000;
+const MAX_LOGOUTS_PER_TOKEN: i64 = 10_000;
 
 /// One login of a token.
 #[derive(Debug, Clone)]
@@ -30,7 +30,9 @@ pub(crate) async fn add(conn: &mut PgConnection, login: &Login) -> sqlx::Result<
          delete from hookgate.logouts
           where expires_at < now() - interval '1 hour'
              or login in (select login from hookgate.logouts where token = $1 order by expires_at desc, login offset $2)";
-    sql!(purge, login.token.as_str(), MOST).run(conn).await
+    sql!(purge, login.token.as_str(), MAX_LOGOUTS_PER_TOKEN)
+        .run(conn)
+        .await
 }
 
 /// Whether the login was ended.
@@ -43,7 +45,7 @@ pub(crate) async fn has(conn: &mut PgConnection, login: &Login) -> sqlx::Result<
         login.id.as_slice(),
         login.token.as_str(),
         login.end,
-        MOST
+        MAX_LOGOUTS_PER_TOKEN
     )
     .value(conn)
     .await

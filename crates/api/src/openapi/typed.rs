@@ -11,41 +11,41 @@ use super::Description;
 use crate::{ApiError, Caller, Parameters};
 
 /// An argument type of a route handler. The type documents which part of the request it reads.
-pub trait Reads {
+pub trait DescribeRequest {
     fn describe(_: &mut Description<'_>) {}
 }
 
 /// A return type of a route handler. The type documents its possible responses.
-pub trait Answers {
+pub trait DescribeResponse {
     fn describe(route: &mut Description<'_>);
 }
 
 /// A route handler whose argument and return types can all be documented. `T` is the tuple of argument types that axum
 /// infers.
-pub trait Typed<T> {
+pub trait DescribeHandler<T> {
     fn describe(route: &mut Description<'_>);
 }
 
-impl<S> Reads for State<S> {}
-impl<T> Reads for Option<axum::Extension<T>> {}
-impl Reads for HeaderMap {}
-impl Reads for Caller {}
+impl<S> DescribeRequest for State<S> {}
+impl<T> DescribeRequest for Option<axum::Extension<T>> {}
+impl DescribeRequest for HeaderMap {}
+impl DescribeRequest for Caller {}
 /// Adds nothing: the route table already describes the query parameters.
-impl Reads for Parameters {}
+impl DescribeRequest for Parameters {}
 
-impl<T: JsonSchema> Answers for Json<T> {
+impl<T: JsonSchema> DescribeResponse for Json<T> {
     fn describe(route: &mut Description<'_>) {
-        route.answers_json::<T>(StatusCode::OK);
+        route.add_json_response::<T>(StatusCode::OK);
     }
 }
 
-impl<Headers, T: Answers> Answers for (Headers, T) {
+impl<Headers, T: DescribeResponse> DescribeResponse for (Headers, T) {
     fn describe(route: &mut Description<'_>) {
         T::describe(route);
     }
 }
 
-impl<T: Answers> Answers for Result<T, ApiError> {
+impl<T: DescribeResponse> DescribeResponse for Result<T, ApiError> {
     fn describe(route: &mut Description<'_>) {
         T::describe(route);
         route.may_fail = true;
@@ -62,9 +62,9 @@ impl<T: Serialize> IntoResponse for Accepted<T> {
     }
 }
 
-impl<T: JsonSchema> Answers for Accepted<T> {
+impl<T: JsonSchema> DescribeResponse for Accepted<T> {
     fn describe(route: &mut Description<'_>) {
-        route.answers_json::<T>(StatusCode::ACCEPTED);
+        route.add_json_response::<T>(StatusCode::ACCEPTED);
     }
 }
 
@@ -78,20 +78,20 @@ impl<T: Serialize> IntoResponse for Created<T> {
     }
 }
 
-impl<T: JsonSchema> Answers for Created<T> {
+impl<T: JsonSchema> DescribeResponse for Created<T> {
     fn describe(route: &mut Description<'_>) {
-        route.answers_json::<T>(StatusCode::CREATED);
+        route.add_json_response::<T>(StatusCode::CREATED);
     }
 }
 
 macro_rules! typed {
     ($($argument:ident)*) => {
-        impl<M, H, W, A, $($argument),*> Typed<(M, $($argument,)*)> for H
+        impl<M, H, W, A, $($argument),*> DescribeHandler<(M, $($argument,)*)> for H
         where
             H: Fn($($argument),*) -> W,
             W: Future<Output = A>,
-            A: Answers,
-            $($argument: Reads,)*
+            A: DescribeResponse,
+            $($argument: DescribeRequest,)*
         {
             fn describe(route: &mut Description<'_>) {
                 $($argument::describe(route);)*

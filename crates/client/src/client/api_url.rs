@@ -30,7 +30,7 @@ impl ApiUrl {
     }
 
     /// The URL of `path`, which is relative to `api/v1/`. It may hold what the user typed, but never leads elsewhere.
-    pub(super) fn of(&self, path: &str) -> Result<Url, Failure> {
+    pub(super) fn join(&self, path: &str) -> Result<Url, Failure> {
         let root = format!("{}api/v1/", self.0);
         // A proxy may decode a slash before it resolves the dots: <https://nginx.org/r/location>.
         let climbs = path
@@ -64,7 +64,7 @@ mod tests {
 
     fn url(api: &str, path: &str) -> Option<String> {
         ApiUrl::new(api.parse().unwrap())
-            .and_then(|api| api.of(path))
+            .and_then(|api| api.join(path))
             .ok()
             .map(String::from)
     }

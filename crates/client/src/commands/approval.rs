@@ -117,7 +117,7 @@ impl Run for Command {
             let done = client
                 .post::<DecisionMade>(&format!("held/{id}/{verb}"), &request)
                 .await?;
-            screen.line(told(&done, verb));
+            screen.line(decision_message(&done, verb));
             return Ok(screen.done(&done));
         }
         if result.is_some() {
@@ -136,7 +136,7 @@ impl Run for Command {
             .await?;
         made.decided
             .iter()
-            .for_each(|done| screen.line(told(done, verb)));
+            .for_each(|done| screen.line(decision_message(done, verb)));
         made.left.iter().for_each(|left| {
             screen.line(format!(
                 "{} is left as it was: {}.",
@@ -149,7 +149,7 @@ impl Run for Command {
     }
 }
 
-fn told(DecisionMade { id, proxied, .. }: &DecisionMade, verb: &str) -> String {
+fn decision_message(DecisionMade { id, proxied, .. }: &DecisionMade, verb: &str) -> String {
     match (proxied, verb) {
         (false, "approve") => format!("Job {id} is approved, and runs."),
         (false, "confirm") => format!("Job {id} is confirmed: its call is not made again."),
@@ -395,7 +395,7 @@ fn is_unsent(job: &HeldJob) -> bool {
 }
 
 fn table(items: &[ApiResponse<HeldJob>]) -> Table {
-    Columns::of(items)
+    Columns::new(items)
         .column("ID", |job| text(&job.id))
         .column("HELD AT", |job| text(&job.held_at))
         .column("HANDLER", |job| text(&job.handler))

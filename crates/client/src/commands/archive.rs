@@ -157,7 +157,7 @@ impl ListArgs {
 }
 
 fn days(days: &[ApiResponse<ArchivedDay>]) -> Table {
-    Columns::of(days)
+    Columns::new(days)
         .column("DAY", |day| text(&day.day))
         .column("SOURCE", |day| text(&day.source))
         .column("DELIVERIES", |day| text(&day.deliveries))
@@ -169,7 +169,7 @@ fn days(days: &[ApiResponse<ArchivedDay>]) -> Table {
 }
 
 fn restores(restores: &[Restore]) -> Table {
-    Columns::of(restores)
+    Columns::new(restores)
         .column("RESTORE", |restore| text(&restore.id))
         .column("STATE", |restore| text(&restore.state))
         .column("SOURCE", |restore| text(&restore.source))

@@ -69,7 +69,7 @@ impl Run for Args {
 
 fn table(items: &[ApiResponse<AuditEntry>]) -> Table {
     // `detail` is stored as free-form JSON, whose members differ from action to action.
-    Columns::of(items)
+    Columns::new(items)
         .column("WHEN", |item| time(item.at))
         .column("WHO", |item| text(&item.actor))
         .column("WHAT", |item| text(&item.action))

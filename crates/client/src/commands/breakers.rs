@@ -90,7 +90,7 @@ fn print_change(screen: Screen, done: &ApiResponse<BreakerChange>) {
 
 fn table(items: &[ApiResponse<Breaker>]) -> Table {
     let is_open = |breaker: &Breaker| breaker.state != BreakerState::Closed;
-    Columns::of(items)
+    Columns::new(items)
         .column("BREAKER", |breaker| text(&breaker.name))
         .column("STATE", |breaker| text(&breaker.state))
         .column("FAILURES", |breaker| text(&breaker.failures))

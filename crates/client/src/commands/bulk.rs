@@ -7,10 +7,10 @@ use hookgate_api::Page;
 use hookgate_operations::bulk::{BulkOperation, BulkState, Control};
 
 /// How often a command reads the progress.
-const POLL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The width of the progress bar.
-const BAR: usize = 30;
+const BAR_WIDTH: usize = 30;
 
 /// The exit code of a command that has waited for `operation`.
 pub(super) fn exit_code(operation: &impl BulkOperation) -> Exit {
@@ -54,7 +54,7 @@ pub(super) async fn until_stopped<B: BulkOperation>(
 ) -> Result<ApiResponse<B>, Failure> {
     progress(&operation);
     while *operation.state() == BulkState::Running {
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         operation = client
             .get(&format!("{}/{}", B::PATH, operation.id()), &[])
             .await?;
@@ -67,11 +67,13 @@ pub(super) async fn until_stopped<B: BulkOperation>(
 pub(super) fn bar(done: i64, expected: i64) -> String {
     let done = usize::try_from(done).unwrap_or_default();
     let expected = usize::try_from(expected).unwrap_or_default().max(done);
-    let filled = (done * BAR).checked_div(expected).unwrap_or(BAR);
+    let filled = (done * BAR_WIDTH)
+        .checked_div(expected)
+        .unwrap_or(BAR_WIDTH);
     format!(
         "[{}{}] {done} of {expected}",
         "#".repeat(filled),
-        " ".repeat(BAR - filled)
+        " ".repeat(BAR_WIDTH - filled)
     )
 }
 
@@ -81,7 +83,7 @@ mod tests {
 
     #[test]
     fn a_bar_is_full_when_all_is_done() {
-        assert_eq!(bar(3, 3), format!("[{}] 3 of 3", "#".repeat(BAR)));
+        assert_eq!(bar(3, 3), format!("[{}] 3 of 3", "#".repeat(BAR_WIDTH)));
         assert!(bar(0, 3).starts_with("[ "));
         assert!(bar(0, 0).ends_with("0 of 0"));
     }

@@ -14,7 +14,7 @@ use crate::format::{query, text};
 use crate::{
     Client, Columns, Context, Exit, Failure, Run, Screen, Table, archived_days, print_stderr,
 };
-use hookgate_api::confirmation::UNCONFIRMED;
+use hookgate_api::confirmation::MAX_UNCONFIRMED_ITEMS;
 use hookgate_operations::bulk::{BulkOperation, BulkState, Control};
 use hookgate_operations::bulk_replay::api::{BulkReplay, BulkReplayRequest, ReplayPlan};
 use hookgate_operations::filter::DeliveryFilter;
@@ -68,7 +68,7 @@ impl Command {
 }
 
 fn table(replays: &[BulkReplay]) -> Table {
-    Columns::of(replays)
+    Columns::new(replays)
         .column("REPLAY", |replay| text(&replay.id))
         .column("STATE", |replay| text(&replay.state))
         .column("DELIVERIES", |replay| text(&replay.replayed))
@@ -334,7 +334,7 @@ fn plan_table(plan: &ReplayPlan) -> Table {
 fn summary(plan: &ReplayPlan, force: bool) -> String {
     let how = match plan.deliveries {
         0 => return "There is nothing to replay.".to_owned(),
-        deliveries if force || deliveries > UNCONFIRMED => {
+        deliveries if force || deliveries > MAX_UNCONFIRMED_ITEMS => {
             format!("with --count {deliveries} instead of")
         }
         _ => "without".to_owned(),

@@ -6,7 +6,7 @@ use crate::commands::bulk::exit_code;
 use crate::commands::filter::ScopeArgs;
 use crate::format::{text, time};
 use crate::{ApiResponse, Client, Columns, Context, Exit, Failure, Run, Screen, Table};
-use hookgate_api::confirmation::UNCONFIRMED;
+use hookgate_api::confirmation::MAX_UNCONFIRMED_ITEMS;
 use hookgate_operations::bulk::{BulkOperation, BulkState, Control};
 use hookgate_operations::erasure::api::{Erasure, ErasurePlan, ErasureRequest};
 
@@ -264,7 +264,9 @@ pub(crate) fn summary(plan: &ErasurePlan, request: &ErasureRequest) -> String {
         ));
     }
     let how = match plan.to_confirm(&request.filter) {
-        deliveries if deliveries > UNCONFIRMED => format!("with --count {deliveries} instead of"),
+        deliveries if deliveries > MAX_UNCONFIRMED_ITEMS => {
+            format!("with --count {deliveries} instead of")
+        }
         _ => "without".to_owned(),
     };
     if plan.archive_unread > 0 {
@@ -366,7 +368,7 @@ pub(crate) fn summary(plan: &ErasurePlan, request: &ErasureRequest) -> String {
 }
 
 fn table(erasures: &[Erasure]) -> Table {
-    Columns::of(erasures)
+    Columns::new(erasures)
         .column("ERASURE", |erasure| text(&erasure.id))
         .column("STATE", |erasure| text(&erasure.state))
         .column("ERASED", |erasure| text(&erasure.erased))

@@ -19,7 +19,7 @@ use hookgate_operations::deliveries::events::DeliveryEvent;
 use hookgate_operations::filter::DeliveryFilter;
 
 /// How many deliveries are fetched concurrently.
-const TOGETHER: usize = 8;
+const CONCURRENT_REQUESTS: usize = 8;
 
 /// List failed events and their errors
 #[derive(Debug, clap::Parser)]
@@ -81,7 +81,7 @@ impl Run for Args {
         };
         let found: Vec<_> = stream::iter(newest)
             .map(read)
-            .buffered(TOGETHER)
+            .buffered(CONCURRENT_REQUESTS)
             .try_collect()
             .await?;
         let mut items: Vec<_> = found
@@ -242,7 +242,7 @@ fn failing_jobs(Delivery { summary, jobs, .. }: &Delivery) -> impl Iterator<Item
 }
 
 fn table(items: &[FailingJob<'_>]) -> Table {
-    Columns::of(items)
+    Columns::new(items)
         .column("DELIVERY", |item| text(&item.delivery))
         .column("SOURCE", |item| text(&item.source))
         .column("EVENT", |item| {

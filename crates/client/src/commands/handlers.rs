@@ -254,7 +254,7 @@ fn caught_up(done: &CaughtUp) -> Vec<String> {
 }
 
 fn table(items: &[ApiResponse<Handler>], breakers: &[ApiResponse<Breaker>]) -> Table {
-    Columns::of(items)
+    Columns::new(items)
         .column("HANDLER", |handler| text(&handler.row.name))
         .column("KIND", |handler| text(&handler.row.kind))
         .column("ORDER", |handler| text(&handler.row.order))

@@ -86,7 +86,7 @@ impl Run for Command {
 
 async fn list(screen: Screen, client: &Client) -> Result<Exit, Failure> {
     let attention: ApiResponse<Attention> = client.get("attention", &[]).await?;
-    let table = Columns::of(&attention.incidents)
+    let table = Columns::new(&attention.incidents)
         .column("ID", |incident| text(&incident.id))
         .column("SEVERITY", |incident| text(&incident.severity))
         .column("STATE", |incident| text(&incident.state_text()))

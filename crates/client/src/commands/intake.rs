@@ -12,7 +12,7 @@ use hookgate_health::findings::backlog;
 use hookgate_operations::intake::api::{SetAsideObject, SetAsideResult, SetAsideSelection};
 
 /// The most objects that are listed.
-const LISTED: usize = 200;
+const MAX_LISTED_OBJECTS: usize = 200;
 
 /// Show the requests buffered in the intake log; works during a database outage
 #[derive(Debug, clap::Parser)]
@@ -69,7 +69,7 @@ async fn show(screen: Screen, client: &Client) -> Result<Exit, Failure> {
     let (objects, next) = match can_list {
         true => {
             client
-                .list::<SetAsideObject>("intake/set-aside", &[], LISTED)
+                .list::<SetAsideObject>("intake/set-aside", &[], MAX_LISTED_OBJECTS)
                 .await?
         }
         false => (Vec::new(), None),
@@ -78,7 +78,7 @@ async fn show(screen: Screen, client: &Client) -> Result<Exit, Failure> {
         screen.line("");
         screen.table(&table(&objects));
         if next.is_some() {
-            screen.line(format!("These are the first {LISTED}."));
+            screen.line(format!("These are the first {MAX_LISTED_OBJECTS}."));
         }
         screen.line("");
         let advice: BTreeSet<_> = objects
@@ -171,7 +171,7 @@ fn table(objects: &[ApiResponse<SetAsideObject>]) -> Table {
             .collect();
         sources.into_iter().collect::<Vec<_>>().join(", ")
     };
-    Columns::of(objects)
+    Columns::new(objects)
         .column("OBJECT", |object| text(&object.object))
         .column("REASON", |object| text(&object.reason))
         .column("SOURCE", |object| sources(object))

@@ -16,8 +16,8 @@ use hookgate_api::confirmation::confirm_jobs;
 use hookgate_operations::deliveries::api::DeliveryState;
 use hookgate_operations::filter::DeliveryFilter;
 use hookgate_operations::jobs::api::{
-    CancelListRequest, CancelRequest, CancelResult, DismissJobsRequest, DismissResult, NamedJob,
-    QueuedJob, QueuedState, TOGETHER,
+    CancelListRequest, CancelRequest, CancelResult, DismissJobsRequest, DismissResult,
+    MAX_TAIL_JOBS, NamedJob, QueuedJob, QueuedState,
 };
 
 /// List or cancel unfinished jobs, and dismiss dead jobs
@@ -195,7 +195,7 @@ async fn resolve_delivery(
     Ok((Some(delivery), index))
 }
 
-fn filter_of(handler: Option<&Name>, shared: &SharedArgs) -> Result<DeliveryFilter, Failure> {
+fn build_filter(handler: Option<&Name>, shared: &SharedArgs) -> Result<DeliveryFilter, Failure> {
     let filter = DeliveryFilter {
         handler: handler.map(Name::to_string),
         ..shared.filter(ago)
@@ -213,7 +213,7 @@ fn number(number: Option<u32>) -> Option<i32> {
 }
 
 async fn dismiss(screen: Screen, client: &Client, args: Dismiss) -> Result<Exit, Failure> {
-    let mut filter = filter_of(args.handler.as_ref(), &args.shared)?;
+    let mut filter = build_filter(args.handler.as_ref(), &args.shared)?;
     let (delivery, index) = resolve_delivery(client, args.delivery.as_ref(), &mut filter).await?;
     filter.ids = delivery.map(|delivery| vec![delivery]);
     filter.state = args.all.then_some(DeliveryState::Dead);
@@ -246,7 +246,7 @@ async fn dismiss(screen: Screen, client: &Client, args: Dismiss) -> Result<Exit,
 }
 
 async fn cancel(screen: Screen, client: &Client, args: Cancel) -> Result<Exit, Failure> {
-    let mut filter = filter_of(args.handler.as_ref(), &args.shared)?;
+    let mut filter = build_filter(args.handler.as_ref(), &args.shared)?;
     let (delivery, index) = resolve_delivery(client, args.delivery.as_ref(), &mut filter).await?;
     let request = CancelRequest {
         delivery: delivery.map(|delivery| delivery.to_string()),
@@ -341,11 +341,11 @@ async fn cancel_listed(
 ) -> Result<CancelResult, Failure> {
     refuse_unknown_source(client, filter.source.as_deref()).await?;
     let (jobs, _) = client
-        .list::<QueuedJob>("jobs", &filter.query(), TOGETHER + 1)
+        .list::<QueuedJob>("jobs", &filter.query(), MAX_TAIL_JOBS + 1)
         .await?;
-    if jobs.len() > TOGETHER {
+    if jobs.len() > MAX_TAIL_JOBS {
         let advice = "pause the handler, and cancel them in parts with --after and --before";
-        return Err(Failure::no(format!("more than {TOGETHER} jobs match")).advise(advice));
+        return Err(Failure::no(format!("more than {MAX_TAIL_JOBS} jobs match")).advise(advice));
     }
     let running = jobs
         .iter()
@@ -386,7 +386,7 @@ async fn cancel_listed(
 }
 
 fn table(items: &[ApiResponse<QueuedJob>]) -> Table {
-    Columns::of(items)
+    Columns::new(items)
         .column("DELIVERY", |job| text(&job.delivery))
         .column("EVENT", |job| text(&job.event))
         .column("RUN", |job| text(&job.run))

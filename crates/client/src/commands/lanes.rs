@@ -167,7 +167,7 @@ fn result_line(
 }
 
 fn table(items: &[ApiResponse<Lane>]) -> Table {
-    Columns::of(items)
+    Columns::new(items)
         .column("LANE", |lane| text(&lane.id))
         .column("HANDLER", |lane| text(&lane.handler))
         .column("SOURCE", |lane| text(&lane.source))

@@ -19,7 +19,7 @@ pub(super) struct Args {
     task: Option<String>,
 }
 
-const LATEST: usize = 50;
+const DEFAULT_LIMIT: usize = 50;
 
 impl Run for Args {
     async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
@@ -29,7 +29,7 @@ impl Run for Args {
                 usize::MAX,
                 "No calls were recorded for this task.",
             ),
-            None => ("runs".to_owned(), LATEST, "No calls were recorded."),
+            None => ("runs".to_owned(), DEFAULT_LIMIT, "No calls were recorded."),
         };
         let (items, _) = client.list(&path, &[], most).await?;
         screen.table_or(&table(&items, self.task.is_none()), none);
@@ -39,7 +39,7 @@ impl Run for Args {
 
 fn table(items: &[ApiResponse<Call>], with_tasks: bool) -> Table {
     let any = |has: fn(&Call) -> bool| items.iter().any(|item| has(item));
-    Columns::of(items)
+    Columns::new(items)
         .column("CALLED", |item| time(item.called_at))
         .column_if(with_tasks, "TASK", |item| text(&item.task))
         .column_if(any(|item| item.tool.is_some()), "TOOL", |item| {

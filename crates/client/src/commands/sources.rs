@@ -17,7 +17,7 @@ use hookgate_admin::sources::api::{
 };
 
 /// How often `sources pair --wait` polls the operator API.
-const ASK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// List sources, and pair with providers that send their secret in a handshake
 #[derive(Debug, clap::Parser)]
@@ -120,12 +120,12 @@ async fn pair(screen: Screen, client: &Client, args: &Pair) -> Result<Exit, Fail
             ))
             .advise("open it again, and look at the refusals: does the provider reach this URL?"));
         }
-        tokio::time::sleep(ASK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 fn table(items: &[ApiResponse<Source>]) -> Table {
-    Columns::of(items)
+    Columns::new(items)
         .column("SOURCE", |source| text(&source.row.name))
         .column("PROVIDER", |source| text(&source.row.provider))
         .column("SECRETS", |source| match source.row.template {

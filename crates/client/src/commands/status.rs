@@ -15,7 +15,7 @@ use hookgate_operations::breakers::api::{Breaker, BreakerState};
 use hookgate_operations::traffic::api::Backlog;
 
 /// How long to wait for a gateway that has already failed to answer.
-const LAST_QUESTION: Duration = Duration::from_secs(5);
+const LAST_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Show queues, open incidents and notices
 #[derive(Debug, clap::Parser)]
@@ -38,7 +38,8 @@ impl Run for Args {
             .as_ref()
             .is_err_and(|failure| failure.exit == Exit::Unreachable)
             && let Ok(Ok(log)) =
-                tokio::time::timeout(LAST_QUESTION, client.get::<Report>("intake", &[])).await
+                tokio::time::timeout(LAST_REQUEST_TIMEOUT, client.get::<Report>("intake", &[]))
+                    .await
         {
             screen.lines(&super::intake::summary(&log));
         }
@@ -157,7 +158,7 @@ fn table(backlog: &[ApiResponse<Backlog>]) -> Table {
     let jobs = |handler: &Backlog, state: &str| handler.jobs.get(state).unwrap_or(&0).to_string();
     let late =
         |seconds: f64| (seconds >= 1.0).then(|| show_duration(Duration::from_secs(seconds as u64)));
-    Columns::of(backlog)
+    Columns::new(backlog)
         .column("HANDLER", |handler| text(&handler.handler))
         .column("READY", |handler| jobs(handler, "ready"))
         .column("RUNNING", |handler| jobs(handler, "running"))

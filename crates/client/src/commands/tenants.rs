@@ -189,7 +189,7 @@ fn summary(done: &TenantDeletion) -> String {
 }
 
 fn table<'a>(tokens: impl IntoIterator<Item = &'a TenantToken>) -> Table {
-    Columns::of(tokens)
+    Columns::new(tokens)
         .column("TOKEN", |token| text(&token.id))
         .column("TENANT", |token| text(&token.tenant))
         .column("NAME", |token| text(&token.name))

@@ -189,7 +189,7 @@ impl Pass<'_> {
             let Some(end) = partitions::now(&mut tx).await?.checked_sub_signed(keep) else {
                 break;
             };
-            legal_hold::keep_out(&mut tx).await?;
+            legal_hold::block_new_holds(&mut tx).await?;
             let objects =
                 catalog::expire(&mut tx, end.date_naive(), EXPIRE_BATCH_SIZE as i64).await?;
             tx.commit().await?;

@@ -62,7 +62,7 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
     let state = parameters.word("state")?.unwrap_or("waiting");
     let below = parameters
         .get("cursor")
-        .map(cursor::number)
+        .map(cursor::decode_number)
         .transpose()?
         .unwrap_or(i64::MAX);
     let id = parameters.index("id")?.map(i64::from);
@@ -90,8 +90,8 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
     items.extend(sql::proxied(&mut reading, &operator.data_keys, search).await?);
     items.sort_by_key(|hold| std::cmp::Reverse(hold.id));
     drop(reading);
-    let page = Page::cut(items, limit, |last| cursor::of_number(last.id));
-    ByDelivery::of(&parameters)?
+    let page = Page::cut(items, limit, |last| cursor::encode_number(last.id));
+    ByDelivery::from_parameters(&parameters)?
         .keep(&operator, page, owner)
         .await
         .map(Json)
@@ -165,7 +165,7 @@ async fn decide_many(
     let reason = given(&asked.reason)?;
     let verb = Verb::read(&asked.act)
         .map_err(|_| ApiError::invalid("act must be approve, confirm, reject or withdraw"))?;
-    if !(1..=MOST_AT_ONCE).contains(&asked.ids.len()) {
+    if !(1..=MAX_DECISIONS_PER_REQUEST).contains(&asked.ids.len()) {
         return Err(ApiError::invalid("ids must have 1 to 1,000 numbers"));
     }
     let mut made = DecisionsMade::default();
@@ -184,7 +184,7 @@ async fn decide_many(
     Ok(Json(made))
 }
 
-const MOST_AT_ONCE: usize = 1000;
+const MAX_DECISIONS_PER_REQUEST: usize = 1000;
 
 fn given(text: &str) -> Result<&str, ApiError> {
     reason(Some(text))?.ok_or_else(|| {

@@ -116,7 +116,7 @@ pub(crate) struct DecisionRow {
 }
 
 /// Returns the first `limit` approval requests for a delivery's jobs.
-pub(crate) async fn of(
+pub(crate) async fn for_delivery(
     conn: &mut PgConnection,
     delivery: Uuid,
     limit: i64,
@@ -131,7 +131,7 @@ pub(crate) async fn of(
 }
 
 /// A list leaves out the bodies of proxied requests that are longer than this, unless it is asked for one id.
-const LISTED_BODY: i32 = 64 << 10;
+const MAX_LISTED_BODY_BYTES: i32 = 64 << 10;
 
 #[derive(FromRow)]
 struct ProxiedRow {
@@ -190,7 +190,7 @@ pub(super) async fn proxied(
         limit,
         source,
         id,
-        LISTED_BODY,
+        MAX_LISTED_BODY_BYTES,
         Uuid::nil(),
         RESTARTED,
         BESIDE

@@ -91,7 +91,7 @@ async fn discard(
     };
 
     let mut tx = begin(pool).await?;
-    legal_hold::keep_out(&mut tx).await?;
+    legal_hold::block_new_holds(&mut tx).await?;
     if !sql::discard(&mut tx, &object, is_there).await? {
         return Err(refused(
             "a legal hold may cover its deliveries, or it has just been replaced",

@@ -19,9 +19,9 @@ pub fn table(routes: Routes) -> Routes {
 }
 
 /// How long a breaker stays open if the request specifies no duration.
-const OPEN: Duration = Duration::from_secs(600);
-const SHORTEST: Duration = Duration::from_secs(1);
-const LONGEST: Duration = Duration::from_secs(30 * 86_400);
+const DEFAULT_OPEN_DURATION: Duration = Duration::from_secs(600);
+const MIN_OPEN_DURATION: Duration = Duration::from_secs(1);
+const MAX_OPEN_DURATION: Duration = Duration::from_secs(30 * 86_400);
 
 async fn list(operator: OperatorState) -> JsonResult<Page<Breaker>> {
     let items = sql::all(&mut *operator.read().await?).await?;
@@ -30,7 +30,7 @@ async fn list(operator: OperatorState) -> JsonResult<Page<Breaker>> {
 
 impl BreakerRequest {
     /// Returns the breakers that the request selects, and the unparsed duration from its `for` field.
-    fn meant(self) -> Result<(BreakerTarget, Option<String>), ApiError> {
+    fn into_target(self) -> Result<(BreakerTarget, Option<String>), ApiError> {
         let meant = BreakerTarget::by(self.name);
         if meant.name().is_empty()
             || meant.name().len() > names::MAX_NAME_BYTES
@@ -62,7 +62,7 @@ async fn open(
     caller: Caller,
     Body(asked): Body<BreakerRequest>,
 ) -> JsonResult<BreakerChange> {
-    let (meant, asked_for) = asked.meant()?;
+    let (meant, asked_for) = asked.into_target()?;
     let length = length(asked_for.as_deref())?;
     Ok(Json(
         super::open(
@@ -80,7 +80,7 @@ async fn close(
     caller: Caller,
     Body(asked): Body<BreakerRequest>,
 ) -> JsonResult<BreakerChange> {
-    let (meant, asked_for) = asked.meant()?;
+    let (meant, asked_for) = asked.into_target()?;
     if asked_for.is_some() {
         return Err(ApiError::invalid(
             "a closed breaker stays closed until something fails: leave `for` out",
@@ -107,9 +107,9 @@ async fn close(
 
 fn length(text: Option<&str>) -> Result<Duration, ApiError> {
     let length = text
-        .map_or(Ok(OPEN), parse_duration)
+        .map_or(Ok(DEFAULT_OPEN_DURATION), parse_duration)
         .map_err(ApiError::Invalid)?;
-    if (SHORTEST..=LONGEST).contains(&length) {
+    if (MIN_OPEN_DURATION..=MAX_OPEN_DURATION).contains(&length) {
         return Ok(length);
     }
     let given = text.unwrap_or_default();
@@ -126,7 +126,7 @@ mod tests {
     #[test]
     fn a_breaker_is_opened_for_a_while_and_by_a_name() {
         let parse = |body: &[u8]| BreakerRequest::read(body).and_then(BreakerRequest::meant);
-        assert_eq!(length(None).ok(), Some(OPEN));
+        assert_eq!(length(None).ok(), Some(DEFAULT_OPEN_DURATION));
         assert_eq!(length(Some("90s")).ok(), Some(Duration::from_secs(90)));
         for bad in ["0s", "31d", "soon"] {
             assert!(length(Some(bad)).is_err(), "{bad}");

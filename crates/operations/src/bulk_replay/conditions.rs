@@ -13,7 +13,7 @@ use sqlx::PgConnection;
 use uuid::Uuid;
 
 use super::ReplaySelection;
-use super::sql::{self, Candidate, Criteria, READING};
+use super::sql::{self, CONTENT_SEARCH_TIME_LIMIT, Candidate, Criteria};
 use crate::replay::conditions::excluded_events;
 use crate::replay::{runs_job, wants};
 
@@ -48,7 +48,7 @@ pub(super) async fn check(
         .unwrap_or(0);
     let chunk_size = (MAX_BYTES / largest.max(1)).clamp(1, MAX_PAYLOADS);
 
-    let deadline = Instant::now() + READING;
+    let deadline = Instant::now() + CONTENT_SEARCH_TIME_LIMIT;
     let mut results = ConditionResults::default();
     let mut matched = HashSet::new();
     let mut last_checked = None;
@@ -101,7 +101,7 @@ fn has_event_to_run(
         return excluded.is_empty();
     }
 
-    let request = selection.of_each();
+    let request = selection.request_per_delivery();
     let states: HashMap<_, _> = jobs
         .iter()
         .filter(|job| job.delivery == candidate.id && job.subscription == candidate.subscription)

@@ -29,7 +29,7 @@ use serde_json::json;
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
-use crate::bulk::{self, BulkOperation, BulkState, EXAMINED};
+use crate::bulk::{self, BulkOperation, BulkState, MAX_SCANNED_DELIVERIES};
 use crate::deliveries::Filter;
 use crate::deliveries::Matches;
 use crate::deliveries::api::DeliveryState;
@@ -38,15 +38,15 @@ use crate::replay::api::{Only, ReplayRequest};
 use crate::replay::{Bulk, PartState, ReplayError, replay_in_transaction, states_to_run};
 use api::BulkReplay;
 use hookgate_api::ApiError;
-use sql::{Counted, Criteria, Found, NewBulkReplay, RunningReplay};
+use sql::{Counted, Criteria, DeliveryToReplay, NewBulkReplay, RunningReplay};
 
 /// The pause between two rounds while a replay is running.
-const TICK: Duration = Duration::from_millis(100);
+const ROUND_INTERVAL: Duration = Duration::from_millis(100);
 /// The maximum number of deliveries per replay and round, so that a large replay does not starve the others.
-const PER_ROUND: i64 = 1_000;
+const MAX_DELIVERIES_PER_ROUND: i64 = 1_000;
 /// The maximum number of events replayed per transaction. Their lanes stay locked until the commit, which delays new
 /// events in those lanes.
-const PER_BATCH: i32 = 50;
+const MAX_EVENTS_PER_BATCH: i32 = 50;
 
 impl BulkOperation for BulkReplay {
     const NOUN: &str = "replay";
@@ -74,7 +74,7 @@ struct ReplaySelection {
 
 impl ReplaySelection {
     /// The replay of each delivery. Without `handlers`, it runs the handler that the filter names, or else all.
-    fn of_each(&self) -> ReplayRequest {
+    fn request_per_delivery(&self) -> ReplayRequest {
         let handlers = self
             .handlers
             .clone()
@@ -133,7 +133,7 @@ impl ReplaySelection {
             Some(state) => Some(vec![state.to_string()]),
             None => of.is_some().then(|| received.map(String::from).to_vec()),
         };
-        let request = self.of_each();
+        let request = self.request_per_delivery();
         // A conflict (same event id, different body) may be forged or a duplicate. Replay conflicts only if the filter
         // asks for the state `conflict` or lists delivery ids.
         let runs_conflicts = filter.state == Some(DeliveryState::Conflict) || filter.ids.is_some();
@@ -147,7 +147,7 @@ impl ReplaySelection {
         if of.is_none() && self.handlers.is_some() && filter.state != Some(DeliveryState::Dead) {
             searched.state = None;
         }
-        let search = match filter.is_a_search().then(|| Filter::of(&searched)) {
+        let search = match filter.is_a_search().then(|| Filter::parse(&searched)) {
             Some(search) => {
                 let mut search =
                     search.map_err(|error| sqlx::Error::Protocol(error.to_string()))?;
@@ -214,7 +214,7 @@ pub async fn run(pool: PgPool, keys: Arc<DataKeys>, wake: Arc<Wake>) {
         &pool,
         sql::RUNNING,
         (&wake.poller, &[WorkFlag::Replays]),
-        TICK,
+        ROUND_INTERVAL,
         |running| advance(&pool, &keys, &wake, running),
     )
     .await;
@@ -228,7 +228,7 @@ async fn advance(
     wake: &Wake,
     running: RunningReplay,
 ) -> sqlx::Result<bool> {
-    let limit = running.allowed.min(PER_ROUND);
+    let limit = running.allowed.min(MAX_DELIVERIES_PER_ROUND);
     // `allowed` depends on the elapsed time, so it can be negative if the database's clock was set back.
     if limit <= 0 {
         return Ok(true);
@@ -255,7 +255,7 @@ async fn advance(
         among: &among,
         counted_at: running.counted.asked_at,
     };
-    let request = selection.of_each();
+    let request = selection.request_per_delivery();
     let mut cursor = running.cursor;
     for batch in batches(&ids) {
         let Some(&last) = batch.last() else { continue };
@@ -282,7 +282,7 @@ async fn advance(
     Ok(true)
 }
 
-/// Splits deliveries into batches of at most [`PER_BATCH`] events. A delivery with more events than that gets its own
+/// Splits deliveries into batches of at most [`MAX_EVENTS_PER_BATCH`] events. A delivery with more events than that gets its own
 /// batch.
 fn batches(deliveries: &[(Uuid, i32)]) -> Vec<Vec<Uuid>> {
     let mut batches = Vec::<Vec<Uuid>>::new();
@@ -292,7 +292,7 @@ fn batches(deliveries: &[(Uuid, i32)]) -> Vec<Vec<Uuid>> {
             Some(batch) if events <= room => batch.push(id),
             _ => {
                 batches.push(vec![id]);
-                room = PER_BATCH;
+                room = MAX_EVENTS_PER_BATCH;
             }
         }
         room -= events;
@@ -309,10 +309,10 @@ async fn search(
     criteria: &mut Criteria,
     range: Range,
     limit: i64,
-) -> sqlx::Result<(Vec<Found>, Option<Uuid>)> {
+) -> sqlx::Result<(Vec<DeliveryToReplay>, Option<Uuid>)> {
     // The next `limit` candidates often all match, which makes a wider search unnecessary.
     let mut found = (Vec::new(), None);
-    for most in [limit, EXAMINED] {
+    for most in [limit, MAX_SCANNED_DELIVERIES] {
         let mut tx = begin(pool).await?;
         let mut window = criteria.window(&mut tx, keys, range, most).await?;
         // Only now, because these settings rule out the index of terms.
@@ -352,7 +352,7 @@ async fn replay(
             Err(ReplayError::Database(error)) => return Err(error),
             Err(refused) => return Err(sqlx::Error::Protocol(refused.to_string())),
         };
-    sql::tally(&mut tx, running.id, batch.len(), &done).await?;
+    sql::add_counts(&mut tx, running.id, batch.len(), &done).await?;
     tx.commit().await?;
     done.count();
     Ok(true)
@@ -364,7 +364,7 @@ mod tests {
 
     #[test]
     fn batches_keep_the_order_and_a_large_delivery_is_alone() {
-        let events = [1, PER_BATCH - 1, 1, 25_000, 1, 1];
+        let events = [1, MAX_EVENTS_PER_BATCH - 1, 1, 25_000, 1, 1];
         let deliveries: Vec<_> = (0..).map(Uuid::from_u128).zip(events).collect();
         let batches = batches(&deliveries);
         let numbers: Vec<Vec<u128>> = batches

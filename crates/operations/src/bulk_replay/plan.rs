@@ -10,8 +10,8 @@ use sqlx::PgConnection;
 
 use super::api::{ReplayPart, ReplayPlan};
 use super::{ReplaySelection, conditions, sql};
-use crate::bulk::EXAMINED;
-use crate::filter::COUNTING;
+use crate::bulk::MAX_SCANNED_DELIVERIES;
+use crate::filter::COUNT_TIMEOUT;
 use crate::replay::PartState;
 
 /// Counts the deliveries that a bulk replay would cover. Returns `None` if counting times out.
@@ -32,14 +32,16 @@ pub(super) async fn plan(
     let mut plan = ReplayPlan::default();
     let mut parts = BTreeMap::new();
     loop {
-        let mut window = criteria.window(&mut *conn, keys, range, EXAMINED).await?;
+        let mut window = criteria
+            .window(&mut *conn, keys, range, MAX_SCANNED_DELIVERIES)
+            .await?;
         criteria.conditions = conditions::check(
             &mut *conn,
             keys,
             selection,
             &criteria,
             &mut window,
-            EXAMINED,
+            MAX_SCANNED_DELIVERIES,
         )
         .await?;
         for count in sql::count(&mut *conn, &window, &criteria).await? {
@@ -69,7 +71,7 @@ pub(super) async fn plan(
                         plan.uncertain += count.uncertain;
                         plan.uncertain_ids
                             .extend(count.uncertain_ids.into_iter().flatten());
-                        plan.uncertain_ids.truncate(sql::NAMED);
+                        plan.uncertain_ids.truncate(sql::MAX_LISTED_UNCERTAIN);
                     }
                     plan.oldest = plan.oldest.or(count.oldest);
                     plan.newest = count.newest.or(plan.newest);
@@ -77,7 +79,7 @@ pub(super) async fn plan(
             }
         }
         match window.end {
-            Some(_) if started.elapsed() > COUNTING => return Ok(None),
+            Some(_) if started.elapsed() > COUNT_TIMEOUT => return Ok(None),
             Some(end) => range.after = end,
             None => break,
         }

@@ -16,8 +16,8 @@ use crate::deliveries::api::DeliveryState;
 use crate::filter::{DeliveryFilter, end_of_arrived, read_keys, stored_key};
 use crate::numbered;
 use crate::replay::api::Only;
-use hookgate_api::confirmation::{UNCONFIRMED, is_confirmed, reason};
-use hookgate_api::openapi::{Description, Reads};
+use hookgate_api::confirmation::{MAX_UNCONFIRMED_ITEMS, is_confirmed, reason};
+use hookgate_api::openapi::{DescribeRequest, Description};
 use hookgate_api::{
     ActionPath, ApiError, Body, CURSOR, Caller, Json, JsonResult, LIMIT, Number, OperatorState,
     Role, Routes, Segment,
@@ -33,9 +33,9 @@ pub fn table(routes: Routes) -> Routes {
 }
 
 /// The default rate of a replay, in deliveries per second.
-const RATE: i32 = 50;
+const DEFAULT_RATE: i32 = 50;
 /// The highest rate that a request may set.
-const HIGHEST_RATE: i32 = 1_000;
+const MAX_RATE: i32 = 1_000;
 
 async fn start(
     operator: OperatorState,
@@ -45,7 +45,7 @@ async fn start(
 ) -> Result<Started<ReplayPlan, BulkReplay>, ApiError> {
     let asked = asked.checked()?;
     let reason = reason(asked.reason.as_deref())?;
-    let rate = asked.rate.unwrap_or(RATE);
+    let rate = asked.rate.unwrap_or(DEFAULT_RATE);
     let key = key.0.as_deref();
     let BulkReplayRequest {
         mut filter,
@@ -156,16 +156,16 @@ impl BulkReplayRequest {
             )));
         }
         self.filter.check_ids()?;
-        Filter::of(&self.filter)?;
+        Filter::parse(&self.filter)?;
         if self.handlers.as_ref().is_some_and(Vec::is_empty) {
             return invalid("handlers must name at least one; without it, all handlers run");
         }
         if self
             .rate
-            .is_some_and(|rate| !(1..=HIGHEST_RATE).contains(&rate))
+            .is_some_and(|rate| !(1..=MAX_RATE).contains(&rate))
         {
             return Err(ApiError::Invalid(format!(
-                "rate must be a whole number from 1 to {HIGHEST_RATE}"
+                "rate must be a whole number from 1 to {MAX_RATE}"
             )));
         }
         Ok(self)
@@ -186,7 +186,7 @@ impl<S: Sync> FromRequestParts<S> for IdempotencyKey {
     }
 }
 
-impl Reads for IdempotencyKey {
+impl DescribeRequest for IdempotencyKey {
     fn describe(route: &mut Description<'_>) {
         route.idempotency_key("A second request with this key starts no second replay");
     }
@@ -196,7 +196,7 @@ impl Reads for IdempotencyKey {
 /// deliveries. The margin is needed because a filter can select by job state, and jobs may have changed state since the
 /// operator counted.
 fn confirm(expected: i64, force: bool, count: Option<i64>) -> Result<(), ApiError> {
-    if is_confirmed(expected, count) || (expected <= UNCONFIRMED && !force) {
+    if is_confirmed(expected, count) || (expected <= MAX_UNCONFIRMED_ITEMS && !force) {
         return Ok(());
     }
     let what = if force {

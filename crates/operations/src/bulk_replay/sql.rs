@@ -31,7 +31,7 @@ use crate::replay::api::Replayed;
 use hookgate_api::ApiError;
 
 /// How long errors and bodies are read for one window.
-pub(super) const READING: Duration = Duration::from_millis(500);
+pub(super) const CONTENT_SEARCH_TIME_LIMIT: Duration = Duration::from_millis(500);
 
 const COLUMNS: &str =
     "id, state, asked_at, asked_by, reason, request, rate, expected, replayed, queued, redriven, hastened,
@@ -148,7 +148,7 @@ pub(super) const RUNNING: &str = "
       from hookgate.bulk_replays where state = 'running' order by id";
 
 /// Adds a batch of `deliveries` to a bulk replay's counters, and charges it to the rate limit.
-pub(super) async fn tally(
+pub(super) async fn add_counts(
     conn: &mut PgConnection,
     id: i64,
     deliveries: usize,
@@ -237,7 +237,7 @@ impl Criteria {
                     conn,
                     keys,
                     &mut window,
-                    (usize::MAX, Instant::now() + READING),
+                    (usize::MAX, Instant::now() + CONTENT_SEARCH_TIME_LIMIT),
                 )
                 .await?;
             self.among = search.by_handler(conn, keys, &window).await?;
@@ -486,7 +486,7 @@ pub(super) async fn candidates(
 
 /// A delivery that needs a replay.
 #[derive(Debug, FromRow)]
-pub(super) struct Found {
+pub(super) struct DeliveryToReplay {
     pub(super) id: Uuid,
     pub(super) events: i32,
     /// The handlers that run.
@@ -499,7 +499,7 @@ pub(super) async fn next(
     window: &Window,
     criteria: &Criteria,
     limit: i64,
-) -> sqlx::Result<Vec<Found>> {
+) -> sqlx::Result<Vec<DeliveryToReplay>> {
     let query = format!(
         "select d.id, max(d.events) as events, array_agg((select name from hookgate.handlers where id = w.handler)) as handlers
              {} and {} and ($12 or not {UNGUARDED})
@@ -532,7 +532,7 @@ pub(super) struct Count {
     pub(super) cancelled: i64,
     /// How many have something to replay, but no guards. `replayed` includes them only if the replay is forced.
     pub(super) unguarded: i64,
-    /// How many have an uncertain dead job, and the first [`NAMED`] of them.
+    /// How many have an uncertain dead job, and the first [`MAX_LISTED_UNCERTAIN`] of them.
     pub(super) uncertain: i64,
     pub(super) uncertain_ids: Option<Vec<Uuid>>,
     pub(super) oldest: Option<Stamp>,
@@ -540,7 +540,7 @@ pub(super) struct Count {
 }
 
 /// How many deliveries with an uncertain job a plan names.
-pub(super) const NAMED: usize = 20;
+pub(super) const MAX_LISTED_UNCERTAIN: usize = 20;
 
 /// Counts the matches in the window. Returns one row per handler and job
 /// state, plus a total. `oldest` and `newest` cover only the deliveries that would be replayed.
@@ -552,7 +552,7 @@ pub(super) async fn count(
     let query = format!(
         "select (select h.name from hookgate.handlers h where h.id = f.handler) as handler, state, is_unguarded, is_excluded,
                 count(distinct id) as deliveries, count(distinct id) filter (where has_uncertain) as uncertain,
-                (array_agg(distinct id order by id) filter (where has_uncertain))[1:{NAMED}] as uncertain_ids,
+                (array_agg(distinct id order by id) filter (where has_uncertain))[1:{MAX_LISTED_UNCERTAIN}] as uncertain_ids,
                 count(distinct id) filter (where runs) as replayed,
                 count(distinct id) filter (where runs and has_cancelled) as cancelled,
                 count(distinct id) filter (where is_due and is_unguarded) as unguarded,

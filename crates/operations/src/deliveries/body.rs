@@ -11,20 +11,20 @@ use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
 use super::api::Body;
-use hookgate_api::openapi::{Answers, Description};
+use hookgate_api::openapi::{DescribeResponse, Description};
 
 /// How many bytes of a body the preview shows.
-const PREVIEW: usize = 64 * 1024;
+const PREVIEW_BYTES: usize = 64 * 1024;
 /// The size limit for checking whether a body is valid JSON. Larger bodies are not parsed.
-const EXAMINED_BYTES: usize = 1024 * 1024;
+const MAX_PARSED_BYTES: usize = 1024 * 1024;
 
 impl Body {
-    pub fn of(request: &Request<'_>, content_type: Option<String>, provider: &str) -> Self {
+    pub fn preview(request: &Request<'_>, content_type: Option<String>, provider: &str) -> Self {
         let Request { headers, body, .. } = *request;
         let coding = Coding::of(headers).unwrap_or(Coding::Identity);
         let packed = Packed::new(headers, body);
         let mut shown = run_blocking_if(packed.is_some(), || {
-            coding.decode_beginning(body, PREVIEW + 1)
+            coding.decode_beginning(body, PREVIEW_BYTES + 1)
         });
         let size = packed
             .map_or(0, |packed| packed.size_up_to(MAX_DECODED + 1))
@@ -32,10 +32,10 @@ impl Body {
         if shown.is_empty() {
             // Decompression failed, because the body is corrupt or its `Content-Encoding` is wrong. Show the raw bytes
             // instead.
-            shown = Coding::Identity.decode_beginning(body, PREVIEW + 1);
+            shown = Coding::Identity.decode_beginning(body, PREVIEW_BYTES + 1);
         }
-        let truncated = shown.len() > PREVIEW;
-        let shown = &shown[..shown.len().min(PREVIEW)];
+        let truncated = shown.len() > PREVIEW_BYTES;
+        let shown = &shown[..shown.len().min(PREVIEW_BYTES)];
         let (encoding, preview) = match std::str::from_utf8(shown) {
             Ok(text) => ("utf-8", text.to_owned()),
             // The preview was cut in the middle of a multi-byte UTF-8 character. Drop the incomplete character.
@@ -53,7 +53,7 @@ impl Body {
             encoding: encoding.to_owned(),
             truncated,
             parsed: match size {
-                ..=EXAMINED_BYTES => Some(run_blocking_if(packed.is_some(), || {
+                ..=MAX_PARSED_BYTES => Some(run_blocking_if(packed.is_some(), || {
                     carries_json(provider, request)
                 })),
                 // Nothing is read from a body that unpacks to more.
@@ -102,10 +102,10 @@ impl IntoResponse for Download {
     }
 }
 
-impl Answers for Download {
+impl DescribeResponse for Download {
     fn describe(route: &mut Description<'_>) {
         let says = "The bytes; `hookgate-content-type` is the received type";
-        route.answers(
+        route.add_response(
             StatusCode::OK,
             says,
             Some(("application/octet-stream", json!({}))),

@@ -32,7 +32,10 @@ pub(super) struct BodyCondition {
 
 impl BodyCondition {
     /// `path` is a JSON pointer (RFC 6901), or names with dots between them.
-    pub(super) fn of(path: Option<&str>, equals: Option<&str>) -> Result<Option<Self>, ApiError> {
+    pub(super) fn parse(
+        path: Option<&str>,
+        equals: Option<&str>,
+    ) -> Result<Option<Self>, ApiError> {
         let pointers = match path.map(str::trim_start) {
             None if equals.is_some() => {
                 return Err(ApiError::invalid(
@@ -293,7 +296,7 @@ mod tests {
             .collect();
         let fields = Fields::new(Cow::Owned(headers), None, form);
         let is = |path, value| {
-            BodyCondition::of(Some(path), Some(value))
+            BodyCondition::parse(Some(path), Some(value))
                 .unwrap()
                 .unwrap()
                 .is_at(&fields)
@@ -311,7 +314,7 @@ mod tests {
     fn a_value_is_compared_as_people_write_it() {
         let json = br#"{"a": {"id": "cus_1", "n": 5, "b": true, "z": null, "t": "5"}, "l": [{"n": 1}], "f[x]": ""}"#;
         let is = |pointer: &str, equals: Option<&str>| {
-            BodyCondition::of(Some(pointer), equals)
+            BodyCondition::parse(Some(pointer), equals)
                 .unwrap()
                 .unwrap()
                 .is_at(&Fields::new(Cow::default(), None, json))

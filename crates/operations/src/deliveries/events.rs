@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::{NO_DELIVERY, Visible};
+use super::{NO_DELIVERY, VisibleDelivery};
 use crate::archive::or_archived;
 use hookgate_api::{Json, JsonResult, OperatorState, Page, Parameter, Parameters};
 
@@ -34,7 +34,7 @@ pub struct DeliveryEvent {
 
 pub(super) async fn list(
     operator: OperatorState,
-    Visible(id): Visible,
+    VisibleDelivery(id): VisibleDelivery,
     parameters: Parameters,
 ) -> JsonResult<Page<DeliveryEvent>> {
     let mut reading = operator.read().await?;

@@ -20,13 +20,13 @@ use crate::filter::{self, DeliveryFilter};
 use hookgate_api::{ApiError, Operator, Page, Parameters, cursor};
 
 /// How many deliveries a filtered search examines for one page.
-const EXAMINED: i64 = 5_000;
+const MAX_SCANNED_DELIVERIES: i64 = 5_000;
 /// How many deliveries one page examines if they are chosen by state, key, id or source, so that most of them match.
-const CANDIDATES: i64 = 1_000;
+const MAX_INDEXED_CANDIDATES: i64 = 1_000;
 /// How many deliveries one statement counts without a filter.
-const COUNTED: i64 = 100_000;
+const COUNT_BATCH_SIZE: i64 = 100_000;
 /// After this time, a request returns what it has found in errors and bodies, or counted, and the next one goes on.
-const TIME: Duration = Duration::from_millis(500);
+const TIME_LIMIT: Duration = Duration::from_millis(500);
 
 /// Returns a page of the newest matching deliveries. Only one window is examined, so the page may be short even if more
 /// deliveries match. The next page then starts where the window ended.
@@ -42,8 +42,8 @@ pub(super) async fn page(
     let prefilter = filter.prefilter(&mut reading).await?;
     let most = match prefilter.hint {
         _ if filter.is_open() => limit + 1,
-        SearchHint::None if prefilter.sources.is_none() => EXAMINED,
-        _ => CANDIDATES.max(limit + 1),
+        SearchHint::None if prefilter.sources.is_none() => MAX_SCANNED_DELIVERIES,
+        _ => MAX_INDEXED_CANDIDATES.max(limit + 1),
     };
     let mut window = lookup::window(
         &mut reading,
@@ -53,7 +53,7 @@ pub(super) async fn page(
     )
     .await?;
     if filter.reads_contents() {
-        let limits = (limit as usize + 1, Instant::now() + TIME);
+        let limits = (limit as usize + 1, Instant::now() + TIME_LIMIT);
         filter
             .narrow(&mut reading, &operator.data_keys, &mut window, limits)
             .await?;
@@ -79,7 +79,7 @@ pub(super) async fn page(
         .or(reach);
     Ok(DeliveryPage {
         items,
-        next: end.map(cursor::of_delivery),
+        next: end.map(cursor::encode_delivery),
         reached: time_of(end),
     })
 }
@@ -106,7 +106,8 @@ pub(crate) async fn ids(
     range: Range,
     filter: Filter,
 ) -> Result<Page<Uuid>, ApiError> {
-    let DeliveryPage { items, next, .. } = page(operator, range, filter, CANDIDATES).await?;
+    let DeliveryPage { items, next, .. } =
+        page(operator, range, filter, MAX_INDEXED_CANDIDATES).await?;
     Ok(Page {
         items: items.iter().map(|delivery| delivery.id).collect(),
         next,
@@ -135,7 +136,7 @@ pub(super) async fn count(
     whole: Range,
     filter: Filter,
 ) -> Result<DeliveryCount, ApiError> {
-    let until = Instant::now() + TIME;
+    let until = Instant::now() + TIME_LIMIT;
     let (mut range, reach) = with_keys(operator, whole, &filter).await?;
     let mut reading = operator.read().await?;
     ordering_keys::without_jit(&mut reading).await?;
@@ -143,7 +144,11 @@ pub(super) async fn count(
     let prefilter = filter.prefilter(&mut reading).await?;
     let mut count = 0;
     let end = loop {
-        let most = if filter.is_open() { COUNTED } else { EXAMINED };
+        let most = if filter.is_open() {
+            COUNT_BATCH_SIZE
+        } else {
+            MAX_SCANNED_DELIVERIES
+        };
         let mut window = lookup::window(
             &mut reading,
             &prefilter,
@@ -178,7 +183,7 @@ pub(super) async fn count(
     };
     Ok(DeliveryCount {
         count,
-        next: end.map(cursor::of_delivery),
+        next: end.map(cursor::encode_delivery),
         reached: time_of(end),
         oldest,
     })
@@ -234,10 +239,10 @@ pub(crate) struct ByDelivery {
 }
 
 impl ByDelivery {
-    pub(crate) fn of(parameters: &Parameters) -> Result<Self, ApiError> {
+    pub(crate) fn from_parameters(parameters: &Parameters) -> Result<Self, ApiError> {
         let (after, before) = (parameters.bound("after")?, parameters.bound("before")?);
         Ok(Self {
-            filter: Filter::of(&DeliveryFilter::shared(parameters))?,
+            filter: Filter::parse(&DeliveryFilter::shared(parameters))?,
             range: scan::Range::below(after.unwrap_or_default(), before.unwrap_or(Uuid::max())),
         })
     }
@@ -263,7 +268,7 @@ impl ByDelivery {
             ..DeliveryFilter::default()
         };
         Ok(Self {
-            filter: Filter::of(&of_job)?,
+            filter: Filter::parse(&of_job)?,
             range: scan::Range::below(Uuid::nil(), Uuid::max()),
         })
     }
@@ -315,7 +320,7 @@ impl ByDelivery {
             .map(|(_, (handler, event))| (handler.to_owned(), event))
             .collect();
         let mut reading = operator.read().await?;
-        let until = Instant::now() + filter::COUNTING;
+        let until = Instant::now() + filter::COUNT_TIMEOUT;
         // Another handler's failure, or another event of the request, says nothing of this job.
         for (handler, event) in kinds {
             let kind = (handler.as_str(), event);

@@ -37,10 +37,10 @@ pub use listing::newest;
 pub(super) use listing::{ByDelivery, ids};
 pub(super) use selection::Matches;
 use sql::Detail;
-pub(crate) use visible::Visible;
+pub(crate) use visible::VisibleDelivery;
 
 /// The maximum number of rows of each kind (jobs, attempts, …) in a delivery's details.
-const ROWS: i64 = 1_000;
+const MAX_DETAIL_ROWS: i64 = 1_000;
 
 /// A range of ids: `from` included, `below` excluded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,12 +51,12 @@ pub struct Range {
 
 impl Range {
     /// The ids between the parameters `after` and `before`, without those of the pages before `cursor`.
-    pub fn of(parameters: &Parameters) -> Result<Self, ApiError> {
+    pub fn from_parameters(parameters: &Parameters) -> Result<Self, ApiError> {
         let from = parameters.bound("after")?.unwrap_or(Uuid::nil());
         let before = parameters.bound("before")?.unwrap_or(Uuid::max());
         let cursor = parameters
             .get("cursor")
-            .map_or(Ok(Uuid::max()), cursor::delivery)?;
+            .map_or(Ok(Uuid::max()), cursor::decode_delivery)?;
         Ok(Self {
             from,
             below: before.min(cursor),
@@ -99,7 +99,7 @@ async fn read(operator: &Operator, caller: &Caller, id: Uuid) -> Result<Delivery
         body: &stored.body,
     };
     let envelope = Envelope::from_stored(&stored);
-    let mut jobs = jobs_sql::jobs(&mut reading, &operator.data_keys, id, ROWS).await?;
+    let mut jobs = jobs_sql::jobs(&mut reading, &operator.data_keys, id, MAX_DETAIL_ROWS).await?;
     // A condition is the operator's, and may name other tenants.
     if caller.tenant.is_none() {
         filtered::explain(
@@ -121,18 +121,19 @@ async fn read(operator: &Operator, caller: &Caller, id: Uuid) -> Result<Delivery
         deduplicated,
         unguarded,
         headers: masking::headers(&headers, provider.as_ref()),
-        body: Body::of(&request, stored.content_type.clone(), &stored.provider),
+        body: Body::preview(&request, stored.content_type.clone(), &stored.provider),
         jobs,
-        attempts: jobs_sql::attempts(&mut reading, &operator.data_keys, id, ROWS).await?,
-        answers: jobs_sql::answers(&mut reading, id, ROWS).await?,
-        received_again: sql::copies(&mut reading, id, ROWS).await?,
+        attempts: jobs_sql::attempts(&mut reading, &operator.data_keys, id, MAX_DETAIL_ROWS)
+            .await?,
+        answers: jobs_sql::answers(&mut reading, id, MAX_DETAIL_ROWS).await?,
+        received_again: sql::copies(&mut reading, id, MAX_DETAIL_ROWS).await?,
         conflicts,
         timeline: Vec::new(),
     };
-    let replays = replays::for_delivery(&mut reading, id, ROWS).await?;
-    let holds = approval::sql::of(&mut reading, id, ROWS).await?;
+    let replays = replays::for_delivery(&mut reading, id, MAX_DETAIL_ROWS).await?;
+    let holds = approval::sql::for_delivery(&mut reading, id, MAX_DETAIL_ROWS).await?;
     Ok(Delivery {
-        timeline: timeline::of(&delivery, replays, holds),
+        timeline: timeline::build(&delivery, replays, holds),
         ..delivery
     })
 }

@@ -9,7 +9,9 @@ use super::api::{
 use super::body::Download;
 use super::listing::{self, page};
 use super::{Filter, sql};
-use super::{NO_DELIVERY, ROWS, Range, Visible, events, jobs_sql, must_exist, sent};
+use super::{
+    MAX_DETAIL_ROWS, NO_DELIVERY, Range, VisibleDelivery, events, jobs_sql, must_exist, sent,
+};
 use crate::archive::or_archived;
 use crate::filter::{DeliveryFilter, EQUALS, ERROR, EVENT, KEY, POINTER, STATUS};
 use hookgate_api::{
@@ -102,7 +104,7 @@ const SEARCH: &[Parameter] = &[
 async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<DeliveryPage> {
     page(
         &operator,
-        Range::of(&parameters)?,
+        Range::from_parameters(&parameters)?,
         filter(&parameters)?,
         parameters.limit()?,
     )
@@ -113,9 +115,13 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Del
 /// It takes a list's parameters as they are, although `limit` and `errors` change nothing.
 async fn count(operator: OperatorState, parameters: Parameters) -> JsonResult<DeliveryCount> {
     parameters.limit()?;
-    listing::count(&operator, Range::of(&parameters)?, filter(&parameters)?)
-        .await
-        .map(Json)
+    listing::count(
+        &operator,
+        Range::from_parameters(&parameters)?,
+        filter(&parameters)?,
+    )
+    .await
+    .map(Json)
 }
 
 fn filter(parameters: &Parameters) -> Result<Filter, ApiError> {
@@ -143,7 +149,7 @@ fn filter(parameters: &Parameters) -> Result<Filter, ApiError> {
     };
     Ok(Filter {
         shows_errors: flag("errors")? == Some(true),
-        ..Filter::of(&asked)?
+        ..Filter::parse(&asked)?
     })
 }
 
@@ -155,7 +161,7 @@ async fn conflicts(operator: OperatorState, parameters: Parameters) -> JsonResul
     };
     page(
         &operator,
-        Range::of(&parameters)?,
+        Range::from_parameters(&parameters)?,
         filter,
         parameters.limit()?,
     )
@@ -175,10 +181,10 @@ async fn late(
     let limit = parameters.limit()?;
     let below = parameters
         .get("cursor")
-        .map_or(Ok(Uuid::max()), cursor::delivery)?;
+        .map_or(Ok(Uuid::max()), cursor::decode_delivery)?;
     let ids = sql::late(&mut *operator.read().await?, from, below, limit + 1).await?;
-    let ids = Page::cut(ids, limit, |id| cursor::of_delivery(*id));
-    let filter = Filter::of(&DeliveryFilter {
+    let ids = Page::cut(ids, limit, |id| cursor::encode_delivery(*id));
+    let filter = Filter::parse(&DeliveryFilter {
         source,
         tenant,
         event,
@@ -206,30 +212,39 @@ async fn late(
 async fn show(
     operator: OperatorState,
     caller: Caller,
-    Visible(id): Visible,
+    VisibleDelivery(id): VisibleDelivery,
 ) -> JsonResult<Delivery> {
     or_archived(&operator, id, super::read(&operator, &caller, id).await)
         .await
         .map(Json)
 }
 
-async fn jobs(operator: OperatorState, Visible(id): Visible) -> JsonResult<Page<Job>> {
+async fn jobs(
+    operator: OperatorState,
+    VisibleDelivery(id): VisibleDelivery,
+) -> JsonResult<Page<Job>> {
     let mut reading = operator.read().await?;
     must_exist(&mut reading, id).await?;
-    let items = jobs_sql::jobs(&mut reading, &operator.data_keys, id, ROWS).await?;
+    let items = jobs_sql::jobs(&mut reading, &operator.data_keys, id, MAX_DETAIL_ROWS).await?;
     Ok(Json(Page { items, next: None }))
 }
 
-async fn attempts(operator: OperatorState, Visible(id): Visible) -> JsonResult<Page<Attempt>> {
+async fn attempts(
+    operator: OperatorState,
+    VisibleDelivery(id): VisibleDelivery,
+) -> JsonResult<Page<Attempt>> {
     let mut reading = operator.read().await?;
     must_exist(&mut reading, id).await?;
-    let items = jobs_sql::attempts(&mut reading, &operator.data_keys, id, ROWS).await?;
+    let items = jobs_sql::attempts(&mut reading, &operator.data_keys, id, MAX_DETAIL_ROWS).await?;
     Ok(Json(Page { items, next: None }))
 }
 
 /// Returns the body as received. The sender controls these bytes, so they are served as a download that no browser
 /// executes.
-async fn body(operator: OperatorState, Visible(id): Visible) -> Result<Download, ApiError> {
+async fn body(
+    operator: OperatorState,
+    VisibleDelivery(id): VisibleDelivery,
+) -> Result<Download, ApiError> {
     let mut reading = operator.read().await?;
     if let Some(at) = deliveries::erased_at(&mut reading, id).await? {
         return Err(ApiError::Erased(at));

@@ -21,16 +21,16 @@ use crate::filter::{DeliveryFilter, stored_key};
 use hookgate_api::ApiError;
 
 /// The most deliveries whose errors or bodies are read at once.
-const BATCH: usize = 200;
+const MAX_BATCH_SIZE: usize = 200;
 /// The most bytes of bodies that are read at once. A larger body is read alone.
-const BYTES: i64 = 8 << 20;
+const MAX_BATCH_BYTES: i64 = 8 << 20;
 
 /// Deliveries, each with the name of a handler.
 pub(crate) type Matches = BTreeSet<(Uuid, String)>;
 
 impl Filter {
     /// Checks what was asked for, apart from the range. [`Filter::resolve`] completes it.
-    pub(crate) fn of(asked: &DeliveryFilter) -> Result<Self, ApiError> {
+    pub(crate) fn parse(asked: &DeliveryFilter) -> Result<Self, ApiError> {
         if [&asked.id, &asked.exact, &asked.search, &asked.operation]
             .into_iter()
             .flatten()
@@ -73,7 +73,7 @@ impl Filter {
             held: asked.held,
             statuses: asked.status.as_deref().map(statuses).transpose()?,
             error: asked.error.as_deref().map(str::to_lowercase),
-            field: BodyCondition::of(asked.pointer.as_deref(), asked.equals.as_deref())?,
+            field: BodyCondition::parse(asked.pointer.as_deref(), asked.equals.as_deref())?,
             ..Self::default()
         })
     }
@@ -84,7 +84,7 @@ impl Filter {
             return Ok(self);
         };
         let own = Uuid::parse_str(id).ok();
-        self.or_ids = sql::meant_by(conn, own, &receipt_key(id)).await?;
+        self.or_ids = sql::resolve_id(conn, own, &receipt_key(id)).await?;
         // `sql::meant_by` looks for an event id only in the receipts (deduplication records) of the file's sources. But
         // not every event is deduplicated by its id, and an endpoint may have the same id.
         let is_all = !self.or_ids.is_empty()
@@ -174,7 +174,10 @@ impl Filter {
         let mut matches = Matches::new();
         for handler in sql::handlers(conn, window).await? {
             own.handler = Some(handler.clone());
-            for batch in sql::candidates(conn, window, &own).await?.chunks(BATCH) {
+            for batch in sql::candidates(conn, window, &own)
+                .await?
+                .chunks(MAX_BATCH_SIZE)
+            {
                 let failed = own.with_error(conn, keys, window, batch).await?;
                 matches.extend(failed.iter().map(|one| (one.id, handler.clone())));
             }
@@ -216,10 +219,13 @@ impl Filter {
 /// As many deliveries as fit into memory, and at least one.
 fn first_batch(candidates: &[Candidate]) -> &[Candidate] {
     let mut bytes = 0;
-    let fitting = candidates.iter().take(BATCH).take_while(|candidate| {
-        bytes += i64::from(candidate.size);
-        bytes <= BYTES
-    });
+    let fitting = candidates
+        .iter()
+        .take(MAX_BATCH_SIZE)
+        .take_while(|candidate| {
+            bytes += i64::from(candidate.size);
+            bytes <= MAX_BATCH_BYTES
+        });
     &candidates[..fitting.count().max(1)]
 }
 

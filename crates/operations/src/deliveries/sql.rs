@@ -20,7 +20,7 @@ use super::Filter;
 use super::api::{DeliverySummary, Duplicate};
 
 /// The most characters of an error that a summary shows.
-const ERROR: usize = 500;
+const MAX_ERROR_CHARS: usize = 500;
 
 /// SQL: the columns `state`, `retrying` and `held` of the delivery `d`. `of` is as for [`state`].
 fn states(of: Option<&str>) -> String {
@@ -78,7 +78,7 @@ async fn open_error(conn: &mut PgConnection, keys: &DataKeys, summary: &mut Deli
     summary.error = summary
         .error
         .take()
-        .map(|error| error.chars().take(ERROR).collect());
+        .map(|error| error.chars().take(MAX_ERROR_CHARS).collect());
 }
 
 /// SQL condition: an event type of the delivery `d` matches the pattern $5. `event_type` holds only the first event's
@@ -318,7 +318,7 @@ fn search(query: String, window: &Window, filter: &Filter, limit: i64) -> Statem
 /// Finds deliveries by an id that may be either a hookgate delivery id or a provider's event id. `own` is the id parsed
 /// as a delivery id. `key` is the id hashed as a dedup key. The receipts and conflicts of the file's sources are searched
 /// for that hash, using their primary key indexes, and so are the restored events. Endpoints are too many for that.
-pub(super) async fn meant_by(
+pub(super) async fn resolve_id(
     conn: &mut PgConnection,
     own: Option<Uuid>,
     key: &[u8; 16],

@@ -7,7 +7,7 @@ use super::api::{Attempt, Delivery, Moment, Occurrence};
 use crate::approval::sql::DecisionRow;
 
 /// The history, oldest first. If two entries have the same time, the cause comes before its effect.
-pub(super) fn of(
+pub(super) fn build(
     delivery: &Delivery,
     replays: Vec<ReplayRow>,
     holds: Vec<DecisionRow>,
@@ -185,7 +185,7 @@ mod tests {
         let attempt: Value =
             samples::attempt(json!({"outcome": "failed", "ended_at": "2026-01-31T12:00:02.001Z"}));
         let delivery: Delivery = samples::delivery(json!({"jobs": [job], "attempts": [attempt]}));
-        let order: Vec<_> = of(&delivery, Vec::new(), Vec::new())
+        let order: Vec<_> = build(&delivery, Vec::new(), Vec::new())
             .into_iter()
             .map(|moment| moment.what)
             .collect();

@@ -9,15 +9,15 @@ use http::request::Parts;
 use uuid::Uuid;
 
 use super::{DeliveryId, NO_DELIVERY};
-use hookgate_api::openapi::{Description, Reads};
+use hookgate_api::openapi::{DescribeRequest, Description};
 use hookgate_api::{ApiError, Caller, Operator, Path};
 
 /// The delivery's id in the path of a route that is open to tenants. For a confined caller, every id but those of their
 /// deliveries in Postgres is unknown, so the archive is never searched for them.
 #[derive(Debug)]
-pub(crate) struct Visible(pub(crate) Uuid);
+pub(crate) struct VisibleDelivery(pub(crate) Uuid);
 
-impl FromRequestParts<Arc<Operator>> for Visible {
+impl FromRequestParts<Arc<Operator>> for VisibleDelivery {
     type Rejection = ApiError;
 
     async fn from_request_parts(
@@ -41,8 +41,8 @@ impl FromRequestParts<Arc<Operator>> for Visible {
     }
 }
 
-impl Reads for Visible {
+impl DescribeRequest for VisibleDelivery {
     fn describe(route: &mut Description<'_>) {
-        <Path<DeliveryId> as Reads>::describe(route);
+        <Path<DeliveryId> as DescribeRequest>::describe(route);
     }
 }

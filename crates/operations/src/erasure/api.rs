@@ -8,7 +8,7 @@ use sqlx::FromRow;
 
 use crate::bulk::BulkState;
 use crate::filter::DeliveryFilter;
-use hookgate_api::confirmation::{UNCONFIRMED, is_confirmed};
+use hookgate_api::confirmation::{MAX_UNCONFIRMED_ITEMS, is_confirmed};
 use hookgate_api::{ApiError, RequestBody};
 
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -113,7 +113,10 @@ impl ErasurePlan {
     /// number below `count` passes, so that a finished erasure can be repeated.
     pub fn confirmed(&self, filter: &DeliveryFilter, count: Option<i64>) -> Result<i64, ApiError> {
         let expected = self.to_confirm(filter);
-        if expected > count.unwrap_or(UNCONFIRMED).min(UNCONFIRMED)
+        if expected
+            > count
+                .unwrap_or(MAX_UNCONFIRMED_ITEMS)
+                .min(MAX_UNCONFIRMED_ITEMS)
             && !is_confirmed(expected, count)
         {
             let most = if expected > self.deliveries + self.proxied {

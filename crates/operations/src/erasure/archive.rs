@@ -210,7 +210,7 @@ impl Eraser<'_> {
         stored_keys::read(pool, keys, &ids).await?;
         let mut tx = begin(pool).await?;
         ordering_keys::without_jit(&mut tx).await?;
-        legal_hold::keep_out(&mut tx).await?;
+        legal_hold::block_new_holds(&mut tx).await?;
         if !sql::lock_running(&mut tx, self.running.id).await? {
             return Ok(false);
         }
@@ -248,7 +248,7 @@ impl Eraser<'_> {
         };
 
         let mut tx = begin(pool).await?;
-        legal_hold::keep_out(&mut tx).await?;
+        legal_hold::block_new_holds(&mut tx).await?;
         let is_wanted = legal_hold::counts(&mut tx).await?.made == holds.made
             && sql::lock_running(&mut tx, self.running.id).await?;
         if !is_wanted {

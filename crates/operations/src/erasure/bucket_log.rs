@@ -140,7 +140,7 @@ impl BucketLog {
         let inspector = &*self.inspector;
         let content = inspector.open(object).await?;
         let mut tx = begin(pool).await?;
-        legal_hold::keep_out(&mut tx).await?;
+        legal_hold::block_new_holds(&mut tx).await?;
         let decision = decide(
             &mut tx,
             inspector,

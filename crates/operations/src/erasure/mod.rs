@@ -22,7 +22,7 @@ use serde_json::{Value, json};
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
-use crate::bulk::{self, BulkOperation, BulkState, EXAMINED};
+use crate::bulk::{self, BulkOperation, BulkState, MAX_SCANNED_DELIVERIES};
 use crate::jobs::{JobFilter, cancel};
 use crate::lanes::{LaneAction, LaneError, act};
 use crate::legal_hold;
@@ -233,7 +233,7 @@ async fn search(
     let max_examined = if scope.event.is_none() && (prefilter.sources.is_some() || by_key) {
         limit
     } else {
-        EXAMINED
+        MAX_SCANNED_DELIVERIES
     };
 
     let mut has_read = false;
@@ -290,7 +290,7 @@ async fn cancel_jobs(pool: &PgPool, ids: &[Uuid], actor: &str) -> sqlx::Result<(
 async fn erase_batch(pool: &PgPool, running: &RunningErasure, found: &Matches) -> sqlx::Result<()> {
     let mut tx = begin(pool).await?;
     ordering_keys::without_jit(&mut tx).await?;
-    legal_hold::keep_out(&mut tx).await?;
+    legal_hold::block_new_holds(&mut tx).await?;
     if !sql::is_current(&mut tx, running).await? {
         return Ok(());
     }
@@ -404,7 +404,7 @@ async fn finish(pool: &PgPool, keys: &DataKeys, running: &RunningErasure) -> sql
     loop {
         let mut tx = begin(pool).await?;
         ordering_keys::without_jit(&mut tx).await?;
-        legal_hold::keep_out(&mut tx).await?;
+        legal_hold::block_new_holds(&mut tx).await?;
         let covered = content::refusals(&mut tx, &running.scope, after, BATCH_SIZE).await?;
         if let Some(last) = covered.last() {
             after = *last;

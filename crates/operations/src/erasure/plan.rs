@@ -14,7 +14,7 @@ use hookgate_store::sql::retention::scope::Scope;
 
 use super::api::ErasurePlan;
 use super::{archive, idle_lanes, proxied, search};
-use crate::bulk::EXAMINED;
+use crate::bulk::MAX_SCANNED_DELIVERIES;
 use hookgate_api::Operator;
 
 /// Counts what an erasure would affect. Returns `None` if that takes longer than `limit` in Postgres. The caller must
@@ -43,7 +43,9 @@ pub(crate) async fn plan(
     let mut ahead = BTreeSet::new();
     let mut messages = BTreeSet::new();
     loop {
-        let Some(mut found) = search(pool, keys, scope, (range, EXAMINED), deadline).await? else {
+        let Some(mut found) =
+            search(pool, keys, scope, (range, MAX_SCANNED_DELIVERIES), deadline).await?
+        else {
             return Ok(None);
         };
         found.families.exclude(&ahead);

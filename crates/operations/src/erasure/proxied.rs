@@ -249,7 +249,7 @@ pub(super) async fn erase(
         let mut next = Some(Uuid::nil());
         while let Some(after) = next {
             let mut tx = begin(pool).await?;
-            legal_hold::keep_out(&mut tx).await?;
+            legal_hold::block_new_holds(&mut tx).await?;
             let selected = select(&mut tx, keys, &running.scope, table, after).await?;
             for hold in selected.erasable.iter().filter_map(|row| row.awaits) {
                 reject_erased(&mut tx, hold, &running.asked_by).await?;

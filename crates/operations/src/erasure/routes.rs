@@ -5,7 +5,7 @@ use serde_json::json;
 use super::api::{Erasure, ErasurePlan, ErasureRequest};
 use super::sql::{self, NewErasure};
 use crate::bulk::{self, Control, Started};
-use crate::filter::{COUNTING, end_of_arrived};
+use crate::filter::{COUNT_TIMEOUT, end_of_arrived};
 use crate::numbered;
 use hookgate_api::confirmation::reason;
 use hookgate_api::{
@@ -51,7 +51,7 @@ pub async fn ask(
         return Ok(Started::Same(there));
     }
     drop(reading);
-    let Some(mut plan) = super::plan(operator, &scope, unfinished, COUNTING).await? else {
+    let Some(mut plan) = super::plan(operator, &scope, unfinished, COUNT_TIMEOUT).await? else {
         return Err(ApiError::invalid(
             "filter: it matches too many deliveries to count in 20 s; narrow it with after and before, or ask again \
              if a handler's `ordering_key` is new",
@@ -66,7 +66,7 @@ pub async fn ask(
     if asked.plan {
         if let Some(log) = &operator.receiving.logs.bucket {
             let counted = tokio::time::timeout(
-                COUNTING,
+                COUNT_TIMEOUT,
                 super::bucket_log::count(&operator.pool, log, &scope, &mut plan),
             );
             counted.await.map_err(|_| {

@@ -20,7 +20,7 @@ use uuid::Uuid;
 
 use super::api::{CatchUpRequest, CaughtUp};
 use crate::replay::job;
-use crate::{BATCHES, must_exist};
+use crate::{MAX_BATCHES_PER_CALL, must_exist};
 use hookgate_api::ApiError;
 use hookgate_config_history::missed;
 
@@ -165,7 +165,7 @@ pub(super) async fn catch_up(
         tx.commit().await?;
     }
 
-    for _ in (0..BATCHES).take_while(|_| !request.dismiss && !request.dry_run) {
+    for _ in (0..MAX_BATCHES_PER_CALL).take_while(|_| !request.dismiss && !request.dry_run) {
         let mut tx = begin(pool).await?;
         registry::lock_shared(&mut tx).await?;
         if registry::is_retired(&mut tx, handler).await? {

@@ -28,13 +28,13 @@ use uuid::Uuid;
 
 use super::api::Handover;
 use crate::replay::{facts, job, wants};
-use crate::{BATCHES, must_exist};
+use crate::{MAX_BATCHES_PER_CALL, must_exist};
 use hookgate_api::ApiError;
 use hookgate_config_history::missed;
 
 /// Jobs per transaction. The batch is smaller than for other commands, because moving a job also locks its delivery and
 /// inserts a new job.
-const BATCH: i64 = 100;
+const REDRIVE_BATCH_SIZE: i64 = 100;
 
 /// Moves the queued and dead jobs of one handler to another handler. Transaction: one per batch; the ended jobs, the
 /// new jobs and the audit record commit together.
@@ -67,19 +67,19 @@ pub(crate) async fn redrive(
         return Ok(done);
     }
     let mut after = MIN_JOB_KEY;
-    // `BATCHES` limits the batches per call, but only batches that moved a job count. Every call starts again at the
+    // `MAX_BATCHES_PER_CALL` limits the batches per call, but only batches that moved a job count. Every call starts again at the
     // first job. If all batches counted, the same unmovable jobs could use up the limit in every call, and later jobs
     // would never be reached.
     let mut batches = 0;
-    while batches < BATCHES {
-        let picked = pick(pool, &subscriptions, after, BATCH).await?;
+    while batches < MAX_BATCHES_PER_CALL {
+        let picked = pick(pool, &subscriptions, after, REDRIVE_BATCH_SIZE).await?;
         let Some(last) = picked.last() else {
             return Ok(done);
         };
         after = last.key();
         let mut tx = begin(pool).await?;
         registry::lock_shared(&mut tx).await?;
-        let whole = picked.len() as i64 == BATCH;
+        let whole = picked.len() as i64 == REDRIVE_BATCH_SIZE;
         let batch = RedriveStep { keys, from, to };
         let (moved, made) = batch.move_all(&mut tx, &picked).await?;
         if moved > 0 {

@@ -23,7 +23,7 @@ use hookgate_store::sql::retention::scope::Scope;
 use hookgate_store::sql::retention::{partitions, set_aside};
 
 /// How long one call goes on with further objects.
-const TURN: Duration = Duration::from_secs(10);
+const TIME_LIMIT_PER_CALL: Duration = Duration::from_secs(10);
 
 /// What an operator can do with an object that was set aside.
 #[derive(Debug, Clone, Copy)]
@@ -70,7 +70,7 @@ async fn act(
     let mut result = SetAsideResult::default();
     let began = Instant::now();
     for object in objects {
-        if began.elapsed() > TURN {
+        if began.elapsed() > TIME_LIMIT_PER_CALL {
             result.more = true;
             break;
         }
@@ -122,7 +122,7 @@ async fn discard(
 ) -> Result<Option<String>, ApiError> {
     let inspector = inspector(operator)?;
     let mut tx = begin(&operator.pool).await?;
-    legal_hold::keep_out(&mut tx).await?;
+    legal_hold::block_new_holds(&mut tx).await?;
     let mut is_held = false;
     let mut deliveries = Vec::new();
     match content {

@@ -107,7 +107,7 @@ impl RequestBody for CancelRequest {
 }
 
 /// The most jobs that one transaction cancels beyond its batch.
-pub const TOGETHER: usize = 10_000;
+pub const MAX_TAIL_JOBS: usize = 10_000;
 
 /// Jobs that are cancelled in one transaction. Those that have ended meanwhile are left out.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -133,7 +133,7 @@ pub struct NamedJob {
 
 impl RequestBody for CancelListRequest {
     const EXAMPLE: &'static str = r#"{"jobs": [{"delivery": "01998f6e-7a11-7c3e-9d0b-2f4c1a7be502", "event": 0, "run": 0, "handler": "billing"}]}"#;
-    const LARGEST: usize = hookgate_api::LARGEST_BULK_BODY;
+    const MAX_BYTES: usize = hookgate_api::MAX_BULK_BODY_BYTES;
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]

@@ -16,7 +16,7 @@ use super::JobFilter;
 use super::sql::{self, Dismissible};
 use crate::deliveries::api::DeliveryState;
 use crate::deliveries::{self, ByDelivery, Filter, Range};
-use crate::filter::{COUNTING, DeliveryFilter};
+use crate::filter::{COUNT_TIMEOUT, DeliveryFilter};
 use crate::must_exist;
 use hookgate_api::{ApiError, Operator, Page, bound, cursor};
 
@@ -28,9 +28,9 @@ pub(super) async fn select(
     filter: &DeliveryFilter,
     event: Option<i32>,
 ) -> Result<Vec<Dismissible>, ApiError> {
-    let deadline = Instant::now() + COUNTING;
+    let deadline = Instant::now() + COUNT_TIMEOUT;
     let handler = filter.handler.as_deref();
-    let search = Filter::of(&DeliveryFilter {
+    let search = Filter::parse(&DeliveryFilter {
         state: Some(DeliveryState::Dead),
         ..filter.clone()
     })?;
@@ -63,7 +63,7 @@ pub(super) async fn select(
         selected.extend(page.items);
 
         match page.next {
-            Some(next) => range.below = cursor::delivery(&next)?,
+            Some(next) => range.below = cursor::decode_delivery(&next)?,
             None => return Ok(selected),
         }
     }

@@ -21,8 +21,8 @@ use serde_json::{Value, json};
 use sqlx::PgPool;
 use uuid::Uuid;
 
-use crate::{BATCH, BATCHES, must_exist};
-use api::{CancelListRequest, CancelResult, NamedJob, TOGETHER};
+use crate::{MAX_BATCHES_PER_CALL, MAX_JOBS_PER_BATCH, must_exist};
+use api::{CancelListRequest, CancelResult, MAX_TAIL_JOBS, NamedJob};
 use hookgate_api::ApiError;
 
 /// Selects the jobs to cancel: those of a delivery, or all queued jobs of a handler, a source, a tenant, or a
@@ -64,7 +64,7 @@ pub(crate) async fn cancel(
     actor: &str,
 ) -> Result<CancelResult, ApiError> {
     let selection = select(pool, filter).await?;
-    let text = note(reason, actor);
+    let text = cancellation_text(reason, actor);
     let order = Cancellation {
         text: &text,
         actor,
@@ -78,7 +78,7 @@ pub(crate) async fn cancel(
     Ok(done)
 }
 
-fn note(reason: Option<&str>, actor: &str) -> String {
+fn cancellation_text(reason: Option<&str>, actor: &str) -> String {
     reason.map_or_else(
         || format!("cancelled by {actor}"),
         |reason| format!("cancelled by {actor}: {reason}"),
@@ -106,7 +106,7 @@ async fn cancel_list(
     );
     let summary = json!({"jobs": asked.jobs.len(), "delivery": delivery, "handler": handler, "running": asked.running});
     let order = Cancellation {
-        text: &note(reason, actor),
+        text: &cancellation_text(reason, actor),
         actor,
         asked: &summary,
         retired: None,
@@ -178,12 +178,21 @@ async fn pick(
 ) -> sqlx::Result<(Vec<Picked>, Option<JobKey>)> {
     let mut tx = begin(pool).await?;
     session::plan_by_index(&mut tx).await?;
-    let first = store::pick(&mut tx, selection, after, BATCH).await?;
-    let Some(last) = first.get(BATCH as usize - 1).map(|job| job.key) else {
+    let first = store::pick(&mut tx, selection, after, MAX_JOBS_PER_BATCH).await?;
+    let Some(last) = first
+        .get(MAX_JOBS_PER_BATCH as usize - 1)
+        .map(|job| job.key)
+    else {
         return Ok((first, None));
     };
-    let later = store::pick_in(&mut tx, selection, (&lanes(&first), last), TOGETHER as i64).await?;
-    Ok(if later.len() == TOGETHER {
+    let later = store::pick_in(
+        &mut tx,
+        selection,
+        (&lanes(&first), last),
+        MAX_TAIL_JOBS as i64,
+    )
+    .await?;
+    Ok(if later.len() == MAX_TAIL_JOBS {
         (later, Some(after))
     } else {
         ([first, later].concat(), Some(last))
@@ -206,7 +215,9 @@ pub(crate) async fn end(
 ) -> sqlx::Result<CancelResult> {
     let mut done = CancelResult::default();
     let (mut next, mut seen) = (Some(MIN_JOB_KEY), 0);
-    while let Some(after) = next.filter(|_| seen < BATCHES * BATCH as usize) {
+    while let Some(after) =
+        next.filter(|_| seen < MAX_BATCHES_PER_CALL * MAX_JOBS_PER_BATCH as usize)
+    {
         let (picked, rest) = pick(pool, selection, after).await?;
         let Some(ended) = end_together(pool, &picked, selection.running, order).await? else {
             return Ok(done);

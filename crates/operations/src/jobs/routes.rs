@@ -8,7 +8,7 @@ use sqlx::PgConnection;
 
 use super::api::{
     CancelListRequest, CancelRequest, CancelResult, DeadJob, DismissJobsRequest, DismissResult,
-    QueuedJob, QueuedState, TOGETHER,
+    MAX_TAIL_JOBS, QueuedJob, QueuedState,
 };
 use super::sql::{self, Filter};
 use super::{JobFilter, dismiss};
@@ -32,7 +32,7 @@ pub fn table(routes: Routes) -> Routes {
 }
 
 /// How many jobs a filtered search examines for one page.
-const EXAMINED: i64 = 5_000;
+const MAX_SCANNED_JOBS: i64 = 5_000;
 
 const LAST: JobKey = JobKey {
     delivery: uuid::Uuid::max(),
@@ -64,28 +64,28 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
     let limit = parameters.limit()?;
     let below = parameters
         .get("cursor")
-        .map(cursor::job)
+        .map(cursor::decode_job)
         .transpose()?
         .unwrap_or(LAST);
     let mut reading = operator.read().await?;
     let filter = filter(&mut reading, &parameters).await?;
-    // A filtered search scans at most `EXAMINED` rows. If the page is not full, the next page starts where the scan
+    // A filtered search scans at most `MAX_SCANNED_JOBS` rows. If the page is not full, the next page starts where the scan
     // ended.
     let (end, examined) = match filter.is_open() {
         true => (None, limit + 1),
         false => (
-            sql::nth_newest(&mut reading, below, EXAMINED, &filter).await?,
-            EXAMINED,
+            sql::nth_newest(&mut reading, below, MAX_SCANNED_JOBS, &filter).await?,
+            MAX_SCANNED_JOBS,
         ),
     };
     let items = sql::list(&mut reading, below, examined, &filter, limit + 1).await?;
-    let Page { items, next } = Page::cut(items, limit, |last| cursor::of_job(last.key()));
+    let Page { items, next } = Page::cut(items, limit, |last| cursor::encode_job(last.key()));
     drop(reading);
     let page = Page {
         items,
-        next: next.or(end.map(cursor::of_job)),
+        next: next.or(end.map(cursor::encode_job)),
     };
-    ByDelivery::of(&parameters)?
+    ByDelivery::from_parameters(&parameters)?
         .keep(&operator, page, |job| {
             (job.delivery, (&job.handler, job.event))
         })
@@ -98,7 +98,7 @@ async fn dead(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
     let limit = parameters.limit()?;
     let below = parameters
         .get("cursor")
-        .map(cursor::job)
+        .map(cursor::decode_job)
         .transpose()?
         .unwrap_or(LAST);
     let mut reading = operator.read().await?;
@@ -109,7 +109,7 @@ async fn dead(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
     );
     let items = sql::dead(&mut reading, &operator.data_keys, below, whose, limit + 1).await?;
     Ok(Json(Page::cut(items, limit, |last| {
-        cursor::of_job(last.key())
+        cursor::encode_job(last.key())
     })))
 }
 
@@ -219,9 +219,9 @@ async fn cancel_list(
     caller: Caller,
     Body(asked): Body<CancelListRequest>,
 ) -> JsonResult<CancelResult> {
-    if asked.jobs.len() > TOGETHER || asked.jobs.iter().any(|job| job.handler.contains('\0')) {
+    if asked.jobs.len() > MAX_TAIL_JOBS || asked.jobs.iter().any(|job| job.handler.contains('\0')) {
         return Err(ApiError::Invalid(format!(
-            "jobs: give at most {TOGETHER}, as GET /api/v1/jobs names them"
+            "jobs: give at most {MAX_TAIL_JOBS}, as GET /api/v1/jobs names them"
         )));
     }
     let done = super::cancel_list(

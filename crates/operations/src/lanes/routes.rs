@@ -24,7 +24,7 @@ pub fn table(routes: Routes) -> Routes {
 }
 
 /// How many lanes one page may examine.
-const EXAMINED: i64 = 5000;
+const MAX_SCANNED_LANES: i64 = 5000;
 const NO_LANE: &str = "there is no such lane; idle lanes are deleted after a while";
 
 const SEARCH: &[Parameter] = &[
@@ -58,23 +58,26 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
             }
         }),
     };
-    let after = parameters.get("cursor").map(cursor::lane).transpose()?;
+    let after = parameters
+        .get("cursor")
+        .map(cursor::decode_lane)
+        .transpose()?;
     let after = after.as_ref().map_or(&[][..], |lane| &lane[..]);
     let mut reading = operator.read().await?;
     let items = sql::list(
         &mut reading,
         &operator.data_keys,
         after,
-        EXAMINED,
+        MAX_SCANNED_LANES,
         &filter,
         limit + 1,
     )
     .await?;
-    let mut page = Page::cut(items, limit, |last| cursor::of_lane(&last.lane));
+    let mut page = Page::cut(items, limit, |last| cursor::encode_lane(&last.lane));
     if page.next.is_none() {
-        page.next = sql::nth(&mut reading, after, EXAMINED, &filter)
+        page.next = sql::nth(&mut reading, after, MAX_SCANNED_LANES, &filter)
             .await?
-            .map(|lane| cursor::of_lane(&lane));
+            .map(|lane| cursor::encode_lane(&lane));
     }
     Ok(Json(page))
 }

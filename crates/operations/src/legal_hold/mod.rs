@@ -12,7 +12,7 @@ use sqlx::PgPool;
 
 use crate::numbered;
 use api::LegalHold;
-pub use sql::{HoldCounts, counts, keep_out};
+pub use sql::{HoldCounts, block_new_holds, counts};
 
 /// Creates a legal hold. Transaction: the hold and its audit record commit together.
 async fn add(

@@ -25,7 +25,7 @@ pub fn table(routes: Routes) -> Routes {
 }
 
 /// The time limit for counting what a new hold protects.
-const COUNTING: Duration = Duration::from_secs(3);
+const COUNT_TIMEOUT: Duration = Duration::from_secs(3);
 
 async fn add(
     operator: OperatorState,
@@ -65,7 +65,7 @@ async fn add(
     )
     .await?;
     // The hold is active, so a failure to count must not fail the request.
-    let counted = erasure::plan(&operator, &scope, false, COUNTING)
+    let counted = erasure::plan(&operator, &scope, false, COUNT_TIMEOUT)
         .await
         .ok()
         .flatten();

@@ -38,13 +38,13 @@ pub struct HoldCounts {
 /// Takes a lock that blocks new legal holds until the transaction ends. A transaction that deletes content must take
 /// this lock before checking for holds. So once a hold has been created, no transaction can delete the content that it
 /// protects.
-pub async fn keep_out(conn: &mut PgConnection) -> sqlx::Result<()> {
+pub async fn block_new_holds(conn: &mut PgConnection) -> sqlx::Result<()> {
     sql!("select pg_advisory_xact_lock_shared(hashtext('hookgate.legal_holds'))")
         .run(conn)
         .await
 }
 
-/// Creates a legal hold. Waits for transactions that called [`keep_out`].
+/// Creates a legal hold. Waits for transactions that called [`block_new_holds`].
 pub(super) async fn insert(
     conn: &mut PgConnection,
     scope: &Scope,

@@ -26,7 +26,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use uuid::Uuid;
 
-use hookgate_api::openapi::Reads;
+use hookgate_api::openapi::DescribeRequest;
 use hookgate_api::{
     ApiError, Body, Json, JsonResult, Operator, OperatorState, Path, RequestBody, Role, Routes,
     masking,
@@ -43,18 +43,18 @@ pub fn table(routes: Routes) -> Routes {
 }
 
 /// The most jobs that a worker can claim in one request.
-const MOST: usize = 100;
+const MAX_JOBS_PER_CLAIM: usize = 100;
 /// The longest time that a claim waits for a job.
-const LONGEST_WAIT: Duration = Duration::from_secs(60);
+const MAX_WAIT: Duration = Duration::from_secs(60);
 /// The longest lease extension, and the longest retry delay, that a worker can request.
-const LONGEST_LEASE: Duration = Duration::from_secs(86_400);
+const MAX_LEASE: Duration = Duration::from_secs(86_400);
 /// The longest id of a claim, in bytes.
-const LONGEST_ID: usize = 200;
+const MAX_CLAIM_ID_BYTES: usize = 200;
 /// The most messages that one `ack` publishes.
-const MOST_MESSAGES: usize = 1000;
+const MAX_MESSAGES_PER_ACK: usize = 1000;
 /// The largest body of `ack` and `nack`, in bytes. It far exceeds what is stored, because a refused report leaves its
 /// job claimed, and the job then runs again.
-const LARGEST_REPORT: usize = 8 << 20;
+const MAX_REPORT_BYTES: usize = 8 << 20;
 
 /// How long a claim may wait for a job, and the connection on which it waits.
 pub(crate) struct Wait(Duration, ClientConnection);
@@ -64,13 +64,13 @@ impl<S: Sync> FromRequestParts<S> for Wait {
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
         Ok(Self(
-            preferred_wait(&parts.headers).min(LONGEST_WAIT),
+            preferred_wait(&parts.headers).min(MAX_WAIT),
             parts.extensions.remove().unwrap_or_default(),
         ))
     }
 }
 
-impl Reads for Wait {}
+impl DescribeRequest for Wait {}
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -140,7 +140,7 @@ struct JobObject {
 }
 
 impl ClaimedJob {
-    fn of(
+    fn new(
         operator: &Operator,
         ticket: Ticket,
         Pulled {
@@ -198,14 +198,14 @@ async fn claim(
     Wait(wait, line): Wait,
     Body(ClaimRequest { claim, max }): Body<ClaimRequest>,
 ) -> JsonResult<ClaimedJobs> {
-    if claim.is_empty() || claim.len() > LONGEST_ID || claim.chars().any(char::is_control) {
+    if claim.is_empty() || claim.len() > MAX_CLAIM_ID_BYTES || claim.chars().any(char::is_control) {
         return Err(ApiError::Invalid(format!(
-            "claim must be an id that this worker chose for this one claim, of at most {LONGEST_ID} bytes, such as a UUID"
+            "claim must be an id that this worker chose for this one claim, of at most {MAX_CLAIM_ID_BYTES} bytes, such as a UUID"
         )));
     }
-    if !(1..=MOST).contains(&max) {
+    if !(1..=MAX_JOBS_PER_CLAIM).contains(&max) {
         return Err(ApiError::Invalid(format!(
-            "max must be a whole number from 1 to {MOST}"
+            "max must be a whole number from 1 to {MAX_JOBS_PER_CLAIM}"
         )));
     }
     let given = worker(&operator)?
@@ -214,7 +214,7 @@ async fn claim(
     let jobs = given
         .jobs
         .into_iter()
-        .map(|(ticket, event)| ClaimedJob::of(&operator, ticket, event))
+        .map(|(ticket, event)| ClaimedJob::new(&operator, ticket, event))
         .collect();
     Ok(Json(ClaimedJobs {
         until: given.until.map(Stamp),
@@ -254,9 +254,9 @@ struct NewMessage {
 }
 
 fn drafts(messages: Vec<NewMessage>) -> Result<Vec<Draft>, ApiError> {
-    if messages.len() > MOST_MESSAGES {
+    if messages.len() > MAX_MESSAGES_PER_ACK {
         return Err(ApiError::Invalid(format!(
-            "publish may have {MOST_MESSAGES} messages: put more into each"
+            "publish may have {MAX_MESSAGES_PER_ACK} messages: put more into each"
         )));
     }
     let draft = |(
@@ -276,7 +276,7 @@ fn drafts(messages: Vec<NewMessage>) -> Result<Vec<Draft>, ApiError> {
 
 impl RequestBody for JobDone {
     const EXAMPLE: &'static str = r#"{"claim": "id", "job": "id"}"#;
-    const LARGEST: usize = LARGEST_REPORT;
+    const MAX_BYTES: usize = MAX_REPORT_BYTES;
 }
 
 async fn ack(
@@ -352,7 +352,7 @@ pub(crate) struct JobFailed {
 impl RequestBody for JobFailed {
     const EXAMPLE: &'static str =
         r#"{"claim": "id", "job": "id", "delay": "5m", "reason": "text"}"#;
-    const LARGEST: usize = LARGEST_REPORT;
+    const MAX_BYTES: usize = MAX_REPORT_BYTES;
 }
 
 /// Confirms that the job's result is stored, by this request or by an earlier one.
@@ -467,7 +467,7 @@ fn worker(operator: &Operator) -> Result<&Worker, ApiError> {
 fn length(name: &str, text: &str) -> Result<Duration, ApiError> {
     let length = parse_duration(text)
         .ok()
-        .filter(|length| !length.is_zero() && *length <= LONGEST_LEASE);
+        .filter(|length| !length.is_zero() && *length <= MAX_LEASE);
     length.ok_or_else(|| {
         ApiError::Invalid(format!(
             "{name} must be a duration of at most a day, such as \"10m\""

@@ -17,7 +17,7 @@ use super::api::{
 };
 use super::{search, sql};
 use crate::deliveries::{self, Range};
-use hookgate_api::confirmation::{UNCONFIRMED, is_confirmed};
+use hookgate_api::confirmation::{MAX_UNCONFIRMED_ITEMS, is_confirmed};
 use hookgate_api::{
     AFTER, ApiError, BEFORE, Body, CURSOR, Caller, Json, JsonResult, LIMIT, Operator,
     OperatorState, Page, Parameter, Parameters, Path, Role, Routes, SOURCE, Segment, TENANT, bound,
@@ -34,7 +34,7 @@ pub fn table(routes: Routes) -> Routes {
 }
 
 /// The maximum number of quarantined requests that one API call releases.
-const MOST: usize = 500;
+const MAX_RELEASES_PER_CALL: usize = 500;
 
 const SEARCH: &[Parameter] = &[
     SOURCE,
@@ -64,7 +64,7 @@ async fn recent(operator: OperatorState, parameters: Parameters) -> JsonResult<R
 async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<RefusalSummary>> {
     crate::filter::read_tenants(&operator, parameters.get("tenant")).await?;
     let limit = parameters.limit()?;
-    let range = Range::of(&parameters)?;
+    let range = Range::from_parameters(&parameters)?;
     let text = |name| parameters.get(name).map(str::to_owned);
     let filter = RefusalFilter {
         source: text("source"),
@@ -79,7 +79,7 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
     }
     let items = sql::list(&mut *operator.read().await?, range, &filter, limit + 1).await?;
     Ok(Json(Page::cut(items, limit, |last| {
-        cursor::of_delivery(last.id)
+        cursor::encode_delivery(last.id)
     })))
 }
 
@@ -169,7 +169,7 @@ async fn show(
         headers: &headers,
         body: &refusal.body,
     };
-    let body = deliveries::api::Body::of(&request, content_type, &refusal.provider);
+    let body = deliveries::api::Body::preview(&request, content_type, &refusal.provider);
     Ok(Json(KeptRefusal {
         method: refusal.method,
         target: masking::target(&refusal.target, provider.as_ref()),
@@ -198,10 +198,10 @@ impl ReleaseRequest {
             .filter
             .ids
             .as_ref()
-            .is_some_and(|ids| !(1..=MOST).contains(&ids.len()))
+            .is_some_and(|ids| !(1..=MAX_RELEASES_PER_CALL).contains(&ids.len()))
         {
             return Err(ApiError::Invalid(format!(
-                "filter.ids must have 1 to {MOST} ids"
+                "filter.ids must have 1 to {MAX_RELEASES_PER_CALL} ids"
             )));
         }
         Ok(self)
@@ -209,7 +209,7 @@ impl ReleaseRequest {
 }
 
 impl ReleasedItem {
-    fn of((id, released): (Uuid, release::Released)) -> Self {
+    fn new((id, released): (Uuid, release::Released)) -> Self {
         let (status, delivery, reason) = match released {
             release::Released::Recorded(recorded) => (
                 recorded.status.as_str().to_owned().into(),
@@ -248,7 +248,7 @@ async fn release(
     };
     if let Some(text) = &cursor {
         range.from = range.from.max(Uuid::from_u128(
-            cursor::delivery(text)?.as_u128().saturating_add(1),
+            cursor::decode_delivery(text)?.as_u128().saturating_add(1),
         ));
     }
     if !operator.receiving.is_on() {
@@ -268,13 +268,19 @@ async fn release(
     }
     if cursor.is_none() {
         let expected = sql::count(&mut reading, range, &filter).await?;
-        if expected > UNCONFIRMED && !is_confirmed(expected, count) {
+        if expected > MAX_UNCONFIRMED_ITEMS && !is_confirmed(expected, count) {
             return Err(ApiError::Conflict(format!(
                 "count: this releases {expected} requests; confirm it with \"count\": {expected} (--count {expected})"
             )));
         }
     }
-    let mut ids = sql::oldest(&mut reading, range, &filter, MOST as i64 + 1).await?;
+    let mut ids = sql::oldest(
+        &mut reading,
+        range,
+        &filter,
+        MAX_RELEASES_PER_CALL as i64 + 1,
+    )
+    .await?;
     drop(reading);
     if let Some(missing) = filter
         .ids
@@ -287,8 +293,8 @@ async fn release(
              was replaced by newer ones"
         )));
     }
-    let more = ids.len() > MOST;
-    ids.truncate(MOST);
+    let more = ids.len() > MAX_RELEASES_PER_CALL;
+    ids.truncate(MAX_RELEASES_PER_CALL);
     if ids.is_empty() {
         return Ok(Json(Released {
             released: 0,
@@ -309,8 +315,8 @@ async fn release(
     let last = results.last().map(|(id, _)| *id);
     let next = last
         .filter(|last| more || ids.last() != Some(last))
-        .map(cursor::of_delivery);
-    let items: Vec<ReleasedItem> = results.into_iter().map(ReleasedItem::of).collect();
+        .map(cursor::encode_delivery);
+    let items: Vec<ReleasedItem> = results.into_iter().map(ReleasedItem::new).collect();
     let refused = items.iter().filter(|item| item.reason.is_some()).count();
     Ok(Json(Released {
         released: items.len() - refused,

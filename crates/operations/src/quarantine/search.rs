@@ -12,9 +12,9 @@ use crate::deliveries::Range;
 use hookgate_api::{ApiError, Operator, Page, cursor, masking};
 
 /// The most requests that one page examines.
-const EXAMINED: i64 = 1_000;
+const MAX_SCANNED_REQUESTS: i64 = 1_000;
 /// The time limit for one page.
-const TIME: Duration = Duration::from_millis(500);
+const TIME_LIMIT: Duration = Duration::from_millis(500);
 
 /// Returns the newest matches. The page may be short although more requests match.
 pub(super) async fn page(
@@ -26,8 +26,8 @@ pub(super) async fn page(
 ) -> Result<Page<RefusalSummary>, ApiError> {
     let began = Instant::now();
     let mut reading = operator.read().await?;
-    let of_tenant = sql::of_tenant(&mut reading, text).await?;
-    let candidates = sql::list(&mut reading, range, filter, EXAMINED + 1).await?;
+    let of_tenant = sql::ids_for_tenant(&mut reading, text).await?;
+    let candidates = sql::list(&mut reading, range, filter, MAX_SCANNED_REQUESTS + 1).await?;
     let settings = operator.settings();
     let all = candidates.len();
     let mut items = Vec::new();
@@ -59,12 +59,13 @@ pub(super) async fn page(
         {
             items.push(summary);
         }
-        let is_full =
-            items.len() as i64 == limit || examined as i64 == EXAMINED || began.elapsed() > TIME;
+        let is_full = items.len() as i64 == limit
+            || examined as i64 == MAX_SCANNED_REQUESTS
+            || began.elapsed() > TIME_LIMIT;
         if is_full && examined < all {
             return Ok(Page {
                 items,
-                next: Some(cursor::of_delivery(id)),
+                next: Some(cursor::encode_delivery(id)),
             });
         }
     }

@@ -71,7 +71,10 @@ pub(super) async fn count(
 }
 
 /// The ids of the refused requests to this tenant's sources.
-pub(super) async fn of_tenant(conn: &mut PgConnection, tenant: &str) -> sqlx::Result<Vec<Uuid>> {
+pub(super) async fn ids_for_tenant(
+    conn: &mut PgConnection,
+    tenant: &str,
+) -> sqlx::Result<Vec<Uuid>> {
     let query = "select r.id from hookgate.sources s join hookgate.refusals r on r.source = s.id where s.tenant = $1";
     sql!(query, tenant).values(conn).await
 }

@@ -3,7 +3,7 @@
 use super::ReplayError;
 use super::api::{ReplayRequest, Replayed};
 use crate::archive::or_archived;
-use crate::deliveries::{NO_DELIVERY, Visible};
+use crate::deliveries::{NO_DELIVERY, VisibleDelivery};
 use hookgate_api::openapi::Accepted;
 use hookgate_api::{ApiError, Body, Caller, OperatorState, Role, Routes};
 
@@ -19,7 +19,7 @@ pub fn table(routes: Routes) -> Routes {
 async fn post_replay(
     operator: OperatorState,
     caller: Caller,
-    Visible(id): Visible,
+    VisibleDelivery(id): VisibleDelivery,
     Body(request): Body<ReplayRequest>,
 ) -> Result<Accepted<Replayed>, ApiError> {
     // Both can repeat an effect, or run a handler that was kept from the event. That is not for a customer to decide.

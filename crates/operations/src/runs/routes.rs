@@ -29,13 +29,13 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
     let limit = parameters.limit()?;
     let before = parameters
         .get("cursor")
-        .map(cursor::delivery)
+        .map(cursor::decode_delivery)
         .transpose()?
         .unwrap_or(Uuid::max());
     let mut reading = operator.read().await?;
     let items = sql::latest(&mut reading, before, limit + 1).await?;
     Ok(Json(Page::cut(items, limit, |last| {
-        cursor::of_delivery(last.id)
+        cursor::encode_delivery(last.id)
     })))
 }
 
@@ -47,12 +47,12 @@ async fn show(
     let limit = parameters.limit()?;
     let after = parameters
         .get("cursor")
-        .map(cursor::delivery)
+        .map(cursor::decode_delivery)
         .transpose()?
         .unwrap_or(Uuid::nil());
     let mut reading = operator.read().await?;
     let items = sql::calls(&mut reading, &task, after, limit + 1).await?;
     Ok(Json(Page::cut(items, limit, |last| {
-        cursor::of_delivery(last.id)
+        cursor::encode_delivery(last.id)
     })))
 }

@@ -8,26 +8,29 @@ use hookgate_store::sql::search::scan::{Order, Range};
 use sqlx::PgConnection;
 
 use super::api::{Handled, Received, Traffic};
-use super::sums::{self, Counted};
+use super::sums::{self, CountScope};
 use hookgate_api::cursor;
 
 /// The most deliveries that are counted one by one, between two hours with sums.
-const COUNTED: i64 = 10_000;
+const MAX_SCANNED_DELIVERIES: i64 = 10_000;
 /// The most stretches, of sums or of rows, on a page.
-const STRETCHES: usize = 7;
+const MAX_SEGMENTS: usize = 7;
 /// About the most intervals that a page takes from sums.
-const INTERVALS: u64 = 1_500;
+const MAX_INTERVALS: u64 = 1_500;
 
 /// What a request asks for.
 #[derive(Debug)]
-pub(super) struct Asked<'a> {
+pub(super) struct TrafficQuery<'a> {
     pub(super) range: Range,
     pub(super) step: Duration,
     pub(super) tenant: Option<&'a str>,
     pub(super) handler: Option<&'a str>,
 }
 
-pub(super) async fn count(conn: &mut PgConnection, asked: &Asked<'_>) -> sqlx::Result<Traffic> {
+pub(super) async fn count(
+    conn: &mut PgConnection,
+    asked: &TrafficQuery<'_>,
+) -> sqlx::Result<Traffic> {
     let (step_seconds, seconds) = (asked.step.as_secs(), asked.step.as_secs_f64());
     let prefilter = Prefilter::new(conn, lookup::SearchHint::None, None, asked.tenant).await?;
     // The sums know no tenants.
@@ -44,15 +47,15 @@ pub(super) async fn count(conn: &mut PgConnection, asked: &Asked<'_>) -> sqlx::R
         next: None,
     };
     let mut rest = asked.range;
-    let mut room = (INTERVALS * step_seconds / 3600).max(1) as usize;
-    for _ in 0..STRETCHES {
+    let mut room = (MAX_INTERVALS * step_seconds / 3600).max(1) as usize;
+    for _ in 0..MAX_SEGMENTS {
         let run = take_run(&mut hours, rest, room);
         let (counted, is_cut) = match (run.last(), run.first(), grain) {
             (Some(oldest), Some(newest), Some(grain)) => {
                 room -= run.len();
                 rest.last = oldest.range().after;
                 (
-                    Counted::Hours {
+                    CountScope::Hours {
                         first: oldest.first,
                         last: newest.first,
                         grain,
@@ -65,14 +68,19 @@ pub(super) async fn count(conn: &mut PgConnection, asked: &Asked<'_>) -> sqlx::R
                     after: hours.last().map_or(rest.after, |hour| hour.range().last),
                     ..rest
                 };
-                let mut window =
-                    lookup::window(conn, &prefilter, (gap, Order::NewestFirst), COUNTED).await?;
+                let mut window = lookup::window(
+                    conn,
+                    &prefilter,
+                    (gap, Order::NewestFirst),
+                    MAX_SCANNED_DELIVERIES,
+                )
+                .await?;
                 if let lookup::SearchHint::Term { text, .. } = &prefilter.hint {
                     window.keep_tenants(conn, text).await?;
                 }
                 rest.last = window.range.after;
                 let is_cut = window.end.is_some();
-                (Counted::Rows(window), is_cut)
+                (CountScope::Rows(window), is_cut)
             }
         };
         if asked.handler.is_none() {
@@ -93,7 +101,7 @@ pub(super) async fn count(conn: &mut PgConnection, asked: &Asked<'_>) -> sqlx::R
             ..rest
         }
         .far_end(Order::NewestFirst);
-        traffic.next = Some(cursor::of_delivery(below));
+        traffic.next = Some(cursor::encode_delivery(below));
     }
     merge(&mut traffic);
     Ok(traffic)

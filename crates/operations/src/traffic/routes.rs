@@ -8,7 +8,7 @@ use hookgate_store::sql::retention::partitions::stamped_at;
 use hookgate_store::sql::search::Stamp;
 
 use super::api::{Backlog, Traffic};
-use super::page::{self, Asked};
+use super::page::{self, TrafficQuery};
 use super::sql;
 use crate::deliveries::Range;
 use crate::deliveries::api::JobState;
@@ -25,10 +25,10 @@ pub fn table(routes: Routes) -> Routes {
 }
 
 /// The maximum number of unfinished jobs that are scanned, oldest first, to find each handler's oldest event.
-const EXAMINED: i64 = 5_000;
-const STEP: Duration = Duration::from_secs(60);
-const SHORTEST: Duration = Duration::from_secs(1);
-const LONGEST: Duration = Duration::from_secs(86_400);
+const MAX_SCANNED_JOBS: i64 = 5_000;
+const DEFAULT_STEP: Duration = Duration::from_secs(60);
+const MIN_STEP: Duration = Duration::from_secs(1);
+const MAX_STEP: Duration = Duration::from_secs(86_400);
 
 const SEARCH: &[Parameter] = &[
     AFTER,
@@ -47,9 +47,9 @@ const SEARCH: &[Parameter] = &[
 
 async fn show(operator: OperatorState, parameters: Parameters) -> JsonResult<Traffic> {
     crate::filter::read_tenants(&operator, parameters.get("tenant")).await?;
-    let asked = Asked {
+    let asked = TrafficQuery {
         step: step(parameters.get("step"))?,
-        range: Range::of(&parameters)?.scanned(),
+        range: Range::from_parameters(&parameters)?.scanned(),
         tenant: parameters.get("tenant"),
         handler: parameters.get("handler"),
     };
@@ -60,9 +60,9 @@ async fn show(operator: OperatorState, parameters: Parameters) -> JsonResult<Tra
 
 fn step(text: Option<&str>) -> Result<Duration, ApiError> {
     let step = text
-        .map_or(Ok(STEP), parse_duration)
+        .map_or(Ok(DEFAULT_STEP), parse_duration)
         .map_err(ApiError::Invalid)?;
-    if (SHORTEST..=LONGEST).contains(&step) && step.subsec_nanos() == 0 {
+    if (MIN_STEP..=MAX_STEP).contains(&step) && step.subsec_nanos() == 0 {
         return Ok(step);
     }
     Err(ApiError::invalid(
@@ -82,7 +82,7 @@ async fn backlog(operator: OperatorState) -> JsonResult<Page<Backlog>> {
         entry.failing += row.failing;
         entry.jobs.insert(row.state.into(), row.jobs);
     }
-    for (handler, delivery) in sql::oldest(&mut reading, EXAMINED).await? {
+    for (handler, delivery) in sql::oldest(&mut reading, MAX_SCANNED_JOBS).await? {
         found.entry(handler).or_default().oldest_received_at = stamped_at(delivery).map(Stamp);
     }
     for (handler, dead, cancelled) in sql::dead(&mut reading).await? {
@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn a_step_is_between_a_second_and_a_day() {
-        assert_eq!(step(None).ok(), Some(STEP));
+        assert_eq!(step(None).ok(), Some(DEFAULT_STEP));
         assert_eq!(step(Some("15m")).ok(), Some(Duration::from_secs(900)));
         for bad in ["0s", "1500ms", "2d", "hourly"] {
             assert!(step(Some(bad)).is_err(), "{bad}");

@@ -22,7 +22,7 @@ pub(super) fn grain(step: u64) -> Option<i32> {
 
 /// What to count.
 #[derive(Debug)]
-pub(super) enum Counted {
+pub(super) enum CountScope {
     Rows(Window),
     /// Consecutive hours, each named by its first id, in intervals of this grain.
     Hours {
@@ -76,7 +76,7 @@ fn handled_in(window: &Window) -> String {
 /// Counts deliveries by source and by intervals that are `seconds` long. Endpoints count as their template.
 pub(super) async fn received(
     conn: &mut PgConnection,
-    counted: &Counted,
+    counted: &CountScope,
     seconds: f64,
 ) -> sqlx::Result<Vec<Received>> {
     let query = |rows: &str| {
@@ -91,12 +91,12 @@ pub(super) async fn received(
         ))
     };
     match counted {
-        Counted::Rows(window) => {
+        CountScope::Rows(window) => {
             sql!(query(&received_in(window)), window, seconds)
                 .all(conn)
                 .await
         }
-        Counted::Hours { first, last, grain } => {
+        CountScope::Hours { first, last, grain } => {
             let rows = format!("select * from hookgate.received_sums where {OF_HOURS}");
             sql!(query(&rows), first, last, grain, seconds)
                 .all(conn)
@@ -111,7 +111,7 @@ const OF_HOURS: &str = "hour between $1 and $2 and grain = $3";
 /// Counts attempts by handler and by intervals that are `seconds` long, of one handler or of all.
 pub(super) async fn handled(
     conn: &mut PgConnection,
-    counted: &Counted,
+    counted: &CountScope,
     seconds: f64,
     handler: Option<&str>,
 ) -> sqlx::Result<Vec<Handled>> {
@@ -128,12 +128,12 @@ pub(super) async fn handled(
         ))
     };
     match counted {
-        Counted::Rows(window) => {
+        CountScope::Rows(window) => {
             sql!(query(&handled_in(window)), window, seconds, handler)
                 .all(conn)
                 .await
         }
-        Counted::Hours { first, last, grain } => {
+        CountScope::Hours { first, last, grain } => {
             let rows = format!("select * from hookgate.handled_sums where {OF_HOURS}");
             sql!(query(&rows), first, last, grain, seconds, handler)
                 .all(conn)

@@ -8,7 +8,7 @@ use serde_json::Value;
 const SKEW: f64 = 120.0;
 
 /// What a token must say.
-pub(super) struct Expected<'a> {
+pub(super) struct ExpectedClaims<'a> {
     pub(super) issuer: &'a str,
     pub(super) client: &'a str,
     pub(super) nonce: &'a str,
@@ -20,7 +20,7 @@ pub(super) struct Expected<'a> {
 pub(super) fn verify(
     token: &str,
     keys: &Value,
-    expected: &Expected<'_>,
+    expected: &ExpectedClaims<'_>,
 ) -> Result<Value, &'static str> {
     let token = Token::parse_padded(token)
         .ok_or("is not a signed JWT: turn off the encryption of ID tokens at the provider")?;
@@ -36,8 +36,8 @@ pub(super) fn verify(
     Ok(claims)
 }
 
-fn check(claims: &Value, expected: &Expected<'_>) -> Result<(), &'static str> {
-    let Expected {
+fn check(claims: &Value, expected: &ExpectedClaims<'_>) -> Result<(), &'static str> {
+    let ExpectedClaims {
         issuer,
         client,
         nonce,

@@ -23,22 +23,22 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::cookie::Signed;
+use super::cookie::VerifiedCookie;
 use super::people::{Person, SignIn};
 use crate::ApiError;
 use crate::login::sql::Login;
-use id_token::Expected;
+use id_token::ExpectedClaims;
 use provider::Provider;
 
 /// How long a person has at the provider.
-const TO_SIGN_IN: Duration = Duration::from_secs(15 * 60);
+const SIGN_IN_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 /// The most bytes of a session before it is sealed. Browsers keep cookies of 4,096 bytes (RFC 6265 section 6.1).
-const LARGEST_SESSION: usize = 2800;
+const MAX_SESSION_BYTES: usize = 2800;
 /// A session keeps its ID token only up to this size. That leaves room for the response's other headers in a proxy's
 /// buffer of 4 kB.
-const LARGEST_WITH_TOKEN: usize = 2200;
+const MAX_SESSION_BYTES_WITH_TOKEN: usize = 2200;
 /// The most bytes of a link with an ID token. Servers should take that many (RFC 9110 section 4.1).
-const LONGEST_LINK: usize = 8000;
+const MAX_LINK_BYTES: usize = 8000;
 
 #[derive(Debug)]
 pub(super) struct Oidc {
@@ -48,7 +48,7 @@ pub(super) struct Oidc {
 
 /// A sign-in that has begun.
 #[derive(Serialize, Deserialize)]
-struct Begun {
+struct PendingSignIn {
     state: String,
     nonce: String,
     verifier: String,
@@ -85,8 +85,8 @@ impl Oidc {
     async fn begin(&self) -> Result<(Url, String), ApiError> {
         let settings = self.settings();
         let mut url = self.provider.endpoints().await?.authorization.clone();
-        let end = Utc::now().timestamp() + TO_SIGN_IN.as_secs() as i64;
-        let begun = Begun {
+        let end = Utc::now().timestamp() + SIGN_IN_TIMEOUT.as_secs() as i64;
+        let begun = PendingSignIn {
             state: random(),
             nonce: random(),
             verifier: random(),
@@ -124,7 +124,7 @@ impl Oidc {
     async fn finish(
         &self,
         sign_in: &SignIn,
-        begun: &Begun,
+        begun: &PendingSignIn,
         code: &str,
         iss: Option<&str>,
     ) -> Result<(Session, Option<String>), ApiError> {
@@ -147,7 +147,7 @@ impl Oidc {
             .ok_or_else(|| refused("the provider's answer has no ID token"))?;
         let keys = self.provider.keys(&at).await?;
         let now = Utc::now().timestamp();
-        let expected = Expected {
+        let expected = ExpectedClaims {
             issuer,
             client: client_id.expose(),
             nonce: &begun.nonce,
@@ -195,16 +195,23 @@ impl Oidc {
             .groups
             .extend(groups.into_iter().take_while(|group| {
                 size += json_size(group) + 1;
-                size <= LARGEST_SESSION
+                size <= MAX_SESSION_BYTES
             }));
-        if size + json_size(&hinted) - json_size(&session.logout_url) <= LARGEST_WITH_TOKEN {
+        if size + json_size(&hinted) - json_size(&session.logout_url)
+            <= MAX_SESSION_BYTES_WITH_TOKEN
+        {
             session.logout_url.clone_from(&hinted);
         }
         Ok((session, hinted))
     }
 
     /// The session that a cookie holds, unless it has expired or its person has no role any more.
-    pub(super) fn session(&self, sign_in: &SignIn, cookie: &str, now: i64) -> Option<Signed> {
+    pub(super) fn session(
+        &self,
+        sign_in: &SignIn,
+        cookie: &str,
+        now: i64,
+    ) -> Option<VerifiedCookie> {
         let Session {
             csrf,
             subject,
@@ -227,7 +234,7 @@ impl Oidc {
             .caller(&Person { name, groups }, "the session")
             .ok()?;
         caller.csrf = Some(csrf);
-        Some(Signed {
+        Some(VerifiedCookie {
             login,
             caller,
             logout_url,
@@ -279,7 +286,7 @@ fn logout_links(mut url: Url, client: &str, token: &str) -> (String, String) {
     url.query_pairs_mut().append_pair("client_id", client);
     let plain = url.to_string();
     url.query_pairs_mut().append_pair("id_token_hint", token);
-    let hinted = if url.as_str().len() <= LONGEST_LINK {
+    let hinted = if url.as_str().len() <= MAX_LINK_BYTES {
         String::from(url)
     } else {
         plain.clone()

@@ -22,12 +22,12 @@ use crate::ApiError;
 
 /// The time limit for a request with its answer.
 const TIMEOUT: Duration = Duration::from_secs(10);
-const LONGEST_ANSWER: usize = 1 << 20;
+const MAX_RESPONSE_BYTES: usize = 1 << 20;
 /// Anybody can begin a sign-in. So the provider's description is kept for a while, and so is a failure to get it.
-const DESCRIPTION_KEPT: Duration = Duration::from_secs(300);
-const FAILURE_KEPT: Duration = Duration::from_secs(1);
+const DISCOVERY_TTL: Duration = Duration::from_secs(300);
+const DISCOVERY_FAILURE_TTL: Duration = Duration::from_secs(1);
 /// The most requests to the provider at a time.
-const AT_ONCE: usize = 8;
+const MAX_CONCURRENT_REQUESTS: usize = 8;
 
 const WORDING: Wording = Wording {
     url: "operator.oidc.issuer",
@@ -52,22 +52,22 @@ pub(super) struct Endpoints {
 
 /// Why the provider gave no usable answer. Strangers may read it, so the details of a connection are only in the log.
 #[derive(Debug, Clone)]
-pub(super) struct Fault(String);
+pub(super) struct ProviderError(String);
 
-impl From<Fault> for ApiError {
-    fn from(Fault(why): Fault) -> Self {
+impl From<ProviderError> for ApiError {
+    fn from(ProviderError(why): ProviderError) -> Self {
         Self::NotSignedIn(why)
     }
 }
 
-type Described = Result<Arc<Endpoints>, Fault>;
+type CachedDiscovery = Result<Arc<Endpoints>, ProviderError>;
 
 pub(super) struct Provider {
     pub(super) settings: OidcSettings,
     allow: Vec<Network>,
     dialer: Arc<Dialer>,
     /// With the time until which it is used.
-    described: Mutex<Option<(Described, Instant)>>,
+    described: Mutex<Option<(CachedDiscovery, Instant)>>,
     requests: Semaphore,
 }
 
@@ -88,37 +88,37 @@ impl Provider {
             allow: outbound.allow.clone(),
             dialer,
             described: Mutex::default(),
-            requests: Semaphore::new(AT_ONCE),
+            requests: Semaphore::new(MAX_CONCURRENT_REQUESTS),
         }
     }
 
-    pub(super) async fn endpoints(&self) -> Described {
+    pub(super) async fn endpoints(&self) -> CachedDiscovery {
         let mut kept = self.described.lock().await;
         if let Some((described, _)) = kept.as_ref().filter(|(_, until)| Instant::now() < *until) {
             return described.clone();
         }
         let described = self.discover().await.map(Arc::new);
         let time = if described.is_ok() {
-            DESCRIPTION_KEPT
+            DISCOVERY_TTL
         } else {
-            FAILURE_KEPT
+            DISCOVERY_FAILURE_TTL
         };
         *kept = Some((described.clone(), Instant::now() + time));
         described
     }
 
-    async fn discover(&self) -> Result<Endpoints, Fault> {
+    async fn discover(&self) -> Result<Endpoints, ProviderError> {
         let issuer = self.settings.issuer.as_str();
         let url = format!(
             "{}/.well-known/openid-configuration",
             issuer.trim_end_matches('/')
         );
         let url = Url::parse(&url)
-            .map_err(|_| Fault("`operator.oidc.issuer` is not a URL".to_owned()))?;
-        let found = self.ask("description", &url, None, None).await?;
+            .map_err(|_| ProviderError("`operator.oidc.issuer` is not a URL".to_owned()))?;
+        let found = self.request("description", &url, None, None).await?;
         if found["issuer"] != issuer {
             let named = Echoes::default().quote(found["issuer"].to_string().as_bytes());
-            return Err(Fault(format!(
+            return Err(ProviderError(format!(
                 "the provider calls itself {named}, and `operator.oidc.issuer` must be exactly that"
             )));
         }
@@ -129,7 +129,7 @@ impl Provider {
         let optional = |name: &str| Url::parse(found[name].as_str()?).ok().filter(is_usable);
         let required = |name: &str| {
             optional(name).ok_or_else(|| {
-                Fault(format!(
+                ProviderError(format!(
                     "the provider's description has no https URL as `{name}`"
                 ))
             })
@@ -150,7 +150,7 @@ impl Provider {
         at: &Endpoints,
         code: &str,
         verifier: &str,
-    ) -> Result<Value, Fault> {
+    ) -> Result<Value, ProviderError> {
         let OidcSettings {
             client_id,
             client_secret,
@@ -187,13 +187,13 @@ impl Provider {
             .map(|(name, value)| format!("{name}={}", encoded(value)))
             .collect::<Vec<_>>()
             .join("&");
-        self.ask("token endpoint", &at.token, basic, Some(form))
+        self.request("token endpoint", &at.token, basic, Some(form))
             .await
     }
 
     /// The signing keys. Each sign-in fetches them anew, so a new key works at once, and a withdrawn one no longer.
-    pub(super) async fn keys(&self, at: &Endpoints) -> Result<Value, Fault> {
-        self.ask("key set", &at.keys, None, None).await
+    pub(super) async fn keys(&self, at: &Endpoints) -> Result<Value, ProviderError> {
+        self.request("key set", &at.keys, None, None).await
     }
 
     /// <https://openid.net/specs/openid-connect-core-1_0.html#UserInfo>. `None` if there is no way to ask.
@@ -201,23 +201,23 @@ impl Provider {
         &self,
         at: &Endpoints,
         tokens: &Value,
-    ) -> Result<Option<Value>, Fault> {
+    ) -> Result<Option<Value>, ProviderError> {
         let Some((url, token)) = at.userinfo.as_ref().zip(tokens["access_token"].as_str()) else {
             return Ok(None);
         };
-        self.ask("userinfo", url, Some(format!("Bearer {token}")), None)
+        self.request("userinfo", url, Some(format!("Bearer {token}")), None)
             .await
             .map(Some)
     }
 
     /// Gets a JSON object, or posts `form` for one. `what` names the endpoint in errors.
-    async fn ask(
+    async fn request(
         &self,
         what: &str,
         url: &Url,
         login: Option<String>,
         form: Option<String>,
-    ) -> Result<Value, Fault> {
+    ) -> Result<Value, ProviderError> {
         let mut headers = HeaderMap::from_iter([
             (header::ACCEPT, HeaderValue::from_static("application/json")),
             (header::USER_AGENT, USER_AGENT),
@@ -264,7 +264,7 @@ impl Provider {
             let body = form.unwrap_or_default().into();
             // A broken answer, which is quoted after these words, may hold a token.
             let answer = service
-                .exchange((method, url), headers, body, &echoes, LONGEST_ANSWER)
+                .exchange((method, url), headers, body, &echoes, MAX_RESPONSE_BYTES)
                 .await;
             answer.map_err(|failure| {
                 failure
@@ -280,7 +280,7 @@ impl Provider {
             .unwrap_or_else(|_| Err("no answer in time".to_owned()));
         let answer = answer.map_err(|error| {
             tracing::warn!(endpoint = what, error, "sign_in.provider_unreachable");
-            Fault(format!(
+            ProviderError(format!(
                 "the provider's {what} can't be reached: the log line 'sign_in.provider_unreachable' has the cause"
             ))
         })?;
@@ -297,7 +297,7 @@ impl Provider {
             }
             None => " without JSON".to_owned(),
         };
-        Err(Fault(format!(
+        Err(ProviderError(format!(
             "the provider's {what} answered {status}{why}"
         )))
     }

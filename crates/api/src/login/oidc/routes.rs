@@ -14,16 +14,16 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use subtle::ConstantTimeEq;
 
-use super::{Begun, Oidc, TO_SIGN_IN, refused};
+use super::{Oidc, PendingSignIn, SIGN_IN_TIMEOUT, refused};
 use crate::login::{COOKIE, Logouts, Session, SignIn, cookie};
 use crate::{ApiError, Body, OperatorState, RequestBody, auth};
 
 /// The cookie of the sign-ins that have begun, the newest first, with dots between them.
-const BEGUN: &str = "hookgate_sign_in";
+const PENDING_COOKIE: &str = "hookgate_sign_in";
 /// How many tabs of a browser can sign in at a time.
-const TABS: usize = 5;
+const MAX_PENDING_SIGN_INS: usize = 5;
 /// How long a sign-in waits for the database.
-const WAIT: Duration = Duration::from_secs(5);
+const DATABASE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The sign-in page to which the browser should go.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -56,10 +56,12 @@ fn oidc<'s>(sign_in: &'s SignIn, headers: &HeaderMap) -> Result<&'s Oidc, ApiErr
 }
 
 /// The sign-ins that this browser has begun and may still finish, each with its sealed text.
-fn pending<'h>(oidc: &Oidc, headers: &'h HeaderMap) -> Vec<(&'h str, Begun)> {
+fn pending<'h>(oidc: &Oidc, headers: &'h HeaderMap) -> Vec<(&'h str, PendingSignIn)> {
     let now = Utc::now().timestamp();
-    let sealed = cookie::values(headers, BEGUN).flat_map(|value| value.split('.').take(TABS));
-    let opened = sealed.filter_map(|text| Some((text, oidc.open::<Begun>("sign-in", text)?)));
+    let sealed = cookie::values(headers, PENDING_COOKIE)
+        .flat_map(|value| value.split('.').take(MAX_PENDING_SIGN_INS));
+    let opened =
+        sealed.filter_map(|text| Some((text, oidc.open::<PendingSignIn>("sign-in", text)?)));
     opened.filter(|(_, begun)| begun.end > now).collect()
 }
 
@@ -67,11 +69,11 @@ fn pending_cookie(sealed: &[&str], headers: &HeaderMap) -> Result<HeaderValue, A
     let age = if sealed.is_empty() {
         Duration::ZERO
     } else {
-        TO_SIGN_IN
+        SIGN_IN_TIMEOUT
     };
     cookie::set(
-        BEGUN,
-        &sealed[..sealed.len().min(TABS)].join("."),
+        PENDING_COOKIE,
+        &sealed[..sealed.len().min(MAX_PENDING_SIGN_INS)].join("."),
         age,
         headers,
     )
@@ -128,7 +130,7 @@ pub async fn finish(
     let noted = query(&operator.pool, async |conn| {
         audit(conn, name, "session.start", subject, &detail).await
     });
-    with_timeout(WAIT, noted).await?;
+    with_timeout(DATABASE_TIMEOUT, noted).await?;
     logouts.opened(&signed.login);
     let others: Vec<&str> = open.into_iter().map(|(text, _)| text).collect();
     let cookies = [
@@ -136,5 +138,5 @@ pub async fn finish(
         pending_cookie(&others, &headers)?,
     ];
     let cookies = AppendHeaders(cookies.map(|cookie| (header::SET_COOKIE, cookie)));
-    Ok((cookies, Json(Session::of(signed.caller, logout_url))))
+    Ok((cookies, Json(Session::new(signed.caller, logout_url))))
 }

@@ -17,7 +17,7 @@ use hookgate_api::Page;
 use hookgate_operations::deliveries::api::{Body, Delivery, DeliverySummary};
 
 /// How many deliveries are read at once.
-const TOGETHER: usize = 4;
+const CONCURRENT_REQUESTS: usize = 4;
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -93,7 +93,7 @@ async fn write_records(
         let ids = page.items.iter().map(|item| item.id);
         let mut records = stream::iter(ids)
             .map(|id| record(client, id, separator))
-            .buffered(TOGETHER);
+            .buffered(CONCURRENT_REQUESTS);
         while let Some(delivery) = records.next().await {
             writeln!(out, "{}", delivery?).map_err(unwritten)?;
             count += 1;

@@ -146,7 +146,7 @@ async fn list(screen: Screen, client: &Client, args: &List) -> Result<Exit, Fail
 }
 
 pub(crate) fn table(items: &[ApiResponse<DeliverySummary>]) -> Table {
-    Columns::of(items)
+    Columns::new(items)
         .column("DELIVERY", |item| text(&item.id))
         .column("RECEIVED", |item| time(item.received_at))
         .column("SOURCE", |item| text(&item.source))
@@ -309,7 +309,7 @@ fn marks(job: &Job) -> String {
 }
 
 fn jobs(jobs: &[Job], is_batch: bool) -> Table {
-    Columns::of(jobs)
+    Columns::new(jobs)
         .column("HANDLER", |job| text(&job.handler))
         .column_if(is_batch, "EVENT", |job| text(&job.event))
         .column("RUN", |job| text(&job.run))
@@ -327,7 +327,7 @@ fn jobs(jobs: &[Job], is_batch: bool) -> Table {
 }
 
 fn attempts(attempts: &[Attempt], is_batch: bool) -> Table {
-    Columns::of(attempts)
+    Columns::new(attempts)
         .column("HANDLER", |attempt| text(&attempt.handler))
         .column_if(is_batch, "EVENT", |attempt| text(&attempt.event))
         .column("RUN", |attempt| text(&attempt.run))

@@ -14,9 +14,10 @@ use crate::format::text;
 use crate::{Client, Exit, Failure, Screen, print_stderr};
 use file::{Listing, Row};
 use hookgate_admin::endpoints::api::{
-    Effect, EndpointOutcome, EndpointShown, EndpointsChanged, EndpointsRequest, MOST_AT_ONCE,
+    Effect, EndpointOutcome, EndpointShown, EndpointsChanged, EndpointsRequest,
+    MAX_ENDPOINTS_PER_REQUEST,
 };
-use hookgate_api::LARGEST_BULK_BODY;
+use hookgate_api::MAX_BULK_BODY_BYTES;
 
 /// By the number of the line or item.
 type Outcomes = BTreeMap<usize, EndpointOutcome>;
@@ -98,8 +99,8 @@ async fn send(client: &Client, rows: Vec<Row>, outcomes: &mut Outcomes) -> Resul
         let mut numbers = Vec::new();
         let mut endpoints = Vec::new();
         let mut bytes = 0;
-        while endpoints.len() < MOST_AT_ONCE
-            && bytes < LARGEST_BULK_BODY / 2
+        while endpoints.len() < MAX_ENDPOINTS_PER_REQUEST
+            && bytes < MAX_BULK_BODY_BYTES / 2
             && let Some((number, row)) = rows.next()
         {
             match row {

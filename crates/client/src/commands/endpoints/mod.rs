@@ -267,7 +267,7 @@ fn bytes(file: &Path) -> Result<Vec<u8>, Failure> {
 }
 
 fn table(endpoints: &[ApiResponse<EndpointShown>]) -> Table {
-    Columns::of(endpoints)
+    Columns::new(endpoints)
         .column("ENDPOINT", |one| text(&one.name))
         .column("TENANT", |one| text(&one.tenant))
         .column("STATE", |one| text(&one.state))

@@ -83,7 +83,7 @@ impl Arriving {
     }
 
     /// Prints a note for a source or tenant that the gateway does not know.
-    pub async fn note_names(&self, client: &Client, is_json: bool) {
+    pub async fn warn_about_names(&self, client: &Client, is_json: bool) {
         let given = |option: &str| match option {
             "source" => self.source.as_deref(),
             "tenant" => self.tenant.as_deref(),

@@ -148,7 +148,7 @@ async fn recent(screen: Screen, client: &Client, limit: u32) -> Result<Exit, Fai
 }
 
 fn paths_table(paths: &[MisdirectedPath]) -> Table {
-    Columns::of(paths)
+    Columns::new(paths)
         .column("PATH", |one| text(&one.path))
         .column("MEANT FOR", |one| text(&one.sources.join(" or ")))
         .column("SIGNATURE", |one| {
@@ -214,7 +214,7 @@ async fn list(screen: Screen, client: &Client, args: &List) -> Result<Exit, Fail
 }
 
 pub(crate) fn kept_table(items: &[ApiResponse<RefusalSummary>]) -> Table {
-    Columns::of(items)
+    Columns::new(items)
         .column("REFUSAL", |item| text(&item.id))
         .column("REFUSED", |item| time(item.at))
         .column("SOURCE", |item| text(&item.source))

@@ -24,11 +24,11 @@ use hookgate_api::Page;
 use words::second;
 
 /// How often a repair's progress is read.
-const POLL: Duration = Duration::from_millis(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// How long the command waits for a gateway to take work that is due.
-const UNTAKEN: Duration = Duration::from_secs(60);
+const PICKUP_TIMEOUT: Duration = Duration::from_secs(60);
 /// How many events are listed without `--all`.
-const FIRST: usize = 20;
+const DEFAULT_EVENT_LIMIT: usize = 20;
 
 /// Recover missed events from the provider, or show each source's reconciliation status
 #[derive(Debug, clap::Parser)]
@@ -188,8 +188,8 @@ impl Run for Start {
             "Repair {id} continues in the gateway if this command exits."
         ));
         let ended = follow(screen, client, id).await?;
-        show(screen, client, &ended, FIRST).await?;
-        if let Some(state) = state_of(client, &ended.repair.source).await? {
+        show(screen, client, &ended, DEFAULT_EVENT_LIMIT).await?;
+        if let Some(state) = fetch_state(client, &ended.repair.source).await? {
             screen.line(format!("{source}: {}.", words::summary(&state, Utc::now())));
             for gap in state.gaps.iter().filter(|gap| gap.in_doubt) {
                 screen.line(format!(
@@ -229,7 +229,7 @@ impl Run for Start {
 
 impl Command {
     async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
-        let most = |all: bool| if all { usize::MAX } else { FIRST };
+        let most = |all: bool| if all { usize::MAX } else { DEFAULT_EVENT_LIMIT };
         match self {
             Self::List { source } => {
                 let page = client
@@ -305,7 +305,7 @@ pub(crate) async fn first_sources(
     }
 }
 
-async fn state_of(
+async fn fetch_state(
     client: &Client,
     source: &str,
 ) -> Result<Option<ApiResponse<Completeness>>, Failure> {
@@ -352,7 +352,7 @@ async fn follow(
     let mut told = None;
     let mut taken_at = Instant::now();
     loop {
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         let detail = client
             .get::<RepairDetail>(&format!("repairs/{id}"), &[])
             .await?;
@@ -360,13 +360,13 @@ async fn follow(
         if detail.repair.ended_at.is_some() {
             return Ok(detail);
         }
-        let state = state_of(client, &detail.repair.source).await?;
+        let state = fetch_state(client, &detail.repair.source).await?;
         if state
             .as_ref()
             .is_some_and(|state| state.due_since.is_none())
         {
             taken_at = Instant::now();
-        } else if taken_at.elapsed() > UNTAKEN {
+        } else if taken_at.elapsed() > PICKUP_TIMEOUT {
             let advice = format!(
                 "start a process that has the role `ingest` and the source's `repair`, or run `hookgate repair cancel {id}`"
             );
@@ -402,7 +402,7 @@ async fn show(
         screen.line("");
     }
     if next.is_some() {
-        let types = Columns::of(types).column("TYPE", |one| text(&one.event_type));
+        let types = Columns::new(types).column("TYPE", |one| text(&one.event_type));
         screen.table(&types.column("MISSING", |one| text(&one.events)).table());
         screen.line(format!(
             "\n`hookgate repair show {} --all` lists every event.",
@@ -417,7 +417,7 @@ async fn show(
 }
 
 fn events(items: &[ApiResponse<MissingEvent>]) -> Table {
-    Columns::of(items)
+    Columns::new(items)
         .column("EVENT", |event| text(&event.event_id))
         .column("TYPE", |event| text(&event.event_type))
         .column("HAPPENED AT", |event| second(event.happened_at))
@@ -431,7 +431,7 @@ fn events(items: &[ApiResponse<MissingEvent>]) -> Table {
 }
 
 fn repairs(items: &[Repair]) -> Table {
-    Columns::of(items)
+    Columns::new(items)
         .column("REPAIR", |repair| text(&repair.id))
         .column("SOURCE", |repair| text(&repair.source))
         .column("STATE", |repair| text(&repair.state))

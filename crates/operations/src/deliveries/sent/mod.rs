@@ -17,7 +17,7 @@ use api::{Sent, SentList, SentMessage, SentState};
 use hookgate_api::{
     ApiError, HANDLER, Json, JsonResult, Operator, OperatorState, Parameter, Parameters, Path,
 };
-use sql::{Alike, Selection};
+use sql::{AttemptGroup, Selection};
 
 pub(super) const PARAMETERS: &[Parameter] = &[
     HANDLER,
@@ -26,8 +26,8 @@ pub(super) const PARAMETERS: &[Parameter] = &[
 ];
 
 /// The most items of one response, and the time after which it gets no further one.
-const ITEMS: usize = 50;
-const TIME: Duration = Duration::from_secs(3);
+const MAX_ITEMS: usize = 50;
+const TIME_LIMIT: Duration = Duration::from_secs(3);
 
 /// Limits the processors and the memory that operators' scripts take from deliveries.
 static RERUNS: Semaphore = Semaphore::const_new(2);
@@ -57,16 +57,16 @@ async fn list(
     let began = Instant::now();
     super::must_exist(&mut reading, id).await?;
     let is_erased = deliveries::erased_at(&mut reading, id).await?.is_some();
-    let all = sql::alike(&mut reading, id, selection, ITEMS as i64 + 1).await?;
+    let all = sql::attempt_groups(&mut reading, id, selection, MAX_ITEMS as i64 + 1).await?;
     drop(reading);
     let count = all.len();
     let mut items = Vec::new();
-    for alike in all.into_iter().take(ITEMS) {
-        if !items.is_empty() && began.elapsed() > TIME {
+    for alike in all.into_iter().take(MAX_ITEMS) {
+        if !items.is_empty() && began.elapsed() > TIME_LIMIT {
             break;
         }
         let (state, note, message) = explain(operator, id, &alike, is_erased).await?;
-        let Alike {
+        let AttemptGroup {
             handler,
             event,
             run,
@@ -98,7 +98,7 @@ type Explained = (SentState, String, Option<SentMessage>);
 async fn explain(
     operator: &Operator,
     id: Uuid,
-    alike: &Alike,
+    alike: &AttemptGroup,
     is_erased: bool,
 ) -> Result<Explained, ApiError> {
     let (state, note) = match (alike.script, alike.sent) {

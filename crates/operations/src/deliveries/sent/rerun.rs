@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use super::Explained;
 use super::api::{SentMessage, SentState};
-use super::sql::Alike;
+use super::sql::AttemptGroup;
 use crate::deliveries::api::Body;
 use hookgate_api::{Operator, masking};
 
@@ -22,7 +22,7 @@ use hookgate_api::{Operator, masking};
 pub(super) async fn explain(
     operator: &Operator,
     id: Uuid,
-    alike: &Alike,
+    alike: &AttemptGroup,
     (script, sent): (Uuid, Uuid),
 ) -> sqlx::Result<Option<Explained>> {
     let unavailable = |why: &str| {
@@ -108,7 +108,7 @@ pub(super) async fn explain(
 }
 
 /// The job, as far as it decides what its handler gets.
-fn job(delivery: Uuid, alike: &Alike) -> Job {
+fn job(delivery: Uuid, alike: &AttemptGroup) -> Job {
     Job {
         subscription: alike.subscription,
         run: alike.run,
@@ -189,7 +189,7 @@ fn message(
         .map(|value| String::from_utf8_lossy(value).into_owned());
     let content_type = written.or_else(|| delivery.facts().content_type.clone());
     let body = body.map(|body| {
-        Body::of(
+        Body::preview(
             &Request {
                 method: "POST",
                 url: "/",

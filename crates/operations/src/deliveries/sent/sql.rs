@@ -16,7 +16,7 @@ pub(super) struct Selection<'a> {
 
 /// The attempts of one job that recorded the same.
 #[derive(Debug, FromRow)]
-pub(super) struct Alike {
+pub(super) struct AttemptGroup {
     pub(super) handler: String,
     pub(super) routing: Json<Routing>,
     pub(super) retention: String,
@@ -36,7 +36,7 @@ pub(super) struct Alike {
 }
 
 /// Returns the newest `limit`. Rows that only record why a job did not run are left out.
-pub(super) async fn alike(
+pub(super) async fn attempt_groups(
     conn: &mut PgConnection,
     delivery: Uuid,
     Selection {
@@ -45,7 +45,7 @@ pub(super) async fn alike(
         run,
     }: &Selection<'_>,
     limit: i64,
-) -> sqlx::Result<Vec<Alike>> {
+) -> sqlx::Result<Vec<AttemptGroup>> {
     let query = "\
          select h.name as handler, u.routing, a.retention, a.event, a.subscription, a.run, a.elements, a.script, a.sent,
                 a.outcome = 'skipped' as is_skipped, a.outcome = 'lost' as is_lost,

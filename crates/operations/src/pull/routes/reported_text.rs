@@ -7,7 +7,7 @@ use serde::de::{Deserialize, Deserializer, Error, Visitor};
 
 /// How many bytes are kept of each end of a long text. A traceback names its cause first in some languages, and last in
 /// others. Both ends together fit the limit for an encrypted error text, with room for a prefix.
-const END: usize = 1_350;
+const BYTES_KEPT_PER_END: usize = 1_350;
 
 /// A JSON string that may hold anything, even half of a surrogate pair.
 #[derive(Debug)]
@@ -21,11 +21,11 @@ impl ReportedText {
     /// The text to store, or `None` if it is blank.
     pub(crate) fn into_text(self) -> Option<String> {
         let text = storable(self.0.trim(), usize::MAX);
-        if text.len() <= 2 * END {
+        if text.len() <= 2 * BYTES_KEPT_PER_END {
             return Some(text).filter(|text| !text.is_empty());
         }
-        let head = text.floor_char_boundary(END);
-        let tail = text.ceil_char_boundary(text.len() - END);
+        let head = text.floor_char_boundary(BYTES_KEPT_PER_END);
+        let tail = text.ceil_char_boundary(text.len() - BYTES_KEPT_PER_END);
         Some(format!(
             "{}\n[{} bytes left out]\n{}",
             &text[..head],

@@ -10,7 +10,7 @@ use hookgate_admin::endpoints::api::EndpointRequest;
 
 const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
 /// How many lines may stand above the header, such as a title.
-const ABOVE_HEADER: usize = 20;
+const MAX_LINES_ABOVE_HEADER: usize = 20;
 /// The digits of a number that a spreadsheet keeps. It replaces the others with zeros.
 const KEPT_DIGITS: usize = 15;
 /// What exports write for a missing value. As a secret, anyone could guess it.
@@ -71,7 +71,7 @@ pub(super) fn read(text: &str) -> Result<Listing, String> {
             .iter()
             .filter_map(|(_, cells)| Some(id_in(column, cells.get(index)?)))
             .collect();
-        notes.extend(doubt(column, &ids)?);
+        notes.extend(rounding_warning(column, &ids)?);
     }
     let rows = records
         .into_iter()
@@ -105,7 +105,7 @@ fn declared_separator(line: &str) -> Option<char> {
 /// The number of the first line with a cell `name`, the separator that reveals it, and the line's cells.
 fn header(text: &str) -> Option<(usize, char, Vec<String>)> {
     let declared = declared_separator(text.lines().next()?);
-    (1..=ABOVE_HEADER + 1)
+    (1..=MAX_LINES_ABOVE_HEADER + 1)
         .zip(text.lines())
         .find_map(|(number, line)| {
             declared
@@ -309,7 +309,7 @@ fn has_thousands(cell: &str) -> bool {
 
 /// Says what a spreadsheet may have done to a column's numbers, unless one of them shows that it kept them as text. It is an
 /// error if there are too many zeros for chance.
-fn doubt(column: &str, cells: &[&str]) -> Result<Option<String>, String> {
+fn rounding_warning(column: &str, cells: &[&str]) -> Result<Option<String>, String> {
     let numbers = || cells.iter().filter(|cell| is_digits(cell));
     let ends: String = numbers()
         .filter_map(|cell| cell.get(KEPT_DIGITS..))
