@@ -6,8 +6,9 @@ set local lock_timeout = '2s';
 
 -- The lock on `registry` waits for any gateway that is changing the configuration, and may be about to call `copy_holds`.
 lock table hookgate.registry in row share mode;
-lock table hookgate.workers, hookgate.processes, hookgate.legal_holds, hookgate.limits, hookgate.erasures, hookgate.bulk_replays,
-           hookgate.holds, hookgate.handlers, hookgate.sources, hookgate.subscriptions in access exclusive mode;
+-- `workers` comes last, because it is the only one of these that is in constant use.
+lock table hookgate.legal_holds, hookgate.limits, hookgate.erasures, hookgate.bulk_replays, hookgate.processes, hookgate.workers
+  in access exclusive mode;
 
 -- 1. The minimum version.
 --
@@ -49,20 +50,16 @@ alter table hookgate.workers
   alter column heeds_asking set default true,
   alter column marks_tests set default true;
 
--- 2. The guards for single features.
+-- 2. The guards for single features. Migrations 0096 to 0099 drop those on other busy tables, one table at a time, because
+-- under load one transaction rarely gets the locks on several of them.
 
 drop trigger release_copies on hookgate.legal_holds;
-drop trigger check_step_result on hookgate.holds;
 drop trigger check_test_events on hookgate.workers;
 drop trigger explain_at_start on hookgate.workers;
 drop trigger explain_at_end on hookgate.workers;
 drop trigger check_replay_plan on hookgate.bulk_replays;
-drop trigger keep_listed on hookgate.subscriptions;
-drop trigger check_listed on hookgate.sources;
 
-drop function hookgate.release_copies, hookgate.check_step_result, hookgate.check_test_events, hookgate.explain_waiting_replays,
-              hookgate.check_replay_plan, hookgate.keep_listed, hookgate.check_listed, hookgate.listing;
-drop index hookgate.handlers_with_lists;
+drop function hookgate.release_copies, hookgate.check_test_events, hookgate.explain_waiting_replays, hookgate.check_replay_plan;
 
 alter table hookgate.erasures
   drop constraint erasures_need_a_release_that_knows_tenants,
