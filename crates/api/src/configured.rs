@@ -1,4 +1,5 @@
-//! Holds what the API shows of this process's own sources and forwards.
+//! Copies from the configuration what the API needs to describe sources and forwards, and to read encrypted or archived
+//! data. It reflects this process's configuration file, not the database.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

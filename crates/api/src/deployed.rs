@@ -1,4 +1,5 @@
-//! Keeps the handlers of this process's file as trials need them.
+//! Keeps each configured handler's conditions and script, with secrets masked. A *trial* (`admin/trials/`) tests an
+//! edited condition or script on stored events, and compares the result with these deployed versions.
 
 use std::collections::BTreeMap;
 

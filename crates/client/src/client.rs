@@ -142,15 +142,15 @@ impl Client {
         Ok(json::<Page<ApiResponse<T>>>(&self.send(path, &[], None).await?)?.items)
     }
 
-    /// Fetches up to `most` items of a paginated list. Returns the items and, if more may exist, the next page's
+    /// Fetches up to `limit` items of a paginated list. Returns the items and, if more may exist, the next page's
     /// cursor.
     pub async fn list<T: DeserializeOwned>(
         &self,
         path: &str,
         filters: &[(&str, String)],
-        most: usize,
+        limit: usize,
     ) -> Result<(Vec<ApiResponse<T>>, Option<String>), Failure> {
-        self.list_while(path, filters, most, || true).await
+        self.list_while(path, filters, limit, || true).await
     }
 
     /// Like [`Client::list`], but reads no further page once `goes_on` returns false.
@@ -158,7 +158,7 @@ impl Client {
         &self,
         path: &str,
         filters: &[(&str, String)],
-        most: usize,
+        limit: usize,
         goes_on: impl Fn() -> bool,
     ) -> Result<(Vec<ApiResponse<T>>, Option<String>), Failure> {
         let mut items = Vec::new();
@@ -166,12 +166,12 @@ impl Client {
         // A short or empty page need not be the last one. The list ends only at a page without `next`.
         loop {
             let mut query = filters.to_vec();
-            query.push(("limit", MAX_PAGE_SIZE.min(most - items.len()).to_string()));
+            query.push(("limit", MAX_PAGE_SIZE.min(limit - items.len()).to_string()));
             query.extend(next.take().map(|cursor: String| ("cursor", cursor)));
             let page: Page<ApiResponse<T>> = json(&self.send(path, &query, None).await?)?;
             items.extend(page.items);
             next = page.next;
-            if next.is_none() || items.len() >= most || !goes_on() {
+            if next.is_none() || items.len() >= limit || !goes_on() {
                 return Ok((items, next));
             }
         }

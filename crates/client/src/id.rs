@@ -22,7 +22,7 @@ impl std::str::FromStr for Id {
     }
 }
 
-/// The one member of a listed delivery that is needed here. The whole type belongs to a higher layer.
+/// The only field of a listed delivery that is needed here.
 #[derive(Deserialize)]
 struct Listed {
     id: Uuid,

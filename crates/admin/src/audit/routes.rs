@@ -55,17 +55,17 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
         after: parameters.time("after")?,
         before: parameters.time("before")?,
     };
-    let mut reading = operator.read().await?;
+    let mut tx = operator.read().await?;
     // A filtered search scans at most `MAX_SCANNED_ENTRIES` rows. If the page is not full, the next page starts where the scan
     // ended.
     let (end, examined) = match filter.is_open() {
         true => (None, limit + 1),
         false => (
-            sql::nth(&mut reading, below, MAX_SCANNED_ENTRIES).await?,
+            sql::nth(&mut tx, below, MAX_SCANNED_ENTRIES).await?,
             MAX_SCANNED_ENTRIES,
         ),
     };
-    let items = sql::list(&mut reading, below, examined, &filter, limit + 1).await?;
+    let items = sql::list(&mut tx, below, examined, &filter, limit + 1).await?;
     let page = Page::cut(items, limit, |last| cursor::encode_number(last.id));
     // The scan runs from newest to oldest. Once it reaches entries older than `filter.after`, no further entry can
     // match, so there is no next page.

@@ -22,10 +22,10 @@ pub(crate) fn table(routes: Routes) -> Routes {
 async fn take_over(
     operator: OperatorState,
     caller: Caller,
-    Body(asked): Body<TakeOverRequest>,
+    Body(request): Body<TakeOverRequest>,
 ) -> JsonResult<TakenOver> {
     let foreign: Vec<_> = operator.receiving.stores.foreign().collect();
-    for (store, sentence) in foreign.iter().filter(|_| !asked.plan) {
+    for (store, sentence) in foreign.iter().filter(|_| !request.plan) {
         store.take_over().await.map_err(|why| match why {
             OwnershipError::Database(error) => error.into(),
             OwnershipError::Store(error) => {
@@ -52,10 +52,10 @@ async fn take_over(
 }
 
 async fn show(operator: OperatorState) -> JsonResult<Configuration> {
-    let mut reading = operator.read().await?;
+    let mut tx = operator.read().await?;
     let (leading, limits) = (
-        store::leading(&mut reading).await?,
-        store::limits(&mut reading).await?,
+        store::leading(&mut tx).await?,
+        store::limits(&mut tx).await?,
     );
     let (kept, (quarantine_requests, quarantine_bytes)) = (limits.retention(), limits.quarantine());
     Ok(Json(Configuration {
@@ -70,9 +70,9 @@ async fn show(operator: OperatorState) -> JsonResult<Configuration> {
             quarantine_requests,
             quarantine_bytes,
         }),
-        announced: announcement::current(&mut reading).await?,
-        processes: processes::running(&mut reading).await?,
-        warnings: report::notices(&mut reading)
+        announced: announcement::current(&mut tx).await?,
+        processes: processes::running(&mut tx).await?,
+        warnings: report::notices(&mut tx)
             .await?
             .iter()
             .map(Notice::line)
@@ -83,9 +83,9 @@ async fn show(operator: OperatorState) -> JsonResult<Configuration> {
 async fn confirm(
     operator: OperatorState,
     caller: Caller,
-    Body(asked): Body<ConfirmRequest>,
+    Body(request): Body<ConfirmRequest>,
 ) -> JsonResult<Announcement> {
-    let confirmed = announcement::confirm(&operator.pool, &asked.code, &caller.name).await?;
+    let confirmed = announcement::confirm(&operator.pool, &request.code, &caller.name).await?;
     confirmed.map(Json).map_err(|instead| {
         ApiError::Conflict(match instead {
             Some(other) => format!(

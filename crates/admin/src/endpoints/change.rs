@@ -1,4 +1,5 @@
-//! Decides what a change makes of an endpoint. This file reads no clock and no database.
+//! Validates a change to an endpoint, such as a new secret, and computes the row to store. An *endpoint* is a webhook
+//! URL that is created at run time from a source template, usually for one customer. This module does no I/O.
 
 use std::time::Duration;
 

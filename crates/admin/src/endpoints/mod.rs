@@ -45,9 +45,9 @@ pub async fn apply_one(
     pool: &PgPool,
     configured: &Configured,
     actor: &str,
-    asked: ChangeRequest,
+    request: ChangeRequest,
 ) -> sqlx::Result<Result<EndpointChanged, ChangeError>> {
-    apply(pool, configured, actor, &[asked])
+    apply(pool, configured, actor, &[request])
         .await?
         .pop()
         .ok_or(sqlx::Error::RowNotFound)

@@ -71,10 +71,10 @@ async fn list(
     };
     let limit = parameters.limit()?;
     let settings = operator.settings();
-    let mut reading = operator.read().await?;
+    let mut tx = operator.read().await?;
     Ok(Json(
         super::list(
-            &mut reading,
+            &mut tx,
             &settings.configured,
             &selection,
             limit,
@@ -89,26 +89,20 @@ async fn show(
     caller: Caller,
     Path(name): Path<EndpointName>,
 ) -> JsonResult<EndpointShown> {
-    let mut reading = operator.read().await?;
+    let mut tx = operator.read().await?;
     let settings = operator.settings();
-    let shown = super::show(
-        &mut reading,
-        &settings.configured,
-        &name,
-        sees_keys(&caller),
-    )
-    .await?;
+    let shown = super::show(&mut tx, &settings.configured, &name, sees_keys(&caller)).await?;
     Ok(Json(shown.ok_or(ChangeError::NotFound)?))
 }
 
 async fn change(
     operator: &OperatorState,
     caller: &Caller,
-    asked: ChangeRequest,
+    request: ChangeRequest,
 ) -> JsonResult<EndpointChanged> {
     let settings = operator.settings();
     Ok(Json(
-        super::apply_one(&operator.pool, &settings.configured, &caller.name, asked).await??,
+        super::apply_one(&operator.pool, &settings.configured, &caller.name, request).await??,
     ))
 }
 

@@ -29,7 +29,7 @@ pub(crate) async fn reload(
     operator: OperatorState,
     caller: Caller,
     reloader: Option<Extension<Reloader>>,
-    Body(asked): Body<ReloadRequest>,
+    Body(request): Body<ReloadRequest>,
 ) -> JsonResult<Reloaded> {
     let plain = |changes| Reloaded {
         changes,
@@ -38,7 +38,7 @@ pub(crate) async fn reload(
         warnings: Vec::new(),
     };
     let reloaded = match reloader {
-        Some(Extension(Reloader(reload))) => reload(caller.name.to_string(), asked).await,
+        Some(Extension(Reloader(reload))) => reload(caller.name.to_string(), request).await,
         None => (operator.reload)(caller.name.to_string()).await.map(plain),
     };
     let reloaded = reloaded.map_err(|error| match error.is_configuration() {

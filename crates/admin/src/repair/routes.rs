@@ -45,14 +45,14 @@ async fn completeness(
 ) -> JsonResult<Page<Completeness>> {
     let source = parameters.get("source");
     let limit = parameters.limit()?;
-    let mut reading = operator.read().await?;
-    must_exist(&mut reading, None, source).await?;
+    let mut tx = operator.read().await?;
+    must_exist(&mut tx, None, source).await?;
     let which = source.map_or(
         Which::After(parameters.get("cursor").unwrap_or_default(), limit + 1),
         Which::Named,
     );
     Ok(Json(Page::cut(
-        report::read(&mut reading, which).await?,
+        report::read(&mut tx, which).await?,
         limit,
         |last| last.source.clone(),
     )))
@@ -90,10 +90,10 @@ async fn start(
     Path(name): Path<String>,
     Body(asked): Body<RepairRequest>,
 ) -> Result<Accepted<Repair>, ApiError> {
-    let mut reading = operator.read().await?;
-    let (since, until) = range(&asked, partitions::now(&mut reading).await?)?;
-    must_have_repair(&mut reading, &name, ApiError::Conflict).await?;
-    drop(reading);
+    let mut tx = operator.read().await?;
+    let (since, until) = range(&asked, partitions::now(&mut tx).await?)?;
+    must_have_repair(&mut tx, &name, ApiError::Conflict).await?;
+    drop(tx);
     let RepairRequest {
         before_source,
         plan,
@@ -117,7 +117,7 @@ async fn start(
 /// The ends that a request names.
 type Range = (Option<DateTime<Utc>>, Option<DateTime<Utc>>);
 
-fn range(asked: &RepairRequest, now: DateTime<Utc>) -> Result<Range, ApiError> {
+fn range(request: &RepairRequest, now: DateTime<Utc>) -> Result<Range, ApiError> {
     let time = |name: &str, text: Option<&str>| {
         let moment = text.map(str::parse::<Moment>).transpose();
         moment
@@ -125,14 +125,14 @@ fn range(asked: &RepairRequest, now: DateTime<Utc>) -> Result<Range, ApiError> {
             .map_err(|how| ApiError::Invalid(format!("{name}: {how}")))
     };
     match (
-        time("since", asked.since.as_deref())?,
-        time("until", asked.until.as_deref())?,
+        time("since", request.since.as_deref())?,
+        time("until", request.until.as_deref())?,
     ) {
-        (Some(_), _) if asked.gap.is_some() => Err(ApiError::invalid(
+        (Some(_), _) if request.gap.is_some() => Err(ApiError::invalid(
             "a gap has its own times: leave out since",
         )),
         (None, Some(_)) => Err(ApiError::invalid("until requires since")),
-        (None, None) if asked.before_source => {
+        (None, None) if request.before_source => {
             Err(ApiError::invalid("before_source requires since"))
         }
         (Some(since), _) if since > now => Err(ApiError::invalid("since is in the future")),
@@ -150,11 +150,11 @@ async fn missing(
 ) -> JsonResult<Page<MissingEvent>> {
     let after = after(&parameters)?;
     let limit = parameters.limit()?;
-    let mut reading = operator.read().await?;
+    let mut tx = operator.read().await?;
     // An empty list would say that nothing is missing.
-    must_have_repair(&mut reading, &name, ApiError::Unknown).await?;
+    must_have_repair(&mut tx, &name, ApiError::Unknown).await?;
     Ok(Json(Page::cut(
-        sql::missing(&mut reading, &name, &after, limit + 1).await?,
+        sql::missing(&mut tx, &name, &after, limit + 1).await?,
         limit,
         encode_cursor,
     )))
@@ -164,12 +164,12 @@ async fn dismiss(
     operator: OperatorState,
     caller: Caller,
     Path(source): Path<String>,
-    Body(asked): Body<DismissRequest>,
+    Body(request): Body<DismissRequest>,
 ) -> JsonResult<Dismissed> {
-    let reason = reason(asked.reason.as_deref())?;
+    let reason = reason(request.reason.as_deref())?;
     must_exist(&mut *operator.read().await?, None, Some(&source)).await?;
-    let gaps = super::dismiss(&operator.pool, &source, asked.gap, (&caller.name, reason)).await?;
-    if asked.gap.is_some() && gaps.is_empty() {
+    let gaps = super::dismiss(&operator.pool, &source, request.gap, (&caller.name, reason)).await?;
+    if request.gap.is_some() && gaps.is_empty() {
         return Err(ApiError::NotFound(
             "the source has no gap of this number, or it is dismissed already",
         ));
@@ -183,20 +183,20 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
         .map_or(Ok(i64::MAX), cursor::decode_number)?;
     let source = parameters.get("source");
     let limit = parameters.limit()?;
-    let mut reading = operator.read().await?;
-    must_exist(&mut reading, None, source).await?;
-    let items = sql::repairs(&mut reading, source, below, limit + 1).await?;
+    let mut tx = operator.read().await?;
+    must_exist(&mut tx, None, source).await?;
+    let items = sql::repairs(&mut tx, source, below, limit + 1).await?;
     Ok(Json(Page::cut(items, limit, |last| {
         cursor::encode_number(last.id)
     })))
 }
 
 async fn show(operator: OperatorState, Path(Number(id)): Path<Number>) -> JsonResult<RepairDetail> {
-    let mut reading = operator.read().await?;
-    let repair = sql::repair(&mut reading, id).await?.ok_or(NO_REPAIR)?;
+    let mut tx = operator.read().await?;
+    let repair = sql::repair(&mut tx, id).await?.ok_or(NO_REPAIR)?;
     Ok(Json(RepairDetail {
         repair,
-        types: sql::types(&mut reading, id).await?,
+        types: sql::types(&mut tx, id).await?,
     }))
 }
 
@@ -207,12 +207,12 @@ async fn events(
 ) -> JsonResult<Page<MissingEvent>> {
     let after = after(&parameters)?;
     let limit = parameters.limit()?;
-    let mut reading = operator.read().await?;
-    if !sql::exists(&mut reading, id).await? {
+    let mut tx = operator.read().await?;
+    if !sql::exists(&mut tx, id).await? {
         return Err(NO_REPAIR);
     }
     Ok(Json(Page::cut(
-        sql::found(&mut reading, id, &after, limit + 1).await?,
+        sql::found(&mut tx, id, &after, limit + 1).await?,
         limit,
         encode_cursor,
     )))
@@ -268,12 +268,12 @@ mod tests {
     fn a_range_is_given_by_durations_or_times_and_ends_by_now() {
         let at = |seconds| DateTime::from_timestamp(seconds, 0);
         let of = |since: Option<&str>, until: Option<&str>| {
-            let asked = RepairRequest {
+            let request = RepairRequest {
                 since: since.map(Into::into),
                 until: until.map(Into::into),
                 ..RepairRequest::default()
             };
-            range(&asked, at(100_000).unwrap()).map_err(|error| error.to_string())
+            range(&request, at(100_000).unwrap()).map_err(|error| error.to_string())
         };
         assert_eq!(of(None, None), Ok((None, None)));
         assert_eq!(

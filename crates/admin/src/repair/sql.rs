@@ -1,4 +1,5 @@
-//! Reads the comparisons that operators asked for, and the events that are missing.
+//! Queries for the repairs that operators have requested, and for missing events. A repair compares the provider's list
+//! of events with those that the gateway received.
 
 use chrono::{DateTime, Utc};
 use hookgate_store::sql::sql;

@@ -142,28 +142,28 @@ fn with_wrong_token(body: &[u8], token: &Token) -> Option<Vec<u8>> {
 
 /// Makes and signs the request. The id in `wish.data` is replaced, unless the provider has no single place for one:
 /// [`SignedRequest::id`] has the result.
-pub fn signed(wish: &SampleSpec<'_>, secret: &Secret) -> Result<SignedRequest, SampleError> {
-    let provider = wish.provider;
-    let has_id = |request: &SignedRequest| request.id(provider).as_deref() == Some(wish.id);
-    let written = signed_as_written(wish, secret)?;
+pub fn signed(spec: &SampleSpec<'_>, secret: &Secret) -> Result<SignedRequest, SampleError> {
+    let provider = spec.provider;
+    let has_id = |request: &SignedRequest| request.id(provider).as_deref() == Some(spec.id);
+    let written = signed_as_written(spec, secret)?;
     if has_id(&written) {
         return Ok(written);
     }
     let in_header = provider.delivery_id.iter().filter_map(|place| {
-        let (mut headers, body) = unsigned(wish).ok()?;
-        name_in_header(&mut headers, provider, place, wish.id);
-        with_signature(wish, headers, body, secret).ok()
+        let (mut headers, body) = unsigned(spec).ok()?;
+        name_in_header(&mut headers, provider, place, spec.id);
+        with_signature(spec, headers, body, secret).ok()
     });
     let bodies = provider
         .delivery_id
         .iter()
-        .filter(|_| wish.data.is_some())
-        .filter_map(|place| own_body::with_id(provider, &written, place, wish.id));
+        .filter(|_| spec.data.is_some())
+        .filter_map(|place| own_body::with_id(provider, &written, place, spec.id));
     let requests = bodies.filter_map(|body| {
         signed_as_written(
             &SampleSpec {
                 data: Some(&body),
-                ..*wish
+                ..*spec
             },
             secret,
         )
@@ -179,36 +179,36 @@ pub fn signed(wish: &SampleSpec<'_>, secret: &Secret) -> Result<SignedRequest, S
 
 /// Like [`signed`], but `wish.data` is sent byte for byte, and so keeps an id that is in it.
 pub fn signed_as_written(
-    wish: &SampleSpec<'_>,
+    spec: &SampleSpec<'_>,
     secret: &Secret,
 ) -> Result<SignedRequest, SampleError> {
-    let (headers, body) = unsigned(wish)?;
-    with_signature(wish, headers, body, secret)
+    let (headers, body) = unsigned(spec)?;
+    with_signature(spec, headers, body, secret)
 }
 
 fn with_signature(
-    wish: &SampleSpec<'_>,
+    spec: &SampleSpec<'_>,
     mut headers: Headers,
     body: Vec<u8>,
     secret: &Secret,
 ) -> Result<SignedRequest, SampleError> {
-    let query = token_query(wish);
-    let url = format!("{}{query}", wish.url);
-    let method = wish.provider.methods.first().copied().unwrap_or("POST");
+    let query = token_query(spec);
+    let url = format!("{}{query}", spec.url);
+    let method = spec.provider.methods.first().copied().unwrap_or("POST");
     let request = Unsigned {
         method,
         url: &url,
         headers: &headers,
         body: &body,
-        id: wish.id,
-        now: wish.now,
+        id: spec.id,
+        now: spec.now,
     };
-    let added = sign(wish.provider, &request, secret)
-        .map_err(|error| unsignable::failure(wish.provider, error))?;
+    let added = sign(spec.provider, &request, secret)
+        .map_err(|error| unsignable::failure(spec.provider, error))?;
     headers.extend(added.iter());
     // If a header already authenticates the request, leave the token out of the URL. A CloudEvents source accepts its
     // token in a header or in the URL, but refuses a request that has it in both.
-    let query = if signature_headers(wish.provider, &headers).is_empty() {
+    let query = if signature_headers(spec.provider, &headers).is_empty() {
         query
     } else {
         String::new()
@@ -223,8 +223,8 @@ fn with_signature(
 
 /// Returns a query string containing the secret token, for providers that send the token in the URL. Empty for other
 /// providers.
-fn token_query(wish: &SampleSpec<'_>) -> String {
-    match (token_parameter(&wish.provider.scheme), wish.token) {
+fn token_query(spec: &SampleSpec<'_>) -> String {
+    match (token_parameter(&spec.provider.scheme), spec.token) {
         (Some(name), Some(token)) => format!("?{}", query(&[(name, token)])),
         _ => String::new(),
     }
@@ -246,21 +246,21 @@ pub fn query(pairs: &[(&str, &str)]) -> String {
 }
 
 /// The headers and the body of the request, before it is signed.
-pub fn unsigned(wish: &SampleSpec<'_>) -> Result<(Headers, Vec<u8>), SampleError> {
-    let provider = wish.provider;
-    let (headers, body) = match provider.sample(wish.event) {
+pub fn unsigned(spec: &SampleSpec<'_>) -> Result<(Headers, Vec<u8>), SampleError> {
+    let provider = spec.provider;
+    let (headers, body) = match provider.sample(spec.event) {
         Some(sample) => {
-            let (headers, body) = sample.render(wish.id, wish.now);
-            (headers, filled(body, wish.token))
+            let (headers, body) = sample.render(spec.id, spec.now);
+            (headers, filled(body, spec.token))
         }
-        None if wish.data.is_some() || provider.samples.is_empty() || provider.is_plain_token() => {
-            described(wish)
+        None if spec.data.is_some() || provider.samples.is_empty() || provider.is_plain_token() => {
+            described(spec)
         }
         None => {
             let known: Vec<&str> = provider.samples.iter().map(|sample| sample.event).collect();
             return Err(SampleError::usage(format!(
                 "{} has no sample of \"{}\"",
-                provider.name, wish.event
+                provider.name, spec.event
             ))
             .with_advice(format!(
                 "use one of {}, or give the body with --data FILE",
@@ -268,7 +268,7 @@ pub fn unsigned(wish: &SampleSpec<'_>) -> Result<(Headers, Vec<u8>), SampleError
             )));
         }
     };
-    Ok(match wish.data {
+    Ok(match spec.data {
         Some(data) => (own_body::headers(provider, headers, data), data.to_vec()),
         None => (headers, body),
     })
@@ -289,38 +289,38 @@ pub(crate) fn filled(body: Vec<u8>, token: Option<&str>) -> Vec<u8> {
 }
 
 /// Builds a generic JSON event. The id and event type go into the locations that the provider's rules specify.
-fn described(wish: &SampleSpec<'_>) -> (Headers, Vec<u8>) {
+fn described(spec: &SampleSpec<'_>) -> (Headers, Vec<u8>) {
     let mut headers = Headers::new();
     headers.push("content-type", "application/json");
-    let mut body = json!({"id": wish.id, "type": wish.event, "created_at": wish.now, "data": {"note": "sent by hookgate"}});
+    let mut body = json!({"id": spec.id, "type": spec.event, "created_at": spec.now, "data": {"note": "sent by hookgate"}});
     if let Some(
         Locate::Json(pointer) | Locate::Root(pointer) | Locate::If(_, Locate::Json(pointer)),
-    ) = wish.provider.delivery_id.first()
+    ) = spec.provider.delivery_id.first()
     {
-        put(&mut body, pointer, wish.id);
+        put(&mut body, pointer, spec.id);
     }
-    if let Some(place) = wish
+    if let Some(place) = spec
         .provider
         .delivery_id
         .first()
-        .filter(|_| wish.provider.is_plain_token())
+        .filter(|_| spec.provider.is_plain_token())
     {
-        name_in_header(&mut headers, wish.provider, place, wish.id);
+        name_in_header(&mut headers, spec.provider, place, spec.id);
     }
-    match wish
+    match spec
         .provider
         .event_type
         .iter()
         .find(|place| !matches!(place, Locate::If(..)))
     {
-        Some(Locate::Json(pointer) | Locate::Root(pointer)) => put(&mut body, pointer, wish.event),
+        Some(Locate::Json(pointer) | Locate::Root(pointer)) => put(&mut body, pointer, spec.event),
         // The event type can have several parts. For GitHub's `issues.opened`, `issues` comes from a header and
         // `opened` from the body's `action`. Put only the first part in the header.
         Some(Locate::Join(between, [first, ..])) => {
-            let head = wish.event.split(between).next().unwrap_or(wish.event);
-            name_in_header(&mut headers, wish.provider, first, head);
+            let head = spec.event.split(between).next().unwrap_or(spec.event);
+            name_in_header(&mut headers, spec.provider, first, head);
         }
-        Some(place) => name_in_header(&mut headers, wish.provider, place, wish.event),
+        Some(place) => name_in_header(&mut headers, spec.provider, place, spec.event),
         None => {}
     }
     (headers, body.to_string().into_bytes())

@@ -1,4 +1,5 @@
-//! Fits a request to a body that the user gives. Only the id in that body is ever changed: all other bytes stay.
+//! Adapts a sample request to a body that the user supplies: chooses its content type, and writes the event id into it.
+//! All other bytes of the body stay unchanged.
 
 use std::ops::Range;
 
@@ -169,8 +170,8 @@ mod tests {
             .iter()
             .flat_map(|provider| provider.samples.iter().map(move |it| (*provider, it)))
         {
-            let wish = SampleSpec::new(provider, sample.event, "1001", "http://127.0.0.1/in/x");
-            let Ok(saved) = signed(&wish, &secret()) else {
+            let spec = SampleSpec::new(provider, sample.event, "1001", "http://127.0.0.1/in/x");
+            let Ok(saved) = signed(&spec, &secret()) else {
                 continue;
             };
             if saved.id(provider).as_deref() == Some("1001") {
@@ -178,7 +179,7 @@ mod tests {
                     &SampleSpec {
                         id: "2002",
                         data: Some(&saved.body),
-                        ..wish
+                        ..spec
                     },
                     &secret(),
                 )
@@ -228,13 +229,13 @@ mod tests {
                 r#"{"events":[{"webhookEventId":"7"},{"webhookEventId":"7-2"}]}"#,
             ),
         ] {
-            let wish = SampleSpec {
+            let spec = SampleSpec {
                 data: Some(body.as_bytes()),
                 ..SampleSpec::new(find(provider).unwrap(), "x", "7", "")
             };
-            let request = signed(&wish, &secret()).unwrap();
+            let request = signed(&spec, &secret()).unwrap();
             assert_eq!(
-                request.id(wish.provider).as_deref(),
+                request.id(spec.provider).as_deref(),
                 Some("7"),
                 "{provider}"
             );

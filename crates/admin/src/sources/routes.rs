@@ -55,9 +55,9 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
         .transpose()?;
     let [after, part] = ["cursor", "search"].map(|name| parameters.get(name).unwrap_or_default());
     let template = parameters.word("template")?.map(|word| word == "true");
-    let mut reading = operator.read().await?;
+    let mut tx = operator.read().await?;
     let rows = sql::in_file(
-        &mut reading,
+        &mut tx,
         after,
         &part.to_lowercase(),
         template,
@@ -65,14 +65,14 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
     )
     .await?;
     let names: Vec<&str> = rows.iter().map(|row| row.name.as_str()).collect();
-    let uses = secret_uses::for_sources(&mut reading, &names).await?;
+    let uses = secret_uses::for_sources(&mut tx, &names).await?;
     let uses: HashMap<_, _> = uses
         .chunk_by(|a, b| a.source == b.source)
         .map(|of| (&of[0].source, of))
         .collect();
     let settings = operator.settings();
-    let limits = configuration::limits(&mut reading).await?;
-    let repairs = report::read(&mut reading, Which::All).await?;
+    let limits = configuration::limits(&mut tx).await?;
+    let repairs = report::read(&mut tx, Which::All).await?;
     let mut repairs: HashMap<_, _> = repairs
         .into_iter()
         .map(|state| (state.source.clone(), state))
@@ -90,13 +90,13 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
 }
 
 async fn show(operator: OperatorState, Path(name): Path<String>) -> JsonResult<SourceDetail> {
-    let mut reading = operator.read().await?;
-    let row = find(&mut reading, &name).await?;
-    let window = pairing::window(&mut reading, &name).await?;
-    let rows = pairing::secrets(&mut reading, &name).await?;
-    let uses = secret_uses::for_sources(&mut reading, &[name.as_str()]).await?;
+    let mut tx = operator.read().await?;
+    let row = find(&mut tx, &name).await?;
+    let window = pairing::window(&mut tx, &name).await?;
+    let rows = pairing::secrets(&mut tx, &name).await?;
+    let uses = secret_uses::for_sources(&mut tx, &[name.as_str()]).await?;
     let settings = operator.settings();
-    let limits = configuration::limits(&mut reading).await?;
+    let limits = configuration::limits(&mut tx).await?;
     let secrets = rows.into_iter().map(|row| {
         let sealed_with = settings.configured.sealing.age_of(&row.key_id);
         PairedSecret { row, sealed_with }
@@ -106,11 +106,10 @@ async fn show(operator: OperatorState, Path(name): Path<String>) -> JsonResult<S
         .configured
         .provider(&row.name, &row.provider)
         .map(ProviderFacts::from);
-    let repair = report::read(&mut reading, Which::Named(&name)).await?.pop();
+    let repair = report::read(&mut tx, Which::Named(&name)).await?.pop();
     let mut source = shown(&settings.configured, row, &uses, &limits, repair);
     if is_endpoint(&name) {
-        source.configured_secrets =
-            Some(sql::secrets_of_endpoint(&mut reading, &name).await?.len());
+        source.configured_secrets = Some(sql::secrets_of_endpoint(&mut tx, &name).await?.len());
     }
     Ok(Json(SourceDetail {
         source,
@@ -178,9 +177,9 @@ async fn pair(
     operator: OperatorState,
     caller: Caller,
     Path(name): Path<String>,
-    Body(asked): Body<PairRequest>,
+    Body(request): Body<PairRequest>,
 ) -> JsonResult<PairingOpened> {
-    let length = length(asked)?;
+    let length = length(request)?;
     let row = find(&mut *operator.read().await?, &name).await?;
     if row.template {
         return Err(ApiError::Invalid(format!(
@@ -226,8 +225,8 @@ async fn pair(
     }))
 }
 
-fn length(asked: PairRequest) -> Result<Duration, ApiError> {
-    let Some(text) = asked.r#for else {
+fn length(request: PairRequest) -> Result<Duration, ApiError> {
+    let Some(text) = request.r#for else {
         return Ok(DEFAULT_PAIRING_WINDOW);
     };
     let length = parse_duration(&text).map_err(ApiError::Invalid)?;

@@ -79,12 +79,12 @@ async fn revoke_token(pool: &PgPool, id: i64, actor: &str) -> sqlx::Result<Optio
 async fn delete(
     operator: &Operator,
     tenant: &str,
-    asked: &TenantDeletionRequest,
+    request: &TenantDeletionRequest,
     actor: &str,
 ) -> Result<TenantDeletion, ApiError> {
-    let reason = reason(asked.reason.as_deref())?;
+    let reason = reason(request.reason.as_deref())?;
     let mut done = TenantDeletion {
-        plan: asked.plan,
+        plan: request.plan,
         ..standing(operator, tenant).await?
     };
     let mut erasing = ErasureRequest {
@@ -93,34 +93,34 @@ async fn delete(
             ..DeliveryFilter::default()
         },
         unfinished: true,
-        reason: asked.reason.clone(),
+        reason: request.reason.clone(),
         plan: true,
         count: None,
     };
-    if asked.erase
+    if request.erase
         && let Started::Planned(content) = erasure::ask(operator, &erasing, actor, false).await?
     {
-        if !asked.plan {
+        if !request.plan {
             // What arrives until the endpoints are gone must not get a small erasure refused.
             erasing.count = Some(
                 content
-                    .confirmed(&erasing.filter, asked.count)?
+                    .confirmed(&erasing.filter, request.count)?
                     .max(MAX_UNCONFIRMED_ITEMS),
             );
         }
         done.content = Some(content);
     }
-    if asked.plan {
+    if request.plan {
         done.endpoints = delete_endpoints(operator, tenant, None).await?;
         return Ok(done);
     }
     let mut tx = begin(&operator.pool).await?;
     done.tokens = sql::revoke_all(&mut tx, tenant).await?;
-    let detail = json!({"reason": reason, "erase": asked.erase, "tokens": done.tokens});
+    let detail = json!({"reason": reason, "erase": request.erase, "tokens": done.tokens});
     audit(&mut tx, actor, "tenant.delete", tenant, &detail).await?;
     tx.commit().await?;
     done.endpoints = delete_endpoints(operator, tenant, Some(actor)).await?;
-    if asked.erase {
+    if request.erase {
         // An erasure covers only what has arrived before it starts.
         if done.endpoints > 0 {
             tokio::time::sleep(PROPAGATION_DELAY).await;
@@ -137,16 +137,16 @@ async fn delete(
 async fn standing(operator: &Operator, tenant: &str) -> Result<TenantDeletion, ApiError> {
     let settings = operator.settings();
     let tokens_in_file = settings.configured.tenant_tokens.count(tenant);
-    let mut reading = operator.read().await?;
-    if tokens_in_file == 0 && !sql::is_known(&mut reading, tenant).await? {
+    let mut tx = operator.read().await?;
+    if tokens_in_file == 0 && !sql::is_known(&mut tx, tenant).await? {
         return Err(ApiError::NotFound(
             "no endpoint, source or token has this tenant; names are compared exactly",
         ));
     }
-    let mut sources_in_file = sql::sources(&mut reading, tenant).await?;
+    let mut sources_in_file = sql::sources(&mut tx, tenant).await?;
     sources_in_file.retain(|name| settings.configured.sources.contains_key(name));
-    let tokens = sql::count_valid(&mut reading, tenant).await?;
-    let paused = sql::is_paused(&mut reading, tenant).await?;
+    let tokens = sql::count_valid(&mut tx, tenant).await?;
+    let paused = sql::is_paused(&mut tx, tenant).await?;
     Ok(TenantDeletion {
         tokens,
         sources_in_file,

@@ -32,10 +32,10 @@ async fn delete(
     operator: OperatorState,
     caller: Caller,
     Path(tenant): Path<String>,
-    Body(asked): Body<TenantDeletionRequest>,
+    Body(request): Body<TenantDeletionRequest>,
 ) -> JsonResult<TenantDeletion> {
     check_tenant(&tenant).map_err(|why| ApiError::Invalid(why.into()))?;
-    super::delete(&operator, &tenant, &asked, &caller.name)
+    super::delete(&operator, &tenant, &request, &caller.name)
         .await
         .map(Json)
 }
@@ -59,25 +59,25 @@ async fn tokens(operator: OperatorState, parameters: Parameters) -> JsonResult<P
 async fn add_token(
     operator: OperatorState,
     caller: Caller,
-    Body(asked): Body<TenantTokenRequest>,
+    Body(request): Body<TenantTokenRequest>,
 ) -> Result<Created<NewTenantToken>, ApiError> {
-    check_tenant(&asked.tenant).map_err(|why| ApiError::Invalid(format!("tenant: {why}")))?;
-    let name = asked.name.as_deref().unwrap_or("token");
+    check_tenant(&request.tenant).map_err(|why| ApiError::Invalid(format!("tenant: {why}")))?;
+    let name = request.name.as_deref().unwrap_or("token");
     check_tenant(name)
         .map_err(|why| ApiError::Invalid(format!("name: write it like a tenant: {why}")))?;
-    let lasts = parse_duration(asked.expires_in.as_deref().unwrap_or("24h"))
+    let lasts = parse_duration(request.expires_in.as_deref().unwrap_or("24h"))
         .map_err(|why| ApiError::Invalid(format!("expires_in: {why}")))?;
     if !(MIN_TOKEN_LIFETIME..=MAX_TOKEN_LIFETIME).contains(&lasts) {
         return Err(ApiError::invalid(
             "expires_in: a token lasts from 1s to 366d",
         ));
     }
-    let role = match asked.role.unwrap_or_default() {
+    let role = match request.role.unwrap_or_default() {
         TenantRole::Read => Role::Read,
         TenantRole::Operate => Role::Operate,
     };
     let grant = Grant {
-        tenant: &asked.tenant,
+        tenant: &request.tenant,
         name,
         role,
         lasts,

@@ -110,7 +110,7 @@ async fn target(operator: &Operator, name: &str) -> Result<Target, ApiError> {
 fn sign(target: &Target, event: &str, body: Option<&str>) -> Result<SignedRequest, SampleError> {
     let provider = target.provider();
     let (id, url) = (new_id(provider), target.url());
-    let wish = SampleSpec {
+    let spec = SampleSpec {
         now: target.now(),
         ..SampleSpec::new(provider, event, &id, &url)
     };
@@ -127,7 +127,7 @@ fn sign(target: &Target, event: &str, body: Option<&str>) -> Result<SignedReques
             &SampleSpec {
                 token,
                 data: body.as_deref(),
-                ..wish
+                ..spec
             },
             secret,
         )

@@ -1,4 +1,6 @@
-//! Judges an event by the condition and the script that are tried, and by those that are deployed.
+//! Evaluates a *draft* on one stored event. A draft is a condition and a script that an operator wants to test before
+//! deploying them. The result says whether the event would be filtered, held or sent, and with which message. The
+//! deployed handler is evaluated too, so that differences can be shown.
 
 use chrono::Utc;
 use hookgate_base::condition::{Condition, Filter, HoldWhen, Pattern};
@@ -32,16 +34,16 @@ pub(super) struct StoredDelivery<'a> {
 
 pub(super) struct Draft {
     /// The handler's `from` and `events`. `None` without a handler.
-    takes: Option<(Pattern, Vec<Pattern>)>,
+    subscription: Option<(Pattern, Vec<Pattern>)>,
     tried: Option<Filter>,
     /// The handler's conditions that compare a credential.
     hidden: Option<Filter>,
     /// Its other conditions.
     deployed: Option<Filter>,
     /// `None` if there is neither a forward nor a script.
-    maker: Option<MessageBuilder>,
+    builder: Option<MessageBuilder>,
     /// The forward as it is deployed, if another script is tried.
-    deployed_maker: Option<MessageBuilder>,
+    deployed_builder: Option<MessageBuilder>,
     hold_when: Option<HoldWhen>,
     /// The forward's `hold`.
     holds: bool,
@@ -50,43 +52,35 @@ pub(super) struct Draft {
 impl Draft {
     /// Compiles what is asked, and notes its texts in `trial`. The error is the mistake in the condition or the script.
     pub(super) async fn new(
-        asked: &TrialRequest,
+        request: &TrialRequest,
         handler: Option<&Handler>,
         configured: &Configured,
         trial: &mut Trial,
     ) -> Result<Self, String> {
-        let providers = providers(asked, handler, configured);
-        let is_hidden = |condition: &Condition| {
-            let Ok(filter) = Filter::new("when", std::slice::from_ref(condition)) else {
-                return false;
-            };
-            filter.compared_credential(&Provider::DEFAULT).is_some()
-                || providers
-                    .iter()
-                    .any(|provider| filter.compared_credential(provider).is_some())
-        };
+        let providers = providers(request, handler, configured);
         let (hidden, deployed): (Vec<_>, Vec<_>) = handler
             .iter()
             .flat_map(|it| it.when.clone())
-            .partition(is_hidden);
+            .partition(|condition| compares_credential(condition, &providers));
         let forward = handler.and_then(|handler| handler.forward.as_ref());
         let own = forward.and_then(|forward| forward.transform.as_ref());
-        let own_text = own.map_or("", |script| script.text.as_str());
+        let deployed_text = own.map_or("", |script| script.text.as_str());
         if let Some(handler) = handler {
             trial.deployed = Some(DeployedText {
                 when: written::when(&deployed)?,
                 hidden_conditions: hidden.len(),
-                script: forward.map(|_| own_text.to_owned()),
+                script: forward.map(|_| deployed_text.to_owned()),
                 secrets: handler.secrets.clone(),
             });
         }
 
-        let when = asked
+        let when = request
             .when
             .as_deref()
             .map_or_else(|| Ok(deployed.clone()), written::read_when)?;
         let tried = filter(&when, &providers)?;
-        let text = asked.script.as_deref().unwrap_or(own_text);
+
+        let text = request.script.as_deref().unwrap_or(deployed_text);
         // The text is never taken for the name of a file, as it is in the configuration.
         let name = own
             .map_or("transform", |script| script.name.as_str())
@@ -101,19 +95,22 @@ impl Draft {
             None if handler.is_some() => return Err("only a forward can have a script".to_owned()),
             None => Some(stand_in().map_err(|error| error.to_string())?),
         };
+
         let (schemes, now) = (&configured.deployed.schemes, Utc::now().timestamp());
-        let (mut maker, mut deployed_maker) = (None, None);
+        let (mut builder, mut deployed_builder) = (None, None);
         if let Some(mut settings) = settings {
             settings.transform = script;
-            maker =
+            builder =
                 Some(MessageBuilder::new(settings, schemes.clone(), forward.is_none(), now).await?);
         }
-        if let Some(forward) = forward.filter(|_| text != own_text) {
+        if let Some(forward) = forward.filter(|_| text != deployed_text) {
             let made = MessageBuilder::new(forward.clone(), schemes.clone(), false, now).await;
-            deployed_maker = Some(made.map_err(|why| format!("the deployed script fails: {why}"))?);
+            deployed_builder =
+                Some(made.map_err(|why| format!("the deployed script fails: {why}"))?);
         }
+
         trial.toml = written::settings(&when, !hidden.is_empty(), text)?;
-        let takes = handler.map(|handler| {
+        let subscription = handler.map(|handler| {
             let events = widened(&handler.events, &providers)
                 .into_iter()
                 .filter_map(|text| text.parse().ok());
@@ -123,26 +120,26 @@ impl Draft {
         let hold_when = handler.and_then(|handler| handler.hold_when.clone());
         let holds = forward.is_some_and(|forward| forward.repeats.hold);
         Ok(Self {
-            takes,
+            subscription,
             tried,
             hidden,
             deployed,
-            maker,
-            deployed_maker,
+            builder,
+            deployed_builder,
             hold_when,
             holds,
         })
     }
 
     pub(super) fn takes_source(&self, source: &str) -> bool {
-        self.takes
+        self.subscription
             .as_ref()
             .is_none_or(|(from, _)| from.matches(declared_name(source)))
     }
 
     pub(super) fn takes_type(&self, event_type: Option<&str>) -> bool {
         let event_type = event_type.unwrap_or_default();
-        self.takes
+        self.subscription
             .as_ref()
             .is_none_or(|(_, events)| events.iter().any(|pattern| pattern.matches(event_type)))
     }
@@ -160,7 +157,7 @@ impl Draft {
     }
 
     /// The result of what is tried, and that of the deployed handler if it differs.
-    pub(super) async fn judge(
+    pub(super) async fn evaluate(
         &self,
         arrived: &StoredDelivery<'_>,
         event: i32,
@@ -187,21 +184,23 @@ impl Draft {
             let why = "this event is a duplicate, so it gets no job".to_owned();
             return (TrialResult::new(TrialOutcome::Duplicate, vec![why]), None);
         }
-        let maker = self.maker.as_ref();
-        let deployed_maker = self.deployed_maker.as_ref().or(maker);
+
+        let builder = self.builder.as_ref();
+        let deployed_builder = self.deployed_builder.as_ref().or(builder);
         let routed = run_blocking_if(true, || {
-            self.route(arrived, event, self.tried.as_ref(), maker)
+            self.route(arrived, event, self.tried.as_ref(), builder)
         });
         let as_deployed = run_blocking_if(true, || {
-            self.route(arrived, event, self.deployed.as_ref(), deployed_maker)
+            self.route(arrived, event, self.deployed.as_ref(), deployed_builder)
         });
-        let is_alike = routed.passing == as_deployed.passing && self.deployed_maker.is_none();
-        let tried = self.result(routed, maker, arrived, event).await;
-        if is_alike || self.takes.is_none() {
+
+        let is_unchanged = routed.passing == as_deployed.passing && self.deployed_builder.is_none();
+        let tried = self.result(routed, builder, arrived, event).await;
+        if is_unchanged || self.subscription.is_none() {
             return (tried, None);
         }
         let deployed = self
-            .result(as_deployed, deployed_maker, arrived, event)
+            .result(as_deployed, deployed_builder, arrived, event)
             .await;
         let differs = deployed.outcome != tried.outcome || deployed.message != tried.message;
         (tried, differs.then_some(deployed))
@@ -213,12 +212,12 @@ impl Draft {
         arrived: &StoredDelivery<'_>,
         event: i32,
         when: Option<&Filter>,
-        maker: Option<&MessageBuilder>,
+        builder: Option<&MessageBuilder>,
     ) -> Routed {
         let StoredDelivery {
             stored, provider, ..
         } = *arrived;
-        let is_whole = arrived.is_batch && maker.is_some_and(MessageBuilder::sends_whole);
+        let is_whole = arrived.is_batch && builder.is_some_and(MessageBuilder::sends_whole);
         let mut passing = if is_whole {
             arrived.own.clone()
         } else {
@@ -226,6 +225,7 @@ impl Draft {
         };
         passing.retain(|event| self.takes_type(matching::type_of(stored, *event)));
         passing.sort_unstable();
+
         let masked = without_secret(stored, provider);
         let mut misses: Option<Vec<String>> = None;
         for (stored, filter) in [(&masked, when), (stored, self.hidden.as_ref())] {
@@ -254,7 +254,7 @@ impl Draft {
     async fn result(
         &self,
         routed: Routed,
-        maker: Option<&MessageBuilder>,
+        builder: Option<&MessageBuilder>,
         arrived: &StoredDelivery<'_>,
         event: i32,
     ) -> TrialResult {
@@ -274,18 +274,20 @@ impl Draft {
             }
             return TrialResult::new(TrialOutcome::Filtered, reasons);
         }
+
         let job = Job {
             elements: is_whole.then_some(passing),
             ..Job::first_attempt(arrived.stored.id, first)
         };
-        let mut result = match maker {
-            Some(maker) => maker.make(arrived.stored, &job, arrived.provider).await,
+        let mut result = match builder {
+            Some(builder) => builder.make(arrived.stored, &job, arrived.provider).await,
             None => TrialResult::new(TrialOutcome::Matched, Vec::new()),
         };
         if is_whole && result.message.is_some() {
             result.reasons.push(whole);
             result.message = result.message.filter(|_| event == first);
         }
+
         let (outcome, why) = if arrived.is_parked {
             (
                 TrialOutcome::Parked,
@@ -326,26 +328,29 @@ struct Routed {
 
 /// The providers whose shorthands for event types apply: those of the handler's sources, or else of the chosen ones.
 fn providers<'c>(
-    asked: &TrialRequest,
+    request: &TrialRequest,
     handler: Option<&Handler>,
     configured: &'c Configured,
 ) -> Vec<&'c Provider> {
-    let is_meant = |name: &str| match handler {
+    let is_selected = |name: &str| match handler {
         Some(handler) => handler.from.matches(name),
-        None => asked
+        None => request
             .source
             .as_deref()
             .is_none_or(|source| declared_name(source) == name),
     };
-    let meant = configured.sources.iter().filter(|(name, _)| is_meant(name));
-    let meant: Vec<_> = meant.map(|(_, source)| &source.provider).collect();
-    if meant.is_empty() {
+    let selected = configured
+        .sources
+        .iter()
+        .filter(|(name, _)| is_selected(name));
+    let selected: Vec<_> = selected.map(|(_, source)| &source.provider).collect();
+    if selected.is_empty() {
         handler
             .and_then(|it| find(it.from.as_str()))
             .into_iter()
             .collect()
     } else {
-        meant
+        selected
     }
 }
 
@@ -357,4 +362,16 @@ fn filter(when: &[Condition], providers: &[&Provider]) -> Result<Option<Filter>,
         .then(|| Filter::new("when", &when))
         .transpose()
         .map_err(|error| error.to_string())
+}
+
+/// Whether a condition compares a field that may be a credential. A trial applies such a condition, but never shows it.
+fn compares_credential(condition: &Condition, providers: &[&Provider]) -> bool {
+    let Ok(filter) = Filter::new("when", std::slice::from_ref(condition)) else {
+        return false;
+    };
+
+    filter.compared_credential(&Provider::DEFAULT).is_some()
+        || providers
+            .iter()
+            .any(|provider| filter.compared_credential(provider).is_some())
 }

@@ -47,20 +47,22 @@ const DELIVERIES_PER_QUERY: i64 = 200;
 /// How long a trial waits for its turn.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
 
-static TURN: Semaphore = Semaphore::const_new(1);
+static TRIAL_PERMIT: Semaphore = Semaphore::const_new(1);
 
 async fn route(
     State(operator): OperatorState,
-    Body(asked): Body<TrialRequest>,
+    Body(request): Body<TrialRequest>,
 ) -> JsonResult<Trial> {
     let busy = |_| {
         ApiError::Conflict("another trial is still running in this gateway: try again".to_owned())
     };
-    let turn = timeout(QUEUE_TIMEOUT, TURN.acquire()).await.map_err(busy)?;
-    // A script runs on when its caller hangs up, so the turn must not end with the request.
+    let permit = timeout(QUEUE_TIMEOUT, TRIAL_PERMIT.acquire())
+        .await
+        .map_err(busy)?;
+    // A script runs on when its caller hangs up, so the permit must outlive the request.
     let running = tokio::spawn(async move {
-        let _turn = turn;
-        run(&operator, &asked).await
+        let _permit = permit;
+        run(&operator, &request).await
     });
     running
         .await
@@ -68,30 +70,36 @@ async fn route(
         .map(Json)
 }
 
-async fn run(operator: &Operator, asked: &TrialRequest) -> Result<Trial, ApiError> {
+async fn run(operator: &Operator, request: &TrialRequest) -> Result<Trial, ApiError> {
     let settings = operator.settings();
     let unknown =
         ApiError::NotFound("this gateway's file has no forward or pull handler of this name");
     let handlers = &settings.configured.deployed.handlers;
-    let handler = asked
+    let handler = request
         .handler
         .as_ref()
         .map(|name| handlers.get(name).ok_or(unknown))
         .transpose()?;
-    if asked
+    if request
         .source
         .as_ref()
         .is_some_and(|name| name.contains('\0'))
     {
         return Err(ApiError::invalid("source: a name has no NUL"));
     }
-    must_exist(&mut *operator.read().await?, None, asked.source.as_deref()).await?;
-    if let Some(id) = asked.delivery {
+    must_exist(
+        &mut *operator.read().await?,
+        None,
+        request.source.as_deref(),
+    )
+    .await?;
+    if let Some(id) = request.delivery {
         let found = deliveries::must_exist(&mut *operator.read().await?, id).await;
         or_archived(operator, id, found).await?;
     }
+
     let mut trial = Trial::default();
-    let draft = match Draft::new(asked, handler, &settings.configured, &mut trial).await {
+    let draft = match Draft::new(request, handler, &settings.configured, &mut trial).await {
         Ok(draft) => draft,
         Err(error) => {
             return Ok(Trial {
@@ -100,20 +108,23 @@ async fn run(operator: &Operator, asked: &TrialRequest) -> Result<Trial, ApiErro
             });
         }
     };
+
     let only = handler
         .map(|handler| &handler.from)
-        .filter(|from| from.is_exact() && asked.delivery.is_none());
-    let source = asked.source.as_deref().or(only.map(|from| from.as_str()));
-    let mut walk = TrialRun {
+        .filter(|from| from.is_exact() && request.delivery.is_none());
+    let source = request.source.as_deref().or(only.map(|from| from.as_str()));
+    let mut trial_run = TrialRun {
         operator,
         draft,
         trial,
-        chosen: asked.delivery,
+        chosen: request.delivery,
         began: Instant::now(),
         bytes: 0,
     };
-    walk.deliveries(source, asked.cursor.as_deref()).await?;
-    Ok(walk.trial)
+    trial_run
+        .deliveries(source, request.cursor.as_deref())
+        .await?;
+    Ok(trial_run.trial)
 }
 
 /// Goes back through the deliveries until the trial has `next` or `error`.
@@ -133,7 +144,7 @@ impl TrialRun<'_> {
         source: Option<&str>,
         from: Option<&str>,
     ) -> Result<(), ApiError> {
-        let (newest, event) = from.map_or(Ok((Uuid::max(), 0)), place)?;
+        let (newest, event) = from.map_or(Ok((Uuid::max(), 0)), parse_cursor)?;
         let below = Uuid::from_u128(self.chosen.unwrap_or(newest).as_u128().saturating_add(1));
         let mut range = Range {
             from: self.chosen.unwrap_or_default(),
@@ -168,6 +179,7 @@ impl TrialRun<'_> {
         if !is_taken && self.chosen.is_none() || self.ends_before(summary.id, first) {
             return Ok(());
         }
+
         let stored = match load(self.operator, summary.id).await? {
             Ok(stored) => stored,
             Err(why) => {
@@ -188,6 +200,7 @@ impl TrialRun<'_> {
             (self.trial.error, self.trial.items) = (Some(error), Vec::new());
             return Ok(());
         }
+
         let own = if summary.events > 1 {
             own_events(self.operator, summary.id).await?
         } else {
@@ -204,6 +217,7 @@ impl TrialRun<'_> {
             is_batch: summary.events > 1,
             is_parked,
         };
+
         for event in first..summary.events {
             let event_type = matching::type_of(&stored, event).map(str::to_owned);
             if self.chosen.is_none() && !self.draft.takes_type(event_type.as_deref()) {
@@ -212,7 +226,7 @@ impl TrialRun<'_> {
             if event > first && self.ends_before(summary.id, event) {
                 break;
             }
-            let (tried, deployed) = self.draft.judge(&arrived, event).await;
+            let (tried, deployed) = self.draft.evaluate(&arrived, event).await;
             let event = stored.batch.is_some().then_some(event);
             self.add(TriedEvent {
                 event,
@@ -240,7 +254,7 @@ impl TrialRun<'_> {
 }
 
 /// Reads a cursor: a delivery, and the first of its events that is still to be tried.
-fn place(cursor: &str) -> Result<(Uuid, i32), ApiError> {
+fn parse_cursor(cursor: &str) -> Result<(Uuid, i32), ApiError> {
     let read = |(id, event): (&str, &str)| {
         Some((
             id.parse().ok()?,
@@ -255,11 +269,11 @@ fn place(cursor: &str) -> Result<(Uuid, i32), ApiError> {
 
 /// The request, or why it can't be read.
 async fn load(operator: &Operator, id: Uuid) -> sqlx::Result<Result<Stored, String>> {
-    let mut reading = operator.read().await?;
-    if store::erased_at(&mut reading, id).await?.is_some() {
+    let mut tx = operator.read().await?;
+    if store::erased_at(&mut tx, id).await?.is_some() {
         return Ok(Err("its content was erased".to_owned()));
     }
-    match store::load(&mut reading, &operator.data_keys, id, None).await {
+    match store::load(&mut tx, &operator.data_keys, id, None).await {
         Err(sqlx::Error::Decode(why) | sqlx::Error::Configuration(why)) => Ok(Err(why.to_string())),
         loaded => Ok(loaded?.ok_or_else(|| "it has just expired".to_owned())),
     }
@@ -267,8 +281,8 @@ async fn load(operator: &Operator, id: Uuid) -> sqlx::Result<Result<Stored, Stri
 
 /// The events of a batch that are no duplicates. `None` stands for all.
 async fn own_events(operator: &Operator, id: Uuid) -> sqlx::Result<Option<Vec<i32>>> {
-    let mut reading = operator.read().await?;
-    let conn: &mut sqlx::PgConnection = &mut reading;
+    let mut tx = operator.read().await?;
+    let conn: &mut sqlx::PgConnection = &mut tx;
     sql!(
         "select own from hookgate.deliveries where id = $1 and own is not null",
         id

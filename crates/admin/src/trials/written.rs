@@ -1,4 +1,5 @@
-//! Reads and writes a condition and a script as the configuration file has them.
+//! Converts a trial's condition and script from and to TOML, so that an operator can copy them between the dashboard
+//! and the configuration file.
 
 use hookgate_base::condition::{Condition, When};
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,5 @@
-//! Ends logins on every gateway, and remembers enough of them to get through an outage of the database.
+//! Makes a dashboard logout take effect on every gateway. Session cookies are stateless, so logouts are stored in the
+//! database. Each process also caches what it has seen, so that known sessions keep working during a database outage.
 
 use std::collections::HashMap;
 use std::sync::Mutex;

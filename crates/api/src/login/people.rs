@@ -1,4 +1,4 @@
-//! What both ways to sign in share: a person's name, and the role that their groups give them.
+//! Maps a signed-in person's groups to a role. Both OpenID Connect and the authenticating proxy use this.
 
 use std::collections::BTreeMap;
 

@@ -165,7 +165,7 @@ impl Run for Args {
 /// Drops the jobs whose delivery matches only because of another handler.
 async fn keep_own_failures(
     client: &Client,
-    asked: &DeliveryFilter,
+    requested: &DeliveryFilter,
     jobs: &mut Vec<FailingJob<'_>>,
 ) -> Result<(), Failure> {
     let after = jobs.last().map(|oldest| oldest.delivery.to_string());
@@ -173,7 +173,7 @@ async fn keep_own_failures(
         let own = DeliveryFilter {
             handler: Some(handler.to_owned()),
             after: after.clone(),
-            ..asked.clone()
+            ..requested.clone()
         };
         let (own, _) = client
             .list::<DeliverySummary>("deliveries", &own.query(), usize::MAX)

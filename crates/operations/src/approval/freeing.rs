@@ -1,4 +1,5 @@
-//! Frees the key of a proxied request that is finished or rejected, so that the same request is sent again.
+//! Lets an operator release the idempotency key of a proxied request that is finished or rejected. The proxy then
+//! forwards the next request with that key, instead of returning the stored result.
 
 use hookgate_proxy::keys::{derived_content_hash, name};
 use hookgate_proxy::sql::proxy_keys;
@@ -15,12 +16,12 @@ use hookgate_api::{ApiError, Body, Caller, Json, JsonResult, OperatorState};
 pub(super) async fn free(
     operator: OperatorState,
     caller: Caller,
-    Body(asked): Body<FreeRequest>,
+    Body(request): Body<FreeRequest>,
 ) -> JsonResult<Freed> {
     let FreeRequest {
         proxy, key, plan, ..
-    } = &asked;
-    let reason = reason(asked.reason.as_deref())?;
+    } = &request;
+    let reason = reason(request.reason.as_deref())?;
     if reason.is_none() && !plan {
         return Err(ApiError::invalid(
             "the reason is empty: explain to other operators why the key is freed",
@@ -31,7 +32,7 @@ pub(super) async fn free(
         proxy_keys::finished(&mut tx, name(proxy, key), derived_content_hash(proxy, key)).await?;
     let chosen: Vec<_> = finished
         .into_iter()
-        .filter(|one| asked.id.is_none_or(|id| id == one.id))
+        .filter(|one| request.id.is_none_or(|id| id == one.id))
         .collect();
     if chosen.is_empty() {
         return Err(ApiError::NotFound(

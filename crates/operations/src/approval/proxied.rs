@@ -34,7 +34,7 @@ pub(super) async fn decide(
     reason: &str,
 ) -> Result<(), HeldError> {
     let mut tx = begin(pool).await?;
-    decide_in(&mut tx, id, (decision, false), actor, reason).await?;
+    decide_in(&mut tx, id, decision, false, actor, reason).await?;
     Ok(tx.commit().await?)
 }
 
@@ -46,7 +46,7 @@ pub(super) async fn withdraw(
     reason: &str,
 ) -> Result<(), HeldError> {
     let mut tx = begin(pool).await?;
-    decide_in(&mut tx, id, (Decision::Reject, true), actor, reason)
+    decide_in(&mut tx, id, Decision::Reject, true, actor, reason)
         .await
         .map_err(|error| match error {
             HeldError::Database(_) => error,
@@ -61,7 +61,8 @@ pub(crate) async fn reject_erased(tx: &mut PgConnection, id: i64, actor: &str) -
         let rejected = decide_in(
             tx,
             id,
-            (Decision::Reject, replaces_approval),
+            Decision::Reject,
+            replaces_approval,
             actor,
             "its content is erased",
         )
@@ -73,21 +74,26 @@ pub(crate) async fn reject_erased(tx: &mut PgConnection, id: i64, actor: &str) -
     Ok(())
 }
 
-/// A rejection also ends the holds that the request has under other tokens, and a withdrawal their approvals.
+/// Stores a decision. If the caller renewed its token, the same request may be held several times (*siblings*). A
+/// rejection applies to all of them. A withdrawal (`replaces_approval`) applies to those that are approved.
 async fn decide_in(
     tx: &mut PgConnection,
     id: i64,
-    how: (Decision, bool),
+    decision: Decision,
+    replaces_approval: bool,
     actor: &str,
     reason: &str,
 ) -> Result<(), HeldError> {
-    let kin = store::lock_siblings(tx, id).await?;
-    decide_one(tx, id, how, actor, reason).await?;
-    for (other, is_approved) in kin
-        .into_iter()
-        .filter(|(_, is_approved)| how.0 == Decision::Reject && (*is_approved || !how.1))
-    {
-        decide_one(tx, other, (Decision::Reject, is_approved), actor, reason).await?;
+    let siblings = store::lock_siblings(tx, id).await?;
+    decide_one(tx, id, decision, replaces_approval, actor, reason).await?;
+    if decision != Decision::Reject {
+        return Ok(());
+    }
+
+    for (sibling, is_approved) in siblings {
+        if is_approved || !replaces_approval {
+            decide_one(tx, sibling, Decision::Reject, is_approved, actor, reason).await?;
+        }
     }
     Ok(())
 }
@@ -95,7 +101,8 @@ async fn decide_in(
 async fn decide_one(
     tx: &mut PgConnection,
     id: i64,
-    (decision, replaces_approval): (Decision, bool),
+    decision: Decision,
+    replaces_approval: bool,
     actor: &str,
     reason: &str,
 ) -> Result<(), HeldError> {

@@ -14,6 +14,7 @@ use super::api::{
 use super::sql::{self, Search};
 use super::{CONFIRMED, Decision, HeldError, freeing, proxied};
 use crate::deliveries::ByDelivery;
+use crate::deliveries::JobRef;
 use crate::filter::{EQUALS, ERROR, EVENT, KEY, POINTER, STATUS};
 use hookgate_api::confirmation::reason;
 use hookgate_api::{
@@ -85,28 +86,30 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
         proxy_holds::invalidate_old_approvals(conn).await
     })
     .await?;
-    let mut reading = operator.read().await?;
-    let mut items = sql::list(&mut reading, &operator.data_keys, search).await?;
-    items.extend(sql::proxied(&mut reading, &operator.data_keys, search).await?);
+    let mut tx = operator.read().await?;
+    let mut items = sql::list(&mut tx, &operator.data_keys, search).await?;
+    items.extend(sql::proxied(&mut tx, &operator.data_keys, search).await?);
     items.sort_by_key(|hold| std::cmp::Reverse(hold.id));
-    drop(reading);
+    drop(tx);
     let page = Page::cut(items, limit, |last| cursor::encode_number(last.id));
     ByDelivery::from_parameters(&parameters)?
-        .keep(&operator, page, owner)
+        .keep(&operator, page, job_ref)
         .await
         .map(Json)
 }
 
 /// A proxied request is no delivery, so only its time can select it.
-fn owner(job: &HeldJob) -> (uuid::Uuid, (&str, i32)) {
-    (
-        if job.request.is_some() {
-            first_id_at(job.held_at.0)
-        } else {
-            job.delivery
-        },
-        (&job.handler, job.event),
-    )
+fn job_ref(job: &HeldJob) -> JobRef<'_> {
+    let delivery = if job.request.is_some() {
+        first_id_at(job.held_at.0)
+    } else {
+        job.delivery
+    };
+    JobRef {
+        delivery,
+        handler: &job.handler,
+        event: job.event,
+    }
 }
 
 /// What a person says about a held job.
@@ -141,15 +144,18 @@ async fn decide(
     operator: OperatorState,
     caller: Caller,
     ActionPath(Number(id), verb): ActionPath<Number, Verb>,
-    Body(asked): Body<DecisionRequest>,
+    Body(request): Body<DecisionRequest>,
 ) -> JsonResult<DecisionMade> {
-    let reason = given(&asked.reason)?;
-    if asked.result.is_some() && !matches!(verb, Verb::Confirm) {
+    let reason = given(&request.reason)?;
+    if request.result.is_some() && !matches!(verb, Verb::Confirm) {
         return Err(ApiError::invalid(
             "only confirm takes a result: use it if the call did happen",
         ));
     }
-    let result = asked.result.map(|result| pull::result(&result)).transpose();
+    let result = request
+        .result
+        .map(|result| pull::result(&result))
+        .transpose();
     let result = result.map_err(|_| ApiError::invalid("the result may have at most 256 kB"))?;
     make(&operator, id, (verb, result.as_ref()), &caller.name, reason)
         .await
@@ -160,16 +166,16 @@ async fn decide(
 async fn decide_many(
     operator: OperatorState,
     caller: Caller,
-    Body(asked): Body<DecisionsRequest>,
+    Body(request): Body<DecisionsRequest>,
 ) -> JsonResult<DecisionsMade> {
-    let reason = given(&asked.reason)?;
-    let verb = Verb::read(&asked.act)
+    let reason = given(&request.reason)?;
+    let verb = Verb::read(&request.act)
         .map_err(|_| ApiError::invalid("act must be approve, confirm, reject or withdraw"))?;
-    if !(1..=MAX_DECISIONS_PER_REQUEST).contains(&asked.ids.len()) {
+    if !(1..=MAX_DECISIONS_PER_REQUEST).contains(&request.ids.len()) {
         return Err(ApiError::invalid("ids must have 1 to 1,000 numbers"));
     }
     let mut made = DecisionsMade::default();
-    for id in asked.ids {
+    for id in request.ids {
         match make(&operator, id, (verb, None), &caller.name, reason).await {
             Ok(decided) => made.decided.push(decided),
             Err(HeldError::Database(error)) if made.decided.is_empty() => {

@@ -24,7 +24,7 @@ use api::{BreakerChange, BreakerState};
 /// The breakers that an operator wants to open or close, and the operator's name.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Selection<'a> {
-    pub(crate) meant: &'a BreakerTarget,
+    pub(crate) target: &'a BreakerTarget,
     /// The breakers of all forwards in this gateway's configuration.
     pub(crate) forwards: &'a BTreeSet<String>,
     pub(crate) actor: &'a str,
@@ -35,7 +35,7 @@ impl Selection<'_> {
     /// breaker. A host selects the breakers of all forwards to that host, whether they are configured in this gateway
     /// or only stored in the database. A host also selects the breaker of a dependency that is named after the host.
     async fn names(&self, tx: &mut PgConnection) -> sqlx::Result<BTreeSet<String>> {
-        let name = self.meant.name();
+        let name = self.target.name();
         let is_of = |breaker: &&String| {
             breaker
                 .rsplit_once('#')
@@ -53,7 +53,7 @@ impl Selection<'_> {
         {
             names.insert(name.to_owned());
         }
-        if let BreakerTarget::Host(host) = self.meant {
+        if let BreakerTarget::Host(host) = self.target {
             let start = host_prefix(host);
             names.extend(
                 self.forwards
@@ -96,12 +96,12 @@ pub(crate) async fn open(
         &mut tx,
         selection.actor,
         "breaker.open",
-        selection.meant.name(),
+        selection.target.name(),
         &detail,
     )
     .await?;
     tx.commit().await?;
-    let name = selection.meant.name().to_owned();
+    let name = selection.target.name().to_owned();
     Ok(BreakerChange {
         name,
         state: BreakerState::Open,
@@ -137,7 +137,7 @@ pub(crate) async fn close(
             &mut tx,
             selection.actor,
             "breaker.close",
-            selection.meant.name(),
+            selection.target.name(),
             &detail,
         )
         .await?;

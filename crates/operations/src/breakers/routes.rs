@@ -31,26 +31,26 @@ async fn list(operator: OperatorState) -> JsonResult<Page<Breaker>> {
 impl BreakerRequest {
     /// Returns the breakers that the request selects, and the unparsed duration from its `for` field.
     fn into_target(self) -> Result<(BreakerTarget, Option<String>), ApiError> {
-        let meant = BreakerTarget::by(self.name);
-        if meant.name().is_empty()
-            || meant.name().len() > names::MAX_NAME_BYTES
-            || meant.name().contains('\0')
+        let target = BreakerTarget::by(self.name);
+        if target.name().is_empty()
+            || target.name().len() > names::MAX_NAME_BYTES
+            || target.name().contains('\0')
         {
             return Err(ApiError::invalid(
                 "a breaker's `name` must be 1 to 255 bytes, without NUL",
             ));
         }
-        Ok((meant, self.r#for))
+        Ok((target, self.r#for))
     }
 }
 
 fn selection<'a>(
     settings: &'a Settings,
-    meant: &'a BreakerTarget,
+    target: &'a BreakerTarget,
     caller: &'a Caller,
 ) -> Selection<'a> {
     Selection {
-        meant,
+        target,
         forwards: &settings.configured.breakers,
         actor: &caller.name,
     }
@@ -60,14 +60,14 @@ fn selection<'a>(
 async fn open(
     operator: OperatorState,
     caller: Caller,
-    Body(asked): Body<BreakerRequest>,
+    Body(request): Body<BreakerRequest>,
 ) -> JsonResult<BreakerChange> {
-    let (meant, asked_for) = asked.into_target()?;
-    let length = length(asked_for.as_deref())?;
+    let (target, duration) = request.into_target()?;
+    let length = length(duration.as_deref())?;
     Ok(Json(
         super::open(
             &operator.pool,
-            selection(&operator.settings(), &meant, &caller),
+            selection(&operator.settings(), &target, &caller),
             length,
         )
         .await?,
@@ -78,17 +78,17 @@ async fn open(
 async fn close(
     operator: OperatorState,
     caller: Caller,
-    Body(asked): Body<BreakerRequest>,
+    Body(request): Body<BreakerRequest>,
 ) -> JsonResult<BreakerChange> {
-    let (meant, asked_for) = asked.into_target()?;
-    if asked_for.is_some() {
+    let (target, duration) = request.into_target()?;
+    if duration.is_some() {
         return Err(ApiError::invalid(
             "a closed breaker stays closed until something fails: leave `for` out",
         ));
     }
     let breakers = super::close(
         &operator.pool,
-        selection(&operator.settings(), &meant, &caller),
+        selection(&operator.settings(), &target, &caller),
     )
     .await?;
     if breakers.is_empty() {
@@ -98,7 +98,7 @@ async fn close(
     }
     (operator.work_queued)();
     Ok(Json(BreakerChange {
-        name: meant.name().to_owned(),
+        name: target.name().to_owned(),
         state: BreakerState::Closed,
         open_until: None,
         breakers,
@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn a_breaker_is_opened_for_a_while_and_by_a_name() {
-        let parse = |body: &[u8]| BreakerRequest::read(body).and_then(BreakerRequest::meant);
+        let parse = |body: &[u8]| BreakerRequest::read(body).and_then(BreakerRequest::target);
         assert_eq!(length(None).ok(), Some(DEFAULT_OPEN_DURATION));
         assert_eq!(length(Some("90s")).ok(), Some(Duration::from_secs(90)));
         for bad in ["0s", "31d", "soon"] {
@@ -133,9 +133,9 @@ mod tests {
         }
         assert!(parse(br#"{"name": "ledger", "for": "5m"}"#).is_ok());
         for written in ["http://app:80", "http://app", "HTTP://App/hooks?a=b"] {
-            let (meant, _) =
+            let (target, _) =
                 parse(format!(r#"{{"name": "{written}"}}"#).as_bytes()).expect("a name");
-            assert_eq!(meant.name(), "http://app:80");
+            assert_eq!(target.name(), "http://app:80");
         }
         assert_eq!(
             parse(br#"{"name": "redis://cache"}"#)

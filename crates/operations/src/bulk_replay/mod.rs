@@ -122,7 +122,7 @@ impl ReplaySelection {
         counted: Option<Counted>,
     ) -> sqlx::Result<Criteria> {
         let filter = &self.filter;
-        let of = filter.handler.clone();
+        let state_handler = filter.handler.clone();
         let received = [
             DeliveryState::Dead,
             DeliveryState::Pending,
@@ -131,8 +131,11 @@ impl ReplaySelection {
         ];
         let states = match &filter.state {
             Some(state) => Some(vec![state.to_string()]),
-            None => of.is_some().then(|| received.map(String::from).to_vec()),
+            None => state_handler
+                .is_some()
+                .then(|| received.map(String::from).to_vec()),
         };
+
         let request = self.request_per_delivery();
         // A conflict (same event id, different body) may be forged or a duplicate. Replay conflicts only if the filter
         // asks for the state `conflict` or lists delivery ids.
@@ -141,10 +144,14 @@ impl ReplaySelection {
             Some(name) => Some(scope::source_id(conn, name, None).await?.unwrap_or(0)),
             None => None,
         };
+
         // A handler's job can be done while the delivery as a whole is not, so the search must not check that state.
         // A dead job always makes its delivery dead, and that state has an index.
         let mut searched = filter.clone();
-        if of.is_none() && self.handlers.is_some() && filter.state != Some(DeliveryState::Dead) {
+        if state_handler.is_none()
+            && self.handlers.is_some()
+            && filter.state != Some(DeliveryState::Dead)
+        {
             searched.state = None;
         }
         let search = match filter.is_a_search().then(|| Filter::parse(&searched)) {
@@ -179,7 +186,7 @@ impl ReplaySelection {
             ordering_key: filter.ordering_key.clone(),
             ids: filter.ids.clone(),
             states,
-            of,
+            state_handler,
             replayed: replayed.into_iter().map(String::from).collect(),
             handlers: request.handlers,
             force: self.force,
@@ -233,6 +240,7 @@ async fn advance(
     if limit <= 0 {
         return Ok(true);
     }
+
     let selection: ReplaySelection = serde_json::from_value(running.request.clone())
         .map_err(|error| sqlx::Error::Decode(error.into()))?;
     let range = Range {
@@ -243,6 +251,7 @@ async fn advance(
         .criteria(&mut *single(pool).await?, Some(running.counted))
         .await?;
     let (found, end) = search(pool, keys, &selection, &mut criteria, range, limit).await?;
+
     let ids: Vec<_> = found.iter().map(|one| (one.id, one.events)).collect();
     let among: Matches = found
         .into_iter()
@@ -256,6 +265,7 @@ async fn advance(
         counted_at: running.counted.asked_at,
     };
     let request = selection.request_per_delivery();
+
     let mut cursor = running.cursor;
     for batch in batches(&ids) {
         let Some(&last) = batch.last() else { continue };
@@ -274,6 +284,7 @@ async fn advance(
         wake.notify();
         cursor = last;
     }
+
     if (ids.len() as i64) < limit {
         let mut tx = begin(pool).await?;
         bulk::move_cursor::<BulkReplay>(&mut tx, running.id, cursor, end).await?;

@@ -67,30 +67,28 @@ async fn start(
     };
     let request = json!(selection);
 
-    let mut reading = operator.read().await?;
+    let mut tx = operator.read().await?;
     if !asked.plan
-        && let Some(there) = sql::same(&mut reading, key, &request).await?
+        && let Some(there) = sql::same(&mut tx, key, &request).await?
     {
         return existing_replay(there, &request);
     }
-    selection.check_names(&mut reading).await?;
-    let range = selection
-        .filter
-        .range(end_of_arrived(&mut reading).await?)?;
+    selection.check_names(&mut tx).await?;
+    let range = selection.filter.range(end_of_arrived(&mut tx).await?)?;
     if selection.filter.ordering_key.is_some()
         || selection.filter.exact.is_some()
-        || selection.filter.tenant.is_some() && tenants::are_read(&mut reading).await?
+        || selection.filter.tenant.is_some() && tenants::are_read(&mut tx).await?
     {
-        drop(reading);
+        drop(tx);
         read_keys(&operator, range).await?;
-        reading = operator.read().await?;
+        tx = operator.read().await?;
     }
-    let Some(plan) = plan(&mut reading, &operator.data_keys, &selection, range, rate).await? else {
+    let Some(plan) = plan(&mut tx, &operator.data_keys, &selection, range, rate).await? else {
         return Err(ApiError::invalid(
             "filter: its deliveries could not all be read and counted in 20 s; narrow it with after and before",
         ));
     };
-    drop(reading);
+    drop(tx);
     // With `only`, no finished work runs. Then `force` can only be meant for deliveries without guards.
     if force && only != Only::All && plan.unguarded == 0 {
         return Err(ApiError::invalid(

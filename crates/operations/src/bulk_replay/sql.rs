@@ -199,8 +199,8 @@ pub(super) struct Criteria {
     pub(super) ids: Option<Vec<Uuid>>,
     pub(super) states: Option<Vec<String>>,
     /// If set, only this handler's jobs are considered when a delivery's state is compared with `states`.
-    pub(super) of: Option<String>,
-    /// The handlers that run, or `None` for all. Unless `of` is set, each one's own jobs are compared with `states`.
+    pub(super) state_handler: Option<String>,
+    /// The handlers that run, or `None` for all. Unless `state_handler` is set, each one's own jobs are compared with `states`.
     pub(super) handlers: Option<Vec<String>>,
     /// The job states to replay. A delivery is replayed to a handler if that handler's job has one of these states.
     pub(super) replayed: Vec<String>,
@@ -220,18 +220,18 @@ pub(super) struct Criteria {
 }
 
 impl Criteria {
-    /// The first window of the range, with up to `most` deliveries. The plan and the replay both go by these.
+    /// The first window of the range, with up to `limit` deliveries. The plan and the replay both go by these.
     pub(super) async fn window(
         &mut self,
         conn: &mut PgConnection,
         keys: &DataKeys,
         range: Range,
-        most: i64,
+        limit: i64,
     ) -> sqlx::Result<Window> {
         if let Some(search) = &self.search {
             let prefilter = search.prefilter(conn).await?;
             let mut window =
-                lookup::window(conn, &prefilter, (range, Order::OldestFirst), most).await?;
+                lookup::window(conn, &prefilter, (range, Order::OldestFirst), limit).await?;
             search
                 .narrow(
                     conn,
@@ -252,7 +252,7 @@ impl Criteria {
         });
         let hint = SearchHint::new(self.ids.as_deref(), self.ordering_key.as_deref(), state);
         let prefilter = Prefilter::new(conn, hint, self.source, self.tenant.as_deref()).await?;
-        lookup::window(conn, &prefilter, (range, Order::OldestFirst), most).await
+        lookup::window(conn, &prefilter, (range, Order::OldestFirst), limit).await
     }
 }
 
@@ -262,7 +262,7 @@ impl Criteria {
 fn matching(window: &Window, criteria: &Criteria) -> String {
     let rows = window.rows(SEARCHED);
     let dead = all_dead();
-    let of = "array(select u.id from hookgate.subscriptions u
+    let handler_subscriptions = "array(select u.id from hookgate.subscriptions u
                      where u.source = d.source and u.handler = (select id from hookgate.handlers where name = $9))";
     let among = match criteria.among {
         Some(_) => {
@@ -275,14 +275,14 @@ fn matching(window: &Window, criteria: &Criteria) -> String {
     let is_unhandled = is_unhandled();
     let orphaned_call = orphaned_call();
     let pattern = like_stored("n.pattern");
-    let of = match (&criteria.of, &criteria.handlers) {
-        (Some(_), _) => Some(of),
+    let state_subscriptions = match (&criteria.state_handler, &criteria.handlers) {
+        (Some(_), _) => Some(handler_subscriptions),
         (None, Some(_)) => Some("array[w.subscription]"),
         (None, None) => None,
     };
-    let state = state(of);
-    let counts = of.map_or("true".to_owned(), |of| {
-        format!("x.subscription = any({of})")
+    let state = state(state_subscriptions);
+    let counts = state_subscriptions.map_or("true".to_owned(), |ids| {
+        format!("x.subscription = any({ids})")
     });
     let is_waiting = criteria.delays.is_waiting();
     let runs_dismissed = criteria.runs_dismissed;
@@ -399,7 +399,7 @@ fn search(query: String, window: &Window, criteria: &Criteria) -> Statement {
         ordering_key,
         ids,
         states,
-        of,
+        state_handler,
         handlers,
         replayed,
         force,
@@ -416,7 +416,7 @@ fn search(query: String, window: &Window, criteria: &Criteria) -> Statement {
         ordering_key,
         ids,
         states,
-        of
+        state_handler
     )
     .bind(handlers)
     .bind(replayed)

@@ -1,4 +1,5 @@
-//! Reads stored requests for a search by a field, by any text or by operation id.
+//! Searches inside stored requests: by a field's value, by text or by operation id. Bodies may be encrypted or
+//! compressed, so SQL only finds candidates, and this module loads and checks each one.
 
 use std::borrow::Cow;
 use std::time::Instant;

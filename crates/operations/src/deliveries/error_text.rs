@@ -1,4 +1,4 @@
-//! Reads the stored error of a job or an attempt for a person.
+//! Decrypts the stored error of a job or an attempt, so that the API can show it.
 
 use hookgate_base::sealing::DataKeys;
 use hookgate_net::http::response::without_markup;

@@ -37,9 +37,9 @@ pub(super) async fn list(
     VisibleDelivery(id): VisibleDelivery,
     parameters: Parameters,
 ) -> JsonResult<Page<DeliveryEvent>> {
-    let mut reading = operator.read().await?;
-    let stored = deliveries::load(&mut reading, &operator.data_keys, id, None).await?;
-    drop(reading);
+    let mut tx = operator.read().await?;
+    let stored = deliveries::load(&mut tx, &operator.data_keys, id, None).await?;
+    drop(tx);
     let stored = or_archived(&operator, id, stored.ok_or(NO_DELIVERY)).await?;
     let events = match &stored.batch {
         Some(batch) => batch.0.clone(),

@@ -1,4 +1,5 @@
-//! What a list, a count or a bulk replay asks of a delivery, and where to look for such deliveries.
+//! Defines the parsed form of a delivery search, which lists, counts and bulk replays share. It also derives a
+//! *prefilter*: the part of the search that an index can answer, so that fewer deliveries are scanned.
 
 use std::ops::RangeInclusive;
 

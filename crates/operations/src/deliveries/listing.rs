@@ -1,6 +1,9 @@
-//! Goes through the deliveries that a filter selects, newest first: a page of them, their number, or their jobs.
+//! Lists and counts the deliveries that match a filter, newest first, and applies the same filters to lists of jobs.
+//!
+//! A search must not slow down ingest. So each query examines a *window*, which is a limited number of deliveries, and
+//! the response has a cursor with which the client continues. Delivery ids are ordered by time.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use hookgate_receive::routing::stored_keys;
@@ -15,6 +18,7 @@ use uuid::Uuid;
 
 use super::Range;
 use super::api::{DeliveryCount, DeliveryPage, DeliverySummary};
+use super::contents::BodyCondition;
 use super::{Filter, jobs_sql, sql};
 use crate::filter::{self, DeliveryFilter};
 use hookgate_api::{ApiError, Operator, Page, Parameters, cursor};
@@ -36,47 +40,43 @@ pub(super) async fn page(
     filter: Filter,
     limit: i64,
 ) -> Result<DeliveryPage, ApiError> {
-    let (range, reach) = with_keys(operator, range, &filter).await?;
-    let mut reading = operator.read().await?;
-    let filter = filter.resolve(&mut reading).await?;
-    let prefilter = filter.prefilter(&mut reading).await?;
-    let most = match prefilter.hint {
+    let (range, key_scan_end) = fill_missing_keys(operator, range, &filter).await?;
+    let mut tx = operator.read().await?;
+    let filter = filter.resolve(&mut tx).await?;
+    let prefilter = filter.prefilter(&mut tx).await?;
+
+    let window_size = match prefilter.hint {
         _ if filter.is_open() => limit + 1,
         SearchHint::None if prefilter.sources.is_none() => MAX_SCANNED_DELIVERIES,
         _ => MAX_INDEXED_CANDIDATES.max(limit + 1),
     };
     let mut window = lookup::window(
-        &mut reading,
+        &mut tx,
         &prefilter,
         (range.scanned(), Order::NewestFirst),
-        most,
+        window_size,
     )
     .await?;
     if filter.reads_contents() {
         let limits = (limit as usize + 1, Instant::now() + TIME_LIMIT);
         filter
-            .narrow(&mut reading, &operator.data_keys, &mut window, limits)
+            .narrow(&mut tx, &operator.data_keys, &mut window, limits)
             .await?;
     }
-    let mut items = sql::list(
-        &mut reading,
-        &operator.data_keys,
-        &window,
-        &filter,
-        limit + 1,
-    )
-    .await?;
+
+    let mut items = sql::list(&mut tx, &operator.data_keys, &window, &filter, limit + 1).await?;
     let is_full = items.len() as i64 > limit;
     items.truncate(limit as usize);
     if filter.shows_errors && !items.is_empty() {
-        add_handlers(&mut reading, &mut items).await?;
+        add_handlers(&mut tx, &mut items).await?;
     }
+
     let end = items
         .last()
         .filter(|_| is_full)
         .map(|last| last.id)
         .or(window.end)
-        .or(reach);
+        .or(key_scan_end);
     Ok(DeliveryPage {
         items,
         next: end.map(cursor::encode_delivery),
@@ -136,48 +136,51 @@ pub(super) async fn count(
     whole: Range,
     filter: Filter,
 ) -> Result<DeliveryCount, ApiError> {
-    let until = Instant::now() + TIME_LIMIT;
-    let (mut range, reach) = with_keys(operator, whole, &filter).await?;
-    let mut reading = operator.read().await?;
-    ordering_keys::without_jit(&mut reading).await?;
-    let filter = filter.resolve(&mut reading).await?;
-    let prefilter = filter.prefilter(&mut reading).await?;
+    let deadline = Instant::now() + TIME_LIMIT;
+    let (mut range, key_scan_end) = fill_missing_keys(operator, whole, &filter).await?;
+    let mut tx = operator.read().await?;
+    ordering_keys::without_jit(&mut tx).await?;
+    let filter = filter.resolve(&mut tx).await?;
+    let prefilter = filter.prefilter(&mut tx).await?;
+
     let mut count = 0;
     let end = loop {
-        let most = if filter.is_open() {
+        let window_size = if filter.is_open() {
             COUNT_BATCH_SIZE
         } else {
             MAX_SCANNED_DELIVERIES
         };
         let mut window = lookup::window(
-            &mut reading,
+            &mut tx,
             &prefilter,
             (range.scanned(), Order::NewestFirst),
-            most,
+            window_size,
         )
         .await?;
         count += match (filter.is_open(), window.end) {
-            (true, Some(_)) => most,
-            (true, None) => sql::count_all(&mut reading, window.range).await?,
+            (true, Some(_)) => window_size,
+            (true, None) => sql::count_all(&mut tx, window.range).await?,
             (false, _) => {
                 filter
                     .narrow(
-                        &mut reading,
+                        &mut tx,
                         &operator.data_keys,
                         &mut window,
-                        (usize::MAX, until),
+                        (usize::MAX, deadline),
                     )
                     .await?;
                 window.listed().len() as i64
             }
         };
+
         match window.end {
-            Some(end) if Instant::now() < until => range.below = end,
-            end => break end.or(reach),
+            Some(end) if Instant::now() < deadline => range.below = end,
+            end => break end.or(key_scan_end),
         }
     };
+
     let oldest = if end.is_some() {
-        oldest(&mut reading, whole).await?
+        oldest(&mut tx, whole).await?
     } else {
         None
     };
@@ -201,7 +204,7 @@ fn time_of(id: Option<Uuid>) -> Option<Stamp> {
 
 /// For a search by key or tenant, reads the missing keys of the newest deliveries. Returns the part of the range that
 /// can be searched, and its start if it is not the whole.
-async fn with_keys(
+async fn fill_missing_keys(
     operator: &Operator,
     range: Range,
     filter: &Filter,
@@ -212,8 +215,9 @@ async fn with_keys(
     if !needs_keys {
         return Ok((range, None));
     }
+
     // Clients read only the first page of a search by id.
-    let reach = match filter.provider_id {
+    let key_scan_end = match filter.provider_id {
         Some(_) => None,
         None => {
             stored_keys::scan_limit(
@@ -225,11 +229,11 @@ async fn with_keys(
         }
     };
     let range = Range {
-        from: reach.unwrap_or(range.from),
+        from: key_scan_end.unwrap_or(range.from),
         ..range
     };
     filter::read_keys(operator, range.scanned()).await?;
-    Ok((range, reach))
+    Ok((range, key_scan_end))
 }
 
 /// Selects the rows of another list, such as jobs, by their deliveries.
@@ -273,88 +277,112 @@ impl ByDelivery {
         })
     }
 
-    /// Drops the other rows from a page. `of` gives a row's delivery, handler and event. The caller must hold no connection.
+    /// Removes the rows that don't match from a page. `job` tells which job a row is about. The caller must not hold a
+    /// connection, because this takes one from the same pool.
     pub(crate) async fn keep<T>(
         mut self,
         operator: &Operator,
         mut page: Page<T>,
-        of: fn(&T) -> (Uuid, (&str, i32)),
+        job: fn(&T) -> JobRef<'_>,
     ) -> Result<Page<T>, ApiError> {
-        page.items.retain(|row| self.range.contains(of(row).0));
-        if let Some(field) = self.filter.field.take() {
-            let mut reading = operator.read().await?;
-            for id in page
-                .items
-                .iter()
-                .map(|row| of(row).0)
-                .collect::<BTreeSet<_>>()
-            {
-                let events = field
-                    .clone()
-                    .events_of(&mut reading, &operator.data_keys, id)
-                    .await?;
-                page.items
-                    .retain(|row| matches!(of(row), (other, (_, event)) if other != id || events.contains(&event)));
-            }
+        let rows = &mut page.items;
+        rows.retain(|row| self.range.contains(job(row).delivery));
+
+        if let Some(condition) = self.filter.field.take() {
+            retain_by_body(operator, &condition, rows, job).await?;
         }
-        let ids = page.items.iter().map(|row| of(row).0);
-        let Some((first, last)) = ids
-            .clone()
-            .min()
-            .zip(ids.max())
-            .filter(|_| !self.filter.is_open())
-        else {
-            return Ok(page);
-        };
-        let range = scan::Range {
-            after: scan::just_before(first),
-            last,
-        };
-        if self.filter.key.is_some() {
-            filter::read_keys(operator, range).await?;
+        if !self.filter.is_open() {
+            retain_by_filter(operator, &self.filter, rows, job).await?;
         }
-        let kinds: BTreeSet<_> = page
-            .items
-            .iter()
-            .map(of)
-            .map(|(_, (handler, event))| (handler.to_owned(), event))
-            .collect();
-        let mut reading = operator.read().await?;
-        let until = Instant::now() + filter::COUNT_TIMEOUT;
-        // Another handler's failure, or another event of the request, says nothing of this job.
-        for (handler, event) in kinds {
-            let kind = (handler.as_str(), event);
-            let mut window = Window::whole(range, Order::NewestFirst);
-            window.keep(
-                page.items
-                    .iter()
-                    .map(of)
-                    .filter(|(_, other)| *other == kind)
-                    .map(|(id, _)| id)
-                    .collect(),
-                None,
-            );
-            let filter = Filter {
-                handler: Some(handler.clone()),
-                only_event: Some(event),
-                ..self.filter.clone()
-            };
-            filter
-                .narrow(
-                    &mut reading,
-                    &operator.data_keys,
-                    &mut window,
-                    (usize::MAX, until),
-                )
-                .await?;
-            if window.end.is_some() {
-                return Err(ApiError::invalid(
-                    "the errors of this page could not be read in 20 s: lower limit",
-                ));
-            }
-            page.items
-                .retain(|row| of(row).1 != kind || window.listed().contains(&of(row).0));
-        }
+
         Ok(page)
     }
+}
+
+/// The job that a row of a list is about.
+pub(crate) struct JobRef<'a> {
+    pub(crate) delivery: Uuid,
+    pub(crate) handler: &'a str,
+    pub(crate) event: i32,
+}
+
+/// Keeps the rows whose own event meets a condition on the body.
+async fn retain_by_body<T>(
+    operator: &Operator,
+    condition: &BodyCondition,
+    rows: &mut Vec<T>,
+    job: fn(&T) -> JobRef<'_>,
+) -> Result<(), ApiError> {
+    let mut tx = operator.read().await?;
+    let deliveries: BTreeSet<Uuid> = rows.iter().map(|row| job(row).delivery).collect();
+
+    for id in deliveries {
+        let events = condition
+            .clone()
+            .events_of(&mut tx, &operator.data_keys, id)
+            .await?;
+        rows.retain(|row| job(row).delivery != id || events.contains(&job(row).event));
+    }
+    Ok(())
+}
+
+/// Keeps the rows that match `filter`. It is applied separately for each handler and event index, so that a job does
+/// not match because of another handler's failure, or another event of the same request.
+async fn retain_by_filter<T>(
+    operator: &Operator,
+    filter: &Filter,
+    rows: &mut Vec<T>,
+    job: fn(&T) -> JobRef<'_>,
+) -> Result<(), ApiError> {
+    let deliveries: BTreeSet<Uuid> = rows.iter().map(|row| job(row).delivery).collect();
+    let (Some(&first), Some(&last)) = (deliveries.first(), deliveries.last()) else {
+        return Ok(());
+    };
+    let range = scan::Range {
+        after: scan::just_before(first),
+        last,
+    };
+    if filter.key.is_some() {
+        filter::read_keys(operator, range).await?;
+    }
+
+    let mut groups: BTreeMap<(String, i32), Vec<Uuid>> = BTreeMap::new();
+    for row in rows.iter() {
+        let job = job(row);
+        let group = groups.entry((job.handler.to_owned(), job.event));
+        group.or_default().push(job.delivery);
+    }
+
+    let mut tx = operator.read().await?;
+    let deadline = Instant::now() + filter::COUNT_TIMEOUT;
+    for ((handler, event), deliveries) in groups {
+        let mut window = Window::whole(range, Order::NewestFirst);
+        window.keep(deliveries, None);
+
+        let group_filter = Filter {
+            handler: Some(handler.clone()),
+            only_event: Some(event),
+            ..filter.clone()
+        };
+        group_filter
+            .narrow(
+                &mut tx,
+                &operator.data_keys,
+                &mut window,
+                (usize::MAX, deadline),
+            )
+            .await?;
+        if window.end.is_some() {
+            return Err(ApiError::invalid(
+                "the errors of this page could not be read in 20 s: lower limit",
+            ));
+        }
+
+        rows.retain(|row| {
+            let job = job(row);
+            let is_in_group = job.handler == handler && job.event == event;
+            !is_in_group || window.listed().contains(&job.delivery)
+        });
+    }
+    Ok(())
 }

@@ -34,7 +34,7 @@ use hookgate_store::sql::admin::replays;
 use hookgate_store::sql::requests::deliveries;
 use hookgate_store::sql::search::scan;
 pub use listing::newest;
-pub(super) use listing::{ByDelivery, ids};
+pub(super) use listing::{ByDelivery, JobRef, ids};
 pub(super) use selection::Matches;
 use sql::Detail;
 pub(crate) use visible::VisibleDelivery;
@@ -70,17 +70,17 @@ impl Range {
 
 /// Reads a delivery with all its details, and masks its credentials.
 async fn read(operator: &Operator, caller: &Caller, id: Uuid) -> Result<Delivery, ApiError> {
-    let mut reading = operator.read().await?;
+    let mut tx = operator.read().await?;
     let Detail {
         summary,
         method,
         secret,
         deduplicated,
         unguarded,
-    } = sql::detail(&mut reading, &operator.data_keys, id)
+    } = sql::detail(&mut tx, &operator.data_keys, id)
         .await?
         .ok_or(NO_DELIVERY)?;
-    let stored = deliveries::load(&mut reading, &operator.data_keys, id, None)
+    let stored = deliveries::load(&mut tx, &operator.data_keys, id, None)
         .await?
         .ok_or(NO_DELIVERY)?;
     let provider = operator
@@ -88,7 +88,7 @@ async fn read(operator: &Operator, caller: &Caller, id: Uuid) -> Result<Delivery
         .configured
         .provider(&summary.source, &summary.provider);
     let conflicts = match &summary.provider_id {
-        Some(provider_id) => sql::conflicts(&mut reading, id, &receipt_key(provider_id)).await?,
+        Some(provider_id) => sql::conflicts(&mut tx, id, &receipt_key(provider_id)).await?,
         None => Vec::new(),
     };
     let headers = headers::decode(&stored.headers);
@@ -99,11 +99,11 @@ async fn read(operator: &Operator, caller: &Caller, id: Uuid) -> Result<Delivery
         body: &stored.body,
     };
     let envelope = Envelope::from_stored(&stored);
-    let mut jobs = jobs_sql::jobs(&mut reading, &operator.data_keys, id, MAX_DETAIL_ROWS).await?;
+    let mut jobs = jobs_sql::jobs(&mut tx, &operator.data_keys, id, MAX_DETAIL_ROWS).await?;
     // A condition is the operator's, and may name other tenants.
     if caller.tenant.is_none() {
         filtered::explain(
-            &mut reading,
+            &mut tx,
             &stored,
             provider.as_ref().unwrap_or(&Provider::DEFAULT),
             &mut jobs,
@@ -123,15 +123,14 @@ async fn read(operator: &Operator, caller: &Caller, id: Uuid) -> Result<Delivery
         headers: masking::headers(&headers, provider.as_ref()),
         body: Body::preview(&request, stored.content_type.clone(), &stored.provider),
         jobs,
-        attempts: jobs_sql::attempts(&mut reading, &operator.data_keys, id, MAX_DETAIL_ROWS)
-            .await?,
-        answers: jobs_sql::answers(&mut reading, id, MAX_DETAIL_ROWS).await?,
-        received_again: sql::copies(&mut reading, id, MAX_DETAIL_ROWS).await?,
+        attempts: jobs_sql::attempts(&mut tx, &operator.data_keys, id, MAX_DETAIL_ROWS).await?,
+        answers: jobs_sql::answers(&mut tx, id, MAX_DETAIL_ROWS).await?,
+        received_again: sql::copies(&mut tx, id, MAX_DETAIL_ROWS).await?,
         conflicts,
         timeline: Vec::new(),
     };
-    let replays = replays::for_delivery(&mut reading, id, MAX_DETAIL_ROWS).await?;
-    let holds = approval::sql::for_delivery(&mut reading, id, MAX_DETAIL_ROWS).await?;
+    let replays = replays::for_delivery(&mut tx, id, MAX_DETAIL_ROWS).await?;
+    let holds = approval::sql::for_delivery(&mut tx, id, MAX_DETAIL_ROWS).await?;
     Ok(Delivery {
         timeline: timeline::build(&delivery, replays, holds),
         ..delivery

@@ -223,9 +223,9 @@ async fn jobs(
     operator: OperatorState,
     VisibleDelivery(id): VisibleDelivery,
 ) -> JsonResult<Page<Job>> {
-    let mut reading = operator.read().await?;
-    must_exist(&mut reading, id).await?;
-    let items = jobs_sql::jobs(&mut reading, &operator.data_keys, id, MAX_DETAIL_ROWS).await?;
+    let mut tx = operator.read().await?;
+    must_exist(&mut tx, id).await?;
+    let items = jobs_sql::jobs(&mut tx, &operator.data_keys, id, MAX_DETAIL_ROWS).await?;
     Ok(Json(Page { items, next: None }))
 }
 
@@ -233,9 +233,9 @@ async fn attempts(
     operator: OperatorState,
     VisibleDelivery(id): VisibleDelivery,
 ) -> JsonResult<Page<Attempt>> {
-    let mut reading = operator.read().await?;
-    must_exist(&mut reading, id).await?;
-    let items = jobs_sql::attempts(&mut reading, &operator.data_keys, id, MAX_DETAIL_ROWS).await?;
+    let mut tx = operator.read().await?;
+    must_exist(&mut tx, id).await?;
+    let items = jobs_sql::attempts(&mut tx, &operator.data_keys, id, MAX_DETAIL_ROWS).await?;
     Ok(Json(Page { items, next: None }))
 }
 
@@ -245,12 +245,12 @@ async fn body(
     operator: OperatorState,
     VisibleDelivery(id): VisibleDelivery,
 ) -> Result<Download, ApiError> {
-    let mut reading = operator.read().await?;
-    if let Some(at) = deliveries::erased_at(&mut reading, id).await? {
+    let mut tx = operator.read().await?;
+    if let Some(at) = deliveries::erased_at(&mut tx, id).await? {
         return Err(ApiError::Erased(at));
     }
-    let stored = deliveries::load(&mut reading, &operator.data_keys, id, None).await?;
-    drop(reading);
+    let stored = deliveries::load(&mut tx, &operator.data_keys, id, None).await?;
+    drop(tx);
     let stored = or_archived(&operator, id, stored.ok_or(NO_DELIVERY)).await?;
     Ok(Download {
         id,

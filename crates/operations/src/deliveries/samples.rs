@@ -1,4 +1,4 @@
-//! Complete answers of the API for tests, which name only the members that they care about.
+//! Sample API responses for tests. A test gives only the fields that it cares about.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,6 +1,7 @@
-//! Decides which deliveries a filter selects. Lists, counts and bulk replays all go by this.
+//! Parses a delivery filter, and applies it to a *window* (a limited number of deliveries). Lists, counts and bulk
+//! replays all use this code, so that they select the same deliveries.
 //!
-//! SQL decides what it can. Errors and bodies may be encrypted or compressed, so the gateway reads those itself.
+//! SQL checks what it can. Errors and bodies may be encrypted or compressed, so the gateway reads those itself.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -30,50 +31,55 @@ pub(crate) type Matches = BTreeSet<(Uuid, String)>;
 
 impl Filter {
     /// Checks what was asked for, apart from the range. [`Filter::resolve`] completes it.
-    pub(crate) fn parse(asked: &DeliveryFilter) -> Result<Self, ApiError> {
-        if [&asked.id, &asked.exact, &asked.search, &asked.operation]
-            .into_iter()
-            .flatten()
-            .count()
+    pub(crate) fn parse(requested: &DeliveryFilter) -> Result<Self, ApiError> {
+        if [
+            &requested.id,
+            &requested.exact,
+            &requested.search,
+            &requested.operation,
+        ]
+        .into_iter()
+        .flatten()
+        .count()
             > 1
         {
             return Err(ApiError::invalid(
                 "id, exact, search and operation can't be combined: give one of them",
             ));
         }
-        if asked.bodies.is_some() && asked.search.is_none() {
+        if requested.bodies.is_some() && requested.search.is_none() {
             return Err(ApiError::invalid(
                 "bodies needs the text to look for: add search",
             ));
         }
         Ok(Self {
-            source: asked.source.clone(),
-            tenant: asked.tenant.clone(),
-            handler: asked.handler.clone(),
+            source: requested.source.clone(),
+            tenant: requested.tenant.clone(),
+            handler: requested.handler.clone(),
             // As for a handler, `*` also matches events without a type.
-            event: asked
+            event: requested
                 .event
                 .as_deref()
                 .filter(|pattern| *pattern != "*")
                 .map(like),
-            state: asked.state.as_ref().map(ToString::to_string),
-            ids: asked.ids.clone(),
-            provider_id: asked.id.clone(),
-            key: stored_key(asked.ordering_key.as_deref())?,
-            exact: asked.exact.as_deref().map(storable_key),
-            or_ids: asked
+            state: requested.state.as_ref().map(ToString::to_string),
+            ids: requested.ids.clone(),
+            provider_id: requested.id.clone(),
+            key: stored_key(requested.ordering_key.as_deref())?,
+            exact: requested.exact.as_deref().map(storable_key),
+            or_ids: requested
                 .exact
                 .iter()
                 .filter_map(|text| Uuid::parse_str(text).ok())
                 .collect(),
-            search: asked.search.clone(),
-            reads_bodies: asked.bodies == Some(true),
-            operation: asked.operation.clone(),
-            retrying: asked.retrying,
-            held: asked.held,
-            statuses: asked.status.as_deref().map(statuses).transpose()?,
-            error: asked.error.as_deref().map(str::to_lowercase),
-            field: BodyCondition::parse(asked.pointer.as_deref(), asked.equals.as_deref())?,
+            search: requested.search.clone(),
+            reads_bodies: requested.bodies == Some(true),
+            operation: requested.operation.clone(),
+            retrying: requested.retrying,
+            held: requested.held,
+            statuses: requested.status.as_deref().map(statuses).transpose()?,
+            error: requested.error.as_deref().map(str::to_lowercase),
+            field: BodyCondition::parse(requested.pointer.as_deref(), requested.equals.as_deref())?,
             ..Self::default()
         })
     }
@@ -85,16 +91,17 @@ impl Filter {
         };
         let own = Uuid::parse_str(id).ok();
         self.or_ids = sql::resolve_id(conn, own, &receipt_key(id)).await?;
-        // `sql::meant_by` looks for an event id only in the receipts (deduplication records) of the file's sources. But
+
+        // `sql::resolve_id` looks for an event id only in the receipts (deduplication records) of the file's sources. But
         // not every event is deduplicated by its id, and an endpoint may have the same id.
-        let is_all = !self.or_ids.is_empty()
+        let found_all_matches = !self.or_ids.is_empty()
             && self.tenant.is_none()
             && self.ids.is_none()
             && !self.reads_bodies
             && (self.search.is_some()
                 || own.is_some_and(|own| self.or_ids.contains(&own))
                 || !sql::has_endpoints(conn).await?);
-        if is_all {
+        if found_all_matches {
             (self.ids, self.provider_id, self.search) =
                 (Some(std::mem::take(&mut self.or_ids)), None, None);
         }
@@ -125,6 +132,7 @@ impl Filter {
             );
             return Ok(());
         }
+
         let (mut found, mut read) = (Vec::new(), 0);
         while read < candidates.len()
             && (read == 0 || found.len() < enough && Instant::now() < until)
@@ -138,6 +146,7 @@ impl Filter {
                 .take_while(|candidate| Some(candidate.id) != unread)
                 .count();
         }
+
         let end = candidates[..read]
             .last()
             .filter(|_| read < candidates.len());
@@ -169,6 +178,7 @@ impl Filter {
         if own.is_open() {
             return Ok(None);
         }
+
         own.state.clone_from(&self.state);
         own.as_of = self.as_of;
         let mut matches = Matches::new();

@@ -1,4 +1,5 @@
-//! Keeps a caller who is confined to a tenant away from the deliveries of others.
+//! An extractor for a delivery id in the URL path. It prevents a tenant's token from accessing other tenants'
+//! deliveries.
 
 use std::sync::Arc;
 

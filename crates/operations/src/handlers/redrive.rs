@@ -66,6 +66,7 @@ pub(crate) async fn redrive(
         done.moved = movable - done.uncertain;
         return Ok(done);
     }
+
     let mut after = MIN_JOB_KEY;
     // `MAX_BATCHES_PER_CALL` limits the batches per call, but only batches that moved a job count. Every call starts again at the
     // first job. If all batches counted, the same unmovable jobs could use up the limit in every call, and later jobs
@@ -90,6 +91,7 @@ pub(crate) async fn redrive(
         tx.commit().await?;
         metrics::counter!(telemetry::REPLAYED, "how" => "redriven_to")
             .increment(made.unsigned_abs());
+
         done.moved += moved;
         done.made += made;
         done.left += picked.len() as i64 - moved;
@@ -135,32 +137,36 @@ async fn load_subscriptions(
     let subscriptions: Vec<i32> = old.iter().map(|place| place.subscription).collect();
     let mut counted = store::count(&mut conn, &subscriptions).await?;
     counted.retain(|counted| counted.movable > 0);
-    let busy: HashSet<i32> = counted.iter().map(|counted| counted.subscription).collect();
-    old.retain(|place| busy.contains(&place.subscription));
+    let with_jobs: HashSet<i32> = counted.iter().map(|counted| counted.subscription).collect();
+    old.retain(|place| with_jobs.contains(&place.subscription));
+
     // No handler can subscribe to a source that was removed or renamed, so its jobs may go to any handler.
-    let gone = processes::unreceived(&mut conn, false).await?;
-    let gone: Vec<i32> = old
+    let removed_sources = processes::unreceived(&mut conn, false).await?;
+    let removed_sources: Vec<i32> = old
         .iter()
-        .filter(|place| gone.contains(&place.source_name))
+        .filter(|place| removed_sources.contains(&place.source_name))
         .map(|place| place.source)
         .collect();
     conn.done().await?;
-    if !gone.is_empty() && !dry_run {
+
+    if !removed_sources.is_empty() && !dry_run {
         // Transaction: the subscriptions commit together with the registry's new generation number.
         let mut tx = begin(pool).await?;
         registry::lock(&mut tx).await?;
-        registry::subscribe_inactive(&mut tx, &gone, to).await?;
+        registry::subscribe_inactive(&mut tx, &removed_sources, to).await?;
         pauses::resolve(&mut tx).await?;
         registry::increment_generation(&mut tx).await?;
         tx.commit().await?;
     }
+
     let snapshot = registry::snapshot(&mut *single(pool).await?).await?;
     let taken = snapshot
         .subscriptions
         .into_iter()
-        .filter(|s| (s.active || gone.contains(&s.source)) && s.handler == to);
+        .filter(|s| (s.active || removed_sources.contains(&s.source)) && s.handler == to);
     let new: HashSet<i32> = taken.map(|subscription| subscription.source).collect();
-    let is_taken = |source: &i32| new.contains(source) || dry_run && gone.contains(source);
+    let is_taken =
+        |source: &i32| new.contains(source) || dry_run && removed_sources.contains(source);
     let missing: Vec<String> = old
         .iter()
         .filter(|place| !is_taken(&place.source))
@@ -183,7 +189,7 @@ struct RedriveStep<'a> {
     to: &'a str,
 }
 
-/// A job to hand over, with its events.
+/// A job to move, with its events.
 struct Move<'a> {
     job: &'a Movable,
     delivery: &'a Locked,
@@ -209,6 +215,7 @@ impl RedriveStep<'_> {
             .filter(|locked| locked.erased_at.is_none())
             .map(|locked| (locked.id, locked))
             .collect();
+
         let sources: Vec<i32> = deliveries.values().map(|locked| locked.source).collect();
         let new = registry::subscriptions_on(&mut *tx, &sources, &|s| s.handler == self.to).await?;
         let new: HashMap<i32, SubscriptionRow> = new
@@ -216,6 +223,7 @@ impl RedriveStep<'_> {
             .filter(|s| s.handler == self.to)
             .map(|s| (s.source, s))
             .collect();
+
         let bodies = self.bodies(&mut *tx, &new, deliveries.values()).await?;
         let moves: Vec<Move<'_>> = picked
             .iter()
@@ -224,6 +232,7 @@ impl RedriveStep<'_> {
         if moves.is_empty() {
             return Ok((0, 0));
         }
+
         let events: Vec<(Uuid, i32)> = moves
             .iter()
             .map(|m| (m.job.delivery, m.job.event))
@@ -238,6 +247,7 @@ impl RedriveStep<'_> {
             .await?
             .into_iter()
             .collect();
+
         let mut made = 0;
         for job in merged(
             moves.iter().filter(|m| ended.contains(&m.job.key())),
@@ -332,7 +342,7 @@ impl RedriveStep<'_> {
         })
     }
 
-    /// Marks the old jobs as handed over, and returns their keys. Skips queued jobs that have started since they were
+    /// Marks the old jobs as moved, and returns their keys. Skips queued jobs that have started since they were
     /// selected, and dead jobs that were requeued since then.
     async fn end(
         &self,

@@ -11,7 +11,7 @@ use sqlx::PgPool;
 
 use super::api::Retirement;
 use crate::jobs::api::CancelResult;
-use crate::jobs::{Cancellation, end};
+use crate::jobs::{Cancellation, cancel_in_batches};
 use crate::must_exist;
 use hookgate_api::ApiError;
 
@@ -83,14 +83,14 @@ async fn end_all(pool: &PgPool, handler: &str, actor: &str) -> sqlx::Result<Canc
         subscriptions,
         ..JobSelection::default()
     };
-    let asked = json!({ "handler": handler });
-    let order = Cancellation {
+    let request = json!({ "handler": handler });
+    let cancellation = Cancellation {
         text: "its handler was retired",
         actor,
-        asked: &asked,
+        request: &request,
         retired: Some(handler),
     };
-    let mut done = end(pool, &wanted, order).await?;
+    let mut done = cancel_in_batches(pool, &wanted, cancellation).await?;
     done.running = count(&mut *single(pool).await?, &wanted).await?.1;
     Ok(done)
 }

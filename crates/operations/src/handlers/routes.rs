@@ -70,13 +70,13 @@ async fn catch_up(
     operator: OperatorState,
     caller: Caller,
     Path(name): Path<String>,
-    Body(asked): Body<CatchUpRequest>,
+    Body(request): Body<CatchUpRequest>,
 ) -> JsonResult<CaughtUp> {
     let done = super::catch_up::catch_up(
         &operator.pool,
         &operator.data_keys,
         &name,
-        &asked,
+        &request,
         &caller.name,
     )
     .await?;

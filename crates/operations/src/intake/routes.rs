@@ -115,9 +115,9 @@ async fn shown(inspector: &Inspector, object: SetAside) -> Result<SetAsideObject
 async fn retry(
     operator: OperatorState,
     caller: Caller,
-    Body(asked): Body<SetAsideSelection>,
+    Body(request): Body<SetAsideSelection>,
 ) -> JsonResult<SetAsideResult> {
-    act(&operator, Action::Retry, &asked, &caller.name)
+    act(&operator, Action::Retry, &request, &caller.name)
         .await
         .map(Json)
 }
@@ -125,9 +125,9 @@ async fn retry(
 async fn discard(
     operator: OperatorState,
     caller: Caller,
-    Body(asked): Body<SetAsideSelection>,
+    Body(request): Body<SetAsideSelection>,
 ) -> JsonResult<SetAsideResult> {
-    act(&operator, Action::Discard, &asked, &caller.name)
+    act(&operator, Action::Discard, &request, &caller.name)
         .await
         .map(Json)
 }

@@ -14,6 +14,7 @@ use uuid::Uuid;
 
 use super::JobFilter;
 use super::sql::{self, Dismissible};
+use crate::deliveries::JobRef;
 use crate::deliveries::api::DeliveryState;
 use crate::deliveries::{self, ByDelivery, Filter, Range};
 use crate::filter::{COUNT_TIMEOUT, DeliveryFilter};
@@ -56,8 +57,10 @@ pub(super) async fn select(
         let Page { items: ids, next } = deliveries::ids(operator, range, search.clone()).await?;
         let items = sql::dismissible(&mut *operator.read().await?, &ids, handler, event).await?;
         let page = ByDelivery::within_delivery(filter)?
-            .keep(operator, Page { items, next }, |job| {
-                (job.key.delivery, (&job.handler, job.key.event))
+            .keep(operator, Page { items, next }, |job| JobRef {
+                delivery: job.key.delivery,
+                handler: &job.handler,
+                event: job.key.event,
             })
             .await?;
         selected.extend(page.items);

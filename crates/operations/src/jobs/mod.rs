@@ -47,7 +47,7 @@ pub(crate) struct Cancellation<'a> {
     pub(crate) text: &'a str,
     pub(crate) actor: &'a str,
     /// The operator's request, for the audit trail.
-    pub(crate) asked: &'a Value,
+    pub(crate) request: &'a Value,
     /// The retired handler whose jobs are being cancelled, if any. If that handler is reactivated, cancellation stops
     /// and its remaining jobs are kept.
     pub(crate) retired: Option<&'a str>,
@@ -65,13 +65,13 @@ pub(crate) async fn cancel(
 ) -> Result<CancelResult, ApiError> {
     let selection = select(pool, filter).await?;
     let text = cancellation_text(reason, actor);
-    let order = Cancellation {
+    let cancellation = Cancellation {
         text: &text,
         actor,
-        asked: &json!(filter),
+        request: &json!(filter),
         retired: None,
     };
-    let mut done = end(pool, &selection, order).await?;
+    let mut done = cancel_in_batches(pool, &selection, cancellation).await?;
     if !filter.running {
         done.running = store::count(&mut *single(pool).await?, &selection).await?.1;
     }
@@ -85,33 +85,26 @@ fn cancellation_text(reason: Option<&str>, actor: &str) -> String {
     )
 }
 
-/// Transaction: all jobs commit together with the audit record.
+/// Cancels the jobs that a request lists. Transaction: all jobs commit together with the audit record.
 async fn cancel_list(
     pool: &PgPool,
-    asked: &CancelListRequest,
+    request: &CancelListRequest,
     reason: Option<&str>,
     actor: &str,
 ) -> sqlx::Result<CancelResult> {
-    let picked = sql::named(&mut *single(pool).await?, &asked.jobs).await?;
-    let shared = |of: fn(&NamedJob) -> Value| {
-        asked
-            .jobs
-            .first()
-            .map(of)
-            .filter(|first| asked.jobs.iter().all(|job| of(job) == *first))
-    };
-    let (delivery, handler) = (
-        shared(|job| json!(job.delivery)),
-        shared(|job| json!(job.handler)),
-    );
-    let summary = json!({"jobs": asked.jobs.len(), "delivery": delivery, "handler": handler, "running": asked.running});
-    let order = Cancellation {
+    let picked = sql::named(&mut *single(pool).await?, &request.jobs).await?;
+
+    let delivery = common_value(&request.jobs, |job| json!(job.delivery));
+    let handler = common_value(&request.jobs, |job| json!(job.handler));
+    let summary = json!({"jobs": request.jobs.len(), "delivery": delivery, "handler": handler, "running": request.running});
+    let cancellation = Cancellation {
         text: &cancellation_text(reason, actor),
         actor,
-        asked: &summary,
+        request: &summary,
         retired: None,
     };
-    let cancelled = end_together(pool, &picked, asked.running, order)
+
+    let cancelled = cancel_batch(pool, &picked, request.running, cancellation)
         .await?
         .unwrap_or_default();
     Ok(CancelResult {
@@ -119,6 +112,12 @@ async fn cancel_list(
         running: picked.len() as i64 - cancelled,
         ..CancelResult::default()
     })
+}
+
+/// The value of a field, if it is the same for all jobs.
+fn common_value(jobs: &[NamedJob], field: fn(&NamedJob) -> Value) -> Option<Value> {
+    let first = field(jobs.first()?);
+    jobs.iter().all(|job| field(job) == first).then_some(first)
 }
 
 /// Counts the jobs that [`cancel`] would cancel, and the running ones that it would leave alone.
@@ -167,35 +166,51 @@ async fn select(pool: &PgPool, filter: &JobFilter) -> Result<JobSelection, ApiEr
     })
 }
 
-/// Selects the next jobs to cancel, without locking them, and says after which key to go on. A transaction is needed only
-/// to keep the planner settings local to these queries.
-///
-/// A lane goes on once its first job is gone. So its later jobs are cancelled with that one, or before it if they are many.
-async fn pick(
+/// The jobs that one transaction cancels.
+struct Batch {
+    jobs: Vec<Picked>,
+    /// The cursor for the next batch, or `None` if this is the last one.
+    next: Option<JobKey>,
+}
+
+/// Selects the next jobs to cancel, without locking them: a page of jobs, and the later jobs of their lanes (the
+/// *tails*). A transaction is needed only to keep the planner settings local to these queries.
+async fn next_batch(
     pool: &PgPool,
     selection: &JobSelection,
-    after: JobKey,
-) -> sqlx::Result<(Vec<Picked>, Option<JobKey>)> {
+    cursor: JobKey,
+) -> sqlx::Result<Batch> {
     let mut tx = begin(pool).await?;
     session::plan_by_index(&mut tx).await?;
-    let first = store::pick(&mut tx, selection, after, MAX_JOBS_PER_BATCH).await?;
-    let Some(last) = first
-        .get(MAX_JOBS_PER_BATCH as usize - 1)
-        .map(|job| job.key)
-    else {
-        return Ok((first, None));
+
+    let mut page = store::pick(&mut tx, selection, cursor, MAX_JOBS_PER_BATCH).await?;
+    let last_key = match page.last() {
+        Some(job) if page.len() == MAX_JOBS_PER_BATCH as usize => job.key,
+        _ => {
+            return Ok(Batch {
+                jobs: page,
+                next: None,
+            });
+        }
     };
-    let later = store::pick_in(
-        &mut tx,
-        selection,
-        (&lanes(&first), last),
-        MAX_TAIL_JOBS as i64,
-    )
-    .await?;
-    Ok(if later.len() == MAX_TAIL_JOBS {
-        (later, Some(after))
-    } else {
-        ([first, later].concat(), Some(last))
+
+    let lanes = lanes(&page);
+    let tails =
+        store::pick_in(&mut tx, selection, (&lanes, last_key), MAX_TAIL_JOBS as i64).await?;
+
+    // Cancelling a lane's head starts its next job. If the tails don't fit into this batch, cancel them first and read
+    // the page again.
+    if tails.len() == MAX_TAIL_JOBS {
+        return Ok(Batch {
+            jobs: tails,
+            next: Some(cursor),
+        });
+    }
+
+    page.extend(tails);
+    Ok(Batch {
+        jobs: page,
+        next: Some(last_key),
     })
 }
 
@@ -208,38 +223,45 @@ fn lanes(jobs: &[Picked]) -> Vec<&[u8]> {
 }
 
 /// Cancels the selected jobs in batches. Transaction: each batch commits together with its audit record.
-pub(crate) async fn end(
+pub(crate) async fn cancel_in_batches(
     pool: &PgPool,
     selection: &JobSelection,
-    order: Cancellation<'_>,
+    cancellation: Cancellation<'_>,
 ) -> sqlx::Result<CancelResult> {
-    let mut done = CancelResult::default();
-    let (mut next, mut seen) = (Some(MIN_JOB_KEY), 0);
-    while let Some(after) =
-        next.filter(|_| seen < MAX_BATCHES_PER_CALL * MAX_JOBS_PER_BATCH as usize)
-    {
-        let (picked, rest) = pick(pool, selection, after).await?;
-        let Some(ended) = end_together(pool, &picked, selection.running, order).await? else {
-            return Ok(done);
+    let mut result = CancelResult::default();
+    let mut cursor = MIN_JOB_KEY;
+    let mut examined = 0;
+
+    while examined < MAX_BATCHES_PER_CALL * MAX_JOBS_PER_BATCH as usize {
+        let batch = next_batch(pool, selection, cursor).await?;
+        let Some(cancelled) =
+            cancel_batch(pool, &batch.jobs, selection.running, cancellation).await?
+        else {
+            return Ok(result);
         };
-        done.cancelled += ended;
-        (next, seen) = (rest, seen + picked.len());
+        result.cancelled += cancelled;
+        examined += batch.jobs.len();
+
+        match batch.next {
+            Some(next) => cursor = next,
+            None => return Ok(result),
+        }
     }
-    Ok(CancelResult {
-        more: next.is_some(),
-        ..done
-    })
+
+    result.more = true;
+    Ok(result)
 }
 
-/// Returns how many were cancelled, or `None` if there are none, or their retired handler is back.
-async fn end_together(
+/// Cancels jobs in one transaction, and returns their number. Returns `None` if the caller should stop, because the
+/// batch is empty or the retired handler is active again.
+async fn cancel_batch(
     pool: &PgPool,
     picked: &[Picked],
     running: bool,
     Cancellation {
         text,
         actor,
-        asked,
+        request,
         retired,
     }: Cancellation<'_>,
 ) -> sqlx::Result<Option<i64>> {
@@ -253,6 +275,7 @@ async fn end_together(
             return Ok(None);
         }
     }
+
     let mut keys: Vec<_> = picked.iter().map(|job| job.key).collect();
     keys.sort_unstable_by_key(|key| (key.delivery, key.event, key.subscription, key.run));
     let lanes = lanes(picked);
@@ -269,11 +292,13 @@ async fn end_together(
     )
     .await?
     .len() as i64;
+
     if ended > 0 {
-        let detail = json!({ "asked": asked, "cancelled": ended, "text": text });
+        let detail = json!({ "asked": request, "cancelled": ended, "text": text });
         audit(&mut tx, actor, "jobs.cancel", "jobs", &detail).await?;
     }
     tx.commit().await?;
+
     metrics::counter!(telemetry::CANCELLED).increment(ended.unsigned_abs());
     Ok(Some(ended))
 }

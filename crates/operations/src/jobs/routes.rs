@@ -12,6 +12,7 @@ use super::api::{
 };
 use super::sql::{self, Filter};
 use super::{JobFilter, dismiss};
+use crate::deliveries::JobRef;
 use crate::deliveries::api::DeliveryState;
 use crate::deliveries::{ByDelivery, delivery_id, must_exist};
 use crate::filter::{DeliveryFilter, EQUALS, ERROR, EVENT, KEY, POINTER, STATUS};
@@ -67,27 +68,29 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
         .map(cursor::decode_job)
         .transpose()?
         .unwrap_or(LAST);
-    let mut reading = operator.read().await?;
-    let filter = filter(&mut reading, &parameters).await?;
+    let mut tx = operator.read().await?;
+    let filter = filter(&mut tx, &parameters).await?;
     // A filtered search scans at most `MAX_SCANNED_JOBS` rows. If the page is not full, the next page starts where the scan
     // ended.
     let (end, examined) = match filter.is_open() {
         true => (None, limit + 1),
         false => (
-            sql::nth_newest(&mut reading, below, MAX_SCANNED_JOBS, &filter).await?,
+            sql::nth_newest(&mut tx, below, MAX_SCANNED_JOBS, &filter).await?,
             MAX_SCANNED_JOBS,
         ),
     };
-    let items = sql::list(&mut reading, below, examined, &filter, limit + 1).await?;
+    let items = sql::list(&mut tx, below, examined, &filter, limit + 1).await?;
     let Page { items, next } = Page::cut(items, limit, |last| cursor::encode_job(last.key()));
-    drop(reading);
+    drop(tx);
     let page = Page {
         items,
         next: next.or(end.map(cursor::encode_job)),
     };
     ByDelivery::from_parameters(&parameters)?
-        .keep(&operator, page, |job| {
-            (job.delivery, (&job.handler, job.event))
+        .keep(&operator, page, |job| JobRef {
+            delivery: job.delivery,
+            handler: &job.handler,
+            event: job.event,
         })
         .await
         .map(Json)
@@ -101,13 +104,13 @@ async fn dead(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
         .map(cursor::decode_job)
         .transpose()?
         .unwrap_or(LAST);
-    let mut reading = operator.read().await?;
+    let mut tx = operator.read().await?;
     let whose = (
         parameters.get("handler"),
         parameters.get("source"),
         parameters.get("tenant"),
     );
-    let items = sql::dead(&mut reading, &operator.data_keys, below, whose, limit + 1).await?;
+    let items = sql::dead(&mut tx, &operator.data_keys, below, whose, limit + 1).await?;
     Ok(Json(Page::cut(items, limit, |last| {
         cursor::encode_job(last.key())
     })))
@@ -136,14 +139,14 @@ async fn filter(conn: &mut PgConnection, parameters: &Parameters) -> Result<Filt
 async fn cancel(
     operator: OperatorState,
     caller: Caller,
-    Body(asked): Body<CancelRequest>,
+    Body(request): Body<CancelRequest>,
 ) -> JsonResult<CancelResult> {
-    let reason = reason(asked.reason.as_deref())?;
-    let filter = job_filter(&asked)?;
+    let reason = reason(request.reason.as_deref())?;
+    let filter = job_filter(&request)?;
     if let Some(delivery) = filter.delivery {
         must_exist(&mut *operator.read().await?, delivery).await?;
     }
-    if let Some(count) = asked.count {
+    if let Some(count) = request.count {
         confirm_jobs(
             super::count_cancellable(&operator.pool, &filter)
                 .await?
@@ -152,7 +155,7 @@ async fn cancel(
         )?;
     }
     let failed = dismiss::select_for_cancel(&operator, &filter).await?;
-    let mut done = if asked.dry_run {
+    let mut done = if request.dry_run {
         super::count_cancellable(&operator.pool, &filter).await?
     } else {
         super::cancel(&operator.pool, &filter, reason, &caller.name).await?
@@ -160,7 +163,7 @@ async fn cancel(
     // Wake the workers. If a cancelled job was the first in its lane, the lane's next job may be able to run now.
     (operator.work_queued)();
 
-    let dismissed = if asked.dry_run {
+    let dismissed = if request.dry_run {
         failed.len() as i64
     } else {
         dismiss::apply(&operator.pool, failed, reason, &caller.name).await?
@@ -172,22 +175,22 @@ async fn cancel(
 async fn dismiss_dead(
     operator: OperatorState,
     caller: Caller,
-    Body(asked): Body<DismissJobsRequest>,
+    Body(request): Body<DismissJobsRequest>,
 ) -> JsonResult<DismissResult> {
-    check_dismissal(&asked)?;
-    let reason = reason(asked.reason.as_deref())?;
+    check_dismissal(&request)?;
+    let reason = reason(request.reason.as_deref())?;
 
-    let jobs = dismiss::select(&operator, &asked.filter, asked.event).await?;
-    if let Some(count) = asked.count {
+    let jobs = dismiss::select(&operator, &request.filter, request.event).await?;
+    if let Some(count) = request.count {
         confirm_jobs(jobs.len() as i64, count)?;
     }
-    let dismissed = if asked.dry_run {
+    let dismissed = if request.dry_run {
         jobs.len() as i64
     } else {
         dismiss::apply(&operator.pool, jobs, reason, &caller.name).await?
     };
     Ok(Json(DismissResult {
-        dry_run: asked.dry_run,
+        dry_run: request.dry_run,
         dismissed,
     }))
 }
@@ -217,17 +220,19 @@ fn check_dismissal(
 async fn cancel_list(
     operator: OperatorState,
     caller: Caller,
-    Body(asked): Body<CancelListRequest>,
+    Body(request): Body<CancelListRequest>,
 ) -> JsonResult<CancelResult> {
-    if asked.jobs.len() > MAX_TAIL_JOBS || asked.jobs.iter().any(|job| job.handler.contains('\0')) {
+    if request.jobs.len() > MAX_TAIL_JOBS
+        || request.jobs.iter().any(|job| job.handler.contains('\0'))
+    {
         return Err(ApiError::Invalid(format!(
             "jobs: give at most {MAX_TAIL_JOBS}, as GET /api/v1/jobs names them"
         )));
     }
     let done = super::cancel_list(
         &operator.pool,
-        &asked,
-        reason(asked.reason.as_deref())?,
+        &request,
+        reason(request.reason.as_deref())?,
         &caller.name,
     )
     .await?;
@@ -235,33 +240,33 @@ async fn cancel_list(
     Ok(Json(done))
 }
 
-fn job_filter(asked: &CancelRequest) -> Result<JobFilter, ApiError> {
-    let delivery = asked.delivery.as_deref().map(delivery_id).transpose()?;
-    if delivery.is_none() && (asked.event.is_some() || asked.run.is_some()) {
+fn job_filter(request: &CancelRequest) -> Result<JobFilter, ApiError> {
+    let delivery = request.delivery.as_deref().map(delivery_id).transpose()?;
+    if delivery.is_none() && (request.event.is_some() || request.run.is_some()) {
         return Err(ApiError::invalid(
             "\"event\" and \"run\" can only be used with \"delivery\"",
         ));
     }
     if delivery.is_none()
-        && asked.handler.is_none()
-        && asked.source.is_none()
-        && asked.tenant.is_none()
+        && request.handler.is_none()
+        && request.source.is_none()
+        && request.tenant.is_none()
     {
         return Err(ApiError::invalid(
             "select jobs by \"delivery\", \"handler\", \"source\" or \"tenant\"",
         ));
     }
-    if let Some(tenant) = &asked.tenant {
+    if let Some(tenant) = &request.tenant {
         check_tenant(tenant).map_err(|why| ApiError::Invalid(format!("tenant: {why}")))?;
     }
     Ok(JobFilter {
         delivery,
-        event: asked.event,
-        run: asked.run,
-        handler: asked.handler.clone(),
-        source: asked.source.clone(),
-        tenant: asked.tenant.clone(),
-        running: asked.running,
+        event: request.event,
+        run: request.run,
+        handler: request.handler.clone(),
+        source: request.source.clone(),
+        tenant: request.tenant.clone(),
+        running: request.running,
     })
 }
 

@@ -63,9 +63,9 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
         .map(cursor::decode_lane)
         .transpose()?;
     let after = after.as_ref().map_or(&[][..], |lane| &lane[..]);
-    let mut reading = operator.read().await?;
+    let mut tx = operator.read().await?;
     let items = sql::list(
-        &mut reading,
+        &mut tx,
         &operator.data_keys,
         after,
         MAX_SCANNED_LANES,
@@ -75,7 +75,7 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
     .await?;
     let mut page = Page::cut(items, limit, |last| cursor::encode_lane(&last.lane));
     if page.next.is_none() {
-        page.next = sql::nth(&mut reading, after, MAX_SCANNED_LANES, &filter)
+        page.next = sql::nth(&mut tx, after, MAX_SCANNED_LANES, &filter)
             .await?
             .map(|lane| cursor::encode_lane(&lane));
     }

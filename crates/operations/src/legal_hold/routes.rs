@@ -30,21 +30,17 @@ const COUNT_TIMEOUT: Duration = Duration::from_secs(3);
 async fn add(
     operator: OperatorState,
     caller: Caller,
-    Body(asked): Body<LegalHoldRequest>,
+    Body(request): Body<LegalHoldRequest>,
 ) -> Result<Created<NewLegalHold>, ApiError> {
-    let Some(reason) = reason(asked.reason.as_deref())? else {
+    let Some(reason) = reason(request.reason.as_deref())? else {
         return Err(ApiError::invalid(
             "reason: say why these deliveries must be kept, such as \"case 12\"",
         ));
     };
-    let mut reading = operator.read().await?;
-    let scope = asked.filter.scope(&mut reading, Uuid::max()).await?;
-    let absent = sql::absent(
-        &mut reading,
-        asked.filter.ids.as_deref().unwrap_or_default(),
-    )
-    .await?;
-    let objects = archive::covering(&mut reading, None, &absent).await?;
+    let mut tx = operator.read().await?;
+    let scope = request.filter.scope(&mut tx, Uuid::max()).await?;
+    let absent = sql::absent(&mut tx, request.filter.ids.as_deref().unwrap_or_default()).await?;
+    let objects = archive::covering(&mut tx, None, &absent).await?;
     let is_archived = |id: &Uuid| {
         objects
             .iter()
@@ -55,11 +51,11 @@ async fn add(
             "filter.ids: there is no delivery {missing}"
         )));
     }
-    drop(reading);
+    drop(tx);
     let hold = super::add(
         &operator.pool,
         &scope,
-        &json!(asked.filter),
+        &json!(request.filter),
         reason,
         &caller.name,
     )

@@ -23,10 +23,10 @@ async fn list(operator: OperatorState) -> JsonResult<Page<PauseRow>> {
 async fn pause(
     operator: OperatorState,
     caller: Caller,
-    Body(asked): Body<PauseRequest>,
+    Body(request): Body<PauseRequest>,
 ) -> JsonResult<PauseChange> {
-    let reason = reason(asked.reason.as_deref())?;
-    let done = super::pause(&operator.pool, scope(&asked)?, reason, &caller.name).await?;
+    let reason = reason(request.reason.as_deref())?;
+    let done = super::pause(&operator.pool, scope(&request)?, reason, &caller.name).await?;
     // Wake the workers so that they see the pause at once. (`work_queued` does that, although no job was queued.) A
     // worker that is running a lane then stops before the lane's next job.
     (operator.work_queued)();
@@ -36,26 +36,30 @@ async fn pause(
 async fn resume(
     operator: OperatorState,
     caller: Caller,
-    Body(asked): Body<PauseRequest>,
+    Body(request): Body<PauseRequest>,
 ) -> JsonResult<PauseChange> {
-    if asked.reason.is_some() {
+    if request.reason.is_some() {
         return Err(ApiError::invalid("a resume takes no reason: leave it out"));
     }
-    let done = super::resume(&operator.pool, scope(&asked)?, &caller.name).await?;
+    let done = super::resume(&operator.pool, scope(&request)?, &caller.name).await?;
     (operator.work_queued)();
     Ok(Json(done))
 }
 
-fn scope(asked: &PauseRequest) -> Result<Scope<'_>, ApiError> {
-    if let Some(tenant) = &asked.tenant {
-        if asked.all || asked.source.is_some() || asked.handler.is_some() {
+fn scope(request: &PauseRequest) -> Result<Scope<'_>, ApiError> {
+    if let Some(tenant) = &request.tenant {
+        if request.all || request.source.is_some() || request.handler.is_some() {
             return Err(ApiError::invalid(
                 "\"tenant\" can't be combined with \"all\", \"source\" or \"handler\"",
             ));
         }
         return Ok(Scope::Tenant(tenant));
     }
-    match (asked.all, asked.source.as_deref(), asked.handler.as_deref()) {
+    match (
+        request.all,
+        request.source.as_deref(),
+        request.handler.as_deref(),
+    ) {
         (true, None, None) => Ok(Scope::All),
         (false, Some(source), None) => Ok(Scope::Source(source)),
         (false, None, Some(handler)) => Ok(Scope::Handler(handler)),

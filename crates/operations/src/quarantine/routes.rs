@@ -130,9 +130,9 @@ async fn show(
         ids: Some(vec![id]),
         ..RefusalFilter::default()
     };
-    let mut reading = operator.read().await?;
+    let mut tx = operator.read().await?;
     let refusal = match sql::count(
-        &mut reading,
+        &mut tx,
         Range {
             from: id,
             below: Uuid::max(),
@@ -142,9 +142,9 @@ async fn show(
     .await?
     {
         0 => None,
-        _ => store::load(&mut reading, &operator.data_keys, id).await?,
+        _ => store::load(&mut tx, &operator.data_keys, id).await?,
     };
-    drop(reading);
+    drop(tx);
     let refusal = refusal.ok_or(ApiError::NotFound(
         "no refused request is kept under this id: it was released, has expired, or was replaced by newer ones",
     ))?;
@@ -231,13 +231,13 @@ impl ReleasedItem {
 async fn release(
     operator: OperatorState,
     caller: Caller,
-    Body(asked): Body<ReleaseRequest>,
+    Body(request): Body<ReleaseRequest>,
 ) -> JsonResult<Released> {
     let ReleaseRequest {
         filter,
         count,
         cursor,
-    } = asked.checked()?;
+    } = request.checked()?;
     crate::filter::read_tenants(&operator, filter.tenant.as_deref()).await?;
     let bound = |name: &str, text: &Option<String>| {
         text.as_deref().map(|text| bound(name, text)).transpose()
@@ -257,9 +257,9 @@ async fn release(
                 .to_owned(),
         ));
     }
-    let mut reading = operator.read().await?;
+    let mut tx = operator.read().await?;
     if let Some(source) = &filter.source
-        && !registry::known(&mut reading, "", source).await?.1
+        && !registry::known(&mut tx, "", source).await?.1
     {
         return Err(ApiError::Unknown(format!(
             "filter.source: no source has the name '{}'",
@@ -267,21 +267,15 @@ async fn release(
         )));
     }
     if cursor.is_none() {
-        let expected = sql::count(&mut reading, range, &filter).await?;
+        let expected = sql::count(&mut tx, range, &filter).await?;
         if expected > MAX_UNCONFIRMED_ITEMS && !is_confirmed(expected, count) {
             return Err(ApiError::Conflict(format!(
                 "count: this releases {expected} requests; confirm it with \"count\": {expected} (--count {expected})"
             )));
         }
     }
-    let mut ids = sql::oldest(
-        &mut reading,
-        range,
-        &filter,
-        MAX_RELEASES_PER_CALL as i64 + 1,
-    )
-    .await?;
-    drop(reading);
+    let mut ids = sql::oldest(&mut tx, range, &filter, MAX_RELEASES_PER_CALL as i64 + 1).await?;
+    drop(tx);
     if let Some(missing) = filter
         .ids
         .iter()

@@ -25,9 +25,9 @@ pub(super) async fn page(
     limit: i64,
 ) -> Result<Page<RefusalSummary>, ApiError> {
     let began = Instant::now();
-    let mut reading = operator.read().await?;
-    let of_tenant = sql::ids_for_tenant(&mut reading, text).await?;
-    let candidates = sql::list(&mut reading, range, filter, MAX_SCANNED_REQUESTS + 1).await?;
+    let mut tx = operator.read().await?;
+    let of_tenant = sql::ids_for_tenant(&mut tx, text).await?;
+    let candidates = sql::list(&mut tx, range, filter, MAX_SCANNED_REQUESTS + 1).await?;
     let settings = operator.settings();
     let all = candidates.len();
     let mut items = Vec::new();
@@ -53,7 +53,7 @@ pub(super) async fn page(
         };
         if is_named
             || of_tenant.contains(&id)
-            || store::load(&mut reading, &operator.data_keys, id)
+            || store::load(&mut tx, &operator.data_keys, id)
                 .await?
                 .is_some_and(has_text)
         {

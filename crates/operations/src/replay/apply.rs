@@ -8,6 +8,7 @@ use hookgate_store::sql::admin::replays::{self, Queued, WorkState};
 use hookgate_store::sql::queue::dead::{self, Requester};
 use hookgate_store::sql::queue::waiting::Delays;
 use hookgate_store::sql::queue::{holds, lanes, waiting};
+use hookgate_store::sql::record::NewJob;
 use hookgate_store::sql::retention::restored;
 use sqlx::PgConnection;
 use uuid::Uuid;
@@ -150,10 +151,11 @@ pub(super) async fn apply(
     let mut events = Vec::new();
     let mut queued = Vec::new();
     let mut unfinished = Vec::new();
-    let mut numbered = None;
+    let mut last_run = None;
     let mut dead: BTreeMap<i32, Vec<Uuid>> = BTreeMap::new();
     // By subscription and delivery, the dead jobs to requeue if other jobs of that delivery must stay dead.
     let mut dead_events: BTreeMap<(i32, Uuid), Vec<i32>> = BTreeMap::new();
+
     for part in parts {
         let state = part.existing.map(|existing| existing.state);
         let action = Action::on(state, request);
@@ -166,6 +168,7 @@ pub(super) async fn apply(
         if bulk.is_some_and(|bulk| !bulk.only.allows(action) || ended_at > Some(bulk.counted_at)) {
             continue;
         }
+
         events.push((job.delivery, job.event));
         let place = Some(missed::place(part.received_at));
         match action {
@@ -196,7 +199,7 @@ pub(super) async fn apply(
             }
             Action::Repeat => {
                 // When a forced replay reruns several jobs of one delivery, they all get the same run number.
-                let run = match numbered {
+                let run = match last_run {
                     Some((delivery, run)) if delivery == job.delivery => run,
                     _ => {
                         let handlers = request.handlers.as_deref().unwrap_or_default();
@@ -204,7 +207,7 @@ pub(super) async fn apply(
                             .await?
                     }
                 };
-                (numbered, done.run) = (Some((job.delivery, run)), Some(run));
+                (last_run, done.run) = (Some((job.delivery, run)), Some(run));
                 let seq = part.existing.and_then(|existing| existing.seq);
                 queued.push(Queued {
                     job,
@@ -228,14 +231,22 @@ pub(super) async fn apply(
         &queued.iter().map(|queued| queued.job).collect::<Vec<_>>(),
     )
     .await?;
-    let asking = Requester::Operator {
+
+    let requester = Requester::Operator {
         bulk: bulk.map(|bulk| bulk.counted_at),
         runs_uncertain,
     };
     for (subscription, mut deliveries) in dead {
         deliveries.dedup();
         deliveries.retain(|delivery| !dead_events.contains_key(&(subscription, *delivery)));
-        dead::redrive(&mut *tx, &deliveries, None, Some(&[subscription]), asking).await?;
+        dead::redrive(
+            &mut *tx,
+            &deliveries,
+            None,
+            Some(&[subscription]),
+            requester,
+        )
+        .await?;
     }
     for ((subscription, delivery), events) in dead_events {
         dead::redrive(
@@ -243,7 +254,7 @@ pub(super) async fn apply(
             &[delivery],
             Some(&events),
             Some(&[subscription]),
-            asking,
+            requester,
         )
         .await?;
     }
@@ -254,23 +265,38 @@ pub(super) async fn apply(
         None if request.leaves_uncertain => Delays::Shorten,
         None => Delays::End,
     };
+    run_now(tx, unfinished, requester, delays, bulk.is_some(), done).await?;
+
+    replays::queue(tx, &queued).await?;
+    Ok(())
+}
+
+/// Makes waiting jobs due now. Each job comes with its handler's name, under which the result is added to `done`.
+async fn run_now(
+    tx: &mut PgConnection,
+    unfinished: Vec<(&NewJob, String)>,
+    requester: Requester,
+    delays: Delays,
+    is_bulk: bool,
+    done: &mut Replayed,
+) -> sqlx::Result<()> {
     let (events, subscriptions): (Vec<_>, Vec<_>) = unfinished
         .iter()
         .map(|(job, _)| ((job.delivery, job.event), job.subscription))
         .unzip();
     let hastened =
-        waiting::run_now(&mut *tx, &events, Some(&subscriptions), asking, delays).await?;
+        waiting::run_now(&mut *tx, &events, Some(&subscriptions), requester, delays).await?;
+
     for (job, handler) in unfinished {
         let key = (job.delivery, job.event, job.subscription);
         if hastened.contains(&key) {
             done.hastened.push(handler);
-        } else if bulk.is_none() && holds::is_waiting(&mut *tx, key).await? {
+        } else if !is_bulk && holds::is_waiting(&mut *tx, key).await? {
             done.skip(&handler, HELD);
         } else {
             done.skip(&handler, QUEUED);
         }
     }
-    replays::queue(tx, &queued).await?;
     Ok(())
 }
 

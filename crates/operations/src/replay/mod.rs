@@ -131,6 +131,7 @@ pub async fn replay_delivery(
 ) -> Result<Replayed, ReplayError> {
     let mut tx = begin(pool).await?;
     let done = replay_in_transaction(&mut tx, keys, &[delivery], request, None, actor).await?;
+
     let Replayed {
         run,
         queued,
@@ -172,6 +173,7 @@ pub(super) async fn replay_in_transaction(
     // This lock makes a concurrent handler retirement wait, so that the retirement also cancels the jobs queued here.
     registry::lock_shared(&mut *tx).await?;
     session::plan_by_index(&mut *tx).await?;
+
     // This lock serializes concurrent replays of a delivery, so the second replay sees the jobs that the first created.
     let mut locked = deliveries::lock(&mut *tx, ids).await?;
     if bulk.is_none()
@@ -180,6 +182,7 @@ pub(super) async fn replay_in_transaction(
         return Err(ReplayError::Erased(at));
     }
     stored_keys::read_locked(&mut *tx, keys, &mut locked).await?;
+
     // A handler that has left the source, as after a rename of the source, still has the deliveries that it got. It gets
     // another one only if the replay of that one delivery names it.
     let is_named = bulk.is_none() && request.handlers.is_some();
@@ -210,39 +213,21 @@ pub(super) async fn replay_in_transaction(
         });
 
         // If a handler sets its own `ordering_key` or `version`, the values must be read from the stored request.
-        let looked_into = chosen
+        let has_own_ordering = chosen
             .iter()
             .any(|subscription| subscription.routing.placement().is_some());
         let has_conditions = !ignores_conditions
             && chosen
                 .iter()
                 .any(|subscription| subscription.routing.when.is_some());
-        let stored = if looked_into || has_conditions {
+        let stored = if has_own_ordering || has_conditions {
             deliveries::load(&mut *tx, keys, locked.id, Some(&locked.retention)).await?
         } else {
             None
         };
 
-        let mut excluded = Excluded::new();
-        if let Some(stored) = stored.as_ref().filter(|_| has_conditions) {
-            for subscription in &chosen {
-                let events = conditions::excluded_events(
-                    stored,
-                    locked.events,
-                    subscription.routing.when.as_ref(),
-                );
-                excluded.insert(subscription.id, events);
-            }
-        }
-
-        if bulk.is_some_and(|bulk| !bulk.runs_dismissed) {
-            for dismissed in jobs.iter().filter(|existing| existing.is_dismissed) {
-                excluded
-                    .entry(dismissed.subscription)
-                    .or_default()
-                    .insert(dismissed.event);
-            }
-        }
+        let checked_request = stored.as_ref().filter(|_| has_conditions);
+        let excluded = find_excluded(locked, checked_request, &chosen, &jobs, bulk);
 
         let mut parts = select_parts(
             locked,
@@ -256,22 +241,9 @@ pub(super) async fn replay_in_transaction(
         if bulk.is_some() {
             parts.retain(|part| !part.is_excluded(&excluded));
         }
-        if !request.runs_taken()
-            && !jobs.is_empty()
-            && parts.iter().any(|part| part.existing.is_none())
-        {
-            let why = if commands::is_command_source(&mut *tx, locked.source).await? {
-                Some(TAKEN)
-            } else {
-                replays::has_orphaned_call(&mut *tx, locked.id)
-                    .await?
-                    .then_some(UNDECIDED)
-            };
-            if let Some(why) = why {
-                for part in parts.extract_if(.., |part| part.existing.is_none()) {
-                    done.skip(&part.subscription.handler, why);
-                }
-            }
+
+        if !request.runs_taken() && !jobs.is_empty() {
+            skip_unsafe_first_runs(tx, locked, &mut parts, &mut done).await?;
         }
         if locked.is_unguarded && !request.force {
             parts
@@ -280,9 +252,68 @@ pub(super) async fn replay_in_transaction(
         }
         all.extend(parts);
     }
+
     apply::apply(tx, &all, request, bulk, actor, &mut done).await?;
     discard::record(tx, &all, request, done.run, actor).await?;
     Ok(done)
+}
+
+/// Finds the events that must not run for each handler. Conditions are checked only if `stored` is given.
+fn find_excluded(
+    locked: &Locked,
+    stored: Option<&Stored>,
+    chosen: &[&SubscriptionRow],
+    jobs: &[&ExistingJob],
+    bulk: Option<&Bulk<'_>>,
+) -> Excluded {
+    let mut excluded = Excluded::new();
+    if let Some(stored) = stored {
+        for subscription in chosen {
+            let events = conditions::excluded_events(
+                stored,
+                locked.events,
+                subscription.routing.when.as_ref(),
+            );
+            excluded.insert(subscription.id, events);
+        }
+    }
+
+    if bulk.is_some_and(|bulk| !bulk.runs_dismissed) {
+        for dismissed in jobs.iter().filter(|existing| existing.is_dismissed) {
+            excluded
+                .entry(dismissed.subscription)
+                .or_default()
+                .insert(dismissed.event);
+        }
+    }
+
+    excluded
+}
+
+/// Removes the parts that would give a handler its first job, if another handler may already have had the same effect.
+/// The two could be one handler before and after a rename, with different idempotency keys.
+async fn skip_unsafe_first_runs(
+    tx: &mut PgConnection,
+    locked: &Locked,
+    parts: &mut Vec<Part<'_>>,
+    done: &mut Replayed,
+) -> sqlx::Result<()> {
+    if parts.iter().all(|part| part.existing.is_some()) {
+        return Ok(());
+    }
+
+    let reason = if commands::is_command_source(&mut *tx, locked.source).await? {
+        TAKEN
+    } else if replays::has_orphaned_call(&mut *tx, locked.id).await? {
+        UNDECIDED
+    } else {
+        return Ok(());
+    };
+
+    for part in parts.extract_if(.., |part| part.existing.is_none()) {
+        done.skip(&part.subscription.handler, reason);
+    }
+    Ok(())
 }
 
 impl Replayed {
@@ -309,7 +340,7 @@ fn select_parts<'a>(
     request: &ReplayRequest,
     done: &mut Replayed,
 ) -> Vec<Part<'a>> {
-    let by_place: HashMap<_, _> = jobs
+    let existing_jobs: HashMap<_, _> = jobs
         .iter()
         .map(|s| ((s.event, s.subscription), *s))
         .collect();
@@ -325,12 +356,13 @@ fn select_parts<'a>(
                 );
                 continue;
             }
-            let is_given = event_type.is_none() && request.runs_untyped();
-            if !is_given && !wants(&subscription.patterns, event_type.as_deref()) {
+            let is_forced = event_type.is_none() && request.runs_untyped();
+            if !is_forced && !wants(&subscription.patterns, event_type.as_deref()) {
                 done.skip(&subscription.handler, OTHER_TYPE);
                 continue;
             }
-            let existing = by_place.get(&(event, subscription.id)).copied();
+
+            let existing = existing_jobs.get(&(event, subscription.id)).copied();
             let excluded = excluded
                 .get(&subscription.id)
                 .filter(|events| !events.is_empty());
@@ -338,19 +370,21 @@ fn select_parts<'a>(
                 done.skip(&subscription.handler, FILTERED);
                 continue;
             }
+
             // A job keeps its form, and so its downstream key, even if the handler now takes batches in another way.
             let whole = existing.map_or(subscription.whole && locked.events > 1, |existing| {
                 existing.is_whole
             });
             let named = existing.map(|existing| existing.job);
-            let is_mine = |part: &&mut Part<'_>| {
+            let is_same_job = |part: &&mut Part<'_>| {
                 part.subscription.id == subscription.id
                     && part.existing.map(|existing| existing.job) == named
             };
-            if whole && let Some(part) = parts.iter_mut().find(is_mine) {
+            if whole && let Some(part) = parts.iter_mut().find(is_same_job) {
                 part.job.elements.get_or_insert_default().push(event);
                 continue;
             }
+
             let elements = whole.then(|| vec![event]);
             let job = NewJob {
                 event: named.unwrap_or(event),

@@ -32,8 +32,8 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
         .map(cursor::decode_delivery)
         .transpose()?
         .unwrap_or(Uuid::max());
-    let mut reading = operator.read().await?;
-    let items = sql::latest(&mut reading, before, limit + 1).await?;
+    let mut tx = operator.read().await?;
+    let items = sql::latest(&mut tx, before, limit + 1).await?;
     Ok(Json(Page::cut(items, limit, |last| {
         cursor::encode_delivery(last.id)
     })))
@@ -50,8 +50,8 @@ async fn show(
         .map(cursor::decode_delivery)
         .transpose()?
         .unwrap_or(Uuid::nil());
-    let mut reading = operator.read().await?;
-    let items = sql::calls(&mut reading, &task, after, limit + 1).await?;
+    let mut tx = operator.read().await?;
+    let items = sql::calls(&mut tx, &task, after, limit + 1).await?;
     Ok(Json(Page::cut(items, limit, |last| {
         cursor::encode_delivery(last.id)
     })))

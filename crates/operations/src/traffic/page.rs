@@ -1,4 +1,7 @@
-//! Makes one page of traffic, newest first, from the sums of past hours and from the rows of all other times.
+//! Counts deliveries and attempts per time interval, for one page of `/traffic`, newest first.
+//!
+//! Counting rows is slow, so maintenance stores sums for past hours. The requested period is split into *segments*:
+//! consecutive hours that have sums, and the gaps between them, which are counted from rows.
 
 use std::time::Duration;
 
@@ -6,6 +9,7 @@ use hookgate_store::sql::search::hours::{self, Hour};
 use hookgate_store::sql::search::lookup::{self, Prefilter};
 use hookgate_store::sql::search::scan::{Order, Range};
 use sqlx::PgConnection;
+use uuid::Uuid;
 
 use super::api::{Handled, Received, Traffic};
 use super::sums::{self, CountScope};
@@ -13,7 +17,7 @@ use hookgate_api::cursor;
 
 /// The most deliveries that are counted one by one, between two hours with sums.
 const MAX_SCANNED_DELIVERIES: i64 = 10_000;
-/// The most stretches, of sums or of rows, on a page.
+/// The most segments, of sums or of rows, on a page.
 const MAX_SEGMENTS: usize = 7;
 /// About the most intervals that a page takes from sums.
 const MAX_INTERVALS: u64 = 1_500;
@@ -29,95 +33,134 @@ pub(super) struct TrafficQuery<'a> {
 
 pub(super) async fn count(
     conn: &mut PgConnection,
-    asked: &TrafficQuery<'_>,
+    query: &TrafficQuery<'_>,
 ) -> sqlx::Result<Traffic> {
-    let (step_seconds, seconds) = (asked.step.as_secs(), asked.step.as_secs_f64());
-    let prefilter = Prefilter::new(conn, lookup::SearchHint::None, None, asked.tenant).await?;
-    // The sums know no tenants.
-    let grain = sums::grain(step_seconds).filter(|_| asked.tenant.is_none());
-    let mut hours = if grain.is_some() {
-        hours::summed(conn, asked.range).await?
+    let step_seconds = query.step.as_secs();
+    let prefilter = Prefilter::new(conn, lookup::SearchHint::None, None, query.tenant).await?;
+
+    // The stored sums are not split by tenant, so a tenant's traffic is always counted from rows.
+    let grain = sums::grain(step_seconds).filter(|_| query.tenant.is_none());
+    let mut summed_hours = if grain.is_some() {
+        hours::summed(conn, query.range).await?
     } else {
         Vec::new()
     };
+
     let mut traffic = Traffic {
         step_seconds,
         sources: Vec::new(),
         handlers: Vec::new(),
         next: None,
     };
-    let mut rest = asked.range;
-    let mut room = (MAX_INTERVALS * step_seconds / 3600).max(1) as usize;
+    let mut remaining = query.range;
+    let mut hours_left = (MAX_INTERVALS * step_seconds / 3600).max(1) as usize;
+
     for _ in 0..MAX_SEGMENTS {
-        let run = take_run(&mut hours, rest, room);
-        let (counted, is_cut) = match (run.last(), run.first(), grain) {
-            (Some(oldest), Some(newest), Some(grain)) => {
-                room -= run.len();
-                rest.last = oldest.range().after;
-                (
-                    CountScope::Hours {
-                        first: oldest.first,
-                        last: newest.first,
-                        grain,
-                    },
-                    room == 0,
-                )
-            }
-            _ => {
-                let gap = Range {
-                    after: hours.last().map_or(rest.after, |hour| hour.range().last),
-                    ..rest
-                };
-                let mut window = lookup::window(
-                    conn,
-                    &prefilter,
-                    (gap, Order::NewestFirst),
-                    MAX_SCANNED_DELIVERIES,
-                )
-                .await?;
-                if let lookup::SearchHint::Term { text, .. } = &prefilter.hint {
-                    window.keep_tenants(conn, text).await?;
-                }
-                rest.last = window.range.after;
-                let is_cut = window.end.is_some();
-                (CountScope::Rows(window), is_cut)
-            }
+        let run = take_run(&mut summed_hours, remaining, hours_left);
+        hours_left -= run.len();
+
+        let segment = match (run.last(), run.first(), grain) {
+            (Some(oldest), Some(newest), Some(grain)) => Segment {
+                scope: CountScope::Hours {
+                    first: oldest.first,
+                    last: newest.first,
+                    grain,
+                },
+                starts_after: oldest.range().after,
+                fills_page: hours_left == 0,
+            },
+            _ => row_segment(conn, &prefilter, remaining, summed_hours.last()).await?,
         };
-        if asked.handler.is_none() {
-            traffic
-                .sources
-                .extend(sums::received(conn, &counted, seconds).await?);
-        }
-        traffic
-            .handlers
-            .extend(sums::handled(conn, &counted, seconds, asked.handler).await?);
-        if is_cut || rest.is_empty() {
+        add_counts(conn, query, &segment.scope, &mut traffic).await?;
+
+        remaining.last = segment.starts_after;
+        if segment.fills_page || remaining.is_empty() {
             break;
         }
     }
-    if !rest.is_empty() {
-        let below = Range {
-            after: rest.last,
-            ..rest
-        }
-        .far_end(Order::NewestFirst);
-        traffic.next = Some(cursor::encode_delivery(below));
+
+    if !remaining.is_empty() {
+        let boundary = Range {
+            after: remaining.last,
+            ..remaining
+        };
+        traffic.next = Some(cursor::encode_delivery(
+            boundary.far_end(Order::NewestFirst),
+        ));
     }
+
     merge(&mut traffic);
     Ok(traffic)
 }
 
-/// Removes up to `most` consecutive hours with which `rest` ends, and returns them, newest first.
-fn take_run(hours: &mut Vec<Hour>, mut rest: Range, most: usize) -> Vec<Hour> {
+/// A part of the requested period that is counted in one way: from stored sums, or from rows.
+struct Segment {
+    scope: CountScope,
+    /// The delivery id at the segment's older end, which it excludes.
+    starts_after: Uuid,
+    /// Whether a limit was reached, so that the page ends here.
+    fills_page: bool,
+}
+
+/// Selects the newest deliveries of `remaining`, back to the next hour that has sums.
+async fn row_segment(
+    conn: &mut PgConnection,
+    prefilter: &Prefilter,
+    remaining: Range,
+    next_summed: Option<&Hour>,
+) -> sqlx::Result<Segment> {
+    let gap = Range {
+        after: next_summed.map_or(remaining.after, |hour| hour.range().last),
+        ..remaining
+    };
+
+    let mut window = lookup::window(
+        conn,
+        prefilter,
+        (gap, Order::NewestFirst),
+        MAX_SCANNED_DELIVERIES,
+    )
+    .await?;
+    if let lookup::SearchHint::Term { text, .. } = &prefilter.hint {
+        window.keep_tenants(conn, text).await?;
+    }
+
+    Ok(Segment {
+        starts_after: window.range.after,
+        fills_page: window.end.is_some(),
+        scope: CountScope::Rows(window),
+    })
+}
+
+async fn add_counts(
+    conn: &mut PgConnection,
+    query: &TrafficQuery<'_>,
+    scope: &CountScope,
+    traffic: &mut Traffic,
+) -> sqlx::Result<()> {
+    let step = query.step.as_secs_f64();
+    if query.handler.is_none() {
+        let received = sums::received(conn, scope, step).await?;
+        traffic.sources.extend(received);
+    }
+
+    let handled = sums::handled(conn, scope, step, query.handler).await?;
+    traffic.handlers.extend(handled);
+    Ok(())
+}
+
+/// Removes up to `limit` consecutive hours with which `rest` ends, and returns them, newest first.
+fn take_run(hours: &mut Vec<Hour>, mut rest: Range, limit: usize) -> Vec<Hour> {
     let mut run = Vec::new();
-    while let Some(hour) = hours.pop_if(|hour| run.len() < most && hour.range().last == rest.last) {
+    while let Some(hour) = hours.pop_if(|hour| run.len() < limit && hour.range().last == rest.last)
+    {
         rest.last = hour.range().after;
         run.push(hour);
     }
     run
 }
 
-/// Adds up the rows of an interval that spans several stretches.
+/// Adds up the rows of an interval that spans several segments.
 fn merge(
     Traffic {
         sources, handlers, ..
@@ -133,6 +176,7 @@ fn merge(
         }
         is_same
     });
+
     handlers.sort_by(|a, b| (a.at, &a.handler).cmp(&(b.at, &b.handler)));
     handlers.dedup_by(|row: &mut Handled, sum| {
         let is_same = (row.at, &row.handler) == (sum.at, &sum.handler);

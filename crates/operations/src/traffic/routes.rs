@@ -72,9 +72,9 @@ fn step(text: Option<&str>) -> Result<Duration, ApiError> {
 
 /// Lists each handler's unfinished and dead jobs as counts. Handlers that have none are left out.
 async fn backlog(operator: OperatorState) -> JsonResult<Page<Backlog>> {
-    let mut reading = operator.read().await?;
+    let mut tx = operator.read().await?;
     let mut found: BTreeMap<String, Backlog> = BTreeMap::new();
-    for row in sql::unfinished(&mut reading).await? {
+    for row in sql::unfinished(&mut tx).await? {
         let entry = found.entry(row.handler).or_default();
         if row.state == JobState::Ready && row.overdue_seconds > 0.0 {
             entry.overdue_seconds = Some(row.overdue_seconds);
@@ -82,10 +82,10 @@ async fn backlog(operator: OperatorState) -> JsonResult<Page<Backlog>> {
         entry.failing += row.failing;
         entry.jobs.insert(row.state.into(), row.jobs);
     }
-    for (handler, delivery) in sql::oldest(&mut reading, MAX_SCANNED_JOBS).await? {
+    for (handler, delivery) in sql::oldest(&mut tx, MAX_SCANNED_JOBS).await? {
         found.entry(handler).or_default().oldest_received_at = stamped_at(delivery).map(Stamp);
     }
-    for (handler, dead, cancelled) in sql::dead(&mut reading).await? {
+    for (handler, dead, cancelled) in sql::dead(&mut tx).await? {
         let entry = found.entry(handler).or_default();
         (entry.dead, entry.cancelled) = (dead, cancelled);
     }

@@ -121,10 +121,10 @@ async fn send(client: &Client, rows: Vec<Row>, outcomes: &mut Outcomes) -> Resul
                 }
             }
         }
-        let answer = client
+        let response = client
             .post::<EndpointsChanged>("endpoints/bulk", &EndpointsRequest { endpoints })
             .await?;
-        outcomes.extend(numbers.into_iter().zip(answer.items.iter().cloned()));
+        outcomes.extend(numbers.into_iter().zip(response.items.iter().cloned()));
     }
     Ok(())
 }

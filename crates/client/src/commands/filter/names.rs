@@ -1,4 +1,5 @@
-//! Says that a name on the command line selects less than its user may think: it is misspelt, or its source was renamed.
+//! Warns if `--source`, `--handler` or `--tenant` selects less than the user probably expects, because the name is
+//! misspelt or the source was renamed. Without a warning, the command would just show an empty or partial result.
 
 use hookgate_config::{OUTBOX, builtin_source};
 use serde::de::IgnoredAny;

@@ -386,16 +386,16 @@ async fn follow(
     }
 }
 
-/// Prints a repair with up to `most` of its events.
+/// Prints a repair with up to `limit` of its events.
 async fn show(
     screen: Screen,
     client: &Client,
     shown: &ApiResponse<RepairDetail>,
-    most: usize,
+    limit: usize,
 ) -> Result<(), Failure> {
     let RepairDetail { repair, types } = &**shown;
     let (items, next) = client
-        .list(&format!("repairs/{}/events", repair.id), &[], most)
+        .list(&format!("repairs/{}/events", repair.id), &[], limit)
         .await?;
     if !items.is_empty() {
         screen.table(&events(&items));

@@ -1,4 +1,5 @@
-//! Puts a source's completeness, and the result of a repair, into words for the terminal.
+//! Formats the state of repair for the terminal: whether a source has received all of its provider's events, and the
+//! progress and result of a repair.
 
 use chrono::{DateTime, Utc};
 use hookgate_base::counted;

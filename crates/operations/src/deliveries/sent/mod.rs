@@ -53,12 +53,12 @@ async fn list(
     id: Uuid,
     selection: &Selection<'_>,
 ) -> Result<SentList, ApiError> {
-    let mut reading = operator.read().await?;
+    let mut tx = operator.read().await?;
     let began = Instant::now();
-    super::must_exist(&mut reading, id).await?;
-    let is_erased = deliveries::erased_at(&mut reading, id).await?.is_some();
-    let all = sql::attempt_groups(&mut reading, id, selection, MAX_ITEMS as i64 + 1).await?;
-    drop(reading);
+    super::must_exist(&mut tx, id).await?;
+    let is_erased = deliveries::erased_at(&mut tx, id).await?.is_some();
+    let all = sql::attempt_groups(&mut tx, id, selection, MAX_ITEMS as i64 + 1).await?;
+    drop(tx);
     let count = all.len();
     let mut items = Vec::new();
     for alike in all.into_iter().take(MAX_ITEMS) {

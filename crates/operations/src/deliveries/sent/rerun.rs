@@ -1,4 +1,4 @@
-//! Runs a stored script on a stored request.
+//! Reconstructs what a forward sent, by running the stored version of its script on the stored request again.
 
 use hookgate_deliver::handler::{Delivery, downstream_key};
 use hookgate_deliver::internal::*;
@@ -32,8 +32,8 @@ pub(super) async fn explain(
             None,
         ))
     };
-    let mut reading = operator.read().await?;
-    let definition = scripts::definition(&mut reading, script).await?;
+    let mut tx = operator.read().await?;
+    let definition = scripts::definition(&mut tx, script).await?;
     let Some(definition) =
         definition.and_then(|json| serde_json::from_str::<Definition>(&json).ok())
     else {
@@ -41,15 +41,14 @@ pub(super) async fn explain(
             "this database does not have the script that ran",
         ));
     };
-    let Some(mut stored) = deliveries::load(&mut reading, &operator.data_keys, id, None).await?
-    else {
+    let Some(mut stored) = deliveries::load(&mut tx, &operator.data_keys, id, None).await? else {
         return Ok(None);
     };
     let job = job(id, alike);
-    if origins::began_with_legacy_key(&mut reading, &job).await? {
+    if origins::began_with_legacy_key(&mut tx, &job).await? {
         stored.origins = None;
     }
-    drop(reading);
+    drop(tx);
     let own_scheme = || operator.settings().configured.provider_of(&stored.source);
     let provider = find(&stored.provider)
         .copied()
