@@ -33,7 +33,7 @@ pub struct Packed<'b> {
 
 impl<'b> Packed<'b> {
     pub fn new(headers: &Headers, body: &'b [u8]) -> Option<Self> {
-        let coding = Coding::new(headers)?;
+        let coding = Coding::of(headers)?;
         let is_cheap = match coding {
             Coding::Identity => true,
             Coding::Gzip | Coding::Deflate => coding.decoded_len(body, SMALL) < SMALL,

@@ -128,7 +128,10 @@ fn is_a_record(members: &Map<String, Value>) -> bool {
                 .iter()
                 .any(|start| normalize(name).starts_with(start))
         })
-        && !members.values().filter_map(Value::as_str).any(denies)
+        && !members
+            .values()
+            .filter_map(Value::as_str)
+            .any(says_not_found)
 }
 
 fn says_not_found(text: &str) -> bool {
@@ -163,7 +166,10 @@ fn is_empty_envelope(members: &Map<String, Value>) -> bool {
     let is_vacant = |value: &Value| {
         (value.is_null() || value.is_object() || value.is_array()) && has_nothing(value)
     };
-    members.values().filter_map(Value::as_str).any(denies)
+    members
+        .values()
+        .filter_map(Value::as_str)
+        .any(says_not_found)
         || members.values().any(is_error)
         || content()
             .any(|(name, value)| COUNTS.contains(&normalize(name).as_str()) && has_nothing(value))
