@@ -194,8 +194,8 @@ mod tests {
                     ATTEMPT,
                 )
             };
-            assert_eq!(compute(1, &deep), compute(2, &deep));
-            assert_ne!(compute(1, &deep), compute(1, &deep.replace('1', "2")));
+            assert_eq!(of(1, &deep), of(2, &deep));
+            assert_ne!(of(1, &deep), of(1, &deep.replace('1', "2")));
         }
     }
 }

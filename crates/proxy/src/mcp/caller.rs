@@ -36,7 +36,7 @@ impl Caller {
         &self,
         method: Method,
         target: &str,
-        place: &TaskStep,
+        task_step: &TaskStep,
     ) -> Option<Request> {
         let mut request = Request::new(Body::empty());
         *request.method_mut() = method;
@@ -45,7 +45,7 @@ impl Caller {
         if let Some(peer) = self.peer {
             request.extensions_mut().insert(peer);
         }
-        for (header, name) in [(TASK, &place.task), (STEP, &place.step)] {
+        for (header, name) in [(TASK, &task_step.task), (STEP, &task_step.step)] {
             match name {
                 Some(name) => request
                     .headers_mut()

@@ -60,13 +60,13 @@ impl Source {
     pub(super) async fn log_refusal(
         &self,
         tool: &ToolSettings,
-        place: &TaskStep,
+        task_step: &TaskStep,
         why: &'static str,
     ) {
         let request = self.caller.request(
             Method::GET,
             &format!("{}/{}", self.path, tool.operation()),
-            place,
+            task_step,
         );
         self.route(request, ForTool::Refused(tool.name.to_string(), why))
             .await;
@@ -102,7 +102,7 @@ impl Source {
 
     fn command(&self, call: &Call<'_>) -> Option<Request> {
         let target = format!("{}/{}", self.path, call.tool.operation());
-        let mut request = self.caller.request(Method::POST, &target, call.place)?;
+        let mut request = self.caller.request(Method::POST, &target, call.task_step)?;
         let headers = request.headers_mut();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         headers.insert(

@@ -1,4 +1,5 @@
-//! Sends a call through a proxy's route, and tells from the proxy's outcome what became of it.
+//! Runs a tool call through a proxy's route. It builds the HTTP request that a program would have sent, passes it to the
+//! proxy's router, and translates the outcome into a [`ToolResult`] that tells the model whether anything happened.
 
 use std::sync::Weak;
 use std::time::Duration;
@@ -104,11 +105,16 @@ impl Proxy {
         let request = match self.request(call, route, key.as_deref()) {
             Ok(request) => request,
             Err(why) => {
-                self.log(call.tool, call.place, Logged::refused("arguments_invalid"))
-                    .await;
+                self.log(
+                    call.tool,
+                    call.task_step,
+                    Logged::refused("arguments_invalid"),
+                )
+                .await;
                 return ToolResult::new(State::Invalid).because(why);
             }
         };
+
         let path = request.uri().path().to_owned();
         let Ok(response) = self.router.clone().oneshot(request).await;
         let (parts, body) = response.into_parts();
@@ -117,41 +123,21 @@ impl Proxy {
             .get()
             .copied()
             .unwrap_or(Proxied::Uncertain);
+
         let ended = read_to_end(body, route.timeout).await;
-        // The proxy reads on.
+        // The stream has stalled, but the proxy keeps reading it.
         let proxied = if ended.is_none() && proxied == Proxied::Streamed {
             Proxied::Running
         } else {
             proxied
         };
         let (body, extent) = ended.unwrap_or((Vec::new(), Extent::Cut));
-        let meaning = parts
-            .extensions
-            .get()
-            .map(ResponseMeaning::meaning)
-            .unwrap_or_else(|| {
-                let status = parts.status.as_u16();
-                let heard = ObservedResponse {
-                    status,
-                    headers: &parts.headers,
-                    body: &body,
-                    extent,
-                    may_be_from_proxy: false,
-                };
-                // A read has no effect that could be uncertain.
-                let only_shows =
-                    route.only_reads() && parts.status.is_success() && extent != Extent::Cut;
-                let asked = if only_shows {
-                    RequestKind::Event
-                } else {
-                    RequestKind::Call {
-                        path: &path,
-                        is_json: false,
-                    }
-                };
-                judge(asked, &heard, &route.answers).meaning
-            });
-        let mut outcome = read(
+
+        let meaning = match parts.extensions.get::<ResponseMeaning>() {
+            Some(known) => known.meaning(),
+            None => judge_response(route, &path, &parts, &body, extent),
+        };
+        let mut outcome = tool_result(
             proxied,
             parts.status,
             meaning,
@@ -161,13 +147,14 @@ impl Proxy {
             let challenges = parts.headers.get_all(WWW_AUTHENTICATE).iter().cloned();
             (parts.status == StatusCode::UNAUTHORIZED).then(|| Challenge(challenges.collect()))
         });
+
         let logged = Logged {
             key,
             outcome: proxied.as_str(),
             status: proxied.is_from_api().then_some(parts.status),
             hold: proxied.hold(),
         };
-        self.log(call.tool, call.place, logged).await;
+        self.log(call.tool, call.task_step, logged).await;
         outcome
     }
 
@@ -194,6 +181,7 @@ impl Proxy {
             .caller
             .request(method, &target, &TaskStep::default())
             .ok_or("the arguments are too long")?;
+
         let headers = request.headers_mut();
         headers.remove(&route.key_header);
         if let Some(key) = key.and_then(|key| HeaderValue::from_str(key).ok()) {
@@ -207,6 +195,7 @@ impl Proxy {
             headers.insert(CONTENT_TYPE, HeaderValue::from_static(kind));
             *request.body_mut() = body.into();
         }
+
         let values = call
             .tool
             .key
@@ -222,7 +211,7 @@ impl Proxy {
     pub(super) async fn log(
         &self,
         tool: &Tool,
-        place: &TaskStep,
+        task_step: &TaskStep,
         Logged {
             key,
             outcome,
@@ -233,7 +222,7 @@ impl Proxy {
         let Some(ingest) = self.ingest.upgrade() else {
             return;
         };
-        let (task, step) = (place.task.as_deref(), place.step.as_deref());
+        let (task, step) = (task_step.task.as_deref(), task_step.step.as_deref());
         let proxy = self.name.as_str();
         let route = tool.operation();
         let tool = Some(tool.name.as_str());
@@ -251,6 +240,36 @@ impl Proxy {
         .keep(&ingest)
         .await;
     }
+}
+
+/// The meaning of a response that the proxy has not judged, such as that of a read.
+fn judge_response(
+    route: &Route,
+    path: &str,
+    parts: &http::response::Parts,
+    body: &[u8],
+    extent: Extent,
+) -> Meaning {
+    let status = parts.status.as_u16();
+    let observed = ObservedResponse {
+        status,
+        headers: &parts.headers,
+        body,
+        extent,
+        may_be_from_proxy: false,
+    };
+    // A read has no effect that could be uncertain.
+    let is_successful_read =
+        route.only_reads() && parts.status.is_success() && extent != Extent::Cut;
+    let kind = if is_successful_read {
+        RequestKind::Event
+    } else {
+        RequestKind::Call {
+            path,
+            is_json: false,
+        }
+    };
+    judge(kind, &observed, &route.answers).meaning
 }
 
 /// Returns the start of a body, unless it is silent for too long. What a stream proves is known only at its end.
@@ -277,7 +296,12 @@ async fn read_to_end(mut body: Body, idle_timeout: Duration) -> Option<(Vec<u8>,
 }
 
 /// `body` is `None` if it was too large, or broke off.
-fn read(proxied: Proxied, status: StatusCode, meaning: Meaning, body: Option<Bytes>) -> ToolResult {
+fn tool_result(
+    proxied: Proxied,
+    status: StatusCode,
+    meaning: Meaning,
+    body: Option<Bytes>,
+) -> ToolResult {
     let answered = |state| {
         let detail = match (&body, state) {
             (None, _) => Some(format!("the API answered {status}, and {NOT_KEPT}")),
@@ -300,6 +324,7 @@ fn read(proxied: Proxied, status: StatusCode, meaning: Meaning, body: Option<Byt
                 .to_owned(),
         )
     };
+
     let needs_login = matches!(status.as_u16(), 301..=303 | 401 | 403 | 407);
     match proxied {
         Proxied::Passed

@@ -78,7 +78,7 @@ impl Keyed {
 /// A call that can be sent.
 pub(super) struct Call<'a> {
     pub(super) tool: &'a Tool,
-    pub(super) place: &'a TaskStep,
+    pub(super) task_step: &'a TaskStep,
     pub(super) arguments: Arguments,
     /// `None` if the route makes the key, or needs none.
     pub(super) key: Option<String>,
@@ -90,7 +90,7 @@ type Refusal = (&'static str, State, String);
 impl<'a> Call<'a> {
     fn new(
         tool: &'a Tool,
-        place: &'a TaskStep,
+        task_step: &'a TaskStep,
         given: Map<String, Value>,
     ) -> Result<Self, Refusal> {
         const NO_STEP: &str = "this tool needs a task and a step, which the agent's program must send as hookgate/task \
@@ -102,7 +102,7 @@ impl<'a> Call<'a> {
                 Some(key::from_arguments(&tool.key, &arguments).map_err(invalid)?)
             }
             Keyed::ByStep => Some(
-                place
+                task_step
                     .key()
                     .ok_or_else(|| ("key_missing", State::Refused, NO_STEP.to_owned()))?,
             ),
@@ -110,7 +110,7 @@ impl<'a> Call<'a> {
         };
         Ok(Self {
             tool,
-            place,
+            task_step,
             arguments,
             key,
         })
@@ -140,13 +140,13 @@ impl Server {
         &self,
         tool: &Tool,
         given: Map<String, Value>,
-        place: Result<TaskStep, String>,
+        task_step: Result<TaskStep, String>,
     ) -> ToolResult {
         if self.outdated.iter().any(|name| name == tool.name.as_str()) {
             return ToolResult::new(State::Unavailable).because(crate::outcome::OUTDATED);
         }
-        let place = match place {
-            Ok(place) => place,
+        let task_step = match task_step {
+            Ok(task_step) => task_step,
             Err(why) => {
                 return self
                     .refuse(
@@ -157,8 +157,12 @@ impl Server {
                     .await;
             }
         };
-        match (Call::new(tool, &place, given), &self.target, &tool.route) {
-            (Err(refusal), ..) => self.refuse(tool, &place, refusal).await,
+        match (
+            Call::new(tool, &task_step, given),
+            &self.target,
+            &tool.route,
+        ) {
+            (Err(refusal), ..) => self.refuse(tool, &task_step, refusal).await,
             (Ok(call), Target::Source(source), _) => source.send(&call).await,
             (Ok(call), Target::Proxy(proxy), Some(route)) => proxy.send(&call, route).await,
             (Ok(_), Target::Proxy(_), None) => {
@@ -170,12 +174,12 @@ impl Server {
     async fn refuse(
         &self,
         tool: &Tool,
-        place: &TaskStep,
+        task_step: &TaskStep,
         (word, state, why): Refusal,
     ) -> ToolResult {
         match &self.target {
-            Target::Source(source) => source.log_refusal(tool, place, word).await,
-            Target::Proxy(proxy) => proxy.log(tool, place, Logged::refused(word)).await,
+            Target::Source(source) => source.log_refusal(tool, task_step, word).await,
+            Target::Proxy(proxy) => proxy.log(tool, task_step, Logged::refused(word)).await,
         }
         ToolResult::new(state).because(why)
     }
@@ -235,9 +239,9 @@ impl ServerHandler for Server {
         };
         let parts = context.extensions.get::<Parts>();
         let headers = parts.map(|parts| parts.headers.clone()).unwrap_or_default();
-        let place = TaskStep::from_call(&context.meta.0.0, &headers);
+        let task_step = TaskStep::from_call(&context.meta.0.0, &headers);
         let mut outcome = self
-            .call(tool, request.arguments.unwrap_or_default(), place)
+            .call(tool, request.arguments.unwrap_or_default(), task_step)
             .await;
         if let Some((Unauthorized(noted), challenge)) = parts
             .and_then(|it| it.extensions.get())
