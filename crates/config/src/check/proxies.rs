@@ -29,6 +29,7 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
         .iter()
         .map(|(name, proxy)| (format!("proxy.{name}.listen"), proxy.listen));
     let listeners: Vec<(String, SocketAddr)> = own.chain(of_proxies).collect();
+
     for (name, proxy) in &config.proxies {
         let (table, listen) = (format!("proxy.{name}"), format!("proxy.{name}.listen"));
         let earlier = listeners
@@ -53,6 +54,7 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
                 "`{table}.listen_tls` is on and `server.tls` is not set: add a certificate in `server.tls`"
             ));
         }
+
         reachable(
             &table,
             std::slice::from_ref(&proxy.to),
@@ -65,6 +67,7 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
                 "`{table}.tls` is set and `{table}.to` has no TLS: begin it with https://, or remove `tls`"
             ));
         }
+
         if proxy.key_ttl.is_some()
             && !proxy.idempotent
             && proxy.route.iter().all(|it| it.idempotent != Some(true))
@@ -77,6 +80,7 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
                  list the header that authenticates callers"
             ));
         }
+
         if proxy
             .route
             .iter()
@@ -89,38 +93,46 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
                  requests and leave their outcome unknown: raise `server.shutdown_grace`"
             ));
         }
-        let mut names = BTreeSet::new();
-        for (place, route) in proxy.route.iter().enumerate() {
-            let key = format!("{table}.route.{}", route.name);
-            if !names.insert(&route.name) {
-                found.error(format!(
-                    "two routes of `{table}` have the `name` \"{}\": rename one",
-                    route.name
-                ));
-            }
-            let hides = |it: &&RouteSettings| {
-                (it.method.is_none() || it.method == route.method) && it.path.covers(&route.path)
-            };
-            if let Some(earlier) = proxy.route[..place].iter().find(hides) {
-                found.error(format!(
+
+        check_routes(&table, proxy, found);
+    }
+}
+
+fn check_routes(table: &str, proxy: &ApiProxySettings, found: &mut Findings) {
+    let mut names = BTreeSet::new();
+    for (index, route) in proxy.route.iter().enumerate() {
+        let key = format!("{table}.route.{}", route.name);
+        if !names.insert(&route.name) {
+            found.error(format!(
+                "two routes of `{table}` have the `name` \"{}\": rename one",
+                route.name
+            ));
+        }
+
+        let hides = |it: &&RouteSettings| {
+            (it.method.is_none() || it.method == route.method) && it.path.covers(&route.path)
+        };
+        if let Some(earlier) = proxy.route[..index].iter().find(hides) {
+            found.error(format!(
                     "`{key}` never applies, because the route `{}` comes first and matches all its requests: move it up",
                     earlier.name
                 ));
-            }
-            let applied = proxy.applied(Some(route));
-            let remembered = applied.key_ttl.unwrap_or(Duration::from_secs(24 * 3600));
-            if route.key.is_some()
-                && applied.pass_key.is_some()
-                && applied.keep_keys.is_some_and(|it| it < remembered)
-            {
-                found.warning(format!(
+        }
+
+        let applied = proxy.applied(Some(route));
+        let remembered = applied.key_ttl.unwrap_or(Duration::from_secs(24 * 3600));
+        if route.key.is_some()
+            && applied.pass_key.is_some()
+            && applied.keep_keys.is_some_and(|it| it < remembered)
+        {
+            found.warning(format!(
                     "after `keep_keys`, the same request to `{key}` has the same `pass_key`, so the API may ignore it \
                      as a duplicate: set `keep_keys` to as long as the API remembers keys"
                 ));
-            }
-            for why in faults(proxy, route) {
-                found.error(format!("`{key}.{}` {}", why.0, why.1));
-            }
+        }
+
+        for (option, why) in faults(proxy, route) {
+            found.error(format!("`{key}.{option}` {why}"));
         }
     }
 }
@@ -136,6 +148,7 @@ fn faults(proxy: &ApiProxySettings, route: &RouteSettings) -> Vec<(&'static str,
         .method
         .as_ref()
         .is_some_and(|method| method.0.is_safe());
+
     let rules = [
         (
             "key",
@@ -185,17 +198,19 @@ fn faults(proxy: &ApiProxySettings, route: &RouteSettings) -> Vec<(&'static str,
             .key
             .iter()
             .flatten()
-            .filter_map(|field| key_field(proxy, route, field))
+            .filter_map(|field| check_key_field(proxy, route, field))
             .map(|why| ("key", why)),
     );
+
     for (option, written) in [("lookup", &route.lookup), ("put", &route.put)] {
         faults.extend(
             written
                 .as_ref()
-                .and_then(|written| place(proxy, route, written).err())
+                .and_then(|written| check_url_template(proxy, route, written).err())
                 .map(|why| (option, why)),
         );
     }
+
     // The API can be asked only for a key that it has seen.
     if passes_no_key
         && route.put.is_none()
@@ -210,7 +225,11 @@ fn faults(proxy: &ApiProxySettings, route: &RouteSettings) -> Vec<(&'static str,
     faults
 }
 
-fn key_field(proxy: &ApiProxySettings, route: &RouteSettings, field: &KeyField) -> Option<String> {
+fn check_key_field(
+    proxy: &ApiProxySettings,
+    route: &RouteSettings,
+    field: &KeyField,
+) -> Option<String> {
     let is_credential = match field {
         KeyField::Path(name) => return unknown_name(route, name),
         KeyField::Other(Field::Header(name)) => proxy.credentials().has_header(name),
@@ -233,9 +252,13 @@ fn unknown_name(route: &RouteSettings, name: &str) -> Option<String> {
 }
 
 /// Checks a `lookup` or a `put`.
-fn place(proxy: &ApiProxySettings, route: &RouteSettings, written: &str) -> Result<(), String> {
+fn check_url_template(
+    proxy: &ApiProxySettings,
+    route: &RouteSettings,
+    written: &str,
+) -> Result<(), String> {
     let url = proxy.url_of(written)?;
-    let mut is_particular =
+    let mut varies_by_request =
         fields::url::check(&url).map_err(|why| format!("is not valid: {why}"))?;
     for inside in percent_decode_str(written)
         .decode_utf8_lossy()
@@ -252,10 +275,10 @@ fn place(proxy: &ApiProxySettings, route: &RouteSettings, written: &str) -> Resu
                 ));
             }
         }
-        is_particular = true;
+        varies_by_request = true;
     }
     refuse_if(
-        !is_particular,
+        !varies_by_request,
         "is the same for every request: put {key} or a field such as {json:/order} into it",
     )
 }

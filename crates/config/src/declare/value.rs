@@ -61,8 +61,12 @@ pub(crate) fn serialize<S: Serializer>(value: &impl Shown, out: S) -> Result<S::
     value.shown().serialize(out)
 }
 
-/// Implements [`Value`] for a type that `from` makes of the option's key, what serde has read, and the keyring. Its error
-/// is a whole sentence, after which loading goes on to find more.
+/// Implements [`Value`] for a type that needs a conversion after serde has parsed it.
+///
+/// - `$kind` is the type's name in the reference.
+/// - `from: |key, parsed, keyring| …` converts it. Its error is a whole sentence, and loading continues
+///   to find more errors.
+/// - `absent` and `secrets` implement the methods of the same names.
 macro_rules! checked {
     ($type:ty => $kind:expr, from: $from:expr $(, absent: $absent:expr)? $(, secrets: |$it:ident| $secrets:expr)?) => {
         const _: () = {

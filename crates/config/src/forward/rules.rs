@@ -1,4 +1,5 @@
-//! What the configuration has to know of a kind of destination. The kinds themselves are in `hookgate-destination`.
+//! Chooses a forward's kind of destination, such as HTTP or Kafka, from its `to`, and rejects the options
+//! that this kind does not take. Each kind's [`Rules`] are in `kinds/`, and its client is in `hookgate-destination`.
 
 use reqwest::Url;
 

@@ -1,4 +1,5 @@
-//! Declares the options of a forward that `Forward` has fields for, and validates them together.
+//! Declares the original options of a `[[forward]]` as they are written in the file, validates them
+//! together, and builds the public [`Forward`] from them. Newer options are in `ForwardSettings`.
 
 use std::collections::BTreeMap;
 

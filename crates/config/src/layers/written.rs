@@ -1,4 +1,8 @@
 //! Remembers which options the file and the environment set, so that `hookgate check` can print only those.
+//!
+//! The defaults, the file and the variables are merged as pieces of one long text, and each value keeps its
+//! offset in that text. The offset tells where a value came from. Two values with the same offset are the
+//! same value, inherited from a section such as `[source_defaults]`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -157,9 +161,9 @@ impl Written {
     /// Formats the options that are set as TOML, in the order in which they were written. Each value comes from `all`,
     /// the printed form of the whole configuration, in which secrets are hidden.
     pub(crate) fn as_toml(&self, all: &toml::Table) -> String {
-        let is_ancestor = |section: &Section| section.name.ends_with("_defaults");
-        let ancestors = self.sections.iter().filter(|section| is_ancestor(section));
-        let inherited: BTreeSet<usize> = ancestors
+        let is_defaults = |section: &Section| section.name.ends_with("_defaults");
+        let defaults = self.sections.iter().filter(|section| is_defaults(section));
+        let inherited: BTreeSet<usize> = defaults
             .flat_map(|it| &it.options)
             .map(|option| option.at)
             .collect();
@@ -168,7 +172,7 @@ impl Written {
             let own = section
                 .options
                 .iter()
-                .filter(|option| is_ancestor(section) || !inherited.contains(&option.at));
+                .filter(|option| is_defaults(section) || !inherited.contains(&option.at));
             let own: Vec<_> = own.collect();
             if let Some(first) = own.first() {
                 let lines: String = own

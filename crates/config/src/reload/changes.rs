@@ -30,125 +30,147 @@ impl Settings {
     /// setting.
     pub fn changes_to(&self, next: &Self) -> Result<Changes, ConfigError> {
         let mut changes = Changes::default();
-        let sources = |it: &Self| {
-            it.sources
-                .values()
-                .map(|source| snapshot(&source.name, source))
-                .collect()
-        };
-        changes.sources = changes.compare("source", &sources(self), &sources(next));
-        let forwards = |it: &Self| {
-            it.forwards
-                .iter()
-                .map(|forward| snapshot(&forward.name, forward))
-                .collect()
-        };
-        changes.forwards = changes.compare("forward", &forwards(self), &forwards(next));
-        let pulls = |it: &Self| {
-            it.pulls
-                .iter()
-                .map(|pull| snapshot(&pull.name, pull))
-                .collect()
-        };
-        let pulls = changes.compare("pull", &pulls(self), &pulls(next));
+        let before = Entries::new(self);
+        let after = Entries::new(next);
+
+        changes.sources = changes.compare("source", &before.sources, &after.sources);
+        changes.forwards = changes.compare("forward", &before.forwards, &after.forwards);
+        let pulls = changes.compare("pull", &before.pulls, &after.pulls);
         changes.forwards.extend(pulls);
-        let tools = |it: &Self| {
-            it.tools
-                .iter()
-                .map(|tool| snapshot(&tool.name, tool))
-                .collect()
-        };
-        changes.compare("tool", &tools(self), &tools(next));
-        let tokens = |it: &Self| {
-            it.operator
-                .tokens
-                .iter()
-                .map(|token| snapshot(&token.name, token))
-                .collect()
-        };
-        changes.compare("operator.token", &tokens(self), &tokens(next));
+        changes.compare("tool", &before.tools, &after.tools);
+        changes.compare("operator.token", &before.tokens, &after.tokens);
+        changes.compare("proxy", &before.proxies, &after.proxies);
 
-        let proxies = |it: &Self| {
-            it.proxies
-                .iter()
-                .map(|(name, proxy)| snapshot(name, proxy))
-                .collect()
-        };
-        changes.compare("proxy", &proxies(self), &proxies(next));
+        let mut needing_restart = self.proxy_changes_needing_restart(next);
+        needing_restart.extend(changes.compare_sections(self, next));
 
-        let mut needing_restart = BTreeSet::new();
-        for name in self.proxies.keys().chain(next.proxies.keys()) {
-            let [was, now] = [self, next].map(|it| it.proxies.get(name).map(json));
-            match was.zip(now) {
-                Some((was, now)) => {
-                    let fixed = crate::proxy::NEED_RESTART
-                        .into_iter()
-                        .filter(|option| was[*option] != now[*option]);
-                    needing_restart.extend(fixed.map(|option| format!("proxy.{name}.{option}")));
-                }
-                None => needing_restart.extend([format!("proxy.{name}")]),
-            }
-        }
-        let before = self.sections_json();
-        let after = next.sections_json();
-        for ((section, was), (_, now)) in self.sections().zip(next.sections()) {
-            let name = section.name;
-            let mut keys = parts(
-                &(before[name].clone(), was.secret_values()),
-                &(after[name].clone(), now.secret_values()),
-            );
-            let reloads = |key: &String| {
-                (section.options)()
-                    .iter()
-                    .any(|option| option.name == key && option.reload)
-            };
-            needing_restart.extend(
-                keys.iter()
-                    .filter(|key| !reloads(key))
-                    .map(|key| format!("{name}.{key}")),
-            );
-            // Tokens have their own lines, and so have the handlers that inherit from `handler_defaults`.
-            keys.retain(|key| {
-                name != "handler_defaults" && (name, key.as_str()) != ("operator", "token")
-            });
-            if keys.is_empty() {
-                continue;
-            }
-            let is_kept = name == "outbound"
-                && (next.traces.otlp.is_some() || next.buckets().next().is_some());
-            let rest = if is_kept {
-                " (buckets and traces keep the earlier list until a restart)"
-            } else {
-                ""
-            };
-            changes
-                .lines
-                .push(format!("~ {name}: {}{rest}", keys.join(", ")));
-            match name {
-                "server" => changes
-                    .sources
-                    .extend(next.sources.keys().map(ToString::to_string)),
-                "outbound" => changes
-                    .forwards
-                    .extend(next.forwards.iter().map(|forward| forward.name.to_string())),
-                _ => {}
-            }
-        }
-        let refused = |option| {
+        let errors = needing_restart.into_iter().map(|option| {
             format!("`{option}` changed, which needs a restart: undo that to reload the rest")
-        };
-        Errors(needing_restart.into_iter().map(refused).collect()).none_or(changes)
+        });
+        Errors(errors.collect()).none_or(changes)
+    }
+
+    /// A reload can't add or remove a proxy, or change some of its options.
+    fn proxy_changes_needing_restart(&self, next: &Self) -> BTreeSet<String> {
+        let mut options = BTreeSet::new();
+        for name in self.proxies.keys().chain(next.proxies.keys()) {
+            let before = self.proxies.get(name).map(json);
+            let after = next.proxies.get(name).map(json);
+            let (Some(before), Some(after)) = (before, after) else {
+                options.insert(format!("proxy.{name}"));
+                continue;
+            };
+
+            for option in crate::proxy::NEED_RESTART {
+                if before[option] != after[option] {
+                    options.insert(format!("proxy.{name}.{option}"));
+                }
+            }
+        }
+        options
     }
 }
 
-/// A part of the configuration, ready to compare: its JSON without secrets, and its secret values by setting name.
-type Snapshot = (Value, SecretValues);
+/// A part of the configuration, ready to compare.
+#[derive(PartialEq)]
+struct Snapshot {
+    /// The options, with secrets hidden.
+    options: Value,
+    secrets: SecretValues,
+}
 
-fn snapshot(name: &Name, settings: &(impl Group + Serialize)) -> (String, Snapshot) {
-    (name.to_string(), (json(settings), settings.secret_values()))
+/// Snapshots of all parts of a configuration that have names.
+struct Entries {
+    sources: BTreeMap<String, Snapshot>,
+    forwards: BTreeMap<String, Snapshot>,
+    pulls: BTreeMap<String, Snapshot>,
+    tools: BTreeMap<String, Snapshot>,
+    tokens: BTreeMap<String, Snapshot>,
+    proxies: BTreeMap<String, Snapshot>,
+}
+
+impl Entries {
+    fn new(settings: &Settings) -> Self {
+        Self {
+            sources: snapshots(settings.sources.values().map(|it| (&it.name, it))),
+            forwards: snapshots(settings.forwards.iter().map(|it| (&it.name, it))),
+            pulls: snapshots(settings.pulls.iter().map(|it| (&it.name, it))),
+            tools: snapshots(settings.tools.iter().map(|it| (&it.name, it))),
+            tokens: snapshots(settings.operator.tokens.iter().map(|it| (&it.name, it))),
+            proxies: snapshots(settings.proxies.iter()),
+        }
+    }
+}
+
+fn snapshots<'a, G: Group + Serialize + 'a>(
+    entries: impl Iterator<Item = (&'a Name, &'a G)>,
+) -> BTreeMap<String, Snapshot> {
+    let mut all = BTreeMap::new();
+    for (name, settings) in entries {
+        let snapshot = Snapshot {
+            options: json(settings),
+            secrets: settings.secret_values(),
+        };
+        all.insert(name.to_string(), snapshot);
+    }
+    all
 }
 
 impl Changes {
+    /// Adds a line for each changed section, such as `[server]`. Returns the changed options that need a restart.
+    fn compare_sections(&mut self, current: &Settings, next: &Settings) -> Vec<String> {
+        let current_json = current.sections_json();
+        let next_json = next.sections_json();
+        let mut needing_restart = Vec::new();
+
+        for ((section, was), (_, now)) in current.sections().zip(next.sections()) {
+            let name = section.name;
+            let before = Snapshot {
+                options: current_json[name].clone(),
+                secrets: was.secret_values(),
+            };
+            let after = Snapshot {
+                options: next_json[name].clone(),
+                secrets: now.secret_values(),
+            };
+            let keys = changed_options(&before, &after);
+
+            let specs = (section.options)();
+            for key in &keys {
+                if !specs.iter().any(|spec| spec.name == key && spec.reload) {
+                    needing_restart.push(format!("{name}.{key}"));
+                }
+            }
+            self.add_section(name, keys, next);
+        }
+        needing_restart
+    }
+
+    /// Reports the changed `keys` of a section, and the sources or forwards that they affect.
+    fn add_section(&mut self, name: &str, mut keys: Vec<String>, next: &Settings) {
+        // Tokens have their own lines, and so have the handlers that inherit from `handler_defaults`.
+        keys.retain(|key| (name, key.as_str()) != ("operator", "token"));
+        if keys.is_empty() || name == "handler_defaults" {
+            return;
+        }
+
+        let mut line = format!("~ {name}: {}", keys.join(", "));
+        if name == "outbound" && (next.traces.otlp.is_some() || next.buckets().next().is_some()) {
+            line.push_str(" (buckets and traces keep the earlier list until a restart)");
+        }
+        self.lines.push(line);
+
+        match name {
+            "server" => self
+                .sources
+                .extend(next.sources.keys().map(ToString::to_string)),
+            "outbound" => self
+                .forwards
+                .extend(next.forwards.iter().map(|forward| forward.name.to_string())),
+            _ => {}
+        }
+    }
+
     /// Adds a line for each added, removed or changed entry. Returns the names of the added and changed entries.
     fn compare(
         &mut self,
@@ -164,7 +186,7 @@ impl Changes {
             let line = match before.get(name) {
                 None => format!("+ {kind} {name}"),
                 Some(was) if was == now => continue,
-                Some(was) => format!("~ {kind} {name}: {}", parts(was, now).join(", ")),
+                Some(was) => format!("~ {kind} {name}: {}", changed_options(was, now).join(", ")),
             };
             self.lines.push(line);
             changed.insert(name.clone());
@@ -174,41 +196,50 @@ impl Changes {
 }
 
 /// Lists the settings that differ. For a source's secrets, lists how many were added and removed instead.
-fn parts((shown, hidden): &Snapshot, (shown_now, hidden_now): &Snapshot) -> Vec<String> {
-    let keys: BTreeSet<&str> = hidden.keys().chain(hidden_now.keys()).copied().collect();
-    let mut parts: Vec<String> = keys
+fn changed_options(before: &Snapshot, after: &Snapshot) -> Vec<String> {
+    let secret_keys: BTreeSet<&str> = before
+        .secrets
+        .keys()
+        .chain(after.secrets.keys())
+        .copied()
+        .collect();
+    let mut changed: Vec<String> = secret_keys
         .into_iter()
-        .filter(|key| hidden.get(key) != hidden_now.get(key))
+        .filter(|key| before.secrets.get(key) != after.secrets.get(key))
         .map(str::to_owned)
         .collect();
-    parts.extend(
-        differing(shown, shown_now)
-            .into_iter()
-            .filter(|key| !parts.contains(key))
-            .collect::<Vec<_>>(),
-    );
-    if let Some(place) = parts.iter().position(|key| key == SECRETS) {
-        let secrets = |hidden: &SecretValues| hidden.get(SECRETS).cloned().unwrap_or_default();
-        let (was, now) = (secrets(hidden), secrets(hidden_now));
-        let beyond = |these: &[Vec<u8>], those: &[Vec<u8>]| {
-            these
-                .iter()
-                .filter(|secret| !those.contains(secret))
-                .count()
-        };
-        let counted = [(beyond(&now, &was), "new"), (beyond(&was, &now), "gone")]
-            .into_iter()
-            .filter(|(count, _)| *count > 0);
-        let counted: Vec<String> = counted
-            .map(|(count, how)| format!("{count} secret{} {how}", if count > 1 { "s" } else { "" }))
-            .collect();
-        // Replace the setting's name with the counts of added and removed secrets. If the secrets were only reordered
-        // or renamed, there are no counts, so keep the name.
-        if !counted.is_empty() {
-            parts.splice(place..=place, counted);
+
+    for key in differing(&before.options, &after.options) {
+        if !changed.contains(&key) {
+            changed.push(key);
         }
     }
-    parts
+
+    if let Some(index) = changed.iter().position(|key| key == SECRETS) {
+        let added = describe_extra_secrets(after, before, "new");
+        let removed = describe_extra_secrets(before, after, "gone");
+        // If the secrets were only reordered or renamed, keep the option's name.
+        if added.is_some() || removed.is_some() {
+            changed.splice(index..=index, added.into_iter().chain(removed));
+        }
+    }
+    changed
+}
+
+/// Counts the secrets that `source` has and `other` lacks, as in "2 secrets new".
+fn describe_extra_secrets(source: &Snapshot, other: &Snapshot, label: &str) -> Option<String> {
+    let known = other.secrets.get(SECRETS).cloned().unwrap_or_default();
+    let secrets = source.secrets.get(SECRETS)?;
+
+    match secrets
+        .iter()
+        .filter(|secret| !known.contains(secret))
+        .count()
+    {
+        0 => None,
+        1 => Some(format!("1 secret {label}")),
+        count => Some(format!("{count} secrets {label}")),
+    }
 }
 
 /// Returns the keys whose values differ between two JSON objects.
