@@ -337,7 +337,7 @@ pub async fn single(pool: &PgPool) -> sqlx::Result<Single<'static>> {
         None if skips_release_checks() => acquire(pool)
             .await
             .map(UncheckedConnection)
-            .map(Single::Spared),
+            .map(Single::Unchecked),
         None => acquire(pool).await.map(Single::Own),
     }
 }

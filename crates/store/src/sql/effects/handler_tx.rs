@@ -88,6 +88,7 @@ pub fn finish_statements(update: &JobUpdate, lock_wait: Duration) -> Option<[Str
         script: None,
         sent: None,
         output: None,
+        ended_by_signal: false,
     }) = &update.attempt
     else {
         return None;
