@@ -362,14 +362,14 @@ async fn record_conflict(
     }
 
     match receipts::record_conflict(&mut *tx, event).await? {
-        ConflictStatus::Comparison {
+        ConflictStatus::Known {
             delivery,
             event: noted,
         } if delivery == event.delivery => {
             receipts::touch(tx, event).await?;
             Ok(DedupResult::Conflict((delivery, noted)))
         }
-        ConflictStatus::Comparison { delivery, event } => {
+        ConflictStatus::Known { delivery, event } => {
             cx.insert_duplicate(tx, (delivery, event), DuplicateAction::Recorded)
                 .await?;
             Ok(DedupResult::Conflict((delivery, event)))
