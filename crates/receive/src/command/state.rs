@@ -244,7 +244,7 @@ mod tests {
 
     #[test]
     fn a_result_is_shown_as_what_it_is() {
-        let shown = |content_type, body| {
+        let render = |content_type, body| {
             let pointer = CommandId {
                 tenant: "a".into(),
                 operation: "charge".into(),
