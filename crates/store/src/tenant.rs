@@ -103,7 +103,7 @@ mod tests {
             ([a, None], false),
             ([None, Some("")], false),
         ] {
-            let tenants = of(&values);
+            let tenants = from_events(&values);
             let stored = serde_json::json!(tenants.marked().collect::<Vec<_>>());
             let query = sqlx::query_scalar(
                 "select coalesce(hookgate.tenant_key(hookgate.tenant_of($1)), 0)",

@@ -245,7 +245,7 @@ fn a_forwards_job_that_is_only_ever_deferred_is_given_up_in_time_and_a_functions
             starts_timer: true
         }
     );
-    assert_eq!(deferred(&forward, Some(541)), give_up_if_late(600));
+    assert_eq!(deferred(&forward, Some(541)), given_up(600));
     assert_eq!(
         deferred(&function, Some(9_999_999)),
         Transition::Defer {
@@ -268,7 +268,7 @@ fn a_forwards_job_that_is_only_ever_deferred_is_given_up_in_time_and_a_functions
     );
     assert_eq!(
         deferred(&counted, Some(3 * 86_400)),
-        give_up_if_late(3 * 86_400)
+        given_up(3 * 86_400)
     );
 }
 
