@@ -268,7 +268,7 @@ pub(super) fn unreachable() -> ProxyResponse {
 
 /// `can_settle` says whether a repeat is safe, and finds out what happened.
 pub(super) fn no_response(outcome: RequestOutcome, can_settle: bool) -> ProxyResponse {
-    (outcome, Refusal::no_response(can_settle).into_response())
+    (outcome, Refusal::no_answer(can_settle).into_response())
 }
 
 pub(super) fn read_unanswered() -> ProxyResponse {
@@ -277,7 +277,7 @@ pub(super) fn read_unanswered() -> ProxyResponse {
         RequestOutcome::Unanswered,
         Refusal {
             detail,
-            ..Refusal::no_response(true)
+            ..Refusal::no_answer(true)
         }
         .into_response(),
     )
