@@ -58,9 +58,9 @@ pub fn decode_job(cursor: &str) -> Result<JobKey, ApiError> {
     let delivery = Uuid::from_bytes(std::array::from_fn(|at| bytes[at]));
     Ok(JobKey {
         delivery,
-        event: decode_number(16),
-        subscription: decode_number(20),
-        run: decode_number(24),
+        event: number(16),
+        subscription: number(20),
+        run: number(24),
     })
 }
 
