@@ -70,7 +70,7 @@ async fn what_a_failed_append_left_is_read_by_nobody_and_gone_with_the_next() {
     log.append(vec![entry()]).await.unwrap();
     log.append(vec![entry(), entry()]).await.unwrap();
     // Simulate an append that reported failure although it reached the disk.
-    log.store.lock().unwrap().refused = Some(1);
+    log.store.lock().unwrap().failed_from = Some(1);
     assert_eq!(log.read(None, (10, 1000)).await.unwrap().len(), 1);
     log.append(vec![entry()]).await.unwrap();
     assert_eq!(log.read(None, (10, 1000)).await.unwrap().len(), 2);
