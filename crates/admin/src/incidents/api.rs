@@ -24,7 +24,7 @@ pub struct MuteRequest {
     /// The id of an incident in GET /api/v1/attention.
     pub id: String,
     /// How long to mute it: 1s to 30d.
-    pub(crate) r#for: String,
+    pub r#for: String,
 }
 
 impl RequestBody for MuteRequest {

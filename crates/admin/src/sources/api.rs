@@ -109,7 +109,7 @@ pub struct PairedSecret {
 #[serde(deny_unknown_fields)]
 pub struct PairRequest {
     /// How long the pairing window stays open: 1s to 1d, 10m by default.
-    pub(crate) r#for: Option<String>,
+    pub r#for: Option<String>,
 }
 
 impl RequestBody for PairRequest {

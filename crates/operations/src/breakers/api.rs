@@ -42,7 +42,7 @@ pub struct BreakerRequest {
     /// A name from GET /api/v1/breakers, or an origin (scheme, host and port) to select all forwards to that origin.
     pub name: String,
     /// How long the breaker stays open: 1s to 30d, 10m by default. Omit it when closing a breaker.
-    pub(crate) r#for: Option<String>,
+    pub r#for: Option<String>,
 }
 
 impl RequestBody for BreakerRequest {

@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn a_breaker_is_opened_for_a_while_and_by_a_name() {
-        let parse = |body: &[u8]| BreakerRequest::read(body).and_then(BreakerRequest::target);
+        let parse = |body: &[u8]| BreakerRequest::read(body).and_then(BreakerRequest::into_target);
         assert_eq!(length(None).ok(), Some(DEFAULT_OPEN_DURATION));
         assert_eq!(length(Some("90s")).ok(), Some(Duration::from_secs(90)));
         for bad in ["0s", "31d", "soon"] {

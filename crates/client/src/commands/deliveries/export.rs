@@ -26,7 +26,7 @@ const CONCURRENT_REQUESTS: usize = 4;
                   complete body in `body.base64`. An erased delivery has `erased_at` instead of `body.base64`.\n\n\
                   If the file name ends in .csv or .tsv, the file is a spreadsheet with one row per delivery."
 )]
-pub(super) struct Export {
+pub(crate) struct Export {
     #[command(flatten)]
     filters: Filters,
     /// The file to write to, instead of standard output
