@@ -95,7 +95,7 @@ pub struct ErasurePlan {
     pub leaves_proxied: bool,
     /// The other names of the filter's source, from before or after a rename. Each needs an erasure of its own.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(super) leaves_sources: Vec<String>,
+    pub leaves_sources: Vec<String>,
     /// When the oldest and the newest of the matching deliveries were received.
     pub oldest: Option<Stamp>,
     pub newest: Option<Stamp>,
@@ -154,7 +154,7 @@ pub struct Erasure {
     pub(super) request: Value,
     /// The other names of the filter's source, from before or after a rename. Each needs an erasure of its own.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(super) leaves_sources: Vec<String>,
+    pub leaves_sources: Vec<String>,
     /// The number of matching deliveries when the erasure started.
     pub expected: i64,
     /// The number of deliveries erased so far. The next two fields count the deliveries that were skipped because of
