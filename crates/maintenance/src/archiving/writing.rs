@@ -362,7 +362,7 @@ mod tests {
             bytes: 100,
             sources: 2,
         };
-        let cut = |all: &[(i32, i64)]| {
+        let split = |all: &[(i32, i64)]| {
             let all: Vec<_> = all
                 .iter()
                 .map(|&(source, bytes)| Waiting {

@@ -51,7 +51,7 @@ const DAYS: &[Parameter] = &[
 const DAY: u64 = 24 * 3600;
 /// How long restored days stay, unless the request says so.
 const KEEP: Duration = Duration::from_secs(7 * DAY);
-const LONGEST_KEEP: Duration = Duration::from_secs(365 * DAY);
+const MAX_KEEP: Duration = Duration::from_secs(365 * DAY);
 
 async fn days(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<ArchivedDay>> {
     let limit = parameters.limit()?;
@@ -123,7 +123,7 @@ impl RestoreRequest {
         let keep = self.keep.as_deref().map_or(Ok(KEEP), parse_duration);
         let keep =
             keep.map_err(|why| ApiError::Invalid(format!("keep: {}", why.escape_debug())))?;
-        if keep.as_secs() == 0 || keep > LONGEST_KEEP {
+        if keep.as_secs() == 0 || keep > MAX_KEEP {
             return Err(ApiError::invalid("keep must be from 1s to 365d"));
         }
         Ok(Selection {

@@ -346,7 +346,7 @@ impl Ownership {
             Decision::Keep => self.mark_owned(state, record),
             Decision::TakeOver => {
                 if is_behind && state.held.is_none() {
-                    self.note_behind().await?;
+                    self.record_missing_data().await?;
                 }
                 let _ = self.start_term(location, state, here, record.term).await;
             }
@@ -420,7 +420,7 @@ impl Ownership {
     }
 
     /// Records that this database lacks data that the previous owner has already drained from the store.
-    async fn note_behind(&self) -> sqlx::Result<()> {
+    async fn record_missing_data(&self) -> sqlx::Result<()> {
         let (process, _) = self.continuity.counter();
         with_poll_timeout(query(&self.pool, async |conn| {
             restore_counters::record_behind(conn, process).await
@@ -510,7 +510,7 @@ impl Ownership {
             .await?
             .ok_or(sqlx::Error::PoolTimedOut)?;
         if is_behind {
-            self.note_behind().await?;
+            self.record_missing_data().await?;
         }
         let term = record.map_or(0, |record| record.term).saturating_add(1);
         self.write(&location, &mut state, term, here.clone())

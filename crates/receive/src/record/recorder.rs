@@ -2,7 +2,7 @@
 //!
 //! Promise: `Recorder::record` returns `Ok` only after the delivery, its receipts and its jobs are committed in one
 //! transaction. Once a request is handed over, a new event is recorded even if the sender disconnects. But if the event
-//! id is already known and the sender disconnects, the request may be dropped (see `duplicates.rs`).
+//! id is already known and the sender disconnects, the request may be dropped (see `duplicates/`).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -58,7 +58,7 @@ impl Ingest {
         let client = Some(call.origin.client);
 
         // If the request was quarantined, log the refusal with the timestamp that the quarantine stores. When an
-        // operator releases the request, `Refusals::released` finds the log entry by that timestamp.
+        // operator releases the request, `Refusals::mark_released` finds the log entry by that timestamp.
         let at = call
             .quarantined_at
             .get()

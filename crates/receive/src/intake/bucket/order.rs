@@ -278,7 +278,7 @@ mod tests {
 
     const EPOCH: DateTime<Utc> = DateTime::UNIX_EPOCH;
 
-    /// A sight, and a function from milliseconds to its time.
+    /// A backlog, and a function from milliseconds to its time.
     fn backlog() -> (Backlog, impl Fn(u64) -> Instant) {
         let zero = Instant::now();
         (Backlog::new(zero), move |ms| {
