@@ -240,6 +240,7 @@ fn check_local(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<(), Ap
             "a change must be sent as application/json",
         ));
     }
+
     Ok(())
 }
 

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use hookgate_archive::Archive;
 use hookgate_base::sealing::SealingKeys;
 use hookgate_config::internal::*;
 use hookgate_config::{self as config, ForwardSettings, Settings};
@@ -16,7 +17,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::deployed::DeployedHandlers;
 use crate::login::SignIn;
-use hookgate_archive::Archive;
 
 /// The parts of this process's configuration that the API needs: the sources, the encryption keys, the archive, and each
 /// forward's destination and circuit breaker.
@@ -168,6 +168,7 @@ impl Configured {
             .collect();
         let templates = config.sources.iter().filter(|(_, source)| source.template);
         let sealing = config.secrets.keys().clone();
+
         // A gateway does not start with an archive that can't be opened.
         let archive = Archive::from_settings(config).ok().flatten();
         let store = config

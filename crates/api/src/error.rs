@@ -8,6 +8,7 @@ use hookgate_base::sqlstate::{ErrorClass, is_login_refused};
 use hookgate_deliver::PullError;
 use hookgate_store::database::Unreplicated;
 use http::StatusCode;
+
 pub(crate) use response::Problem;
 use response::ProblemType;
 

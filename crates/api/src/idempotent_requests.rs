@@ -83,6 +83,7 @@ pub(crate) async fn once(
     let sealing = has_url_keys.then(|| operator.settings().configured.endpoint_keys.clone());
     let fingerprint = Covers::default().of(&parts, &body);
     let request = Request::from_parts(parts, body.into());
+
     // Run in a separate task, so that the action completes and its response is stored even if the caller disconnects.
     let run = async move {
         let mut conn = single(&operator.pool).await?;

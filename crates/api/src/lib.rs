@@ -50,9 +50,6 @@ use hookgate_receive::rejected::release::Receiving;
 use metrics_exporter_prometheus::PrometheusHandle;
 use sqlx::PgPool;
 
-use reading::ReadLimiter;
-use settings::Settings;
-
 pub use auth::Caller;
 pub use auth::{OperatorToken, Role};
 pub use axum::Json;
@@ -63,7 +60,9 @@ pub use parameters::{
     AFTER, BEFORE, CURSOR, HANDLER, LIMIT, Parameter, Parameters, SOURCE, TENANT, bound,
 };
 pub use path::{ActionPath, Number, Path, Segment};
+use reading::ReadLimiter;
 pub use routes::{JsonResult, OperatorState, Route, Routes};
+use settings::Settings;
 
 /// The maximum size of a request body, in bytes.
 pub const MAX_BODY_BYTES: usize = 64 * 1024;

@@ -249,6 +249,7 @@ pub(crate) async fn caller(
         &request.headers,
         Utc::now().timestamp(),
     );
+
     // Of several logins, the page uses the one whose CSRF token it has.
     given.sort_by_key(|signed| !is_own(&signed.caller));
     for VerifiedCookie {
@@ -279,5 +280,6 @@ pub(crate) async fn caller(
             Err(ApiError::NoCsrfToken)
         };
     }
+
     Err(auth::unknown(&request.headers))
 }

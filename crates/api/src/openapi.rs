@@ -13,7 +13,6 @@ use serde_json::{Map, Value, json};
 use crate::error::Problem;
 use crate::routes::Route;
 use crate::{idempotent_requests, login};
-
 pub(crate) use typed::DescribeHandler;
 pub use typed::{Accepted, Created, DescribeRequest, DescribeResponse};
 
@@ -111,6 +110,7 @@ pub fn document(routes: &[Route]) -> Value {
         let path = paths.entry(&route.path).or_insert_with(|| json!({}));
         path[route.method.to_ascii_lowercase()] = operation(route, &mut schemas);
     }
+
     let problem = schemas.written.subschema_for::<Problem>();
     let of_key = json!({
         "description": "A problem with the Idempotency-Key. `retry` says whether to send the same request again.",
@@ -239,6 +239,7 @@ fn problems(route: &Route, may_fail: bool) -> Vec<StatusCode> {
             statuses.extend([StatusCode::CONFLICT, StatusCode::PAYLOAD_TOO_LARGE]);
         }
     }
+
     // This route returns 410 if the delivery's body was erased.
     if route.path.ends_with("/deliveries/{id}/body") {
         statuses.extend([StatusCode::GONE]);
@@ -249,6 +250,7 @@ fn problems(route: &Route, may_fail: bool) -> Vec<StatusCode> {
     if idempotent_requests::covers(route) {
         statuses.extend([StatusCode::GONE, StatusCode::UNPROCESSABLE_ENTITY]);
     }
+
     statuses
 }
 

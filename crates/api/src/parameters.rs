@@ -172,6 +172,7 @@ impl Parameters {
                 )));
             }
         }
+
         Ok(Self { given, known })
     }
 

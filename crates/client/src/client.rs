@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use hookgate_api::cursor::Page;
 use hookgate_base::with_causes;
 use hookgate_config::{Settings, env_file, fault};
 use hookgate_net::Dialer;
@@ -22,7 +23,6 @@ use crate::Invocation;
 use crate::exit::{Exit, Failure};
 use crate::table::sanitize;
 use api_url::ApiUrl;
-use hookgate_api::cursor::Page;
 
 /// The default environment variable for the bearer token. `--token-env` overrides this name.
 const TOKEN: &str = "HOOKGATE_TOKEN";
@@ -201,6 +201,7 @@ impl Client {
         if !query.is_empty() {
             url.query_pairs_mut().extend_pairs(query);
         }
+
         let mut request = match json {
             Some(_) => request(Method::POST, &url).header(CONTENT_TYPE, "application/json"),
             None => request(Method::GET, &url),
@@ -208,6 +209,7 @@ impl Client {
         if let Some(token) = &self.token {
             request = request.header(AUTHORIZATION, format!("Bearer {token}"));
         }
+
         let request = request
             .body(json.unwrap_or_default())
             .map_err(|error| broken(&error))?;
@@ -223,6 +225,7 @@ impl Client {
         if status.is_success() {
             return Ok(response.into_body());
         }
+
         let mut failure = refused(
             status,
             serde_json::from_slice(response.body()).unwrap_or_default(),
@@ -233,6 +236,7 @@ impl Client {
         {
             failure = failure.advise(format!("{file} has {TOKEN}: add `--env-file {file}`"));
         }
+
         Err(match self.refused_on_the_way(&url, &response) {
             Some((sentence, advice)) => Failure::new(failure.exit, sentence).advise(advice),
             None => failure,

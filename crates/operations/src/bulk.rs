@@ -10,16 +10,6 @@ mod sql;
 use std::time::Duration;
 
 use axum::response::{IntoResponse, Response};
-use http::StatusCode;
-use schemars::JsonSchema;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
-use sqlx::PgPool;
-use uuid::Uuid;
-
-pub(super) use self::sql::move_cursor;
-use crate::numbered::{self, Numbered};
 use hookgate_api::ApiError;
 use hookgate_api::Json;
 use hookgate_api::openapi::{Accepted, DescribeResponse, Description};
@@ -30,6 +20,16 @@ use hookgate_store::outage;
 use hookgate_store::poller::{Poller, WorkFlag};
 use hookgate_store::sql::admin::audit::audit;
 use hookgate_store::sql::{DecodeRow, Statement};
+use http::StatusCode;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use sqlx::PgPool;
+use uuid::Uuid;
+
+pub(super) use self::sql::move_cursor;
+use crate::numbered::{self, Numbered};
 
 /// The pause between two rounds if there is nothing to do.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -168,6 +168,7 @@ pub(super) async fn control<B: BulkOperation>(
         )
         .await?;
     }
+
     let operation = numbered::read::<B>(&mut tx, id).await?;
     tx.commit().await?;
     let operation = operation.ok_or(B::NOT_FOUND)?;
@@ -178,6 +179,7 @@ pub(super) async fn control<B: BulkOperation>(
             operation.state()
         )));
     }
+
     Ok(operation)
 }
 

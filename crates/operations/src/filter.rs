@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use chrono::TimeDelta;
+use hookgate_api::{ApiError, Operator, Parameter, Parameters, bound};
 use hookgate_receive::routing::stored_keys;
 use hookgate_store::hashes::{NO_KEY, storable_key};
 use hookgate_store::sql::requests::tenants;
@@ -17,7 +18,6 @@ use sqlx::PgConnection;
 use uuid::Uuid;
 
 use crate::deliveries::api::DeliveryState;
-use hookgate_api::{ApiError, Operator, Parameter, Parameters, bound};
 
 /// The time limit for counting the deliveries that a filter selects, and for reading their keys.
 pub(super) const COUNT_TIMEOUT: Duration = Duration::from_secs(20);
@@ -283,6 +283,7 @@ impl DeliveryFilter {
                  archive can't be searched: find the deliveries with GET /api/v1/deliveries, and give their ids",
             );
         }
+
         self.check_ids()?;
         let source = self.source_id(conn).await?;
         let mut range = self.range(end)?;
@@ -299,6 +300,7 @@ impl DeliveryFilter {
                 .last
                 .min(ids.iter().max().copied().unwrap_or_default());
         }
+
         refuse_renamed(conn, self.tenant.as_deref()).await?;
         Ok(Scope {
             source,

@@ -42,11 +42,10 @@ pub mod replay;
 pub mod runs;
 pub mod traffic;
 
+use hookgate_api::ApiError;
 use hookgate_config::declared_name;
 use hookgate_store::sql::config::registry;
 use sqlx::PgConnection;
-
-use hookgate_api::ApiError;
 
 /// The maximum number of jobs per transaction.
 const MAX_JOBS_PER_BATCH: i64 = 500;

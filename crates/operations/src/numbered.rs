@@ -2,12 +2,12 @@
 
 mod sql;
 
-pub use self::sql::read;
-use hookgate_store::sql::DecodeRow;
-
 use hookgate_api::{
     ApiError, Json, JsonResult, Number, OperatorState, Page, Parameters, Path, cursor,
 };
+use hookgate_store::sql::DecodeRow;
+
+pub use self::sql::read;
 
 /// A row of a table whose primary key is a growing number, `id`.
 pub trait Numbered: DecodeRow + Send {

@@ -1,12 +1,12 @@
 //! `/audit`: lists the changes that operators made.
 
+use hookgate_api::{
+    CURSOR, Json, JsonResult, LIMIT, OperatorState, Page, Parameter, Parameters, Routes, cursor,
+};
 use hookgate_store::sql::search::like;
 
 use super::api::AuditEntry;
 use super::sql::{self, Filter};
-use hookgate_api::{
-    CURSOR, Json, JsonResult, LIMIT, OperatorState, Page, Parameter, Parameters, Routes, cursor,
-};
 
 pub(crate) fn table(routes: Routes) -> Routes {
     routes.get(
@@ -55,6 +55,7 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
         after: parameters.time("after")?,
         before: parameters.time("before")?,
     };
+
     let mut tx = operator.read().await?;
     // A filtered search scans at most `MAX_SCANNED_ENTRIES` rows. If the page is not full, the next page starts where the scan
     // ended.
@@ -67,6 +68,7 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
     };
     let items = sql::list(&mut tx, below, examined, &filter, limit + 1).await?;
     let page = Page::cut(items, limit, |last| cursor::encode_number(last.id));
+
     // The scan runs from newest to oldest. Once it reaches entries older than `filter.after`, no further entry can
     // match, so there is no next page.
     let end = end

@@ -1,12 +1,11 @@
 //! The requests and responses of `/configuration`.
 
+use hookgate_api::RequestBody;
+use hookgate_config_history::announcement::Announcement;
 use hookgate_store::sql::config::processes::ProcessRow;
 use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use hookgate_api::RequestBody;
-use hookgate_config_history::announcement::Announcement;
 
 /// The active configuration.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]

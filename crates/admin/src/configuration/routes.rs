@@ -1,14 +1,14 @@
 //! `/configuration`: shows which configuration is active, and confirms a shorter retention.
 
+use hookgate_api::{ApiError, Body, Caller, Json, JsonResult, OperatorState, Role, Routes};
+use hookgate_config_history::announcement::{self, Announcement};
+use hookgate_config_history::report::{self, Notice};
 use hookgate_receive::ownership::OwnershipError;
 use hookgate_store::database::begin;
 use hookgate_store::sql::admin::audit::audit;
 use hookgate_store::sql::config::{configuration as store, processes};
 
 use super::api::{Configuration, ConfirmRequest, KeptLimits, TakeOverRequest, TakenOver};
-use hookgate_api::{ApiError, Body, Caller, Json, JsonResult, OperatorState, Role, Routes};
-use hookgate_config_history::announcement::{self, Announcement};
-use hookgate_config_history::report::{self, Notice};
 
 #[rustfmt::skip]
 pub(crate) fn table(routes: Routes) -> Routes {
@@ -43,6 +43,7 @@ async fn take_over(
         .await?;
         tx.commit().await?;
     }
+
     Ok(Json(TakenOver {
         stores: foreign
             .iter()

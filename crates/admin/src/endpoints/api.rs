@@ -1,12 +1,11 @@
 //! The requests and responses of `/endpoints`.
 
+use hookgate_api::RequestBody;
 use hookgate_store::endpoint::{EndpointState, Hidden};
 use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
-
-use hookgate_api::RequestBody;
 
 /// The most endpoints in one request.
 pub const MAX_ENDPOINTS_PER_REQUEST: usize = 1_000;

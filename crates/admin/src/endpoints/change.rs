@@ -4,6 +4,8 @@
 use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
+use hookgate_api::ApiError;
+use hookgate_api::configured::Configured;
 use hookgate_base::sealing::Sealed;
 use hookgate_config::{SourceSettings, check_tenant, endpoint_key};
 use hookgate_store::endpoint::{
@@ -15,8 +17,6 @@ use serde_json::{Map, Value, json};
 
 use super::api::SecretShown;
 use super::sql::StoredEndpoint;
-use hookgate_api::ApiError;
-use hookgate_api::configured::Configured;
 
 /// How long a replaced secret or URL stays valid, unless the request says otherwise.
 const DEFAULT_OVERLAP: Duration = Duration::from_secs(86_400);
@@ -137,6 +137,7 @@ impl ChangeContext<'_> {
             .or(live.map(|live| live.tenant.as_str()))
             .unwrap_or(self.name.id());
         check_tenant(tenant).map_err(|why| ChangeError::Invalid(format!("tenant: {why}")))?;
+
         // Clients remove these from a URL's path, so they could not delete the tenant:
         // <https://www.rfc-editor.org/rfc/rfc3986#section-5.2.4>.
         if self.stored.is_none() && matches!(tenant, "." | "..") {
@@ -150,6 +151,7 @@ impl ChangeContext<'_> {
                 stored.tenant
             )));
         }
+
         let mut credentials =
             live.map_or_else(|| Ok(Credentials::new()), |live| self.open(live))?;
         let mut changed = Vec::new();
@@ -166,6 +168,7 @@ impl ChangeContext<'_> {
             credentials.repair.clone_from(repair);
             changed.push("repair");
         }
+
         let mut row = live
             .map(StoredEndpoint::written)
             .unwrap_or_else(|| EndpointUpdate {
@@ -186,10 +189,12 @@ impl ChangeContext<'_> {
             row.metadata = Value::Object(metadata.clone());
             changed.push("metadata");
         }
+
         let is_new = live.is_none();
         if changed.is_empty() && !is_new {
             return Ok(None);
         }
+
         let action = if is_new {
             "endpoint.create"
         } else {
@@ -285,6 +290,7 @@ fn check(template: &SourceSettings, values: &Values) -> Result<(), ChangeError> 
     if let Some(metadata) = &values.metadata {
         check_metadata(metadata).map_err(|why| invalid("metadata", &why.to_string()))?;
     }
+
     match &values.secret {
         Some(secret) if secret.expose().len() > Credentials::MAX_SECRET_BYTES => {
             return Err(invalid(
@@ -306,6 +312,7 @@ fn check(template: &SourceSettings, values: &Values) -> Result<(), ChangeError> 
             .repair_of_endpoint(repair.expose())
             .map_err(|why| ChangeError::Invalid(why.into()))?;
     }
+
     Ok(())
 }
 

@@ -9,11 +9,6 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::time::Duration;
 
 use chrono::Utc;
-use sqlx::{PgConnection, PgPool};
-
-use api::{Effect, EndpointChanged, EndpointShown};
-use change::ChangeContext;
-pub use change::{Change, ChangeError, Values};
 use hookgate_api::Page;
 use hookgate_api::configured::Configured;
 use hookgate_config::declared_name;
@@ -23,6 +18,11 @@ use hookgate_store::endpoint::{EndpointName, EndpointState};
 use hookgate_store::sql::admin::audit::audit_each;
 use hookgate_store::sql::config::endpoints as store;
 use hookgate_store::sql::search::Stamp;
+use sqlx::{PgConnection, PgPool};
+
+use api::{Effect, EndpointChanged, EndpointShown};
+use change::ChangeContext;
+pub use change::{Change, ChangeError, Values};
 use sql::StoredEndpoint;
 
 /// How long a change waits for the other changes of this process.

@@ -2,6 +2,10 @@
 
 use std::time::Duration;
 
+use hookgate_api::{
+    ApiError, Body, CURSOR, Caller, Json, JsonResult, LIMIT, OperatorState, Page, Parameter,
+    Parameters, Path, Role, Routes, TENANT, cursor,
+};
 use hookgate_config::parse_duration;
 use hookgate_store::endpoint::{EndpointName, EndpointState, RepairOptions};
 
@@ -10,10 +14,6 @@ use super::api::{
     EndpointsChanged, EndpointsRequest, MAX_ENDPOINTS_PER_REQUEST, RotateUrlRequest,
 };
 use super::{Change, ChangeError, ChangeRequest, Selection, Values};
-use hookgate_api::{
-    ApiError, Body, CURSOR, Caller, Json, JsonResult, LIMIT, OperatorState, Page, Parameter,
-    Parameters, Path, Role, Routes, TENANT, cursor,
-};
 
 const FILTERS: &[Parameter] = &[
     Parameter::text("template", "Filter by template name"),
@@ -60,6 +60,7 @@ async fn list(
     {
         return Err(cursor::invalid());
     }
+
     let selection = Selection {
         template: text("template"),
         tenant: text("tenant"),
@@ -71,6 +72,7 @@ async fn list(
     };
     let limit = parameters.limit()?;
     let settings = operator.settings();
+
     let mut tx = operator.read().await?;
     Ok(Json(
         super::list(

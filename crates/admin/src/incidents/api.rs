@@ -1,11 +1,11 @@
 //! The requests and responses of `/incidents`.
 
+use hookgate_api::RequestBody;
 use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::status::api::IncidentState;
-use hookgate_api::RequestBody;
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

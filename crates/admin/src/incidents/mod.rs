@@ -5,7 +5,10 @@ pub(crate) mod routes;
 
 use std::time::Duration;
 
+use hookgate_api::{ApiError, Operator};
 use hookgate_config::findings::kinds;
+use hookgate_health::alerts::lifecycle::{Poll, Record};
+use hookgate_health::alerts::sql;
 use hookgate_store::database::begin;
 use hookgate_store::sql::admin::audit::audit;
 use hookgate_store::sql::search::Stamp;
@@ -15,9 +18,6 @@ use uuid::Uuid;
 use crate::status::Snapshot;
 use crate::status::api::IncidentState;
 use api::IncidentChange;
-use hookgate_api::{ApiError, Operator};
-use hookgate_health::alerts::lifecycle::{Poll, Record};
-use hookgate_health::alerts::sql;
 
 #[derive(Debug, Clone, Copy)]
 enum Action {

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use hookgate_api::{ApiError, Body, Caller, Json, JsonResult, OperatorState, Role, Routes};
 use hookgate_config::parse_duration;
 
 use super::api::{IncidentChange, IncidentRequest, MuteRequest};
 use super::{Action, apply};
-use hookgate_api::{ApiError, Body, Caller, Json, JsonResult, OperatorState, Role, Routes};
 
 const MIN_MUTE: Duration = Duration::from_secs(1);
 const MAX_MUTE: Duration = Duration::from_secs(30 * 86_400);

@@ -8,11 +8,10 @@ use axum::extract::Path;
 use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use hookgate_api::ApiError;
 use http::{HeaderMap, HeaderName, StatusCode, header};
 use include_dir::{Dir, include_dir};
 use sha2::{Digest, Sha256};
-
-use hookgate_api::ApiError;
 
 const PAGE: &str = "index.html";
 

@@ -15,6 +15,8 @@ use axum::extract::{DefaultBodyLimit, MatchedPath, Request};
 use axum::middleware::{from_fn_with_state, map_response};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use hookgate_api::ApiError;
+use hookgate_api::{MAX_BODY_BYTES, auth, routes};
 use http::{HeaderMap, HeaderValue, header};
 use tower_http::compression::CompressionLayer;
 use tower_http::request_id::{
@@ -23,17 +25,11 @@ use tower_http::request_id::{
 use tower_http::trace::TraceLayer;
 use tracing::Span;
 
-pub use openapi::openapi;
-pub use sampler::miss_samples;
-pub use sampler::sample_forever;
-
 pub use crate::reload::api::{ReloadRequest, Reloaded};
 pub use crate::reload::routes::Reloader;
-use hookgate_api::ApiError;
 pub use hookgate_api::configured::Configured;
 pub use hookgate_api::reading::ReadLimiter as Searches;
 pub use hookgate_api::settings::Settings;
-use hookgate_api::{MAX_BODY_BYTES, auth, routes};
 pub use hookgate_api::{Operator, Reload};
 pub use hookgate_api::{OperatorToken, Role};
 pub use hookgate_base::sealing::DataKeys;
@@ -42,6 +38,9 @@ pub use hookgate_receive::intake::Occupancy as Held;
 pub use hookgate_receive::record::readiness::Recording;
 pub use hookgate_receive::rejected::log::Refusals;
 pub use hookgate_receive::rejected::release::Receiving;
+pub use openapi::openapi;
+pub use sampler::miss_samples;
+pub use sampler::sample_forever;
 
 /// Builds the router of the operator listener. API routes come from `route_table.rs`; only the browser pages are added
 /// here.

@@ -3,11 +3,11 @@
 use std::sync::LazyLock;
 
 use axum::response::IntoResponse;
+use hookgate_api::openapi::{DescribeResponse, Description, document};
 use http::{StatusCode, header};
 use serde_json::{Value, json};
 
 use super::route_table;
-use hookgate_api::openapi::{DescribeResponse, Description, document};
 
 /// Returns the OpenAPI document of the operator API.
 pub fn openapi() -> &'static Value {

@@ -11,13 +11,13 @@ use axum::{Json, Router};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use hookgate_base::locked;
+use hookgate_health::readiness::Vitals;
 use http::{StatusCode, header};
 use serde_json::json;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use crate::status::health;
-use hookgate_health::readiness::Vitals;
 
 /// How long a check's result is reused. A check takes no longer, so two never run at once.
 const RESULT_TTL: Duration = hookgate_health::readiness::TIME_LIMIT;

@@ -1,15 +1,16 @@
 //! Collects the routes of the operator listener. The index page (`/`) and `/openapi.json` are generated from them.
 
+use hookgate_api::{Role, Route, Routes, login};
+use hookgate_operations::{
+    approval, archive, breakers, bulk_replay, deliveries, erasure, handlers, intake, jobs, lanes,
+    legal_hold, pauses, pull, quarantine, replay, runs, traffic,
+};
+
 use super::openapi;
 use crate::status::health;
 use crate::{
     audit, configuration, endpoints, incidents, reload, repair, sources, status, tenants,
     test_events, trials,
-};
-use hookgate_api::{Role, Route, Routes, login};
-use hookgate_operations::{
-    approval, archive, breakers, bulk_replay, deliveries, erasure, handlers, intake, jobs, lanes,
-    legal_hold, pauses, pull, quarantine, replay, runs, traffic,
 };
 
 /// The function with which each feature adds its routes, in the order of the index page.

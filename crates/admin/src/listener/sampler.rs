@@ -4,8 +4,11 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use hookgate_api::Operator;
 use hookgate_base::Startup;
 use hookgate_config::findings::IncidentKind;
+use hookgate_operations::deliveries::api::JobState;
+use hookgate_operations::traffic;
 use hookgate_repair::report::{self, Which};
 use hookgate_store::outage;
 use hookgate_store::sql::queue::{breakers, lanes, pauses, unserved, workers};
@@ -16,9 +19,6 @@ use sqlx::PgConnection;
 use tokio_util::sync::CancellationToken;
 
 use crate::status;
-use hookgate_api::Operator;
-use hookgate_operations::deliveries::api::JobState;
-use hookgate_operations::traffic;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(15);
 
@@ -97,6 +97,7 @@ impl Sampler {
             Ok::<_, sqlx::Error>(reading)
         };
         let status = status::Snapshot::read_after(operator, gauges).await?;
+
         // Without a standby, there may be findings although no connection was free.
         let (mut found, oldest) = read.ok_or(sqlx::Error::PoolTimedOut)?;
         let age = oldest.as_ref().map_or(0.0, |oldest| oldest.seconds);
@@ -110,6 +111,7 @@ impl Sampler {
         if let Some(OldestSnapshot { holder, seconds }) = self.snapshot_to_warn_about(oldest) {
             tracing::warn!(%holder, seconds, "snapshot.held: dead rows pile up until its transaction ends");
         }
+
         for incident in status.alerting() {
             found.push((Series::for_incident(incident.kind, &incident.about), 1.0));
         }
@@ -128,6 +130,7 @@ impl Sampler {
                 finding.count as f64,
             ));
         }
+
         self.show(found);
         Ok(())
     }
@@ -191,6 +194,7 @@ async fn read_gauges(conn: &mut PgConnection, lease: Duration) -> sqlx::Result<V
             );
         }
     }
+
     for (handler, jobs) in waiting {
         show(
             telemetry::UNSERVED_JOBS,
@@ -198,6 +202,7 @@ async fn read_gauges(conn: &mut PgConnection, lease: Duration) -> sqlx::Result<V
             jobs as f64,
         );
     }
+
     let pauses = pauses::list(conn).await?;
     for &scope in pauses::PauseKind::NAMES {
         let count = pauses
@@ -206,12 +211,14 @@ async fn read_gauges(conn: &mut PgConnection, lease: Duration) -> sqlx::Result<V
             .count();
         show(telemetry::PAUSED, &[("scope", scope)], count as f64);
     }
+
     for (handler, jobs, _) in traffic::sql::dead(conn).await? {
         show(telemetry::DEAD, &[("handler", &handler)], jobs as f64);
     }
     for (state, count) in lanes::count_by_state(conn).await? {
         show(telemetry::LANES, &[("state", &state)], count as f64);
     }
+
     for (state, count) in breakers::count_by_state(conn).await? {
         show(telemetry::BREAKERS, &[("state", &state)], count as f64);
     }
@@ -228,6 +235,7 @@ async fn read_gauges(conn: &mut PgConnection, lease: Duration) -> sqlx::Result<V
         show(telemetry::REPAIR_MISSING, &source, state.missing as f64);
         show(telemetry::REPAIR_GAPS, &source, state.gaps.len() as f64);
     }
+
     show(
         telemetry::WORKERS,
         &[],

@@ -15,12 +15,12 @@ use axum::extract::{Request, State};
 use axum::middleware::{Next, from_fn_with_state, map_request, map_response};
 use axum::response::{IntoResponse, Response};
 use futures_util::{StreamExt, stream};
+use hookgate_api::{auth, routes};
 use hookgate_config as config;
 use hookgate_receive as receive;
 use tokio::time::{Instant, timeout_at};
 
 use super::{Operator, add_security_headers, dashboard};
-use hookgate_api::{auth, routes};
 
 /// Makes the router of the operator listener fit for the internet.
 pub fn guarded(router: Router, operator: Arc<Operator>, server: &config::Server) -> Router {

@@ -1,9 +1,8 @@
 //! The request and the response of `/reload`.
 
+use hookgate_api::RequestBody;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use hookgate_api::RequestBody;
 
 // Flags that are not set are left out, because a gateway of an earlier release refuses members that it does not know.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize, JsonSchema)]

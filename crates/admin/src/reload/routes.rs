@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use axum::{Extension, Json};
 use futures_util::future::BoxFuture;
+use hookgate_api::{ApiError, Body, Caller, JsonResult, OperatorState, Role, Routes};
 use hookgate_base::Error;
 
 use super::api::{ReloadRequest, Reloaded};
-use hookgate_api::{ApiError, Body, Caller, JsonResult, OperatorState, Role, Routes};
 
 pub(crate) fn table(routes: Routes) -> Routes {
     routes.post(

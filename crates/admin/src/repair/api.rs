@@ -4,6 +4,8 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
+use hookgate_api::RequestBody;
+use hookgate_api::date::expand_date;
 use hookgate_base::states;
 use hookgate_config::parse_duration;
 use hookgate_repair::state::PassState;
@@ -11,9 +13,6 @@ use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sqlx::FromRow;
-
-use hookgate_api::RequestBody;
-use hookgate_api::date::expand_date;
 
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

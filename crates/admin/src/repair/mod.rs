@@ -4,14 +4,14 @@ pub mod api;
 pub(crate) mod routes;
 mod sql;
 
-use serde_json::json;
-use sqlx::PgPool;
-
-use api::Repair;
 use hookgate_api::ApiError;
 use hookgate_repair::state::{self, Request};
 use hookgate_store::database::begin;
 use hookgate_store::sql::admin::audit::audit;
+use serde_json::json;
+use sqlx::PgPool;
+
+use api::Repair;
 
 /// The most repairs of one source that may be unfinished. They share the provider's rate limit.
 const MAX_UNFINISHED_REPAIRS: i64 = 10;
@@ -27,12 +27,14 @@ async fn start(
     let Some(id) = state::ask(&mut tx, request).await? else {
         return Ok(None);
     };
+
     // Asking has locked the source, so concurrent requests are counted too.
     if sql::unfinished(&mut tx, request.source).await? > MAX_UNFINISHED_REPAIRS {
         return Err(ApiError::Conflict(format!(
             "{MAX_UNFINISHED_REPAIRS} repairs of this source are unfinished: wait for them, or cancel one (`hookgate repair list`)"
         )));
     }
+
     let taken = sql::gaps(&mut tx, gap.as_slice()).await?;
     if let Some(gap) = gap
         && !state::take_gap(&mut tx, id, gap).await?
@@ -62,6 +64,7 @@ async fn start(
         )
         .await?;
     }
+
     let repair = sql::repair(&mut tx, id).await?;
     tx.commit().await?;
     Ok(repair)

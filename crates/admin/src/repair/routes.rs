@@ -1,7 +1,14 @@
 //! `/completeness` and `/repairs`: show which events never arrived, and start, follow and cancel comparisons.
 
 use chrono::{DateTime, Datelike, Utc};
+use hookgate_api::confirmation::reason;
+use hookgate_api::openapi::Accepted;
+use hookgate_api::{
+    ApiError, Body, CURSOR, Caller, Json, JsonResult, LIMIT, Number, OperatorState, Page,
+    Parameters, Path, Role, Routes, SOURCE, cursor,
+};
 use hookgate_config::is_endpoint;
+use hookgate_operations::must_exist;
 use hookgate_repair::providers::KINDS;
 use hookgate_repair::report::{self, Completeness, Which};
 use hookgate_repair::state::{PassState, Request};
@@ -12,13 +19,6 @@ use super::api::{
     DismissRequest, Dismissed, MissingEvent, Moment, Repair, RepairDetail, RepairRequest,
 };
 use super::sql::{self, After};
-use hookgate_api::confirmation::reason;
-use hookgate_api::openapi::Accepted;
-use hookgate_api::{
-    ApiError, Body, CURSOR, Caller, Json, JsonResult, LIMIT, Number, OperatorState, Page,
-    Parameters, Path, Role, Routes, SOURCE, cursor,
-};
-use hookgate_operations::must_exist;
 
 #[rustfmt::skip]
 pub(crate) fn table(routes: Routes) -> Routes {

@@ -110,6 +110,7 @@ impl SignedRequest {
                 .find_map(|token| with_wrong_token(&self.body, token));
             self.body = forged.unwrap_or_else(|| changed(&self.body));
         }
+
         self
     }
 }
@@ -149,6 +150,7 @@ pub fn signed(spec: &SampleSpec<'_>, secret: &Secret) -> Result<SignedRequest, S
     if has_id(&written) {
         return Ok(written);
     }
+
     let in_header = provider.delivery_id.iter().filter_map(|place| {
         let (mut headers, body) = unsigned(spec).ok()?;
         name_in_header(&mut headers, provider, place, spec.id);
@@ -169,6 +171,7 @@ pub fn signed(spec: &SampleSpec<'_>, secret: &Secret) -> Result<SignedRequest, S
         )
         .ok()
     });
+
     // The shortest has replaced an id, where others have added a second.
     let changed = requests
         .chain(in_header)
@@ -206,6 +209,7 @@ fn with_signature(
     let added = sign(spec.provider, &request, secret)
         .map_err(|error| unsignable::failure(spec.provider, error))?;
     headers.extend(added.iter());
+
     // If a header already authenticates the request, leave the token out of the URL. A CloudEvents source accepts its
     // token in a header or in the URL, but refuses a request that has it in both.
     let query = if signature_headers(spec.provider, &headers).is_empty() {
@@ -307,6 +311,7 @@ fn described(spec: &SampleSpec<'_>) -> (Headers, Vec<u8>) {
     {
         name_in_header(&mut headers, spec.provider, place, spec.id);
     }
+
     match spec
         .provider
         .event_type
@@ -323,6 +328,7 @@ fn described(spec: &SampleSpec<'_>) -> (Headers, Vec<u8>) {
         Some(place) => name_in_header(&mut headers, spec.provider, place, spec.event),
         None => {}
     }
+
     (headers, body.to_string().into_bytes())
 }
 

@@ -23,6 +23,7 @@ pub(super) fn headers(provider: &Provider, mut headers: Headers, body: &[u8]) ->
             }
         }
     }
+
     let is_form = |sample: &Sample| {
         sample
             .headers
@@ -120,6 +121,7 @@ fn in_json(document: &[u8], pointer: &str, id: &str) -> Option<Vec<u8>> {
         };
         return Some(spliced(document, range(document, old.as_bytes()), new));
     }
+
     let (parent, name) = pointer.rsplit_once('/')?;
     let members = element(document, parent)?.strip_prefix('{')?;
     let at = range(document, members.as_bytes()).start;

@@ -1,5 +1,7 @@
 //! The requests and responses of `/sources`. No response contains a secret, not even an encrypted one.
 
+use hookgate_api::RequestBody;
+use hookgate_api::configured::Address;
 use hookgate_base::sealing::KeyAge;
 use hookgate_providers::{Coverage, Provider};
 use hookgate_receive::sql::pairing::{SecretRow, WindowRow};
@@ -9,9 +11,6 @@ use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sqlx::FromRow;
-
-use hookgate_api::RequestBody;
-use hookgate_api::configured::Address;
 
 /// An ingest endpoint.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, FromRow, JsonSchema)]

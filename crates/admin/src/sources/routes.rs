@@ -4,6 +4,11 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use hookgate_api::configured::Configured;
+use hookgate_api::{
+    ApiError, Body, CURSOR, Caller, Json, JsonResult, LIMIT, OperatorState, Page, Parameter,
+    Parameters, Path, Role, Routes,
+};
 use hookgate_config::{RetentionClass, declared_name, is_endpoint, parse_duration};
 use hookgate_providers::MAX_SECRETS;
 use hookgate_receive::credentials::pairing_window;
@@ -19,11 +24,6 @@ use super::api::{
     SecretForgotten, SecretUse, Source, SourceDetail,
 };
 use super::sql;
-use hookgate_api::configured::Configured;
-use hookgate_api::{
-    ApiError, Body, CURSOR, Caller, Json, JsonResult, LIMIT, OperatorState, Page, Parameter,
-    Parameters, Path, Role, Routes,
-};
 
 #[rustfmt::skip]
 pub(crate) fn table(routes: Routes) -> Routes {
@@ -55,6 +55,7 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
         .transpose()?;
     let [after, part] = ["cursor", "search"].map(|name| parameters.get(name).unwrap_or_default());
     let template = parameters.word("template")?.map(|word| word == "true");
+
     let mut tx = operator.read().await?;
     let rows = sql::in_file(
         &mut tx,
@@ -111,6 +112,7 @@ async fn show(operator: OperatorState, Path(name): Path<String>) -> JsonResult<S
     if is_endpoint(&name) {
         source.configured_secrets = Some(sql::secrets_of_endpoint(&mut tx, &name).await?.len());
     }
+
     Ok(Json(SourceDetail {
         source,
         provider_facts,
@@ -186,6 +188,7 @@ async fn pair(
             "the source {name} is a template: pair one of its endpoints, {name}.ID"
         )));
     }
+
     let own = sql::secrets_of_endpoint(&mut *operator.read().await?, &name)
         .await?
         .len();
@@ -206,6 +209,7 @@ async fn pair(
              to it as { env = \"HOOKGATE_SEALING_KEY\" } there, and start every gateway with it",
         ));
     }
+
     let live = configured
         .sources
         .get(&name)
@@ -216,6 +220,7 @@ async fn pair(
             "the source has {live} live secrets and at most {MAX_SECRETS} are tried: forget the oldest first"
         )));
     }
+
     let closes_at = pairing_window::open(&operator.pool, &name, length, &caller.name)
         .await?
         .ok_or(NO_SOURCE)?;

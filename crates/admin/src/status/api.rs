@@ -1,12 +1,11 @@
 //! The response of `/attention`.
 
 use hookgate_base::states;
+use hookgate_health::alerts::lifecycle::Record;
+use hookgate_health::findings::{Finding, Severity};
 use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use hookgate_health::alerts::lifecycle::Record;
-use hookgate_health::findings::{Finding, Severity};
 
 /// The problems that need an operator's attention.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]

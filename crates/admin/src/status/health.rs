@@ -4,15 +4,14 @@ use std::sync::Arc;
 
 use axum::Extension;
 use axum::response::{IntoResponse, Response};
+use hookgate_api::openapi::{DescribeResponse, Description};
+use hookgate_api::{Json, Operator, OperatorState};
 use hookgate_base::Startup;
+use hookgate_health::readiness::{Readiness, Vitals};
 use http::{StatusCode, header};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::json;
-
-use hookgate_api::openapi::{DescribeResponse, Description};
-use hookgate_api::{Json, Operator, OperatorState};
-use hookgate_health::readiness::{Readiness, Vitals};
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct Alive {

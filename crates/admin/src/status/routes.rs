@@ -1,8 +1,9 @@
 //! `/attention`: lists what needs an operator.
 
+use hookgate_api::{Json, JsonResult, OperatorState, Routes};
+
 use super::Snapshot;
 use super::api::Attention;
-use hookgate_api::{Json, JsonResult, OperatorState, Routes};
 
 pub(crate) fn table(routes: Routes) -> Routes {
     routes.get(

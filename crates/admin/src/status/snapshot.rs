@@ -1,16 +1,16 @@
 //! Reads the current findings, and combines them with what is stored about their incidents.
 
-use hookgate_config::findings::{FindingKind, kinds};
-use hookgate_store::sql::search::Stamp;
-
-use super::api::{Attention, Incident, IncidentState, Problem};
-use super::health;
 use hookgate_api::Operator;
 use hookgate_api::reading::ReadTransaction;
+use hookgate_config::findings::{FindingKind, kinds};
 use hookgate_health::alerts;
 use hookgate_health::alerts::lifecycle::Record;
 use hookgate_health::findings::incident::{self, Detected};
 use hookgate_health::findings::{self as attention, Finding, Severity};
+use hookgate_store::sql::search::Stamp;
+
+use super::api::{Attention, Incident, IncidentState, Problem};
+use super::health;
 
 /// The findings that depend on heartbeats. While the database accepts no writes, a running process can't send any.
 static OF_HEARTBEATS: [&FindingKind; 4] = [
@@ -61,6 +61,7 @@ impl Snapshot {
         if obstacles.iter().any(|(name, _)| *name == "database") {
             findings.retain(|finding| !OF_HEARTBEATS.iter().any(|kind| finding.is(kind)));
         }
+
         Ok(Self::new(findings, records))
     }
 

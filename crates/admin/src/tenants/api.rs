@@ -1,12 +1,11 @@
 //! The requests and responses of `/tenants` and `/tenant-tokens`.
 
+use hookgate_api::RequestBody;
+use hookgate_operations::erasure::{Erasure, ErasurePlan};
 use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sqlx::FromRow;
-
-use hookgate_api::RequestBody;
-use hookgate_operations::erasure::{Erasure, ErasurePlan};
 
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]

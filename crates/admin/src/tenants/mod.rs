@@ -6,7 +6,13 @@ mod sql;
 
 use std::time::Duration;
 
+use hookgate_api::confirmation::{MAX_UNCONFIRMED_ITEMS, reason};
+use hookgate_api::{ApiError, Operator, tenant_tokens};
 use hookgate_config::TokenHash;
+use hookgate_operations::bulk::Started;
+use hookgate_operations::erasure::{self, ErasureRequest};
+use hookgate_operations::filter::DeliveryFilter;
+use hookgate_operations::numbered;
 use hookgate_store::database::begin;
 use hookgate_store::sql::admin::audit::audit;
 use serde_json::json;
@@ -14,12 +20,6 @@ use sqlx::PgPool;
 
 use crate::endpoints::{self, Change};
 use api::{NewTenantToken, TenantDeletion, TenantDeletionRequest, TenantToken};
-use hookgate_api::confirmation::{MAX_UNCONFIRMED_ITEMS, reason};
-use hookgate_api::{ApiError, Operator, tenant_tokens};
-use hookgate_operations::bulk::Started;
-use hookgate_operations::erasure::{self, ErasureRequest};
-use hookgate_operations::filter::DeliveryFilter;
-use hookgate_operations::numbered;
 use sql::Grant;
 
 /// The number of endpoints that one transaction deletes.
@@ -114,11 +114,13 @@ async fn delete(
         done.endpoints = delete_endpoints(operator, tenant, None).await?;
         return Ok(done);
     }
+
     let mut tx = begin(&operator.pool).await?;
     done.tokens = sql::revoke_all(&mut tx, tenant).await?;
     let detail = json!({"reason": reason, "erase": request.erase, "tokens": done.tokens});
     audit(&mut tx, actor, "tenant.delete", tenant, &detail).await?;
     tx.commit().await?;
+
     done.endpoints = delete_endpoints(operator, tenant, Some(actor)).await?;
     if request.erase {
         // An erasure covers only what has arrived before it starts.
@@ -130,6 +132,7 @@ async fn delete(
             done.erasure = Some(erasure);
         }
     }
+
     Ok(done)
 }
 

@@ -2,19 +2,19 @@
 
 use std::time::Duration;
 
+use hookgate_api::openapi::Created;
+use hookgate_api::{
+    ApiError, Body, CURSOR, Caller, Json, JsonResult, LIMIT, Number, OperatorState, Page,
+    Parameters, Path, Role, Routes, TENANT, cursor,
+};
 use hookgate_config::{check_tenant, parse_duration};
+use hookgate_operations::numbered::Numbered;
 
 use super::api::{
     NewTenantToken, TenantDeletion, TenantDeletionRequest, TenantRole, TenantToken,
     TenantTokenRequest,
 };
 use super::sql::{self, Grant};
-use hookgate_api::openapi::Created;
-use hookgate_api::{
-    ApiError, Body, CURSOR, Caller, Json, JsonResult, LIMIT, Number, OperatorState, Page,
-    Parameters, Path, Role, Routes, TENANT, cursor,
-};
-use hookgate_operations::numbered::Numbered;
 
 #[rustfmt::skip]
 pub(crate) fn table(routes: Routes) -> Routes {
@@ -72,6 +72,7 @@ async fn add_token(
             "expires_in: a token lasts from 1s to 366d",
         ));
     }
+
     let role = match request.role.unwrap_or_default() {
         TenantRole::Read => Role::Read,
         TenantRole::Operate => Role::Operate,

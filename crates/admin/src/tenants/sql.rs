@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use hookgate_api::tenant_tokens::sql::IS_VALID;
+use hookgate_api::{ApiError, Role};
 use hookgate_config::TokenHash;
+use hookgate_operations::numbered::Numbered;
 use hookgate_store::sql::sql;
 use sqlx::{AssertSqlSafe, PgConnection};
 
 use super::api::TenantToken;
-use hookgate_api::tenant_tokens::sql::IS_VALID;
-use hookgate_api::{ApiError, Role};
-use hookgate_operations::numbered::Numbered;
 
 const COLUMNS: &str = "id, tenant, name, role, created_at, created_by, expires_at, revoked_at";
 

@@ -1,10 +1,9 @@
 //! The requests and responses of `/sources/{name}/samples` and `/sources/{name}/test-events`.
 
+use hookgate_api::RequestBody;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
-
-use hookgate_api::RequestBody;
 
 /// An event as the source's provider would send it.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]

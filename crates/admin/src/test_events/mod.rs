@@ -5,6 +5,10 @@
 
 mod api;
 
+use hookgate_api::openapi::Created;
+use hookgate_api::{
+    ApiError, Body, Caller, Json, JsonResult, Operator, OperatorState, Page, Path, Role, Routes,
+};
 use hookgate_providers::{Provider, Secret};
 use hookgate_receive::producers::test_event::Target;
 use hookgate_store::database::query;
@@ -15,10 +19,6 @@ use uuid::Uuid;
 use crate::sample::error::SampleError;
 use crate::sample::{SampleSpec, SignedRequest, filled, signed, unsigned};
 use api::{EventSample, TestEvent, TestEventRequest};
-use hookgate_api::openapi::Created;
-use hookgate_api::{
-    ApiError, Body, Caller, Json, JsonResult, Operator, OperatorState, Page, Path, Role, Routes,
-};
 
 #[rustfmt::skip]
 pub(crate) fn table(routes: Routes) -> Routes {

@@ -1,14 +1,13 @@
 //! The request and the response of `/trials`.
 
+use hookgate_api::RequestBody;
+use hookgate_api::masking::HeaderLine;
 use hookgate_base::states;
+use hookgate_operations::deliveries::api::Body;
 use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
-
-use hookgate_api::RequestBody;
-use hookgate_api::masking::HeaderLine;
-use hookgate_operations::deliveries::api::Body;
 
 /// What to try, and on which stored events.
 #[derive(Deserialize, JsonSchema)]

@@ -3,6 +3,8 @@
 //! deployed handler is evaluated too, so that differences can be shown.
 
 use chrono::Utc;
+use hookgate_api::configured::Configured;
+use hookgate_api::deployed::Handler;
 use hookgate_base::condition::{Condition, Filter, HoldWhen, Pattern};
 use hookgate_base::internal::*;
 use hookgate_base::unpack::run_blocking_if;
@@ -19,8 +21,6 @@ use hookgate_store::sql::requests::deliveries::Stored;
 use super::api::{DeployedText, Trial, TrialOutcome, TrialRequest, TrialResult};
 use super::message::{MessageBuilder, without_secret};
 use super::written;
-use hookgate_api::configured::Configured;
-use hookgate_api::deployed::Handler;
 
 /// A delivery, and what became of it when it arrived.
 pub(super) struct StoredDelivery<'a> {

@@ -1,11 +1,13 @@
 //! Makes the message that a forward would send for a stored event, without what the API masks elsewhere.
 
+use hookgate_api::masking;
 use hookgate_base::unpack::{Packed, poll_blocking_if};
 use hookgate_config::ForwardSettings;
 use hookgate_deliver::handler::downstream_key;
 use hookgate_deliver::internal::*;
 use hookgate_deliver::placed_delivery;
 use hookgate_destination::compose::{Composer, OwnSchemes, Preview, Shown, Verdict};
+use hookgate_operations::deliveries::api::Body;
 use hookgate_providers::{Headers, Provider, Request};
 use hookgate_store::registry::Placement;
 use hookgate_store::sql::queue::jobs::Job;
@@ -13,8 +15,6 @@ use hookgate_store::sql::requests::deliveries::Stored;
 use hookgate_transform::input::without_token;
 
 use super::api::{TrialMessage, TrialOutcome, TrialResult};
-use hookgate_api::masking;
-use hookgate_operations::deliveries::api::Body;
 
 /// A forward with its compiled script.
 pub(super) struct MessageBuilder {
@@ -122,6 +122,7 @@ impl MessageBuilder {
                 },
             );
         }
+
         let content_type = headers
             .into_iter()
             .find(|(name, _)| name == "content-type")

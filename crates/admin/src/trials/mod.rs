@@ -11,6 +11,13 @@ mod written;
 use std::time::{Duration, Instant};
 
 use axum::extract::State;
+use hookgate_api::{
+    ApiError, Body, Json, JsonResult, Operator, OperatorState, Role, Routes, cursor,
+};
+use hookgate_operations::archive::or_archived;
+use hookgate_operations::deliveries::api::{DeliveryState, DeliverySummary};
+use hookgate_operations::deliveries::{self, Range};
+use hookgate_operations::must_exist;
 use hookgate_providers::Provider;
 use hookgate_receive::routing::matching;
 use hookgate_store::sql::requests::deliveries::{self as store, Stored};
@@ -21,13 +28,6 @@ use uuid::Uuid;
 
 use api::{Trial, TrialOutcome, TrialRequest, TrialResult, TriedEvent};
 use draft::{Draft, StoredDelivery};
-use hookgate_api::{
-    ApiError, Body, Json, JsonResult, Operator, OperatorState, Role, Routes, cursor,
-};
-use hookgate_operations::archive::or_archived;
-use hookgate_operations::deliveries::api::{DeliveryState, DeliverySummary};
-use hookgate_operations::deliveries::{self, Range};
-use hookgate_operations::must_exist;
 
 pub(crate) fn table(routes: Routes) -> Routes {
     routes.post(

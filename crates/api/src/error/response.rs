@@ -184,6 +184,7 @@ impl IntoResponse for ApiError {
                 "api.query_failed"
             );
         }
+
         let reason = |sentence: &str| ConfigurationProblem {
             severity: "error",
             sentence: sentence.to_owned(),
@@ -191,6 +192,7 @@ impl IntoResponse for ApiError {
         if let Self::NotReloaded(sentences) = &self {
             problem.problems = Some(sentences.lines().map(reason).collect());
         }
+
         let status =
             StatusCode::from_u16(problem.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         let mut response = (status, Json(problem)).into_response();
@@ -211,6 +213,7 @@ impl IntoResponse for ApiError {
             }
             _ => {}
         }
+
         response
     }
 }

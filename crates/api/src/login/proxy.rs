@@ -45,6 +45,7 @@ impl TrustedProxy {
         if !request.headers.contains_key(user_header.as_str()) {
             return Ok(None);
         }
+
         let peer = request
             .extensions
             .get::<ConnectInfo<SocketAddr>>()
@@ -60,10 +61,12 @@ impl TrustedProxy {
             }
             return Ok(None);
         }
+
         let name = only(&request.headers, user_header)?;
         if name.is_empty() {
             return Ok(None);
         }
+
         same_origin(request).map_err(ApiError::OtherPage)?;
         let groups = only(&request.headers, groups_header)?
             .split(groups_separator.as_str())
@@ -125,9 +128,11 @@ fn same_origin(request: &Parts) -> Result<(), &'static str> {
         }
         _ => {}
     }
+
     // No HTML form can send JSON, nor any other method that changes something.
     if request.method == Method::POST && !auth::is_json(headers) {
         return Err("a change must be sent as application/json");
     }
+
     Ok(())
 }

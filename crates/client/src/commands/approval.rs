@@ -1,17 +1,17 @@
 //! `held`: lists the jobs that wait for approval, and approves, confirms or rejects them.
 
 use hookgate_config::Name;
+use hookgate_operations::approval::api::{
+    DecisionMade, DecisionRequest, DecisionsMade, DecisionsRequest, FreeRequest, Freed, HeldJob,
+    HeldRequest, HeldState,
+};
+use hookgate_operations::deliveries::api::Delivery;
 use serde_json::json;
 use serde_json::value::RawValue;
 
 use crate::commands::filter::SharedArgs;
 use crate::format::{ago, query, text};
 use crate::{ApiResponse, Client, Columns, Context, Exit, Failure, Run, Screen, Table};
-use hookgate_operations::approval::api::{
-    DecisionMade, DecisionRequest, DecisionsMade, DecisionsRequest, FreeRequest, Freed, HeldJob,
-    HeldRequest, HeldState,
-};
-use hookgate_operations::deliveries::api::Delivery;
 
 /// Review the jobs that need approval, and approve, confirm or reject them
 #[derive(Debug, clap::Parser)]
@@ -200,6 +200,7 @@ async fn free(
             one.id, one.status
         ));
     }
+
     screen.line(match (plan, freed.requests.len()) {
         (false, _) => "The key is free: the next request under it is new. Without `pass_key`, an API that remembers the client's key \
              replays its old response.",
@@ -241,6 +242,7 @@ async fn list(screen: Screen, client: &Client, args: List) -> Result<Exit, Failu
         }
         return Ok(screen.done(&json!({"items": items, "more": next.is_some()})));
     }
+
     screen.table(&table(&items));
     // The table cuts long cells short, and a person must see all of a call before deciding on it.
     for job in items
@@ -249,6 +251,7 @@ async fn list(screen: Screen, client: &Client, args: List) -> Result<Exit, Failu
     {
         screen.lines(&details(job));
     }
+
     Ok(screen.done(&json!({"items": items, "more": next.is_some()})))
 }
 
@@ -305,6 +308,7 @@ fn payload(
             body.size
         ));
     }
+
     lines
 }
 
@@ -362,11 +366,13 @@ fn details(job: &HeldJob) -> Vec<String> {
                 .to_owned(),
         );
     }
+
     lines.extend(
         job.caution
             .as_ref()
             .map(|caution| format!("  {}.", text(caution))),
     );
+
     // The bar keeps a body from passing for lines of this command.
     lines.extend(
         body.iter()
@@ -387,6 +393,7 @@ fn details(job: &HeldJob) -> Vec<String> {
             job.id
         ));
     }
+
     lines
 }
 

@@ -6,17 +6,17 @@ use std::time::Duration;
 use chrono::Days;
 use hookgate_base::counted;
 use hookgate_config::{parse_duration, show_duration};
+use hookgate_operations::archive::api::{
+    AdoptRequest, Adopted, ArchivedDay, Date, DiscardRequest, Discarded, Restore, RestorePlan,
+    RestoreRequest,
+};
+use hookgate_operations::bulk::{BulkOperation, BulkState};
 use serde_json::json;
 use uuid::Uuid;
 
 use crate::commands::bulk::exit_code;
 use crate::format::{query, text, time};
 use crate::{ApiResponse, Client, Columns, Context, Exit, Failure, Run, Screen, Table};
-use hookgate_operations::archive::api::{
-    AdoptRequest, Adopted, ArchivedDay, Date, DiscardRequest, Discarded, Restore, RestorePlan,
-    RestoreRequest,
-};
-use hookgate_operations::bulk::{BulkOperation, BulkState};
 
 /// List and restore archived days
 #[derive(Debug, clap::Parser)]
@@ -203,12 +203,14 @@ impl RestoreArgs {
             screen.line(summary(&plan));
             return Ok(screen.done(&plan));
         }
+
         let restore = client.post::<Restore>(Restore::PATH, &request).await?;
         screen.line(format!(
             "Restore {} continues in the gateway if this command exits.",
             restore.id
         ));
         let draws = !screen.json && io::stderr().is_terminal();
+
         // What it waited for at the last reading.
         let mut waited = None;
         let restore = super::bulk::until_stopped(client, restore, |restore| {
@@ -270,6 +272,7 @@ fn summary(plan: &RestorePlan) -> String {
     if plan.unguarded {
         said += " Those whose guards have expired can be replayed only with --force.";
     }
+
     said
 }
 
@@ -295,6 +298,7 @@ fn result(restore: &Restore) -> String {
             counted(restore.unreadable, "delivery is", "deliveries are")
         );
     }
+
     restore
         .problems
         .iter()
@@ -328,6 +332,7 @@ impl AdoptArgs {
                 break;
             }
         }
+
         all.other_deployments.sort_unstable();
         all.other_deployments.dedup();
         let (objects, deliveries) = (
@@ -344,11 +349,13 @@ impl AdoptArgs {
                 "No sealing key vouches for {left}: configure the key of that time, or add --trust-bucket."
             ));
         }
+
         for other in &all.other_deployments {
             screen.line(format!(
                 "Another database wrote objects here. If it is gone, add --deployment {other}."
             ));
         }
+
         all.problems
             .iter()
             .for_each(|problem| screen.line(text(problem)));

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use hookgate_admin::audit::api::AuditEntry;
+use hookgate_api::date::expand_date;
 use hookgate_config::parse_duration;
 use serde_json::{Value, json};
 
 use crate::format::{ago, at_least_one, query, text, time};
 use crate::{ApiResponse, Columns, Context, Exit, Failure, Run, Table};
-use hookgate_admin::audit::api::AuditEntry;
-use hookgate_api::date::expand_date;
 
 /// Show the audit log of changes made by operators
 #[derive(Debug, clap::Parser)]

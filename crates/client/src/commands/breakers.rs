@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use hookgate_config::{parse_duration, show_duration};
+use hookgate_operations::breakers::api::{Breaker, BreakerChange, BreakerRequest, BreakerState};
 
 use crate::format::text;
 use crate::{ApiResponse, Columns, Context, Exit, Failure, Run, Screen, Table, print_list};
-use hookgate_operations::breakers::api::{Breaker, BreakerChange, BreakerRequest, BreakerState};
 
 /// List, open or close the circuit breakers of failing destinations
 #[derive(Debug, clap::Parser)]

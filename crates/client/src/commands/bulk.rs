@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use crate::{ApiResponse, Client, Exit, Failure, Screen, Table};
 use hookgate_api::Page;
 use hookgate_operations::bulk::{BulkOperation, BulkState, Control};
+
+use crate::{ApiResponse, Client, Exit, Failure, Screen, Table};
 
 /// How often a command reads the progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

@@ -6,7 +6,12 @@ use std::time::Duration;
 
 use chrono::{DateTime, DurationRound, SecondsFormat, TimeDelta, Utc};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
+use hookgate_api::confirmation::MAX_UNCONFIRMED_ITEMS;
 use hookgate_base::counted;
+use hookgate_operations::bulk::{BulkOperation, BulkState, Control};
+use hookgate_operations::bulk_replay::api::{BulkReplay, BulkReplayRequest, ReplayPlan};
+use hookgate_operations::filter::DeliveryFilter;
+use hookgate_operations::replay::api::{Only, ReplayRequest};
 
 use crate::commands::bulk::exit_code;
 use crate::commands::filter::DeliveryArgs;
@@ -14,11 +19,6 @@ use crate::format::{query, text};
 use crate::{
     Client, Columns, Context, Exit, Failure, Run, Screen, Table, archived_days, print_stderr,
 };
-use hookgate_api::confirmation::MAX_UNCONFIRMED_ITEMS;
-use hookgate_operations::bulk::{BulkOperation, BulkState, Control};
-use hookgate_operations::bulk_replay::api::{BulkReplay, BulkReplayRequest, ReplayPlan};
-use hookgate_operations::filter::DeliveryFilter;
-use hookgate_operations::replay::api::{Only, ReplayRequest};
 
 /// List, pause, resume or cancel bulk replays
 #[derive(Debug, clap::Parser)]
@@ -180,6 +180,7 @@ impl StartArgs {
                 "note: --since was rounded down to {start}; use --after for an exact time"
             ));
         }
+
         archived_days::mention(
             client,
             &query([("source", source), ("after", after), ("before", before)]),
@@ -205,6 +206,7 @@ impl StartArgs {
             }
             return Ok(screen.done(&plan));
         }
+
         let replay = client
             .post::<BulkReplay>(BulkReplay::PATH, &request)
             .await?;

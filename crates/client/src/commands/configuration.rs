@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use hookgate_config::{show_duration, show_size};
-
-use crate::format::text;
-use crate::{Context, Exit, Failure, Run, Screen, Table};
 use hookgate_admin::configuration::api::{
     Configuration, ConfirmRequest, TakeOverRequest, TakenOver,
 };
+use hookgate_config::{show_duration, show_size};
 use hookgate_config_history::announcement::Announcement;
+
+use crate::format::text;
+use crate::{Context, Exit, Failure, Run, Screen, Table};
 
 /// Show the active configuration, or confirm a shorter retention period
 #[derive(Debug, clap::Parser)]
@@ -106,6 +106,7 @@ fn show(screen: Screen, shown: &Configuration) {
     } else {
         screen.line("No retention is in force yet, so nothing is deleted.");
     }
+
     let mut processes = Table::new(["HOST", "PID", "ROLES", "RELEASE", "FINGERPRINT", "FILE"]);
     for process in &shown.processes {
         let is_active = process.differences.is_empty() && !process.asks_for_less;
@@ -123,12 +124,14 @@ fn show(screen: Screen, shown: &Configuration) {
             .to_owned(),
         ]);
     }
+
     screen.line("");
     screen.table(&processes);
     if let Some(announced) = &shown.announced {
         screen.line("");
         screen.table(&changes(announced));
     }
+
     for warning in &shown.warnings {
         screen.line("");
         screen.line(format!("warning: {warning}"));

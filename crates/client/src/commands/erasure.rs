@@ -1,14 +1,14 @@
 //! `erase`: erases the content of deliveries, and shows the progress.
 
+use hookgate_api::confirmation::MAX_UNCONFIRMED_ITEMS;
 use hookgate_base::counted;
+use hookgate_operations::bulk::{BulkOperation, BulkState, Control};
+use hookgate_operations::erasure::api::{Erasure, ErasurePlan, ErasureRequest};
 
 use crate::commands::bulk::exit_code;
 use crate::commands::filter::ScopeArgs;
 use crate::format::{text, time};
 use crate::{ApiResponse, Client, Columns, Context, Exit, Failure, Run, Screen, Table};
-use hookgate_api::confirmation::MAX_UNCONFIRMED_ITEMS;
-use hookgate_operations::bulk::{BulkOperation, BulkState, Control};
-use hookgate_operations::erasure::api::{Erasure, ErasurePlan, ErasureRequest};
 
 /// Permanently erase the content of deliveries
 #[derive(Debug, clap::Parser)]
@@ -83,6 +83,7 @@ impl Args {
             screen.line(summary(&plan, &request));
             return Ok(screen.done(&plan));
         }
+
         let erasure = client.post::<Erasure>(Erasure::PATH, &request).await?;
         let erasure = watch(screen, client, erasure, unfinished).await?;
         screen.value(&erasure);
@@ -149,6 +150,7 @@ fn result(erasure: &Erasure, unfinished: bool) -> String {
             )
         );
     }
+
     said += &held_proxied(erasure.held_proxied);
     if erasure.left_unfinished > 0 {
         let advice = if unfinished {
@@ -167,6 +169,7 @@ fn result(erasure: &Erasure, unfinished: bool) -> String {
     if erasure.left_held > 0 {
         said += &format!(" {} are under a legal hold.", erasure.left_held);
     }
+
     let counts = [
         erasure.erased,
         erasure.refusals,
@@ -183,6 +186,7 @@ fn result(erasure: &Erasure, unfinished: bool) -> String {
     if erasure.state == BulkState::Done && counts.iter().all(|count| *count == 0) {
         said += NO_MATCH;
     }
+
     said
 }
 
@@ -263,6 +267,7 @@ pub(crate) fn summary(plan: &ErasurePlan, request: &ErasureRequest) -> String {
             counted(plan.refusals, "refused request", "refused requests")
         ));
     }
+
     let how = match plan.to_confirm(&request.filter) {
         deliveries if deliveries > MAX_UNCONFIRMED_ITEMS => {
             format!("with --count {deliveries} instead of")
@@ -285,6 +290,7 @@ pub(crate) fn summary(plan: &ErasurePlan, request: &ErasureRequest) -> String {
             text(&plan.archive_problem)
         ));
     }
+
     let mut said = if erased.is_empty() {
         "There is no delivery to erase.".to_owned()
     } else {
@@ -305,6 +311,7 @@ pub(crate) fn summary(plan: &ErasurePlan, request: &ErasureRequest) -> String {
         let wait = counted(plan.spooled, "request waits", "requests wait");
         said += &format!(" {wait} in the bucket log: what matches is erased once it is recorded.");
     }
+
     let left = if unfinished {
         plan.left_unfinished
     } else {
@@ -316,6 +323,7 @@ pub(crate) fn summary(plan: &ErasurePlan, request: &ErasureRequest) -> String {
             plan.unfinished - left
         );
     }
+
     match (left, unfinished) {
         (0, _) => {}
         (n, true) => {
@@ -330,6 +338,7 @@ pub(crate) fn summary(plan: &ErasurePlan, request: &ErasureRequest) -> String {
     if plan.held > 0 {
         said += &format!(" {} more are under a legal hold.", plan.held);
     }
+
     let counts = [
         plan.deliveries,
         plan.refusals,
@@ -364,6 +373,7 @@ pub(crate) fn summary(plan: &ErasurePlan, request: &ErasureRequest) -> String {
     if plan.leaves_proxied {
         said += " What proxies have stored is not erased: that takes a filter of only --key, --after and --before.";
     }
+
     said + &held_proxied(plan.held_proxied)
 }
 

@@ -3,6 +3,11 @@
 use std::collections::BTreeSet;
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
+use hookgate_operations::deliveries::api::{
+    AttemptOutcome, Delivery, DeliveryState, DeliverySummary, JobState, LaneStop,
+};
+use hookgate_operations::deliveries::events::DeliveryEvent;
+use hookgate_operations::filter::DeliveryFilter;
 use hookgate_store::sql::search::Stamp;
 use serde::Serialize;
 use serde_json::json;
@@ -12,11 +17,6 @@ use crate::commands::deliveries::{lane_advice, next_try};
 use crate::commands::filter::Filters;
 use crate::format::{text, time};
 use crate::{Client, Columns, Context, Exit, Failure, Run, Table, refuse_unknown_source};
-use hookgate_operations::deliveries::api::{
-    AttemptOutcome, Delivery, DeliveryState, DeliverySummary, JobState, LaneStop,
-};
-use hookgate_operations::deliveries::events::DeliveryEvent;
-use hookgate_operations::filter::DeliveryFilter;
 
 /// How many deliveries are fetched concurrently.
 const CONCURRENT_REQUESTS: usize = 8;

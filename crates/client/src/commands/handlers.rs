@@ -2,15 +2,15 @@
 
 use hookgate_base::counted;
 use hookgate_config::Name;
-
-use crate::format::text;
-use crate::{ApiResponse, Client, Columns, Context, Exit, Failure, JobCount, Run, Table};
 use hookgate_health::findings::advice_for_dropped_events;
 use hookgate_operations::breakers::api::{Breaker, BreakerState};
 use hookgate_operations::handlers::api::{
     CatchUpRequest, CaughtUp, DeclaredHandler, Handler, Handover, RedriveRequest, RetireRequest,
     Retirement,
 };
+
+use crate::format::text;
+use crate::{ApiResponse, Client, Columns, Context, Exit, Failure, JobCount, Run, Table};
 
 /// List or retire handlers, or move their jobs to another handler
 #[derive(Debug, clap::Parser)]
@@ -192,6 +192,7 @@ fn moved(done: &Handover) -> String {
     if done.dry_run {
         return format!("{jobs} of {from} would be examined and handed over to {to}.{uncertain}");
     }
+
     let were = if done.made == 1 { "was" } else { "were" };
     let mut line = format!(
         "{jobs} of {from} ended, and {} of {to} {were} made.",
@@ -207,6 +208,7 @@ fn moved(done: &Handover) -> String {
     if done.running > 0 {
         line += &format!(" {} are running and were not moved.", done.running);
     }
+
     line + &uncertain
 }
 
@@ -238,6 +240,7 @@ fn caught_up(done: &CaughtUp) -> Vec<String> {
             text(&done.handler)
         ));
     }
+
     lines.extend(
         done.deliveries
             .iter()
@@ -250,6 +253,7 @@ fn caught_up(done: &CaughtUp) -> Vec<String> {
             advice_for_dropped_events(&text(&done.handler))
         ));
     }
+
     lines
 }
 

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use hookgate_admin::incidents::api::{IncidentChange, IncidentRequest, MuteRequest};
+use hookgate_admin::status::api::Attention;
 use hookgate_config::{parse_duration, show_duration};
 use serde_json::json;
 
 use crate::format::text;
 use crate::{ApiResponse, Client, Columns, Context, Exit, Failure, Run, Screen};
-use hookgate_admin::incidents::api::{IncidentChange, IncidentRequest, MuteRequest};
-use hookgate_admin::status::api::Attention;
 
 /// List, acknowledge and mute incidents
 #[derive(Debug, clap::Parser)]

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use hookgate_base::counted;
+use hookgate_health::findings::backlog;
+use hookgate_operations::intake::api::{SetAsideObject, SetAsideResult, SetAsideSelection};
 use hookgate_receive::intake::Report;
 use serde_json::json;
 
 use crate::format::{text, time};
 use crate::{ApiResponse, Client, Columns, Context, Exit, Failure, Run, Screen, Table};
-use hookgate_health::findings::backlog;
-use hookgate_operations::intake::api::{SetAsideObject, SetAsideResult, SetAsideSelection};
 
 /// The most objects that are listed.
 const MAX_LISTED_OBJECTS: usize = 200;
@@ -90,6 +90,7 @@ async fn show(screen: Screen, client: &Client) -> Result<Exit, Failure> {
         });
         screen.line("Use `hookgate intake retry OBJECT` or `hookgate intake discard OBJECT`.");
     }
+
     let mut value = json!(report);
     value["set_aside_objects"] = json!(objects);
     Ok(screen.done(&value))
@@ -138,6 +139,7 @@ pub(crate) fn summary(
             counted(status.set_aside, "is", "are")
         ));
     }
+
     lines.extend(
         disk_fault
             .iter()
@@ -159,6 +161,7 @@ pub(crate) fn summary(
             time(bucket.last_unchecked_at)
         ));
     }
+
     lines
 }
 
@@ -201,6 +204,7 @@ async fn act(
             counted(result.done.len(), "object is", "objects are")
         ));
     }
+
     for left in &result.left {
         screen.line(format!(
             "{} stays: {}.",
@@ -211,6 +215,7 @@ async fn act(
     if result.more {
         screen.line("Time ran out before all had their turn: repeat the command for the others.");
     }
+
     screen.value(&result);
     Ok(if result.left.is_empty() && !result.more {
         Exit::Done

@@ -1,8 +1,15 @@
 //! `jobs`: lists and cancels unfinished jobs, and dismisses dead ones.
 
 use clap::builder::{PossibleValue, PossibleValuesParser};
+use hookgate_api::confirmation::confirm_jobs;
 use hookgate_base::counted;
 use hookgate_config::Name;
+use hookgate_operations::deliveries::api::DeliveryState;
+use hookgate_operations::filter::DeliveryFilter;
+use hookgate_operations::jobs::api::{
+    CancelListRequest, CancelRequest, CancelResult, DismissJobsRequest, DismissResult,
+    MAX_TAIL_JOBS, NamedJob, QueuedJob, QueuedState,
+};
 use serde_json::json;
 use uuid::Uuid;
 
@@ -11,13 +18,6 @@ use crate::format::{ago, query, text};
 use crate::{
     ApiResponse, Client, Columns, Context, Exit, Failure, Id, JobCount, Run, Screen, Table,
     print_stderr, refuse_unknown_source,
-};
-use hookgate_api::confirmation::confirm_jobs;
-use hookgate_operations::deliveries::api::DeliveryState;
-use hookgate_operations::filter::DeliveryFilter;
-use hookgate_operations::jobs::api::{
-    CancelListRequest, CancelRequest, CancelResult, DismissJobsRequest, DismissResult,
-    MAX_TAIL_JOBS, NamedJob, QueuedJob, QueuedState,
 };
 
 /// List or cancel unfinished jobs, and dismiss dead jobs
@@ -294,6 +294,7 @@ async fn cancel(screen: Screen, client: &Client, args: Cancel) -> Result<Exit, F
             done.running
         );
     }
+
     screen.line(line);
     match dead_jobs {
         Some(jobs) if args.yes => screen.line(format!("Dismissed {jobs}.")),
@@ -316,6 +317,7 @@ async fn cancel(screen: Screen, client: &Client, args: Cancel) -> Result<Exit, F
     if args.running && done.cancelled > 0 {
         screen.line("A request that was already sent can still arrive within its `timeout`, even out of order.");
     }
+
     Ok(screen.done(&done))
 }
 
@@ -347,6 +349,7 @@ async fn cancel_listed(
         let advice = "pause the handler, and cancel them in parts with --after and --before";
         return Err(Failure::no(format!("more than {MAX_TAIL_JOBS} jobs match")).advise(advice));
     }
+
     let running = jobs
         .iter()
         .filter(|job| job.state == QueuedState::Running && !request.running)
@@ -363,6 +366,7 @@ async fn cancel_listed(
     if request.dry_run {
         return Ok(planned);
     }
+
     let named = |job: &ApiResponse<QueuedJob>| NamedJob {
         delivery: job.delivery,
         event: job.event,
@@ -382,6 +386,7 @@ async fn cancel_listed(
             counted(ended, "job has ended", "jobs have ended")
         ));
     }
+
     Ok(done)
 }
 

@@ -2,12 +2,12 @@
 //! cancel its jobs.
 
 use hookgate_base::counted;
+use hookgate_operations::lanes::LaneAction;
+use hookgate_operations::lanes::api::{Lane, LaneChange, LaneRequest};
 use serde_json::json;
 
 use crate::format::{query, text};
 use crate::{ApiResponse, Client, Columns, Context, Exit, Failure, JobCount, Run, Screen, Table};
-use hookgate_operations::lanes::LaneAction;
-use hookgate_operations::lanes::api::{Lane, LaneChange, LaneRequest};
 
 /// Inspect, pause and unblock lanes, the queues of ordering keys
 #[derive(Debug, clap::Parser)]
@@ -242,6 +242,7 @@ fn details(lane: &Lane) -> Vec<String> {
             "unapplied  the newest event's job is dead: hookgate replay {delivery}"
         ));
     }
+
     lines
 }
 

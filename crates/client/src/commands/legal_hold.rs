@@ -1,12 +1,12 @@
 //! `legal-holds`: adds, lists and releases holds, which protect deliveries from expiry and erasure.
 
 use hookgate_base::counted;
+use hookgate_operations::legal_hold::api::{LegalHold, LegalHoldRequest, NewLegalHold};
 use serde_json::json;
 
 use crate::commands::filter::ScopeArgs;
 use crate::format::{text, time};
 use crate::{Context, Exit, Failure, Run, Table};
-use hookgate_operations::legal_hold::api::{LegalHold, LegalHoldRequest, NewLegalHold};
 
 /// Protect deliveries from expiry and erasure
 #[derive(Debug, clap::Parser)]
@@ -116,6 +116,7 @@ fn table<'a>(holds: impl IntoIterator<Item = &'a LegalHold>) -> Table {
             text(&hold.reason),
         ]);
     }
+
     table
 }
 

@@ -99,6 +99,7 @@ async fn run<C: Run>(invocation: &Invocation, arguments: &ArgMatches) -> Result<
     while let Some((_, inner)) = innermost.subcommand() {
         innermost = inner;
     }
+
     let client = &Client::connect(
         invocation,
         &Api::from_arg_matches(innermost).map_err(usage)?,

@@ -2,11 +2,11 @@
 
 use hookgate_config::Name;
 use hookgate_config::internal::*;
+use hookgate_operations::pauses::api::{PauseChange, PauseRequest};
 use hookgate_store::sql::queue::pauses::{PauseKind, PauseRow};
 
 use crate::format::text;
 use crate::{ApiResponse, Context, Exit, Failure, Run, Screen, Table};
-use hookgate_operations::pauses::api::{PauseChange, PauseRequest};
 
 /// Pause handlers; webhooks are still received
 #[derive(Debug, clap::Parser)]

@@ -1,7 +1,8 @@
 //! `reload`: asks a running gateway to reload its configuration.
 
-use crate::{Context, Exit, Failure, Run};
 use hookgate_admin::reload::api::{ReloadRequest, Reloaded};
+
+use crate::{Context, Exit, Failure, Run};
 
 /// Reload a running gateway's configuration and secrets
 #[derive(Debug, clap::Parser)]

@@ -2,6 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use hookgate_operations::breakers::api::{Breaker, BreakerState};
+use hookgate_operations::deliveries::api::{DeliverySummary, Job};
+use hookgate_operations::handlers::api::Handler;
+use hookgate_operations::replay::api::{ReplayRequest, Replayed};
+use hookgate_operations::replay::{DONE, OTHER_TYPE, QUEUED};
 use hookgate_store::sql::queue::pauses::PauseRow;
 use serde::Serialize;
 use uuid::Uuid;
@@ -11,11 +16,6 @@ use crate::commands::deliveries::lane_advice;
 use crate::commands::filter::DeliveryArgs;
 use crate::format::text;
 use crate::{ApiResponse, Client, Context, Exit, Failure, Id, Run, Table, print_stderr};
-use hookgate_operations::breakers::api::{Breaker, BreakerState};
-use hookgate_operations::deliveries::api::{DeliverySummary, Job};
-use hookgate_operations::handlers::api::Handler;
-use hookgate_operations::replay::api::{ReplayRequest, Replayed};
-use hookgate_operations::replay::{DONE, OTHER_TYPE, QUEUED};
 
 /// Replay one delivery, or all deliveries that match a filter
 #[derive(Debug, clap::Parser)]
@@ -91,6 +91,7 @@ impl Run for Args {
             return Err(Failure::usage("--plan needs a filter")
                 .advise("use `hookgate replay --id ID --plan`"));
         }
+
         let id = named.delivery(client).await?;
         // The replay says best why a delivery's events can't be read.
         if let Ok(Some((_, events))) = named.in_batch(client, id).await {
@@ -98,6 +99,7 @@ impl Run for Args {
                 "note: this event came in a request with {events} events, and the replay covers them all"
             ));
         }
+
         let done = client
             .post::<Replayed>(&format!("deliveries/{id}/replay"), &request)
             .await?;
@@ -107,12 +109,14 @@ impl Run for Args {
         } else {
             screen.table(&table(&done));
         }
+
         for step in &request.discard_steps {
             screen.line(format!(
                 "If the application has stored a result for the step \"{}\", it discards it on the next attempt.",
                 text(step)
             ));
         }
+
         let reasons = blockers(client, id, &done).await.unwrap_or_default();
         screen.lines(&reasons);
         if reasons.is_empty() && !to_run(&done).is_empty() {
@@ -120,6 +124,7 @@ impl Run for Args {
                 "To see the result, run `hookgate deliveries show {id}`."
             ));
         }
+
         Ok(screen.done(&Output {
             done: &done,
             delivery: id,
@@ -162,6 +167,7 @@ async fn blockers(client: &Client, id: Uuid, done: &Replayed) -> Result<Vec<Stri
     if queued.is_empty() {
         return Ok(reasons);
     }
+
     let found = client
         .all::<DeliverySummary>(&format!("deliveries?id={id}"))
         .await?;
@@ -179,6 +185,7 @@ async fn blockers(client: &Client, id: Uuid, done: &Replayed) -> Result<Vec<Stri
             }),
         });
     }
+
     for breaker in client.all::<Breaker>("breakers").await? {
         reasons.extend(breaker_warning(&breaker, &queued));
     }
@@ -189,6 +196,7 @@ async fn blockers(client: &Client, id: Uuid, done: &Replayed) -> Result<Vec<Stri
             &queued,
         ));
     }
+
     Ok(reasons)
 }
 
@@ -256,6 +264,7 @@ fn table(done: &Replayed) -> Table {
             table.row([text(handler), format!("{what}{doubt}")]);
         }
     }
+
     for skipped in &done.skipped {
         let reason = match skipped.why.as_str() {
             DONE => "already finished; use --force to run it again",
@@ -268,6 +277,7 @@ fn table(done: &Replayed) -> Table {
             format!("skipped: {}", text(&reason)),
         ]);
     }
+
     table
 }
 

@@ -1,11 +1,11 @@
 //! `runs`: lists the calls that services or agents made for one task, and the deliveries that these calls created. A
 //! caller names its task in the header `Hookgate-Task`.
 
+use hookgate_operations::runs::api::Call;
 use serde_json::json;
 
 use crate::format::{text, time};
 use crate::{ApiResponse, Columns, Context, Exit, Failure, Run, Table, segment};
-use hookgate_operations::runs::api::Call;
 
 /// List the calls made by agents and services, with their results
 #[derive(Debug, clap::Parser)]

@@ -2,14 +2,14 @@
 
 use std::time::{Duration, Instant};
 
+use hookgate_operations::deliveries::api::DeliverySummary;
+use hookgate_operations::filter::DeliveryFilter;
+use hookgate_operations::quarantine::api::RefusalSummary;
 use serde_json::json;
 
 use crate::commands::filter::Filters;
 use crate::format::at_least_one;
 use crate::{Context, Exit, Failure, Run, archived_days, refuse_unknown_source};
-use hookgate_operations::deliveries::api::DeliverySummary;
-use hookgate_operations::filter::DeliveryFilter;
-use hookgate_operations::quarantine::api::RefusalSummary;
 
 /// The time limit for reading bodies, unless `--all` is given.
 const TIME_LIMIT: Duration = Duration::from_secs(10);

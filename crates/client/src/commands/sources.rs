@@ -3,6 +3,10 @@
 use std::time::Duration;
 
 use chrono::Utc;
+use hookgate_admin::sources::api::{
+    ForgetRequest, PairRequest, PairingOpened, SecretForgotten, Signed, Source, SourceDetail,
+    secret_name,
+};
 use hookgate_base::sealing::KeyAge;
 use hookgate_config::internal::*;
 use hookgate_config::{Name, parse_duration, show_duration};
@@ -11,10 +15,6 @@ use serde_json::json;
 use crate::commands::repair::words;
 use crate::format::text;
 use crate::{ApiResponse, Client, Columns, Context, Exit, Failure, Run, Screen, Table, print_list};
-use hookgate_admin::sources::api::{
-    ForgetRequest, PairRequest, PairingOpened, SecretForgotten, Signed, Source, SourceDetail,
-    secret_name,
-};
 
 /// How often `sources pair --wait` polls the operator API.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -104,6 +104,7 @@ async fn pair(screen: Screen, client: &Client, args: &Pair) -> Result<Exit, Fail
     if !args.wait {
         return Ok(screen.done(&opened));
     }
+
     loop {
         let source = client
             .get::<SourceDetail>(&format!("sources/{name}"), &[])
@@ -233,6 +234,7 @@ fn details(
     if !pairing.is_empty() {
         lines.push(format!("pairing    {pairing}"));
     }
+
     for secret in &source.secret_uses {
         let last = match &secret.last_used_at {
             None => "never verified a request".to_owned(),
@@ -248,6 +250,7 @@ fn details(
             secret_name(secret.secret_index)
         ));
     }
+
     for secret in secrets {
         let state = match (&secret.row.forgotten_at, &secret.sealed_with) {
             (Some(at), _) => format!("forgotten {}", text(at)),
@@ -265,6 +268,7 @@ fn details(
             secret.row.number
         ));
     }
+
     lines.extend(
         source
             .repair

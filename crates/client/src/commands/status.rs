@@ -4,15 +4,15 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use chrono::Utc;
+use hookgate_admin::status::api::Attention;
 use hookgate_config::show_duration;
+use hookgate_operations::breakers::api::{Breaker, BreakerState};
+use hookgate_operations::traffic::api::Backlog;
 use hookgate_receive::intake::Report;
 use serde_json::json;
 
 use crate::format::text;
 use crate::{ApiResponse, Client, Columns, Context, Exit, Failure, Run, Table};
-use hookgate_admin::status::api::Attention;
-use hookgate_operations::breakers::api::{Breaker, BreakerState};
-use hookgate_operations::traffic::api::Backlog;
 
 /// How long to wait for a gateway that has already failed to answer.
 const LAST_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,17 +1,17 @@
 //! `tenants`: deletes a tenant, and makes, lists and revokes the tokens that are confined to one.
 
+use hookgate_admin::tenants::api::{
+    NewTenantToken, TenantDeletion, TenantDeletionRequest, TenantRole, TenantToken,
+    TenantTokenRequest,
+};
 use hookgate_base::counted;
+use hookgate_operations::erasure::ErasureRequest;
+use hookgate_operations::numbered::Numbered;
 use serde_json::json;
 
 use crate::commands::bulk::exit_code;
 use crate::format::{query, text, time};
 use crate::{Client, Columns, Context, Exit, Failure, Run, Screen, Table, segment};
-use hookgate_admin::tenants::api::{
-    NewTenantToken, TenantDeletion, TenantDeletionRequest, TenantRole, TenantToken,
-    TenantTokenRequest,
-};
-use hookgate_operations::erasure::ErasureRequest;
-use hookgate_operations::numbered::Numbered;
 
 /// Delete a tenant, or manage its API tokens
 #[derive(Debug, clap::Parser)]
@@ -159,6 +159,7 @@ impl Delete {
                 screen.line("Its deliveries stay until they expire. --erase erases them.")
             }
         }
+
         Ok(screen.done(&done))
     }
 }

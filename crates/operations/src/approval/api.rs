@@ -1,5 +1,6 @@
 //! The requests and responses of `/held`.
 
+use hookgate_api::RequestBody;
 use hookgate_base::states;
 use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
@@ -8,8 +9,6 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 use sqlx::FromRow;
 use uuid::Uuid;
-
-use hookgate_api::RequestBody;
 
 states! {
     /// What was decided about a held job. `waiting` means that there is no decision yet.

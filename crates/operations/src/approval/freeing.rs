@@ -1,6 +1,8 @@
 //! Lets an operator release the idempotency key of a proxied request that is finished or rejected. The proxy then
 //! forwards the next request with that key, instead of returning the stored result.
 
+use hookgate_api::confirmation::reason;
+use hookgate_api::{ApiError, Body, Caller, Json, JsonResult, OperatorState};
 use hookgate_proxy::keys::{derived_content_hash, name};
 use hookgate_proxy::sql::proxy_keys;
 use hookgate_store::database::begin;
@@ -9,8 +11,6 @@ use hookgate_store::sql::search::Stamp;
 use serde_json::json;
 
 use super::api::{FinishedKey, FreeRequest, Freed};
-use hookgate_api::confirmation::reason;
-use hookgate_api::{ApiError, Body, Caller, Json, JsonResult, OperatorState};
 
 /// Transaction: the keys and the audit record commit together. That names the key by a hash, since it is never erased.
 pub(super) async fn free(
@@ -27,6 +27,7 @@ pub(super) async fn free(
             "the reason is empty: explain to other operators why the key is freed",
         ));
     }
+
     let mut tx = begin(&operator.pool).await?;
     let finished =
         proxy_keys::finished(&mut tx, name(proxy, key), derived_content_hash(proxy, key)).await?;
@@ -58,6 +59,7 @@ pub(super) async fn free(
         .await?;
     }
     tx.commit().await?;
+
     let shown = |one: proxy_keys::Finished| FinishedKey {
         id: one.id,
         status: one.status,

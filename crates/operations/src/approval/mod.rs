@@ -161,6 +161,7 @@ pub(crate) async fn confirm(
         decisions::store_result(&mut tx, keys, &hold, result).await?;
         store::release(&mut tx, hold.key).await?;
     }
+
     let detail = detail(&hold, CONFIRMED, Some(reason));
     audit(
         &mut tx,

@@ -120,6 +120,7 @@ async fn decide_one(
     )
     .await?;
     let retention = configuration::limits(tx).await?.retention();
+
     // A rejection proves nothing about a request that was sent, so its key is kept as that of a finished one is.
     let may_have_happened = hold.is_uncertain && decision != Decision::Approve;
     let kept = if may_have_happened {
@@ -160,6 +161,7 @@ pub(super) async fn confirm(
         let read = Kept::of(response.into_response(), usize::MAX).await;
         kept = read.map_err(|error| sqlx::Error::Encode(error.into()))?.0;
     }
+
     let mut tx = begin(pool).await?;
     store::lock_siblings(&mut tx, id).await?;
     let (hold, _) = record(
@@ -173,6 +175,7 @@ pub(super) async fn confirm(
     if !hold.is_uncertain && !hold.has_caution {
         return Err(HeldError::NeverSent);
     }
+
     store::delete_parked_siblings(&mut tx, hold.attempt.key).await?;
     let kept = stored::response(keys, hold.attempt.key, kept, &[]).map_err(sqlx::Error::from)?;
     let retention = configuration::limits(&mut tx).await?.retention();

@@ -1,5 +1,11 @@
 //! `/held`: jobs that wait for a person to approve or reject them.
 
+use hookgate_api::confirmation::reason;
+use hookgate_api::{
+    AFTER, ActionPath, ApiError, BEFORE, Body, CURSOR, Caller, HANDLER, Json, JsonResult, LIMIT,
+    Number, OperatorState, Page, Parameter, Parameters, Role, Routes, SOURCE, Segment, TENANT,
+    cursor,
+};
 use hookgate_base::answers::Answer;
 use hookgate_deliver::handler::pull;
 use hookgate_proxy::sql::proxy_holds;
@@ -16,12 +22,6 @@ use super::{CONFIRMED, Decision, HeldError, freeing, proxied};
 use crate::deliveries::ByDelivery;
 use crate::deliveries::JobRef;
 use crate::filter::{EQUALS, ERROR, EVENT, KEY, POINTER, STATUS};
-use hookgate_api::confirmation::reason;
-use hookgate_api::{
-    AFTER, ActionPath, ApiError, BEFORE, Body, CURSOR, Caller, HANDLER, Json, JsonResult, LIMIT,
-    Number, OperatorState, Page, Parameter, Parameters, Role, Routes, SOURCE, Segment, TENANT,
-    cursor,
-};
 
 #[rustfmt::skip]
 pub fn table(routes: Routes) -> Routes {
@@ -81,11 +81,13 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
         below,
         limit: limit + 1,
     };
+
     // Maintenance does this too, but nobody may decide before it has.
     query(&operator.pool, async |conn| {
         proxy_holds::invalidate_old_approvals(conn).await
     })
     .await?;
+
     let mut tx = operator.read().await?;
     let mut items = sql::list(&mut tx, &operator.data_keys, search).await?;
     items.extend(sql::proxied(&mut tx, &operator.data_keys, search).await?);
@@ -221,6 +223,7 @@ async fn make(
         (Verb::Confirm, true) => proxied::confirm(pool, keys, id, result, actor, reason).await?,
         (Verb::Confirm, false) => super::confirm(pool, keys, id, result, actor, reason).await?,
     }
+
     (operator.work_queued)();
     let state = match verb {
         Verb::Decide(decision) => decision.as_str(),

@@ -99,6 +99,7 @@ pub(super) async fn list(
     for row in &mut rows {
         data_keys::open_text(&mut *conn, keys, row.delivery, &mut row.why).await;
     }
+
     Ok(rows)
 }
 
@@ -163,6 +164,7 @@ pub(super) async fn proxied(
     if tenant.is_some() {
         return Ok(Vec::new());
     }
+
     let query = format!(
         "select id, $8::uuid as delivery, 0 as event, 0 as run, proxy as source, coalesce(route, proxy) as handler,
                 null::text as event_type, null::text as provider_id, coalesce(decision, 'waiting') as state, held_at,
@@ -254,5 +256,6 @@ pub(super) async fn proxied(
             ..hold
         });
     }
+
     Ok(holds)
 }

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use hookgate_api::RequestBody;
 use hookgate_base::states;
 use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sqlx::FromRow;
-
-use hookgate_api::RequestBody;
 
 states! {
     /// The state of a circuit breaker.

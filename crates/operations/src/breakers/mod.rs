@@ -42,6 +42,7 @@ impl Selection<'_> {
                 .is_some_and(|(_, forward)| forward == name)
         };
         let mut names: BTreeSet<String> = self.forwards.iter().filter(is_of).cloned().collect();
+
         // Treat `name` as a breaker's full name if no forward matched. It may name a Rust handler's dependency, for
         // example. Do the same if a stored breaker has exactly this name, because a dependency and a forward can share
         // a name.
@@ -63,6 +64,7 @@ impl Selection<'_> {
             );
             names.extend(breakers::names_with_prefix(tx, &start).await?);
         }
+
         Ok(names)
     }
 }
@@ -89,6 +91,7 @@ pub(crate) async fn open(
         breakers::write(&mut tx, name, &opened).await?;
         until = opened.open_until;
     }
+
     let detail = json!({
         "for": show_duration(length), "breakers": names, "before": was.as_str(), "after": State::Open.as_str(),
     });
@@ -101,6 +104,7 @@ pub(crate) async fn open(
     )
     .await?;
     tx.commit().await?;
+
     let name = selection.target.name().to_owned();
     Ok(BreakerChange {
         name,
@@ -143,5 +147,6 @@ pub(crate) async fn close(
         .await?;
         tx.commit().await?;
     }
+
     Ok(closed)
 }

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use hookgate_api::settings::Settings;
+use hookgate_api::{ApiError, Body, Caller, Json, JsonResult, OperatorState, Page, Role, Routes};
 use hookgate_config::parse_duration;
 use hookgate_store::breaker::names::{self, BreakerTarget};
 
 use super::api::{Breaker, BreakerChange, BreakerRequest, BreakerState};
 use super::{Selection, sql};
-use hookgate_api::settings::Settings;
-use hookgate_api::{ApiError, Body, Caller, Json, JsonResult, OperatorState, Page, Role, Routes};
 
 #[rustfmt::skip]
 pub fn table(routes: Routes) -> Routes {

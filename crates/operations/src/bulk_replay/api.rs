@@ -1,5 +1,6 @@
 //! The requests and responses of `/replays`.
 
+use hookgate_api::RequestBody;
 use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -11,7 +12,6 @@ use crate::bulk::BulkState;
 use crate::filter::DeliveryFilter;
 use crate::replay::PartState;
 use crate::replay::api::Only;
-use hookgate_api::RequestBody;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]

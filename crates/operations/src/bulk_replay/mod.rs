@@ -15,6 +15,7 @@ mod sql;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hookgate_api::ApiError;
 use hookgate_base::sealing::DataKeys;
 use hookgate_store::database::{begin, single};
 use hookgate_store::poller::WorkFlag;
@@ -37,7 +38,6 @@ use crate::filter::DeliveryFilter;
 use crate::replay::api::{Only, ReplayRequest};
 use crate::replay::{Bulk, PartState, ReplayError, replay_in_transaction, states_to_run};
 use api::BulkReplay;
-use hookgate_api::ApiError;
 use sql::{Counted, Criteria, DeliveryToReplay, NewBulkReplay, RunningReplay};
 
 /// The pause between two rounds while a replay is running.

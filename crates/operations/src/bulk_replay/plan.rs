@@ -84,6 +84,7 @@ pub(super) async fn plan(
             None => break,
         }
     }
+
     plan.seconds = plan.deliveries.div_euclid(i64::from(rate.max(1))) + 1;
     plan.handlers = parts.into_values().collect();
     plan.done = plan

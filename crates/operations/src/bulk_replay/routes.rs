@@ -1,6 +1,12 @@
 //! `/replays`: starts, lists and controls replays of many deliveries.
 
 use axum::extract::FromRequestParts;
+use hookgate_api::confirmation::{MAX_UNCONFIRMED_ITEMS, is_confirmed, reason};
+use hookgate_api::openapi::{DescribeRequest, Description};
+use hookgate_api::{
+    ActionPath, ApiError, Body, CURSOR, Caller, Json, JsonResult, LIMIT, Number, OperatorState,
+    Role, Routes, Segment,
+};
 use hookgate_idempotency::contract;
 use hookgate_store::sql::requests::tenants;
 use http::request::Parts;
@@ -16,12 +22,6 @@ use crate::deliveries::api::DeliveryState;
 use crate::filter::{DeliveryFilter, end_of_arrived, read_keys, stored_key};
 use crate::numbered;
 use crate::replay::api::Only;
-use hookgate_api::confirmation::{MAX_UNCONFIRMED_ITEMS, is_confirmed, reason};
-use hookgate_api::openapi::{DescribeRequest, Description};
-use hookgate_api::{
-    ActionPath, ApiError, Body, CURSOR, Caller, Json, JsonResult, LIMIT, Number, OperatorState,
-    Role, Routes, Segment,
-};
 
 #[rustfmt::skip]
 pub fn table(routes: Routes) -> Routes {
@@ -153,6 +153,7 @@ impl BulkReplayRequest {
                 DeliveryState::NAMES.join(", ")
             )));
         }
+
         self.filter.check_ids()?;
         Filter::parse(&self.filter)?;
         if self.handlers.as_ref().is_some_and(Vec::is_empty) {
@@ -166,6 +167,7 @@ impl BulkReplayRequest {
                 "rate must be a whole number from 1 to {MAX_RATE}"
             )));
         }
+
         Ok(self)
     }
 }

@@ -4,6 +4,7 @@
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
+use hookgate_api::ApiError;
 use hookgate_base::sealing::DataKeys;
 use hookgate_store::sql::admin::replays::orphaned_call;
 use hookgate_store::sql::ordering::ordering_keys::has_key;
@@ -28,7 +29,6 @@ use crate::deliveries::Matches;
 use crate::numbered::Numbered;
 use crate::replay::PartState;
 use crate::replay::api::Replayed;
-use hookgate_api::ApiError;
 
 /// How long errors and bodies are read for one window.
 pub(super) const CONTENT_SEARCH_TIME_LIMIT: Duration = Duration::from_millis(500);
@@ -243,6 +243,7 @@ impl Criteria {
             self.among = search.by_handler(conn, keys, &window).await?;
             return Ok(window);
         }
+
         let state = self.states.as_deref().and_then(|states| {
             if let [only] = states {
                 Some(only.as_str())
@@ -286,6 +287,7 @@ fn matching(window: &Window, criteria: &Criteria) -> String {
     });
     let is_waiting = criteria.delays.is_waiting();
     let runs_dismissed = criteria.runs_dismissed;
+
     // Several states stand for all deliveries that the handler received, which include those that it reported as unhandled.
     let was_received = match criteria.states.as_deref() {
         Some([_, _, ..]) => format!(

@@ -1,13 +1,12 @@
 //! The types that the routes of deliveries send.
 
+use hookgate_api::masking::HeaderLine;
 use hookgate_base::states;
 use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sqlx::FromRow;
 use uuid::Uuid;
-
-use hookgate_api::masking::HeaderLine;
 
 states! {
     enum DeliveryState {

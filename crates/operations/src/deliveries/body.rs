@@ -3,6 +3,7 @@
 use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use hookgate_api::openapi::{DescribeResponse, Description};
 use hookgate_base::unpack::{Packed, run_blocking_if};
 use hookgate_providers::{Coding, MAX_DECODED, Provider, Request, document, element, find};
 use http::{HeaderValue, StatusCode, header};
@@ -11,7 +12,6 @@ use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
 use super::api::Body;
-use hookgate_api::openapi::{DescribeResponse, Description};
 
 /// How many bytes of a body the preview shows.
 const PREVIEW_BYTES: usize = 64 * 1024;
@@ -34,6 +34,7 @@ impl Body {
             // instead.
             shown = Coding::Identity.decode_beginning(body, PREVIEW_BYTES + 1);
         }
+
         let truncated = shown.len() > PREVIEW_BYTES;
         let shown = &shown[..shown.len().min(PREVIEW_BYTES)];
         let (encoding, preview) = match std::str::from_utf8(shown) {

@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 use std::time::Instant;
 
+use hookgate_api::ApiError;
 use hookgate_base::condition::is_same_number;
 use hookgate_base::sealing::{DataKeys, UnsealError};
 use hookgate_base::{headers, readable};
@@ -18,7 +19,6 @@ use uuid::Uuid;
 
 use super::Filter;
 use super::sql::Candidate;
-use hookgate_api::ApiError;
 
 /// A search condition on a delivery's JSON body: a pointer and, optionally, the value that it must have.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -262,6 +262,7 @@ pub(super) async fn matching(
         }
         (matches, None)
     };
+
     // Parsing megabytes of JSON would delay other requests on this runtime thread.
     tokio::task::spawn_blocking(decide)
         .await

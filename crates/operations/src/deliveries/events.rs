@@ -1,5 +1,6 @@
 //! `/deliveries/{id}/events`: the events of a request, of which a batch has many.
 
+use hookgate_api::{Json, JsonResult, OperatorState, Page, Parameter, Parameters};
 use hookgate_store::sql::effects::derived_keys;
 use hookgate_store::sql::requests::deliveries;
 use hookgate_store::sql::requests::receipts::origins;
@@ -10,7 +11,6 @@ use uuid::Uuid;
 
 use super::{NO_DELIVERY, VisibleDelivery};
 use crate::archive::or_archived;
-use hookgate_api::{Json, JsonResult, OperatorState, Page, Parameter, Parameters};
 
 pub(super) const PARAMETERS: &[Parameter] = &[Parameter::text(
     "handler",

@@ -103,6 +103,7 @@ impl Filter {
         if let (None, Some(handler)) = (&prefilter.sources, &self.handler) {
             prefilter.sources = lookup::sources_of_handler(conn, handler).await?;
         }
+
         Ok(prefilter)
     }
 }

@@ -26,6 +26,7 @@ pub(super) async fn explain(
     if jobs.is_empty() {
         return Ok(());
     }
+
     let query = "\
          select h.name, coalesce(p.routing, u.routing) -> 'when', d.erased_at is not null
            from hookgate.deliveries d
@@ -62,5 +63,6 @@ pub(super) async fn explain(
             Some(misses) => misses.iter().map(ToString::to_string).collect(),
         };
     }
+
     Ok(())
 }

@@ -105,6 +105,7 @@ pub(super) async fn jobs(
     for one in &mut jobs {
         super::open_error(&mut *conn, keys, delivery, &mut one.error).await;
     }
+
     Ok(jobs)
 }
 

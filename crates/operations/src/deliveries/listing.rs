@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use hookgate_api::{ApiError, Operator, Page, Parameters, cursor};
 use hookgate_receive::routing::stored_keys;
 use hookgate_store::sql::ordering::ordering_keys;
 use hookgate_store::sql::requests::tenants;
@@ -21,7 +22,6 @@ use super::api::{DeliveryCount, DeliveryPage, DeliverySummary};
 use super::contents::BodyCondition;
 use super::{Filter, jobs_sql, sql};
 use crate::filter::{self, DeliveryFilter};
-use hookgate_api::{ApiError, Operator, Page, Parameters, cursor};
 
 /// How many deliveries a filtered search examines for one page.
 const MAX_SCANNED_DELIVERIES: i64 = 5_000;

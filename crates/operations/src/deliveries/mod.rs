@@ -17,7 +17,14 @@ pub(crate) mod sql;
 mod timeline;
 mod visible;
 
+use hookgate_api::{ApiError, Caller, Operator, Parameters, Segment, cursor, masking};
+use hookgate_base::headers;
 use hookgate_providers::{Provider, Request};
+use hookgate_store::envelope::Envelope;
+use hookgate_store::hashes::receipt_key;
+use hookgate_store::sql::admin::replays;
+use hookgate_store::sql::requests::deliveries;
+use hookgate_store::sql::search::scan;
 use serde_json::{Value, json};
 use sqlx::PgConnection;
 use uuid::Uuid;
@@ -26,13 +33,6 @@ use crate::approval;
 use api::{Body, Delivery};
 pub(crate) use error_text::open_error;
 pub(super) use filter::Filter;
-use hookgate_api::{ApiError, Caller, Operator, Parameters, Segment, cursor, masking};
-use hookgate_base::headers;
-use hookgate_store::envelope::Envelope;
-use hookgate_store::hashes::receipt_key;
-use hookgate_store::sql::admin::replays;
-use hookgate_store::sql::requests::deliveries;
-use hookgate_store::sql::search::scan;
 pub use listing::newest;
 pub(super) use listing::{ByDelivery, JobRef, ids};
 pub(super) use selection::Matches;
@@ -100,6 +100,7 @@ async fn read(operator: &Operator, caller: &Caller, id: Uuid) -> Result<Delivery
     };
     let envelope = Envelope::from_stored(&stored);
     let mut jobs = jobs_sql::jobs(&mut tx, &operator.data_keys, id, MAX_DETAIL_ROWS).await?;
+
     // A condition is the operator's, and may name other tenants.
     if caller.tenant.is_none() {
         filtered::explain(
@@ -110,6 +111,7 @@ async fn read(operator: &Operator, caller: &Caller, id: Uuid) -> Result<Delivery
         )
         .await?;
     }
+
     let delivery = Delivery {
         summary,
         method,

@@ -1,5 +1,9 @@
 //! `/deliveries`: searches deliveries, shows one in full, returns its body.
 
+use hookgate_api::{
+    AFTER, ApiError, BEFORE, CURSOR, Caller, Json, JsonResult, LIMIT, OperatorState, Page,
+    Parameter, Parameters, Routes, SOURCE, TENANT, cursor,
+};
 use hookgate_store::sql::requests::deliveries;
 use uuid::Uuid;
 
@@ -14,10 +18,6 @@ use super::{
 };
 use crate::archive::or_archived;
 use crate::filter::{DeliveryFilter, EQUALS, ERROR, EVENT, KEY, POINTER, STATUS};
-use hookgate_api::{
-    AFTER, ApiError, BEFORE, CURSOR, Caller, Json, JsonResult, LIMIT, OperatorState, Page,
-    Parameter, Parameters, Routes, SOURCE, TENANT, cursor,
-};
 
 #[rustfmt::skip]
 pub fn table(routes: Routes) -> Routes {

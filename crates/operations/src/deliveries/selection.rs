@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::time::Instant;
 
+use hookgate_api::ApiError;
 use hookgate_base::sealing::DataKeys;
 use hookgate_store::hashes::{receipt_key, storable_key};
 use hookgate_store::sql::search::like;
@@ -19,7 +20,6 @@ use super::contents::{self, BodyCondition};
 use super::open_error;
 use super::sql::{self, Candidate};
 use crate::filter::{DeliveryFilter, stored_key};
-use hookgate_api::ApiError;
 
 /// The most deliveries whose errors or bodies are read at once.
 const MAX_BATCH_SIZE: usize = 200;
@@ -52,6 +52,7 @@ impl Filter {
                 "bodies needs the text to look for: add search",
             ));
         }
+
         Ok(Self {
             source: requested.source.clone(),
             tenant: requested.tenant.clone(),

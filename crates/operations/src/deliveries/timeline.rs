@@ -96,6 +96,7 @@ pub(super) fn build(
             what: ended,
         });
     }
+
     for DecisionRow {
         handler,
         event,
@@ -127,6 +128,7 @@ pub(super) fn build(
             },
         }));
     }
+
     moments.extend(answers.iter().map(|answer| Moment {
         at: answer.answered_at,
         what: Occurrence::Answered {

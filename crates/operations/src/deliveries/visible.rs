@@ -4,14 +4,14 @@
 use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
+use hookgate_api::openapi::{DescribeRequest, Description};
+use hookgate_api::{ApiError, Caller, Operator, Path};
 use hookgate_receive::routing::stored_keys;
 use hookgate_store::sql::requests::tenants;
 use http::request::Parts;
 use uuid::Uuid;
 
 use super::{DeliveryId, NO_DELIVERY};
-use hookgate_api::openapi::{DescribeRequest, Description};
-use hookgate_api::{ApiError, Caller, Operator, Path};
 
 /// The delivery's id in the path of a route that is open to tenants. For a confined caller, every id but those of their
 /// deliveries in Postgres is unknown, so the archive is never searched for them.

@@ -1,6 +1,7 @@
 //! The requests and responses of `/handlers` and `/workers`.
 
 use chrono::{DateTime, Utc};
+use hookgate_api::RequestBody;
 use hookgate_base::states;
 use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
@@ -10,7 +11,6 @@ use sqlx::types::Json;
 use uuid::Uuid;
 
 use crate::lanes::api::Ordering;
-use hookgate_api::RequestBody;
 
 states! {
     /// What runs the jobs of a handler.

@@ -5,7 +5,9 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
+use hookgate_api::ApiError;
 use hookgate_base::sealing::DataKeys;
+use hookgate_config_history::missed;
 use hookgate_receive::routing::stored_keys;
 use hookgate_store::database::{begin, single};
 use hookgate_store::sql::JobKey;
@@ -29,8 +31,6 @@ use uuid::Uuid;
 use super::api::Handover;
 use crate::replay::{facts, job, wants};
 use crate::{MAX_BATCHES_PER_CALL, must_exist};
-use hookgate_api::ApiError;
-use hookgate_config_history::missed;
 
 /// Jobs per transaction. The batch is smaller than for other commands, because moving a job also locks its delivery and
 /// inserts a new job.

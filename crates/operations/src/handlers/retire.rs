@@ -1,5 +1,6 @@
 //! Retires a handler: it gets no more events, and its queued jobs are cancelled.
 
+use hookgate_api::ApiError;
 use hookgate_store::database::{begin, single};
 use hookgate_store::sql::admin::audit::audit;
 use hookgate_store::sql::admin::cancel::{JobSelection, count};
@@ -13,7 +14,6 @@ use super::api::Retirement;
 use crate::jobs::api::CancelResult;
 use crate::jobs::{Cancellation, cancel_in_batches};
 use crate::must_exist;
-use hookgate_api::ApiError;
 
 /// Retires a handler, then cancels its queued jobs. Transaction: the retirement, the registry's new generation number
 /// and the audit record commit together. Each batch of jobs is then cancelled in its own transaction.
@@ -45,6 +45,7 @@ pub(crate) async fn retire(
             handler.escape_debug()
         )));
     }
+
     let changed = registry::retire(&mut tx, handler).await?;
     if changed {
         registry::increment_generation(&mut tx).await?;
@@ -52,6 +53,7 @@ pub(crate) async fn retire(
         audit(&mut tx, actor, "handler.retire", handler, &detail).await?;
     }
     tx.commit().await?;
+
     let CancelResult {
         cancelled,
         running,

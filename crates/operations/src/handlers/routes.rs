@@ -1,13 +1,14 @@
 //! `/handlers` and `/workers`. The lists are not paginated, because the configuration limits their size.
 
+use hookgate_api::confirmation::confirm_jobs;
+use hookgate_api::{Body, Caller, Json, JsonResult, OperatorState, Page, Path, Role, Routes};
+
 use super::api::{
     CatchUpRequest, CaughtUp, DeclaredHandler, Handler, Handover, RedriveRequest, RetireRequest,
     Retirement, Worker,
 };
 use super::sql;
 use crate::jobs::{JobFilter, count_cancellable};
-use hookgate_api::confirmation::confirm_jobs;
-use hookgate_api::{Body, Caller, Json, JsonResult, OperatorState, Page, Path, Role, Routes};
 
 #[rustfmt::skip]
 pub fn table(routes: Routes) -> Routes {

@@ -1,11 +1,10 @@
 //! The requests and responses of `/intake/…`.
 
+use hookgate_api::RequestBody;
 use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
-
-use hookgate_api::RequestBody;
 
 /// An object that the S3 intake log set aside because its requests could not be recorded.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]

@@ -7,12 +7,6 @@ pub mod routes;
 
 use std::time::{Duration, Instant};
 
-use serde_json::json;
-use sqlx::PgConnection;
-use uuid::Uuid;
-
-use crate::legal_hold;
-use api::{LeftObject, SetAsideResult, SetAsideSelection};
 use hookgate_api::{ApiError, Operator};
 use hookgate_receive::intake::bucket::name::Reason;
 use hookgate_receive::intake::bucket::{Content, Inspector, SetAside};
@@ -21,6 +15,12 @@ use hookgate_store::registry::{self, RoutingTable};
 use hookgate_store::sql::admin::audit::audit;
 use hookgate_store::sql::retention::scope::Scope;
 use hookgate_store::sql::retention::{partitions, set_aside};
+use serde_json::json;
+use sqlx::PgConnection;
+use uuid::Uuid;
+
+use crate::legal_hold;
+use api::{LeftObject, SetAsideResult, SetAsideSelection};
 
 /// How long one call goes on with further objects.
 const TIME_LIMIT_PER_CALL: Duration = Duration::from_secs(10);
@@ -53,6 +53,7 @@ async fn act(
             "objects: name at least one, or else set all",
         ));
     }
+
     let inspector = inspector(operator)?;
     let mut objects = inspector.survey().await?.aside;
     if let Some(unknown) = asked
@@ -65,6 +66,7 @@ async fn act(
             unknown.escape_debug()
         )));
     }
+
     objects.retain(|object| asked.all || asked.objects.contains(&object.place));
     let table = registry::load(&operator.pool).await?;
     let mut result = SetAsideResult::default();
@@ -87,6 +89,7 @@ async fn act(
             }),
         }
     }
+
     Ok(result)
 }
 
@@ -149,6 +152,7 @@ async fn discard(
     if is_held {
         return Ok(Some("a legal hold may cover its requests".to_owned()));
     }
+
     audit(
         &mut tx,
         actor,
@@ -159,6 +163,7 @@ async fn discard(
     .await?;
     inspector.delete(object).await?;
     tx.commit().await?;
+
     Ok(None)
 }
 

@@ -1,6 +1,11 @@
 //! `/intake`: shows the intake log's backlog, and lists, retries and discards what the bucket log has set aside.
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use hookgate_api::{
+    ApiError, Body, CURSOR, Caller, Json, JsonResult, LIMIT, OperatorState, Page, Parameters, Role,
+    Routes,
+};
+use hookgate_health::readiness::TIME_LIMIT;
 use hookgate_receive::intake::Report;
 use hookgate_receive::intake::bucket::name::Reason;
 use hookgate_receive::intake::bucket::{Content, Inspector, SetAside};
@@ -10,11 +15,6 @@ use hookgate_store::sql::system::session;
 
 use super::api::{SetAsideObject, SetAsideRequest, SetAsideResult, SetAsideSelection};
 use super::{Action, act, inspector};
-use hookgate_api::{
-    ApiError, Body, CURSOR, Caller, Json, JsonResult, LIMIT, OperatorState, Page, Parameters, Role,
-    Routes,
-};
-use hookgate_health::readiness::TIME_LIMIT;
 
 #[rustfmt::skip]
 pub fn table(routes: Routes) -> Routes {

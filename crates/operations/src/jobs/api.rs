@@ -1,5 +1,6 @@
 //! The requests and responses of `/jobs` and `/dead`.
 
+use hookgate_api::RequestBody;
 use hookgate_base::states;
 use hookgate_store::sql::JobKey;
 use hookgate_store::sql::search::Stamp;
@@ -9,7 +10,6 @@ use sqlx::FromRow;
 use uuid::Uuid;
 
 use crate::filter::DeliveryFilter;
-use hookgate_api::RequestBody;
 
 states! {
     /// The state of an unfinished job.

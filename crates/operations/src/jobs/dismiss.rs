@@ -5,6 +5,7 @@
 
 use std::time::Instant;
 
+use hookgate_api::{ApiError, Operator, Page, bound, cursor};
 use hookgate_store::database::begin;
 use hookgate_store::sql::JobKey;
 use hookgate_store::sql::admin::audit::audit;
@@ -19,7 +20,6 @@ use crate::deliveries::api::DeliveryState;
 use crate::deliveries::{self, ByDelivery, Filter, Range};
 use crate::filter::{COUNT_TIMEOUT, DeliveryFilter};
 use crate::must_exist;
-use hookgate_api::{ApiError, Operator, Page, bound, cursor};
 
 const MAX_JOBS_PER_TRANSACTION: usize = 1_000;
 

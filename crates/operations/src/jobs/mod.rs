@@ -7,6 +7,7 @@ mod sql;
 
 use std::collections::BTreeSet;
 
+use hookgate_api::ApiError;
 use hookgate_store::database::{begin, single};
 use hookgate_store::sql::JobKey;
 use hookgate_store::sql::admin::audit::audit;
@@ -23,7 +24,6 @@ use uuid::Uuid;
 
 use crate::{MAX_BATCHES_PER_CALL, MAX_JOBS_PER_BATCH, must_exist};
 use api::{CancelListRequest, CancelResult, MAX_TAIL_JOBS, NamedJob};
-use hookgate_api::ApiError;
 
 /// Selects the jobs to cancel: those of a delivery, or all queued jobs of a handler, a source, a tenant, or a
 /// combination of these.

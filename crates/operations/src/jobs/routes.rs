@@ -1,5 +1,10 @@
 //! `/jobs`: lists and cancels unfinished jobs of all handlers. `/dead`: lists and dismisses dead jobs.
 
+use hookgate_api::confirmation::{confirm_jobs, reason};
+use hookgate_api::{
+    AFTER, ApiError, BEFORE, Body, CURSOR, Caller, HANDLER, Json, JsonResult, LIMIT, OperatorState,
+    Page, Parameter, Parameters, Role, Routes, SOURCE, TENANT, cursor,
+};
 use hookgate_config::check_tenant;
 use hookgate_store::hashes::storable_key;
 use hookgate_store::sql::JobKey;
@@ -16,11 +21,6 @@ use crate::deliveries::JobRef;
 use crate::deliveries::api::DeliveryState;
 use crate::deliveries::{ByDelivery, delivery_id, must_exist};
 use crate::filter::{DeliveryFilter, EQUALS, ERROR, EVENT, KEY, POINTER, STATUS};
-use hookgate_api::confirmation::{confirm_jobs, reason};
-use hookgate_api::{
-    AFTER, ApiError, BEFORE, Body, CURSOR, Caller, HANDLER, Json, JsonResult, LIMIT, OperatorState,
-    Page, Parameter, Parameters, Role, Routes, SOURCE, TENANT, cursor,
-};
 
 #[rustfmt::skip]
 pub fn table(routes: Routes) -> Routes {
@@ -68,6 +68,7 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
         .map(cursor::decode_job)
         .transpose()?
         .unwrap_or(LAST);
+
     let mut tx = operator.read().await?;
     let filter = filter(&mut tx, &parameters).await?;
     // A filtered search scans at most `MAX_SCANNED_JOBS` rows. If the page is not full, the next page starts where the scan
@@ -259,6 +260,7 @@ fn job_filter(request: &CancelRequest) -> Result<JobFilter, ApiError> {
     if let Some(tenant) = &request.tenant {
         check_tenant(tenant).map_err(|why| ApiError::Invalid(format!("tenant: {why}")))?;
     }
+
     Ok(JobFilter {
         delivery,
         event: request.event,

@@ -1,13 +1,12 @@
 //! The requests and responses of `/lanes`.
 
+use hookgate_api::RequestBody;
 use hookgate_base::states;
 use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sqlx::FromRow;
 use uuid::Uuid;
-
-use hookgate_api::RequestBody;
 
 states! {
     /// A lane's state. `blocked` is computed: the lane is ready, but its first job failed and waits for a retry.

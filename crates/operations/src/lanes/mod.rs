@@ -160,6 +160,7 @@ pub async fn act(
     )
     .await?;
     tx.commit().await?;
+
     Ok(left)
 }
 
@@ -224,6 +225,7 @@ async fn carry_out(
             return Ok(lane_actions::mark_dead(tx, lane, None, "cancelled by an operator").await?);
         }
     }
+
     Ok(0)
 }
 

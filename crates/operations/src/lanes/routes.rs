@@ -1,6 +1,12 @@
 //! `/lanes`: shows lanes and what blocks them, and lets an operator pause, resume, skip or cancel. A lane holds the
 //! jobs of one subscription with one ordering key, in order.
 
+use hookgate_api::confirmation::confirm_jobs;
+use hookgate_api::{
+    ActionPath, ApiError, Body, CURSOR, Caller, HANDLER, Json, JsonResult, LIMIT, Operator,
+    OperatorState, Page, Parameter, Parameters, Path, Role, Routes, SOURCE, Segment, TENANT,
+    cursor,
+};
 use hookgate_store::hashes::storable_key;
 use hookgate_store::sql::LaneKey;
 use serde_json::{Value, json};
@@ -8,12 +14,6 @@ use serde_json::{Value, json};
 use super::api::{Lane, LaneChange, LaneRequest};
 use super::sql::{self, Filter, STATES};
 use super::{LaneAction, LaneError};
-use hookgate_api::confirmation::confirm_jobs;
-use hookgate_api::{
-    ActionPath, ApiError, Body, CURSOR, Caller, HANDLER, Json, JsonResult, LIMIT, Operator,
-    OperatorState, Page, Parameter, Parameters, Path, Role, Routes, SOURCE, Segment, TENANT,
-    cursor,
-};
 
 #[rustfmt::skip]
 pub fn table(routes: Routes) -> Routes {
@@ -63,6 +63,7 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
         .map(cursor::decode_lane)
         .transpose()?;
     let after = after.as_ref().map_or(&[][..], |lane| &lane[..]);
+
     let mut tx = operator.read().await?;
     let items = sql::list(
         &mut tx,
@@ -79,6 +80,7 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
             .await?
             .map(|lane| cursor::encode_lane(&lane));
     }
+
     Ok(Json(page))
 }
 

@@ -165,6 +165,7 @@ pub(crate) async fn list(
     for row in &rows {
         lanes.push(decode(conn, keys, row).await?);
     }
+
     Ok(lanes)
 }
 

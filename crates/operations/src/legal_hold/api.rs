@@ -1,5 +1,6 @@
 //! The requests and responses of `/legal-holds`.
 
+use hookgate_api::RequestBody;
 use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -7,7 +8,6 @@ use serde_json::Value;
 use sqlx::FromRow;
 
 use crate::filter::DeliveryFilter;
-use hookgate_api::RequestBody;
 
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]

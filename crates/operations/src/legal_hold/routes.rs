@@ -2,6 +2,12 @@
 
 use std::time::Duration;
 
+use hookgate_api::confirmation::reason;
+use hookgate_api::openapi::Created;
+use hookgate_api::{
+    ApiError, Body, CURSOR, Caller, Json, JsonResult, LIMIT, Number, OperatorState, Path, Role,
+    Routes,
+};
 use serde_json::json;
 use uuid::Uuid;
 
@@ -9,12 +15,6 @@ use super::api::{LegalHold, LegalHoldRequest, NewLegalHold};
 use super::sql;
 use crate::numbered::{self, Numbered};
 use crate::{archive, erasure};
-use hookgate_api::confirmation::reason;
-use hookgate_api::openapi::Created;
-use hookgate_api::{
-    ApiError, Body, CURSOR, Caller, Json, JsonResult, LIMIT, Number, OperatorState, Path, Role,
-    Routes,
-};
 
 #[rustfmt::skip]
 pub fn table(routes: Routes) -> Routes {
@@ -37,6 +37,7 @@ async fn add(
             "reason: say why these deliveries must be kept, such as \"case 12\"",
         ));
     };
+
     let mut tx = operator.read().await?;
     let scope = request.filter.scope(&mut tx, Uuid::max()).await?;
     let absent = sql::absent(&mut tx, request.filter.ids.as_deref().unwrap_or_default()).await?;
@@ -51,6 +52,7 @@ async fn add(
             "filter.ids: there is no delivery {missing}"
         )));
     }
+
     drop(tx);
     let hold = super::add(
         &operator.pool,
@@ -60,6 +62,7 @@ async fn add(
         &caller.name,
     )
     .await?;
+
     // The hold is active, so a failure to count must not fail the request.
     let counted = erasure::plan(&operator, &scope, false, COUNT_TIMEOUT)
         .await

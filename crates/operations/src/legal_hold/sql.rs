@@ -1,5 +1,6 @@
 //! Queries for the table `legal_holds`. An operator creates a legal hold to protect deliveries from expiry and erasure.
 
+use hookgate_api::ApiError;
 use hookgate_store::sql::retention::scope::Scope;
 use hookgate_store::sql::sql;
 use serde_json::Value;
@@ -8,7 +9,6 @@ use uuid::Uuid;
 
 use super::api::LegalHold;
 use crate::numbered::Numbered;
-use hookgate_api::ApiError;
 
 const COLUMNS: &str = "id, made_at, made_by, reason, filter, released_at, released_by,
     array(select s.name from hookgate.sources s

@@ -1,10 +1,9 @@
 //! The requests and responses of `/pause` and `/resume`.
 
+use hookgate_api::RequestBody;
 use hookgate_store::sql::queue::pauses::PauseRow;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use hookgate_api::RequestBody;
 
 /// The scope to pause or resume. An empty body is refused, so that nobody pauses everything by accident.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]

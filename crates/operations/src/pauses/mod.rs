@@ -8,6 +8,7 @@
 pub mod api;
 pub mod routes;
 
+use hookgate_api::ApiError;
 use hookgate_store::database::begin;
 use hookgate_store::sql::admin::audit::audit;
 use hookgate_store::sql::config::endpoints;
@@ -19,7 +20,6 @@ use sqlx::PgPool;
 
 use crate::must_exist;
 use api::PauseChange;
-use hookgate_api::ApiError;
 
 /// Pauses a scope. Transaction: the pause, the updated subscriptions and the audit record commit together.
 pub async fn pause(
@@ -55,10 +55,12 @@ async fn set_paused(
         // An endpoint that is made meanwhile either sees this pause, or is seen by it.
         endpoints::lock(&mut tx).await?;
     }
+
     pauses::increment_counter(&mut tx).await?;
     if let Scope::Subscription { source, handler } = scope {
         pauses::subscribe(&mut tx, source, handler).await?;
     }
+
     crate::filter::refuse_renamed(&mut tx, scope.tenant()).await?;
     must_exist(&mut tx, scope.handler(), scope.source()).await?;
     if let Some(tenant) = scope.tenant().filter(|_| pausing.is_some())
@@ -68,6 +70,7 @@ async fn set_paused(
             "no endpoint or source has this tenant; names are compared exactly",
         ));
     }
+
     let (changed, action) = match pausing {
         Some(reason) => (pauses::set(&mut tx, scope, actor, reason).await?, "pause"),
         None => (pauses::lift(&mut tx, scope).await?, "resume"),
@@ -92,6 +95,7 @@ async fn set_paused(
         audit(&mut tx, actor, action, &object, &detail).await?;
     }
     tx.commit().await?;
+
     Ok(PauseChange {
         changed,
         pauses,

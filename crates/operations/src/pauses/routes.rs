@@ -1,11 +1,11 @@
 //! `/pauses`, `/pause` and `/resume`: list, start and end pauses. A pause stops handlers from running, but webhooks are
 //! still received. `crate::features` applies the change and writes the audit entry.
 
+use hookgate_api::confirmation::reason;
+use hookgate_api::{ApiError, Body, Caller, Json, JsonResult, OperatorState, Page, Role, Routes};
 use hookgate_store::sql::queue::pauses::{self, PauseRow, Scope};
 
 use super::api::{PauseChange, PauseRequest};
-use hookgate_api::confirmation::reason;
-use hookgate_api::{ApiError, Body, Caller, Json, JsonResult, OperatorState, Page, Role, Routes};
 
 #[rustfmt::skip]
 pub fn table(routes: Routes) -> Routes {
@@ -55,6 +55,7 @@ fn scope(request: &PauseRequest) -> Result<Scope<'_>, ApiError> {
         }
         return Ok(Scope::Tenant(tenant));
     }
+
     match (
         request.all,
         request.source.as_deref(),

@@ -9,6 +9,11 @@ use std::time::Duration;
 use axum::extract::FromRequestParts;
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use hookgate_api::openapi::DescribeRequest;
+use hookgate_api::{
+    ApiError, Body, Json, JsonResult, Operator, OperatorState, Path, RequestBody, Role, Routes,
+    masking,
+};
 use hookgate_base::handler_protocol::{self, FailedPart, FailureReport, Stated};
 use hookgate_config::parse_duration;
 use hookgate_deliver::handler::{Draft, Pulled, pull};
@@ -26,11 +31,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use uuid::Uuid;
 
-use hookgate_api::openapi::DescribeRequest;
-use hookgate_api::{
-    ApiError, Body, Json, JsonResult, Operator, OperatorState, Path, RequestBody, Role, Routes,
-    masking,
-};
 use reported_text::ReportedText;
 
 #[rustfmt::skip]

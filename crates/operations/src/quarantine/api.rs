@@ -1,5 +1,7 @@
 //! The requests and responses of `/refusals`.
 
+use hookgate_api::RequestBody;
+use hookgate_api::masking::HeaderLine;
 use hookgate_base::states;
 use hookgate_config::explain::Diagnosis;
 use hookgate_receive::rejected::log::{Count, Refusal};
@@ -11,8 +13,6 @@ use sqlx::FromRow;
 use uuid::Uuid;
 
 use crate::deliveries::api::Body;
-use hookgate_api::RequestBody;
-use hookgate_api::masking::HeaderLine;
 
 /// The requests that this process rejected recently. The list is kept in memory.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]

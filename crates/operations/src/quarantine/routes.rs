@@ -1,6 +1,12 @@
 //! `/refusals`: lists refused requests, explains why they were refused, and releases them from the quarantine.
 //! `receive/rejected/release.rs` verifies and records them.
 
+use hookgate_api::confirmation::{MAX_UNCONFIRMED_ITEMS, is_confirmed};
+use hookgate_api::{
+    AFTER, ApiError, BEFORE, Body, CURSOR, Caller, Json, JsonResult, LIMIT, Operator,
+    OperatorState, Page, Parameter, Parameters, Path, Role, Routes, SOURCE, Segment, TENANT, bound,
+    cursor, masking,
+};
 use hookgate_base::headers;
 use hookgate_config::explain::RequestOutcome;
 use hookgate_providers::Request;
@@ -17,12 +23,6 @@ use super::api::{
 };
 use super::{search, sql};
 use crate::deliveries::{self, Range};
-use hookgate_api::confirmation::{MAX_UNCONFIRMED_ITEMS, is_confirmed};
-use hookgate_api::{
-    AFTER, ApiError, BEFORE, Body, CURSOR, Caller, Json, JsonResult, LIMIT, Operator,
-    OperatorState, Page, Parameter, Parameters, Path, Role, Routes, SOURCE, Segment, TENANT, bound,
-    cursor, masking,
-};
 
 #[rustfmt::skip]
 pub fn table(routes: Routes) -> Routes {
@@ -130,6 +130,7 @@ async fn show(
         ids: Some(vec![id]),
         ..RefusalFilter::default()
     };
+
     let mut tx = operator.read().await?;
     let refusal = match sql::count(
         &mut tx,
@@ -257,6 +258,7 @@ async fn release(
                 .to_owned(),
         ));
     }
+
     let mut tx = operator.read().await?;
     if let Some(source) = &filter.source
         && !registry::known(&mut tx, "", source).await?.1
@@ -274,6 +276,7 @@ async fn release(
             )));
         }
     }
+
     let mut ids = sql::oldest(&mut tx, range, &filter, MAX_RELEASES_PER_CALL as i64 + 1).await?;
     drop(tx);
     if let Some(missing) = filter
@@ -287,6 +290,7 @@ async fn release(
              was replaced by newer ones"
         )));
     }
+
     let more = ids.len() > MAX_RELEASES_PER_CALL;
     ids.truncate(MAX_RELEASES_PER_CALL);
     if ids.is_empty() {
@@ -297,6 +301,7 @@ async fn release(
             next: None,
         }));
     }
+
     let detail = json!({"filter": filter, "requests": ids.len()});
     let Operator {
         receiving,

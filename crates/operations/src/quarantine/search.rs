@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use hookgate_api::{ApiError, Operator, Page, cursor, masking};
 use hookgate_base::headers;
 use hookgate_providers::Provider;
 use hookgate_store::sql::requests::refusals::{self as store, StoredRefusal};
@@ -9,7 +10,6 @@ use hookgate_store::sql::requests::refusals::{self as store, StoredRefusal};
 use super::api::{RefusalFilter, RefusalSummary};
 use super::sql;
 use crate::deliveries::Range;
-use hookgate_api::{ApiError, Operator, Page, cursor, masking};
 
 /// The most requests that one page examines.
 const MAX_SCANNED_REQUESTS: i64 = 1_000;
@@ -69,6 +69,7 @@ pub(super) async fn page(
             });
         }
     }
+
     Ok(Page { items, next: None })
 }
 

@@ -1,9 +1,8 @@
 //! The request and the response of a replay.
 
+use hookgate_api::RequestBody;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use hookgate_api::RequestBody;
 
 /// The options of a replay. With `{}` or an empty body, the replay runs the handlers that have not succeeded yet.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]

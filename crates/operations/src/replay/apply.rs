@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use hookgate_base::states;
+use hookgate_config_history::missed;
 use hookgate_store::sql::admin::replays::{self, Queued, WorkState};
 use hookgate_store::sql::queue::dead::{self, Requester};
 use hookgate_store::sql::queue::waiting::Delays;
@@ -15,7 +16,6 @@ use uuid::Uuid;
 
 use super::api::{Only, ReplayRequest, Replayed};
 use super::{Bulk, DONE, Part, QUEUED};
-use hookgate_config_history::missed;
 
 /// The reason shown when a replay skips a held job. Whoever replays a delivery was not shown why the job is held.
 const HELD: &str = "held for review; approve or reject it, see `hookgate held list`";

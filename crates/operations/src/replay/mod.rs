@@ -21,13 +21,6 @@ pub mod routes;
 use std::collections::{HashMap, HashSet};
 
 use chrono::{DateTime, Utc};
-use serde_json::json;
-use sqlx::{PgConnection, PgPool};
-use uuid::Uuid;
-
-use crate::deliveries::Matches;
-use api::{Only, ReplayRequest, Replayed};
-pub(super) use apply::{PartState, runs_job, states_to_run};
 use hookgate_base::condition::Pattern;
 use hookgate_base::sealing::DataKeys;
 use hookgate_receive::routing::stored_keys;
@@ -44,6 +37,13 @@ use hookgate_store::sql::requests::deliveries::{self, Locked, Stored};
 use hookgate_store::sql::requests::request_events;
 use hookgate_store::sql::system::session;
 use hookgate_telemetry as telemetry;
+use serde_json::json;
+use sqlx::{PgConnection, PgPool};
+use uuid::Uuid;
+
+use crate::deliveries::Matches;
+use api::{Only, ReplayRequest, Replayed};
+pub(super) use apply::{PartState, runs_job, states_to_run};
 
 /// Why a delivery could not be replayed.
 #[derive(Debug, thiserror::Error)]

@@ -1,11 +1,12 @@
 //! `POST /deliveries/{id}/replay`: runs one delivery's handlers again.
 
+use hookgate_api::openapi::Accepted;
+use hookgate_api::{ApiError, Body, Caller, OperatorState, Role, Routes};
+
 use super::ReplayError;
 use super::api::{ReplayRequest, Replayed};
 use crate::archive::or_archived;
 use crate::deliveries::{NO_DELIVERY, VisibleDelivery};
-use hookgate_api::openapi::Accepted;
-use hookgate_api::{ApiError, Body, Caller, OperatorState, Role, Routes};
 
 pub fn table(routes: Routes) -> Routes {
     routes.post_for_tenants(
@@ -31,6 +32,7 @@ async fn post_replay(
     if caller.tenant.is_some() && !request.discard_steps.is_empty() {
         return Err(ApiError::Confined("It can't replay with `discard_steps`."));
     }
+
     let request = ReplayRequest {
         leaves_uncertain: caller.tenant.is_some(),
         ..request

@@ -1,13 +1,13 @@
 //! `/runs/{task}`: lists the calls that services and agents made for one task. A caller names its task in the header
 //! `Hookgate-Task`.
 
+use hookgate_api::{
+    CURSOR, Json, JsonResult, LIMIT, OperatorState, Page, Parameters, Path, Routes, cursor,
+};
 use uuid::Uuid;
 
 use super::api::Call;
 use super::sql;
-use hookgate_api::{
-    CURSOR, Json, JsonResult, LIMIT, OperatorState, Page, Parameters, Path, Routes, cursor,
-};
 
 pub fn table(routes: Routes) -> Routes {
     routes

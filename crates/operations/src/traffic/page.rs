@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use hookgate_api::cursor;
 use hookgate_store::sql::search::hours::{self, Hour};
 use hookgate_store::sql::search::lookup::{self, Prefilter};
 use hookgate_store::sql::search::scan::{Order, Range};
@@ -13,7 +14,6 @@ use uuid::Uuid;
 
 use super::api::{Handled, Received, Traffic};
 use super::sums::{self, CountScope};
-use hookgate_api::cursor;
 
 /// The most deliveries that are counted one by one, between two hours with sums.
 const MAX_SCANNED_DELIVERIES: i64 = 10_000;

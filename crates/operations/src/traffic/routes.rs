@@ -3,6 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use hookgate_api::{
+    AFTER, ApiError, BEFORE, CURSOR, Json, JsonResult, OperatorState, Page, Parameter, Parameters,
+    Routes, TENANT,
+};
 use hookgate_config::parse_duration;
 use hookgate_store::sql::retention::partitions::stamped_at;
 use hookgate_store::sql::search::Stamp;
@@ -12,10 +16,6 @@ use super::page::{self, TrafficQuery};
 use super::sql;
 use crate::deliveries::Range;
 use crate::deliveries::api::JobState;
-use hookgate_api::{
-    AFTER, ApiError, BEFORE, CURSOR, Json, JsonResult, OperatorState, Page, Parameter, Parameters,
-    Routes, TENANT,
-};
 
 #[rustfmt::skip]
 pub fn table(routes: Routes) -> Routes {

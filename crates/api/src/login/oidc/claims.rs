@@ -49,6 +49,7 @@ pub(super) fn person(
             person.name, settings.groups_claim
         )));
     }
+
     Ok(person)
 }
 

@@ -224,6 +224,7 @@ impl Oidc {
         if now >= end.min(start + self.settings().session.as_secs() as i64) {
             return None;
         }
+
         // No token's name has a space.
         let login = Login {
             id: Sha256::digest(&csrf).into(),

@@ -122,6 +122,7 @@ impl Provider {
                 "the provider calls itself {named}, and `operator.oidc.issuer` must be exactly that"
             )));
         }
+
         // A provider elsewhere must not direct requests to this machine's unencrypted ports.
         let is_usable = |to: &Url| {
             OidcSettings::is_protected(to) && (to.scheme() == "https" || url.scheme() == "http")
@@ -182,6 +183,7 @@ impl Provider {
             }
             (None, _) => form.push(("client_id", id)),
         }
+
         let form = form
             .iter()
             .map(|(name, value)| format!("{name}={}", encoded(value)))
@@ -232,11 +234,13 @@ impl Provider {
                 HeaderValue::from_static("application/x-www-form-urlencoded"),
             );
         }
+
         let mut echoes = Echoes::default();
         echoes.add_sensitive(&headers);
         if let Some(secret) = &self.settings.client_secret {
             echoes.add(secret.expose());
         }
+
         let method = if form.is_some() {
             Method::POST
         } else {

@@ -7,14 +7,14 @@ use std::path::PathBuf;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use futures_util::stream::{self, StreamExt as _};
+use hookgate_api::Page;
 use hookgate_base::counted;
+use hookgate_operations::deliveries::api::{Body, Delivery, DeliverySummary};
 use serde_json::json;
 use uuid::Uuid;
 
 use crate::commands::filter::Filters;
 use crate::{Client, Exit, Failure, archived_days, print_stderr};
-use hookgate_api::Page;
-use hookgate_operations::deliveries::api::{Body, Delivery, DeliverySummary};
 
 /// How many deliveries are read at once.
 const CONCURRENT_REQUESTS: usize = 4;
@@ -55,6 +55,7 @@ pub(super) async fn run(client: &Client, args: &Export) -> Result<Exit, Failure>
     if let Some(separator) = separator {
         writeln!(out, "{}", spreadsheet::header(separator)).map_err(unwritten)?;
     }
+
     // Build the filters once, because `--since` is relative to the current time. If they were rebuilt for each page,
     // the start of the time range would move forward, and the export would miss the oldest deliveries.
     let filters = args.filters.filter().query();
@@ -69,6 +70,7 @@ pub(super) async fn run(client: &Client, args: &Export) -> Result<Exit, Failure>
             Err(_) => format!("The export failed, so {} is incomplete.", file.display()),
         });
     }
+
     written?;
     archived_days::mention(client, &filters).await;
     Ok(Exit::Done)
@@ -103,6 +105,7 @@ async fn write_records(
             break;
         }
     }
+
     out.flush().map_err(unwritten)?;
     Ok(count)
 }

@@ -7,6 +7,11 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use hookgate_admin::sources::api::secret_name;
+use hookgate_operations::deliveries::api::{
+    Attempt, Delivery, DeliveryState, DeliverySummary, Job, JobState, LaneStop, Moment, Occurrence,
+};
+use hookgate_operations::filter::DeliveryFilter;
 use hookgate_store::sql::search::Stamp;
 use serde_json::json;
 
@@ -17,11 +22,6 @@ use crate::{
     refuse_unknown_source,
 };
 use export::Export;
-use hookgate_admin::sources::api::secret_name;
-use hookgate_operations::deliveries::api::{
-    Attempt, Delivery, DeliveryState, DeliverySummary, Job, JobState, LaneStop, Moment, Occurrence,
-};
-use hookgate_operations::filter::DeliveryFilter;
 
 /// The time limit for a search that reads bodies, unless `--all` is given.
 const TIME_LIMIT: Duration = Duration::from_secs(10);
@@ -105,6 +105,7 @@ async fn list(screen: Screen, client: &Client, args: &List) -> Result<Exit, Fail
     if args.oldest_first {
         items.reverse();
     }
+
     let advice = match filter
         .id
         .as_ref()
@@ -135,6 +136,7 @@ async fn list(screen: Screen, client: &Client, args: &List) -> Result<Exit, Fail
             "\nThere may be more than these {shown}: --limit N or --all shows them."
         ));
     }
+
     // Archived days are the oldest, so a list that stops early would not have reached them unless it asks for old times.
     let DeliveryFilter {
         id, after, before, ..
@@ -142,6 +144,7 @@ async fn list(screen: Screen, client: &Client, args: &List) -> Result<Exit, Fail
     if id.is_none() && (next.is_none() || after.is_some() || before.is_some()) {
         archived_days::mention(client, &asked).await;
     }
+
     Ok(screen.done(&json!({"items": items, "more": next.is_some()})))
 }
 
@@ -233,6 +236,7 @@ async fn show(screen: Screen, client: &Client, id: &Id) -> Result<Exit, Failure>
             screen.line(format!("{label:<15} {value}"));
         }
     }
+
     for (title, table) in [
         ("Jobs", jobs(&delivery.jobs, delivery.summary.events > 1)),
         (
@@ -247,6 +251,7 @@ async fn show(screen: Screen, client: &Client, id: &Id) -> Result<Exit, Failure>
         screen.line(format!("\n{title}"));
         screen.table(&table);
     }
+
     let filtered: Vec<&Job> = delivery
         .jobs
         .iter()
@@ -255,6 +260,7 @@ async fn show(screen: Screen, client: &Client, id: &Id) -> Result<Exit, Failure>
     if !filtered.is_empty() {
         screen.line("\nFiltered, by the present conditions");
     }
+
     for job in filtered {
         let event = if summary.events > 1 {
             format!(", event {}", job.event)
@@ -265,6 +271,7 @@ async fn show(screen: Screen, client: &Client, id: &Id) -> Result<Exit, Failure>
             screen.line(format!("  {}{event}: {}", text(&job.handler), text(why)));
         }
     }
+
     let sent = sent::fetch(client, id).await?;
     sent::print(screen, &delivery, sent.as_deref());
     for advice in delivery
@@ -275,6 +282,7 @@ async fn show(screen: Screen, client: &Client, id: &Id) -> Result<Exit, Failure>
     {
         screen.line(format!("\n{advice}"));
     }
+
     let unhandled = delivery
         .jobs
         .iter()
@@ -288,6 +296,7 @@ async fn show(screen: Screen, client: &Client, id: &Id) -> Result<Exit, Failure>
              `hookgate replay {id}`."
         ));
     }
+
     let mut whole = json!(delivery);
     whole["sent"] = json!(sent);
     Ok(screen.done(&whole))

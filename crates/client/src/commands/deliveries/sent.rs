@@ -1,12 +1,12 @@
 //! The parts of `deliveries show` that tell what forwards sent and what commands and scripts printed.
 
+use hookgate_operations::deliveries::api::{Attempt, AttemptOutcome, Delivery};
+use hookgate_operations::deliveries::sent::api::{Sent, SentList, SentMessage, SentState};
 use serde_json::json;
 use uuid::Uuid;
 
 use crate::format::text;
 use crate::{ApiResponse, Client, Exit, Failure, Screen, sanitize};
-use hookgate_operations::deliveries::api::{Attempt, AttemptOutcome, Delivery};
-use hookgate_operations::deliveries::sent::api::{Sent, SentList, SentMessage, SentState};
 
 /// Asks what was sent. An older gateway can't tell, and a token that is confined to a tenant may not ask.
 pub(crate) async fn fetch(
@@ -53,6 +53,7 @@ pub(crate) fn print(screen: Screen, delivery: &Delivery, sent: Option<&SentList>
             "\nMore was sent: GET /api/v1/deliveries/{id}/sent?handler=NAME&event=N shows the rest."
         ));
     }
+
     // Consecutive attempts of a job that printed the same are shown once.
     let mut printing: Vec<&Attempt> = delivery
         .attempts
@@ -144,6 +145,7 @@ fn lines(message: &SentMessage) -> Vec<String> {
         let value = header.value.as_ref().or(header.value_base64.as_ref());
         parts.push(("header", format!("{}: {}", header.name, text(&value))));
     }
+
     parts.extend(
         removed_headers
             .iter()
@@ -155,6 +157,7 @@ fn lines(message: &SentMessage) -> Vec<String> {
             format!("the forward adds {}", forward_headers.join(", ")),
         ));
     }
+
     parts.push((
         "body",
         body.as_ref().map_or_else(

@@ -8,16 +8,16 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use serde_json::{Map, Value, json};
-
-use crate::format::text;
-use crate::{Client, Exit, Failure, Screen, print_stderr};
-use file::{Listing, Row};
 use hookgate_admin::endpoints::api::{
     Effect, EndpointOutcome, EndpointShown, EndpointsChanged, EndpointsRequest,
     MAX_ENDPOINTS_PER_REQUEST,
 };
 use hookgate_api::MAX_BULK_BODY_BYTES;
+use serde_json::{Map, Value, json};
+
+use crate::format::text;
+use crate::{Client, Exit, Failure, Screen, print_stderr};
+use file::{Listing, Row};
 
 /// By the number of the line or item.
 type Outcomes = BTreeMap<usize, EndpointOutcome>;
@@ -45,6 +45,7 @@ pub(super) async fn run(screen: Screen, client: &Client, content: &[u8]) -> Resu
                 .collect(),
         );
     }
+
     let mut outcomes = Outcomes::new();
     let sent = send(client, rows, &mut outcomes).await;
     screen.lines(&refusals(unit, &outcomes));
@@ -79,6 +80,7 @@ pub(super) async fn run(screen: Screen, client: &Client, content: &[u8]) -> Resu
         screen
             .value(&json!({ "items": outcomes.values().collect::<Vec<_>>(), "refused": refused }));
     }
+
     Ok(if refused == 0 { Exit::Done } else { Exit::No })
 }
 
@@ -126,6 +128,7 @@ async fn send(client: &Client, rows: Vec<Row>, outcomes: &mut Outcomes) -> Resul
             .await?;
         outcomes.extend(numbers.into_iter().zip(response.items.iter().cloned()));
     }
+
     Ok(())
 }
 
@@ -142,6 +145,7 @@ fn refusals(unit: &str, outcomes: &Outcomes) -> Vec<String> {
             .or_default()
             .push(*number);
     }
+
     let mut causes: Vec<_> = by_cause
         .into_iter()
         .map(|(cause, numbers)| (numbers, cause))

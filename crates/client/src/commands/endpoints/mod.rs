@@ -5,15 +5,15 @@ mod import;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
+use hookgate_admin::endpoints::api::{
+    Effect, EndpointChanged, EndpointRequest, EndpointSecretRequest, EndpointShown,
+    RotateUrlRequest,
+};
 use hookgate_store::endpoint::{EndpointName, EndpointState, Hidden};
 use serde_json::{Map, Value, json};
 
 use crate::format::{at_least_one, query, text, time};
 use crate::{ApiResponse, Client, Columns, Context, Exit, Failure, Invocation, Run, Screen, Table};
-use hookgate_admin::endpoints::api::{
-    Effect, EndpointChanged, EndpointRequest, EndpointSecretRequest, EndpointShown,
-    RotateUrlRequest,
-};
 
 /// Manage per-customer webhook endpoints
 #[derive(Debug, clap::Parser)]
@@ -291,6 +291,7 @@ fn describe(screen: Screen, endpoint: &EndpointShown) {
             &format!("senders get 404, because {}", text(why)),
         );
     }
+
     match (&endpoint.url, &endpoint.path) {
         (Some(url), _) => line("url", &text(url)),
         (None, Some(path)) => line("path", &text(path)),
@@ -305,6 +306,7 @@ fn describe(screen: Screen, endpoint: &EndpointShown) {
             &format!("works until {}", time(endpoint.former_url_expires_at)),
         );
     }
+
     for secret in &endpoint.secrets {
         let end = secret
             .expires_at

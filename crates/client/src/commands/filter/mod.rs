@@ -5,14 +5,14 @@ pub(crate) mod names;
 use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser as Filled;
+use hookgate_api::date::expand_date;
 use hookgate_config::parse_duration;
+use hookgate_operations::deliveries::api::DeliveryState;
+use hookgate_operations::filter::DeliveryFilter;
 use uuid::Uuid;
 
 use crate::format::ago;
 use crate::{Client, print_stderr};
-use hookgate_api::date::expand_date;
-use hookgate_operations::deliveries::api::DeliveryState;
-use hookgate_operations::filter::DeliveryFilter;
 
 const FILTERS: &str = "Filters";
 

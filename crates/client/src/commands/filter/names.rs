@@ -1,13 +1,13 @@
 //! Warns if `--source`, `--handler` or `--tenant` selects less than the user probably expects, because the name is
 //! misspelt or the source was renamed. Without a warning, the command would just show an empty or partial result.
 
+use hookgate_admin::sources::api::DeclaredSource;
 use hookgate_config::{OUTBOX, builtin_source};
+use hookgate_operations::handlers::api::Handler;
 use serde::de::IgnoredAny;
 
 use crate::format::text;
 use crate::{Client, Exit, Failure, segment};
-use hookgate_admin::sources::api::DeclaredSource;
-use hookgate_operations::handlers::api::Handler;
 
 /// These commands take a tenant that is still to come.
 const WITH_NEW_TENANTS: [&str; 4] = ["endpoints", "tenants", "pause", "resume"];
@@ -54,6 +54,7 @@ pub(crate) async fn notes<'a>(
             name,
         ));
     }
+
     notes
 }
 

@@ -2,6 +2,11 @@
 
 pub mod advice;
 
+use hookgate_operations::filter::DeliveryFilter;
+use hookgate_operations::quarantine::api::{
+    Explanation, KeptRefusal, RecentRefusals, RefusalFilter, RefusalSummary, ReleaseRequest,
+    ReleaseStatus, Released, ReleasedItem,
+};
 use hookgate_receive::rejected::log::Refusal;
 use hookgate_receive::rejected::misdirected::MisdirectedPath;
 use serde_json::json;
@@ -13,11 +18,6 @@ use crate::{
     ApiResponse, Client, Columns, Context, Exit, Failure, Run, Screen, Table, refuse_unknown_source,
 };
 use advice::advice;
-use hookgate_operations::filter::DeliveryFilter;
-use hookgate_operations::quarantine::api::{
-    Explanation, KeptRefusal, RecentRefusals, RefusalFilter, RefusalSummary, ReleaseRequest,
-    ReleaseStatus, Released, ReleasedItem,
-};
 
 /// Inspect rejected requests, and release them from quarantine
 #[derive(Debug, clap::Parser)]
@@ -144,6 +144,7 @@ async fn recent(screen: Screen, client: &Client, limit: u32) -> Result<Exit, Fai
             "\nThe right path is /in/SOURCE, and then its `url_key` if it has one. *** hides what may be a secret.",
         );
     }
+
     Ok(screen.done(&recent))
 }
 
@@ -210,6 +211,7 @@ async fn list(screen: Screen, client: &Client, args: &List) -> Result<Exit, Fail
             items.len()
         ));
     }
+
     Ok(screen.done(&json!({"items": items, "more": next.is_some()})))
 }
 
@@ -251,6 +253,7 @@ async fn show(screen: Screen, client: &Client, id: Uuid) -> Result<Exit, Failure
     } else {
         screen.lines(&explained(refusal.explanation.as_ref(), id));
     }
+
     Ok(screen.done(&refusal))
 }
 
@@ -268,6 +271,7 @@ fn explained(explanation: Option<&Explanation>, id: Uuid) -> Vec<String> {
             "now       it would be accepted: `hookgate refusals release {id}` records it"
         )];
     }
+
     let mut lines = vec![
         format!(
             "now       it would be refused: {}",
@@ -302,6 +306,7 @@ async fn release(screen: Screen, client: &Client, args: &Release) -> Result<Exit
         cursor: None,
     };
     let mut items = Vec::new();
+
     // One API call releases only a limited batch, so follow the cursor until all requests are processed.
     loop {
         let page = client
@@ -313,6 +318,7 @@ async fn release(screen: Screen, client: &Client, args: &Release) -> Result<Exit
             break;
         }
     }
+
     let refused: Vec<_> = items
         .iter()
         .filter(|item| item.status == ReleaseStatus::Refused)
@@ -330,6 +336,7 @@ async fn release(screen: Screen, client: &Client, args: &Release) -> Result<Exit
         screen.table(&table);
         screen.line("\n`hookgate refusals show ID` says why.");
     }
+
     let exit = if refused.is_empty() {
         Exit::Done
     } else {

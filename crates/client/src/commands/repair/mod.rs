@@ -6,6 +6,10 @@ use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
 
 use chrono::Utc;
+use hookgate_admin::repair::api::{
+    DismissRequest, Dismissed, MissingEvent, Moment, Repair, RepairDetail, RepairRequest,
+};
+use hookgate_api::Page;
 use hookgate_base::counted;
 use hookgate_config::Name;
 use hookgate_config::internal::*;
@@ -17,10 +21,6 @@ use crate::format::{query, text};
 use crate::{
     ApiResponse, Client, Columns, Context, Exit, Failure, Run, Screen, Table, print_stderr,
 };
-use hookgate_admin::repair::api::{
-    DismissRequest, Dismissed, MissingEvent, Moment, Repair, RepairDetail, RepairRequest,
-};
-use hookgate_api::Page;
 use words::second;
 
 /// How often a repair's progress is read.
@@ -184,6 +184,7 @@ impl Run for Start {
             ));
             return Ok(screen.done(&queued));
         }
+
         screen.line(format!(
             "Repair {id} continues in the gateway if this command exits."
         ));
@@ -208,6 +209,7 @@ impl Run for Start {
                 ))
             });
         }
+
         let Repair {
             state,
             failure,

@@ -2,13 +2,13 @@
 //! progress and result of a repair.
 
 use chrono::{DateTime, Utc};
+use hookgate_admin::repair::api::Repair;
 use hookgate_base::counted;
 use hookgate_repair::report::Completeness;
 use hookgate_repair::state::{PassState, ProblemKind};
 use hookgate_store::sql::search::Stamp;
 
 use crate::format::text;
-use hookgate_admin::repair::api::Repair;
 
 /// A time to the minute, with its date unless that is today's.
 fn minute(Stamp(time): Stamp, now: DateTime<Utc>) -> String {
@@ -45,10 +45,12 @@ pub(crate) fn summary(state: &Completeness, now: DateTime<Utc>) -> String {
         };
         said += &format!("{joint} {}", counted(lost, "gap", "gaps"));
     }
+
     said += &format!(", {} recovered", state.recovered);
     if state.missing > 0 {
         said += &format!(", {} missing", state.missing);
     }
+
     let in_doubt: i64 = state
         .gaps
         .iter()
@@ -68,6 +70,7 @@ pub(crate) fn summary(state: &Completeness, now: DateTime<Utc>) -> String {
     if state.failure.is_some() {
         said += ", repair fails";
     }
+
     said
 }
 
@@ -130,6 +133,7 @@ pub(crate) fn details(state: &Completeness, now: DateTime<Utc>) -> Vec<String> {
         );
         lines.push(("seen", text(&seen)));
     }
+
     let unseen = "a webhook that existed only between two comparisons, or an undone edit that the provider does not date";
     lines.extend((!state.history.is_empty()).then(|| ("can't see", unseen.to_owned())));
     lines
@@ -213,6 +217,7 @@ pub(super) fn result(repair: &Repair) -> Vec<String> {
     if *missing > 0 {
         lines.push(outcome(repair));
     }
+
     lines.extend(match state {
         PassState::Done | PassState::Failed => None,
         PassState::Cancelled if !repair.plan && repair.still_missing > 0 => Some(format!(
@@ -242,6 +247,7 @@ fn outcome(repair: &Repair) -> String {
         return "This was a plan, so nothing is recovered. For that, run it without --plan."
             .to_owned();
     }
+
     let others = [
         (still_missing, "still missing and tried again"),
         (lost, "lost"),

@@ -1,12 +1,12 @@
 //! The response of `/deliveries/{id}/sent`.
 
+use hookgate_api::masking::HeaderLine;
 use hookgate_base::states;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::deliveries::api::Body;
-use hookgate_api::masking::HeaderLine;
 
 states! {
     enum SentState {

@@ -7,6 +7,9 @@ mod sql;
 
 use std::time::{Duration, Instant};
 
+use hookgate_api::{
+    ApiError, HANDLER, Json, JsonResult, Operator, OperatorState, Parameter, Parameters, Path,
+};
 use hookgate_store::sql::requests::deliveries;
 use tokio::sync::Semaphore;
 use uuid::Uuid;
@@ -14,9 +17,6 @@ use uuid::Uuid;
 use super::{DeliveryId, NO_DELIVERY};
 use crate::archive::or_archived;
 use api::{Sent, SentList, SentMessage, SentState};
-use hookgate_api::{
-    ApiError, HANDLER, Json, JsonResult, Operator, OperatorState, Parameter, Parameters, Path,
-};
 use sql::{AttemptGroup, Selection};
 
 pub(super) const PARAMETERS: &[Parameter] = &[
@@ -85,6 +85,7 @@ async fn list(
             message,
         });
     }
+
     Ok(SentList {
         more: items.len() < count,
         items,

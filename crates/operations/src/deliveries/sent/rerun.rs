@@ -1,5 +1,6 @@
 //! Reconstructs what a forward sent, by running the stored version of its script on the stored request again.
 
+use hookgate_api::{Operator, masking};
 use hookgate_deliver::handler::{Delivery, downstream_key};
 use hookgate_deliver::internal::*;
 use hookgate_deliver::placed_delivery;
@@ -16,7 +17,6 @@ use super::Explained;
 use super::api::{SentMessage, SentState};
 use super::sql::AttemptGroup;
 use crate::deliveries::api::Body;
-use hookgate_api::{Operator, masking};
 
 /// Returns `None` if the delivery is gone. No connection is held while the script runs.
 pub(super) async fn explain(
@@ -181,6 +181,7 @@ fn message(
             None => removed_headers.push(name.to_string()),
         }
     }
+
     let written = listed
         .single("content-type")
         .ok()

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use hookgate_operations::deliveries::api::{Body, Delivery};
+
 use crate::Failure;
 use crate::commands::deliveries::state;
-use hookgate_operations::deliveries::api::{Body, Delivery};
 
 const COLUMNS: [&str; 13] = [
     "id",

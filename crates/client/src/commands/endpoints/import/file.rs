@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use hookgate_admin::endpoints::api::EndpointRequest;
 use hookgate_providers::element;
 use hookgate_providers::fields::layout::charset_of_document;
 use serde_json::value::RawValue;
 use serde_json::{Deserializer, Map, Value};
 
 use super::sheet;
-use hookgate_admin::endpoints::api::EndpointRequest;
 
 /// An endpoint or why it is refused, after the number of its place in the file.
 pub(super) type Row = (usize, Result<EndpointRequest, String>);
@@ -31,6 +31,7 @@ pub(super) fn read(bytes: &[u8]) -> Result<Listing, String> {
             "the file is a workbook or an archive: save the sheet as CSV, or unpack it".into(),
         );
     }
+
     // Excel's plain "CSV" has the system's code page, which the file does not name.
     let (text, is_guessed) =
         match charset_of_document(bytes, Some(b"windows-1252")).map(|it| it.decode(bytes)) {
@@ -78,6 +79,7 @@ pub(super) fn read(bytes: &[u8]) -> Result<Listing, String> {
             );
         }
     }
+
     let metadata = listing
         .rows
         .iter()
@@ -87,6 +89,7 @@ pub(super) fn read(bytes: &[u8]) -> Result<Listing, String> {
             "a long number in `metadata` loses digits: put it in quotes, and import again".into(),
         );
     }
+
     Ok(listing)
 }
 

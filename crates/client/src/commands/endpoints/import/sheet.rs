@@ -1,12 +1,12 @@
 //! Reads the endpoints of CSV as spreadsheets save it. A tenant never changes, and a wrong secret refuses every
 //! webhook, so a value that a spreadsheet has damaged is refused.
 
+use hookgate_admin::endpoints::api::EndpointRequest;
 use hookgate_config::is_near;
 use serde_json::{Map, Value};
 
 use super::csv::record;
 use super::file::{Listing, MEMBERS, request};
-use hookgate_admin::endpoints::api::EndpointRequest;
 
 const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
 /// How many lines may stand above the header, such as a title.
@@ -192,6 +192,7 @@ fn endpoint(columns: &[String], cells: Vec<String>) -> Result<EndpointRequest, S
             "it has fewer cells than the header: keep the separators of empty cells".into(),
         );
     }
+
     let mut members = Map::new();
     for (index, cell) in cells
         .into_iter()
@@ -221,6 +222,7 @@ fn endpoint(columns: &[String], cells: Vec<String>) -> Result<EndpointRequest, S
             members.insert(column.clone(), object.unwrap_or(Value::String(cell)));
         }
     }
+
     request(members)
 }
 
