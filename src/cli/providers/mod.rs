@@ -152,7 +152,7 @@ fn show(invocation: &Invocation, provider: &Provider) {
     let screen = invocation.screen;
     screen.line(format!("{} ({})", provider.title, provider.name));
     for (label, text) in properties::facts(provider) {
-        screen.line(format!("  {label:<LONGEST_LABEL$} {text}"));
+        screen.line(format!("  {label:<LABEL_WIDTH$} {text}"));
     }
     screen.value(&properties::value(provider));
 }

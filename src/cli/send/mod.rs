@@ -7,9 +7,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use hookgate_admin::endpoints::api::EndpointShown;
-use hookgate_admin::sample::{
-    HandshakeOptions, SignedRequest, signed, signed_as_written, unsignable,
-};
+use hookgate_admin::sample::{SampleSpec, SignedRequest, signed, signed_as_written, unsignable};
 use hookgate_base::with_causes;
 use hookgate_client::{
     Api, Client, Exit, Failure, Invocation, Table, http_client, local_url, sanitize,
@@ -294,9 +292,9 @@ impl Plan<'_> {
             .iter()
             .zip(&self.source.secrets)
             .map(|(key, secret)| {
-                let sample = HandshakeOptions::new(provider, event, &id, self.public.as_str());
+                let sample = SampleSpec::new(provider, event, &id, self.public.as_str());
                 sign(
-                    &HandshakeOptions {
+                    &SampleSpec {
                         data: self.data.as_deref(),
                         token: Some(secret.expose()),
                         ..sample

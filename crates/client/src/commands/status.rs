@@ -50,6 +50,7 @@ impl Run for Args {
         let (backlog, breakers, (repaired, has_more)) = backlog
             .and_then(|backlog| Ok((backlog, breakers?, repaired?)))
             .inspect_err(|_| show_findings())?;
+
         screen.table_or(&table(&backlog), "No pending or dead jobs.");
         screen.line("");
         for state in &repaired {
@@ -70,17 +71,19 @@ impl Run for Args {
         if attention.ok {
             screen.line("Nothing needs attention.");
         }
-        let of = |kind: &'static str| findings.iter().filter(move |finding| finding.kind == kind);
-        let count = |kind| of(kind).map(|finding| finding.count).sum::<i64>();
+
+        let with_kind =
+            |kind: &'static str| findings.iter().filter(move |finding| finding.kind == kind);
+        let count = |kind| with_kind(kind).map(|finding| finding.count).sum::<i64>();
         let dead: i64 = backlog.iter().map(|handler| handler.dead).sum();
         let open: Vec<_> = breakers
             .iter()
             .filter(|breaker| breaker.state != BreakerState::Closed)
             .collect();
-        let more = of("pause.more")
+        let more = with_kind("pause.more")
             .filter_map(|finding| finding.detail["pauses"].as_array())
             .flatten();
-        let pauses: Vec<_> = of("pause.active")
+        let pauses: Vec<_> = with_kind("pause.active")
             .map(|finding| &finding.detail)
             .chain(more)
             .collect();

@@ -260,6 +260,18 @@ impl Criteria {
 /// Returns SQL that filters the deliveries of the window (alias `d`). Each delivery is joined with one row (alias `w`) per
 /// subscribed handler, which holds the state of that handler's job. Subscriptions are looked up by the delivery's
 /// source, or its template, so that a delivery costs the same however many sources there are.
+///
+/// [`search`] binds these parameters. All but the window are fields of [`Criteria`].
+///
+/// | parameters | values |
+/// | --- | --- |
+/// | $1 to $3 | the window |
+/// | $4, $5, $6, $7 | `source`, `event`, `ordering_key`, `ids` |
+/// | $8, $9, $10 | `states`, `state_handler`, `handlers` |
+/// | $11, $12, $13 | `replayed`, `force`, `tenant` |
+/// | $14, $15 | the deliveries and handler names of `among` |
+/// | $16, $17 | from `counted`: the time of the plan, and the newest subscription at that time |
+/// | $18 to $21 | from `conditions`: the excluded deliveries and handlers, then the admitted ones |
 fn matching(window: &Window, criteria: &Criteria) -> String {
     let rows = window.rows(SEARCHED);
     let dead = all_dead();

@@ -3,7 +3,7 @@
 
 use hookgate_store::sql::admin::replays::ReplayRow;
 
-use super::api::{Attempt, Delivery, Moment, Occurrence};
+use super::api::{Attempt, Delivery, Job, Moment, Occurrence};
 use crate::approval::sql::DecisionRow;
 
 /// The history, oldest first. If two entries have the same time, the cause comes before its effect.
@@ -42,93 +42,10 @@ pub(super) fn build(
             act: copy.act.clone(),
         },
     }));
-    moments.extend(replays.into_iter().map(
-        |ReplayRow {
-             run,
-             at,
-             by,
-             handlers,
-             forced,
-         }| Moment {
-            at,
-            what: Occurrence::Replayed {
-                run,
-                by,
-                handlers,
-                forced,
-            },
-        },
-    ));
-    for one in attempts.iter().rev().cloned() {
-        let Attempt {
-            handler,
-            event,
-            run,
-            attempt,
-            outcome,
-            status,
-            error,
-            started_at,
-            ended_at,
-            ..
-        } = one;
-        let started = Occurrence::AttemptStarted {
-            handler: handler.clone(),
-            event,
-            run,
-            attempt,
-        };
-        let ended = Occurrence::AttemptEnded {
-            handler,
-            event,
-            run,
-            attempt,
-            outcome,
-            status,
-            error,
-        };
-        moments.push(Moment {
-            at: started_at,
-            what: started,
-        });
-        moments.push(Moment {
-            at: ended_at,
-            what: ended,
-        });
-    }
 
-    for DecisionRow {
-        handler,
-        event,
-        run,
-        held_at,
-        decision,
-        decided_at,
-        decided_by: by,
-        reason,
-    } in holds
-    {
-        moments.push(Moment {
-            at: held_at,
-            what: Occurrence::Held {
-                handler: handler.clone(),
-                event,
-                run,
-            },
-        });
-        moments.extend(decided_at.zip(decision).map(|(at, decision)| Moment {
-            at,
-            what: Occurrence::Decided {
-                handler,
-                event,
-                run,
-                decision,
-                by,
-                reason,
-            },
-        }));
-    }
-
+    moments.extend(replays.into_iter().map(replayed));
+    moments.extend(attempts.iter().rev().flat_map(started_and_ended));
+    moments.extend(holds.into_iter().flat_map(held_and_decided));
     moments.extend(answers.iter().map(|answer| Moment {
         at: answer.answered_at,
         what: Occurrence::Answered {
@@ -137,39 +54,108 @@ pub(super) fn build(
             status: answer.status,
         },
     }));
-    moments.extend(jobs.iter().filter_map(|job| {
-        let what = Occurrence::Dead {
-            handler: job.handler.clone(),
-            event: job.event,
-            run: job.run,
-            reason: job.reason.clone()?,
-        };
-        // A death has the time at which its transaction began, and the attempt that caused it a later one.
-        let own = attempts
-            .iter()
-            .filter(|one| (&one.handler, one.event, one.run) == (&job.handler, job.event, job.run));
-        Some(Moment {
-            at: own.map(|one| one.ended_at).fold(job.ended_at?, Ord::max),
-            what,
-        })
-    }));
-    moments.extend(jobs.iter().filter_map(|job| {
-        let what = Occurrence::Dismissed {
-            handler: job.handler.clone(),
-            event: job.event,
-            run: job.run,
-        };
-        Some(Moment {
-            at: job.dismissed_at?,
-            what,
-        })
-    }));
+
+    moments.extend(jobs.iter().filter_map(|job| died(job, attempts)));
+    moments.extend(jobs.iter().filter_map(dismissed));
     moments.extend(summary.erased_at.map(|at| Moment {
         at,
         what: Occurrence::Erased,
     }));
+
+    // The sort is stable, and causes were added before their effects.
     moments.sort_by_key(|moment| moment.at);
     moments
+}
+
+fn replayed(replay: ReplayRow) -> Moment {
+    Moment {
+        at: replay.at,
+        what: Occurrence::Replayed {
+            run: replay.run,
+            by: replay.by,
+            handlers: replay.handlers,
+            forced: replay.forced,
+        },
+    }
+}
+
+fn started_and_ended(attempt: &Attempt) -> [Moment; 2] {
+    let started = Moment {
+        at: attempt.started_at,
+        what: Occurrence::AttemptStarted {
+            handler: attempt.handler.clone(),
+            event: attempt.event,
+            run: attempt.run,
+            attempt: attempt.attempt,
+        },
+    };
+    let ended = Moment {
+        at: attempt.ended_at,
+        what: Occurrence::AttemptEnded {
+            handler: attempt.handler.clone(),
+            event: attempt.event,
+            run: attempt.run,
+            attempt: attempt.attempt,
+            outcome: attempt.outcome.clone(),
+            status: attempt.status,
+            error: attempt.error.clone(),
+        },
+    };
+    [started, ended]
+}
+
+fn held_and_decided(hold: DecisionRow) -> Vec<Moment> {
+    let mut moments = vec![Moment {
+        at: hold.held_at,
+        what: Occurrence::Held {
+            handler: hold.handler.clone(),
+            event: hold.event,
+            run: hold.run,
+        },
+    }];
+
+    if let (Some(at), Some(decision)) = (hold.decided_at, hold.decision) {
+        let what = Occurrence::Decided {
+            handler: hold.handler,
+            event: hold.event,
+            run: hold.run,
+            decision,
+            by: hold.decided_by,
+            reason: hold.reason,
+        };
+        moments.push(Moment { at, what });
+    }
+    moments
+}
+
+fn died(job: &Job, attempts: &[Attempt]) -> Option<Moment> {
+    let what = Occurrence::Dead {
+        handler: job.handler.clone(),
+        event: job.event,
+        run: job.run,
+        reason: job.reason.clone()?,
+    };
+
+    // A job's `ended_at` is the start of a transaction, which can be earlier than the end of its last attempt.
+    let at = attempts
+        .iter()
+        .filter(|attempt| {
+            attempt.handler == job.handler && attempt.event == job.event && attempt.run == job.run
+        })
+        .map(|attempt| attempt.ended_at)
+        .fold(job.ended_at?, Ord::max);
+    Some(Moment { at, what })
+}
+
+fn dismissed(job: &Job) -> Option<Moment> {
+    Some(Moment {
+        at: job.dismissed_at?,
+        what: Occurrence::Dismissed {
+            handler: job.handler.clone(),
+            event: job.event,
+            run: job.run,
+        },
+    })
 }
 
 #[cfg(test)]
