@@ -49,7 +49,7 @@ pub(crate) enum Work {
 /// The entry point of the `serve` subprocess. Prints the listening addresses as JSON, then the handler's progress. On
 /// SIGTERM, prints the job statistics.
 pub(crate) async fn run(options: &Options) -> Result<(), BoxError> {
-    let settings = Settings::load(&LoadOptions::process_cpu_time(
+    let settings = Settings::load(&LoadOptions::of_process(
         Some(options.config.clone()),
         Mode::Serve,
     ))?;

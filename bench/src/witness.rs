@@ -30,7 +30,7 @@ enum Task {
 
 /// The entry point of the `witness` subprocess. It serves until it is killed.
 pub(crate) async fn run(options: &Options) -> Result<(), BoxError> {
-    let settings = Settings::load(&LoadOptions::process_cpu_time(
+    let settings = Settings::load(&LoadOptions::of_process(
         Some(options.config.clone()),
         Mode::Serve,
     ))?;
