@@ -1,4 +1,5 @@
-//! Tests that a failure which is certain to come is prevented, or reported when it becomes certain.
+//! Tests setups that would fail later, such as a missing database privilege. Each failure must be prevented,
+//! or reported as soon as it can be predicted.
 
 use hookgate::Gateway;
 use sqlx::PgPool;

@@ -1,4 +1,5 @@
-//! One configuration is in force, and the database says which. These tests run the real program, as an operator does.
+//! Tests which configuration is active when processes with different files share a database. These tests
+//! run the real binary. This file has their helpers, which start a gateway and run commands against it.
 
 mod checking;
 mod dropped;
@@ -23,19 +24,19 @@ const SHOP: &str = "[source.shop]\nprovider = 'github'\nsecrets = [{ env = 'SECR
 const TOKEN: &str = "a-token-of-an-administrator";
 
 /// A folder with a configuration file, in which the program can be run.
-struct Place {
+struct ConfigFolder {
     folder: TempDir,
     url: String,
 }
 
 /// The exit code of a command, and all that it printed.
 #[derive(Debug)]
-struct Said {
+struct CommandOutput {
     code: i32,
     text: String,
 }
 
-impl Place {
+impl ConfigFolder {
     fn new(database: &TestDatabase, text: &str) -> Self {
         let place = Self {
             folder: tempfile::tempdir().unwrap(),
@@ -68,17 +69,17 @@ impl Place {
         command
     }
 
-    fn run(&self, line: &str) -> Said {
+    fn run(&self, line: &str) -> CommandOutput {
         let output = self.command(line).output().unwrap();
         let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-        Said {
+        CommandOutput {
             code: output.status.code().unwrap(),
             text,
         }
     }
 
     /// Runs `hookgate serve` with these roles. Returns the log if it refuses to start.
-    fn serve(self, roles: &str) -> Result<Served, String> {
+    fn serve(self, roles: &str) -> Result<GatewayProcess, String> {
         let log = File::create(self.folder.path().join("log")).unwrap();
         let mut serve = self.command(&format!("serve --json --roles {roles}"));
         let mut child = serve.stdout(Stdio::piped()).stderr(log).spawn().unwrap();
@@ -87,7 +88,7 @@ impl Place {
             .into_iter::<Value>()
             .next()
             .and_then(Result::ok);
-        let served = Served {
+        let served = GatewayProcess {
             addresses: addresses.unwrap_or_default(),
             child,
             place: self,
@@ -101,19 +102,19 @@ impl Place {
 }
 
 /// A running `hookgate serve`. It is killed on drop.
-struct Served {
-    place: Place,
+struct GatewayProcess {
+    place: ConfigFolder,
     child: Child,
     addresses: Value,
 }
 
-impl Served {
+impl GatewayProcess {
     fn start(database: &TestDatabase, text: &str) -> Self {
         Self::with_roles(database, text, "ingest,worker,operator")
     }
 
     fn with_roles(database: &TestDatabase, text: &str, roles: &str) -> Self {
-        Place::new(database, text).serve(roles).unwrap()
+        ConfigFolder::new(database, text).serve(roles).unwrap()
     }
 
     fn log(&self) -> String {
@@ -121,7 +122,7 @@ impl Served {
     }
 
     /// Runs a command against this process's API.
-    fn ask(&self, line: &str) -> Said {
+    fn ask(&self, line: &str) -> CommandOutput {
         self.place.run(&format!(
             "{line} --api {}",
             self.addresses["operator"].as_str().unwrap()
@@ -133,7 +134,7 @@ impl Served {
         serde_json::from_str(&said.text).unwrap_or_else(|_| panic!("{said:?}"))
     }
 
-    fn reload(&self, text: &str) -> Said {
+    fn reload(&self, text: &str) -> CommandOutput {
         self.place.write(text);
         self.ask("reload")
     }
@@ -177,7 +178,7 @@ impl Served {
     }
 }
 
-impl Drop for Served {
+impl Drop for GatewayProcess {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();

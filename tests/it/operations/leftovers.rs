@@ -1,4 +1,5 @@
-//! Tests that records of replays, uses of former secrets and removed sources go, but only once nothing needs them.
+//! Tests that maintenance deletes old replays, usage records of former secrets, and removed sources, but only
+//! once nothing needs them.
 
 use hookgate::Running;
 use sqlx::PgPool;

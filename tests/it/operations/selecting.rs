@@ -1,4 +1,4 @@
-//! One filter selects the same in a list, a count, a replay's plan, the replay and each command.
+//! Tests that a filter selects the same deliveries in lists, counts, replay plans, replays and commands.
 
 use axum::http::StatusCode;
 use hookgate::Running;

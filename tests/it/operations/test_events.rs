@@ -1,4 +1,5 @@
-//! A test event costs real events nothing, and never passes for one.
+//! Tests the sample events that operators send to a source. They must not affect real events, and must always
+//! be marked as tests.
 
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Html;

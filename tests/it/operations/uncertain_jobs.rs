@@ -1,4 +1,5 @@
-//! Dead jobs that may have had their effect run again only for a person who names them, or asks for such jobs.
+//! Tests dead jobs that may already have taken effect. They run again only if an operator names them, or
+//! explicitly includes uncertain jobs.
 
 use hookgate::config::{Mode, Settings};
 use hookgate::{HandlerError, Running, on};

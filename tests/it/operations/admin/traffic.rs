@@ -228,7 +228,7 @@ async fn a_search_finds_ids_objects_and_parts_of_event_types() {
 }
 
 /// The maximum number of rows that a dashboard query may read. The test's tables are larger, so a full scan exceeds it.
-const MOST_ROWS: f64 = 40_000.0;
+const MAX_ROWS_READ: f64 = 40_000.0;
 
 fn rows_read(node: &Value) -> f64 {
     let number = |name: &str| node[name].as_f64().unwrap_or_default();
@@ -305,7 +305,7 @@ async fn among_a_hundred_thousand_deliveries_the_dashboard_reads_a_few_thousand(
     let logged = plans::plans(&text);
     assert!(logged.len() > views.len(), "{} plans", logged.len());
     for (text, plan) in logged {
-        assert!(rows_read(&plan) <= MOST_ROWS, "{text}: {plan:#}");
+        assert!(rows_read(&plan) <= MAX_ROWS_READ, "{text}: {plan:#}");
     }
     api.pool.close().await;
     server.stop().await.expect("stop Postgres");

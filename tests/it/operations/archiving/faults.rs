@@ -1,4 +1,4 @@
-//! The bucket fails, the gateway is killed, or the file is another.
+//! Tests archiving when the bucket fails, the gateway is killed, or a process has a different configuration.
 
 use hookgate::Gateway;
 use serde_json::json;

@@ -1,4 +1,4 @@
-//! A restore brings days back as they were, runs nothing, and lets them go again.
+//! Tests restoring days from the archive: deliveries return unchanged, run no handlers, and expire again.
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;

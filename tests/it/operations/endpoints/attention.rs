@@ -1,4 +1,4 @@
-//! Tests that one customer's refusals are named, and that only those of many turn `status` red.
+//! Tests that `status` reports one customer's rejected requests, but turns red only if many customers are affected.
 
 use hookgate::{Running, on};
 use serde_json::{Value, json};

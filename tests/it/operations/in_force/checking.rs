@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{Place, SHOP, Served, TOKEN};
+use super::{ConfigFolder, GatewayProcess, SHOP, TOKEN};
 use crate::support::built::example;
 use crate::support::postgres::database;
 
@@ -42,10 +42,10 @@ async fn what_serve_refuses_check_and_reload_refuse_in_the_same_words() {
             "is not a folder",
         ),
     ];
-    let running = Served::start(&database, SHOP);
+    let running = GatewayProcess::start(&database, SHOP);
     for (more, why) in refused {
         let text = format!("{SHOP}{more}");
-        let place = Place::new(&database, &text);
+        let place = ConfigFolder::new(&database, &text);
         for said in [place.run("check"), running.reload(&text)] {
             assert!(said.code == 1 && said.text.contains(why), "{why}: {said:?}");
         }
@@ -97,7 +97,7 @@ fn check_sees_the_rust_handlers_of_the_program() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_json_of_check_always_has_a_number_of_attempts() {
     let more = forward("a", "from = 'shop'") + &forward("b", "from = 'shop'\nattempts = 3");
-    let place = Place::new(
+    let place = ConfigFolder::new(
         &database().await,
         &format!("{SHOP}{}", more.replace("https", "http")),
     );
@@ -122,7 +122,7 @@ async fn the_json_of_check_always_has_a_number_of_attempts() {
 async fn a_reload_opens_the_api_only_on_purpose_and_says_so() {
     let token =
         "[[operator.token]]\nname = 'me'\nrole = 'admin'\nsecret = { env = 'HOOKGATE_TOKEN' }\n";
-    let gateway = Served::start(&database().await, token);
+    let gateway = GatewayProcess::start(&database().await, token);
     let url = format!(
         "{}api/v1/handlers",
         gateway.addresses["operator"].as_str().unwrap()

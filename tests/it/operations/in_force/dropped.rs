@@ -1,10 +1,11 @@
-//! The order or script of a release that is rolled back has ended jobs without a run: they are named until they are replayed.
+//! Tests the rollback of an order or script that ended jobs without running them. `status` must report those
+//! events until they are replayed.
 
 use sqlx::PgPool;
 
-use super::rollbacks::{file, next, searched, shop_with};
+use super::rollbacks::{file, next, shop_with, wait_for_gap_scans};
 use super::routing::forward;
-use super::{SHOP, Served};
+use super::{GatewayProcess, SHOP};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::postgres::{TestDatabase, database};
@@ -34,9 +35,9 @@ impl Releases {
     }
 
     /// Starts a gateway with these settings for its source and its handler, and waits until the former file is dealt with.
-    async fn start(&self, release: i64, source: &str, handler: &str) -> Served {
+    async fn start(&self, release: i64, source: &str, handler: &str) -> GatewayProcess {
         let file = file(release, "*", handler, &self.destination).replace(SHOP, &shop_with(source));
-        let gateway = Served::start(&self.database, &file);
+        let gateway = GatewayProcess::start(&self.database, &file);
         let unsettled = "(select from hookgate.config_revisions where has_conflict)";
         let query = format!("select count(*) from {unsettled} x");
         let unsettled = async || {
@@ -46,12 +47,12 @@ impl Releases {
                 .unwrap()
         };
         eventually("the former file is given up", 0_i64, unsettled).await;
-        searched(&self.pool).await;
+        wait_for_gap_scans(&self.pool).await;
         gateway
     }
 
     /// Sends events that wait together, and lets them run.
-    async fn send(&self, gateway: &Served, ids: &[&str]) {
+    async fn send(&self, gateway: &GatewayProcess, ids: &[&str]) {
         gateway.json("pause --handler app");
         for id in ids {
             gateway.send("shop", id, "push").await;
@@ -108,8 +109,8 @@ async fn what_gave_way_under_a_wrong_key_of_a_source_or_a_handler_is_named() {
                 handler[at]
             )
         };
-        let old = Served::start(&database, &file(0));
-        let new = Served::start(&database, &file(1));
+        let old = GatewayProcess::start(&database, &file(0));
+        let new = GatewayProcess::start(&database, &file(1));
         eventually("the old one has noticed", 1, async || {
             count(&pool, "processes where differences <> '{}'").await
         })
@@ -135,8 +136,8 @@ async fn what_gave_way_under_a_wrong_key_of_a_source_or_a_handler_is_named() {
 async fn what_the_script_of_a_release_has_dropped_is_named_until_it_is_replayed() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
-    let old = Served::start(&database, &file(0, "*", "", &destination));
-    let new = Served::start(
+    let old = GatewayProcess::start(&database, &file(0, "*", "", &destination));
+    let new = GatewayProcess::start(
         &database,
         &file(0, "*", "transform = 'event => null'", &destination),
     );
@@ -256,7 +257,7 @@ async fn an_event_that_is_dropped_again_is_named_again_unless_it_was_handled_or_
         "update hookgate.deliveries set erased_at = now() where provider_id = '1'",
     )
     .await;
-    let replay = |gateway: &Served| {
+    let replay = |gateway: &GatewayProcess| {
         let left = gateway.json("handlers catch-up app --dry-run");
         assert_eq!(left["dropped"], 1);
         gateway.json(&format!(

@@ -1,16 +1,16 @@
-//! A reload meets a file that is missing, blank or half written.
+//! Tests a reload while the configuration file is missing, blank or half written.
 
 use std::process::Stdio;
 
 use serde_json::Value;
 
-use super::{Place, SHOP, Served};
+use super::{ConfigFolder, GatewayProcess, SHOP};
 use crate::support::postgres::database;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reload_refuses_a_file_that_is_being_replaced() {
     let database = database().await;
-    let place = Place::new(&database, "");
+    let place = ConfigFolder::new(&database, "");
     let [file, env_file] = ["hookgate.toml", "env"].map(|name| place.folder.path().join(name));
     let whole = format!("[log]\nlevel = 'info'\n{SHOP}");
     let restore = || {
@@ -31,7 +31,7 @@ async fn a_reload_refuses_a_file_that_is_being_replaced() {
     let mut output =
         serde_json::Deserializer::from_reader(child.stdout.as_mut().unwrap()).into_iter::<Value>();
     let addresses = output.next().unwrap().unwrap();
-    let gateway = Served {
+    let gateway = GatewayProcess {
         place,
         child,
         addresses,

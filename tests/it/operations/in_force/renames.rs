@@ -1,7 +1,7 @@
-//! Whatever names a source follows it to a new name, or says that it does not.
+//! Tests renaming a source. Whatever refers to the old name must apply to the new one, or be reported.
 
 use super::routing::forward;
-use super::{SHOP, Served};
+use super::{GatewayProcess, SHOP};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::postgres::database;
@@ -15,7 +15,7 @@ async fn a_legal_hold_follows_a_source_through_its_names_and_an_erasure_says_tha
     let file = |source: &str| {
         SHOP.replace("shop", source) + &forward("app", source, "push", &destination.url())
     };
-    let mut gateway = Served::start(&database, &file("first"));
+    let mut gateway = GatewayProcess::start(&database, &file("first"));
     assert_eq!(
         gateway
             .ask("legal-holds add --source first --reason case")
@@ -24,7 +24,7 @@ async fn a_legal_hold_follows_a_source_through_its_names_and_an_erasure_says_tha
     );
     for name in ["second", "third"] {
         gateway.stop();
-        gateway = Served::start(&database, &file(name));
+        gateway = GatewayProcess::start(&database, &file(name));
         gateway.send(name, "1", "push").await;
         eventually("it is done", 0, async || count(&pool, "jobs").await).await;
     }
@@ -77,7 +77,7 @@ async fn a_hold_whose_source_goes_without_a_clear_heir_is_named_until_a_new_one_
         SHOP.replace("shop", "store"),
     );
     let app = SHOP.replace("shop", "till") + &app;
-    let gateway = Served::start(&database, &format!("{SHOP}{app}"));
+    let gateway = GatewayProcess::start(&database, &format!("{SHOP}{app}"));
     gateway.ask("legal-holds add --source shop --reason case");
     gateway.ask("legal-holds add --source till --reason case");
     gateway.reload(&format!("{SHOP}{new}{app}"));

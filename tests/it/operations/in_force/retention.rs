@@ -1,9 +1,9 @@
-//! Data is deleted only by the limits in force, and a lower limit is announced first.
+//! Tests that only the active retention deletes data, and that a shorter one is announced before it applies.
 
 use chrono::{Days, NaiveDate, Utc};
 use sqlx::PgPool;
 
-use super::{SHOP, Served};
+use super::{GatewayProcess, SHOP};
 use crate::support::days::{id, old_day, tables};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, enable_housekeeping};
@@ -45,9 +45,14 @@ async fn left(pool: &PgPool) -> (i64, i64) {
 
 /// Starts a process, and waits until its maintenance has deleted a receipt that is past every retention. Receipts are
 /// the last step of maintenance.
-async fn maintained(database: &TestDatabase, pool: &PgPool, text: &str, roles: &str) -> Served {
+async fn maintained(
+    database: &TestDatabase,
+    pool: &PgPool,
+    text: &str,
+    roles: &str,
+) -> GatewayProcess {
     old_receipt(pool, 1000).await;
-    let served = Served::with_roles(database, text, roles);
+    let served = GatewayProcess::with_roles(database, text, roles);
     let oldest = format!("receipts where delivery = '{}'", id(ago(1000), 1));
     eventually("maintenance has run", 0, async || {
         count(pool, &oldest).await
@@ -99,9 +104,9 @@ async fn a_process_with_another_file_deletes_nothing_and_says_that_it_is_not_in_
 async fn a_process_that_receives_nothing_does_not_lengthen_the_retention_either() {
     enable_housekeeping();
     let database = database().await;
-    let _worker = Served::with_roles(&database, SHOP, "worker");
-    let gateway = Served::start(&database, &format!("retention.standard = '7d'\n{SHOP}"));
-    let dashboard = Served::with_roles(&database, SHOP, "operator");
+    let _worker = GatewayProcess::with_roles(&database, SHOP, "worker");
+    let gateway = GatewayProcess::start(&database, &format!("retention.standard = '7d'\n{SHOP}"));
+    let dashboard = GatewayProcess::with_roles(&database, SHOP, "operator");
     assert_eq!(
         gateway.json("config show")["retention"]["standard_seconds"],
         7 * 86_400
@@ -118,7 +123,7 @@ async fn a_shorter_retention_is_announced_can_be_taken_back_and_deletes_once_it_
     enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
-    let gateway = Served::start(&database, &a_year(0));
+    let gateway = GatewayProcess::start(&database, &a_year(0));
     history(&pool).await;
     let reloaded = gateway.reload(SHOP);
     assert!(
@@ -175,7 +180,7 @@ async fn with_a_higher_release_it_takes_effect_after_its_notice_unless_the_earli
     enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
-    let gateway = Served::start(&database, &a_year(1));
+    let gateway = GatewayProcess::start(&database, &a_year(1));
     history(&pool).await;
     let in_three_days = "announced_limits where due_at - now() between '71 hours' and '72 hours'";
     gateway.reload(&format!("registry.release = 2\n{SHOP}"));
@@ -186,7 +191,7 @@ async fn with_a_higher_release_it_takes_effect_after_its_notice_unless_the_earli
     let newer = format!("registry.release = 3\n{SHOP}");
     gateway.reload(&newer);
     gateway.stop();
-    let _gateway = Served::start(&database, &newer);
+    let _gateway = GatewayProcess::start(&database, &newer);
     assert_eq!(
         (count(&pool, in_three_days).await, left(&pool).await),
         (3, (3, 1)),
@@ -201,7 +206,7 @@ async fn a_reload_says_that_stored_deliveries_do_not_get_a_longer_class() {
     enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
-    let gateway = Served::start(&database, &format!("{SHOP}retention = 'short'\n"));
+    let gateway = GatewayProcess::start(&database, &format!("{SHOP}retention = 'short'\n"));
     gateway.send("shop", "1", "push").await;
     let said = gateway.reload(&format!("{SHOP}retention = 'long'\n"));
     assert!(
@@ -224,7 +229,7 @@ async fn a_shorter_class_and_a_smaller_quarantine_are_announced_too() {
     enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
-    let refuse = async |gateway: &Served, body: &str| {
+    let refuse = async |gateway: &GatewayProcess, body: &str| {
         let forged = Signed::github("1", "push", body)
             .with("x-hub-signature-256", "sha256=00")
             .to("shop");
@@ -232,7 +237,7 @@ async fn a_shorter_class_and_a_smaller_quarantine_are_announced_too() {
         let kept = format!("refusals where body = '{body}'");
         eventually("it is kept", 1, async || count(&pool, &kept).await).await;
     };
-    let gateway = Served::start(&database, &format!("{SHOP}retention = 'long'\n"));
+    let gateway = GatewayProcess::start(&database, &format!("{SHOP}retention = 'long'\n"));
     refuse(&gateway, "first").await;
     execute(
         &pool,
@@ -273,7 +278,7 @@ async fn the_first_process_after_an_upgrade_deletes_nothing_that_was_kept_until_
     // The state in which the migration leaves a database that was in use: a release, but no limits.
     execute(&pool, "update hookgate.configuration set release = 0").await;
     history(&pool).await;
-    let wrong = Served::start(&database, SHOP);
+    let wrong = GatewayProcess::start(&database, SHOP);
     let shown = wrong.json("config show");
     assert!(
         shown["retention"].is_null() && shown["announced"]["changes"][0]["due_at"].is_string(),
@@ -281,7 +286,7 @@ async fn the_first_process_after_an_upgrade_deletes_nothing_that_was_kept_until_
     );
     wrong.stop();
 
-    let right = Served::start(&database, &a_year(0));
+    let right = GatewayProcess::start(&database, &a_year(0));
     assert_eq!(
         right.json("config show")["retention"]["standard_seconds"],
         365 * 86_400
@@ -302,7 +307,7 @@ async fn an_empty_day_that_is_overdue_does_not_delay_the_retention_after_an_upgr
         "delete from hookgate.deliveries where retention = 'short'",
     )
     .await;
-    let shown = Served::start(&database, &a_year(0)).json("config show");
+    let shown = GatewayProcess::start(&database, &a_year(0)).json("config show");
     assert!(
         shown["announced"].is_null() && shown["retention"]["standard_seconds"] == 365 * 86_400,
         "{shown}"

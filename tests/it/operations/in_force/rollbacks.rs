@@ -1,11 +1,12 @@
-//! A release is rolled back: the other processes take the configuration back, and no event misses a handler unnoticed.
+//! Tests the rollback of a bad configuration. The remaining processes activate their own files again, and
+//! every event that a handler missed meanwhile is either run or reported.
 
 use std::time::{Duration, Instant};
 
 use sqlx::PgPool;
 
 use super::routing::forward;
-use super::{SHOP, Served};
+use super::{GatewayProcess, SHOP};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, enable_housekeeping};
@@ -32,8 +33,8 @@ pub(super) async fn next(destination: &mut Destination) -> String {
         .unwrap()
 }
 
-/// Taking back waits for longer than [`eventually`] does.
-async fn until_taken_back(pool: &PgPool) {
+/// A revert takes longer than [`eventually`] waits.
+async fn wait_for_revert(pool: &PgPool) {
     let deadline = Instant::now() + Duration::from_secs(90);
     while count(pool, "audit where action = 'config.take_back'").await == 0 {
         assert!(Instant::now() < deadline, "nothing was taken back");
@@ -41,14 +42,14 @@ async fn until_taken_back(pool: &PgPool) {
     }
 }
 
-async fn read_again(pool: &PgPool) {
+async fn wait_for_extraction_scan(pool: &PgPool) {
     eventually("one reading is left", 1, async || {
         count(pool, "config_revisions where kind = 'extraction'").await
     })
     .await;
 }
 
-pub(super) async fn searched(pool: &PgPool) {
+pub(super) async fn wait_for_gap_scans(pool: &PgPool) {
     eventually("the gaps are searched", 0, async || {
         count(pool, "selection_gaps").await
     })
@@ -62,12 +63,12 @@ async fn the_newest_survivor_takes_over_from_a_killed_release_and_gets_what_it_m
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
     let ordered = "order = 'lane'\nordering_key = 'header:x-github-event'";
-    let oldest = Served::start(&database, &file(0, "issues", ordered, &destination));
-    let old = Served::start(&database, &file(1, "push", ordered, &destination));
+    let oldest = GatewayProcess::start(&database, &file(0, "issues", ordered, &destination));
+    let old = GatewayProcess::start(&database, &file(1, "push", ordered, &destination));
     let picky = format!(
         "{ordered}\nwhen = [{{ json = '/n', equals = 'wanted' }}]\n[retention]\nlong = '365d'\nreceipts = '400d'"
     );
-    let new = Served::start(&database, &file(2, "push", &picky, &destination));
+    let new = GatewayProcess::start(&database, &file(2, "push", &picky, &destination));
     assert_eq!(
         old.send("shop", "missed", "push").await.outcome(),
         "filtered"
@@ -86,13 +87,13 @@ async fn the_newest_survivor_takes_over_from_a_killed_release_and_gets_what_it_m
     )
     .await;
 
-    until_taken_back(&pool).await;
+    wait_for_revert(&pool).await;
     assert_eq!(next(&mut destination).await, "missed");
     eventually("it is marked", 1, async || {
         count(&pool, "attempts where out_of_order").await
     })
     .await;
-    searched(&pool).await;
+    wait_for_gap_scans(&pool).await;
     assert_eq!(
         (
             count(&pool, "attempts").await,
@@ -134,17 +135,17 @@ async fn what_a_stand_in_of_an_earlier_step_has_delivered_waits_for_a_person() {
         database.pool().await,
         forward("stand-in", "shop", "push", &destination.url()),
     );
-    let old = Served::start(&database, &file(0, "push", "", &destination));
-    let added = Served::start(&database, &file(0, "push", &stand_in, &destination));
-    let narrowed = Served::start(&database, &file(0, "issues", &stand_in, &destination));
+    let old = GatewayProcess::start(&database, &file(0, "push", "", &destination));
+    let added = GatewayProcess::start(&database, &file(0, "push", &stand_in, &destination));
+    let narrowed = GatewayProcess::start(&database, &file(0, "issues", &stand_in, &destination));
     narrowed.send("shop", "moved", "push").await;
     assert_eq!(next(&mut destination).await, "moved");
     eventually("it is done", 0, async || count(&pool, "jobs").await).await;
     added.stop();
     narrowed.stop();
 
-    until_taken_back(&pool).await;
-    searched(&pool).await;
+    wait_for_revert(&pool).await;
+    wait_for_gap_scans(&pool).await;
     assert_eq!(
         count(&pool, "missed_jobs where is_doubtful and closed_at is null").await,
         1
@@ -162,8 +163,8 @@ async fn a_process_that_was_only_frozen_gets_its_settings_and_its_events_back() 
     use rustix::process::{Pid, Signal, kill_process};
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
-    let old = Served::start(&database, &file(0, "push", "", &destination));
-    let new = Served::start(&database, &file(0, "*", "", &destination));
+    let old = GatewayProcess::start(&database, &file(0, "push", "", &destination));
+    let new = GatewayProcess::start(&database, &file(0, "*", "", &destination));
     // No transaction of it may be open while it is frozen, or its locks would hold up the other process.
     kill_process(Pid::from_child(&new.child), Signal::STOP).unwrap();
     let others = "select pg_terminate_backend(pid) from pg_stat_activity
@@ -176,7 +177,7 @@ async fn a_process_that_was_only_frozen_gets_its_settings_and_its_events_back() 
     .await;
     execute(&pool, others).await;
     execute(&pool, silence).await;
-    until_taken_back(&pool).await;
+    wait_for_revert(&pool).await;
     assert_eq!(old.send("shop", "1", "issues").await.outcome(), "unhandled");
     kill_process(Pid::from_child(&new.child), Signal::CONT).unwrap();
     assert_eq!(next(&mut destination).await, "1");
@@ -188,16 +189,16 @@ async fn a_process_that_was_only_frozen_gets_its_settings_and_its_events_back() 
 async fn after_a_forced_reload_missed_events_run_unless_another_handler_may_have_stood_in() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
-    let old = Served::start(&database, &file(0, "*", "", &destination));
+    let old = GatewayProcess::start(&database, &file(0, "*", "", &destination));
     let split = forward("split", "shop", "issues", &destination.url());
-    let new = Served::start(&database, &file(5, "ping", &split, &destination));
+    let new = GatewayProcess::start(&database, &file(5, "ping", &split, &destination));
     old.send("shop", "1", "push").await;
     old.send("shop", "2", "issues").await;
     assert_eq!(next(&mut destination).await, "2");
     new.stop();
     assert_eq!(old.json("reload --force")["in_force"], true);
     assert_eq!(next(&mut destination).await, "1");
-    searched(&pool).await;
+    wait_for_gap_scans(&pool).await;
     let status = old.ask("status");
     assert!(
         status.code == 1 && status.text.contains("1 event missed handler app"),
@@ -223,8 +224,8 @@ async fn every_handler_that_a_release_has_narrowed_catches_up() {
         )
     };
     let (old, new) = (
-        Served::start(&database, &both("*")),
-        Served::start(&database, &both("ping")),
+        GatewayProcess::start(&database, &both("*")),
+        GatewayProcess::start(&database, &both("ping")),
     );
     old.send("shop", "1", "push").await;
     new.stop();
@@ -241,14 +242,14 @@ async fn every_handler_that_a_release_has_narrowed_catches_up() {
 async fn what_an_earlier_release_has_rolled_back_is_named_after_the_next_upgrade() {
     let (database, destination) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
-    Served::start(&database, &file(0, "*", "", &destination)).stop();
-    let new = Served::start(&database, &file(0, "ping", "", &destination));
+    GatewayProcess::start(&database, &file(0, "*", "", &destination)).stop();
+    let new = GatewayProcess::start(&database, &file(0, "ping", "", &destination));
     new.send("shop", "1", "push").await;
     new.stop();
     execute(&pool, "update hookgate.handlers set patterns = '{*}'; update hookgate.subscriptions set patterns = '{*}'")
         .await;
-    let next = Served::start(&database, &file(0, "*", "", &destination));
-    searched(&pool).await;
+    let next = GatewayProcess::start(&database, &file(0, "*", "", &destination));
+    wait_for_gap_scans(&pool).await;
     assert!(
         next.ask("status")
             .text
@@ -260,7 +261,7 @@ async fn what_an_earlier_release_has_rolled_back_is_named_after_the_next_upgrade
 async fn events_whose_type_the_file_can_not_read_are_named_until_they_run() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let app = forward("app", "shop", "push", &destination.url());
-    let gateway = Served::start(
+    let gateway = GatewayProcess::start(
         &database,
         &format!("{}{app}", shop_with("event_type = ['json:/typo']")),
     );
@@ -290,8 +291,8 @@ async fn a_survivor_reads_the_types_of_a_release_again_and_runs_what_they_kept_f
     let (pool, mut everything) = (database.pool().await, Destination::answering(&[]).await);
     let handlers = forward("app", "shop", "push", &destination.url())
         + &forward("all", "shop", "*", &everything.url());
-    let old = Served::start(&database, &format!("{SHOP}{handlers}"));
-    let new = Served::start(
+    let old = GatewayProcess::start(&database, &format!("{SHOP}{handlers}"));
+    let new = GatewayProcess::start(
         &database,
         &format!("{}{handlers}", shop_with("event_type = ['json:/n']")),
     );
@@ -305,12 +306,12 @@ async fn a_survivor_reads_the_types_of_a_release_again_and_runs_what_they_kept_f
     );
     new.stop();
 
-    until_taken_back(&pool).await;
+    wait_for_revert(&pool).await;
     assert_eq!(
         destination.next().await.header("hookgate-event").unwrap(),
         "push"
     );
-    read_again(&pool).await;
+    wait_for_extraction_scan(&pool).await;
     eventually("it is done", 0, async || count(&pool, "jobs").await).await;
     assert_eq!(
         (
@@ -334,7 +335,7 @@ async fn what_a_former_file_kept_from_a_handler_by_its_type_is_named_for_as_long
         format!("{}{app}", shop_with("event_type = ['json:/n']")),
         format!("{SHOP}{app}"),
     );
-    let gateway = Served::start(&database, &wrong);
+    let gateway = GatewayProcess::start(&database, &wrong);
     for id in ["missed", "held"] {
         assert_eq!(
             gateway.send("shop", id, "push").await.outcome(),
@@ -344,7 +345,7 @@ async fn what_a_former_file_kept_from_a_handler_by_its_type_is_named_for_as_long
     gateway.json("legal-holds add --source shop --event held --reason case");
     // A handler that comes with the new file has missed nothing.
     gateway.reload(&(right + &forward("later", "shop", "push", &destination.url())));
-    read_again(&pool).await;
+    wait_for_extraction_scan(&pool).await;
     let status = gateway.ask("status").text;
     assert!(
         status.contains("2 events missed handler app") && !status.contains("later"),
@@ -383,7 +384,7 @@ async fn no_event_gives_way_to_a_key_or_version_that_was_read_in_another_way() {
         );
         let order = "order = 'latest'\nordering_key = ['json:/key']";
         let file = |at: usize| format!("{}{app}{order}\n{}\n", shop_with(source[at]), handler[at]);
-        let gateway = Served::start(&database, &file(0));
+        let gateway = GatewayProcess::start(&database, &file(0));
         let send = async |n: u32| {
             let body = format!(
                 r#"{{"key": "a", "revision": {n}, "time": {}}}"#,
@@ -400,7 +401,7 @@ async fn no_event_gives_way_to_a_key_or_version_that_was_read_in_another_way() {
         send(2).await;
         send(3).await;
         gateway.reload(&file(1));
-        read_again(&pool).await;
+        wait_for_extraction_scan(&pool).await;
         send(5).await;
         send(6).await;
         assert!(
@@ -430,7 +431,7 @@ async fn the_search_of_a_reading_that_is_older_than_a_week_comes_to_an_end() {
         database.pool().await,
         forward("app", "shop", "push", &destination.url()),
     );
-    let wrong = Served::start(
+    let wrong = GatewayProcess::start(
         &database,
         &format!("{}{app}", shop_with("event_type = ['json:/n']")),
     );
@@ -441,8 +442,8 @@ async fn the_search_of_a_reading_that_is_older_than_a_week_comes_to_an_end() {
         "update hookgate.config_revisions set began_at = now() - interval '30 days' where kind = 'extraction'",
     )
     .await;
-    let right = Served::start(&database, &format!("{SHOP}{app}"));
-    read_again(&pool).await;
+    let right = GatewayProcess::start(&database, &format!("{SHOP}{app}"));
+    wait_for_extraction_scan(&pool).await;
     assert!(
         right
             .ask("status")
@@ -456,8 +457,8 @@ async fn the_search_of_a_reading_that_is_older_than_a_week_comes_to_an_end() {
 async fn what_a_handler_got_under_a_new_name_waits_for_a_yes() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let (pool, first) = (database.pool().await, file(0, "*", "", &destination));
-    Served::start(&database, &first).stop();
-    let renamed = Served::start(&database, &first.replace("'app'", "'app2'"));
+    GatewayProcess::start(&database, &first).stop();
+    let renamed = GatewayProcess::start(&database, &first.replace("'app'", "'app2'"));
     execute(
         &pool,
         "update hookgate.handlers set retired_at = now() where name = 'app'",
@@ -471,8 +472,8 @@ async fn what_a_handler_got_under_a_new_name_waits_for_a_yes() {
     renamed.send("shop", "1", "push").await;
     assert_eq!(next(&mut destination).await, "1");
     renamed.stop();
-    let old = Served::start(&database, &first);
-    searched(&pool).await;
+    let old = GatewayProcess::start(&database, &first);
+    wait_for_gap_scans(&pool).await;
     let left = old.json("handlers catch-up app");
     assert_eq!(
         (left["queued"].as_i64(), left["doubtful"].as_i64()),
@@ -487,7 +488,7 @@ async fn after_a_restart_with_the_old_file_missed_events_are_named_until_they_ar
  {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
-    let gateway = Served::start(&database, &file(0, "ping", "", &destination));
+    let gateway = GatewayProcess::start(&database, &file(0, "ping", "", &destination));
     gateway
         .send("shop", "never wanted until then", "push")
         .await;
@@ -497,8 +498,8 @@ async fn after_a_restart_with_the_old_file_missed_events_are_named_until_they_ar
     gateway.send("shop", "2", "push").await;
     gateway.stop();
 
-    let gateway = Served::start(&database, &file(0, "*", "", &destination));
-    searched(&pool).await;
+    let gateway = GatewayProcess::start(&database, &file(0, "*", "", &destination));
+    wait_for_gap_scans(&pool).await;
     let status = gateway.ask("status");
     assert!(
         status.code == 1 && status.text.contains("2 events missed handler app"),
@@ -519,7 +520,7 @@ async fn after_a_restart_with_the_old_file_missed_events_are_named_until_they_ar
         1
     );
     gateway.reload(&file(0, "p*", "", &destination));
-    searched(&pool).await;
+    wait_for_gap_scans(&pool).await;
     assert_eq!(gateway.ask("status").code, 0);
     assert!(
         gateway
@@ -534,10 +535,10 @@ async fn after_a_restart_with_the_old_file_missed_events_are_named_until_they_ar
 async fn a_lower_release_that_starts_alone_comes_into_force_and_gets_what_it_has_received() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
-    Served::start(&database, &file(2, "issues", "", &destination)).stop();
-    let gateway = Served::start(&database, &file(1, "push", "", &destination));
+    GatewayProcess::start(&database, &file(2, "issues", "", &destination)).stop();
+    let gateway = GatewayProcess::start(&database, &file(1, "push", "", &destination));
     gateway.send("shop", "1", "push").await;
-    until_taken_back(&pool).await;
+    wait_for_revert(&pool).await;
     assert_eq!(next(&mut destination).await, "1");
     eventually("all is well", 0, async || gateway.ask("status").code).await;
 }

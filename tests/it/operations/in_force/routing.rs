@@ -1,6 +1,6 @@
 //! Going back to an earlier file, processes with different files, and sources that are renamed or removed.
 
-use super::{SHOP, Served};
+use super::{GatewayProcess, SHOP};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::postgres::database;
@@ -23,14 +23,14 @@ async fn an_earlier_file_says_that_it_is_not_in_force_and_the_step_that_it_names
             forward("app", "shop", events, &url)
         )
     };
-    let gateway = Served::start(&database, &file(1, "*"));
+    let gateway = GatewayProcess::start(&database, &file(1, "*"));
     assert_eq!(gateway.reload(&file(2, "ping")).code, 0);
-    let later = Served::with_roles(&database, &file(2, "ping"), "worker");
+    let later = GatewayProcess::with_roles(&database, &file(2, "ping"), "worker");
     let back = gateway.reload(&file(1, "*"));
     assert_eq!(back.code, 1, "{back:?}");
     gateway.stop();
 
-    let gateway = Served::start(&database, &file(1, "*"));
+    let gateway = GatewayProcess::start(&database, &file(1, "*"));
     for said in [
         back.text,
         gateway.log(),
@@ -63,7 +63,7 @@ async fn an_earlier_file_says_that_it_is_not_in_force_and_the_step_that_it_names
     );
     gateway.stop();
 
-    let gateway = Served::start(&database, &file(1, "*"));
+    let gateway = GatewayProcess::start(&database, &file(1, "*"));
     assert!(
         !gateway.log().contains("is not active"),
         "{}",
@@ -81,11 +81,11 @@ async fn a_running_process_notices_that_another_file_of_its_release_took_over() 
             forward("app", "shop", "*", &format!("http://127.0.0.1:{port}/"))
         )
     };
-    let first = Served::start(&database, &file(1));
-    let same = Served::with_roles(&database, &file(1), "worker");
+    let first = GatewayProcess::start(&database, &file(1));
+    let same = GatewayProcess::with_roles(&database, &file(1), "worker");
     assert_eq!(first.ask("status").code, 0);
-    let second = Served::with_roles(&database, &file(2), "worker");
-    let says = |served: &Served| served.log().contains("config.not_in_force");
+    let second = GatewayProcess::with_roles(&database, &file(2), "worker");
+    let says = |served: &GatewayProcess| served.log().contains("config.not_in_force");
     eventually("both say so", (true, true), async || {
         (says(&first), says(&same))
     })
@@ -104,8 +104,8 @@ async fn a_running_process_notices_that_another_file_of_its_release_took_over() 
 #[ignore = "system: kills processes"]
 async fn status_says_when_no_process_receives_webhooks() {
     let database = database().await;
-    let worker = Served::with_roles(&database, SHOP, "worker,operator");
-    let receiver = Served::with_roles(&database, SHOP, "ingest");
+    let worker = GatewayProcess::with_roles(&database, SHOP, "worker,operator");
+    let receiver = GatewayProcess::with_roles(&database, SHOP, "ingest");
     eventually("all is well", 0, async || worker.ask("status").code).await;
     receiver.stop();
     let is_named = async || {
@@ -122,7 +122,7 @@ async fn status_says_when_no_process_receives_webhooks() {
 #[ignore = "system: kills processes"]
 async fn a_source_with_senders_goes_only_on_purpose() {
     let database = database().await;
-    let gateway = Served::start(
+    let gateway = GatewayProcess::start(
         &database,
         &format!("{SHOP}{}", SHOP.replace("shop", "unused")),
     );
@@ -146,7 +146,7 @@ async fn a_source_with_senders_goes_only_on_purpose() {
     }
     gateway.stop();
 
-    let gateway = Served::start(&database, "");
+    let gateway = GatewayProcess::start(&database, "");
     for said in [gateway.log(), gateway.ask("status").text] {
         assert!(
             said.contains("get 404") && said.contains("shop") && !said.contains("unused"),
@@ -176,7 +176,7 @@ async fn the_dead_jobs_of_a_renamed_source_can_be_replayed_and_moved() {
     let file = |source: &str, handler: &str| {
         SHOP.replace("shop", source) + &forward(handler, source, "push", &url)
     };
-    let gateway = Served::start(&database, &file("old", "app"));
+    let gateway = GatewayProcess::start(&database, &file("old", "app"));
     let mut ids = Vec::new();
     for id in ["1", "2", "3"] {
         ids.push(gateway.send("old", id, "push").await.id().to_owned());
@@ -185,7 +185,7 @@ async fn the_dead_jobs_of_a_renamed_source_can_be_replayed_and_moved() {
     eventually("they are dead", 3, async || count(&pool, "dead").await).await;
     gateway.stop();
 
-    let gateway = Served::start(&database, &file("new", "app"));
+    let gateway = GatewayProcess::start(&database, &file("new", "app"));
     let replayed = gateway.ask(&format!("replay {}", ids[0]));
     assert_eq!(
         destination
@@ -225,9 +225,9 @@ async fn what_a_process_with_the_old_file_receives_reaches_the_handlers_of_the_r
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let url = destination.url();
     let file = |source: &str| SHOP.replace("shop", source) + &forward("app", source, "push", &url);
-    let old = Served::with_roles(&database, &file("old"), "ingest");
-    Served::start(&database, &file("old")).stop();
-    let new = Served::start(&database, &file("new"));
+    let old = GatewayProcess::with_roles(&database, &file("old"), "ingest");
+    GatewayProcess::start(&database, &file("old")).stop();
+    let new = GatewayProcess::start(&database, &file("new"));
     assert_eq!(old.send("old", "1", "push").await.outcome(), "accepted");
     assert_eq!(
         destination
@@ -253,7 +253,7 @@ async fn a_refused_request_is_released_after_its_source_is_renamed_and_not_after
         let wrong = SHOP
             .replace("shop", "old")
             .replace("env = 'SECRET'", "env = 'HOOKGATE_TOKEN'");
-        let gateway = Served::start(
+        let gateway = GatewayProcess::start(
             &database,
             &(wrong + &forward("app", &from.replace("new", "old"), "push", &url)),
         );
@@ -261,7 +261,7 @@ async fn a_refused_request_is_released_after_its_source_is_renamed_and_not_after
         eventually("it is kept", 1, async || count(&pool, "refusals").await).await;
         gateway.stop();
 
-        let gateway = Served::start(
+        let gateway = GatewayProcess::start(
             &database,
             &(SHOP.replace("shop", "new") + &forward("app", from, "push", &url)),
         );
@@ -290,7 +290,7 @@ async fn a_replay_gives_a_handler_no_event_of_a_source_that_it_has_left() {
             forward("app", from, "*", &destination.url())
         )
     };
-    let gateway = Served::start(&database, &file("shop"));
+    let gateway = GatewayProcess::start(&database, &file("shop"));
     gateway.reload(&file("other"));
     let later = gateway.send("shop", "1", "push").await;
     assert_eq!(gateway.json("replay --source shop --plan")["deliveries"], 0);
@@ -310,7 +310,7 @@ async fn a_renamed_source_inherits_its_pauses_once() {
         let (pool, url) = (database.pool().await, destination.url());
         let file =
             |source: &str| SHOP.replace("shop", source) + &forward("app", source, "push", &url);
-        let gateway = Served::start(&database, &file("old"));
+        let gateway = GatewayProcess::start(&database, &file("old"));
         assert_eq!(gateway.ask(&format!("pause --source old {scope}")).code, 0);
         assert_eq!(gateway.reload(&file("new")).code, 0);
         assert_eq!(
@@ -325,7 +325,7 @@ async fn a_renamed_source_inherits_its_pauses_once() {
         );
         gateway.stop();
 
-        let gateway = Served::start(&database, &file("new"));
+        let gateway = GatewayProcess::start(&database, &file("new"));
         gateway.send("new", "1", "push").await;
         assert_eq!(
             destination

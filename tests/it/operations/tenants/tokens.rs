@@ -1,4 +1,4 @@
-//! Tests how a confined token is made, logs in and ends.
+//! Tests creating, using and revoking a token that is limited to one tenant.
 
 use std::collections::BTreeMap;
 
