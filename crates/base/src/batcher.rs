@@ -73,6 +73,11 @@ pub struct Batches<T> {
 pub type SharedBatches<T> = Arc<Mutex<Batches<T>>>;
 
 impl<T> Batches<T> {
+    /// Whether every [`Batcher`] has been dropped. Items may still be queued.
+    pub fn is_closed(&self) -> bool {
+        self.receiver.is_closed()
+    }
+
     /// Lets the queue outlive a task that panics. The panic releases the lock, and does not poison it.
     pub fn into_shared(self) -> SharedBatches<T> {
         Arc::new(Mutex::new(self))

@@ -15,6 +15,7 @@ use std::time::Duration;
 use chrono::{DateTime, TimeDelta, Utc};
 use hookgate_base::batcher::{self, Batcher, Batches};
 use hookgate_base::sealing::{DataKeys, TooLarge};
+use hookgate_base::sqlstate::is_transient_error;
 use hookgate_base::supervisor::Supervisor;
 use hookgate_config as config;
 use hookgate_providers::{Headers, Provider};
@@ -44,8 +45,11 @@ const MAX_QUEUED_REQUESTS: usize = 1024;
 const MAX_QUEUED_BYTES: usize = 8 << 20;
 /// The maximum number of requests in one transaction.
 const MAX_BATCH_SIZE: usize = 64;
-/// The timeout for one write transaction. On a timeout, the transaction's requests are discarded.
+/// The timeout for one write transaction.
 const TIME_LIMIT: Duration = Duration::from_secs(5);
+/// How long a write is retried while the database is busy or unavailable. Its requests are then discarded.
+const RETRY_PERIOD: Duration = Duration::from_secs(15);
+const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// A refused request of a known source. It has no `Debug`, since it may hold secrets.
 pub(crate) struct RejectedRequest {
@@ -163,7 +167,7 @@ impl Writer {
                 let all = waiting.len() as u64;
                 let ids: Vec<Uuid> = waiting.iter().map(|one| one.refused.stamp.0).collect();
                 let provider = waiting.last().map(|last| last.provider);
-                let kept = with_timeout(TIME_LIMIT, self.write(&source, waiting)).await;
+                let kept = self.write(&source, waiting).await;
                 outage::record_result("quarantine", &kept);
                 match kept {
                     Ok(kept) => {
@@ -185,8 +189,8 @@ impl Writer {
         }
     }
 
-    /// Stores as many of one source's requests as the rate limit allows, and returns how many were stored. The same
-    /// transaction deletes the source's oldest requests if they exceed the count or size limit.
+    /// Stores as many of one source's requests as the rate limit allows, and returns how many were stored. Retries
+    /// transient errors, because a request may be the only copy of its event.
     async fn write(&self, source: &str, waiting: Vec<QueuedRefusal>) -> sqlx::Result<u64> {
         let rate = self.limits.rate;
         let Some(now) = waiting.last().map(|last| last.refused.stamp.1) else {
@@ -196,7 +200,7 @@ impl Writer {
         let since = now
             .checked_sub_signed(TimeDelta::from_std(rate.per).unwrap_or_default())
             .unwrap_or(now);
-        let (rooms, rows): (Vec<_>, Vec<_>) = waiting
+        let (_rooms, rows): (Vec<_>, Vec<_>) = waiting
             .into_iter()
             .map(|QueuedRefusal { refused, _room, .. }| (_room, row(refused, &self.keys)))
             .unzip();
@@ -204,15 +208,40 @@ impl Writer {
             .into_iter()
             .collect::<Result<Vec<_>, _>>()
             .map_err(|why| sqlx::Error::Encode(why.into()))?;
+
+        // A retry can't store a request twice, because its id is the primary key.
+        let deadline = Instant::now() + RETRY_PERIOD;
+        loop {
+            let result = with_timeout(TIME_LIMIT, self.insert(source, since, &rows)).await;
+            let is_stopping = self.queue.is_closed();
+            if !result.as_ref().is_err_and(is_transient_error)
+                || is_stopping
+                || Instant::now() >= deadline
+            {
+                return result;
+            }
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+    }
+
+    /// Inserts the rows that the rate limit allows in the period that began at `since`. The same transaction deletes the
+    /// source's oldest requests if they exceed the count or size limit.
+    async fn insert(
+        &self,
+        source: &str,
+        since: DateTime<Utc>,
+        rows: &[NewRefusal],
+    ) -> sqlx::Result<u64> {
+        let rate = self.limits.rate;
         let mut tx = begin(&self.pool).await?;
         ordering_keys::without_jit(&mut tx).await?;
         store::lock(&mut tx).await?;
         let since = partitions::first_id_at(since);
-        let kept = store::insert(&mut tx, source, (rate.jobs.into(), since), &rows).await?;
+        let kept = store::insert(&mut tx, source, (rate.jobs.into(), since), rows).await?;
         let (requests, bytes) = configuration::limits(&mut tx).await?.quarantine();
         store::trim(&mut tx, source, requests, bytes).await?;
         tx.commit().await?;
-        drop(rooms);
+
         Ok(kept)
     }
 }

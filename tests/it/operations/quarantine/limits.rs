@@ -133,6 +133,44 @@ async fn a_source_adds_no_more_than_its_rate_whichever_gateway_is_asked() {
 }
 
 #[tokio::test]
+#[ignore = "system: waits for a lock timeout"]
+async fn a_request_is_kept_if_its_first_write_times_out() {
+    let database = database().await;
+    let pool = database.pool().await;
+    let gateway = start(&database, &shop(WRONG, ""), vec![]).await;
+
+    // Hold the quarantine's lock, as a slow write of another gateway would.
+    let mut held = pool.begin().await.expect("a transaction");
+    held.execute("select pg_advisory_xact_lock(hashtext('hookgate.refusals'))")
+        .await
+        .expect("the lock");
+    let to = gateway.ingest_addr().expect("listens");
+    assert_eq!(order("evt_1").send(to).await.status, 401);
+
+    let waiting_transaction = async || {
+        let query = "select max(xact_start)::text from pg_stat_activity
+                      where datname = current_database() and wait_event = 'advisory' and query like '%hookgate.refusals%'";
+        sqlx::query_scalar::<_, Option<String>>(query)
+            .fetch_one(&pool)
+            .await
+            .expect("a row")
+    };
+    eventually("the write waits", true, async || {
+        waiting_transaction().await.is_some()
+    })
+    .await;
+    let first = waiting_transaction().await;
+    eventually("the write times out", true, async || {
+        waiting_transaction().await != first
+    })
+    .await;
+    held.rollback().await.expect("released");
+
+    eventually("it is kept", 1, async || count(&pool, "refusals").await).await;
+    gateway.shutdown().await;
+}
+
+#[tokio::test]
 async fn a_source_can_be_left_out_and_so_can_all() {
     let database = database().await;
     let pool = database.pool().await;
