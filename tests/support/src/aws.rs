@@ -1,4 +1,4 @@
-//! AWS as Python's packages know it: moto's server, and botocore's signatures.
+//! Python tools for testing the AWS clients: moto emulates the services, and botocore gives reference signatures.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;

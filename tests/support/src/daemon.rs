@@ -1,4 +1,5 @@
-//! A server's processes in a folder of their own. They end when this is dropped, or when the tests end for any reason.
+//! Runs an external server, such as a message broker, in a temporary folder. Its processes are stopped when the
+//! [`Daemon`] is dropped, or when the test process ends for any reason.
 
 use std::net::SocketAddr;
 use std::os::unix::process::CommandExt as _;

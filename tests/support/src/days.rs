@@ -1,4 +1,5 @@
-//! Days that are past their retention, and a gateway that expires them.
+//! Fixtures for retention tests: creates daily partitions that are old enough to expire, and starts a gateway whose
+//! maintenance deletes them.
 
 use chrono::NaiveDate;
 use sqlx::PgPool;

@@ -1,4 +1,4 @@
-//! A gateway with the template `shop`, and the endpoints that a test makes of it.
+//! Fixtures for endpoint tests: starts a gateway with the template `shop`, and creates customers' endpoints from it.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! A host name that a test points at another address of loopback.
+//! A fake DNS resolver, for testing what happens when a destination's host name moves to another IP address. Both
+//! addresses are on loopback.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};

@@ -1,4 +1,5 @@
-//! A Postgres of the test's own that listens on loopback, with the programs that come with it.
+//! Creates Postgres clusters and standbys in a temporary folder, for tests that need their own servers on TCP, such as
+//! those of failover. It also runs Postgres' command-line tools against them.
 
 use std::os::unix::fs::chown;
 use std::os::unix::process::CommandExt;

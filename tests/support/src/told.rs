@@ -1,4 +1,4 @@
-//! A gateway whose log a test reads.
+//! Runs a gateway as a child process, so that a test can read its log without lines from other tests.
 
 use std::process::Command;
 

@@ -1,4 +1,4 @@
-//! A fake's rate limit.
+//! Limits the requests per minute that a fake provider API accepts.
 
 use std::time::{Duration, Instant};
 

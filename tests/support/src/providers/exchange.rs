@@ -1,4 +1,4 @@
-//! A request to a fake's API, its answer, and the faults that replace an answer.
+//! The requests and responses of a fake provider API, and the faults that a test can inject in place of a response.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;

@@ -1,4 +1,4 @@
-//! Lets a provider's official SDK read its fake.
+//! Runs a provider's official SDK against our fake of its API, to check that the fake is realistic.
 
 use std::path::Path;
 use std::process::Command;

@@ -1,4 +1,4 @@
-//! Runs a fake on loopback, sends its webhooks, and lets a test disturb both.
+//! Serves a fake provider API on loopback, and sends its webhooks. Tests can inject faults into both.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
