@@ -77,6 +77,8 @@ select config_hash as mark, name as source, provider, keys, versions, began_at, 
        has_own_key, kind
   from hookgate.config_revisions where kind = 'extraction';
 alter view hookgate.readings alter column kind set default 'extraction';
+-- The previous release runs `set cursor = default`. Unlike an insert, an update does not fall back to the table's default.
+alter view hookgate.readings alter column cursor set default '00000000-0000-0000-0000-000000000000';
 
 create view hookgate.treatments as
 select config_hash as mark, kind as aspect, name, rule_hash as setting, script, release, began_at, is_closed as is_ended,

@@ -2324,6 +2324,7 @@ create view hookgate.readings as
     kind
    FROM hookgate.config_revisions
   WHERE kind = 'extraction'::text;
+alter view hookgate.readings alter cursor set default '00000000-0000-0000-0000-000000000000'::uuid;
 alter view hookgate.readings alter kind set default 'extraction'::text;
 
 -- The skip rules in config_revisions, as d1b99aa8 reads and writes them.

@@ -79,4 +79,13 @@ async fn the_history_migrates_and_the_previous_release_can_still_use_it() {
     execute(&pool, &rewrite).await;
     assert_eq!(rows_under_old_names(&pool).await, before);
     assert_revisions(&pool).await;
+
+    // The previous release cancels a scan like this when it starts with the rule that is being scanned.
+    let resume = "update hookgate.readings set ended_at = null, cursor = default where mark = 1";
+    execute(&pool, resume).await;
+    let resumed = format!(
+        "readings where mark = 1 and cursor = '{}'",
+        uuid::Uuid::nil()
+    );
+    assert_eq!(count(&pool, &resumed).await, 1);
 }
