@@ -1,4 +1,5 @@
-//! Decides what a request gets whose key an earlier request has claimed, wherever the key is stored.
+//! The responses for a request whose key an earlier request has already claimed: a replay, or the reason why there is
+//! none. They don't depend on where the key is stored, so the hookgate gateway uses them too.
 
 use axum::response::{IntoResponse, Response};
 

@@ -9,7 +9,7 @@ pub use dedup::{Reason, refuse_as_dedup_key};
 pub use text::LocateError;
 pub(crate) use text::header as header_name;
 
-use crate::pointers::Spot;
+use crate::pointers::JsonLookup;
 
 /// The location of a value: in a header, the JSON body, a form field, or the query.
 ///
@@ -66,17 +66,17 @@ impl Locate {
     }
 
     /// Calls `visit` with each JSON pointer that this location contains.
-    pub(crate) fn spots(&self, visit: &mut impl FnMut(Spot)) {
+    pub(crate) fn lookups(&self, visit: &mut impl FnMut(JsonLookup)) {
         match *self {
             Self::Join(_, parts) | Self::Occasion(_, parts) | Self::First(parts) => {
-                parts.iter().for_each(|part| part.spots(visit))
+                parts.iter().for_each(|part| part.lookups(visit))
             }
             Self::If(condition, locate) => {
-                condition.spots(visit);
-                locate.spots(visit);
+                condition.lookups(visit);
+                locate.lookups(visit);
             }
-            Self::Digest(locate) | Self::Before(_, locate) => locate.spots(visit),
-            _ => Spot::from_locate(self).into_iter().for_each(visit),
+            Self::Digest(locate) | Self::Before(_, locate) => locate.lookups(visit),
+            _ => JsonLookup::from_locate(self).into_iter().for_each(visit),
         }
     }
 }

@@ -9,14 +9,14 @@ use crate::{Locate, Provider};
 
 /// What a location reads from JSON.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Spot {
+pub(crate) struct JsonLookup {
     /// Whether the pointer starts at the whole document, even in a batch.
     is_root: bool,
     need: Need,
     pointer: &'static str,
 }
 
-impl Spot {
+impl JsonLookup {
     /// `None` unless the location itself is a JSON pointer.
     pub(crate) fn from_locate(locate: &Locate) -> Option<Self> {
         match *locate {
@@ -40,34 +40,37 @@ impl Spot {
     }
 }
 
-/// The spots that are read in one pass.
-pub(crate) struct Spots {
-    spots: Vec<Spot>,
+/// The lookups that are read in one pass.
+pub(crate) struct JsonLookups {
+    lookups: Vec<JsonLookup>,
     wanted: Wanted<'static>,
 }
 
-impl Spots {
-    fn new(spots: Vec<Spot>) -> Self {
+impl JsonLookups {
+    fn new(lookups: Vec<JsonLookup>) -> Self {
         Self {
-            wanted: Wanted::new(spots.iter().map(|spot| (spot.pointer, spot.need))),
-            spots,
+            wanted: Wanted::new(lookups.iter().map(|lookup| (lookup.pointer, lookup.need))),
+            lookups,
         }
     }
 
-    /// The spots that `document` has, with their JSON texts.
-    pub(crate) fn found<'d>(&self, document: &'d [u8]) -> impl Iterator<Item = (Spot, &'d str)> {
-        self.spots
+    /// The lookups that `document` has, with their JSON texts.
+    pub(crate) fn found<'d>(
+        &self,
+        document: &'d [u8],
+    ) -> impl Iterator<Item = (JsonLookup, &'d str)> {
+        self.lookups
             .iter()
             .zip(self.wanted.scan(document))
-            .filter_map(|(spot, json)| Some((*spot, json?)))
+            .filter_map(|(lookup, json)| Some((*lookup, json?)))
     }
 }
 
 /// The JSON pointers of a set of locations.
 pub(crate) struct Pointers {
-    pub(crate) in_document: Spots,
+    pub(crate) in_document: JsonLookups,
     /// Empty unless the request is a batch.
-    pub(crate) in_element: Spots,
+    pub(crate) in_element: JsonLookups,
 }
 
 /// All that is prepared once to read a provider's events.
@@ -82,20 +85,20 @@ impl Pointers {
     pub(crate) fn new(is_batch: bool, locators: &[&[Locate]]) -> Self {
         let (mut outer, mut inner) = (Vec::new(), Vec::new());
         for locate in locators.iter().copied().flatten() {
-            locate.spots(&mut |spot| {
-                let spots = if is_batch && !spot.is_root {
+            locate.lookups(&mut |lookup| {
+                let lookups = if is_batch && !lookup.is_root {
                     &mut inner
                 } else {
                     &mut outer
                 };
-                if !spots.contains(&spot) {
-                    spots.push(spot);
+                if !lookups.contains(&lookup) {
+                    lookups.push(lookup);
                 }
             });
         }
         Self {
-            in_document: Spots::new(outer),
-            in_element: Spots::new(inner),
+            in_document: JsonLookups::new(outer),
+            in_element: JsonLookups::new(inner),
         }
     }
 
@@ -159,10 +162,10 @@ mod tests {
             ..Provider::DEFAULT
         };
         let found = |provider: &Provider, is_batch| {
-            let spots = &Pointers::for_events(provider, is_batch)
+            let lookups = &Pointers::for_events(provider, is_batch)
                 .pointers
                 .in_document;
-            spots
+            lookups
                 .found(br#"{"a":1,"b":2}"#)
                 .map(|(_, json)| json)
                 .collect::<String>()

@@ -168,15 +168,18 @@ impl Provider {
     /// Whether a header of this name (in lower case) holds this provider's signature or token. The value of such a
     /// header must not be shown.
     pub fn vouches_in_header(&self, name: &str) -> bool {
-        self.scheme.vouchers().iter().any(|place| match place {
-            // Match by prefix, because some providers number their signature headers, as in `x-docusign-signature-1`.
-            Locate::Header(known) | Locate::Pair(known, _) => name.starts_with(known),
-            Locate::Family(rest) => self
-                .families
-                .iter()
-                .any(|family| name.strip_prefix(family) == Some(rest)),
-            _ => false,
-        })
+        self.scheme
+            .signature_locations()
+            .iter()
+            .any(|place| match place {
+                // Match by prefix, because some providers number their signature headers, as in `x-docusign-signature-1`.
+                Locate::Header(known) | Locate::Pair(known, _) => name.starts_with(known),
+                Locate::Family(rest) => self
+                    .families
+                    .iter()
+                    .any(|family| name.strip_prefix(family) == Some(rest)),
+                _ => false,
+            })
     }
 
     /// Whether the header `name` (in lower case) holds this provider's signature or token, or is covered by it. `lines`
@@ -200,7 +203,7 @@ impl Provider {
     /// Whether a query parameter of this name holds a signature or a token of this provider.
     pub fn vouches_in_query(&self, name: &str) -> bool {
         self.scheme
-            .vouchers()
+            .signature_locations()
             .iter()
             .any(|place| matches!(place, Locate::Query(known) if *known == name))
     }

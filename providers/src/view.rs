@@ -6,7 +6,7 @@ use smallvec::SmallVec;
 
 use crate::fields::form::{self, Form, is_form};
 use crate::fields::{charset, media};
-use crate::pointers::{Pointers, Spot, Spots};
+use crate::pointers::{JsonLookup, JsonLookups, Pointers};
 use crate::request::only;
 use crate::sha256::Sha256;
 use crate::{Headers, Locate, Provider, Repeated, Request, json};
@@ -113,8 +113,8 @@ fn in_part<'r>(provider: &Provider, form: Form<'r>) -> Option<Cow<'r, [u8]>> {
 /// once per event. The cost is therefore linear in the size of the batch.
 pub(crate) struct Plan<'v, 'p> {
     view: &'v View<'v>,
-    outer: Vec<(Spot, &'v str)>,
-    inner: &'p Spots,
+    outer: Vec<(JsonLookup, &'v str)>,
+    inner: &'p JsonLookups,
 }
 
 impl<'v, 'p> Plan<'v, 'p> {
@@ -140,7 +140,7 @@ impl<'v, 'p> Plan<'v, 'p> {
 /// The values that were found at a set of JSON pointers, either in one event of a batch or in the whole document.
 pub(crate) struct Values<'v> {
     view: &'v View<'v>,
-    json: Vec<(Spot, &'v str)>,
+    json: Vec<(JsonLookup, &'v str)>,
 }
 
 impl<'v> Values<'v> {
@@ -233,10 +233,10 @@ impl<'v> Values<'v> {
     }
 
     fn json(&self, locate: &Locate) -> Option<&'v str> {
-        let spot = Spot::from_locate(locate)?;
+        let lookup = JsonLookup::from_locate(locate)?;
         self.json
             .iter()
-            .find(|(known, _)| *known == spot)
+            .find(|(known, _)| *known == lookup)
             .map(|(_, json)| *json)
     }
 }

@@ -1,4 +1,5 @@
-//! What a request has at a field.
+//! The result of reading a field from a request. A field can be ambiguous, for example if it occurs twice with
+//! different values. The result then lists the values that another parser might read.
 
 use std::borrow::Cow;
 use std::fmt;

@@ -194,7 +194,7 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// Like [`Self::find`], but a namesake in the query raises no doubt about a field of the body.
+    /// Like [`Self::find`], but a query parameter with the same name does not make a field of the body ambiguous.
     pub fn find_in_place(&self, field: &Field) -> Found<'_> {
         match field {
             Field::Header(name) => {

@@ -1,5 +1,5 @@
-//! Notes the members that a parser could take for those on a pointer's way. Parsers differ in which of two they take,
-//! and Go's ignores the case of names: <https://pkg.go.dev/encoding/json#Unmarshal>
+//! Detects duplicate keys along a JSON pointer, because the application may then read another value than hookgate.
+//! Parsers differ in which duplicate they take, and Go's ignores case: <https://pkg.go.dev/encoding/json#Unmarshal>
 
 use crate::fields::Cause;
 

@@ -1,3 +1,5 @@
+//! Tests reading values from JSON by pointer.
+
 use super::*;
 
 fn text(document: &[u8], pointer: &str) -> Option<String> {

@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::Locate;
 use crate::Repeated;
-use crate::pointers::Spot;
+use crate::pointers::JsonLookup;
 use crate::view::Values;
 
 /// A condition on the value at a location. It never holds if that value is missing.
@@ -35,10 +35,10 @@ impl Condition {
         }
     }
 
-    pub(super) fn spots(&self, visit: &mut impl FnMut(Spot)) {
-        self.subject().spots(visit);
+    pub(super) fn lookups(&self, visit: &mut impl FnMut(JsonLookup)) {
+        self.subject().lookups(visit);
         if let Self::Differs(_, other) = self {
-            other.spots(visit);
+            other.lookups(visit);
         }
     }
 

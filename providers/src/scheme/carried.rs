@@ -54,13 +54,13 @@ impl Scheme {
     pub(crate) fn reads_form(&self) -> bool {
         self.signs_any(&|part| matches!(part, Part::At(Locate::Form(_))))
             || self
-                .vouchers()
+                .signature_locations()
                 .iter()
                 .any(|place| matches!(place, Locate::Form(_)))
     }
 
     /// Returns where a request carries its signature or token. Signature parameters and timestamps are not included.
-    pub(crate) fn vouchers(&self) -> Vec<Locate> {
+    pub(crate) fn signature_locations(&self) -> Vec<Locate> {
         match self {
             Self::Undeclared
             | Self::AdyenItems
@@ -90,7 +90,7 @@ impl Scheme {
             Self::PayPal => vec![Locate::Header("paypal-transmission-sig")],
             Self::Ebay => vec![Locate::Header(ebay::HEADER)],
             Self::FirstCarried(schemes) | Self::OnlyCarried(schemes) => {
-                schemes.iter().flat_map(Self::vouchers).collect()
+                schemes.iter().flat_map(Self::signature_locations).collect()
             }
         }
     }
