@@ -235,7 +235,7 @@ const CHECKS: &[(&str, &[Case])] = &[
     ),
 ];
 
-struct Scene {
+struct ConnectionFixture {
     site: Site,
     port: u16,
     /// Accepts connections and never answers.
@@ -243,7 +243,7 @@ struct Scene {
     psql: u32,
 }
 
-impl Scene {
+impl ConnectionFixture {
     async fn new() -> Option<Self> {
         let site = Site::new().await;
         if site
@@ -360,7 +360,7 @@ impl Scene {
 #[tokio::test]
 #[ignore = "slow: .ci/long slow"]
 async fn hookgate_connects_where_psql_does_and_otherwise_says_why() {
-    let Some(scene) = Scene::new().await else {
+    let Some(scene) = ConnectionFixture::new().await else {
         return;
     };
     let has_ipv6 = std::net::TcpListener::bind("[::1]:0").is_ok();

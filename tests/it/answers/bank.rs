@@ -1,5 +1,5 @@
-//! An ordinary API: it serves several shops, knows no keys, and stands behind a router, a login page and a queue. Its
-//! ledger is the truth.
+//! A mock API without idempotency keys. It serves several shops from behind a router, a login page and a queue. Its
+//! ledger records which requests really took effect.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};

@@ -25,7 +25,7 @@ use bank::{Bank, Order, draw};
 /// Longer than a lease and `lookup_wait`.
 const LONG_FREEZE: Duration = Duration::from_secs(15);
 /// How long a caller goes on trying.
-const PATIENCE: Duration = Duration::from_secs(100);
+const RETRY_PERIOD: Duration = Duration::from_secs(100);
 /// How many try at once. Without a limit, their repeats would swamp a slow machine.
 const CALLERS: usize = 24;
 
@@ -135,7 +135,7 @@ async fn caller(
     let is_agent = draw((seed, &order, "agent"), 2) == 0;
     let renewed_at = draw((seed, &order, "token"), 12);
     let began = Instant::now();
-    for n in (0..).take_while(|_| began.elapsed() < PATIENCE) {
+    for n in (0..).take_while(|_| began.elapsed() < RETRY_PERIOD) {
         let at = gateways[draw((seed, &order, n), 2)];
         let arguments = json!({"order": order.1});
         let request = if is_agent {
@@ -311,9 +311,9 @@ async fn no_order_is_made_twice_and_nobody_is_told_what_is_not_so() {
     for (order, caller) in callers {
         told.push((order, caller.await.unwrap()));
     }
-    let mut waiting = held(operators[0], "waiting", PATIENCE).await.unwrap();
+    let mut waiting = held(operators[0], "waiting", RETRY_PERIOD).await.unwrap();
     waiting.extend(
-        held(operators[0], "approved", PATIENCE)
+        held(operators[0], "approved", RETRY_PERIOD)
             .await
             .unwrap()
             .into_iter()

@@ -1,4 +1,5 @@
-//! Tests what the bucket log asks of its bucket, and what it does not wait for. `simulation.rs` has the times.
+//! Tests the intake log with a slow bucket: which requests it makes, and which it does not wait for. `simulation.rs`
+//! tests the timing.
 
 use std::cell::Cell;
 use std::time::Instant;

@@ -37,14 +37,14 @@ fn event(n: usize) -> Signed {
 }
 
 /// A test fixture with a gateway and a simulated provider that resends each event until it is acknowledged.
-struct Scene {
+struct OutageFixture {
     gateway: Running,
     pool: PgPool,
     acknowledged: BTreeSet<usize>,
     waiting: BTreeSet<usize>,
 }
 
-impl Scene {
+impl OutageFixture {
     /// Registers a handler, then starts a gateway without workers. Jobs therefore stay queued, and tests can count
     /// them.
     async fn over(database: &TestDatabase) -> Self {
@@ -167,7 +167,7 @@ async fn a_server_that_restarts_crashes_hangs_or_is_full_costs_503_in_time_and_n
     let folder = fresh_folder();
     let _watchdog = Watchdog::over(&folder);
     let server = Arc::new(Database::start(&folder).await);
-    let mut scene = Scene::over(&server.as_test_database()).await;
+    let mut scene = OutageFixture::over(&server.as_test_database()).await;
     for (name, how) in [("a restart", Stop::Fast), ("SIGKILL", Stop::Kill)] {
         let server = Arc::clone(&server);
         scene
@@ -272,7 +272,7 @@ impl Drop for SmallDisk {
 #[ignore = "slow: .ci/long slow"]
 async fn a_locked_table_a_slow_disk_and_one_that_refuses_cost_503_in_time_and_nothing_else() {
     let database = database().await;
-    let mut scene = Scene::over(&database).await;
+    let mut scene = OutageFixture::over(&database).await;
     let pool = scene.pool.clone();
     let locked = async move {
         let mut lock = pool.begin().await.expect("begin");

@@ -203,13 +203,13 @@ async fn a_gateway_that_logs_all_it_can() {
 }
 
 /// The gateway's process. Killed when dropped.
-struct Chatty {
+struct VerboseGateway {
     child: Child,
     ingest: SocketAddr,
     operator: SocketAddr,
 }
 
-impl Chatty {
+impl VerboseGateway {
     fn start(folder: &Path, env: &BTreeMap<String, String>) -> Self {
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args([
@@ -292,7 +292,7 @@ impl Chatty {
     }
 }
 
-impl Drop for Chatty {
+impl Drop for VerboseGateway {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
@@ -325,7 +325,7 @@ async fn refuse_with_a_quotation(pool: &PgPool) {
 }
 
 /// Sends every kind of valid and invalid request. Returns the responses, which the caller searches for leaked markers.
-async fn receive_everything(gateway: &Chatty) -> Vec<String> {
+async fn receive_everything(gateway: &VerboseGateway) -> Vec<String> {
     let signing = SECRETS[0].1;
     let body = |n: u32| format!(r#"{{"n":{n},"note":"{}"}}"#, PAYLOAD[0]);
     let query = format!("github?token={}&note={}", BROUGHT[2], PAYLOAD[2]);
@@ -375,7 +375,7 @@ async fn h01_no_secret_and_no_payload_gets_into_logs_metrics_answers_command_lin
         configuration(&destination.url(), &echo().await),
     )
     .unwrap();
-    let gateway = Chatty::start(folder.path(), &env);
+    let gateway = VerboseGateway::start(folder.path(), &env);
 
     let answers = receive_everything(&gateway).await;
     assert!(

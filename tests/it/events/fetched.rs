@@ -20,14 +20,14 @@ use crate::support::work::{deaths, execute};
 
 const REPAIR: &str = "method = 'fetch'\nevery = '100ms'\nrate = '1000/s'\n";
 
-struct Scene {
+struct FetchFixture {
     paddle: Served<Paddle>,
     gateway: Running,
     pool: PgPool,
     database: TestDatabase,
 }
 
-impl Scene {
+impl FetchFixture {
     async fn start(more: &str, handlers: Vec<Handler>) -> Self {
         let (paddle, database) = (Served::<Paddle>::start().await, database().await);
         let gateway = paddle
@@ -112,7 +112,8 @@ async fn a_fetched_event_is_signed_and_has_a_mark_that_no_sender_can_forge() {
         + &forward(SOURCE, &scripted).replace("'app'", "'scripted'")
         + "transform = 'event => ({ body: [event.fetched === true] })'\n"
         + &forward("@outbox", &messages).replace("'app'", "'messages'");
-    let scene = Scene::start(&more, vec![on(SOURCE, &["*"]).name("rust").run(tell_mark)]).await;
+    let scene =
+        FetchFixture::start(&more, vec![on(SOURCE, &["*"]).name("rust").run(tell_mark)]).await;
     for is_fetched in [true, false] {
         let id = if is_fetched {
             scene.fetched(&scene.paddle.miss(Emit::default())).await
@@ -163,7 +164,7 @@ async fn a_fetched_event_is_signed_and_has_a_mark_that_no_sender_can_forge() {
 async fn the_webhook_after_a_fetched_event_is_a_duplicate_even_once_repair_is_removed() {
     let (handler, mut runs) = witness(on(SOURCE, &["*"]).name("all"));
     let conflicts_run = "[source_defaults]\non_conflict = 'process'\n";
-    let scene = Scene::start(conflicts_run, vec![handler]).await;
+    let scene = FetchFixture::start(conflicts_run, vec![handler]).await;
     let event = scene.paddle.miss(Emit::default());
     let id = scene.fetched(&event).await;
     let answer = scene.send(webhook(&event)).await;
@@ -192,7 +193,7 @@ async fn a_fetched_event_that_loses_the_race_with_its_webhook_changes_nothing() 
     let (handler, _runs) = failing_first(on(SOURCE, &["*"]).name("all"), 1, || {
         HandlerError::because("no").permanent()
     });
-    let scene = Scene::start("", vec![handler]).await;
+    let scene = FetchFixture::start("", vec![handler]).await;
     let event = scene.paddle.miss(Emit::default().unlisted());
     let id = scene.send(webhook(&event)).await.id().to_owned();
     eventually("its job is dead", 1, async || {
@@ -241,7 +242,7 @@ async fn a_fetched_event_that_loses_the_race_with_its_webhook_changes_nothing() 
 async fn a_fetched_event_takes_the_place_of_its_time() {
     let (all, mut runs) = witness(on(SOURCE, &["*"]).name("all").order(Order::Lane));
     let (newest, mut newest_runs) = witness(on(SOURCE, &["*"]).name("newest").order(Order::Latest));
-    let scene = Scene::start("", vec![all, newest]).await;
+    let scene = FetchFixture::start("", vec![all, newest]).await;
     let [old, new] = [(); 2].map(|()| scene.paddle.miss(Emit::default().about("txn_1").unlisted()));
     let new = scene.send(webhook(&new)).await.id().to_owned();
     all_done(&scene.pool).await;
@@ -287,7 +288,7 @@ async fn a_fetched_event_has_the_key_that_its_webhook_had_in_a_lost_database_at_
     let key = app.next().await.header("idempotency-key");
     tokio::join!(older.shutdown(), newer.shutdown());
 
-    let scene = Scene::start(&more, vec![]).await;
+    let scene = FetchFixture::start(&more, vec![]).await;
     let [_, again] = [(); 2].map(|()| scene.paddle.miss(Emit::default().unlisted()));
     assert_eq!(again.id, after.id);
     scene.paddle.list(&again);
@@ -302,7 +303,7 @@ async fn a_fetched_event_has_the_key_that_its_webhook_had_in_a_lost_database_at_
 
 #[tokio::test]
 async fn an_event_with_a_placeholder_id_is_never_missing() {
-    let scene = Scene::start("", vec![]).await;
+    let scene = FetchFixture::start("", vec![]).await;
     let [placeholder, real] = [(); 2].map(|()| scene.paddle.miss(Emit::default().unlisted()));
     scene
         .paddle
@@ -327,7 +328,7 @@ async fn what_was_erased_or_has_expired_is_not_brought_back_and_what_was_only_re
         "[secrets]\nseal_payloads = true\nsealing_key = {{ literal = '{}=' }}\n",
         "A".repeat(43)
     );
-    let scene = Scene::start(&sealing, vec![]).await;
+    let scene = FetchFixture::start(&sealing, vec![]).await;
     let events =
         ["expired", "erased", "erased", "refused"].map(|key| Emit::default().about(key).unlisted());
     let [expired, recorded, quarantined, refused] = events.map(|emit| scene.paddle.miss(emit));

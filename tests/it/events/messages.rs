@@ -1,4 +1,4 @@
-//! A message is identified by what it says, and not by its position among the messages of a run.
+//! Tests that a published message's id depends on its content, and not on its position among the messages of a run.
 
 use hookgate::{Context, HandlerError, Raw, on};
 use serde_json::json;

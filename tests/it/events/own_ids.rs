@@ -1,4 +1,5 @@
-//! A source's own `delivery_id` may name an object, which can return to an earlier state.
+//! Tests a custom `delivery_id` that identifies an object instead of an event. Such an object can return to an earlier
+//! state.
 
 use hookgate::Running;
 use serde_json::{Value, json};

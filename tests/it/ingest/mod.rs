@@ -1,4 +1,4 @@
-//! The integration tests of the way in: what is verified, recorded and answered.
+//! Tests receiving webhooks: verification, recording and the response.
 
 mod clock;
 mod commands;

@@ -14,14 +14,14 @@ use crate::support::work::{
 
 const ORDERS: [Order; 2] = [Order::None, Order::Lane];
 
-struct Scene {
+struct CommitFixture {
     gateway: Running,
     pool: PgPool,
     calls: Calls,
 }
 
 /// Starts a gateway with one handler and sends it an event for the invoice `in_1`.
-async fn scene(order: Order, options: impl FnOnce(Named) -> Named) -> Scene {
+async fn scene(order: Order, options: impl FnOnce(Named) -> Named) -> CommitFixture {
     let (database, pool) = database_with_effects().await;
     let (handler, calls) = puppet(options(on("stripe", &["*"]).name("book").order(order)));
     let gateway = start(&database, "", vec![handler]).await;
@@ -34,7 +34,7 @@ async fn scene(order: Order, options: impl FnOnce(Named) -> Named) -> Scene {
         "{}",
         answer.text
     );
-    Scene {
+    CommitFixture {
         gateway,
         pool,
         calls,
@@ -44,7 +44,7 @@ async fn scene(order: Order, options: impl FnOnce(Named) -> Named) -> Scene {
 #[tokio::test]
 async fn an_effect_is_seen_by_nobody_until_its_job_is_done_and_then_by_all() {
     for order in ORDERS {
-        let Scene {
+        let CommitFixture {
             gateway,
             pool,
             mut calls,
@@ -131,7 +131,7 @@ async fn whatever_a_failed_run_wrote_is_rolled_back() {
                 .backoff(Duration::ZERO, 1, second)
                 .timeout(second)
         };
-        let Scene {
+        let CommitFixture {
             gateway,
             pool,
             mut calls,
@@ -155,7 +155,7 @@ async fn whatever_a_failed_run_wrote_is_rolled_back() {
 async fn a_handler_that_commits_by_itself_is_dead_and_not_run_again() {
     for order in ORDERS {
         for (sql, kept) in [("commit", 1), ("rollback", 0), ("commit; begin", 1)] {
-            let Scene {
+            let CommitFixture {
                 gateway,
                 pool,
                 mut calls,
@@ -183,7 +183,7 @@ async fn a_handler_that_commits_by_itself_is_dead_and_not_run_again() {
 async fn a_handler_that_commits_by_itself_and_then_fails_is_not_run_again_either() {
     for order in ORDERS {
         for panics in [false, true] {
-            let Scene {
+            let CommitFixture {
                 gateway,
                 pool,
                 mut calls,
@@ -211,7 +211,7 @@ async fn a_handler_that_commits_by_itself_and_then_fails_is_not_run_again_either
 #[tokio::test]
 async fn a_failed_statement_that_the_handler_swallowed_fails_the_run() {
     for order in ORDERS {
-        let Scene {
+        let CommitFixture {
             gateway,
             pool,
             mut calls,
@@ -242,7 +242,7 @@ async fn an_effect_that_the_database_refuses_at_commit_uses_up_the_retry_budget_
                 .attempts(2)
                 .backoff(Duration::ZERO, 1, Duration::from_secs(1))
         };
-        let Scene {
+        let CommitFixture {
             gateway,
             pool,
             mut calls,
@@ -291,7 +291,7 @@ async fn an_attempt_row_that_cannot_be_written_neither_undoes_nor_repeats_a_succ
         .into_iter()
         .flat_map(|order| troubles.map(|trouble| (order, trouble)))
     {
-        let Scene {
+        let CommitFixture {
             gateway,
             pool,
             mut calls,
@@ -313,7 +313,7 @@ async fn an_attempt_row_that_cannot_be_written_neither_undoes_nor_repeats_a_succ
 
 #[tokio::test]
 async fn a_handlers_open_transaction_makes_no_later_event_of_its_key_wait() {
-    let Scene {
+    let CommitFixture {
         gateway,
         pool,
         mut calls,

@@ -6,7 +6,7 @@ use hookgate::config::{Mode, Settings};
 use hookgate::{Context, HandlerError, Raw};
 use serde_json::{Value, json};
 
-use super::scene::{FAST, Scene, ago, ids};
+use super::scene::{FAST, RepairFixture, ago, ids};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{gateway_builder, toml};
 use crate::support::providers::chargebee::{Chargebee, ENDPOINT};
@@ -14,7 +14,7 @@ use crate::support::providers::{Emit, Fake, Fault, SOURCE, Served};
 
 #[tokio::test]
 async fn a_call_that_failed_is_recovered_and_one_that_was_never_meant_is_left_alone() {
-    let scene = Scene::<Chargebee>::new().await;
+    let scene = RepairFixture::<Chargebee>::new().await;
     let miss = |status: &str| {
         scene.fake.miss(
             Emit::default()
@@ -33,7 +33,7 @@ async fn a_call_that_failed_is_recovered_and_one_that_was_never_meant_is_left_al
 
 #[tokio::test]
 async fn an_event_has_the_endpoints_version_and_no_card_whichever_version_the_address_has() {
-    let scene = Scene::<Chargebee>::new().await;
+    let scene = RepairFixture::<Chargebee>::new().await;
     scene
         .fake
         .with(|chargebee, _| (chargebee.version, chargebee.sends_cards) = ("v1", false));
@@ -75,7 +75,7 @@ async fn an_event_has_the_endpoints_version_and_no_card_whichever_version_the_ad
 
 #[tokio::test]
 async fn a_key_that_may_not_list_endpoints_needs_the_endpoint_and_its_events_named() {
-    let scene = Scene::<Chargebee>::new().await;
+    let scene = RepairFixture::<Chargebee>::new().await;
     scene
         .fake
         .fail(Fault::status(403).on("/webhook_endpoints").lasting());

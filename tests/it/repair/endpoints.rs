@@ -3,7 +3,7 @@
 use hookgate::Running;
 use serde_json::{Value, json};
 
-use super::scene::{FAST, Scene, count, handler, ids};
+use super::scene::{FAST, RepairFixture, count, handler, ids};
 use crate::support::endpoints::start;
 use crate::support::eventually::eventually;
 use crate::support::gateway::client;
@@ -12,11 +12,11 @@ use crate::support::providers::stripe::Stripe;
 use crate::support::providers::{Emit, Fake, PUBLIC_URL, SOURCE};
 use crate::support::work::execute;
 
-async fn gateway<F: Fake>(scene: &Scene<F>, options: &str) -> Running {
+async fn gateway<F: Fake>(scene: &RepairFixture<F>, options: &str) -> Running {
     paced(scene, &format!("{FAST}{options}")).await
 }
 
-async fn paced<F: Fake>(scene: &Scene<F>, options: &str) -> Running {
+async fn paced<F: Fake>(scene: &RepairFixture<F>, options: &str) -> Running {
     let template = format!(
         "[source.{SOURCE}]\ntemplate = true\nprovider = '{}'\npublic_url = '{PUBLIC_URL}'\n\
          [source.{SOURCE}.repair]\napi_url = '{}'\n{options}",
@@ -49,7 +49,7 @@ async fn post(gateway: &Running, path: &str, body: Value) -> Value {
 }
 
 /// Creates `shop.acme` without repair, and gives its URL to the provider.
-async fn sign_up<F: Fake>(scene: &Scene<F>, gateway: &Running) {
+async fn sign_up<F: Fake>(scene: &RepairFixture<F>, gateway: &Running) {
     let made = post(
         gateway,
         "endpoints",
@@ -63,7 +63,7 @@ async fn sign_up<F: Fake>(scene: &Scene<F>, gateway: &Running) {
 
 #[tokio::test]
 async fn an_endpoint_fetches_what_it_missed_with_its_own_key_also_while_its_url_is_replaced() {
-    let scene = Scene::<Stripe>::new().await;
+    let scene = RepairFixture::<Stripe>::new().await;
     let gateway = gateway(&scene, "method = 'fetch'").await;
     sign_up(&scene, &gateway).await;
     post(
@@ -135,7 +135,7 @@ async fn an_endpoint_fetches_what_it_missed_with_its_own_key_also_while_its_url_
 
 #[tokio::test]
 async fn an_endpoint_has_its_own_method_and_events_and_keeps_the_rate_between_turns() {
-    let scene = Scene::<GitHub>::new().await;
+    let scene = RepairFixture::<GitHub>::new().await;
     let gateway = paced(&scene, "").await;
     sign_up(&scene, &gateway).await;
     scene.fake.miss(Emit::of(GitHub::TYPES[1]));
@@ -161,7 +161,7 @@ async fn an_endpoint_has_its_own_method_and_events_and_keeps_the_rate_between_tu
 
 #[tokio::test]
 async fn an_endpoint_has_events_sent_again_with_the_credentials_of_its_template() {
-    let scene = Scene::<GitHub>::new().await;
+    let scene = RepairFixture::<GitHub>::new().await;
     let gateway = gateway(
         &scene,
         &format!("method = 'resend'\ntoken = '{}'", GitHub::TOKEN),
@@ -181,7 +181,7 @@ async fn an_endpoint_has_events_sent_again_with_the_credentials_of_its_template(
 
 #[tokio::test]
 async fn an_endpoint_can_neither_redirect_requests_nor_read_the_gateways_secrets() {
-    let scene = Scene::<Stripe>::new().await;
+    let scene = RepairFixture::<Stripe>::new().await;
     let gateway = gateway(&scene, "").await;
     for (repair, part) in [
         (
@@ -212,7 +212,7 @@ async fn an_endpoint_can_neither_redirect_requests_nor_read_the_gateways_secrets
 #[tokio::test]
 #[ignore = "system: puts the gateway under load"]
 async fn many_failing_endpoints_are_one_finding_and_keep_no_other_from_its_turn() {
-    let scene = Scene::<Stripe>::new().await;
+    let scene = RepairFixture::<Stripe>::new().await;
     let gateway = gateway(&scene, "method = 'fetch'").await;
     let revoked = |n| json!({"name": format!("shop.{n}"), "repair": {"token": "sk_test_revoked"}});
     post(
@@ -275,7 +275,7 @@ async fn many_failing_endpoints_are_one_finding_and_keep_no_other_from_its_turn(
 
 #[tokio::test]
 async fn the_endpoints_of_a_template_that_nobody_repairs_leave_the_front_of_the_schedule() {
-    let scene = Scene::<Stripe>::new().await;
+    let scene = RepairFixture::<Stripe>::new().await;
     gateway(&scene, "").await.shutdown().await;
     // `shop.acme` is in another gateway's turn.
     let rows = "\

@@ -11,7 +11,7 @@ use hookgate::{Context, Delivery, HandlerError, Raw, Running, on};
 use serde_json::{Value, json};
 use sqlx::PgPool;
 
-use super::scene::{FAST, Scene};
+use super::scene::{FAST, RepairFixture};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{gateway_builder, toml};
 use crate::support::postgres::{TestDatabase, database};
@@ -231,7 +231,7 @@ async fn a_token_that_only_reads_gets_the_event_in_the_form_that_the_hook_sends(
 #[tokio::test]
 #[ignore = "system: waits through an outage"]
 async fn events_are_fetched_while_only_redelivery_is_down() {
-    let scene = Scene::<GitHub>::new().await;
+    let scene = RepairFixture::<GitHub>::new().await;
     let missed = scene.miss(3);
     scene
         .fake
@@ -250,7 +250,7 @@ async fn events_are_fetched_while_only_redelivery_is_down() {
 
 #[tokio::test]
 async fn an_event_that_is_sent_again_in_vain_says_why_it_is_not_fetched() {
-    let scene = Scene::<GitHub>::new().await;
+    let scene = RepairFixture::<GitHub>::new().await;
     scene.miss(1);
     let small = scene
         .fake

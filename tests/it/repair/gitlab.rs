@@ -4,15 +4,15 @@ use chrono::{DateTime, SubsecRound, TimeDelta, Utc};
 use hookgate::config::{Mode, Settings};
 use serde_json::json;
 
-use super::scene::{FAST, Scene, ago, count, handler};
+use super::scene::{FAST, RepairFixture, ago, count, handler};
 use crate::support::gateway::gateway_builder;
 use crate::support::providers::gitlab::Gitlab;
 use crate::support::providers::{Emit, Fake, Served};
 
 const FAILURE: &str = "select failure from hookgate.repair_sources";
 
-async fn scene(gitlab: Gitlab) -> Scene<Gitlab> {
-    let scene = Scene::new().await;
+async fn scene(gitlab: Gitlab) -> RepairFixture<Gitlab> {
+    let scene = RepairFixture::new().await;
     scene.fake.with(|fake, _| *fake = gitlab);
     scene
 }

@@ -2,14 +2,14 @@
 
 use serde_json::json;
 
-use super::scene::{FAST, Scene, ago, count};
+use super::scene::{FAST, RepairFixture, ago, count};
 use crate::support::providers::paddle::{DESTINATION, Paddle};
 use crate::support::providers::{Emit, Fault};
 use crate::support::rows::tables_with;
 
 #[tokio::test]
 async fn a_failed_notification_is_replayed_and_one_that_paddle_still_tries_is_fetched() {
-    let scene = Scene::<Paddle>::new().await;
+    let scene = RepairFixture::<Paddle>::new().await;
     let mut missed = scene.miss(3);
     missed.push(
         scene
@@ -32,7 +32,7 @@ async fn a_failed_notification_is_replayed_and_one_that_paddle_still_tries_is_fe
 
 #[tokio::test]
 async fn the_original_is_replayed_although_a_replay_of_it_is_listed() {
-    let scene = Scene::<Paddle>::new().await;
+    let scene = RepairFixture::<Paddle>::new().await;
     let missed = scene.miss(1);
     // Somebody has replayed it in vain. That notification is on the next page.
     scene.fake.with(|_, world| {
@@ -55,7 +55,7 @@ async fn the_original_is_replayed_although_a_replay_of_it_is_listed() {
 #[tokio::test]
 async fn a_key_that_may_only_read_notifications_fetches_for_the_named_destination_after_one_refusal()
  {
-    let scene = Scene::<Paddle>::new().await;
+    let scene = RepairFixture::<Paddle>::new().await;
     scene.fake.with(|paddle, _| paddle.read_only = true);
     scene
         .fake
@@ -74,7 +74,7 @@ async fn a_key_that_may_only_read_notifications_fetches_for_the_named_destinatio
 
 #[tokio::test]
 async fn a_revoked_key_is_told_from_a_missing_permission_though_both_get_403() {
-    let scene = Scene::<Paddle>::new().await;
+    let scene = RepairFixture::<Paddle>::new().await;
     scene.fake.with(|paddle, _| paddle.read_only = true);
     scene.miss(1);
     let _gateway = scene.gateway(&format!("{FAST}method = \"resend\"")).await;
@@ -96,7 +96,7 @@ async fn a_revoked_key_is_told_from_a_missing_permission_though_both_get_403() {
 
 #[tokio::test]
 async fn a_destination_for_simulations_is_reported() {
-    let scene = Scene::<Paddle>::new().await;
+    let scene = RepairFixture::<Paddle>::new().await;
     scene.fake.with(|paddle, _| paddle.simulates = true);
     let _gateway = scene.started(FAST).await;
     assert_eq!(

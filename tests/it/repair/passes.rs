@@ -8,4 +8,4 @@ mod order;
 mod outages;
 mod schedule;
 
-use super::scene::{FAST, Scene, ago, count, handler, ids};
+use super::scene::{FAST, RepairFixture, ago, count, handler, ids};

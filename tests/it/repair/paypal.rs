@@ -6,7 +6,7 @@ use chrono::{SubsecRound, TimeDelta};
 use hookgate::{Context, HandlerError, Raw};
 use serde_json::{Value, json};
 
-use super::scene::{FAST, Scene, accept_unwatched, ago};
+use super::scene::{FAST, RepairFixture, accept_unwatched, ago};
 use crate::support::eventually::eventually;
 use crate::support::providers::paypal::{OTHER_URL, Paypal};
 use crate::support::providers::{Emit, Fake, SOURCE};
@@ -15,7 +15,7 @@ use crate::support::work::execute;
 
 #[tokio::test]
 async fn escaped_links_and_an_empty_page_lose_nothing_and_only_this_webhook_is_sent_anything() {
-    let scene = Scene::<Paypal>::new().await;
+    let scene = RepairFixture::<Paypal>::new().await;
     scene.fake.with(|paypal, world| {
         (paypal.escapes_links, paypal.empty_at, world.longest_page) = (true, Some(2), 2)
     });
@@ -35,7 +35,7 @@ async fn escaped_links_and_an_empty_page_lose_nothing_and_only_this_webhook_is_s
 #[tokio::test]
 async fn an_event_whose_resend_paypal_ignores_is_fetched_in_the_webhooks_shape_without_a_signature()
 {
-    let scene = Scene::<Paypal>::new().await;
+    let scene = RepairFixture::<Paypal>::new().await;
     let event = scene
         .fake
         .miss(Emit::default().at(ago(60)).with(json!({ "pending": true })));
@@ -79,7 +79,7 @@ async fn an_event_whose_resend_paypal_ignores_is_fetched_in_the_webhooks_shape_w
 
 #[tokio::test]
 async fn a_revoked_access_token_is_replaced_and_refused_credentials_name_the_sandbox() {
-    let scene = Scene::<Paypal>::new().await;
+    let scene = RepairFixture::<Paypal>::new().await;
     let _gateway = scene.started(FAST).await;
     scene.fake.with(|paypal, _| paypal.granted.clear());
     assert_eq!(scene.command(true).await, "done");
@@ -97,7 +97,7 @@ async fn a_revoked_access_token_is_replaced_and_refused_credentials_name_the_san
 
 #[tokio::test]
 async fn an_event_in_the_last_second_of_a_window_is_listed() {
-    let scene = Scene::<Paypal>::new().await;
+    let scene = RepairFixture::<Paypal>::new().await;
     let _gateway = scene.started(FAST).await;
     let second = ago(60).trunc_subsecs(0);
     scene

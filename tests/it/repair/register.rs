@@ -19,13 +19,13 @@ use crate::support::providers::{Fake, Fault, PUBLIC_URL, Served};
 const KEY: &str = "0123456789abcdef-of-the-url";
 
 /// A folder, and a provider that has no endpoint yet.
-struct Desk<F> {
+struct RegisterFixture<F> {
     folder: TempDir,
     served: Served<F>,
     program: PathBuf,
 }
 
-impl<F: Fake> Desk<F> {
+impl<F: Fake> RegisterFixture<F> {
     async fn new(fake: F) -> Self {
         let served = Served::start_with(fake).await;
         served.with(|_, world| world.hook.exists = false);
@@ -143,7 +143,7 @@ impl<F: Fake> Desk<F> {
     }
 }
 
-impl Desk<Stripe> {
+impl RegisterFixture<Stripe> {
     fn endpoints(&self) -> usize {
         self.served.with(|fake, world| fake.endpoints(world).len())
     }
@@ -155,7 +155,7 @@ fn pull(name: &str, from: &str, events: &str) -> String {
 
 #[tokio::test]
 async fn an_empty_folder_gets_an_endpoint_its_secret_and_repair_and_a_second_run_changes_nothing() {
-    let desk = Desk::new(Stripe::default()).await;
+    let desk = RegisterFixture::new(Stripe::default()).await;
     let first = desk.register("").await;
     assert_eq!(
         (&first["created"], &first["secret"]),
@@ -189,7 +189,7 @@ async fn an_empty_folder_gets_an_endpoint_its_secret_and_repair_and_a_second_run
 
 #[tokio::test]
 async fn the_blank_of_a_plain_init_is_filled_in_and_the_events_follow_the_handlers() {
-    let desk = Desk::new(Stripe::default()).await;
+    let desk = RegisterFixture::new(Stripe::default()).await;
     desk.write(".env", "\u{feff}OTHER=1\r\n");
     assert_eq!(desk.run("init stripe --name shop").await.0, 0);
     let blank = desk.read(".env");
@@ -233,9 +233,9 @@ async fn the_blank_of_a_plain_init_is_filled_in_and_the_events_follow_the_handle
 #[tokio::test]
 #[ignore = "system: builds and runs an example"]
 async fn a_programs_own_handlers_name_the_events() {
-    let desk = Desk {
+    let desk = RegisterFixture {
         program: example("quickstart"),
-        ..Desk::new(Stripe::default()).await
+        ..RegisterFixture::new(Stripe::default()).await
     };
     let line = format!(
         "init stripe --register --public-url {PUBLIC_URL} --api-url {}",
@@ -248,7 +248,7 @@ async fn a_programs_own_handlers_name_the_events() {
 
 #[tokio::test]
 async fn a_secret_that_is_there_stays_beside_the_new_one() {
-    let desk = Desk::new(Stripe::default()).await;
+    let desk = RegisterFixture::new(Stripe::default()).await;
     desk.write(
         "hookgate.toml",
         "[source]\r\nshop = { provider = 'stripe', secrets = [{ env = 'SHOP_SECRET' }] }\r\n",
@@ -269,7 +269,7 @@ async fn a_secret_that_is_there_stays_beside_the_new_one() {
 
 #[tokio::test]
 async fn a_source_with_repair_has_its_own_credentials_and_its_secret_may_be_a_file() {
-    let desk = Desk::new(Stripe::default()).await;
+    let desk = RegisterFixture::new(Stripe::default()).await;
     let toml = desk
         .served
         .source_toml()
@@ -289,7 +289,7 @@ async fn a_source_with_repair_has_its_own_credentials_and_its_secret_may_be_a_fi
 
 #[tokio::test]
 async fn no_endpoint_is_created_unless_its_secret_can_be_stored() {
-    let desk = Desk::new(Stripe::default()).await;
+    let desk = RegisterFixture::new(Stripe::default()).await;
     let url = format!("--public-url {PUBLIC_URL}");
     desk.refuses(
         &format!("{url} --env-file missing/.env"),
@@ -313,7 +313,7 @@ async fn no_endpoint_is_created_unless_its_secret_can_be_stored() {
 
 #[tokio::test]
 async fn a_refusal_leaves_the_files_as_they_were() {
-    let desk = Desk::new(Stripe::default()).await;
+    let desk = RegisterFixture::new(Stripe::default()).await;
     let url = format!("--public-url {PUBLIC_URL}");
     desk.refuses("", "--public-url").await;
     desk.refuses(
@@ -344,7 +344,7 @@ async fn a_refusal_leaves_the_files_as_they_were() {
 #[tokio::test]
 async fn neither_a_signal_nor_a_second_run_nor_a_crash_leaves_an_endpoint_without_its_secret_unnoticed()
  {
-    let desk = Desk::new(Stripe::default()).await;
+    let desk = RegisterFixture::new(Stripe::default()).await;
     let flags = format!("--public-url {PUBLIC_URL} --events invoice.paid");
     // The destinations are listed last before the endpoint is created.
     desk.served.hold("/v2/");
@@ -399,7 +399,7 @@ async fn neither_a_signal_nor_a_second_run_nor_a_crash_leaves_an_endpoint_withou
 
 #[tokio::test]
 async fn github_gets_a_secret_of_ours_and_later_more_events_and_a_url_key() {
-    let desk = Desk::new(GitHub::default()).await;
+    let desk = RegisterFixture::new(GitHub::default()).await;
     desk.refuses(&format!("--public-url {PUBLIC_URL}"), "--repository")
         .await;
     desk.write("hookgate.toml", pull("triage", "shop", "['issues.opened']"));
@@ -449,7 +449,7 @@ async fn github_gets_a_secret_of_ours_and_later_more_events_and_a_url_key() {
 
 #[tokio::test]
 async fn a_hook_keeps_a_secret_that_is_not_here_until_it_is_to_be_replaced() {
-    let desk = Desk::new(GitHub {
+    let desk = RegisterFixture::new(GitHub {
         owner: Owner::Organization,
         ..GitHub::default()
     })
@@ -470,7 +470,7 @@ async fn a_hook_keeps_a_secret_that_is_not_here_until_it_is_to_be_replaced() {
 
 #[tokio::test]
 async fn the_only_hook_of_an_app_is_moved_only_if_it_is_named() {
-    let desk = Desk::new(GitHub {
+    let desk = RegisterFixture::new(GitHub {
         owner: Owner::App,
         ..GitHub::default()
     })

@@ -14,8 +14,8 @@ use crate::support::work::{execute, number, unfinished};
 /// Lifts the providers' rates.
 pub(super) const FAST: &str = "rate = \"10000/s\"\n";
 
-/// A fake, and a database whose source is a month old. Only starts and [`Scene::compare`] cause comparisons.
-pub(super) struct Scene<F> {
+/// A fake, and a database whose source is a month old. Only starts and [`RepairFixture::compare`] cause comparisons.
+pub(super) struct RepairFixture<F> {
     pub(super) fake: Served<F>,
     pub(super) database: TestDatabase,
     pub(super) pool: PgPool,
@@ -61,7 +61,7 @@ pub(super) fn ago(seconds: i64) -> DateTime<Utc> {
     Utc::now() - TimeDelta::seconds(seconds)
 }
 
-impl<F: Fake> Scene<F> {
+impl<F: Fake> RepairFixture<F> {
     pub(super) async fn new() -> Self {
         let database = database().await;
         let pool = database.pool().await;

@@ -4,13 +4,13 @@ use std::sync::{Arc, Mutex};
 
 use hookgate::{Context, HandlerError, Raw};
 
-use super::scene::{FAST, Scene, count};
+use super::scene::{FAST, RepairFixture, count};
 use crate::support::eventually::eventually;
 use crate::support::providers::square::{API_VERSION, SUBSCRIPTION, Square};
 use crate::support::providers::{Emit, Fault, SOURCE};
 
 async fn disabled_events_are_enabled(refuses_while_disabled: bool) {
-    let scene = Scene::<Square>::new().await;
+    let scene = RepairFixture::<Square>::new().await;
     scene.fake.with(|square, _| {
         (square.enabled, square.refuses_while_disabled) = (None, refuses_while_disabled)
     });
@@ -38,7 +38,7 @@ async fn events_are_enabled_once_whether_a_search_is_refused_or_finds_nothing() 
 async fn a_refusal_to_enable_events_is_remarked_on_until_one_is_listed() {
     const REMARKED: &str =
         "hookgate.repair_sources where problems::text like '%could not be enabled%403%'";
-    let scene = Scene::<Square>::new().await;
+    let scene = RepairFixture::<Square>::new().await;
     scene.fake.fail(Fault::status(403).on("/enable").lasting());
     let _gateway = scene.started(FAST).await;
     assert_eq!(count(&scene.pool, REMARKED).await, 1);
@@ -51,7 +51,7 @@ async fn a_refusal_to_enable_events_is_remarked_on_until_one_is_listed() {
 #[tokio::test]
 async fn errors_with_the_status_200_and_an_expired_cursor_lose_nothing_and_events_have_squares_headers()
  {
-    let scene = Scene::<Square>::new().await;
+    let scene = RepairFixture::<Square>::new().await;
     scene.fake.with(|square, world| {
         (
             square.errors_as_success,

@@ -7,7 +7,7 @@ use hookgate::Running;
 use hookgate::config::{Mode, Settings};
 use serde_json::{Value, json};
 
-use super::scene::{FAST, Scene, ago};
+use super::scene::{FAST, RepairFixture, ago};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{client, enable_housekeeping, gateway_builder, toml};
@@ -94,7 +94,7 @@ async fn ask(gateway: &Running, token: &str, path: &str, body: Option<Value>) ->
 
 #[tokio::test]
 async fn a_plan_lists_what_the_command_then_recovers() {
-    let scene = Scene::<GitHub>::new().await;
+    let scene = RepairFixture::<GitHub>::new().await;
     let gateway = scene.started(&with_tokens("")).await;
     let arrived = scene.fake.emit(Emit::default().at(ago(600))).await;
     let mut events = scene.miss(3);
@@ -152,7 +152,7 @@ async fn a_plan_lists_what_the_command_then_recovers() {
 
 #[tokio::test]
 async fn what_cannot_be_repaired_is_refused_with_its_cause() {
-    let scene = Scene::<Stripe>::new().await;
+    let scene = RepairFixture::<Stripe>::new().await;
     let gateway = scene.started(&with_tokens("")).await;
     for (line, code, part) in [
         ("repair nothing", 5, "no source of this name"),
@@ -211,7 +211,7 @@ async fn what_cannot_be_repaired_is_refused_with_its_cause() {
 
 #[tokio::test]
 async fn only_ten_repairs_wait_and_one_can_be_cancelled() {
-    let scene = Scene::<Stripe>::new().await;
+    let scene = RepairFixture::<Stripe>::new().await;
     let gateway = scene.started(&with_tokens("")).await;
     scene.fake.hold("/v1/events");
     let start = async || {
@@ -258,7 +258,7 @@ async fn only_ten_repairs_wait_and_one_can_be_cancelled() {
 #[tokio::test]
 async fn missing_events_gaps_and_failures_are_shown_and_raise_alerts() {
     let (scene, mut pager) = (
-        Scene::<GitHub>::new().await,
+        RepairFixture::<GitHub>::new().await,
         Destination::answering(&[]).await,
     );
     let forward = format!(
@@ -366,7 +366,7 @@ async fn missing_events_gaps_and_failures_are_shown_and_raise_alerts() {
 #[tokio::test]
 async fn metrics_say_up_to_when_a_source_is_complete() {
     enable_housekeeping();
-    let scene = Scene::<Stripe>::new().await;
+    let scene = RepairFixture::<Stripe>::new().await;
     // All tests share the metrics, so this source has a name of its own.
     scene.fake.with(|_, world| world.hook.url += "-measured");
     let source = scene

@@ -2,7 +2,7 @@
 
 use chrono::{TimeDelta, Utc};
 
-use super::scene::{FAST, Scene, ago, ids};
+use super::scene::{FAST, RepairFixture, ago, ids};
 use crate::support::providers::workos::Workos;
 use crate::support::providers::{Emit, Fake, Fault};
 use crate::support::rows::tables_with;
@@ -10,7 +10,7 @@ use crate::support::rows::tables_with;
 #[tokio::test]
 async fn a_disabled_endpoints_events_are_in_doubt_and_the_cursor_is_not_followed_beyond_the_window()
 {
-    let scene = Scene::<Workos>::new().await;
+    let scene = RepairFixture::<Workos>::new().await;
     scene.fake.with(|_, world| world.longest_page = 2);
     scene.fake.disable_endpoint();
     let missed = scene.miss(2);
@@ -32,7 +32,7 @@ async fn a_disabled_endpoints_events_are_in_doubt_and_the_cursor_is_not_followed
 #[tokio::test]
 async fn the_options_stand_in_for_a_list_of_endpoints_that_is_not_there() {
     let [taken, other] = Workos::TYPES;
-    let scene = Scene::<Workos>::new().await;
+    let scene = RepairFixture::<Workos>::new().await;
     scene
         .fake
         .fail(Fault::status(404).on("/webhook_endpoints").lasting());
@@ -52,7 +52,7 @@ async fn the_options_stand_in_for_a_list_of_endpoints_that_is_not_there() {
 
 #[tokio::test]
 async fn events_of_one_millisecond_keep_the_order_of_the_list_across_its_pages() {
-    let scene = Scene::<Workos>::new().await;
+    let scene = RepairFixture::<Workos>::new().await;
     scene.fake.with(|_, world| world.longest_page = 3);
     let at = ago(60);
     let missed: Vec<_> = (0..8)

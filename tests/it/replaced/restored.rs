@@ -11,7 +11,7 @@ use crate::support::postgres::TestDatabase;
 use crate::support::site::Site;
 
 /// A database whose backups lack the gateway's handler, its data key, and one delivery.
-struct Scene {
+struct RestoreFixture {
     site: Site,
     port: u16,
     text: String,
@@ -28,7 +28,7 @@ fn handler() -> Handler {
     on("github", &["*"]).name("book").run(book)
 }
 
-impl Scene {
+impl RestoreFixture {
     /// `back_up` is a command for [`tool`]. `reach` gives the gateway's file for the database.
     async fn new(
         back_up: &str,
@@ -98,7 +98,7 @@ const SWAP: &str = "createdb new; pg_restore -d new night; dropdb --force live; 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: starts or restores a Postgres of its own"]
 async fn a_new_database_gets_the_key_and_the_file_before_its_first_delivery() {
-    let scene = Scene::direct(DUMP).await;
+    let scene = RestoreFixture::direct(DUMP).await;
     scene.run(SWAP);
     // The loss is still known after a second try.
     finds(&scene.gateway, "database.went_back", &["database critical"]).await;
@@ -109,7 +109,7 @@ async fn a_new_database_gets_the_key_and_the_file_before_its_first_delivery() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
 async fn so_does_one_that_is_restored_in_place_with_all_connections_open() {
-    let scene = Scene::direct(DUMP).await;
+    let scene = RestoreFixture::direct(DUMP).await;
     // A deadlock with the gateway's statements may end a try.
     scene.run(
         "pg_restore -f night.sql night; for try in 1 2 3 4 5; do psql -Xq1 -v ON_ERROR_STOP=1 \
@@ -127,7 +127,7 @@ async fn so_does_one_behind_a_pooler() {
         let pooler = kept.insert(PgBouncer::start(database, "server_login_retry = 1")?);
         Some(toml(&database.through(pooler.port), SEALING) + "pooler = true\nlisten = false\n")
     };
-    let Some(scene) = Scene::new(DUMP, reach).await else {
+    let Some(scene) = RestoreFixture::new(DUMP, reach).await else {
         return;
     };
     scene.run(SWAP);
@@ -137,7 +137,7 @@ async fn so_does_one_behind_a_pooler() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
 async fn so_does_a_base_backup_with_the_same_ids() {
-    let scene = Scene::direct("pg_basebackup -D night -c fast --no-sync").await;
+    let scene = RestoreFixture::direct("pg_basebackup -D night -c fast --no-sync").await;
     scene.run("pg_ctl -D main -m immediate stop; pg_ctl -D night -l night.log -w start");
     scene.goes_on(0).await;
 }
@@ -145,7 +145,7 @@ async fn so_does_a_base_backup_with_the_same_ids() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
 async fn nothing_is_written_until_the_restore_is_complete() {
-    let scene = Scene::direct(DUMP).await;
+    let scene = RestoreFixture::direct(DUMP).await;
     scene.run("dropdb --force live; createdb live; pg_restore -d live --section=pre-data --section=data night");
     let during = send(&scene.gateway, "during").await;
     assert_eq!(during.outcome(), "spooled");
@@ -172,7 +172,7 @@ async fn nothing_is_written_until_the_restore_is_complete() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: starts or restores a Postgres of its own"]
 async fn a_restart_of_the_server_is_no_restore() {
-    let scene = Scene::direct("true").await;
+    let scene = RestoreFixture::direct("true").await;
     let declared = "psql -XAtc 'select generation from hookgate.registry'";
     let before = scene.run(declared);
     scene.run("pg_ctl -D main -m fast -l main.log -w restart");
@@ -185,7 +185,7 @@ async fn a_restart_of_the_server_is_no_restore() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
 async fn a_gateway_that_starts_first_on_the_backup_takes_no_number_of_another_key() {
-    let scene = Scene::direct(DUMP).await;
+    let scene = RestoreFixture::direct(DUMP).await;
     scene.run("createdb new; pg_restore -d new night");
     let first = start(
         &toml(&at(&scene.site, scene.port, "new"), SEALING),
@@ -202,7 +202,7 @@ async fn a_gateway_that_starts_first_on_the_backup_takes_no_number_of_another_ke
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
 async fn a_worker_that_returns_late_gets_what_was_recorded_by_the_backups_handlers() {
-    let scene = Scene::direct(DUMP).await;
+    let scene = RestoreFixture::direct(DUMP).await;
     let forward = "[[forward]]\nname = 'app'\nfrom = 'github'\nsign = 'none'\nto = ";
     let mut destination = Destination::answering(&[]).await;
     let text = format!("{}{forward}'{}'\n", scene.text, destination.url());

@@ -1,4 +1,4 @@
-//! Nothing that only the primary has is acknowledged, however its commit came to return.
+//! Tests that a request is not acknowledged while only the primary has it, even if its commit has returned.
 
 use std::time::Duration;
 

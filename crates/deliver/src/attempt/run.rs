@@ -67,7 +67,7 @@ pub struct AttemptResult {
     pub messages: Vec<Message>,
     /// Whether the attempt reached a durable step that has a compensation.
     pub has_undoable: bool,
-    /// Whether the handler stopped because it was checked to. Then only `output` counts.
+    /// Whether the handler stopped because it was asked to. Then only `output` counts.
     pub is_interrupted: bool,
     /// Whether the handler was called in this process with a test event.
     pub is_test: bool,

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::rogue::{Rogue, Says};
+use super::rogue::{Rogue, ScriptedResponse};
 use super::{attempts, forward};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
@@ -12,7 +12,10 @@ use crate::support::work::{database_with_effects, number};
 #[tokio::test]
 async fn g02_no_redirect_is_followed_and_the_attempt_names_where_it_pointed() {
     let (database, pool) = database_with_effects().await;
-    let elsewhere = Rogue::saying(Says::once("HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n")).await;
+    let elsewhere = Rogue::saying(ScriptedResponse::once(
+        "HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n",
+    ))
+    .await;
     let mut forwards = String::new();
     let mut expected = Vec::new();
     let mut destinations = Vec::new();
@@ -30,7 +33,7 @@ async fn g02_no_redirect_is_followed_and_the_attempt_names_where_it_pointed() {
             let answer = format!(
                 "HTTP/1.1 {status} Go\r\nlocation: {target}\r\ncontent-length: 0\r\nconnection: close\r\n\r\n"
             );
-            let destination = Rogue::saying(Says::once(answer)).await;
+            let destination = Rogue::saying(ScriptedResponse::once(answer)).await;
             let name = format!("to-{status}-{n}");
             forwards += &forward(&name, &destination.url(), "");
             expected.push((name, format!("a redirect to {host}, which is not followed")));
@@ -68,61 +71,67 @@ async fn whatever_a_destination_answers_ends_its_own_attempt_and_nothing_else() 
     let (database, pool) = database_with_effects().await;
     let (at_once, soon) = (Duration::ZERO, Duration::from_millis(20));
     let kilobyte = "x".repeat(1024);
-    let with_body =
-        |head: &str, byte: &[u8]| Says::once([head.as_bytes(), &byte.repeat(100_000)].concat());
+    let with_body = |head: &str, byte: &[u8]| {
+        ScriptedResponse::once([head.as_bytes(), &byte.repeat(100_000)].concat())
+    };
     let short = "timeout = '1s'";
     // Each case has a name, the destination's response, the forward's options, and the expected prefix of the recorded
     // outcome.
     let table = [
         (
             "endless-yes",
-            Says::endless("HTTP/1.1 200 OK\r\n\r\n", &kilobyte, at_once),
+            ScriptedResponse::endless("HTTP/1.1 200 OK\r\n\r\n", &kilobyte, at_once),
             "",
             "ok",
         ),
         (
             "endless-no",
-            Says::endless("HTTP/1.1 500 No\r\n\r\n", &kilobyte, at_once),
+            ScriptedResponse::endless("HTTP/1.1 500 No\r\n\r\n", &kilobyte, at_once),
             "",
             "failed: the destination answered 500",
         ),
         (
             "endless-relayed",
-            Says::endless("HTTP/1.1 200 OK\r\n\r\n", &kilobyte, at_once),
+            ScriptedResponse::endless("HTTP/1.1 200 OK\r\n\r\n", &kilobyte, at_once),
             "respond = true",
             "ok",
         ),
         (
             "endless-headers",
-            Says::endless("HTTP/1.1 200 OK\r\n", &"a: b\r\n".repeat(200), at_once),
+            ScriptedResponse::endless("HTTP/1.1 200 OK\r\n", &"a: b\r\n".repeat(200), at_once),
             "",
             "failed: ",
         ),
         (
             "endless-header",
-            Says::endless("HTTP/1.1 200 OK\r\na: ", &kilobyte, at_once),
+            ScriptedResponse::endless("HTTP/1.1 200 OK\r\na: ", &kilobyte, at_once),
             "",
             "failed: ",
         ),
         (
             "endless-reason",
-            Says::endless("HTTP/1.1 200 ", &kilobyte, at_once),
+            ScriptedResponse::endless("HTTP/1.1 200 ", &kilobyte, at_once),
             "",
             "failed: ",
         ),
         (
             "endless-hints",
-            Says::endless("", "HTTP/1.1 103 Early Hints\r\n\r\n", soon),
+            ScriptedResponse::endless("", "HTTP/1.1 103 Early Hints\r\n\r\n", soon),
             short,
             "timeout",
         ),
         (
             "byte-by-byte",
-            Says::endless("HTTP/1.1 200 OK\r\na: ", "b", soon),
+            ScriptedResponse::endless("HTTP/1.1 200 OK\r\na: ", "b", soon),
             short,
             "timeout",
         ),
-        ("silence", Says::endless("", "", soon), short, "timeout"),
+        (
+            "silence",
+            ScriptedResponse::endless("", "", soon),
+            short,
+            "timeout",
+        ),
         (
             "bomb",
             with_body(BOMB, b"x"),
@@ -137,32 +146,34 @@ async fn whatever_a_destination_answers_ends_its_own_attempt_and_nothing_else() 
         ),
         (
             "garbage",
-            Says::once("\x16\x03\x01\0\0 220 smtp ready\r\n\r\n"),
+            ScriptedResponse::once("\x16\x03\x01\0\0 220 smtp ready\r\n\r\n"),
             "",
             "failed: ",
         ),
-        ("nothing", Says::once(""), "", "failed: "),
+        ("nothing", ScriptedResponse::once(""), "", "failed: "),
         (
             "switches",
-            Says::once("HTTP/1.1 101 Go\r\nupgrade: x\r\nconnection: upgrade\r\n\r\n"),
+            ScriptedResponse::once("HTTP/1.1 101 Go\r\nupgrade: x\r\nconnection: upgrade\r\n\r\n"),
             "",
             "failed: ",
         ),
         (
             "two-lengths",
-            Says::once("HTTP/1.1 500 No\r\ncontent-length: 1\r\ncontent-length: 2\r\n\r\nab"),
+            ScriptedResponse::once(
+                "HTTP/1.1 500 No\r\ncontent-length: 1\r\ncontent-length: 2\r\n\r\nab",
+            ),
             "",
             "failed: ",
         ),
         (
             "terminal",
-            Says::once("HTTP/1.1 500 No\r\n\r\n\x1b[2J\r\nroot\0"),
+            ScriptedResponse::once("HTTP/1.1 500 No\r\n\r\n\x1b[2J\r\nroot\0"),
             "",
             "failed: the destination answered 500 Internal Server Error: [2J root",
         ),
         (
             "good",
-            Says::once("HTTP/1.1 204 No Content\r\n\r\n"),
+            ScriptedResponse::once("HTTP/1.1 204 No Content\r\n\r\n"),
             "",
             "ok",
         ),
@@ -195,12 +206,12 @@ async fn whatever_a_destination_answers_ends_its_own_attempt_and_nothing_else() 
 #[ignore = "system: puts the gateway under load"]
 async fn a_destination_that_answers_before_it_has_read_everything_is_heard() {
     let (database, pool) = database_with_effects().await;
-    let too_large = Says::endless(
+    let too_large = ScriptedResponse::endless(
         "HTTP/1.1 413 No\r\ncontent-length: 0\r\n\r\n",
         "",
         Duration::from_millis(50),
     );
-    let destination = Rogue::saying(Says {
+    let destination = Rogue::saying(ScriptedResponse {
         is_hasty: true,
         ..too_large
     })

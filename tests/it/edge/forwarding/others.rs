@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use sqlx::PgPool;
 
-use super::rogue::{Rogue, Says};
+use super::rogue::{Rogue, ScriptedResponse};
 use super::{attempts, forward};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
@@ -18,7 +18,7 @@ use crate::support::work::{database_with_effects, deaths, number, unfinished};
 #[ignore = "system: puts the gateway under load"]
 async fn e08_a_destination_that_hangs_holds_its_own_places_and_nobody_elses() {
     let (database, _pool) = database_with_effects().await;
-    let hanging = Rogue::saying(Says::endless("", "", Duration::from_millis(50))).await;
+    let hanging = Rogue::saying(ScriptedResponse::endless("", "", Duration::from_millis(50))).await;
     let mut healthy = Destination::answering(&[]).await;
     let forwards = forward("hangs", &hanging.url(), "concurrency = 3")
         + &forward("healthy", &healthy.url(), "concurrency = 3");
@@ -122,7 +122,10 @@ async fn e09_what_piled_up_while_a_destination_was_away_comes_no_faster_than_it_
 #[tokio::test]
 async fn s13_each_destination_has_lanes_of_its_own() {
     let (database, pool) = database_with_effects().await;
-    let failing = Rogue::saying(Says::once("HTTP/1.1 500 No\r\nconnection: close\r\n\r\n")).await;
+    let failing = Rogue::saying(ScriptedResponse::once(
+        "HTTP/1.1 500 No\r\nconnection: close\r\n\r\n",
+    ))
+    .await;
     let mut healthy = Destination::answering(&[]).await;
     let order = "order = 'lane'\non_failure = 'halt'";
     let forwards =
@@ -188,13 +191,16 @@ async fn e10_a_destination_decides_when_it_is_asked_again_within_bounds_and_only
         );
         forwards += &forward(
             &format!("waits-{n}"),
-            &Rogue::saying(Says::once(answer)).await.url(),
+            &Rogue::saying(ScriptedResponse::once(answer)).await.url(),
             "",
         );
     }
     forwards += &forward("nowhere", "http://nowhere.invalid/", "");
     forwards += &forward("refused", "http://127.0.0.1:1/", "");
-    let gone = Rogue::saying(Says::once("HTTP/1.1 410 Gone\r\ncontent-length: 0\r\n\r\n")).await;
+    let gone = Rogue::saying(ScriptedResponse::once(
+        "HTTP/1.1 410 Gone\r\ncontent-length: 0\r\n\r\n",
+    ))
+    .await;
     forwards += &forward("gone", &gone.url(), "permanent = [410]");
     let gateway = start(
         &database,

@@ -9,7 +9,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 /// The answer to each request.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Says {
+pub(super) struct ScriptedResponse {
     pub(super) first: Vec<u8>,
     /// Bytes to send repeatedly after `first`, and the pause between repetitions. If `None`, the server closes the
     /// connection instead.
@@ -18,7 +18,7 @@ pub(super) struct Says {
     pub(super) is_hasty: bool,
 }
 
-impl Says {
+impl ScriptedResponse {
     pub(super) fn once(first: impl Into<Vec<u8>>) -> Self {
         Self {
             first: first.into(),
@@ -42,11 +42,11 @@ pub(super) struct Rogue {
 }
 
 impl Rogue {
-    pub(super) async fn saying(says: Says) -> Self {
+    pub(super) async fn saying(says: ScriptedResponse) -> Self {
         Self::at("127.0.0.1:0", says).await
     }
 
-    pub(super) async fn at(addr: &str, says: Says) -> Self {
+    pub(super) async fn at(addr: &str, says: ScriptedResponse) -> Self {
         let listener = TcpListener::bind(addr).await.expect("a port");
         let addr = listener.local_addr().expect("an address");
         let heads = Arc::new(Mutex::default());
@@ -71,7 +71,7 @@ impl Rogue {
 
 async fn speak(
     mut stream: TcpStream,
-    says: Says,
+    says: ScriptedResponse,
     heads: Arc<Mutex<Vec<String>>>,
 ) -> std::io::Result<()> {
     let mut request = Vec::new();

@@ -8,7 +8,7 @@ use hookgate::config::Settings;
 use serde_json::{Value, json};
 
 use super::repeats::forward;
-use super::{ACME, Ask, SOURCE};
+use super::{ACME, CommandRequest, SOURCE};
 use crate::support::batch::Batching;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
@@ -66,7 +66,7 @@ async fn decide(gateway: &Running, verb: &str) {
 
 /// Sends a refund, and returns its state once that is not `pending`.
 async fn refund(gateway: &Running, key: &str, body: &str) -> Value {
-    let ask = Ask::of(gateway.ingest_addr().unwrap(), ACME).with("prefer", "wait=20");
+    let ask = CommandRequest::of(gateway.ingest_addr().unwrap(), ACME).with("prefer", "wait=20");
     ask.post("/in/payments/refund", key, body).await.json
 }
 
@@ -261,7 +261,7 @@ async fn a_pull_worker_gets_a_job_only_once_it_is_approved() {
         .await;
         let send = async |amount: u32| {
             let body = json!({ "amount": amount }).to_string();
-            Ask::of(gateway.ingest_addr().unwrap(), ACME)
+            CommandRequest::of(gateway.ingest_addr().unwrap(), ACME)
                 .post("/in/payments/refund", &amount.to_string(), body)
                 .await
         };
@@ -304,7 +304,7 @@ async fn a_gateway_with_an_outdated_file_heeds_the_condition_in_force() {
     let outdated = start(&database, &with("")).await;
     start(&database, &with(LARGE)).await.shutdown().await;
     let send = async |key: &str, body: &str| {
-        Ask::of(outdated.ingest_addr().unwrap(), ACME)
+        CommandRequest::of(outdated.ingest_addr().unwrap(), ACME)
             .post("/in/payments/refund", key, body)
             .await
     };
@@ -333,7 +333,7 @@ async fn a_held_job_does_not_close_the_breaker_of_a_pull_handler() {
         format!("{SOURCE}[[pull]]\nname = 'agent'\nfrom = 'payments'\nbreaker = true\n{LARGE}");
     let gateway = start(&database, &pull).await;
     let send = async |key: &str, body: &str| {
-        Ask::of(gateway.ingest_addr().unwrap(), ACME)
+        CommandRequest::of(gateway.ingest_addr().unwrap(), ACME)
             .post("/in/payments/refund", key, body)
             .await
     };
@@ -468,7 +468,7 @@ async fn when_takes_amounts_and_parameters_too_and_passes_over_what_it_cannot_re
     }
     assert_eq!(app.next().await.body, r#"{"n":"6"}"#);
     for (query, body) in [("0", "[0]"), ("-1", "[1]")] {
-        Ask::of(to, ACME)
+        CommandRequest::of(to, ACME)
             .post(&format!("/in/payments/refund?n={query}"), query, body)
             .await;
     }

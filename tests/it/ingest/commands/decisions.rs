@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::repeats::forward;
 use super::uncertain::{approve, becomes, charge, hold, operate, replay, until_tried};
-use super::{ACME, Ask, SOURCE, pays};
+use super::{ACME, CommandRequest, SOURCE, pays};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, start};
@@ -45,7 +45,7 @@ async fn confirm(gateway: &Running, result: Value) {
 }
 
 async fn result(gateway: &Running, key: &str) -> Value {
-    let mut seen = Ask::of(gateway.ingest_addr().unwrap(), ACME)
+    let mut seen = CommandRequest::of(gateway.ingest_addr().unwrap(), ACME)
         .get(&format!("/in/payments/charge/{key}"))
         .await
         .json;
@@ -365,7 +365,7 @@ async fn no_older_version_runs_after_a_confirmed_one() {
     .await;
     let send = async |key: &str, version: u32| {
         let body = json!({"customer": "c", "version": version}).to_string();
-        Ask::of(gateway.ingest_addr().unwrap(), ACME)
+        CommandRequest::of(gateway.ingest_addr().unwrap(), ACME)
             .post("/in/payments/charge", key, body)
             .await
     };

@@ -6,7 +6,7 @@ use tokio::net::TcpSocket;
 
 use super::repeats::{forward, state};
 use super::uncertain::{becomes, charge, operate};
-use super::{ACME, Ask, SOURCE, pays};
+use super::{ACME, CommandRequest, SOURCE, pays};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::start;
@@ -31,7 +31,7 @@ async fn a_command_has_not_failed_if_one_of_its_handlers_completed() {
     .await;
     charge(&gateway, "charged").await;
     becomes(&gateway, "charged", "uncertain").await;
-    let seen = Ask::of(gateway.ingest_addr().unwrap(), ACME)
+    let seen = CommandRequest::of(gateway.ingest_addr().unwrap(), ACME)
         .get("/in/payments/charge/charged")
         .await
         .json;

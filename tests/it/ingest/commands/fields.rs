@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::repeats::forward;
-use super::{ACME, Ask};
+use super::{ACME, CommandRequest};
 use crate::support::batch::Batching;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
@@ -28,11 +28,11 @@ async fn a_lookup_asks_for_the_order_and_a_request_without_one_is_not_sent() {
     let gateway = start(&database, &forward(&options), vec![]).await;
     let settled = async |key: &str, body: &str, state: &str| -> Value {
         let ask = async || {
-            Ask::of(gateway.ingest_addr().unwrap(), ACME)
+            CommandRequest::of(gateway.ingest_addr().unwrap(), ACME)
                 .get(&format!("/in/payments/charge/{key}"))
                 .await
         };
-        Ask::of(gateway.ingest_addr().unwrap(), ACME)
+        CommandRequest::of(gateway.ingest_addr().unwrap(), ACME)
             .post("/in/payments/charge", key, body)
             .await;
         eventually("it ends", json!(state), async || {
@@ -64,7 +64,7 @@ async fn a_request_that_was_clearly_refused_is_not_taken_for_another_of_its_orde
         shop.url()
     );
     let gateway = start(&database, &forward(&options), vec![]).await;
-    Ask::of(gateway.ingest_addr().unwrap(), ACME)
+    CommandRequest::of(gateway.ingest_addr().unwrap(), ACME)
         .post("/in/payments/refund", "second", r#"{"order":7}"#)
         .await;
     assert_eq!(

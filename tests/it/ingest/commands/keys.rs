@@ -1,6 +1,6 @@
 //! Tests the scope of idempotency keys and the responses to invalid keys.
 
-use super::{ACME, Ask, GLOBEX, SOURCE, location, order, pays, problem};
+use super::{ACME, CommandRequest, GLOBEX, SOURCE, location, order, pays, problem};
 use crate::support::gateway::{start, start_receiving};
 use crate::support::postgres::database;
 use crate::support::puppet::puppet;
@@ -14,7 +14,7 @@ async fn the_same_key_and_body_get_the_same_answer_and_another_body_gets_422_and
     let (handler, mut calls) = puppet(pays());
     let gateway = start(&database, SOURCE, vec![handler]).await;
     let to = gateway.ingest_addr().unwrap();
-    let first = Ask::of(to, ACME)
+    let first = CommandRequest::of(to, ACME)
         .post(
             "/in/payments/charge",
             "order-7",
@@ -33,7 +33,7 @@ async fn the_same_key_and_body_get_the_same_answer_and_another_body_gets_422_and
         ("order-7", r#"{"to":"x","cents":1999}"#),
         ("\"order-7\"", r#"{ "cents": 1999, "to": "x" }"#),
     ] {
-        let again = Ask::of(to, ACME)
+        let again = CommandRequest::of(to, ACME)
             .post("/in/payments/charge", key, body)
             .await;
         assert_eq!(
@@ -51,7 +51,9 @@ async fn the_same_key_and_body_get_the_same_answer_and_another_body_gets_422_and
             r#"{"cents": 1999, "to": "x"}"#,
         ),
     ] {
-        let other = Ask::of(to, ACME).post(path, "order-7", body).await;
+        let other = CommandRequest::of(to, ACME)
+            .post(path, "order-7", body)
+            .await;
         assert_eq!(problem(&other), (422, "key-reused"), "{path} {body}");
         assert!(
             !other.text.contains("1999") && !other.text.contains(first.id()),
@@ -74,25 +76,27 @@ async fn two_tenants_with_one_key_never_meet() {
     let gateway = start_receiving(&database, SOURCE).await;
     let to = gateway.ingest_addr().unwrap();
     let path = "/in/payments/charge";
-    let acme = Ask::of(to, ACME)
+    let acme = CommandRequest::of(to, ACME)
         .post(path, "order-7", order("of acme"))
         .await;
-    let unknown = Ask::of(to, GLOBEX).get(&format!("{path}/order-7")).await;
+    let unknown = CommandRequest::of(to, GLOBEX)
+        .get(&format!("{path}/order-7"))
+        .await;
     assert_eq!(problem(&unknown), (404, "key-unknown"));
-    let globex = Ask::of(to, GLOBEX)
+    let globex = CommandRequest::of(to, GLOBEX)
         .post(path, "order-7", order("of globex"))
         .await;
     assert_eq!((acme.status, globex.status), (202, 202), "{}", globex.text);
     assert_ne!(acme.id(), globex.id());
     for (token, made) in [(ACME, &acme), (GLOBEX, &globex)] {
-        let seen = Ask::of(to, token).get(location(made)).await;
+        let seen = CommandRequest::of(to, token).get(location(made)).await;
         assert_eq!(
             (seen.status, seen.json["id"].as_str()),
             (200, Some(made.id()))
         );
     }
     // Idempotency keys are also scoped by operation, so a refund with the same key is a new command.
-    let refund = Ask::of(to, ACME)
+    let refund = CommandRequest::of(to, ACME)
         .post("/in/payments/refund", "order-7", order("of acme"))
         .await;
     assert_eq!((refund.status, count(&pool, "deliveries").await), (202, 3));
@@ -107,7 +111,7 @@ async fn an_unknown_token_gets_a_plain_401_and_a_known_one_gets_reasons() {
     let to = gateway.ingest_addr().unwrap();
     for path in ["/in/payments/charge", "/in/payments/a%20b"] {
         for method in ["POST", "GET"] {
-            let refused = Ask::of(to, "token-of-nobody")
+            let refused = CommandRequest::of(to, "token-of-nobody")
                 .send(method, path, "{}")
                 .await;
             assert_eq!(
@@ -117,23 +121,23 @@ async fn an_unknown_token_gets_a_plain_401_and_a_known_one_gets_reasons() {
             );
         }
     }
-    let missing = Ask::of(to, ACME)
+    let missing = CommandRequest::of(to, ACME)
         .send("POST", "/in/payments/charge", "{}")
         .await;
     assert_eq!(problem(&missing), (400, "key-missing"));
     let long = "k".repeat(256);
     for key in ["", "\"\"", "\"open", &long] {
-        let refused = Ask::of(to, ACME)
+        let refused = CommandRequest::of(to, ACME)
             .post("/in/payments/charge", key, "{}")
             .await;
         assert_eq!(problem(&refused), (400, "key-invalid"), "{key}");
     }
-    let twice = Ask::of(to, ACME)
+    let twice = CommandRequest::of(to, ACME)
         .with("idempotency-key", "other")
         .post("/in/payments/charge", "one", "{}")
         .await;
     assert_eq!(problem(&twice), (400, "key-invalid"));
-    let path = Ask::of(to, ACME)
+    let path = CommandRequest::of(to, ACME)
         .post("/in/payments/a%20b", "k", "{}")
         .await;
     assert_eq!(problem(&path), (400, "operation-invalid"));
@@ -156,11 +160,11 @@ async fn a_key_of_any_printable_characters_has_a_url_that_leads_to_it() {
         "order:7",
         &long,
     ] {
-        let made = Ask::of(to, ACME)
+        let made = CommandRequest::of(to, ACME)
             .post("/in/payments/cards/charge", key, "{}")
             .await;
         assert_eq!(made.status, 202, "{key}: {}", made.text);
-        let seen = Ask::of(to, ACME).get(location(&made)).await;
+        let seen = CommandRequest::of(to, ACME).get(location(&made)).await;
         assert_eq!(
             (seen.status, seen.json["key"].as_str()),
             (200, Some(key)),
@@ -169,10 +173,12 @@ async fn a_key_of_any_printable_characters_has_a_url_that_leads_to_it() {
         );
         assert_eq!(seen.json["operation"], "cards/charge");
     }
-    let made = Ask::of(to, ACME)
+    let made = CommandRequest::of(to, ACME)
         .post("/in/payments/charge", "a/b c", "{}")
         .await;
-    let seen = Ask::of(to, ACME).get("/in/payments/charge/a%2Fb%20c").await;
+    let seen = CommandRequest::of(to, ACME)
+        .get("/in/payments/charge/a%2Fb%20c")
+        .await;
     assert_eq!(
         seen.json["id"].as_str(),
         Some(made.id()),
@@ -188,14 +194,14 @@ async fn the_operation_is_the_event_type_and_without_one_the_body_names_it() {
     let source = format!("{SOURCE}url_key = {{ literal = '0123456789abcdef' }}\n");
     let gateway = start_receiving(&database, &source).await;
     let to = gateway.ingest_addr().unwrap();
-    let path = Ask::of(to, ACME)
+    let path = CommandRequest::of(to, ACME)
         .post(
             "/in/payments/0123456789abcdef/charge",
             "k",
             r#"{"type":"other"}"#,
         )
         .await;
-    let bare = Ask::of(to, ACME)
+    let bare = CommandRequest::of(to, ACME)
         .post("/in/payments/0123456789abcdef", "k", r#"{"type":"refund"}"#)
         .await;
     assert_eq!(
@@ -217,7 +223,7 @@ async fn the_operation_is_the_event_type_and_without_one_the_body_names_it() {
     );
     for made in [&path, &bare] {
         assert_eq!(
-            Ask::of(to, ACME).get(location(made)).await.json["id"].as_str(),
+            CommandRequest::of(to, ACME).get(location(made)).await.json["id"].as_str(),
             Some(made.id())
         );
     }

@@ -45,13 +45,13 @@ fn order(id: &str) -> String {
 }
 
 /// A builder for requests to the gateway, authenticated with a caller's token.
-struct Ask<'a> {
+struct CommandRequest<'a> {
     to: SocketAddr,
     token: &'a str,
     headers: Vec<(&'static str, String)>,
 }
 
-impl<'a> Ask<'a> {
+impl<'a> CommandRequest<'a> {
     fn of(to: SocketAddr, token: &'a str) -> Self {
         Self {
             to,

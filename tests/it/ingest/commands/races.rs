@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use tokio::sync::Barrier;
 
-use super::{ACME, Ask, SOURCE, location, order, pays};
+use super::{ACME, CommandRequest, SOURCE, location, order, pays};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{start, start_receiving};
 use crate::support::puppet::puppet;
@@ -22,7 +22,7 @@ async fn two_identical_requests_that_race_have_one_effect_and_one_answer() {
     for round in 0..20 {
         let id = format!("order-{round}");
         let post = async || {
-            Ask::of(to, ACME)
+            CommandRequest::of(to, ACME)
                 .post("/in/payments/charge", &id, order(&id))
                 .await
         };
@@ -63,7 +63,7 @@ async fn a_hundred_agents_with_one_key_at_two_gateways_have_one_effect_and_leave
             let mut answers = Vec::new();
             // A busy machine can cause 503, after which an agent tries again.
             for _ in 0..100 {
-                let ask = Ask::of(addresses[n % 2], ACME)
+                let ask = CommandRequest::of(addresses[n % 2], ACME)
                     .with("prefer", "wait=1")
                     .with("hookgate-task", "drill");
                 let answer = ask
@@ -80,7 +80,7 @@ async fn a_hundred_agents_with_one_key_at_two_gateways_have_one_effect_and_leave
     let agents: Vec<_> = agents.collect();
     let call = calls.next().await;
     // Callers that wait for this command must not delay the caller of a different command.
-    let other = Ask::of(addresses[0], ACME)
+    let other = CommandRequest::of(addresses[0], ACME)
         .post("/in/payments/other", "k", "{}")
         .await;
     assert_eq!(other.status, 202, "{}", other.text);

@@ -3,7 +3,7 @@
 use http::StatusCode;
 use serde_json::json;
 
-use super::{ACME, Ask, SOURCE, order};
+use super::{ACME, CommandRequest, SOURCE, order};
 use crate::support::eventually::eventually;
 use crate::support::gateway::start;
 use crate::support::operator::post;
@@ -19,7 +19,10 @@ async fn a_released_command_is_recorded_once_under_its_idempotency_key() {
     let to = gateway.ingest_addr().unwrap();
     for key in ["retried", "reused", "released", ""] {
         assert_eq!(
-            Ask::of(to, ACME).post(PATH, key, order(key)).await.status,
+            CommandRequest::of(to, ACME)
+                .post(PATH, key, order(key))
+                .await
+                .status,
             401
         );
     }
@@ -28,10 +31,10 @@ async fn a_released_command_is_recorded_once_under_its_idempotency_key() {
 
     let gateway = start(&database, SOURCE, vec![]).await;
     let to = gateway.ingest_addr().unwrap();
-    let retried = Ask::of(to, ACME)
+    let retried = CommandRequest::of(to, ACME)
         .post(PATH, "retried", order("retried"))
         .await;
-    let reused = Ask::of(to, ACME)
+    let reused = CommandRequest::of(to, ACME)
         .post(PATH, "reused", order("another"))
         .await;
     assert_eq!((retried.status, reused.status), (202, 202));
@@ -61,7 +64,7 @@ async fn a_released_command_is_recorded_once_under_its_idempotency_key() {
     assert_eq!(count(&pool, "refusals").await, 2);
 
     // A retry after the release finds the released command.
-    let late = Ask::of(to, ACME)
+    let late = CommandRequest::of(to, ACME)
         .post(PATH, "released", order("released"))
         .await;
     assert_eq!(

@@ -10,7 +10,7 @@ use http::{HeaderMap, StatusCode};
 use serde_json::{Value, json};
 use tokio::net::{TcpListener, TcpSocket};
 
-use super::{ACME, Ask, SOURCE, order};
+use super::{ACME, CommandRequest, SOURCE, order};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{client, start};
 use crate::support::postgres::database;
@@ -91,15 +91,23 @@ async fn a_put_with_the_key_in_its_url_replaces_what_the_lost_one_made() {
     )
     .await;
     let to = gateway.ingest_addr().unwrap();
-    let made = Ask::of(to, ACME)
+    let made = CommandRequest::of(to, ACME)
         .post("/in/payments/charge", "k", order("order-7"))
         .await;
     eventually("it is tried again", "completed", async || {
         let_time_pass(&pool).await;
-        state(&Ask::of(to, ACME).get("/in/payments/charge/k").await.json)
+        state(
+            &CommandRequest::of(to, ACME)
+                .get("/in/payments/charge/k")
+                .await
+                .json,
+        )
     })
     .await;
-    let seen = Ask::of(to, ACME).get("/in/payments/charge/k").await.json;
+    let seen = CommandRequest::of(to, ACME)
+        .get("/in/payments/charge/k")
+        .await
+        .json;
     assert_eq!(
         (seen["id"].as_str(), &seen["results"][0]["status"]),
         (Some(made.id()), &json!(201))
@@ -125,14 +133,14 @@ async fn a_lookup_finds_what_the_lost_try_made_and_nothing_is_sent_again() {
     )
     .await;
     let to = gateway.ingest_addr().unwrap();
-    Ask::of(to, ACME)
+    CommandRequest::of(to, ACME)
         .post("/in/payments/charge", "k", order("order-7"))
         .await;
     let until = async |key: &str| {
         eventually("it is tried again", "completed", async || {
             let_time_pass(&pool).await;
             state(
-                &Ask::of(to, ACME)
+                &CommandRequest::of(to, ACME)
                     .get(&format!("/in/payments/charge/{key}"))
                     .await
                     .json,
@@ -141,7 +149,10 @@ async fn a_lookup_finds_what_the_lost_try_made_and_nothing_is_sent_again() {
         .await;
     };
     until("k").await;
-    let seen = Ask::of(to, ACME).get("/in/payments/charge/k").await.json;
+    let seen = CommandRequest::of(to, ACME)
+        .get("/in/payments/charge/k")
+        .await
+        .json;
     assert_eq!(
         seen["results"][0]["body"],
         json!({"charge": "ch_1"}),
@@ -150,7 +161,7 @@ async fn a_lookup_finds_what_the_lost_try_made_and_nothing_is_sent_again() {
     assert_eq!(charges.lock().unwrap().len(), 1);
     // If the lookup finds no matching charge at the API, the forward sends the command again.
     charges.lock().unwrap().clear();
-    Ask::of(to, ACME)
+    CommandRequest::of(to, ACME)
         .post("/in/payments/charge", "other", order("order-8"))
         .await;
     eventually("the first try was lost", 1, async || {
@@ -178,17 +189,22 @@ async fn a_held_command_waits_for_a_person_after_a_try_that_may_have_worked() {
     )
     .await;
     let to = gateway.ingest_addr().unwrap();
-    let made = Ask::of(to, ACME)
+    let made = CommandRequest::of(to, ACME)
         .post("/in/payments/charge", "k", order("order-7"))
         .await;
-    let seen = async || Ask::of(to, ACME).get("/in/payments/charge/k").await.json;
+    let seen = async || {
+        CommandRequest::of(to, ACME)
+            .get("/in/payments/charge/k")
+            .await
+            .json
+    };
     eventually("it is held", "uncertain", async || state(&seen().await)).await;
     let error = seen().await["results"][0]["error"].to_string();
     assert!(error.contains("hookgate held list"), "{error}");
     // The command is not tried again, neither later nor when its caller repeats the request.
     let_time_pass(&pool).await;
     assert_eq!(
-        Ask::of(to, ACME)
+        CommandRequest::of(to, ACME)
             .post("/in/payments/charge", "k", order("order-7"))
             .await
             .text,
@@ -218,10 +234,17 @@ async fn a_bulk_replay_does_not_send_a_rejected_command_again() {
     )
     .await;
     let to = gateway.ingest_addr().unwrap();
-    Ask::of(to, ACME)
+    CommandRequest::of(to, ACME)
         .post("/in/payments/charge", "k", order("order-7"))
         .await;
-    let state = async || state(&Ask::of(to, ACME).get("/in/payments/charge/k").await.json);
+    let state = async || {
+        state(
+            &CommandRequest::of(to, ACME)
+                .get("/in/payments/charge/k")
+                .await
+                .json,
+        )
+    };
     let operate = async |path: String, body: Value| {
         let url = format!("http://{}/api/v1/{path}", gateway.operator_addr().unwrap());
         let answer = client().post(url).json(&body).send().await.unwrap();
@@ -282,10 +305,17 @@ async fn a_command_whose_result_the_database_refuses_waits_for_a_person() {
          create trigger poison before delete on hookgate.jobs for each row execute function hookgate.poison()",
     )
     .await;
-    Ask::of(to, ACME)
+    CommandRequest::of(to, ACME)
         .post("/in/payments/charge", "k", order("order-7"))
         .await;
-    let state = async || state(&Ask::of(to, ACME).get("/in/payments/charge/k").await.json);
+    let state = async || {
+        state(
+            &CommandRequest::of(to, ACME)
+                .get("/in/payments/charge/k")
+                .await
+                .json,
+        )
+    };
     eventually("it is held", "uncertain", state).await;
     let_time_pass(&pool).await;
     assert_eq!(
@@ -310,7 +340,7 @@ async fn a_held_command_that_was_never_sent_is_tried_again() {
     )
     .await;
     let to = gateway.ingest_addr().unwrap();
-    Ask::of(to, ACME)
+    CommandRequest::of(to, ACME)
         .post("/in/payments/charge", "k", order("order-7"))
         .await;
     let attempts = "select count(*) from hookgate.attempts where outcome = 'failed'";
@@ -320,7 +350,12 @@ async fn a_held_command_that_was_never_sent_is_tried_again() {
     })
     .await;
     assert_eq!(
-        state(&Ask::of(to, ACME).get("/in/payments/charge/k").await.json),
+        state(
+            &CommandRequest::of(to, ACME)
+                .get("/in/payments/charge/k")
+                .await
+                .json
+        ),
         "pending"
     );
     gateway.shutdown().await;

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::approval::settings;
 use super::repeats::forward;
-use super::{ACME, Ask, location};
+use super::{ACME, CommandRequest, location};
 use crate::support::gateway::gateway_builder;
 use crate::support::postgres::database;
 use crate::support::scripted::Scripted;
@@ -24,7 +24,7 @@ async fn the_caller_gets_the_destinations_response_unless_it_prefers_the_state()
         .start()
         .await
         .unwrap();
-    let ask = || Ask::of(gateway.ingest_addr().unwrap(), ACME);
+    let ask = || CommandRequest::of(gateway.ingest_addr().unwrap(), ACME);
     for is_repeat in [false, true] {
         let answer = ask().post("/in/payments/charge", "k", "{}").await;
         assert_eq!((answer.status, &answer.json), (201, &json!({"id": "ch_1"})));
@@ -80,7 +80,7 @@ async fn a_declined_card_is_an_error_and_an_unclear_answer_is_not_called_one() {
         .await
         .unwrap();
     let charge = async |key: &str| {
-        Ask::of(gateway.ingest_addr().unwrap(), ACME)
+        CommandRequest::of(gateway.ingest_addr().unwrap(), ACME)
             .post("/in/payments/charge", key, "{}")
             .await
     };

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use hookgate::{Context, HandlerError, Raw};
 use serde_json::json;
 
-use super::{ACME, Ask, SOURCE, order, pays};
+use super::{ACME, CommandRequest, SOURCE, order, pays};
 use crate::support::destination::Destination;
 use crate::support::gateway::{client, start};
 use crate::support::postgres::database;
@@ -21,7 +21,7 @@ async fn a_caller_that_prefers_to_wait_gets_the_result_with_the_first_answer() {
     let gateway = start(&database, SOURCE, vec![pays().run(charge)]).await;
     let to = gateway.ingest_addr().unwrap();
     for round in 0..2 {
-        let ask = Ask::of(to, ACME).with("prefer", "wait=15");
+        let ask = CommandRequest::of(to, ACME).with("prefer", "wait=15");
         let done = ask
             .post("/in/payments/charge", "order-7", order("order-7"))
             .await;
@@ -48,7 +48,7 @@ async fn a_wait_ends_with_the_result_or_with_its_time() {
     let gateway = start(&database, SOURCE, vec![handler]).await;
     let to = gateway.ingest_addr().unwrap();
     let begun = Instant::now();
-    let made = Ask::of(to, ACME)
+    let made = CommandRequest::of(to, ACME)
         .with("prefer", "wait=1")
         .post("/in/payments/charge", "k", order("order-7"))
         .await;
@@ -61,7 +61,7 @@ async fn a_wait_ends_with_the_result_or_with_its_time() {
     assert!(begun.elapsed() >= Duration::from_secs(1));
     let call = calls.next().await;
     let waiting = tokio::spawn(
-        Ask::of(to, ACME)
+        CommandRequest::of(to, ACME)
             .with("prefer", "wait=15")
             .get("/in/payments/charge/k"),
     );
@@ -80,7 +80,7 @@ async fn a_forward_gets_the_callers_key_and_not_its_token_and_its_answer_is_the_
     let gateway = start(&database, &more, vec![]).await;
     let to = gateway.ingest_addr().unwrap();
     for (key, state, status) in [("one", "completed", 204), ("two", "failed", 422)] {
-        let ask = Ask::of(to, ACME).with("prefer", "wait=15");
+        let ask = CommandRequest::of(to, ACME).with("prefer", "wait=15");
         let done = ask.post("/in/payments/charge", key, order("order-7")).await;
         assert_eq!(
             (&done.json["state"], &done.json["results"][0]["status"]),

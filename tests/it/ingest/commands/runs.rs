@@ -4,7 +4,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use super::{ACME, Ask, GLOBEX, SOURCE};
+use super::{ACME, CommandRequest, GLOBEX, SOURCE};
 use crate::support::gateway::{client, start_with};
 use crate::support::postgres::database;
 
@@ -20,7 +20,7 @@ async fn every_call_of_a_task_is_listed_in_order_with_what_it_made_and_refused_o
     let gateway = start_with(config, vec![]).await;
     let to = gateway.ingest_addr().unwrap();
     let ask = |token, step: &str| {
-        Ask::of(to, token)
+        CommandRequest::of(to, token)
             .with("hookgate-task", "refund 7/ä")
             .with("hookgate-step", step)
     };
@@ -30,7 +30,7 @@ async fn every_call_of_a_task_is_listed_in_order_with_what_it_made_and_refused_o
     ask(ACME, "changed").post(path, "k", "[]").await;
     ask(ACME, "without").send("POST", path, "{}").await;
     let other = ask(GLOBEX, "other").post(path, "k", "{}").await;
-    Ask::of(to, ACME)
+    CommandRequest::of(to, ACME)
         .with("hookgate-task", "another")
         .post(path, "k", "{}")
         .await;

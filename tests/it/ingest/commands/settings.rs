@@ -5,7 +5,7 @@ use std::process::Command;
 
 use hookgate::config::{Config, Mode, Severity};
 
-use super::{Ask, SOURCE};
+use super::{CommandRequest, SOURCE};
 use crate::support::gateway::{start_with, toml};
 use crate::support::postgres::database;
 
@@ -151,7 +151,7 @@ async fn init_writes_a_source_that_takes_commands_with_the_token_it_wrote() {
         vec![],
     )
     .await;
-    let made = Ask::of(gateway.ingest_addr().unwrap(), token)
+    let made = CommandRequest::of(gateway.ingest_addr().unwrap(), token)
         .post("/in/api/charge", "k", "{}")
         .await;
     assert_eq!((made.status, made.outcome()), (202, "accepted"));

@@ -7,7 +7,7 @@ use serde_json::json;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
-use super::{ACME, Ask, SOURCE, location, order, pays, problem};
+use super::{ACME, CommandRequest, SOURCE, location, order, pays, problem};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{client, enable_housekeeping, start};
 use crate::support::postgres::database;
@@ -36,7 +36,7 @@ async fn after_a_lost_answer_every_state_can_be_seen_and_nothing_is_sent_twice()
     let gateway = start(&database, SOURCE, vec![handler]).await;
     let to = gateway.ingest_addr().unwrap();
     let state = async |operation: &str, key: &str| {
-        let seen = Ask::of(to, ACME)
+        let seen = CommandRequest::of(to, ACME)
             .get(&format!("/in/payments/{operation}/{key}"))
             .await;
         seen.json["state"].as_str().unwrap_or("unknown").to_owned()
@@ -64,7 +64,9 @@ async fn after_a_lost_answer_every_state_can_be_seen_and_nothing_is_sent_twice()
         .await
         .end(HandlerError::because("the card is stolen").permanent());
     becomes("order-2", "failed").await;
-    let failed = Ask::of(to, ACME).get("/in/payments/charge/order-2").await;
+    let failed = CommandRequest::of(to, ACME)
+        .get("/in/payments/charge/order-2")
+        .await;
     assert_eq!(failed.json["results"][0]["error"], "the card is stolen");
 
     post_and_hear_nothing(to, "charge", "order-3").await;
@@ -92,7 +94,7 @@ async fn after_a_lost_answer_every_state_can_be_seen_and_nothing_is_sent_twice()
     // If a caller resends the command anyway, dead jobs stay dead and paused jobs stay paused.
     for key in ["order-1", "order-2", "order-3", "order-4"] {
         assert_eq!(
-            Ask::of(to, ACME)
+            CommandRequest::of(to, ACME)
                 .post("/in/payments/charge", key, order(key))
                 .await
                 .status,
@@ -117,11 +119,11 @@ async fn a_command_that_no_handler_takes_is_held_for_a_person() {
     )
     .await;
     let to = gateway.ingest_addr().unwrap();
-    let made = Ask::of(to, ACME)
+    let made = CommandRequest::of(to, ACME)
         .post("/in/payments/chrage", "k", "{}")
         .await;
     assert_eq!((made.status, made.outcome()), (202, "accepted"));
-    let seen = Ask::of(to, ACME).get(location(&made)).await.json;
+    let seen = CommandRequest::of(to, ACME).get(location(&made)).await.json;
     assert_eq!(
         (&seen["state"], &seen["results"]),
         (&json!("held"), &json!([]))
@@ -138,7 +140,7 @@ async fn a_late_retry_gets_its_pointer_while_there_is_a_record_and_runs_anew_aft
     let gateway = start(&database, SOURCE, vec![handler]).await;
     let to = gateway.ingest_addr().unwrap();
     let post = async || {
-        Ask::of(to, ACME)
+        CommandRequest::of(to, ACME)
             .post("/in/payments/charge", "order-7", order("order-7"))
             .await
     };
@@ -149,7 +151,7 @@ async fn a_late_retry_gets_its_pointer_while_there_is_a_record_and_runs_anew_aft
     // Simulate expiry by deleting the rows that are only kept for `retention.standard`.
     execute(&pool, "delete from hookgate.deliveries; delete from hookgate.attempts; delete from hookgate.answers")
         .await;
-    let gone = Ask::of(to, ACME).get(location(&first)).await;
+    let gone = CommandRequest::of(to, ACME).get(location(&first)).await;
     assert_eq!(
         (problem(&gone), location(&gone)),
         ((410, "answer-gone"), location(&first))
@@ -159,7 +161,7 @@ async fn a_late_retry_gets_its_pointer_while_there_is_a_record_and_runs_anew_aft
         (late.status, &late.text, location(&late)),
         (202, &first.text, location(&first))
     );
-    let other = Ask::of(to, ACME)
+    let other = CommandRequest::of(to, ACME)
         .post("/in/payments/charge", "order-7", "{}")
         .await;
     assert_eq!(problem(&other), (422, "key-reused"));
@@ -168,7 +170,7 @@ async fn a_late_retry_gets_its_pointer_while_there_is_a_record_and_runs_anew_aft
     // Simulate the end of `retention.receipts` by deleting the deduplication records.
     execute(&pool, "delete from hookgate.receipts").await;
     assert_eq!(
-        problem(&Ask::of(to, ACME).get(location(&first)).await),
+        problem(&CommandRequest::of(to, ACME).get(location(&first)).await),
         (404, "key-unknown")
     );
     let anew = post().await;

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use sqlx::PgPool;
 
 use super::repeats::{forward, state};
-use super::{ACME, Ask, SOURCE, order, pays};
+use super::{ACME, CommandRequest, SOURCE, order, pays};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, enable_housekeeping, gateway_builder, start};
@@ -18,7 +18,7 @@ use crate::support::work::{
 
 /// Posts a command, and returns its delivery's id.
 pub(super) async fn charge(gateway: &Running, key: &str) -> String {
-    Ask::of(gateway.ingest_addr().unwrap(), ACME)
+    CommandRequest::of(gateway.ingest_addr().unwrap(), ACME)
         .post("/in/payments/charge", key, order(key))
         .await
         .id()
@@ -31,7 +31,7 @@ pub(super) async fn becomes(gateway: &Running, key: &str, expected: &'static str
         format!("/in/payments/charge/{key}"),
     );
     eventually(key, expected, async || {
-        state(&Ask::of(to, ACME).get(&path).await.json)
+        state(&CommandRequest::of(to, ACME).get(&path).await.json)
     })
     .await;
 }
@@ -256,7 +256,7 @@ async fn a_command_that_a_newer_one_replaces_has_not_completed() {
     let to = gateway.ingest_addr().unwrap();
     operate(&gateway, "pause", json!({"all": true})).await;
     for key in ["older", "newer"] {
-        Ask::of(to, ACME)
+        CommandRequest::of(to, ACME)
             .post(
                 "/in/payments/charge",
                 key,
@@ -267,7 +267,7 @@ async fn a_command_that_a_newer_one_replaces_has_not_completed() {
     operate(&gateway, "resume", json!({"all": true})).await;
     becomes(&gateway, "newer", "completed").await;
     becomes(&gateway, "older", "failed").await;
-    let seen = Ask::of(to, ACME)
+    let seen = CommandRequest::of(to, ACME)
         .get("/in/payments/charge/older")
         .await
         .json;
@@ -281,7 +281,7 @@ async fn a_dead_job_with_an_unfinished_step_is_uncertain() {
     let gateway = start(&database, SOURCE, dying("payments")).await;
     charge(&gateway, "k").await;
     becomes(&gateway, "k", "uncertain").await;
-    let seen = Ask::of(gateway.ingest_addr().unwrap(), ACME)
+    let seen = CommandRequest::of(gateway.ingest_addr().unwrap(), ACME)
         .get("/in/payments/charge/k")
         .await
         .json;

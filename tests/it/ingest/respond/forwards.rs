@@ -13,14 +13,14 @@ use crate::support::rows::count;
 use crate::support::work::{attempts, tried, unfinished};
 
 #[derive(Clone)]
-struct Says {
+struct ScriptedResponse {
     status: u16,
     body: Vec<u8>,
 }
 
 /// A destination that always gives this answer. Returns its URL.
 async fn destination(status: u16, body: Vec<u8>) -> String {
-    async fn answer(State(says): State<Says>) -> impl IntoResponse {
+    async fn answer(State(says): State<ScriptedResponse>) -> impl IntoResponse {
         let mut headers = HeaderMap::new();
         for (name, value) in [
             ("content-type", "application/vnd.answer+json"),
@@ -41,7 +41,7 @@ async fn destination(status: u16, body: Vec<u8>) -> String {
     let addr = listener.local_addr().expect("an address");
     let router = axum::Router::new()
         .fallback(answer)
-        .with_state(Says { status, body });
+        .with_state(ScriptedResponse { status, body });
     tokio::spawn(async move { axum::serve(listener, router).await });
     format!("http://{addr}/")
 }

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
-use super::{ACME, Offer, PAYMENTS, state};
+use super::{ACME, PAYMENTS, ToolFixture, state};
 
 /// The lines that the bridge writes for these, once its input has ended.
 async fn bridged(url: &str, token: &str, lines: &str) -> Vec<Value> {
@@ -38,7 +38,7 @@ async fn bridged(url: &str, token: &str, lines: &str) -> Vec<Value> {
 
 #[tokio::test]
 async fn the_bridge_answers_every_request_and_its_flags_make_the_key() {
-    let offer = Offer::start(&PAYMENTS.replace("key = [\"order\"]", ""), &[]).await;
+    let offer = ToolFixture::start(&PAYMENTS.replace("key = [\"order\"]", ""), &[]).await;
     let params = json!({"name": "refund", "arguments": {"order": 7, "amount": 1}});
     let call = json!({"jsonrpc": "2.0", "id": "a", "method": "tools/call", "params": params});
     for is_repeated in [false, true] {
@@ -65,7 +65,7 @@ async fn the_bridge_answers_every_request_and_its_flags_make_the_key() {
 
 #[tokio::test]
 async fn every_version_of_the_protocol_with_a_handshake_is_agreed_to() {
-    let offer = Offer::start(PAYMENTS, &[]).await;
+    let offer = ToolFixture::start(PAYMENTS, &[]).await;
     for version in ["2024-11-05", "2025-03-26", "2025-06-18", "2025-11-25"] {
         let params = json!({"protocolVersion": version, "capabilities": {}, "clientInfo": {"name": "a", "version": "1"}});
         let hello = json!({"jsonrpc": "2.0", "id": 0, "method": "initialize", "params": params});

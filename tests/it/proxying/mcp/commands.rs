@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use hookgate::config::{Mode, Settings};
 use serde_json::{Value, json};
 
-use super::{ACME, GLOBEX, Offer, PAYMENTS, message, request, state};
+use super::{ACME, GLOBEX, PAYMENTS, ToolFixture, message, request, state};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{client, gateway_builder};
 use crate::support::rows::count;
@@ -15,7 +15,7 @@ const SMALL: &str = r#"{"order": 7, "amount": 100}"#;
 
 #[tokio::test]
 async fn a_call_that_is_written_anew_is_the_same_call() {
-    let mut offer = Offer::start(PAYMENTS, &[]).await;
+    let mut offer = ToolFixture::start(PAYMENTS, &[]).await;
     assert_eq!(
         state(&offer.call("refund", SMALL).await),
         ("completed", false)
@@ -94,7 +94,7 @@ async fn a_call_that_is_written_anew_is_the_same_call() {
 
 #[tokio::test]
 async fn a_call_is_told_when_a_number_is_passed_on_with_other_digits() {
-    let mut offer = Offer::start(
+    let mut offer = ToolFixture::start(
         &PAYMENTS.replace("amount.type = \"integer\"", "amount.type = \"number\""),
         &[],
     )
@@ -120,7 +120,7 @@ async fn a_call_is_told_when_a_number_is_passed_on_with_other_digits() {
 
 #[tokio::test]
 async fn without_key_arguments_the_task_and_step_make_the_key() {
-    let offer = Offer::start(&PAYMENTS.replace("key = [\"order\"]", ""), &[]).await;
+    let offer = ToolFixture::start(&PAYMENTS.replace("key = [\"order\"]", ""), &[]).await;
     assert_eq!(
         state(&offer.call("refund", SMALL).await),
         ("refused", false)
@@ -159,7 +159,7 @@ async fn without_key_arguments_the_task_and_step_make_the_key() {
 
 #[tokio::test]
 async fn rejected_failed_and_uncertain_calls_are_told_apart_and_not_sent_again() {
-    let mut offer = Offer::start(PAYMENTS, &[422, 500]).await;
+    let mut offer = ToolFixture::start(PAYMENTS, &[422, 500]).await;
     let large = r#"{"order": 1, "amount": 501}"#;
     offer.becomes("refund", large, "held").await;
     offer.decide("reject").await;
@@ -203,7 +203,7 @@ async fn rejected_failed_and_uncertain_calls_are_told_apart_and_not_sent_again()
 
 #[tokio::test]
 async fn a_refused_command_keeps_its_key_because_an_operator_may_replay_it() {
-    let mut offer = Offer::start(PAYMENTS, &[402]).await;
+    let mut offer = ToolFixture::start(PAYMENTS, &[402]).await;
     offer
         .becomes("refund", r#"{"order": 7, "amount": 100}"#, "failed")
         .await;
@@ -219,7 +219,7 @@ async fn a_refused_command_keeps_its_key_because_an_operator_may_replay_it() {
 #[tokio::test]
 async fn only_the_callers_of_the_source_are_answered_and_its_limits_hold() {
     let limits = "provider = \"api\"\nurl_key = \"0123456789abcdef0123456789abcdef\"\nmax_body = \"1kB\"\nrate = \"1/h\"";
-    let mut offer = Offer::start(&PAYMENTS.replace("provider = \"api\"", limits), &[]).await;
+    let mut offer = ToolFixture::start(&PAYMENTS.replace("provider = \"api\"", limits), &[]).await;
     let (bare, url) = (
         offer.url.clone(),
         format!("{}/0123456789abcdef0123456789abcdef", offer.url),
@@ -263,7 +263,7 @@ async fn only_the_callers_of_the_source_are_answered_and_its_limits_hold() {
 
 #[tokio::test]
 async fn a_reload_renames_a_tool_and_asks_before_it_changes_its_keys() {
-    let offer = Offer::start(PAYMENTS, &[]).await;
+    let offer = ToolFixture::start(PAYMENTS, &[]).await;
     offer.call("refund", SMALL).await;
     let text = offer.text.lock().unwrap().clone();
     for (was, now) in [
@@ -323,7 +323,7 @@ async fn a_reload_renames_a_tool_and_asks_before_it_changes_its_keys() {
 
 #[tokio::test]
 async fn status_names_a_gateway_whose_tools_differ() {
-    let offer = Offer::start(PAYMENTS, &[]).await;
+    let offer = ToolFixture::start(PAYMENTS, &[]).await;
     let stricter = offer
         .text
         .lock()
@@ -353,7 +353,7 @@ async fn status_names_a_gateway_whose_tools_differ() {
 
 #[tokio::test]
 async fn an_outdated_gateway_carries_out_no_call_under_another_key_and_that_is_announced() {
-    let offer = Offer::start(PAYMENTS, &[]).await;
+    let offer = ToolFixture::start(PAYMENTS, &[]).await;
     let file = offer
         .text
         .lock()
@@ -387,7 +387,7 @@ async fn an_outdated_gateway_carries_out_no_call_under_another_key_and_that_is_a
 #[tokio::test]
 async fn a_declined_call_needs_no_operator_and_an_unauthorized_one_is_retried() {
     let config = PAYMENTS.replace("hold = true", "hold = true\nretry = ['100ms']");
-    let offer = Offer::start(&config, &[402, 401]).await;
+    let offer = ToolFixture::start(&config, &[402, 401]).await;
     let pool = offer.database.pool().await;
 
     offer

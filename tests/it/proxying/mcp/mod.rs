@@ -47,7 +47,7 @@ input_schema.properties = { order = { type = ["string", "integer"], pattern = "^
 "#;
 
 /// A gateway with tools, and the API behind it.
-struct Offer {
+struct ToolFixture {
     api: Destination,
     running: Running,
     text: Arc<Mutex<String>>,
@@ -56,7 +56,7 @@ struct Offer {
     url: String,
 }
 
-impl Offer {
+impl ToolFixture {
     /// The API answers with `statuses`, and then with 204.
     async fn start(more: &str, statuses: &[u16]) -> Self {
         let (database, api) = (database().await, Destination::answering(statuses).await);

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{ACME, Offer, request, state};
+use super::{ACME, ToolFixture, request, state};
 
 pub(super) const SHOP: &str = r#"
 [proxy.shop]
@@ -39,7 +39,7 @@ input_schema = { type = "object", required = ["id"], properties = { id = {}, exp
 
 #[tokio::test]
 async fn arguments_become_the_request_of_the_route_and_stay_in_their_places() {
-    let mut offer = Offer::start(SHOP, &[]).await;
+    let mut offer = ToolFixture::start(SHOP, &[]).await;
     let refund = r#"{"id": "a b?", "amount": 5, "metadata": {"why": "x&y=z"}}"#;
     assert_eq!(
         state(&offer.call("refund", refund).await),
@@ -105,7 +105,7 @@ async fn a_header_that_mirrors_an_argument_must_agree_with_it() {
         "expand = {}",
         r#"expand = { type = "string", x-mcp-header = "Expand" }"#,
     );
-    let offer = Offer::start(&mirrored, &[]).await;
+    let offer = ToolFixture::start(&mirrored, &[]).await;
     let meta = json!({"io.modelcontextprotocol/protocolVersion": "2026-07-28", "io.modelcontextprotocol/clientCapabilities": {},
         "io.modelcontextprotocol/clientInfo": {"name": "test", "version": "1"}});
     let params = json!({"name": "order", "arguments": {"id": 7, "expand": "items"}, "_meta": meta})
@@ -124,7 +124,7 @@ async fn a_header_that_mirrors_an_argument_must_agree_with_it() {
 
 #[tokio::test]
 async fn each_answer_of_the_api_and_of_a_person_has_its_state() {
-    let mut offer = Offer::start(SHOP, &[422, 500, 429]).await;
+    let mut offer = ToolFixture::start(SHOP, &[422, 500, 429]).await;
     let answers = [
         (1, "failed", "failed"),
         (2, "uncertain", "uncertain"),

@@ -1,4 +1,5 @@
-//! Only proof ends a request, or lets it be sent again.
+//! Tests how a proxy classifies the API's responses. A request counts as finished, or may be sent again, only if the
+//! response proves its result.
 
 use axum::body::Body;
 use axum::response::Response;
@@ -7,7 +8,7 @@ use futures_util::stream;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
-use super::rig::{Got, Rig, begin};
+use super::rig::{FullResponse, Rig, begin};
 use crate::support::eventually::eventually;
 
 const ROUTE: &str = "[[proxy.pay.route]]\nname = 'charge'\nmethod = 'POST'\npath = '/charges'\n";
@@ -28,7 +29,7 @@ async fn met(
     rig: &Rig,
     request: reqwest::RequestBuilder,
     responses: impl IntoIterator<Item = Response>,
-) -> Got {
+) -> FullResponse {
     let got = begin(request);
     for response in responses {
         rig.calls.next().await.respond(response);
@@ -47,7 +48,7 @@ fn call(rig: &Rig, amount: u32) -> reqwest::RequestBuilder {
         .header("accept", "application/json, text/event-stream")
 }
 
-fn state(got: &Got) -> Value {
+fn state(got: &FullResponse) -> Value {
     serde_json::from_slice::<Value>(&got.body).unwrap()["result"]["structuredContent"]["state"]
         .clone()
 }

@@ -25,10 +25,10 @@ use crate::support::gateway::gateway_builder;
 use crate::support::postgres::{TestDatabase, database};
 
 /// Only a test that fails waits this long.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, future)
+    tokio::time::timeout(TEST_TIMEOUT, future)
         .await
         .unwrap_or_else(|_| panic!("{what} did not come"))
 }
@@ -70,13 +70,13 @@ impl Call {
 
 /// A response, read to its end.
 #[derive(Debug)]
-pub(crate) struct Got {
+pub(crate) struct FullResponse {
     pub(crate) status: u16,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
 }
 
-impl Got {
+impl FullResponse {
     pub(crate) fn said(&self) -> (u16, &str) {
         (self.status, std::str::from_utf8(&self.body).unwrap())
     }
@@ -103,11 +103,11 @@ impl Got {
 }
 
 /// Sends a request in the background.
-pub(crate) fn begin(request: RequestBuilder) -> JoinHandle<Got> {
+pub(crate) fn begin(request: RequestBuilder) -> JoinHandle<FullResponse> {
     tokio::spawn(async move {
         let response = soon("the response", request.send()).await.unwrap();
         let (status, headers) = (response.status().as_u16(), response.headers().clone());
-        Got {
+        FullResponse {
             status,
             headers,
             body: response.bytes().await.unwrap(),
@@ -214,7 +214,12 @@ impl Rig {
     }
 
     /// Sends a request that must reach the API, which gives this answer.
-    pub(crate) async fn sent(&self, request: RequestBuilder, status: u16, body: &str) -> Got {
+    pub(crate) async fn sent(
+        &self,
+        request: RequestBuilder,
+        status: u16,
+        body: &str,
+    ) -> FullResponse {
         let mut response = begin(request);
         tokio::select! {
             call = self.calls.next() => call.answer(status, body),
@@ -224,7 +229,7 @@ impl Rig {
     }
 
     /// Sends a request that must not reach the API.
-    pub(crate) async fn unsent(&self, request: RequestBuilder) -> Got {
+    pub(crate) async fn unsent(&self, request: RequestBuilder) -> FullResponse {
         tokio::select! {
             call = self.calls.next() => panic!("the API got {} {}", call.method, call.target),
             got = begin(request) => got.unwrap(),

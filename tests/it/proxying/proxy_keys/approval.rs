@@ -3,7 +3,7 @@
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 
-use super::scene::{ADMIN, Got, Scene, TENANT, request};
+use super::scene::{ADMIN, FullResponse, ProxyFixture, TENANT, request};
 use crate::support::eventually::eventually;
 use crate::support::gateway::client;
 use crate::support::rows::count;
@@ -14,7 +14,7 @@ fn refund(amount: u32) -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_approval_covers_the_request_that_was_shown_and_lets_one_of_its_repeats_through() {
-    let scene = Scene::new().await;
+    let scene = ProxyFixture::new().await;
     let (first, second) = (scene.gateway("").await, scene.gateway("").await);
     let target = "/refunds?notify=yes&api_key=the-key-in-a-query";
     for front in [&first, &second] {
@@ -75,10 +75,10 @@ async fn an_approval_covers_the_request_that_was_shown_and_lets_one_of_its_repea
         .post(format!("{}{target}", first.proxy))
         .header("idempotency-key", "k")
         .json(&refund(900));
-    assert_eq!(Got::of(stranger).await.said(), "409 held");
+    assert_eq!(FullResponse::of(stranger).await.said(), "409 held");
     let declined = request(&first.proxy, target, "k", &refund(900)).header("x-busy", "1");
     assert_eq!(
-        (Got::of(declined).await.status, scene.calls().len()),
+        (FullResponse::of(declined).await.status, scene.calls().len()),
         (429, 0)
     );
 
@@ -103,7 +103,7 @@ async fn an_approval_covers_the_request_that_was_shown_and_lets_one_of_its_repea
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_first_decision_counts_and_a_tenant_makes_none() {
-    let scene = Scene::new().await;
+    let scene = ProxyFixture::new().await;
     let front = scene.gateway("").await;
     front.send("/refunds", "k", &refund(900)).await;
     let held = front.waiting().await;
@@ -150,7 +150,7 @@ async fn the_first_decision_counts_and_a_tenant_makes_none() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_that_nobody_approves_in_time_is_rejected_and_can_be_corrected() {
-    let scene = Scene::new().await;
+    let scene = ProxyFixture::new().await;
     let front = scene.gateway("").await;
     front.send("/refunds", "k", &refund(900)).await;
     let held = front.waiting().await;
@@ -175,7 +175,7 @@ async fn a_request_that_nobody_approves_in_time_is_rejected_and_can_be_corrected
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_long_body_is_shown_whole_when_its_number_is_asked_for() {
-    let scene = Scene::new().await;
+    let scene = ProxyFixture::new().await;
     let front = scene.gateway("").await;
     let body = json!({"a": "x".repeat(70_000), "amount": 900});
     front.send("/refunds", "k", &body).await;

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::scene::{ADMIN, Front, Got, SECRET, Scene, request};
+use super::scene::{ADMIN, FullResponse, ProxyFixture, ProxyGateway, SECRET, request};
 use crate::support::eventually::eventually;
 use crate::support::gateway::client;
 use crate::support::postgres::use_fresh_databases;
@@ -18,11 +18,12 @@ fn refund() -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_person_sees_order_and_caller_and_decides_many_at_once() {
-    let scene = Scene::new().await;
+    let scene = ProxyFixture::new().await;
     let front = scene.gateway("").await;
     for key in ["a", "b"] {
         let target = "/always-fails?recipient_key=rk_1234567890";
-        Got::of(request(&front.proxy, target, key, &refund()).header("x-tenant", "north")).await;
+        FullResponse::of(request(&front.proxy, target, key, &refund()).header("x-tenant", "north"))
+            .await;
     }
     let listed = front.command("held list").await;
     for shown in [
@@ -68,7 +69,7 @@ async fn a_person_sees_order_and_caller_and_decides_many_at_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_freed_key_is_new_work() {
-    let scene = Scene::new().await;
+    let scene = ProxyFixture::new().await;
     let front = scene.gateway("").await;
     front.send("/charges", "k", &refund()).await;
     assert!(
@@ -89,7 +90,7 @@ async fn a_freed_key_is_new_work() {
     );
     front.command("held free pay k --reason wanted").await;
     assert_eq!(
-        Got::of(request(&front.proxy, "/charges", "k", &refund()).header("x-busy", "1"))
+        FullResponse::of(request(&front.proxy, "/charges", "k", &refund()).header("x-busy", "1"))
             .await
             .status,
         429
@@ -111,13 +112,13 @@ async fn a_freed_key_is_new_work() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_renewed_token_gets_around_no_hold_and_uses_one_approval() {
-    let scene = Scene::new().await;
+    let scene = ProxyFixture::new().await;
     let front = scene.gateway("").await;
     let renewed = async |body: &Value| {
         let request = client()
             .post(format!("{}/refunds", front.proxy))
             .bearer_auth("the-renewed-token");
-        Got::of(request.header("idempotency-key", RANDOM_KEY).json(body))
+        FullResponse::of(request.header("idempotency-key", RANDOM_KEY).json(body))
             .await
             .said()
     };
@@ -144,7 +145,7 @@ async fn a_renewed_token_gets_around_no_hold_and_uses_one_approval() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_approval_ends_with_the_run_of_the_database_that_had_it() {
     use_fresh_databases();
-    let scene = Scene::new().await;
+    let scene = ProxyFixture::new().await;
     let front = scene.gateway("").await;
     front.send("/refunds", "k", &refund()).await;
     front.decide(&front.waiting().await, "approve").await;
@@ -171,7 +172,7 @@ async fn an_approval_ends_with_the_run_of_the_database_that_had_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_erasure_takes_the_content_and_leaves_the_keys() {
-    let scene = Scene::new().await;
+    let scene = ProxyFixture::new().await;
     let front = scene.gateway("").await;
     let other = json!({"customer": "cus_10"});
     for (target, key, body) in [
@@ -228,9 +229,14 @@ async fn an_erasure_takes_the_content_and_leaves_the_keys() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_response_to_a_request_that_was_erased_while_it_ran_is_not_kept() {
-    let scene = Scene::new().await;
+    let scene = ProxyFixture::new().await;
     let front = scene.gateway("").await;
-    let running = tokio::spawn(Got::of(request(&front.proxy, "/waits", "a", &refund())));
+    let running = tokio::spawn(FullResponse::of(request(
+        &front.proxy,
+        "/waits",
+        "a",
+        &refund(),
+    )));
     eventually("it runs", 1, async || scene.calls().len()).await;
     front
         .post(
@@ -253,11 +259,13 @@ async fn the_response_to_a_request_that_was_erased_while_it_ran_is_not_kept() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_route_says_how_long_its_keys_are_kept_and_a_task_is_logged() {
-    let scene = Scene::new().await;
+    let scene = ProxyFixture::new().await;
     let route = "[[proxy.pay.route]]\nname = 'like'\npath = '/likes'\nkeep_keys = '1h'\n";
-    let front = Front::start(&(scene.file(&scene.database, "") + route)).await;
-    Got::of(request(&front.proxy, "/likes", "a", &refund()).header("hookgate-task", "tidy-up"))
-        .await;
+    let front = ProxyGateway::start(&(scene.file(&scene.database, "") + route)).await;
+    FullResponse::of(
+        request(&front.proxy, "/likes", "a", &refund()).header("hookgate-task", "tidy-up"),
+    )
+    .await;
     front.send("/charges", "b", &refund()).await;
     scene.let_pass("2 hours").await;
     assert_eq!(
@@ -281,10 +289,12 @@ async fn a_route_says_how_long_its_keys_are_kept_and_a_task_is_logged() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_outdated_gateway_refuses_what_it_would_guard_less_and_new_keys_are_announced() {
-    let scene = Scene::new().await;
+    let scene = ProxyFixture::new().await;
     let old = scene.gateway("").await;
     let route = "[[proxy.pay.route]]\nname = 'payout'\npath = '/payouts'\nkey = ['json:/customer']\nhold_when = 'always'\n";
-    let new = Front::start(&(scene.file(&scene.database, "[registry]\nrelease = 1") + route)).await;
+    let new =
+        ProxyGateway::start(&(scene.file(&scene.database, "[registry]\nrelease = 1") + route))
+            .await;
     assert_eq!(
         old.send("/payouts", "k", &refund()).await.said(),
         "503 unavailable"
@@ -298,7 +308,10 @@ async fn an_outdated_gateway_refuses_what_it_would_guard_less_and_new_keys_are_a
     let without_key = client()
         .post(format!("{}/payouts", old.proxy))
         .json(&refund());
-    assert_eq!(Got::of(without_key).await.said(), "503 unavailable");
+    assert_eq!(
+        FullResponse::of(without_key).await.said(),
+        "503 unavailable"
+    );
     assert_eq!(
         old.send("/charges", "k", &refund()).await.said(),
         "201 fresh"
@@ -312,14 +325,14 @@ async fn an_outdated_gateway_refuses_what_it_would_guard_less_and_new_keys_are_a
 
 #[tokio::test(flavor = "multi_thread")]
 async fn status_names_an_api_that_can_not_be_reached() {
-    let scene = Scene::new().await;
+    let scene = ProxyFixture::new().await;
     let file = scene.file(&scene.database, "");
     let to = file.lines().find(|line| line.starts_with("to = ")).unwrap();
     let closed = std::net::TcpListener::bind("127.0.0.1:0")
         .unwrap()
         .local_addr()
         .unwrap();
-    let cut_off = Front::start(&file.replace(to, &format!("to = 'http://{closed}'"))).await;
+    let cut_off = ProxyGateway::start(&file.replace(to, &format!("to = 'http://{closed}'"))).await;
     let is_named = async || {
         cut_off
             .command("status")
@@ -341,12 +354,12 @@ async fn status_names_an_api_that_can_not_be_reached() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_of_an_earlier_release_still_matches() {
-    let scene = Scene::new().await;
+    let scene = ProxyFixture::new().await;
     let front = scene.gateway("").await;
     let send = async |target: &str| {
         let request = request(&front.proxy, target, target, &refund())
             .header("cookie", "AWSALB=a-target-group");
-        Got::of(request.header("x-forwarded-host", "north.test"))
+        FullResponse::of(request.header("x-forwarded-host", "north.test"))
             .await
             .said()
     };
@@ -365,13 +378,13 @@ async fn a_key_of_an_earlier_release_still_matches() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_holds_of_one_request_under_two_tokens_end_together() {
-    let scene = Scene::new().await;
+    let scene = ProxyFixture::new().await;
     let front = scene.gateway("").await;
     let renewed = async |key: &str, body: &Value| {
         let request = client()
             .post(format!("{}/refunds", front.proxy))
             .bearer_auth("the-renewed-token");
-        Got::of(request.header("idempotency-key", key).json(body))
+        FullResponse::of(request.header("idempotency-key", key).json(body))
             .await
             .said()
     };
@@ -417,12 +430,12 @@ async fn the_holds_of_one_request_under_two_tokens_end_together() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lookup_does_not_take_the_work_before_a_key_was_freed_for_the_new() {
-    let scene = Scene::new().await;
+    let scene = ProxyFixture::new().await;
     let file = scene.file(&scene.database, "").replace(
         "name = 'flaky'",
         "name = 'flaky'\nmethod = 'POST'\nlookup = '/{json:/customer}'",
     );
-    let front = Front::start(&file).await;
+    let front = ProxyGateway::start(&file).await;
     let send = async || front.send("/always-fails", "k", &refund()).await.said();
     assert_eq!([send().await, send().await], ["500 fresh", "201 replayed"]);
     front.command("held free pay k --reason wanted").await;
@@ -431,10 +444,10 @@ async fn a_lookup_does_not_take_the_work_before_a_key_was_freed_for_the_new() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_erasure_finds_a_response_by_its_request_and_by_an_account_in_a_header() {
-    let scene = Scene::new().await;
+    let scene = ProxyFixture::new().await;
     let front = scene.gateway("").await;
     let id = "cus_00000001";
-    Got::of(
+    FullResponse::of(
         request(&front.proxy, "/charges", "a", &json!({"for": id})).header("x-customer-id", id),
     )
     .await;
@@ -465,13 +478,13 @@ async fn an_erasure_finds_a_response_by_its_request_and_by_an_account_in_a_heade
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_outdated_gateway_skips_no_approval_of_a_route_that_has_moved() {
-    let scene = Scene::new().await;
+    let scene = ProxyFixture::new().await;
     let route = "[[proxy.pay.route]]\nname = 'payout'\npath = ";
-    let old = Front::start(&(scene.file(&scene.database, "") + route + "'/v1'")).await;
+    let old = ProxyGateway::start(&(scene.file(&scene.database, "") + route + "'/v1'")).await;
     let next = scene.file(&scene.database, "[registry]\nrelease = 1")
         + route
         + "'/v2'\nhold_when = 'always'";
-    let _new = Front::start(&next).await;
+    let _new = ProxyGateway::start(&next).await;
     assert_eq!(
         old.send("/v1", "k", &refund()).await.said(),
         "503 unavailable"
@@ -480,7 +493,7 @@ async fn an_outdated_gateway_skips_no_approval_of_a_route_that_has_moved() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn neither_an_expiry_nor_a_rejection_is_beyond_a_person() {
-    let scene = Scene::new().await;
+    let scene = ProxyFixture::new().await;
     let front = scene.gateway("").await;
     front.send("/refunds", "a", &refund()).await;
     front.decide(&front.waiting().await, "reject").await;
@@ -521,11 +534,12 @@ async fn neither_an_expiry_nor_a_rejection_is_beyond_a_person() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_confirmation_ends_the_approval_under_another_token() {
-    let scene = Scene::new().await;
+    let scene = ProxyFixture::new().await;
     let front = scene.gateway("").await;
     front.send("/fails", "k", &refund()).await;
     front.decide(&front.waiting().await, "approve").await;
-    Got::of(request(&front.proxy, "/fails", "k", &refund()).header("cookie", "session=2")).await;
+    FullResponse::of(request(&front.proxy, "/fails", "k", &refund()).header("cookie", "session=2"))
+        .await;
     front.decide(&front.waiting().await, "confirm").await;
     assert_eq!(
         front.held("?state=approved").await[0]["request"]["unsent"],
@@ -535,18 +549,19 @@ async fn a_confirmation_ends_the_approval_under_another_token() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_file_does_not_rely_on_a_key_that_the_api_never_got_or_shadow_a_route_in_silence() {
-    let scene = Scene::new().await;
+    let scene = ProxyFixture::new().await;
     let wide = "[[proxy.pay.route]]\nname = 'all'\npath = '/v1/*'\nkey = ['json:/customer']\n";
-    Front::start(&(scene.file(&scene.database, "") + wide))
+    ProxyGateway::start(&(scene.file(&scene.database, "") + wide))
         .await
         .send("/fails", "k", &refund())
         .await;
     let next = scene
         .file(&scene.database, "[registry]\nrelease = 1")
         .replace("'x-request-id'", "'x-id'\nidempotent = true");
-    let front =
-        Front::start(&(next + "[[proxy.pay.route]]\nname = 'slow'\npath = '/v1/slow'\n" + wide))
-            .await;
+    let front = ProxyGateway::start(
+        &(next + "[[proxy.pay.route]]\nname = 'slow'\npath = '/v1/slow'\n" + wide),
+    )
+    .await;
     assert_eq!(
         front.send("/fails", "k", &refund()).await.said(),
         "409 uncertain"
@@ -556,7 +571,7 @@ async fn a_new_file_does_not_rely_on_a_key_that_the_api_never_got_or_shadow_a_ro
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_has_waited_through_a_restart_is_not_approved_unseen_and_can_be_confirmed() {
-    let scene = Scene::new().await;
+    let scene = ProxyFixture::new().await;
     let front = scene.gateway("").await;
     front.send("/refunds", "k", &refund()).await;
     execute(
@@ -579,10 +594,10 @@ async fn what_has_waited_through_a_restart_is_not_approved_unseen_and_can_be_con
 
 #[tokio::test(flavor = "multi_thread")]
 async fn of_two_holds_of_an_earlier_release_only_one_is_sent() {
-    let scene = Scene::new().await;
+    let scene = ProxyFixture::new().await;
     let front = scene.gateway("").await;
     let send = async |who: &str| {
-        Got::of(request(&front.proxy, "/refunds", "k", &refund()).header("cookie", who))
+        FullResponse::of(request(&front.proxy, "/refunds", "k", &refund()).header("cookie", who))
             .await
             .said()
     };
@@ -603,7 +618,7 @@ async fn of_two_holds_of_an_earlier_release_only_one_is_sent() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_approval_from_while_a_lost_gateway_listened_is_not_used() {
-    let scene = Scene::new().await;
+    let scene = ProxyFixture::new().await;
     let front = scene.gateway("").await;
     front.send("/fails", "k", &refund()).await;
     front.decide(&front.waiting().await, "approve").await;
@@ -620,12 +635,12 @@ async fn an_approval_from_while_a_lost_gateway_listened_is_not_used() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rules_for_answers_are_in_force_and_a_changed_approval_is_announced() {
-    let scene = Scene::new().await;
+    let scene = ProxyFixture::new().await;
     let old = scene.gateway("").await;
     let next = scene
         .file(&scene.database, "")
         .replace("above = 500", "above = 5000");
-    let new = Front::start(&next.replace(
+    let new = ProxyGateway::start(&next.replace(
         "pass_key",
         "answers = [{ status = 400, means = 'unknown' }]\npass_key",
     ))

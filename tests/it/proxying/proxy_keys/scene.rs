@@ -65,14 +65,14 @@ async fn api(
     }
 }
 
-pub(super) struct Scene {
+pub(super) struct ProxyFixture {
     pub(super) database: TestDatabase,
     pub(super) pool: PgPool,
     api: SocketAddr,
     calls: Calls,
 }
 
-impl Scene {
+impl ProxyFixture {
     pub(super) async fn new() -> Self {
         let (database, calls) = (database().await, Calls::default());
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -109,8 +109,8 @@ impl Scene {
     }
 
     /// Starts a gateway. After [`Self::let_pass`], each start runs all maintenance at once.
-    pub(super) async fn gateway(&self, more: &str) -> Front {
-        Front::start(&self.file(&self.database, more)).await
+    pub(super) async fn gateway(&self, more: &str) -> ProxyGateway {
+        ProxyGateway::start(&self.file(&self.database, more)).await
     }
 
     /// Moves all times of the proxies' rows back.
@@ -146,13 +146,13 @@ impl Scene {
 
 /// What a caller got.
 #[derive(Debug)]
-pub(super) struct Got {
+pub(super) struct FullResponse {
     pub(super) status: u16,
     pub(super) headers: HeaderMap,
     pub(super) json: Value,
 }
 
-impl Got {
+impl FullResponse {
     pub(super) async fn of(request: reqwest::RequestBuilder) -> Self {
         let response = request.send().await.expect("a response");
         let (status, headers) = (response.status().as_u16(), response.headers().clone());
@@ -193,13 +193,13 @@ pub(super) fn request(
         .json(body)
 }
 
-pub(super) struct Front {
+pub(super) struct ProxyGateway {
     pub(super) running: Running,
     pub(super) proxy: String,
     operator: String,
 }
 
-impl Front {
+impl ProxyGateway {
     pub(super) async fn start(file: &str) -> Self {
         let settings = Settings::from_toml(file, &BTreeMap::new(), Mode::Dev)
             .unwrap_or_else(|why| panic!("{why}"));
@@ -216,12 +216,12 @@ impl Front {
         }
     }
 
-    pub(super) async fn send(&self, target: &str, key: &str, body: &Value) -> Got {
-        Got::of(request(&self.proxy, target, key, body)).await
+    pub(super) async fn send(&self, target: &str, key: &str, body: &Value) -> FullResponse {
+        FullResponse::of(request(&self.proxy, target, key, body)).await
     }
 
     pub(super) async fn get(&self, token: &str, path: &str) -> Value {
-        let got = Got::of(
+        let got = FullResponse::of(
             client()
                 .get(format!("{}/api/v1/{path}", self.operator))
                 .bearer_auth(token),
@@ -231,8 +231,8 @@ impl Front {
         got.json
     }
 
-    pub(super) async fn post(&self, token: &str, path: &str, body: &Value) -> Got {
-        Got::of(
+    pub(super) async fn post(&self, token: &str, path: &str, body: &Value) -> FullResponse {
+        FullResponse::of(
             client()
                 .post(format!("{}/api/v1/{path}", self.operator))
                 .bearer_auth(token)
@@ -255,7 +255,7 @@ impl Front {
         held.remove(0)
     }
 
-    pub(super) async fn decide(&self, held: &Value, verb: &str) -> Got {
+    pub(super) async fn decide(&self, held: &Value, verb: &str) -> FullResponse {
         self.post(
             ADMIN,
             &format!("held/{}/{verb}", held["id"]),

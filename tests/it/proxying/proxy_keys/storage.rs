@@ -3,7 +3,7 @@
 use futures_util::future::join_all;
 use serde_json::json;
 
-use super::scene::{Front, SECRET, Scene};
+use super::scene::{ProxyFixture, ProxyGateway, SECRET};
 use crate::support::eventually::eventually;
 use crate::support::pgbouncer;
 use crate::support::rows::{count, tables_with};
@@ -18,7 +18,7 @@ fn sealing(key: char, old: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn credentials_are_stored_nowhere_and_a_replay_still_quotes_them() {
-    let scene = Scene::new().await;
+    let scene = ProxyFixture::new().await;
     let front = scene.gateway("").await;
     let (target, body) = (
         format!("/charges?ref={SECRET}"),
@@ -55,7 +55,7 @@ async fn credentials_are_stored_nowhere_and_a_replay_still_quotes_them() {
 #[tokio::test(flavor = "multi_thread")]
 async fn sealed_responses_and_requests_open_after_a_change_of_the_sealing_key() {
     let (scene, body) = (
-        Scene::new().await,
+        ProxyFixture::new().await,
         json!({"amount": 900, "name": "jane-doe"}),
     );
     let front = scene.gateway(&sealing('A', "")).await;
@@ -88,7 +88,7 @@ async fn sealed_responses_and_requests_open_after_a_change_of_the_sealing_key() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_outlives_its_response_and_what_waits_for_a_person_outlives_both() {
-    let (scene, body) = (Scene::new().await, json!({"amount": 900}));
+    let (scene, body) = (ProxyFixture::new().await, json!({"amount": 900}));
     let front = scene.gateway("").await;
     assert_eq!(front.send("/fails", "uncertain", &body).await.status, 500);
     front.send("/charges", "done", &body).await;
@@ -145,12 +145,12 @@ async fn a_key_outlives_its_response_and_what_waits_for_a_person_outlives_both()
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: needs PgBouncer"]
 async fn requests_that_share_commits_each_get_their_own_response_also_behind_a_pooler() {
-    let scene = Scene::new().await;
+    let scene = ProxyFixture::new().await;
     let direct = scene.gateway("").await;
     let Some(through) = pgbouncer::before(&scene.database) else {
         return;
     };
-    let pooled = Front::start(&format!(
+    let pooled = ProxyGateway::start(&format!(
         "{}pooler = true\nlisten = false\n",
         scene.file(&through, "")
     ))
@@ -188,7 +188,7 @@ async fn requests_that_share_commits_each_get_their_own_response_also_behind_a_p
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_keeps_its_downstream_key_when_a_restore_has_lost_its_row() {
-    let scene = Scene::new().await;
+    let scene = ProxyFixture::new().await;
     let front = scene.gateway("").await;
     for key in ["k", "k", "other"] {
         front.send("/charges", key, &json!({})).await;
@@ -200,7 +200,7 @@ async fn a_request_keeps_its_downstream_key_when_a_restore_has_lost_its_row() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_application_that_uses_the_crate_in_the_same_database_sees_none_of_the_keys() {
-    let scene = Scene::new().await;
+    let scene = ProxyFixture::new().await;
     let front = scene.gateway("").await;
     hookgate_idempotency::migrate(&scene.pool).await.unwrap();
     front.send("/always-fails", "k", &json!({})).await;

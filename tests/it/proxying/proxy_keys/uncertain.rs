@@ -5,7 +5,7 @@ use std::process::Stdio;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, BufReader};
 
-use super::scene::{ADMIN, Front, Got, Scene, request};
+use super::scene::{ADMIN, FullResponse, ProxyFixture, ProxyGateway, request};
 use crate::support::eventually::eventually;
 use crate::support::gateway::enable_housekeeping;
 use crate::support::lost_answer::Line;
@@ -13,7 +13,10 @@ use crate::support::postgres::fresh_folder;
 use crate::support::rows::count;
 
 /// Starts the program, and returns it with its proxy's URL.
-async fn process(scene: &Scene, folder: &std::path::Path) -> (tokio::process::Child, String) {
+async fn process(
+    scene: &ProxyFixture,
+    folder: &std::path::Path,
+) -> (tokio::process::Child, String) {
     std::fs::write(
         folder.join("hookgate.toml"),
         scene.file(&scene.database, ""),
@@ -51,7 +54,11 @@ async fn process(scene: &Scene, folder: &std::path::Path) -> (tokio::process::Ch
 #[ignore = "system: waits for crash recovery"]
 async fn after_a_crash_between_sending_and_storing_a_person_gives_the_result() {
     enable_housekeeping();
-    let (scene, folder, body) = (Scene::new().await, fresh_folder(), json!({"amount": 5}));
+    let (scene, folder, body) = (
+        ProxyFixture::new().await,
+        fresh_folder(),
+        json!({"amount": 5}),
+    );
     let (mut child, proxy) = process(&scene, &folder).await;
     let sending = tokio::spawn(request(&proxy, "/hangs", "k", &body).send());
     eventually("the API has the request", 1, async || scene.calls().len()).await;
@@ -61,7 +68,7 @@ async fn after_a_crash_between_sending_and_storing_a_person_gives_the_result() {
 
     let front = scene.gateway("").await;
     let impatient = request(&front.proxy, "/hangs", "k", &body).header("prefer", "wait=0");
-    assert_eq!(Got::of(impatient).await.said(), "409 running");
+    assert_eq!(FullResponse::of(impatient).await.said(), "409 running");
     assert!(front.held("").await.is_empty());
 
     // Longer than any retention.
@@ -104,7 +111,7 @@ async fn after_a_crash_between_sending_and_storing_a_person_gives_the_result() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_approval_allows_one_more_attempt_under_the_same_downstream_key() {
-    let (scene, body) = (Scene::new().await, json!({"amount": 5}));
+    let (scene, body) = (ProxyFixture::new().await, json!({"amount": 5}));
     let front = scene.gateway("").await;
     assert_eq!(front.send("/always-fails", "k", &body).await.status, 500);
     assert_eq!(
@@ -148,7 +155,7 @@ async fn each_approval_allows_one_more_attempt_under_the_same_downstream_key() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rejection_does_not_make_an_uncertain_request_a_failed_one() {
-    let (scene, body) = (Scene::new().await, json!({"amount": 5}));
+    let (scene, body) = (ProxyFixture::new().await, json!({"amount": 5}));
     let front = scene.gateway("").await;
     front.send("/always-fails", "k", &body).await;
     assert_eq!(
@@ -177,9 +184,14 @@ async fn a_rejection_does_not_make_an_uncertain_request_a_failed_one() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_attempt_that_ends_after_a_decision_on_it_does_not_undo_that() {
-    let (scene, body) = (Scene::new().await, json!({"amount": 5}));
+    let (scene, body) = (ProxyFixture::new().await, json!({"amount": 5}));
     let front = scene.gateway("").await;
-    let slow = tokio::spawn(Got::of(request(&front.proxy, "/hangs", "k", &body)));
+    let slow = tokio::spawn(FullResponse::of(request(
+        &front.proxy,
+        "/hangs",
+        "k",
+        &body,
+    )));
     eventually("the API has the request", 1, async || scene.calls().len()).await;
     scene.let_pass("1 hour").await;
     let _maintaining = scene.gateway("").await;
@@ -198,15 +210,15 @@ async fn an_attempt_that_ends_after_a_decision_on_it_does_not_undo_that() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_that_its_repeat_settles_leaves_the_list() {
-    let (scene, body) = (Scene::new().await, json!({"amount": 5}));
+    let (scene, body) = (ProxyFixture::new().await, json!({"amount": 5}));
     let file = scene
         .file(&scene.database, "")
         .replace("[proxy.pay]", "[proxy.pay]\nidempotent = true");
-    let front = Front::start(&file).await;
+    let front = ProxyGateway::start(&file).await;
     assert_eq!(front.send("/fails", "k", &body).await.status, 500);
     let held = front.waiting().await;
     assert_eq!(
-        Got::of(request(&front.proxy, "/fails", "k", &body).header("x-busy", "1"))
+        FullResponse::of(request(&front.proxy, "/fails", "k", &body).header("x-busy", "1"))
             .await
             .said(),
         "409 uncertain"
@@ -227,9 +239,9 @@ async fn a_request_that_its_repeat_settles_leaves_the_list() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_message_to_the_database_leaves_no_request_uncertain() {
-    let (scene, body) = (Scene::new().await, json!({"amount": 5}));
+    let (scene, body) = (ProxyFixture::new().await, json!({"amount": 5}));
     let (line, through) = Line::to(&scene.database).await;
-    let front = Front::start(&scene.file(&through, "")).await;
+    let front = ProxyGateway::start(&scene.file(&through, "")).await;
 
     line.lose_the_answer_to(b"a-key-whose-claim-is-lost");
     assert_eq!(

@@ -8,7 +8,7 @@ use hookgate::config::{Mode, Settings};
 use hookgate::{Context, HandlerError, Raw, Running};
 use sqlx::{AssertSqlSafe, PgPool};
 
-use super::twisted::Twisted;
+use super::twisted::FaultyProvider;
 use crate::repair::scene::{FAST, accept_unwatched, ago};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{gateway_builder, toml};
@@ -18,7 +18,7 @@ use crate::support::rows::count;
 use crate::support::work::execute;
 
 /// A repair that asks more often goes round in a circle.
-const MOST_REQUESTS: usize = 100;
+const MAX_REQUESTS: usize = 100;
 
 pub(super) struct Stage<F> {
     pub(super) cases: BTreeMap<&'static str, Case<F>>,
@@ -30,7 +30,7 @@ pub(super) struct Stage<F> {
 /// A source. Its fake has two entries on a page, and answers nothing before [`Case::miss`].
 pub(super) struct Case<F> {
     pub(super) name: &'static str,
-    pub(super) fake: Served<Twisted<F>>,
+    pub(super) fake: Served<FaultyProvider<F>>,
     pool: PgPool,
 }
 
@@ -58,7 +58,7 @@ impl<F: Fake> Stage<F> {
             (BTreeMap::new(), String::new(), BTreeMap::new());
         let mut builder = gateway_builder();
         for &(name, method) in sources {
-            let fake = Served::<Twisted<F>>::start().await;
+            let fake = Served::<FaultyProvider<F>>::start().await;
             fake.with(|_, world| {
                 (world.hook.url, world.longest_page) = (format!("{PUBLIC_URL}/in/{name}"), 2)
             });
@@ -124,7 +124,7 @@ impl<F: Fake> Case<F> {
             if now != progress {
                 (progress, stepped) = (now, Instant::now());
             }
-            let goes_on = stepped.elapsed() < Duration::from_secs(20) && now.1 < MOST_REQUESTS;
+            let goes_on = stepped.elapsed() < Duration::from_secs(20) && now.1 < MAX_REQUESTS;
             assert!(
                 goes_on,
                 "{}: {condition}: recovered and requests {now:?}, failure {failure:?}",

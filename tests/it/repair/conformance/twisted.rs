@@ -14,7 +14,7 @@ const TOKENS: [&str; 3] = ["/cursor", "/list_metadata/after", "/next_offset"];
 pub(super) type Instead = (u16, Option<(&'static str, String)>);
 
 #[derive(Default)]
-pub(super) struct Twisted<F> {
+pub(super) struct FaultyProvider<F> {
     fake: F,
     /// What replaces each of the next pages of events. `None` lets one pass.
     pub(super) pages: VecDeque<Option<Instead>>,
@@ -29,7 +29,7 @@ pub(super) struct Twisted<F> {
     pub(super) adds_fields: bool,
 }
 
-impl<F: Fake> Fake for Twisted<F> {
+impl<F: Fake> Fake for FaultyProvider<F> {
     const PROVIDER: &'static str = F::PROVIDER;
     const SECRET: &'static str = F::SECRET;
     const TOKEN: &'static str = F::TOKEN;
@@ -101,7 +101,7 @@ impl<F: Fake> Fake for Twisted<F> {
     }
 }
 
-impl<F> Twisted<F> {
+impl<F> FaultyProvider<F> {
     fn edit(&self, body: &mut Value) {
         for pointer in TOKENS {
             if let Some(Value::String(token)) = body.pointer_mut(pointer) {

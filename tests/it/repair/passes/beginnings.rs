@@ -1,10 +1,11 @@
-//! Where a source's events begin, also if the provider's clock differs or the database is not the one that got them.
+//! Tests from which time repair looks for missed events, including when the provider's clock differs or the database
+//! was replaced.
 
 use chrono::TimeDelta;
 use serde_json::{Value, json};
 use tracing::Level;
 
-use super::{FAST, Scene, ago, count};
+use super::{FAST, RepairFixture, ago, count};
 use crate::support::days::{old_day, tables};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{client, enable_housekeeping};
@@ -15,8 +16,8 @@ use crate::support::providers::{Emit, Fake, SOURCE};
 use crate::support::work::execute;
 
 /// A scene whose source is created by the first gateway.
-async fn fresh<F: Fake>() -> Scene<F> {
-    let scene = Scene::new().await;
+async fn fresh<F: Fake>() -> RepairFixture<F> {
+    let scene = RepairFixture::new().await;
     execute(
         &scene.pool,
         "alter table hookgate.sources alter column created_at set default now()",
@@ -108,7 +109,7 @@ async fn the_events_of_a_lost_database_come_back_only_if_the_command_says_so() {
 
 #[tokio::test]
 async fn the_first_comparison_reaches_back_to_the_end_of_an_old_backup() {
-    let scene = Scene::<Stripe>::new().await;
+    let scene = RepairFixture::<Stripe>::new().await;
     let _gateway = scene.started(FAST).await;
     scene.fake.miss(Emit::default().at(ago(7200)));
     let events = [
@@ -126,7 +127,10 @@ async fn the_first_comparison_reaches_back_to_the_end_of_an_old_backup() {
 #[tokio::test]
 async fn the_first_comparison_reaches_back_to_a_last_delivery_that_has_expired() {
     enable_housekeeping();
-    let (scene, day) = (Scene::<Stripe>::new().await, ago(10 * 86_400).date_naive());
+    let (scene, day) = (
+        RepairFixture::<Stripe>::new().await,
+        ago(10 * 86_400).date_naive(),
+    );
     old_day(&scene.pool, "short", day).await;
     let _gateway = scene.started(FAST).await;
     eventually("the day has expired", 0, async || {

@@ -1,6 +1,6 @@
-//! What a comparison notices of the endpoint, and which events it takes to be meant for it.
+//! Tests what repair detects about the provider's webhook endpoint, and which events it expects at that endpoint.
 
-use super::{FAST, Scene, ago, count, handler, ids};
+use super::{FAST, RepairFixture, ago, count, handler, ids};
 use crate::support::providers::github::GitHub;
 use crate::support::providers::stripe::Stripe;
 use crate::support::providers::{Emit, Fake, PUBLIC_URL};
@@ -10,7 +10,7 @@ const KINDS: &str = "select problem ->> 'kind' from hookgate.repair_sources, jso
 
 #[tokio::test]
 async fn an_endpoint_that_points_elsewhere_or_is_disabled_is_sent_nothing() {
-    let scene = Scene::<GitHub>::new().await;
+    let scene = RepairFixture::<GitHub>::new().await;
     let _gateway = scene.started(FAST).await;
     let mut missed = vec![scene.fake.miss(Emit::default().at(ago(60)))];
     scene.fake.disable_endpoint();
@@ -41,7 +41,7 @@ async fn an_endpoint_that_points_elsewhere_or_is_disabled_is_sent_nothing() {
 
 #[tokio::test]
 async fn an_endpoint_that_has_moved_to_another_source_is_left_to_that() {
-    let scene = Scene::<Stripe>::new().await;
+    let scene = RepairFixture::<Stripe>::new().await;
     let heir = "[source.heir]\nprovider = 'stripe'\nsecrets = [{ env = 'WEBHOOK_SECRET' }]\n";
     let _gateway = scene.started(heir).await;
     scene
@@ -62,7 +62,7 @@ async fn an_endpoint_that_has_moved_to_another_source_is_left_to_that() {
 #[tokio::test]
 async fn a_type_that_the_endpoint_takes_up_is_not_invented_for_the_time_before() {
     let [taken, added] = Stripe::TYPES;
-    let scene = Scene::<Stripe>::new().await;
+    let scene = RepairFixture::<Stripe>::new().await;
     scene.fake.subscribe(&[taken]);
     scene.fake.miss(Emit::of(added).at(ago(600)));
     let _gateway = scene
@@ -84,7 +84,7 @@ async fn a_type_that_the_endpoint_takes_up_is_not_invented_for_the_time_before()
 
 #[tokio::test]
 async fn what_a_replaced_endpoint_had_missed_is_in_doubt() {
-    let scene = Scene::<Stripe>::new().await;
+    let scene = RepairFixture::<Stripe>::new().await;
     let _gateway = scene.started(FAST).await;
     let [before, after] =
         [300, 60].map(|seconds| [scene.fake.miss(Emit::default().at(ago(seconds)))]);
@@ -98,7 +98,7 @@ async fn what_a_replaced_endpoint_had_missed_is_in_doubt() {
 
 #[tokio::test]
 async fn a_replaced_endpoint_leaves_a_gap_if_its_list_went_with_it() {
-    let scene = Scene::<GitHub>::new().await;
+    let scene = RepairFixture::<GitHub>::new().await;
     let _gateway = scene.started(FAST).await;
     let another = "update hookgate.repair_sources
                       set history = replace(history::text, '\"id\": \"', '\"id\": \"0')::jsonb,

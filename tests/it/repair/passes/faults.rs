@@ -2,7 +2,7 @@
 
 use tracing::Level;
 
-use super::{FAST, Scene, ago, count, ids};
+use super::{FAST, RepairFixture, ago, count, ids};
 use crate::support::log::Log;
 use crate::support::providers::github::GitHub;
 use crate::support::providers::stripe::Stripe;
@@ -15,7 +15,7 @@ const FAILING: &str = "hookgate.repair_sources where failure is not null and hol
 
 #[tokio::test]
 async fn faults_between_pages_cost_neither_an_event_nor_the_order() {
-    let scene = Scene::<Stripe>::new().await;
+    let scene = RepairFixture::<Stripe>::new().await;
     scene.fake.with(|_, world| world.longest_page = 3);
     let missed = scene.miss(18);
     let faults = [
@@ -45,7 +45,7 @@ async fn faults_between_pages_cost_neither_an_event_nor_the_order() {
 
 #[tokio::test]
 async fn the_wait_that_a_provider_asks_for_outlasts_a_restart() {
-    let scene = Scene::<GitHub>::new().await;
+    let scene = RepairFixture::<GitHub>::new().await;
     let missed = scene.miss(1);
     scene
         .fake
@@ -82,7 +82,7 @@ async fn the_wait_that_a_provider_asks_for_outlasts_a_restart() {
 async fn an_expired_token_is_reported_without_being_shown_and_holds_the_cursor() {
     let log = Log::default();
     let _listening = log.listen(Level::DEBUG);
-    let scene = Scene::<GitHub>::new().await;
+    let scene = RepairFixture::<GitHub>::new().await;
     let _gateway = scene.started(FAST).await;
     let before = scene.texts(CURSOR).await;
     scene.fake.expire_token();
@@ -103,7 +103,7 @@ async fn an_expired_token_is_reported_without_being_shown_and_holds_the_cursor()
 
 #[tokio::test]
 async fn a_page_that_keeps_failing_does_not_hold_back_what_was_found() {
-    let scene = Scene::<Stripe>::new().await;
+    let scene = RepairFixture::<Stripe>::new().await;
     scene.fake.with(|_, world| world.longest_page = 2);
     let _gateway = scene.started(FAST).await;
     let before = scene.texts(CURSOR).await;

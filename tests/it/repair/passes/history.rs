@@ -1,4 +1,5 @@
-//! Webhooks that are edited, moved, disabled and replaced: what runs by itself, what is in doubt, and what is left alone.
+//! Tests repair after a provider's webhook was edited, moved, disabled or replaced: which events are recovered
+//! automatically, which are reported as uncertain, and which are ignored.
 
 use std::time::Duration;
 
@@ -7,7 +8,7 @@ use hookgate::Running;
 use hookgate::config::{Mode, Settings};
 use serde_json::{Value, json};
 
-use super::{FAST, Scene, ago, count, ids};
+use super::{FAST, RepairFixture, ago, count, ids};
 use crate::repair::scene::note;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{client, gateway_builder, toml};
@@ -44,7 +45,7 @@ async fn post(gateway: &Running, path: &str, body: Value) -> Value {
         .unwrap()
 }
 
-impl<F: Fake> Scene<F> {
+impl<F: Fake> RepairFixture<F> {
     async fn edit(&self, change: impl FnOnce(&mut Hook)) {
         next_second().await;
         self.fake.with(|_, world| {
@@ -63,7 +64,7 @@ impl<F: Fake> Scene<F> {
 }
 
 async fn moves_in<F: Fake>() {
-    let scene = Scene::<F>::new().await;
+    let scene = RepairFixture::<F>::new().await;
     scene.fake.move_endpoint();
     let gateway = scene.gateway(FAST).await;
     scene
@@ -102,7 +103,7 @@ async fn what_the_former_url_got_runs_only_on_purpose() {
 
 async fn swaps_types<F: Fake>() {
     let [dropped, added] = F::TYPES;
-    let scene = Scene::<F>::new().await;
+    let scene = RepairFixture::<F>::new().await;
     scene.fake.subscribe(&[dropped]);
     scene.started(FAST).await.shutdown().await;
     next_second().await;
@@ -166,7 +167,7 @@ async fn the_providers_time_of_a_change_ends_the_doubt_and_a_person_runs_the_gap
 }
 
 async fn leaves_and_returns<F: Fake>() {
-    let scene = Scene::<F>::new().await;
+    let scene = RepairFixture::<F>::new().await;
     scene.started(FAST).await.shutdown().await;
     next_second().await;
     let elsewhere = [scene.deliver_elsewhere()];
@@ -183,7 +184,7 @@ async fn a_webhook_that_was_away_between_two_looks_repeats_nothing() {
 }
 
 async fn stays_disabled<F: Fake>() {
-    let scene = Scene::<F>::new().await;
+    let scene = RepairFixture::<F>::new().await;
     let gateway = scene.started(FAST).await;
     for _ in 0..2 {
         scene.edit(|hook| hook.enabled = false).await;
@@ -213,7 +214,7 @@ async fn each_time_of_being_disabled_is_one_gap_which_stays_dismissed() {
 
 #[tokio::test]
 async fn a_renamed_source_repeats_nothing_and_reports_what_its_former_name_lacked() {
-    let scene = Scene::<Stripe>::new().await;
+    let scene = RepairFixture::<Stripe>::new().await;
     let mut handled = scene.miss(1);
     let gateway = scene.started(FAST).await;
     handled.push(scene.fake.emit(Emit::default()).await);
@@ -268,7 +269,7 @@ async fn a_renamed_source_repeats_nothing_and_reports_what_its_former_name_lacke
 
 #[tokio::test]
 async fn what_an_earlier_release_knew_begins_the_history() {
-    let scene = Scene::<Paypal>::new().await;
+    let scene = RepairFixture::<Paypal>::new().await;
     scene.started(FAST).await.shutdown().await;
     let earlier = "update hookgate.repair_sources
                       set history = null, enrolled_at = now() - interval '10 minutes',
@@ -283,7 +284,7 @@ async fn what_an_earlier_release_knew_begins_the_history() {
 
 #[tokio::test]
 async fn an_empty_list_that_may_have_been_turned_off_is_a_gap() {
-    let scene = Scene::<Square>::new().await;
+    let scene = RepairFixture::<Square>::new().await;
     let _gateway = scene.started(FAST).await;
     assert_eq!(
         count(
@@ -312,7 +313,7 @@ async fn an_empty_list_that_may_have_been_turned_off_is_a_gap() {
 
 #[tokio::test]
 async fn an_event_whose_resend_may_have_gone_to_another_url_is_not_fetched() {
-    let scene = Scene::<GitHub>::new().await;
+    let scene = RepairFixture::<GitHub>::new().await;
     let _gateway = scene.started(FAST).await;
     scene.fake.hold("/attempts");
     let resent = [scene.fake.miss(Emit::default().at(ago(60)))];
@@ -342,7 +343,7 @@ async fn an_event_whose_resend_may_have_gone_to_another_url_is_not_fetched() {
 
 #[tokio::test]
 async fn a_gap_runs_only_what_its_plan_has_shown() {
-    let scene = Scene::<Workos>::new().await;
+    let scene = RepairFixture::<Workos>::new().await;
     scene.fake.disable_endpoint();
     let shown = scene.miss(1);
     let gateway = scene.started(FAST).await;
@@ -357,7 +358,7 @@ async fn a_gap_runs_only_what_its_plan_has_shown() {
 
 #[tokio::test]
 async fn the_dismissed_gap_of_a_disabled_webhook_hides_nothing_of_the_one_beside_it() {
-    let scene = Scene::<Stripe>::new().await;
+    let scene = RepairFixture::<Stripe>::new().await;
     scene.fake.disable_endpoint();
     scene.fake.miss(Emit::default().at(ago(300)));
     let gateway = scene.started(FAST).await;
@@ -379,7 +380,7 @@ async fn the_dismissed_gap_of_a_disabled_webhook_hides_nothing_of_the_one_beside
 
 #[tokio::test]
 async fn what_another_receiver_got_at_the_same_url_is_in_doubt() {
-    let scene = Scene::<Stripe>::new().await;
+    let scene = RepairFixture::<Stripe>::new().await;
     let _gateway = scene.started(FAST).await;
     let elsewhere = [scene.deliver_elsewhere()];
     assert_eq!(scene.command(false).await, "done");
@@ -388,7 +389,7 @@ async fn what_another_receiver_got_at_the_same_url_is_in_doubt() {
 
 #[tokio::test]
 async fn a_gap_runs_what_another_source_has_received_only_after_saying_so() {
-    let scene = Scene::<Workos>::new().await;
+    let scene = RepairFixture::<Workos>::new().await;
     let gateway = scene.started(FAST).await;
     let shared = [scene.fake.emit(Emit::default()).await];
     scene.has_handled(&shared).await;
@@ -422,7 +423,7 @@ async fn a_gap_runs_what_another_source_has_received_only_after_saying_so() {
 
 #[tokio::test]
 async fn a_webhook_that_was_only_out_of_sight_leaves_no_gap() {
-    let scene = Scene::<GitHub>::new().await;
+    let scene = RepairFixture::<GitHub>::new().await;
     let _gateway = scene.started(FAST).await;
     for (exists, state, gaps) in [(false, "failed", 1), (true, "done", 0)] {
         scene.fake.with(|_, world| world.hook.exists = exists);
@@ -433,7 +434,7 @@ async fn a_webhook_that_was_only_out_of_sight_leaves_no_gap() {
 
 #[tokio::test]
 async fn a_webhook_that_arrives_ends_the_dismissal_of_a_disabled_time() {
-    let scene = Scene::<Paddle>::new().await;
+    let scene = RepairFixture::<Paddle>::new().await;
     scene.fake.disable_endpoint();
     let gateway = scene.started(FAST).await;
     post(&gateway, "gaps/dismiss", json!({})).await;

@@ -3,7 +3,7 @@
 use chrono::{SubsecRound, TimeDelta, Utc};
 use hookgate::Order;
 
-use super::Scene;
+use super::RepairFixture;
 use crate::repair::scene::note;
 use crate::support::eventually::eventually;
 use crate::support::providers::stripe::Stripe;
@@ -11,7 +11,7 @@ use crate::support::providers::{Emit, SOURCE};
 
 #[tokio::test]
 async fn within_one_second_the_providers_list_tells_the_latest_event() {
-    let scene = Scene::<Stripe>::new().await;
+    let scene = RepairFixture::<Stripe>::new().await;
     let latest = hookgate::on(SOURCE, &["*"])
         .name("note")
         .order(Order::Latest)
@@ -33,7 +33,7 @@ async fn within_one_second_the_providers_list_tells_the_latest_event() {
 
 #[tokio::test]
 async fn a_missed_event_does_not_override_a_newer_one_that_arrived_as_their_second_began() {
-    let scene = Scene::<Stripe>::new().await;
+    let scene = RepairFixture::<Stripe>::new().await;
     let latest = hookgate::on(SOURCE, &["*"])
         .name("note")
         .order(Order::Latest)

@@ -3,7 +3,7 @@
 use futures_util::{StreamExt, stream};
 use sqlx::{AssertSqlSafe, ConnectOptions, Executor};
 
-use super::{FAST, Scene, ago, count, ids};
+use super::{FAST, RepairFixture, ago, count, ids};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{enable_housekeeping, gateway_builder};
 use crate::support::postgres::{database, use_fresh_databases};
@@ -13,8 +13,8 @@ use crate::support::providers::{Emit, Fake};
 use crate::support::work::execute;
 
 /// With the provider's own rates.
-async fn stopped_while<F: Fake>(events: i64) -> Scene<F> {
-    let scene = Scene::<F>::new().await;
+async fn stopped_while<F: Fake>(events: i64) -> RepairFixture<F> {
+    let scene = RepairFixture::<F>::new().await;
     scene.started("").await.shutdown().await;
     let missed = scene.miss(events);
     let gateway = scene.gateway("").await;
@@ -43,7 +43,7 @@ async fn a_start_gets_back_the_events_that_happened_while_the_gateway_was_stoppe
 #[ignore = "GitHub's rate makes this take more than a minute"]
 async fn long_a_start_gets_back_a_thousand_events() {
     stopped_while::<Stripe>(1000).await;
-    let scene = Scene::<GitHub>::new().await;
+    let scene = RepairFixture::<GitHub>::new().await;
     let missed = scene.miss(1000);
     let _gateway = scene.gateway("").await;
     // For up to a minute nothing happens, which is longer than `has_handled` waits.
@@ -57,7 +57,7 @@ async fn long_a_start_gets_back_a_thousand_events() {
 
 /// Of every 50 events, 7 are missed.
 async fn missed_among<F: Fake>(events: usize, page: usize) {
-    let scene = Scene::<F>::new().await;
+    let scene = RepairFixture::<F>::new().await;
     scene.fake.with(|_, world| world.longest_page = page);
     let options = format!("{FAST}every = \"1d\"\n");
     let _gateway = scene.started(&options).await;
@@ -96,7 +96,7 @@ async fn long_seven_thousand_missed_events_are_found_among_fifty_thousand() {
 #[tokio::test]
 async fn a_restored_backup_gets_back_what_the_provider_calls_delivered() {
     use_fresh_databases();
-    let scene = Scene::<GitHub>::new().await;
+    let scene = RepairFixture::<GitHub>::new().await;
     let gateway = scene.started(FAST).await;
     let mut events = vec![scene.fake.emit(Emit::default()).await];
     scene.has_handled(&events).await;
@@ -117,7 +117,7 @@ async fn a_restored_backup_gets_back_what_the_provider_calls_delivered() {
         server.execute(AssertSqlSafe(statement)).await.unwrap();
     }
 
-    let scene = Scene {
+    let scene = RepairFixture {
         pool: scene.database.pool().await,
         ..scene
     };
@@ -127,7 +127,7 @@ async fn a_restored_backup_gets_back_what_the_provider_calls_delivered() {
     scene.command(false).await;
     gateway.shutdown().await;
 
-    let scene = Scene {
+    let scene = RepairFixture {
         pool: backup.pool().await,
         database: backup,
         ..scene
@@ -139,7 +139,7 @@ async fn a_restored_backup_gets_back_what_the_provider_calls_delivered() {
 
 #[tokio::test]
 async fn an_event_that_is_listed_late_is_found_in_the_overlap() {
-    let scene = Scene::<Stripe>::new().await;
+    let scene = RepairFixture::<Stripe>::new().await;
     let late = scene.fake.miss(Emit::default().at(ago(600)).unlisted());
     let before_the_overlap = scene.fake.miss(Emit::default().at(ago(7200)).unlisted());
     let before_the_source = Emit::default().at(ago(4 * 3600));
@@ -168,7 +168,7 @@ async fn an_event_that_is_listed_late_is_found_in_the_overlap() {
 
 #[tokio::test]
 async fn a_webhook_that_overtakes_its_repair_is_handled_once_and_not_counted() {
-    let scene = Scene::<GitHub>::new().await;
+    let scene = RepairFixture::<GitHub>::new().await;
     let missed = scene.miss(1);
     scene.fake.hold("/deliveries/");
     let _gateway = scene.gateway("method = \"fetch\"\n").await;
@@ -188,7 +188,7 @@ async fn a_webhook_that_overtakes_its_repair_is_handled_once_and_not_counted() {
 
 #[tokio::test]
 async fn events_are_fetched_if_their_resends_do_not_arrive() {
-    let scene = Scene::<GitHub>::new().await;
+    let scene = RepairFixture::<GitHub>::new().await;
     let _gateway = scene.started(FAST).await;
     scene.fake.deliver_to(None);
     let missed: Vec<_> = [90, 80]
@@ -214,7 +214,7 @@ async fn events_are_fetched_if_their_resends_do_not_arrive() {
 #[ignore = "system: waits through an outage"]
 async fn an_outage_that_outlasts_the_providers_list_leaves_a_gap_with_its_range() {
     enable_housekeeping();
-    let scene = Scene::<GitHub>::new().await;
+    let scene = RepairFixture::<GitHub>::new().await;
     scene.started(FAST).await.shutdown().await;
     execute(
         &scene.pool,
@@ -239,7 +239,7 @@ async fn an_outage_that_outlasts_the_providers_list_leaves_a_gap_with_its_range(
 
 #[tokio::test]
 async fn events_that_cannot_be_recorded_are_a_gap_until_a_command_recovers_them() {
-    let scene = Scene::<Stripe>::new().await;
+    let scene = RepairFixture::<Stripe>::new().await;
     let missed = scene.miss(2);
     let small = scene
         .fake

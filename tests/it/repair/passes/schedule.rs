@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use hookgate::config::{Mode, Settings};
 
-use super::{FAST, Scene, count, handler};
+use super::{FAST, RepairFixture, count, handler};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{gateway_builder, toml};
 use crate::support::providers::Fault;
@@ -14,7 +14,7 @@ use crate::support::work::{execute, number};
 
 #[tokio::test]
 async fn of_two_gateways_one_asks_for_each_event() {
-    let scene = Scene::<GitHub>::new().await;
+    let scene = RepairFixture::<GitHub>::new().await;
     let missed = scene.miss(20);
     let _gateways = tokio::join!(scene.gateway(FAST), scene.gateway(FAST));
     scene.has_handled(&missed).await;
@@ -27,7 +27,7 @@ async fn of_two_gateways_one_asks_for_each_event() {
 #[tokio::test]
 #[ignore = "system: waits for crash recovery"]
 async fn another_gateway_goes_on_at_the_page_at_which_one_crashed() {
-    let scene = Scene::<Stripe>::new().await;
+    let scene = RepairFixture::<Stripe>::new().await;
     scene.fake.with(|_, world| world.longest_page = 2);
     let missed = scene.miss(8);
     // The fault stops the first gateway after two pages, and the second crashes while it waits for the third.
@@ -86,7 +86,7 @@ async fn another_gateway_goes_on_at_the_page_at_which_one_crashed() {
 #[tokio::test]
 #[ignore = "system: waits for crash recovery"]
 async fn a_quiet_source_costs_two_requests_a_comparison_also_in_a_crash_loop() {
-    let scene = Scene::<GitHub>::new().await;
+    let scene = RepairFixture::<GitHub>::new().await;
     scene.started("").await.shutdown().await;
     assert_eq!(scene.fake.requests().len(), 2);
     assert_eq!(
@@ -119,7 +119,7 @@ async fn a_quiet_source_costs_two_requests_a_comparison_also_in_a_crash_loop() {
 #[tokio::test]
 #[ignore = "system: puts the gateway under load"]
 async fn a_comparison_reads_only_the_receipts_of_its_window() {
-    let scene = Scene::<Stripe>::new().await;
+    let scene = RepairFixture::<Stripe>::new().await;
     scene.started(FAST).await.shutdown().await;
     let stored = "insert into hookgate.receipts (source, key, delivery, event, fingerprint)
                   select source, key, 'ffffffff-ffff-7fff-bfff-ffffffffffff', 0, key
@@ -158,7 +158,7 @@ async fn a_comparison_reads_only_the_receipts_of_its_window() {
 
 #[tokio::test]
 async fn a_reload_turns_repair_on_and_off() {
-    let scene = Scene::<Stripe>::new().await;
+    let scene = RepairFixture::<Stripe>::new().await;
     let with = scene.fake.source_toml();
     let without = with
         .split("[source.shop.repair]")
