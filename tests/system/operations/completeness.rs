@@ -1,4 +1,4 @@
-//! Lets repair work while a history waits for rest, and enters in the ledger what it has brought.
+//! Lets repair run while the test waits for the gateways to become idle, and adds the recovered events to the ledger.
 
 use chrono::{DateTime, TimeDelta, Utc};
 use serde_json::Value;

@@ -1,4 +1,4 @@
-//! A broken invariant, and waiting for one to hold.
+//! The error for a violated invariant, and a helper that waits until a condition holds.
 
 use std::fmt;
 use std::time::{Duration, Instant};

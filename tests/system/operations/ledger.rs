@@ -1,4 +1,5 @@
-//! What senders were promised, what operators ordered and what handlers did. It knows nothing of hookgate's tables.
+//! The test's own record of acknowledged events, operators' commands and handlers' calls. The invariants are checked
+//! against it. It does not depend on hookgate's tables.
 
 use std::collections::{BTreeMap, BTreeSet};
 

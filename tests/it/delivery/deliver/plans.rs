@@ -16,7 +16,7 @@ use crate::support::work::{execute, number};
 
 /// The most rows that one query may read. Claiming ten jobs or lanes needs far fewer, and a full table scan needs far
 /// more.
-const MOST_ROWS: u64 = 600;
+const MAX_ROWS: u64 = 600;
 const JOBS_DONE: i64 = 200;
 
 /// Returns a fast handler that opens a transaction for every second event. This covers both ways to store a result: in
@@ -160,7 +160,7 @@ fn judge(log: &str, when: &str) {
     {
         let mut found = Vec::new();
         reads(plan, &mut found);
-        if let Some(read) = found.into_iter().find(|(_, _, rows)| *rows > MOST_ROWS) {
+        if let Some(read) = found.into_iter().find(|(_, _, rows)| *rows > MAX_ROWS) {
             read_the_crowd.insert(text, (read, plan));
         }
     }

@@ -1,4 +1,4 @@
-//! Events with one version: what the provider says orders them, and the handler is told of the rest.
+//! Tests events that have the same version. They are ordered by their content where possible, and flagged otherwise.
 
 use std::time::Duration;
 

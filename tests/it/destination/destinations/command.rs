@@ -37,7 +37,7 @@ fn executable(file: &Path, text: &str) {
 }
 
 impl Script {
-    fn of(text: &str, fault: Fault) -> Self {
+    fn from_text(text: &str, fault: Fault) -> Self {
         let script = Self {
             folder: tempfile::tempdir().unwrap(),
             fault,
@@ -83,7 +83,7 @@ impl Server for Script {
             Fault::Refusing => "#!/bin/sh\necho \"$TOKEN is wrong\" >&2; exit 1".to_owned(),
             Fault::LosesAnswer => format!("#!/bin/sh\n{STORE}; kill -s KILL $$"),
         };
-        Some(Self::of(&text, fault))
+        Some(Self::from_text(&text, fault))
     }
 
     async fn recover(&mut self) {
@@ -139,14 +139,14 @@ impl Server for Script {
 
 /// Starts a gateway whose forward runs these lines of shell, and does not retry by itself.
 async fn running(lines: &str, more: &str) -> Stage<Script> {
-    let script = Script::of(&format!("#!/bin/sh\n{lines}"), Fault::None);
+    let script = Script::from_text(&format!("#!/bin/sh\n{lines}"), Fault::None);
     let forward = forward(
         &script,
         "app",
         "*",
         &format!("retry = ['1h', '1h']\n{more}"),
     );
-    Stage::of(script, database().await, &forward).await
+    Stage::with_forwards(script, database().await, &forward).await
 }
 
 async fn output(stage: &Stage<Script>) -> String {
@@ -344,7 +344,7 @@ const WATCHED: &str = "cat >/dev/null";
 
 #[tokio::test]
 async fn a_shutdown_ends_the_group_and_keeps_its_output() {
-    let script = Script::of(&format!("#!/bin/sh\n{ENDLESS}"), Fault::None);
+    let script = Script::from_text(&format!("#!/bin/sh\n{ENDLESS}"), Fault::None);
     let (database, forward) = (database().await, forward(&script, "app", "*", ""));
     let text =
         toml(&database, &forward).replace("shutdown_grace = \"5s\"", "shutdown_grace = \"100ms\"");
@@ -437,7 +437,7 @@ async fn program_running(
 #[ignore = "system: kills processes"]
 async fn the_group_ends_when_the_gateway_is_killed_and_paths_begin_at_the_file() {
     let (script, database) = (
-        Script::of(&format!("#!/bin/sh\n{WATCHED}; {ENDLESS}"), Fault::None),
+        Script::from_text(&format!("#!/bin/sh\n{WATCHED}; {ENDLESS}"), Fault::None),
         database().await,
     );
     program_running(&script, &database, "evt_1")
@@ -453,7 +453,7 @@ async fn the_group_ends_when_the_gateway_is_killed_and_paths_begin_at_the_file()
 async fn a_program_that_outlasts_the_gateway_gets_one_term_and_then_kill() {
     let lines = "#!/bin/sh\ntrap 'echo TERM >>signals' TERM; echo $$ >child\n\
                  for _ in 1 2 3; do sleep 600 & wait; done";
-    let (script, database) = (Script::of(lines, Fault::None), database().await);
+    let (script, database) = (Script::from_text(lines, Fault::None), database().await);
     let mut gateway = program_running(&script, &database, "evt_1").await;
     kill_process(
         Pid::from_raw(gateway.id().unwrap().try_into().unwrap()).unwrap(),
@@ -477,7 +477,7 @@ async fn no_run_begins_beside_that_of_a_killed_gateway() {
     let lines = format!("#!/bin/sh\n{WATCHED}; {lines}");
     // With a database of its own, the next gateway never takes over the first job.
     let (script, first, second) = (
-        Script::of(&lines, Fault::None),
+        Script::from_text(&lines, Fault::None),
         database().await,
         database().await,
     );

@@ -89,7 +89,7 @@ pub(super) async fn events_commands_and_replays_arrive_and_what_is_too_large_is_
             "[source.pay]\nprovider = 'api'\ntenant = 'acme'\nsecrets = [{{ name = 'bot', literal = '{TOKEN}' }}]"
         ),
     ];
-    let stage = Stage::of(server, database().await, &forwards.concat()).await;
+    let stage = Stage::with_forwards(server, database().await, &forwards.concat()).await;
 
     let event = Signed::github(
         "evt_1",
@@ -483,7 +483,7 @@ pub(super) async fn the_breaker_of_a_former_address_is_forgotten<S: Server>() {
     stage.gateway.shutdown().await;
     let server = S::with(Fault::None).await.unwrap();
     let forward = forward(&server, "app", "*", HASTY);
-    let moved = Stage::of(server, stage.database, &forward).await;
+    let moved = Stage::with_forwards(server, stage.database, &forward).await;
     assert_eq!(number(&moved.pool, OPEN_BREAKERS).await, 0);
     eventually("it arrives at the new address", 1, async || {
         moved.server.received().await.len()

@@ -112,7 +112,7 @@ impl Topic {
 
     async fn stage(self, more: &str) -> Stage<Self> {
         let forward = forward(&self, "app", "*", &format!("{PATIENT}\n{more}"));
-        Stage::of(self, database().await, &forward).await
+        Stage::with_forwards(self, database().await, &forward).await
     }
 }
 
@@ -366,7 +366,7 @@ async fn a_template_or_a_script_names_the_topic_and_one_that_is_missing_or_inval
         forward(&topic, "keyed", "*", &script(r#"{ key: "ours" }"#)),
         forward(&topic, "invalid", "*", &script(r#"{ subject: "a b" }"#)),
     ];
-    let stage = Stage::of(topic, database().await, &forwards.concat()).await;
+    let stage = Stage::with_forwards(topic, database().await, &forwards.concat()).await;
     stage
         .post(&Signed::stripe_event("evt_1", "orders/create", "in_1"))
         .await;
@@ -468,7 +468,7 @@ async fn each_mechanism_logs_in_over_tls_and_what_is_wrong_is_named_without_the_
         )
     });
     let forwards: String = forwards.collect();
-    let stage = Stage::of(topic, database().await, &forwards).await;
+    let stage = Stage::with_forwards(topic, database().await, &forwards).await;
     stage.send("evt_1").await;
     let errors = errors(&stage, cases.len()).await;
     for (n, (lines, expected)) in cases.iter().enumerate() {

@@ -1,4 +1,4 @@
-//! A TCP proxy before a destination, which makes the faults of the network for any protocol.
+//! A TCP proxy in front of a destination, which injects network faults for any protocol.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

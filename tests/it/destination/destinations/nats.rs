@@ -382,7 +382,7 @@ fn of_type(name: &str, to: &str, more: &str) -> String {
 }
 
 impl Stream {
-    async fn of(nats: Nats, largest: Option<i32>) -> Self {
+    async fn on_server(nats: Nats, largest: Option<i32>) -> Self {
         nats.stream(largest).await;
         Self {
             line: Line::to(([127, 0, 0, 1], nats.port).into(), Fault::None),
@@ -424,7 +424,7 @@ async fn a_list_fails_over_an_nkey_logs_in_and_what_is_not_permitted_is_named() 
     let Some(nats) = Nats::with_users(&users.join(", ")).await else {
         return;
     };
-    let server = Stream::of(nats, None).await;
+    let server = Stream::on_server(nats, None).await;
     let (up, down) = (
         server.line.addr,
         Line::to(server.line.addr, Fault::Unreachable),
@@ -448,7 +448,7 @@ async fn a_list_fails_over_an_nkey_logs_in_and_what_is_not_permitted_is_named() 
         of_type("mute", &format!("nats://mute:pw@{up}"), ""),
         of_type("deaf", &format!("nats://deaf:pw@{up}"), ""),
     ];
-    let stage = Stage::of(server, database().await, &forwards.concat()).await;
+    let stage = Stage::with_forwards(server, database().await, &forwards.concat()).await;
     assert_eq!(
         [stage.error_of("listed").await, stage.error_of("nkey").await],
         ["", ""]
@@ -495,12 +495,12 @@ async fn a_credentials_file_logs_in_and_the_streams_own_limit_is_named() {
     let Some(nats) = Nats::configured(&nats_identities::operator_mode(), login).await else {
         return;
     };
-    let server = Stream::of(nats, Some(2000)).await;
+    let server = Stream::on_server(nats, Some(2000)).await;
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, nats_identities::credentials().replace('\n', "\r\n")).unwrap();
     let more = format!("nats_credentials = {{ file = {:?} }}", file.path());
     let forward = of_type("paid", &format!("nats://{}", server.line.addr), &more);
-    let stage = Stage::of(server, database().await, &forward).await;
+    let stage = Stage::with_forwards(server, database().await, &forward).await;
     assert_eq!(stage.error_of("paid").await, "");
     stage
         .post(&Signed::stripe(
@@ -524,7 +524,7 @@ async fn a_script_chooses_the_subject_but_none_of_the_servers_own() {
     };
     let script = "transform = 'e => ({ a: { subject: `hooks.of.${e.id}` }, b: { subject: `$JS.API.INFO` }, c: { path: `/c` } })[e.type]'";
     let forward = super::stage::forward(&server, "app", "stripe", script);
-    let stage = Stage::of(server, database().await, &forward).await;
+    let stage = Stage::with_forwards(server, database().await, &forward).await;
     assert_eq!(stage.error_of("a").await, "");
     assert_eq!(stage.server.nats.message(1).await.0, "hooks.of.evt_0");
     assert!(

@@ -25,7 +25,7 @@ super::conformance::conformance!(
 );
 
 /// The rights that the guide lists.
-const LEAST: &str = "~hooks* ~hookgate:* +xadd +eval +get +set +select";
+const MINIMAL_ACL: &str = "~hooks* ~hookgate:* +xadd +eval +get +set +select";
 
 /// A server of the test's own, behind a line that can fail.
 struct Redis {
@@ -47,7 +47,7 @@ impl Server for Redis {
     async fn with(fault: Fault) -> Option<Self> {
         let redis = Self::start(fault, false)?;
         redis
-            .allow("hookgate", &format!("{LEAST} +config|get"))
+            .allow("hookgate", &format!("{MINIMAL_ACL} +config|get"))
             .await;
         if fault == Fault::Refusing {
             redis.run("CONFIG SET maxmemory 1").await;
@@ -162,7 +162,7 @@ async fn each_form_of_address_delivers_and_each_refusal_names_its_remedy() {
     };
     redis.allow("no-scripts", "~hooks +xadd").await;
     redis.allow("no-markers", "~hooks +@all").await;
-    redis.allow("no-set", &format!("{LEAST} -set")).await;
+    redis.allow("no-set", &format!("{MINIMAL_ACL} -set")).await;
     redis.run("SET hooks:text 1").await;
     let (url, port) = (redis.url(), redis.port);
     let down = Line::to(redis.line.addr, Fault::Unreachable);
@@ -321,7 +321,7 @@ async fn after_a_failover_the_same_attempt_finds_the_new_primary() {
         &old.line.addr.to_string(),
         &format!("{},{}", old.line.addr, new.line.addr),
     );
-    let stage = Stage::of(old, database().await, &both).await;
+    let stage = Stage::with_forwards(old, database().await, &both).await;
     stage.send("evt_1").await;
     stage.settle().await;
     stage.server.run(&demote).await;
@@ -423,7 +423,7 @@ async fn a_job_is_done_only_when_a_replica_has_its_entry() {
     let primary = Redis::with(Fault::None).await.unwrap();
     let both = format!("{},{}", primary.line.addr, replica.line.addr);
     let both = forward(&primary, "app", "*", more).replace(&primary.line.addr.to_string(), &both);
-    let stage = Stage::of(primary, database().await, &both).await;
+    let stage = Stage::with_forwards(primary, database().await, &both).await;
     stage.server.allow("hookgate", "+wait").await;
     stage.send("evt_1").await;
     assert_eq!(

@@ -20,7 +20,7 @@ pub(super) async fn try_each<S: Server>(
             "[[forward]]\nname = 'case-{n}'\nfrom = '*'\nretry = ['1h']\nconnect_timeout = '15s'\n{settings}\n"
         )
     };
-    let stage = Stage::of(
+    let stage = Stage::with_forwards(
         server,
         database().await,
         &cases.iter().enumerate().map(forward).collect::<String>(),

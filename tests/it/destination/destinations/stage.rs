@@ -32,11 +32,11 @@ impl<S: Server> Stage<S> {
     pub(super) async fn with(fault: Fault, more: &str) -> Option<Self> {
         let server = S::with(fault).await?;
         let forward = forward(&server, "app", "*", more);
-        Some(Self::of(server, database().await, &forward).await)
+        Some(Self::with_forwards(server, database().await, &forward).await)
     }
 
     /// Starts a gateway with these forwards.
-    pub(super) async fn of(server: S, database: TestDatabase, forwards: &str) -> Self {
+    pub(super) async fn with_forwards(server: S, database: TestDatabase, forwards: &str) -> Self {
         let (toml, variables) = (
             toml(&database, forwards),
             server.variables().into_iter().collect(),

@@ -210,7 +210,7 @@ async fn each_fault_of_a_table_names_the_statements_that_mend_it() {
     )
     .await;
     let forward = forward(&server, "app", "*", PATIENT);
-    let stage = Stage::of(server, database().await, &forward).await;
+    let stage = Stage::with_forwards(server, database().await, &forward).await;
     let target = &stage.server.pool;
     // Sends an event, expects a failure, and runs what the error says after `before`.
     let mend = async |id: &str, expected: &str, before: &str| {

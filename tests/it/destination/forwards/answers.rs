@@ -1,4 +1,4 @@
-//! A 2xx is not always a success, and what it said is kept.
+//! Tests 2xx responses that are not a success, and that their content is recorded.
 
 use super::wire::{Does, Wire};
 use crate::support::eventually::eventually;

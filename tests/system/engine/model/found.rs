@@ -1,4 +1,4 @@
-//! Written histories: for bugs that the model-based test found, and for states that random ones seldom reach.
+//! Hand-written test cases for the model: regressions of bugs that it found, and states that random cases rarely reach.
 
 use std::sync::Arc;
 

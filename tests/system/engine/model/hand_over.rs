@@ -1,7 +1,8 @@
-//! The model of the hand-over: which jobs the recording statement claims for the worker of its process.
+//! The model-based test of eager claims (`deliver/claim/eager.rs`), which the mutants' names call "handed over".
 //!
-//! For each new job, the reference lists its objections. A job must be handed over exactly if there is none. Every job must
-//! run once and in the order of its lane, although the worker searches only when it is told to.
+//! For each new job, the reference model lists the reasons against an eager claim (its *objections*). The job must be
+//! claimed eagerly if, and only if, there is none. Every job must run once and in the order of its lane, although the
+//! worker searches only when it is woken.
 
 mod reference;
 

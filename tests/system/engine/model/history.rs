@@ -13,7 +13,7 @@ use super::stage::Stage;
 use super::world::World;
 
 /// The minimum number of operations in a random test case. Operations that could not be executed do not count.
-const SHORTEST: usize = 30;
+const MIN_OPERATIONS: usize = 30;
 /// The time limit for shrinking a failing test case to fewer operations.
 const SHRINKING: Duration = Duration::from_secs(20);
 
@@ -85,7 +85,7 @@ async fn drawn(
     operations: &mut Vec<Operation>,
 ) -> Result<Ledger, Violation> {
     let mut random = Random::new(seed);
-    let length = SHORTEST + random.below(16);
+    let length = MIN_OPERATIONS + random.below(16);
     let mut world = World::begin(stage, polls(seed), policy(seed)).await?;
     let mut happened = 0;
     while happened < length {

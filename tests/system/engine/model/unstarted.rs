@@ -1,4 +1,4 @@
-//! A job that its worker has claimed and never started is not in doubt, whatever became of the claim.
+//! Tests that a job which was claimed but never started does not count as possibly run, however its claim ended.
 
 use hookgate_deliver::claim::unclaim::sweep;
 use hookgate_test_support::eventually::eventually;

@@ -30,7 +30,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 // Time passes in tens of minutes, so the time that the test itself takes decides nothing.
 const DELAY: u32 = 25;
 const QUIET: u32 = 15;
-const LONGEST: u32 = 35;
+const MAX_DEBOUNCE: u32 = 35;
 const PER_TOKEN: u32 = 15;
 const DAY: u32 = 1440;
 
@@ -45,7 +45,7 @@ struct Options {
 
 impl Options {
     /// Thirty seeds in a row have every combination.
-    fn of(seed: u64) -> Self {
+    fn from_seed(seed: u64) -> Self {
         let (has_lanes, delay, is_debounced) = [
             (false, 0, false),
             (false, DELAY, false),
@@ -76,7 +76,7 @@ impl Options {
             .timeout(LEASE);
         named = named.delay(self.delay * MINUTE);
         if self.is_debounced {
-            named = named.debounce(QUIET * MINUTE, LONGEST * MINUTE);
+            named = named.debounce(QUIET * MINUTE, MAX_DEBOUNCE * MINUTE);
         }
         if let Some(jobs) = self.concurrency {
             named = named.concurrency_per_tenant(jobs);
@@ -127,7 +127,7 @@ impl Reference {
     }
 
     fn release(&mut self) {
-        let is_at_bound = |job: &Job| !job.has_run && job.sent_at + LONGEST <= self.now;
+        let is_at_bound = |job: &Job| !job.has_run && job.sent_at + MAX_DEBOUNCE <= self.now;
         let ended: Vec<_> = self
             .jobs
             .iter()
@@ -205,7 +205,7 @@ impl Reference {
             && (!self.options.is_debounced
                 || job.has_run
                 || self.is_quiet(job)
-                || job.sent_at + LONGEST <= self.now)
+                || job.sent_at + MAX_DEBOUNCE <= self.now)
             && self.running(job.tenant).all(|at| at != process)
     }
 }
@@ -458,7 +458,7 @@ async fn jobs_start_when_waits_and_tenants_limits_allow_it() {
     let mut objections = BTreeSet::new();
     for seed in first..first + histories {
         eprintln!("HOOKGATE_MODEL_SEED={seed}");
-        let options = Options::of(seed);
+        let options = Options::from_seed(seed);
         let source = SourceRow {
             tenant_from: vec!["json:/body".to_owned()],
             ..stage::source()

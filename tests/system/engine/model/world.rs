@@ -32,7 +32,7 @@ use hookgate_store::sql as store;
 const TIME_LIMIT: Duration = Duration::from_secs(120);
 
 /// Limits the loop that runs the remaining jobs at the end of a test case. Exceeding the limit indicates a bug.
-const MOST_ROUNDS: usize = 200;
+const MAX_ROUNDS: usize = 200;
 
 pub(super) struct World<'s> {
     pub(super) stage: &'s mut Stage,
@@ -264,7 +264,7 @@ impl<'s> World<'s> {
         let mut rounds = 0;
         while self.heard != [false; 2] || self.find(0).is_some() {
             rounds += 1;
-            if rounds > MOST_ROUNDS {
+            if rounds > MAX_ROUNDS {
                 return Err("wake-up: polls lead to polls, and to nothing else".to_owned());
             }
             self.work_off().await?;
@@ -281,7 +281,7 @@ impl<'s> World<'s> {
         let mut rounds = 0;
         while !self.reference.jobs.is_empty() {
             rounds += 1;
-            if rounds > MOST_ROUNDS {
+            if rounds > MAX_ROUNDS {
                 return Err(format!(
                     "nothing lost: {:?} never end",
                     self.reference.jobs.keys()

@@ -272,7 +272,7 @@ async fn a_later_attempt_is_recognised_and_a_batch_that_was_given_up_is_fenced()
         "*",
         "attempts = 50\nretry = ['1h']\nbreaker = false\ntimeout = '4s'",
     );
-    let stage = Stage::of(
+    let stage = Stage::with_forwards(
         topic,
         database().await,
         &forward.replace("scram-sha-512", "plain"),
@@ -355,7 +355,7 @@ async fn a_new_connection_gets_a_new_producer_id_and_a_slow_broker_its_time() {
         "*",
         "attempts = 50\nretry = ['1h']\nbreaker = false\ntimeout = '6s'",
     );
-    let stage = Stage::of(
+    let stage = Stage::with_forwards(
         topic,
         database().await,
         &forward.replace("scram-sha-512", "plain"),
@@ -387,7 +387,7 @@ async fn killed_leaders_lose_and_double_nothing_and_each_key_stays_in_order() {
     let topic = Topic::with(Fault::None).await.unwrap();
     let (to, login) = (topic.direct(&topic.name), login("scram-sha-512", SECRET));
     let more = "order = 'lane'\nattempts = 1000\nretry = ['200ms']\nbreaker = false";
-    let stage = Stage::of(
+    let stage = Stage::with_forwards(
         topic,
         database().await,
         &format!("[[forward]]\nname = 'app'\nfrom = '*'\n{to}\n{login}\n{more}\n"),

@@ -150,7 +150,7 @@ impl Queue {
 
     async fn stage(self, more: &str) -> Stage<Self> {
         let forward = super::stage::forward(&self, "app", "*", &format!("retry = ['1h']\n{more}"));
-        Stage::of(self, database().await, &forward).await
+        Stage::with_forwards(self, database().await, &forward).await
     }
 }
 

@@ -1,4 +1,4 @@
-//! What speaks against handing a job over.
+//! The reference model of eager claims: lists the reasons why a new job must go through the queue instead.
 
 use std::collections::BTreeSet;
 
