@@ -51,8 +51,8 @@ pub struct Api {
     pub token_env: Option<String>,
 }
 
-/// An answer of the operator API, read as `T`. It serializes as the JSON that was received, so `--json` also prints
-/// members that only a newer gateway knows.
+/// A response of the operator API, read as `T`. It serializes as the JSON that was received, so `--json` also prints
+/// fields that only a newer gateway knows.
 #[derive(Debug, Clone)]
 pub struct ApiResponse<T> {
     typed: T,
@@ -118,7 +118,7 @@ impl Client {
             Some(variable) => Some(invocation.variable_named_by("--token-env", variable)?),
             None => invocation
                 .needed_variable(TOKEN)?
-                .or_else(|| found_token(invocation, api)),
+                .or_else(|| token_from_env_file(invocation, api)),
         };
         if let Some(fault) = token.and_then(|token| fault(token, Some(variable))) {
             return Err(Failure::usage(format!("{variable} {fault}")));
@@ -216,7 +216,7 @@ impl Client {
         let response = self.http.call(request).await.map_err(|error| match error {
             CallError::BrokenOff(_) => broken(&error),
             _ => {
-                let cause = cause_of(&error);
+                let cause = error_cause(&error);
                 Failure::new(Exit::Unreachable, format!("can't reach a gateway at {}: {cause}", self.base))
                     .advise("start one with `hookgate dev` or `hookgate serve`, or pass its address with --api URL")
             }
@@ -226,7 +226,7 @@ impl Client {
             return Ok(response.into_body());
         }
 
-        let mut failure = refused(
+        let mut failure = problem_to_failure(
             status,
             serde_json::from_slice(response.body()).unwrap_or_default(),
         );
@@ -331,7 +331,7 @@ fn default_address(invocation: &Invocation) -> Result<Url, Failure> {
 
 /// The token in a `.env` that nobody named. It goes only to the gateway of the configuration beside it, and only if
 /// that needs one.
-fn found_token<'i>(invocation: &'i Invocation, api: &Api) -> Option<&'i str> {
+fn token_from_env_file<'i>(invocation: &'i Invocation, api: &Api) -> Option<&'i str> {
     let token = env_file::found::named(&invocation.options.env, TOKEN).ok()??;
     let is_own = api.api.is_none() && invocation.variable(ADDRESS).is_none_or(str::is_empty);
     (is_own && Settings::has_tokens(&invocation.options)).then_some(token)
@@ -352,12 +352,12 @@ pub fn caller(url: &Url, limits: Limits, dialer: &Dialer) -> Result<Caller, Fail
 }
 
 /// Turns a problem document (RFC 9457) into a failure.
-fn refused(status: StatusCode, problem: Value) -> Failure {
+fn problem_to_failure(status: StatusCode, problem: Value) -> Failure {
     let said = |key: &str| problem.get(key).and_then(Value::as_str).map(str::to_owned);
     let sentence = said("detail")
         .or_else(|| said("title"))
         .unwrap_or_else(|| format!("the gateway answered {status}"));
-    let action = said("action").as_deref().and_then(without_http);
+    let action = said("action").as_deref().and_then(advice_for_cli);
     let (exit, advice) = match status {
         StatusCode::UNAUTHORIZED => {
             let advice = format!(
@@ -385,7 +385,7 @@ fn refused(status: StatusCode, problem: Value) -> Failure {
 }
 
 /// The sentences of a problem's `action` that don't speak of HTTP, which the user of a command does not see.
-fn without_http(action: &str) -> Option<String> {
+fn advice_for_cli(action: &str) -> Option<String> {
     let is_of_http = |sentence: &str| sentence.contains("GET") || sentence.contains("header");
     let kept: String = action
         .split_inclusive(". ")
@@ -403,7 +403,7 @@ fn json<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
 }
 
 /// Why a call failed. For a direct connection, the innermost error says it all, such as "Connection refused".
-fn cause_of(error: &CallError) -> String {
+fn error_cause(error: &CallError) -> String {
     if !matches!(error, CallError::Sending { through, .. } if through.is_empty()) {
         return with_causes(error);
     }
@@ -461,13 +461,19 @@ mod tests {
             (StatusCode::UNPROCESSABLE_ENTITY, Exit::No),
         ];
         for (status, exit) in exits {
-            assert_eq!(refused(status, Value::Null).exit, exit, "{status}");
+            assert_eq!(
+                problem_to_failure(status, Value::Null).exit,
+                exit,
+                "{status}"
+            );
         }
     }
 
     #[test]
     fn advice_about_http_is_left_out() {
-        let advice = |action: &str| refused(StatusCode::CONFLICT, json!({"action": action})).advice;
+        let advice = |action: &str| {
+            problem_to_failure(StatusCode::CONFLICT, json!({"action": action})).advice
+        };
         assert_eq!(
             advice("Read the current state with GET, and resolve the conflict."),
             None
@@ -485,7 +491,7 @@ mod tests {
     #[test]
     fn a_problem_is_told_in_the_gateway_s_own_words() {
         let problem = json!({"title": "Not found", "detail": "no delivery has the id x"});
-        let failure = refused(StatusCode::NOT_FOUND, problem);
+        let failure = problem_to_failure(StatusCode::NOT_FOUND, problem);
         assert_eq!(failure.to_string(), "error: no delivery has the id x");
     }
 }

@@ -94,7 +94,7 @@ impl SignedRequest {
                 (
                     name.to_owned(),
                     if name == header {
-                        changed(value)
+                        with_one_byte_changed(value)
                     } else {
                         value.to_vec()
                     },
@@ -108,7 +108,7 @@ impl SignedRequest {
             let forged = tokens
                 .iter()
                 .find_map(|token| with_wrong_token(&self.body, token));
-            self.body = forged.unwrap_or_else(|| changed(&self.body));
+            self.body = forged.unwrap_or_else(|| with_one_byte_changed(&self.body));
         }
 
         self
@@ -116,7 +116,7 @@ impl SignedRequest {
 }
 
 /// Returns `bytes` with one byte changed.
-fn changed(bytes: &[u8]) -> Vec<u8> {
+fn with_one_byte_changed(bytes: &[u8]) -> Vec<u8> {
     let mut bytes = bytes.to_vec();
     let middle = bytes.len() / 2;
     match bytes.get_mut(middle) {
@@ -141,7 +141,7 @@ fn with_wrong_token(body: &[u8], token: &Token) -> Option<Vec<u8>> {
     Some(document.to_string().into_bytes())
 }
 
-/// Makes and signs the request. The id in `wish.data` is replaced, unless the provider has no single place for one:
+/// Makes and signs the request. The id in `spec.data` is replaced, unless the provider has no single place for one:
 /// [`SignedRequest::id`] has the result.
 pub fn signed(spec: &SampleSpec<'_>, secret: &Secret) -> Result<SignedRequest, SampleError> {
     let provider = spec.provider;
@@ -180,7 +180,7 @@ pub fn signed(spec: &SampleSpec<'_>, secret: &Secret) -> Result<SignedRequest, S
     Ok(changed.unwrap_or(written))
 }
 
-/// Like [`signed`], but `wish.data` is sent byte for byte, and so keeps an id that is in it.
+/// Like [`signed`], but `spec.data` is sent byte for byte, and so keeps an id that is in it.
 pub fn signed_as_written(
     spec: &SampleSpec<'_>,
     secret: &Secret,
@@ -255,10 +255,10 @@ pub fn unsigned(spec: &SampleSpec<'_>) -> Result<(Headers, Vec<u8>), SampleError
     let (headers, body) = match provider.sample(spec.event) {
         Some(sample) => {
             let (headers, body) = sample.render(spec.id, spec.now);
-            (headers, filled(body, spec.token))
+            (headers, insert_secret(body, spec.token))
         }
         None if spec.data.is_some() || provider.samples.is_empty() || provider.is_plain_token() => {
-            described(spec)
+            generic_event(spec)
         }
         None => {
             let known: Vec<&str> = provider.samples.iter().map(|sample| sample.event).collect();
@@ -279,7 +279,7 @@ pub fn unsigned(spec: &SampleSpec<'_>) -> Result<(Headers, Vec<u8>), SampleError
 }
 
 /// Puts the secret into the body, for providers that write it there.
-pub(crate) fn filled(body: Vec<u8>, token: Option<&str>) -> Vec<u8> {
+pub(crate) fn insert_secret(body: Vec<u8>, token: Option<&str>) -> Vec<u8> {
     const PLACE: &str = "{{secret}}";
     match (String::from_utf8(body), token) {
         (Ok(text), Some(token)) if text.contains(PLACE) => {
@@ -293,7 +293,7 @@ pub(crate) fn filled(body: Vec<u8>, token: Option<&str>) -> Vec<u8> {
 }
 
 /// Builds a generic JSON event. The id and event type go into the locations that the provider's rules specify.
-fn described(spec: &SampleSpec<'_>) -> (Headers, Vec<u8>) {
+fn generic_event(spec: &SampleSpec<'_>) -> (Headers, Vec<u8>) {
     let mut headers = Headers::new();
     headers.push("content-type", "application/json");
     let mut body = json!({"id": spec.id, "type": spec.event, "created_at": spec.now, "data": {"note": "sent by hookgate"}});

@@ -17,7 +17,7 @@ use serde_json::json;
 use uuid::Uuid;
 
 use crate::sample::error::SampleError;
-use crate::sample::{SampleSpec, SignedRequest, filled, signed, unsigned};
+use crate::sample::{SampleSpec, SignedRequest, insert_secret, signed, unsigned};
 use api::{EventSample, TestEvent, TestEventRequest};
 
 #[rustfmt::skip]
@@ -118,7 +118,7 @@ fn sign(target: &Target, event: &str, body: Option<&str>) -> Result<SignedReques
         let token = str::from_utf8(secret.expose()).ok();
         // Bodies are shown, so a secret goes only into those in which the provider has it too.
         let body = body.map(|body| {
-            filled(
+            insert_secret(
                 body.into(),
                 token.filter(|_| writes(provider, "{{secret}}")),
             )

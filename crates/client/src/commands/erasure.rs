@@ -138,7 +138,7 @@ fn result(erasure: &Erasure, unfinished: bool) -> String {
         counted(erasure.refusals, "refused request", "refused requests")
     );
     said += &archived(erasure.archived);
-    said += &rest(erasure.messages, erasure.lanes, erasure.held_refusals);
+    said += &other_counts(erasure.messages, erasure.lanes, erasure.held_refusals);
     said += &set_aside(erasure.set_aside, erasure.left_set_aside);
     if erasure.proxied > 0 {
         said += &format!(
@@ -211,7 +211,7 @@ fn archived(deliveries: i64) -> String {
 }
 
 /// Describes the counts that have the same names in a plan and in an erasure.
-fn rest(messages: i64, lanes: i64, held_refusals: i64) -> String {
+fn other_counts(messages: i64, lanes: i64, held_refusals: i64) -> String {
     let parts = [
         (
             messages,
@@ -300,7 +300,7 @@ pub(crate) fn summary(plan: &ErasurePlan, request: &ErasureRequest) -> String {
         )
     };
     said += &archived(plan.archived);
-    said += &rest(plan.messages, plan.lanes, plan.held_refusals);
+    said += &other_counts(plan.messages, plan.lanes, plan.held_refusals);
     said += &set_aside(plan.set_aside, plan.left_set_aside);
     said.extend(
         plan.caveat

@@ -15,7 +15,7 @@ use uuid::Uuid;
 use super::ReplaySelection;
 use super::sql::{self, CONTENT_SEARCH_TIME_LIMIT, Candidate, Criteria};
 use crate::replay::conditions::excluded_events;
-use crate::replay::{runs_job, wants};
+use crate::replay::{runs_job, subscribes_to_type};
 
 /// The limits on the payloads that are loaded together. A larger payload is loaded alone.
 const MAX_PAYLOADS: usize = 100;
@@ -117,6 +117,6 @@ fn has_event_to_run(
             (candidate.is_selected || state.is_none()) && runs_job(state, &request, selection.only);
         is_selected
             && !excluded.contains(&event)
-            && wants(&candidate.patterns, matching::type_of(stored, event))
+            && subscribes_to_type(&candidate.patterns, matching::type_of(stored, event))
     })
 }

@@ -38,7 +38,7 @@ use crate::filter::DeliveryFilter;
 use crate::replay::api::{Only, ReplayRequest};
 use crate::replay::{Bulk, PartState, ReplayError, replay_in_transaction, states_to_run};
 use api::BulkReplay;
-use sql::{Counted, Criteria, DeliveryToReplay, NewBulkReplay, RunningReplay};
+use sql::{Criteria, DeliveryToReplay, NewBulkReplay, PlanSnapshot, RunningReplay};
 
 /// The pause between two rounds while a replay is running.
 const ROUND_INTERVAL: Duration = Duration::from_millis(100);
@@ -119,7 +119,7 @@ impl ReplaySelection {
     async fn criteria(
         &self,
         conn: &mut PgConnection,
-        counted: Option<Counted>,
+        counted: Option<PlanSnapshot>,
     ) -> sqlx::Result<Criteria> {
         let filter = &self.filter;
         let state_handler = filter.handler.clone();

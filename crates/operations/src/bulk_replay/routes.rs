@@ -69,7 +69,7 @@ async fn start(
 
     let mut tx = operator.read().await?;
     if !asked.plan
-        && let Some(there) = sql::same(&mut tx, key, &request).await?
+        && let Some(there) = sql::find_identical(&mut tx, key, &request).await?
     {
         return existing_replay(there, &request);
     }
@@ -117,7 +117,7 @@ async fn start(
         Some(started) => Ok(Started::New(started)),
         // A concurrent request has just started the same replay.
         None => {
-            let there = sql::same(&mut *operator.read().await?, key, request).await?;
+            let there = sql::find_identical(&mut *operator.read().await?, key, request).await?;
             let ended = ApiError::Conflict("the same replay has just ended: try again".to_owned());
             existing_replay(there.ok_or(ended)?, request)
         }

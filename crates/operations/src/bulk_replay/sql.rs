@@ -104,7 +104,7 @@ pub(super) async fn insert(
 
 /// Returns the bulk replay with this idempotency key. If there is none, returns a running or paused replay with an
 /// identical request.
-pub(super) async fn same(
+pub(super) async fn find_identical(
     conn: &mut PgConnection,
     key: Option<&str>,
     request: &Value,
@@ -119,9 +119,9 @@ pub(super) async fn same(
         .await
 }
 
-/// What a replay's plan could know.
+/// When a replay was planned. Jobs that end and handlers that subscribe after that are left out.
 #[derive(Debug, Clone, Copy, FromRow)]
-pub(super) struct Counted {
+pub(super) struct PlanSnapshot {
     pub(super) asked_at: DateTime<Utc>,
     /// `None` if an earlier release started the replay.
     last_subscription: Option<i32>,
@@ -132,7 +132,7 @@ pub(super) struct Counted {
 pub(super) struct RunningReplay {
     pub(super) id: i64,
     #[sqlx(flatten)]
-    pub(super) counted: Counted,
+    pub(super) counted: PlanSnapshot,
     pub(super) asked_by: String,
     pub(super) request: Value,
     pub(super) cursor: Uuid,
@@ -213,7 +213,7 @@ pub(super) struct Criteria {
     /// If the search asks about attempts, the handlers that it selects in the latest window.
     pub(super) among: Option<Matches>,
     /// For a running replay. What came to match after its plan is left out.
-    pub(super) counted: Option<Counted>,
+    pub(super) counted: Option<PlanSnapshot>,
     pub(super) delays: Delays,
     /// The results for the latest window.
     pub(super) conditions: ConditionResults,
@@ -261,7 +261,7 @@ impl Criteria {
 /// subscribed handler, which holds the state of that handler's job. Subscriptions are looked up by the delivery's
 /// source, or its template, so that a delivery costs the same however many sources there are.
 ///
-/// [`search`] binds these parameters. All but the window are fields of [`Criteria`].
+/// [`bind_parameters`] binds these parameters. All but the window are fields of [`Criteria`].
 ///
 /// | parameters | values |
 /// | --- | --- |
@@ -405,7 +405,7 @@ fn matching(window: &Window, criteria: &Criteria) -> String {
 }
 
 /// Binds the parameters of [`matching`] in their order.
-fn search(query: String, window: &Window, criteria: &Criteria) -> Statement {
+fn bind_parameters(query: String, window: &Window, criteria: &Criteria) -> Statement {
     let Criteria {
         source,
         tenant,
@@ -495,7 +495,7 @@ pub(super) async fn candidates(
           order by d.id",
         matching(window, criteria)
     );
-    search(query, window, criteria).all(conn).await
+    bind_parameters(query, window, criteria).all(conn).await
 }
 
 /// A delivery that needs a replay.
@@ -520,7 +520,10 @@ pub(super) async fn next(
           group by d.id order by d.id limit $22",
         matching(window, criteria), has_work()
     );
-    search(query, window, criteria).bind(limit).all(conn).await
+    bind_parameters(query, window, criteria)
+        .bind(limit)
+        .all(conn)
+        .await
 }
 
 /// The columns of `deliveries` that the search reads. Headers and bodies are left out.
@@ -579,5 +582,5 @@ pub(super) async fn count(
           group by grouping sets ((f.handler, state, is_unguarded, is_excluded), ())",
  has_work(),        matching(window, criteria)
     );
-    search(query, window, criteria).all(conn).await
+    bind_parameters(query, window, criteria).all(conn).await
 }

@@ -106,7 +106,7 @@ const SUMMARY: &str =
     coalesce(d.sender ? 'test', false) as test";
 
 /// Returns up to `limit` deliveries of the window that match the filter, newest first. The window must come from the
-/// filter's [`Filter::lead`], and from [`Filter::narrow`] if the filter reads contents.
+/// filter's [`Filter::prefilter`], and from [`Filter::narrow`] if the filter reads contents.
 pub(super) async fn list(
     conn: &mut PgConnection,
     keys: &DataKeys,
@@ -126,7 +126,9 @@ pub(super) async fn list(
     } else {
         summaries
     };
-    let mut found: Vec<DeliverySummary> = search(query, window, filter, limit).all(conn).await?;
+    let mut found: Vec<DeliverySummary> = bind_parameters(query, window, filter, limit)
+        .all(conn)
+        .await?;
     for summary in &mut found {
         open_error(conn, keys, summary).await;
     }
@@ -160,7 +162,7 @@ pub(super) async fn candidates(
         matching(window, filter),
         window.order.sql()
     );
-    search(query, window, filter, 0).all(conn).await
+    bind_parameters(query, window, filter, 0).all(conn).await
 }
 
 /// Counts all deliveries of a range, which the caller keeps small.
@@ -285,7 +287,7 @@ fn matching(window: &Window, filter: &Filter) -> String {
 }
 
 /// Binds the parameters of [`matching`] in their order.
-fn search(query: String, window: &Window, filter: &Filter, limit: i64) -> Statement {
+fn bind_parameters(query: String, window: &Window, filter: &Filter, limit: i64) -> Statement {
     sql!(
         AssertSqlSafe(query),
         window,

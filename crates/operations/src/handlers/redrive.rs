@@ -29,7 +29,7 @@ use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
 use super::api::Handover;
-use crate::replay::{facts, job, wants};
+use crate::replay::{event_attributes, job, subscribes_to_type};
 use crate::{MAX_BATCHES_PER_CALL, must_exist};
 
 /// Jobs per transaction. The batch is smaller than for other commands, because moving a job also locks its delivery and
@@ -328,8 +328,12 @@ impl RedriveStep<'_> {
         }
         let delivery = deliveries.get(&job.delivery)?;
         let subscription = new.get(&delivery.source)?;
-        let taken =
-            |event: &i32| wants(&subscription.patterns, facts(delivery, *event).0.as_deref());
+        let taken = |event: &i32| {
+            subscribes_to_type(
+                &subscription.patterns,
+                event_attributes(delivery, *event).0.as_deref(),
+            )
+        };
         let events = job.events();
         // Move the job only if the new handler accepts all of the job's events. Otherwise the events that it does not
         // accept would never be processed.

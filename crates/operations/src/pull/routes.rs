@@ -318,7 +318,7 @@ async fn ack(
         ..AttemptResult::new(outcome, reason)
     };
     worker(&operator)?
-        .report(&name, &claim, read(&job)?, result, drafts)
+        .report(&name, &claim, decode_ticket(&job)?, result, drafts)
         .await?;
     Ok(Json(JobReported {}))
 }
@@ -415,7 +415,7 @@ async fn nack(
         ..result
     };
     worker(&operator)?
-        .report(&name, &claim, read(&job)?, result, Vec::new())
+        .report(&name, &claim, decode_ticket(&job)?, result, Vec::new())
         .await?;
     Ok(Json(JobReported {}))
 }
@@ -491,7 +491,7 @@ fn encode_ticket(Ticket { key, attempt, n }: Ticket) -> String {
     )
 }
 
-fn read(job: &str) -> Result<Ticket, ApiError> {
+fn decode_ticket(job: &str) -> Result<Ticket, ApiError> {
     let read = || {
         let bytes = URL_SAFE_NO_PAD.decode(job).ok()?;
         let (delivery, rest) = bytes.split_first_chunk::<16>()?;
@@ -536,9 +536,12 @@ mod tests {
             attempt: 4,
             n: i64::MIN,
         };
-        assert_eq!(read(&encode_ticket(ticket)).expect("a ticket"), ticket);
+        assert_eq!(
+            decode_ticket(&encode_ticket(ticket)).expect("a ticket"),
+            ticket
+        );
         for wrong in ["", "AAAA", "not base64!", &encode_ticket(ticket)[1..]] {
-            assert!(read(wrong).is_err(), "{wrong}");
+            assert!(decode_ticket(wrong).is_err(), "{wrong}");
         }
     }
 }

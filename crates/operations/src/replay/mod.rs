@@ -207,7 +207,7 @@ pub(super) async fn replay_in_transaction(
             .filter(|s| s.source == locked.source)
             .filter(takes_part)
             .collect();
-        let mut chosen = choose(&on_source, request, bulk.is_some())?;
+        let mut chosen = select_handlers(&on_source, request, bulk.is_some())?;
         chosen.retain(|s| {
             bulk.is_none_or(|bulk| bulk.among.contains(&(locked.id, s.handler.clone())))
         });
@@ -347,7 +347,7 @@ fn select_parts<'a>(
     let mut parts: Vec<Part<'a>> = Vec::new();
     for event in 0..locked.events {
         let is_own = locked.own.as_ref().is_none_or(|own| own.contains(&event));
-        let (event_type, ..) = facts(locked, event);
+        let (event_type, ..) = event_attributes(locked, event);
         for &subscription in chosen {
             if !is_own {
                 done.skip(
@@ -357,7 +357,7 @@ fn select_parts<'a>(
                 continue;
             }
             let is_forced = event_type.is_none() && request.runs_untyped();
-            if !is_forced && !wants(&subscription.patterns, event_type.as_deref()) {
+            if !is_forced && !subscribes_to_type(&subscription.patterns, event_type.as_deref()) {
                 done.skip(&subscription.handler, OTHER_TYPE);
                 continue;
             }
@@ -403,7 +403,7 @@ fn select_parts<'a>(
     parts
 }
 
-fn choose<'a>(
+fn select_handlers<'a>(
     on_source: &[&'a SubscriptionRow],
     request: &ReplayRequest,
     is_bulk: bool,
@@ -426,7 +426,10 @@ fn choose<'a>(
 }
 
 /// Returns the type, ordering key and version of one event in a delivery.
-pub(super) fn facts(locked: &Locked, event: i32) -> (Option<String>, Option<String>, Option<i64>) {
+pub(super) fn event_attributes(
+    locked: &Locked,
+    event: i32,
+) -> (Option<String>, Option<String>, Option<i64>) {
     let Some(element) = request_events::nth(locked.batch.as_ref(), event) else {
         return (
             locked.event_type.clone(),
@@ -449,7 +452,7 @@ pub(super) fn job(
     event: i32,
     subscription: &SubscriptionRow,
 ) -> NewJob {
-    let (_, key, version) = facts(locked, event);
+    let (_, key, version) = event_attributes(locked, event);
     let stored = stored.filter(|stored| !stored.is_test());
     let placed = stored
         .zip(subscription.routing.placement())
@@ -477,7 +480,7 @@ pub(super) fn job(
         )
 }
 
-pub(super) fn wants(patterns: &[String], event_type: Option<&str>) -> bool {
+pub(super) fn subscribes_to_type(patterns: &[String], event_type: Option<&str>) -> bool {
     patterns
         .iter()
         .filter_map(|pattern| pattern.parse::<Pattern>().ok())

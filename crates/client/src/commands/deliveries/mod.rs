@@ -309,7 +309,7 @@ fn job_state(job: &Job) -> String {
     job.stopped.as_ref().map_or_else(|| text(&job.state), text)
 }
 
-fn marks(job: &Job) -> String {
+fn job_flags(job: &Job) -> String {
     let marks = [
         job.ambiguous.then_some("ambiguous"),
         job.out_of_order.then_some("out_of_order"),
@@ -329,7 +329,7 @@ fn jobs(jobs: &[Job], is_batch: bool) -> Table {
         .column_if(
             jobs.iter().any(|job| job.ambiguous || job.out_of_order),
             "MARKS",
-            marks,
+            job_flags,
         )
         .column("ERROR", |job| text(&job.error))
         .table()
@@ -490,7 +490,7 @@ pub(super) fn state(delivery: &DeliverySummary) -> String {
     }
 }
 
-/// When the job runs by itjob. One that waits for a person has no such time.
+/// When the job runs by itself. One that waits for a person has no such time.
 pub(crate) fn next_try(job: &Job) -> Option<Stamp> {
     job.due
         .filter(|_| job.stopped.is_none() && job.state != JobState::Held)

@@ -1,4 +1,5 @@
-//! `repair`, which compares a source with its provider or shows how complete all are, and `repairs`, which has the rest.
+//! `repair` compares a source with its provider's list of events, or shows whether each source is complete. `repairs`
+//! lists and cancels repairs, lists missing events, and dismisses gaps.
 
 pub(crate) mod words;
 

@@ -22,7 +22,7 @@ use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
 use crate::handlers::catch_up::{BATCH_SIZE, queue_missed};
-use crate::replay::facts;
+use crate::replay::event_attributes;
 use hookgate_config_history::missed::{self, MissedEvent};
 
 /// The types of events, by delivery and index, where they are not the stored ones.
@@ -130,7 +130,7 @@ async fn missed_events<'a>(
         let type_of = |event: i32| {
             new_type(event)
                 .map(str::to_owned)
-                .or_else(|| facts(locked, event).0)
+                .or_else(|| event_attributes(locked, event).0)
         };
 
         events.retain(|event| {
