@@ -28,6 +28,7 @@ const WORK: &str = r#"["worker", "operator"]"#;
 
 /// Runs the `replay` scenario, which replays stored deliveries while live events arrive.
 pub(crate) async fn run(testbed: &Testbed<'_>) -> Result<Outcome, BoxError> {
+    // Live events run alone for `calm` seconds as a baseline. The replay then runs at `rate` deliveries per second.
     let (calm, rate) = if testbed.smoke { (1, 100) } else { (30, 1000) };
     let (stored, live) = (testbed.jobs, LIVE * (calm + testbed.jobs / rate));
     let forwards = |count| Hookgate {
@@ -84,6 +85,7 @@ pub(crate) async fn run(testbed: &Testbed<'_>) -> Result<Outcome, BoxError> {
         })
         .await?;
     let reached = half["replayed"].as_f64().unwrap_or_default() / replaying.elapsed().as_secs_f64();
+    // Latency is compared only for the live events sent so far, because the pause and the restart would distort it.
     let undisturbed = (began.elapsed().as_secs_f64() * LIVE as f64) as usize;
 
     operator

@@ -2,7 +2,7 @@
 //! deliveries in small batches.
 //!
 //! Promise: an operation goes on if a gateway crashes, and no batch is applied twice. The operation is a row with a
-//! cursor, and every gateway works on every running row. A batch's transaction first moves the cursor, and changes
+//! cursor, and any gateway may work on a running row. A batch's transaction also moves the cursor, and commits
 //! nothing if another gateway has moved it, or an operator has stopped the operation.
 
 mod sql;

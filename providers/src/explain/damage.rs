@@ -5,6 +5,7 @@ use super::finding::Finding;
 use crate::coding::MAX_DECODED;
 use crate::{Coding, json};
 
+/// Looks for signs that a signed body was damaged. This runs only if no correction made the signature verify.
 pub(super) fn visible(refused: &Refused<'_>) -> Option<Finding> {
     let request = &refused.request;
     if !refused.provider.covers.body {
@@ -25,6 +26,7 @@ pub(super) fn visible(refused: &Refused<'_>) -> Option<Finding> {
             .ok()
     });
     let coding = Coding::of(request.headers).filter(|coding| *coding != Coding::Identity);
+    // If the body does not decode as its `Content-Encoding` says, a proxy has probably decompressed it.
     let was_packed =
         coding.is_some_and(|coding| coding.decode(request.body, MAX_DECODED).is_none());
     if request.body.is_empty() {

@@ -34,17 +34,21 @@ pub(super) struct Bank {
     ledger: Mutex<HashMap<Order, Entry>>,
 }
 
+/// Picks a number less than `below` by hashing `what`, so that the same seed gives the same choices.
 pub(super) fn draw(what: impl Hash, below: usize) -> usize {
     let mut hasher = DefaultHasher::new();
     what.hash(&mut hasher);
     (hasher.finish() % below as u64) as usize
 }
 
+/// The possible outcomes of a charge request. A failure that ends in "before" happens before the charge is made, and one
+/// that ends in "after" happens after it. Repeating an entry makes it more likely.
 #[rustfmt::skip]
 const CALLS: [&str; 20] = [
     "ok", "ok", "ok", "ok", "moved", "lost after", "lost before", "502 after", "502 before", "queued", "error in 200",
     "web page", "login", "router 404", "router 503", "locked", "expired", "stream", "stream cut after", "stream cut before",
 ];
+/// The possible outcomes of a lookup. "true" responds with what the ledger contains.
 const LOOKUPS: [&str; 8] = [
     "true",
     "true",

@@ -15,7 +15,8 @@ use crate::load::DOCUMENT;
 /// The options that decide what runs. `transform` chooses arguments.
 const FILE_ONLY_OPTIONS: [&str; 4] = ["command", "command_dir", "command_env", "transform"];
 
-/// Each option with its default, and the section whose value goes before that if the user wrote one.
+/// The defaults for commands, as (option, default value, section). If the user has set the option in that section, the
+/// command inherits the user's value instead.
 const DEFAULTS: [(&str, &str, Option<&str>); 3] = [
     // Two deploys must not overlap because another handler needed more slots.
     ("concurrency", "1", None),
@@ -90,6 +91,7 @@ impl<'t> Layers<'t> {
         let at = value.span().start;
         match (&self.piece(at)?.origin, value.get_ref()) {
             (LayerOrigin::Variable(_), _) => Some(at),
+            // `HOOKGATE_TOML` is parsed like a file, but it is an environment variable too.
             (LayerOrigin::File(name), _) if name == DOCUMENT => Some(at),
             (_, DeValue::Table(table)) => table
                 .values()

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use hookgate_config::Rate;
 
-/// A handler's rate limit.
+/// The rate limit of a handler or a tenant.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct Limit {
     per_second: f64,

@@ -27,7 +27,7 @@ const PREFETCH_WINDOW: Duration = Duration::from_millis(50);
 const MIN_RUNS_FOR_PREFETCH: u64 = 50;
 /// A run that takes this long makes its endpoint troubled, as a timeout does. A quick failure keeps no slot from others.
 const SLOW_RUN: Duration = Duration::from_secs(5);
-/// For so long, or until a quick run.
+/// How long a slow or failed run is remembered, unless a later run of the endpoint replaces it.
 const TROUBLED_FOR: Duration = Duration::from_secs(3600);
 
 /// Until one of an endpoint's runs has ended, they may all hang. So its slots only double this often, and others that hang from
@@ -81,9 +81,9 @@ type RunningBatch = [Arc<()>; 2];
 
 /// The claims that endpoints hold.
 pub(crate) struct Held {
-    /// By key. `None` stands for all that are troubled.
+    /// The number of claims of each endpoint. Troubled endpoints, whose last run was slow, share the key `None`.
     claims: HashMap<Option<EndpointKey>, usize>,
-    /// Those beyond the first slot of each.
+    /// The number of claims that do not fit in their endpoint's first slot, and so need the shared pool.
     extra: usize,
     total: usize,
 }
@@ -105,6 +105,7 @@ pub struct Slots {
     pub claims: Arc<()>,
     /// The endpoints that have claims, by key.
     endpoints: Mutex<HashMap<EndpointKey, Weak<EndpointSlots>>>,
+    /// The shared pool, from which an endpoint takes every slot after its first.
     extra: Arc<Semaphore>,
     /// The most batches of one endpoint that run at once. A claim can limit only their jobs.
     max_batches_per_endpoint: Option<u32>,
@@ -401,6 +402,8 @@ impl Slots {
             self.claims_for(1),
             self.claims_for(max_slots_per_endpoint(self.concurrency)),
         );
+        // No run has ended recently, so the endpoint's jobs may all hang. It gets no prefetching, but it can always
+        // fill its first slot.
         if self.health(key).is_none() {
             let (own_limit, total_limit) = if self.has_slow_start {
                 let own = locked(&self.endpoints).get(&key).and_then(Weak::upgrade);
@@ -418,6 +421,8 @@ impl Slots {
                 .min(total_limit.saturating_sub(all.total + planned));
             return room.max(first.saturating_sub(held));
         }
+        // Without prefetching, the endpoint gets what is left of its first slot and of the shared pool (`most - first`).
+        // Troubled endpoints share one first slot, which the planned claims may already fill.
         if prefetch == 0 {
             let own = first.saturating_sub(if account.is_some() {
                 held
@@ -429,11 +434,14 @@ impl Slots {
                     .saturating_sub(first + all.extra.max(self.extra_in_use(key, held)) + planned);
         }
 
+        // As in `free`, wait until there is room to claim many jobs with one query.
         let room = (most + prefetch / 2).saturating_sub(held);
         if room <= prefetch / 4 { 0 } else { room }
     }
 
-    /// A job keeps its further slot when the job in its endpoint's first slot ends. Only that endpoint can make up for it.
+    /// Returns how many slots of the shared pool are in use. [`Held::extra`] can be too low, because a job keeps its
+    /// pool slot after the job in its endpoint's first slot has ended. If this endpoint has claims and its first slot is
+    /// free, the result is one lower, because its next job can run there.
     fn extra_in_use(&self, key: EndpointKey, held: usize) -> usize {
         let own = locked(&self.endpoints).get(&key).and_then(Weak::upgrade);
         let first = if self.account(key).is_some() {

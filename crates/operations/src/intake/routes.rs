@@ -30,7 +30,8 @@ const OPENED: (u64, usize) = (1 << 20, 8);
 
 async fn show(operator: OperatorState) -> JsonResult<Report> {
     let logs = &operator.receiving.logs;
-    // The bucket may hold other gateways' requests, while this process has had none to notice an outage by.
+    // A process that receives no webhooks may not have noticed an outage, although other gateways are filling the
+    // shared bucket. So check directly whether the database accepts writes.
     let takes_writes = async { logs.bucket.is_none() || takes_writes(&operator).await };
     let ((), takes_writes) = tokio::join!(logs.refresh(), takes_writes);
     let mut report = logs.report().ok_or(ApiError::NotFound(

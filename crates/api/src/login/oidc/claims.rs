@@ -1,6 +1,6 @@
 //! Reads a person from the claims of the ID token and the userinfo, in that order. This module does no I/O.
 //!
-//! At some providers, people can enter any address. So `email` is no name if the provider calls it unverified, and gives
+//! Some providers let users enter any address. So `email` is not used as the name if it is marked unverified, and gives
 //! a role only if the provider calls it verified.
 
 use hookgate_config::OidcSettings;
@@ -10,7 +10,8 @@ use super::refused;
 use crate::ApiError;
 use crate::login::people::Person;
 
-/// Whether the userinfo has nothing to add.
+/// Whether all required claims are present, so that the userinfo request can be skipped. Throughout this module, `said`
+/// holds the ID token's claims, followed by the userinfo response if it was fetched.
 pub(super) fn suffice(said: &[Value], settings: &OidcSettings) -> bool {
     [&settings.name_claim, &settings.groups_claim]
         .into_iter()

@@ -22,6 +22,7 @@ impl Stripe {
         let mut details = existing.map_or_else(|| self.fitting(wanted), Details::from_endpoint);
         let added = self.lacking(&details, wanted);
         details.types.extend(added.iter().cloned());
+        // `*` covers every event type except those in `OPT_IN`, which must still be listed by name.
         if details.types.iter().any(|name| name == "*") {
             details
                 .types
@@ -44,7 +45,8 @@ impl Stripe {
         .map(drop)
     }
 
-    /// The kind of endpoint to create. It is not pinned, so its webhooks have the version of the listed events.
+    /// Chooses the kind of endpoint to create. It has no fixed API version, so its webhooks have the same version as the
+    /// events that the API lists. Thin events, whose types begin with `v1.` or `v2.`, need a v2 event destination.
     fn fitting(&self, wanted: &Wanted) -> Details {
         let is_thin =
             !wanted.events.is_empty() && wanted.events.iter().all(|pattern| is_thin(pattern));

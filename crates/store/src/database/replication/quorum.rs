@@ -4,7 +4,8 @@
 use super::Unreplicated;
 use crate::sql::system::replication::ReplicationStatus;
 
-/// The position that as many standbys have reached as `synchronous_standby_names` asks for.
+/// Returns the highest WAL position that the required number of standbys have flushed. Every standby in
+/// `synchronous_standby_names` counts, so `FIRST` is treated like `ANY`.
 pub(super) fn reached(standing: &ReplicationStatus) -> Result<i64, Unreplicated> {
     let ReplicationStatus {
         synchronous_commit,
@@ -32,6 +33,7 @@ pub(super) fn reached(standing: &ReplicationStatus) -> Result<i64, Unreplicated>
     if named.len() < needed {
         return Err(Unreplicated::too_few(named.len(), needed, setting));
     }
+    // Postgres shows a null position to a role that lacks `pg_read_all_stats`.
     let mut positions: Vec<i64> = named.iter().filter_map(|standby| standby.flushed).collect();
     positions.sort_unstable();
     positions

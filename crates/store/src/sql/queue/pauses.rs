@@ -158,6 +158,8 @@ pub async fn subscribe(conn: &mut PgConnection, source: &str, handler: &str) -> 
     }
 }
 
+/// Keeps pauses in effect when a source is renamed.
+///
 /// Copies the pause of a handler's subscription from the source `old` to the source `new`, and with `whole_source` also
 /// the pause of the source itself. The caller must have locked the registry.
 pub(crate) async fn inherit(
@@ -185,6 +187,9 @@ pub(crate) async fn inherit(
 ///
 /// An endpoint's subscription has only the pauses of itself, its endpoint and its tenant, because the view `routes` adds
 /// those of its parent. So no endpoint is read unless it is or was paused in one of these ways.
+///
+/// The first statement updates the subscriptions without a parent, and the second updates those of endpoints. `offset 0`
+/// stops the planner from turning an index lookup into a join that reads every endpoint.
 pub async fn resolve(conn: &mut PgConnection) -> sqlx::Result<()> {
     let query = "\
          update hookgate.subscriptions u set paused = w.paused
