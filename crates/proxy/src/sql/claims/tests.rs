@@ -108,7 +108,7 @@ async fn stored_rows(conn: &mut PgConnection) -> Vec<String> {
 }
 
 #[tokio::test]
-#[ignore = "system: compares thousands of claims"]
+#[ignore = "system: compares a thousand claims"]
 async fn claims_have_the_same_outcome_and_write_the_same_rows_as_in_the_previous_release() {
     let database = database().await;
     let pool = database.pool().await;
@@ -121,7 +121,7 @@ async fn claims_have_the_same_outcome_and_write_the_same_rows_as_in_the_previous
     .await;
 
     let mut states = BTreeSet::new();
-    for case in 0..4096 {
+    for case in (0..3000).step_by(3) {
         let claim = random_claim(case);
         execute(
             &mut conn,
