@@ -1,4 +1,4 @@
-//! Sets up logs and metrics, defines the names of all metrics, and sends traces.
+//! Sets up logs and metrics, exports metric names, and sends traces.
 //!
 //! Label values are configured names or fixed words, never values that a sender chose. A sender could otherwise create
 //! any number of time series. The doc comment of a metric ends with its labels. docs/operate/monitoring.md#logs says

@@ -243,7 +243,7 @@ async fn no_redirect_is_followed() {
         .expect_err("refused")
         .to_string();
     assert!(
-        trouble.contains("answered 307") && trouble.contains("redirects are not followed"),
+        trouble.contains("got 307") && trouble.contains("redirects are not followed"),
         "{trouble}"
     );
     let trouble = probe(

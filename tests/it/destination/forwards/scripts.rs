@@ -247,6 +247,13 @@ async fn a_script_chooses_only_within_its_destination() {
             "{headers:?}"
         );
     }
+
+    // Otherwise one of these attempts could be stored after a failed one, and hide its error.
+    eventually("both attempts are stored", 2, async || {
+        count(&app.pool, "attempts").await
+    })
+    .await;
+
     let refused = [
         (json!({"path": "/a/%2e%2e/%2e%2e/admin"}), "`..`"),
         (json!({"path": "//localhost"}), "names a host"),
