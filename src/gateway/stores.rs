@@ -18,7 +18,7 @@ use crate::Error;
 /// The pause after the database could not be asked for its id.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Whoever opens the folder of a local log follows its deed.
+/// Whoever opens the folder of a local log follows its owner record.
 pub(super) fn start(
     config: &Settings,
     pools: &Pools,
@@ -58,7 +58,7 @@ pub(super) fn start(
             "archive_ownership",
             &state,
             |(ownership, bucket, pool)| async move {
-                // Unrelated databases may share a prefix. Each has its own objects there, and so its own deed.
+                // Unrelated databases may share a prefix. Each has its own objects there, and so its own owner record.
                 let deployment = loop {
                     match with_poll_timeout(query(&pool, async |conn| {
                         catalog::deployment(conn).await
