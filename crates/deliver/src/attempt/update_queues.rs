@@ -25,7 +25,7 @@ type QueuedUpdate = Awaited<JobUpdate, sqlx::Result<Option<Applied>>>;
 pub(crate) struct UpdateQueues([Batcher<QueuedUpdate>; 2]);
 
 impl UpdateQueues {
-    /// Starts the tasks. They end when the `UpdateBatches` is dropped.
+    /// Starts the tasks. They end when the `UpdateQueues` is dropped.
     pub(crate) fn start(pool: &PgPool, timeout: Duration) -> Self {
         Self(std::array::from_fn(|_| {
             let (batcher, batches) = batcher::queue(batcher::UNLIMITED, MAX_UPDATES_PER_COMMIT);

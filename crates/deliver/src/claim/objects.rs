@@ -90,6 +90,7 @@ async fn load(tx: &mut PgConnection, keys: &DataKeys, id: Uuid) -> sqlx::Result<
     }
 }
 
+/// Returns the result for a job whose request is missing, erased or unreadable, so that no object can be extracted.
 fn without_request(unread: &Unread) -> ExtractedObject {
     let version = if unread.routing.version.is_empty() {
         comparable(unread, unread.version)
@@ -105,6 +106,8 @@ fn without_request(unread: &Unread) -> ExtractedObject {
     }
 }
 
+/// Extracts a job's object and version from its request. If the job describes several objects, `bundled` lists the lane
+/// and version of each known one.
 fn read_job(unread: &Unread, stored: &Stored) -> ExtractedObject {
     let request = RequestParts::from_stored(stored);
     let events = events_of(unread, stored);
@@ -198,6 +201,8 @@ fn states_of_parts(
     Some(states_of(unread, stored, split, &parts))
 }
 
+/// Computes the lane, object and version of each event. It starts with the provider's definition, and then applies the
+/// source's and the handler's own ordering key and version, where they are configured.
 fn states_of(
     unread: &Unread,
     stored: &Stored,

@@ -21,13 +21,14 @@ use uuid::Uuid;
 
 use rules::OrderingFacts;
 
-/// A tie of more events stays unsettled.
+/// A tie with more events than this is not ordered. The limit must fit the 64-bit sets in `Successors`.
 const MAX_TIED_EVENTS: usize = 32;
-/// Nothing is known of a larger event.
+/// A larger payload is not loaded, so its event's position stays unknown.
 const MAX_PAYLOAD_BYTES: i32 = 256 * 1024;
 /// The payloads of so many ties are in memory at once.
 const TIES_PER_READ: usize = 8;
 
+/// Finds the ties in these locked lanes, orders their events, and stores the positions in the jobs.
 pub(crate) async fn settle(
     tx: &mut PgConnection,
     keys: &DataKeys,
@@ -55,6 +56,7 @@ pub(crate) async fn settle(
         }
     }
 
+    // Remember one event more than the limit, so that a later claim can tell that the tie is too large.
     if placed.is_empty() {
         Ok(())
     } else {
@@ -155,6 +157,8 @@ impl Successors {
         };
 
         let mut all: Vec<u64> = events.iter().map(followers).collect();
+
+        // This is Warshall's algorithm: an event that `via` may follow also gets all successors of `via`.
         for via in 0..all.len() {
             let further = all[via];
             all.iter_mut()

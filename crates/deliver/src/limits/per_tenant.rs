@@ -23,7 +23,7 @@ use crate::schedule::claim_request::ClaimRequest;
 /// After so long, a tenant's claims are counted again, because one may have ended in another process.
 const RECOUNT_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The queues that claims leave out for now, because their tenant is at a limit.
+/// The queues that claims skip because their tenant is at a limit, each with the time at which to try it again.
 #[derive(Debug, Default)]
 pub(crate) struct TenantWaits(HashMap<Owner, Instant>);
 
@@ -36,6 +36,7 @@ impl TenantWaits {
         self.0.contains_key(&owner)
     }
 
+    /// Returns the time until the earliest wait ends.
     pub(crate) fn next(&self) -> Option<Duration> {
         self.0
             .values()
@@ -44,7 +45,7 @@ impl TenantWaits {
     }
 }
 
-/// Ends a tenant's wait together with one of its claims.
+/// Ends a tenant's wait when one of its claims is dropped, because the tenant may then be below its limit again.
 #[derive(Debug)]
 pub(crate) struct TenantClaimGuard(pub(crate) Arc<ActiveHandler>, pub(crate) Owner);
 
@@ -67,12 +68,16 @@ impl Allowance {
         let bucket = handler.per_tenant.rate.map(|rate| {
             let passed =
                 Duration::try_from_secs_f64(usage.seconds.unwrap_or(0.0)).unwrap_or_default();
+
+            // A tenant without a stored bucket has a full one.
             Bucket::filled(
                 usage.tokens.unwrap_or(f64::MAX),
                 passed,
                 Limit::new(rate, None),
             )
         });
+
+        // The concurrency limit counts batches, so multiply it by the batch size to compare it with claims.
         let per_slot = handler
             .batching
             .as_ref()
@@ -90,7 +95,7 @@ impl Allowance {
         }
     }
 
-    /// How long there is nothing to ask for.
+    /// Returns how long to skip the tenant's queues, or `None` if the tenant may start a job now.
     fn wait(self) -> Option<Duration> {
         (self.jobs == 0).then(|| {
             self.bucket
@@ -101,7 +106,7 @@ impl Allowance {
     }
 }
 
-/// The allowances of one claim, by handler.
+/// The allowances of one claim transaction. Each entry has a handler's name and the allowance for each queue owner.
 pub(crate) struct Allowances(Vec<(Arc<str>, HashMap<Owner, Allowance>)>);
 
 impl Allowances {
@@ -124,10 +129,12 @@ impl Allowances {
                 continue;
             }
 
-            // Each scan costs a lookup here, whether the claim gets to it or not.
+            // Each scan costs a lookup here, even if the claim fills its slots before it reaches that scan. So keep
+            // only a few scans for each slot. `is_trimmed` makes the worker search again soon.
             let reached = 4 * group.slots as usize + 8;
             *is_trimmed = group.scans.len() > reached;
             group.scans.truncate(reached);
+
             let owners: Vec<Owner> = group.scans.iter().map(|scan| scan.queue.owner()).collect();
             let claimed = active.slots.claimed();
             let Some(usages) = sql::lock(tx, &handler.name, &owners).await? else {
@@ -143,6 +150,8 @@ impl Allowances {
                     )
                 })
                 .collect();
+
+            // All queues of a tenant share its allowance, and earlier scans take their part first.
             let mut left = HashMap::new();
             group.scans.retain_mut(|scan| {
                 let Some(allowance) = allowed.get(&scan.queue.owner()) else {
@@ -156,7 +165,9 @@ impl Allowances {
             });
 
             let mut schedule = locked(&active.schedule);
-            // A claim that has ended since the count would not end the wait.
+
+            // If a claim has ended since the count, its guard was dropped too early to remove the wait that is added
+            // here. In that case, wait only briefly.
             let is_current = active.slots.claimed() == claimed;
             for (owner, allowance) in &allowed {
                 let wait = allowance.wait().map(|wait| {

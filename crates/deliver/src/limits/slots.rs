@@ -3,9 +3,13 @@
 //! The worker may claim more jobs than it can run at once (prefetching), so that short jobs need not wait for the next
 //! claim query.
 //!
-//! Any endpoint may take one slot. For further ones, all endpoints share a pool that leaves a quarter of the slots to those
-//! with nothing running. Endpoints that are slow count as one, so they can't take that quarter between them. A tenant that is
-//! read from requests counts as an endpoint.
+//! It also keeps one customer endpoint from taking all slots. Each endpoint may run one job in its *first slot*, and
+//! takes further slots from a pool that all endpoints share. One first slot and the pool add up to three quarters of
+//! the concurrency. With a concurrency of 10, the pool has 6 slots, so a busy endpoint runs 7 jobs and leaves 3 slots
+//! for other endpoints. First slots are not reserved: every job also counts towards the handler's limit.
+//!
+//! An endpoint is *troubled* if its last run was slow. All troubled endpoints share one first slot, so together they
+//! can't take the remaining quarter. A tenant that is read from requests counts as an endpoint.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -25,13 +29,15 @@ const MAX_PREFETCH: usize = 1000;
 const PREFETCH_WINDOW: Duration = Duration::from_millis(50);
 /// Prefetching begins only after this many of a handler's jobs have run, so that their duration can be estimated.
 const MIN_RUNS_FOR_PREFETCH: u64 = 50;
-/// A run that takes this long makes its endpoint troubled, as a timeout does. A quick failure keeps no slot from others.
+/// A run that takes this long makes its endpoint troubled, as a timeout does. A quick failure does not, because it
+/// frees its slot at once. This is also how long a quick run that did not fail is remembered.
 const SLOW_RUN: Duration = Duration::from_secs(5);
 /// How long a slow or failed run is remembered, unless a later run of the endpoint replaces it.
 const TROUBLED_FOR: Duration = Duration::from_secs(3600);
 
-/// Until one of an endpoint's runs has ended, they may all hang. So its slots only double this often, and others that hang from
-/// the same moment on still leave one free.
+/// If none of an endpoint's runs has ended recently, its jobs may all hang. The endpoint therefore starts with one
+/// slot, and its limit doubles at this interval (the *slow start*). This keeps a few endpoints that begin to hang at
+/// the same time from filling all slots.
 pub(crate) const SLOW_START_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How often a batch that is held back by the slow start checks whether it may run.
@@ -62,7 +68,7 @@ pub(crate) struct EndpointSlots {
     key: EndpointKey,
     busy_since: Instant,
     first: Arc<Semaphore>,
-    /// Has [`Slots::max_batches_per_endpoint`] permits.
+    /// Limits the endpoint's running batches to [`Slots::max_batches_per_endpoint`], if that is set.
     all: Option<Arc<Semaphore>>,
     /// Each of the endpoint's running batches holds a clone.
     batches: Arc<()>,
@@ -91,6 +97,8 @@ pub(crate) struct Held {
 /// The right to run one job.
 #[derive(Debug)]
 pub(crate) struct Slot {
+    /// The permits for the handler's concurrency, for the endpoint's first slot or the shared pool, and for the
+    /// endpoint's limit on batches.
     _permits: (OwnedSemaphorePermit, [Option<OwnedSemaphorePermit>; 2]),
     _batch: Option<RunningBatch>,
 }
@@ -122,7 +130,7 @@ pub struct Slots {
     run_time: AtomicU64,
     /// The most jobs that share a slot, which is more than one for a handler that takes batches.
     max_jobs_per_slot: usize,
-    /// A moving average of how many do.
+    /// A moving average of the number of jobs that share a slot.
     per_slot: AtomicUsize,
 }
 
@@ -190,6 +198,8 @@ impl Slots {
     pub(crate) fn record_batch(&self, jobs: Option<usize>) {
         let before = self.per_slot.load(Ordering::Relaxed);
         let jobs = jobs.unwrap_or(self.max_jobs_per_slot).max(1);
+
+        // Move the average a quarter of the way to this batch's size. Rounding up lets it reach that size.
         let step = before.abs_diff(jobs).div_ceil(4);
         self.per_slot.store(
             if jobs > before {
@@ -209,7 +219,7 @@ impl Slots {
         }
     }
 
-    /// The number of claims that keep this many slots busy. One batch can always fill.
+    /// Returns the number of claims that keep this many slots busy. It is always enough for one full batch.
     fn claims_for(&self, slots: usize) -> usize {
         slots
             .saturating_mul(self.per_slot.load(Ordering::Relaxed))
@@ -246,6 +256,7 @@ impl Slots {
             Some(endpoint) => Some(Box::pin(self.start_batch(endpoint, within, stop)).await?),
             None => None,
         };
+
         let own = match endpoint {
             Some(EndpointSlots { key, first, .. }) => {
                 let first = if self.account(*key).is_some() {
@@ -305,6 +316,9 @@ impl Slots {
         outcome: &Outcome,
     ) {
         let mut health = locked(&self.health);
+
+        // Remove expired entries only when the map is full. Then leave room for as many entries as remain, so that the
+        // cleanup stays rare.
         if health.len() == health.capacity() {
             health.retain(|_, last| last.is_recent());
             let kept = health.len();
@@ -341,7 +355,7 @@ impl Slots {
             .map(|last| last.at)
     }
 
-    /// The key of an endpoint in [`Held::claims`].
+    /// Returns the key under which [`Held::claims`] counts the endpoint, which is `None` if the endpoint is troubled.
     fn account(&self, key: EndpointKey) -> Option<EndpointKey> {
         self.health(key)
             .is_none_or(|last| !last.is_slow)
@@ -370,6 +384,7 @@ impl Slots {
             })
     }
 
+    /// Counts the current claims of all endpoints, and forgets the endpoints that have none.
     pub(crate) fn held(&self) -> Held {
         let mut endpoints = locked(&self.endpoints);
         endpoints.retain(|_, slots| slots.strong_count() > 0);
@@ -398,10 +413,13 @@ impl Slots {
     ) -> usize {
         let account = self.account(key);
         let held = all.claims.get(&account).copied().unwrap_or(0);
+
+        // Convert two limits from slots to claims: the first slot alone, and the first slot plus the whole pool.
         let (first, most) = (
             self.claims_for(1),
             self.claims_for(max_slots_per_endpoint(self.concurrency)),
         );
+
         // No run has ended recently, so the endpoint's jobs may all hang. It gets no prefetching, but it can always
         // fill its first slot.
         if self.health(key).is_none() {
@@ -421,6 +439,7 @@ impl Slots {
                 .min(total_limit.saturating_sub(all.total + planned));
             return room.max(first.saturating_sub(held));
         }
+
         // Without prefetching, the endpoint gets what is left of its first slot and of the shared pool (`most - first`).
         // Troubled endpoints share one first slot, which the planned claims may already fill.
         if prefetch == 0 {
@@ -472,7 +491,8 @@ impl Slots {
         *locked(&self.last_run_ended) = Some(Instant::now());
     }
 
-    /// Whether a slot is free, or can be expected to be in a moment. The estimate alone learns of slow runs only when they end.
+    /// Whether a slot is free or will be soon, so that an eager claim may take a job. Prefetching counts only if a run
+    /// has just ended, because the estimated run time does not reflect slow runs until they end.
     pub(crate) fn has_room(&self, prefetch: usize, now: Instant) -> bool {
         let is_moving = locked(&self.last_run_ended).is_some_and(|at| now < at + PREFETCH_WINDOW);
         self.free(if is_moving { prefetch } else { 0 }) > 0

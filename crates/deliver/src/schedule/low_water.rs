@@ -51,7 +51,9 @@ pub(crate) struct LowWater(HashMap<Queue, Watermark>);
 
 #[derive(Debug, Clone, Copy)]
 struct Watermark {
+    /// The mark itself: the earliest due time in the last search that found any work.
     first: DateTime<Utc>,
+    /// When the mark expires, so that searches start at the front again.
     front_at: Instant,
     /// When a search last found something.
     found_at: Instant,

@@ -1,5 +1,9 @@
 //! Parses a URL-encoded form, a multipart form or a query string for a script, and writes the script's edits back. An
 //! unchanged field keeps its bytes and its position.
+//!
+//! A `Slot` describes one received field: its value, and its position in the body. A field's *head* is its name in a
+//! URL-encoded form, or its headers in a multipart form. An *entry* is the encoded head and value together. Only
+//! multipart forms have a `boundary`.
 
 use std::borrow::Cow;
 use std::collections::{HashMap, VecDeque};
@@ -41,6 +45,8 @@ pub(crate) struct Form<'b> {
 impl<'b> Form<'b> {
     pub(crate) fn parse(content_type: &'b str, bytes: &'b [u8]) -> Option<Self> {
         let mut layout = Layout::of(content_type, bytes)?;
+
+        // PayPal names the form's character set in a field called `charset`:
         // <https://developer.paypal.com/api/nvp-soap/ipn/IPNandPDTVariables/>
         let label = layout.slots.iter().find(|slot| {
             slot.name == b"charset"
@@ -58,7 +64,9 @@ impl<'b> Form<'b> {
         }
 
         let values = || layout.slots.iter().map(|slot| &slot.value);
-        // The label is wrong, so new values are written like the others.
+
+        // If all values are valid UTF-8 and some are not ASCII, treat the form as UTF-8 whatever it declares. New
+        // values are then encoded like the received ones.
         if layout.boundary.is_none()
             && values().any(|it| !it.is_ascii())
             && values().all(|it| str::from_utf8(it).is_ok())
@@ -77,6 +85,7 @@ impl<'b> Form<'b> {
         })
     }
 
+    /// Parses a URL-encoded form or a query string.
     pub(crate) fn encoded(bytes: &'b [u8]) -> Self {
         let layout = Layout {
             boundary: None,
@@ -118,7 +127,8 @@ impl<'b> Form<'b> {
             .any(|slot| !slot.is_file && self.text(slot).is_damaged())
     }
 
-    /// Another character set counts too, because `URLSearchParams` reads every form as UTF-8.
+    /// Whether a script may see U+FFFD in place of received bytes in a name or a text value. Valid text in another
+    /// character set counts too, because `URLSearchParams` reads every form as UTF-8.
     pub(crate) fn is_damaged(&self) -> bool {
         self.layout.slots.iter().any(|slot| {
             slot.filename
@@ -197,6 +207,10 @@ impl<'b> Form<'b> {
             .iter()
             .enumerate()
             .for_each(|(at, (name, _))| open.entry(name).or_default().1.push_back(at));
+
+        // Compare each received field with the next new value of the same name, and keep the field if they are equal.
+        // If they differ, drop the field if later fields of that name can hold all remaining values, or else overwrite
+        // it. For example, changing `a=1&b=2&a=3` so that `a` is only 3 gives `b=2&a=3`.
         let (mut entries, mut order) = (Vec::new(), Vec::new());
         let mut is_same = old.len() == fields.len();
         for (slot, (name, value)) in self.layout.slots.iter().zip(&old) {
@@ -234,6 +248,7 @@ impl<'b> Form<'b> {
     /// Fails if only some of a name's equal values are left, and it matters which: their bytes differ, or their places
     /// say to which item they belong, as in Rails' `items[][count]`.
     fn refuse_lookalikes(&self, old: &[Field<'_>], new: &[Field<'_>]) -> Result<(), EncodeError> {
+        // For each decoded field, collect the bytes of its received occurrences, and count its occurrences in `new`.
         let mut alike: HashMap<&Field<'_>, (Vec<&[u8]>, usize)> = HashMap::new();
         old.iter()
             .zip(&self.layout.slots)
@@ -267,7 +282,8 @@ impl<'b> Form<'b> {
         Ok(())
     }
 
-    /// Some fields say how the others are read, so a change to one can damage those.
+    /// Parses the new form, and fails if a text value differs from what the script returned. This can happen if the
+    /// script changed a field such as `charset`, which determines how the other fields are decoded.
     fn read_back<'f>(
         &self,
         bytes: &[u8],
@@ -288,6 +304,7 @@ impl<'b> Form<'b> {
         Cow::Borrowed(&self.bytes[slot.head.start..slot.written.end])
     }
 
+    /// Returns the entry for `field` in the position of `slot`, and keeps the received headers that still apply.
     fn changed(
         &self,
         slot: &Slot,
@@ -322,6 +339,7 @@ impl<'b> Form<'b> {
                     ..
                 },
             ) if *filename == name && *content_type == kind => self.refilled(slot, bytes),
+            // Only the file's name or type has changed. Write those two headers again, and copy the others.
             (Value::File { bytes, .. }, Value::File { .. }) if **bytes == *slot.value => {
                 let mut part = self.added(field, check)?.into_owned();
                 let end_of_head = part.len() - bytes.len() - "\r\n\r\n".len();
@@ -335,6 +353,7 @@ impl<'b> Form<'b> {
         }
     }
 
+    /// Returns the entry for a received field with a new value, without the old value's length and checksum headers.
     fn refilled(&self, slot: &Slot, value: &[u8]) -> Result<Cow<'b, [u8]>, EncodeError> {
         self.entry(
             &self.head_without(slot, ["content-length:", "content-md5:"]),
@@ -415,10 +434,13 @@ impl<'b> Form<'b> {
         }
     }
 
+    /// Joins entries into a body. A multipart form keeps the bytes before its first part and after its last part.
     fn joined(&self, entries: &[Cow<'_, [u8]>]) -> Vec<u8> {
         let Some(boundary) = &self.layout.boundary else {
             return entries.join(&b'&');
         };
+
+        // A boundary at the start of the body has no line break before it, so `[2..]` below removes that.
         let between = [b"\r\n--", &boundary[..]].concat();
         let closing = [&between[..], b"--\r\n"].concat();
         let start = self

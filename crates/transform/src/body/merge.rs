@@ -17,11 +17,12 @@ pub(super) struct Merged<'j> {
     pub(super) is_same: bool,
 }
 
-/// Both texts are valid JSON.
+/// Merges the script's JSON `new` with the received JSON `old`. Both must be valid.
 pub(super) fn merged<'j>(old: &'j Text<'_>, new: &'j str) -> Merged<'j> {
     value(old.text.trim_ascii(), new, old, 0)
 }
 
+/// Merges one value. `whole` is the received document, of which `old` is a slice.
 fn value<'j>(old: &'j str, new: &'j str, whole: &Text<'_>, depth: usize) -> Merged<'j> {
     match (old.as_bytes(), new.as_bytes()) {
         _ if old == new => Merged {
@@ -67,6 +68,7 @@ fn object<'j>(
             .push(at);
     }
 
+    // Each entry has the member's position in `old`, its name and its value. New members get the highest position.
     let mut members = Vec::new();
     for member in new {
         match places
@@ -84,7 +86,8 @@ fn object<'j>(
         }
     }
 
-    // Otherwise the order is the script's own.
+    // JavaScript moves numeric keys and drops duplicate keys, so restore the received order if there are any. Otherwise
+    // keep the script's order.
     let is_number = |name: &str| name.trim_matches('"').parse::<u32>().is_ok();
     if places.len() < old.len() || new.iter().any(|member| is_number(member.name)) {
         members.sort_by_key(|(at, ..)| *at);
@@ -134,6 +137,7 @@ fn has_lookalikes(items: &[Member<'_>], whole: &Text<'_>) -> bool {
         })
 }
 
+/// Joins items into an object or a list. `is_whole` is false if the caller found items added, removed or reordered.
 fn joined<'j>(
     [open, close]: [&'j str; 2],
     items: impl Iterator<Item = Merged<'j>>,

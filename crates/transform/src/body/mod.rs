@@ -44,6 +44,7 @@ pub(crate) fn charset(content_type: &str) -> Option<&[u8]> {
 }
 
 impl Input {
+    /// Returns the received `content-type`, or an empty string if there was none.
     fn declared(&self) -> &str {
         self.content_type.as_deref().unwrap_or_default()
     }

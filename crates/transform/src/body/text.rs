@@ -76,6 +76,7 @@ fn is_utf16(encoding: &'static Encoding) -> bool {
     encoding == UTF_16LE || encoding == UTF_16BE
 }
 
+/// Returns the highest character that may be written in the character set `label`. An unknown one allows only ASCII.
 fn highest(label: Option<&[u8]>) -> char {
     let has = |part: &str| {
         label.is_some_and(|it| {
@@ -152,6 +153,7 @@ impl<'b> Text<'b> {
                     match result {
                         DecoderResult::InputEmpty => break text.into(),
                         DecoderResult::OutputFull => {}
+                        // The decoder has read `length` invalid bytes, and `after` more bytes that follow them.
                         DecoderResult::Malformed(length, after) => {
                             let start = at.saturating_sub(usize::from(length + after));
                             let lost = std::array::from_fn(|n| {
@@ -293,12 +295,15 @@ impl<'b> Text<'b> {
         self.encoded(&text, &gaps, escape)
     }
 
+    /// Encodes `text`, and escapes the characters that the character set lacks. Each gap has the offset of a U+FFFD in
+    /// `text`, and the original bytes to write in its place.
     fn encoded(
         &self,
         text: &str,
         gaps: &[(usize, &[u8])],
         escape: Escape,
     ) -> Result<Vec<u8>, EncodeError> {
+        // UTF-8 and UTF-16 can represent every character. `output_encoding` returns UTF-8 for both.
         let has_all = self.encoding.output_encoding() == UTF_8 && self.highest == char::MAX;
         let received = LazyCell::new(|| {
             self.text
@@ -349,6 +354,8 @@ impl<'b> Text<'b> {
 /// Validates text that a script has produced.
 pub(crate) type Check<'c> = &'c dyn Fn(&str) -> Result<(), EncodeError>;
 
+/// Escapes each character for which `has` returns false. XML does not expand character references in a CDATA section,
+/// so the section is closed before the reference and reopened after it.
 fn escaped(
     text: &str,
     escape: Escape,

@@ -1,7 +1,12 @@
-//! Decides the bytes and the type of the body that a script returned.
+//! Encodes the body that a script returned, and chooses its `content-type`.
 //!
-//! An edit of the received body keeps its wrapping, character set and type. Any other body is UTF-8, unless the script
-//! names another character set.
+//! Scripts work with decoded values, but a destination may depend on the format that the provider sent. So an edit of
+//! the received body keeps its character set, its type and its wrapping, such as a form field that contains the JSON.
+//! Any other body is UTF-8, unless the script names another character set.
+//!
+//! `engine/output.rs` calls one method of `Writer`, depending on what the script returned: `json`, `form`, `text`,
+//! `bytes`, or `relabelled` for a `content-type` without a body. A text is *damaged* if it was received with bytes that
+//! are invalid in its character set, which the script sees as U+FFFD (see `text.rs`).
 
 use std::collections::HashSet;
 
@@ -12,22 +17,26 @@ use super::{EncodeError, FORM, InvalidTextCheck, MULTIPART, Wrapping, charset, j
 use crate::Input;
 use crate::input::JSON;
 
-/// A new body, and its type in case the script names none.
+/// The bytes of a new body, and the `content-type` to send if the script did not set one.
 pub(crate) type Written<'i> = (Vec<u8>, Option<&'i str>);
 
 pub(crate) struct Writer<'i> {
     pub(crate) input: &'i Input,
+    /// Rejects new text in which U+FFFD may have replaced received bytes.
     pub(crate) damage: &'i InvalidTextCheck<'i>,
     /// The `content-type` in the result's headers.
     pub(crate) chosen: Option<&'i str>,
-    /// Whether the body is the received one or a copy of it, changed or not.
+    /// Whether the returned JSON is the received body or a copy of it, changed or not. If so, unchanged values keep
+    /// their original text. `engine/js/result.js` sets this field and `is_edit`.
     pub(crate) is_derived: bool,
-    /// Whether it is also to keep the shape in which it was received.
+    /// Whether the body should keep the format in which it was received. For example, a URL-encoded form stays a form
+    /// if the script changes `event.body` and returns `event`. Returning `{ body: event.body }` converts it to JSON.
     pub(crate) is_edit: bool,
 }
 
 impl<'i> Writer<'i> {
-    /// `None` if nothing has changed.
+    /// Encodes a value that JavaScript has serialized as JSON. Returns `None` if the received body can be sent as it
+    /// is.
     pub(crate) fn json(&self, new: String) -> Result<Option<Written<'i>>, EncodeError> {
         if self
             .chosen
@@ -49,6 +58,9 @@ impl<'i> Writer<'i> {
             return self.encode_new(&new, Escape::Json, JSON).map(Some);
         };
         let merged = merged(&old, &new);
+
+        // The JSON came in a form field, and the script set a different `content-type` that is a URL-encoded form.
+        // Build a new form with the same fields, and put the merged JSON into its field.
         if let Wrapping::Field(form, index) = &wrapping
             && self
                 .other_type()
@@ -67,6 +79,7 @@ impl<'i> Writer<'i> {
             return self.form(form.fields().enumerate().map(field).collect());
         }
 
+        // A new `content-type` needs no conversion if the JSON has no wrapping, and is UTF-8 both before and after.
         let only_renames = |chosen| {
             matches!(wrapping, Wrapping::None)
                 && old.is_utf8()
@@ -93,7 +106,8 @@ impl<'i> Writer<'i> {
         }
     }
 
-    /// `None` if nothing has changed.
+    /// Encodes fields as an edit of the received form, or else as a new form. Returns `None` if an edit changed
+    /// nothing.
     pub(crate) fn form(
         &self,
         mut fields: Vec<Field<'_>>,
@@ -104,7 +118,8 @@ impl<'i> Writer<'i> {
                 .is_some_and(|form| form.fields().any(|it| it == *field))
         };
 
-        // A script can put JSON into a field by itself.
+        // A script may have serialized JSON into a field. Replace unpaired surrogates there too, because many parsers
+        // reject them.
         for field in &mut fields {
             if let Value::Text(text) = &field.1
                 && json::is_document(text)
@@ -148,10 +163,14 @@ impl<'i> Writer<'i> {
         Ok(Some((empty.edited(&fields, &check)?, Some(FORM))))
     }
 
+    /// Encodes a string. A string does not show whether it was made from the received body, so this compares the two.
+    /// If the string appears to have the same format, it keeps the received type and character set. Otherwise its
+    /// default type is JSON or plain text.
     pub(crate) fn text(&self, new: String) -> Result<Written<'i>, EncodeError> {
         if new.is_empty() {
             return Ok((Vec::new(), None));
         }
+
         let is_json = json::is_document(&new);
         let (escape, new) = match new.trim_ascii_start().starts_with('<') {
             true => (Escape::Xml, new),
@@ -164,9 +183,13 @@ impl<'i> Writer<'i> {
 
         let old = self.input.text();
         let pieces = old.diff(&new);
+
+        // `pieces[1]` is the changed middle. The texts are alike if their common prefix and suffix make up more than
+        // half of the longer text.
         let is_alike = (new.len() - pieces[1].len()) * 2 > new.len().max(old.text.len());
         let keeps_type = match self.input.media_type().as_str() {
             _ if self.other_type().is_some() => false,
+            // The request had no `content-type`. An edit keeps its encoding if writing UTF-8 would change the bytes.
             "" => is_alike && (!old.is_utf8() || old.is_damaged()),
             _ if new == old.text => return Ok((self.input.body.to_vec(), self.received())),
             lines
@@ -201,6 +224,8 @@ impl<'i> Writer<'i> {
             );
         }
 
+        // If the script changed the encoding in the XML declaration, use that encoding, unless `content-type` names
+        // one.
         let declared = declared_in_xml(new.as_bytes());
         let is_redeclared = charset(self.input.declared()).is_none()
             && declared != declared_in_xml(old.text.as_bytes());
@@ -212,7 +237,9 @@ impl<'i> Writer<'i> {
         Ok((bytes?, self.received()))
     }
 
-    /// For a script that returns no body. Another label may correct the sender's, but that of UTF-8 must be true.
+    /// Handles a script that sets `content-type` but returns no body. If the new type declares UTF-8 and the received
+    /// text or form has another encoding, the body is converted. Any other character set is treated as a correction of
+    /// the sender's header. Returns `None` if the received body is sent as it is.
     pub(crate) fn relabelled(&self) -> Result<Option<Written<'i>>, EncodeError> {
         if encoding_for(self.other_type().and_then(charset)) != Some(encoding_rs::UTF_8) {
             return Ok(None);
@@ -230,6 +257,8 @@ impl<'i> Writer<'i> {
         }
     }
 
+    /// Chooses the type for raw bytes, which are sent unchanged. They keep the received type, unless they replace JSON
+    /// or a URL-encoded form with other content. Fails if that would label UTF-8 text with another character set.
     pub(crate) fn bytes(&self, new: Vec<u8>) -> Result<Written<'i>, EncodeError> {
         let media_type = self.input.media_type();
         let keeps_type =
@@ -251,6 +280,7 @@ impl<'i> Writer<'i> {
         ))
     }
 
+    /// Returns the script's `content-type` if it differs in any way from the received one, including its parameters.
     fn other_type(&self) -> Option<&'i str> {
         self.chosen
             .filter(|chosen| *chosen != self.input.declared())
@@ -275,6 +305,8 @@ impl<'i> Writer<'i> {
                 .is_some_and(|(name, _)| has(&name))
     }
 
+    /// Encodes a body independently of the received one. If the script set a `content-type`, the character set comes
+    /// from that header, or else from the text's XML declaration. The default is UTF-8.
     fn encode_new(
         &self,
         text: &str,
@@ -285,6 +317,8 @@ impl<'i> Writer<'i> {
             .chosen
             .and_then(|chosen| charset(chosen).or_else(|| declared_in_xml(text.as_bytes())));
         let written = label.unwrap_or(b"UTF-8");
+
+        // An XML declaration must name the encoding that is actually written.
         let outdated = declared_in_xml(text.as_bytes())
             .filter(|declared| encoding_for(Some(declared)) != encoding_for(Some(written)));
         let renamed = outdated.map(|old| {
@@ -304,6 +338,7 @@ impl<'i> Writer<'i> {
         ))
     }
 
+    /// Joins `pieces` and encodes them in the character set of `model`. Slices of `model` get their invalid bytes back.
     fn encode_like(
         &self,
         model: &Text<'_>,
@@ -314,7 +349,9 @@ impl<'i> Writer<'i> {
     }
 }
 
-/// Whether a text was edited in several places, rather than written anew.
+/// Whether `new` appears to be the JSON `old` with edits in several places, which a common prefix and suffix would not
+/// reveal. Splitting at quotes yields the keys, the strings and the text between them. At least two thirds of each
+/// text's distinct pieces must also occur in the other.
 fn shares_most_words(old: &str, new: &str) -> bool {
     let [old, new] = [old, new].map(|text| text.split('"').collect::<HashSet<_>>());
     old.intersection(&new).count() * 3 >= 2 * old.len().max(new.len())

@@ -26,7 +26,7 @@ pub(super) struct Current {
     pub(super) input: Option<Rc<Input>>,
     /// How many random numbers were drawn.
     pub(super) drawn: u64,
-    /// `None` if nobody reads them.
+    /// The lines that the script has logged, or `None` if the caller does not collect them.
     pub(super) lines: Option<Vec<String>>,
 }
 
@@ -123,7 +123,8 @@ impl Host {
         self.0.borrow().input.clone().unwrap_or_default()
     }
 
-    /// This must never change, or a retry after an upgrade would send other bytes.
+    /// Returns the next random number, which depends only on the event's seed and on how many numbers were drawn. The
+    /// algorithm must never change, or a retry after an upgrade would send different bytes.
     fn random(&self) -> f64 {
         let seed = self.input().seed;
         let mut current = self.0.borrow_mut();
@@ -135,6 +136,9 @@ impl Host {
         let bits = hash[..8]
             .iter()
             .fold(0, |bits, byte| bits << 8 | u64::from(*byte));
+
+        // An `f64` has 53 bits of precision. Divide the top 53 bits by 2^53 to get a number from 0 up to, but not
+        // including, 1.
         (bits >> 11) as f64 / (1u64 << 53) as f64
     }
 
@@ -150,7 +154,7 @@ impl Host {
     }
 }
 
-/// The event's small fields, and `env`.
+/// Returns a JSON array of two objects: the event's small fields, and the script's `env`.
 pub(super) fn facts(input: &Input) -> String {
     #[derive(serde::Serialize)]
     #[serde(rename_all = "camelCase")]

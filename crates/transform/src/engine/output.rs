@@ -1,4 +1,7 @@
 //! Turns the strings that `js/result.js` wrote into an [`Output`].
+//!
+//! `realm.rs` calls this after a script has returned. It validates the headers and the method, encodes the query and
+//! the body, and enforces the size limit. The type `Written` in `js/result.js` lists the fields that are read here.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -17,11 +20,13 @@ use crate::{Input, Output};
 /// A name, and its value unless it is removed.
 type Header = List<(String, Option<String>)>;
 
-/// Fails if the result has more than `limit` bytes.
+/// Converts a script's result. Fails if it is invalid, or has more than `limit` bytes.
 pub(super) fn read(written: &Object<'_>, input: &Input, limit: usize) -> Result<Output, Failure> {
     let damage = InvalidTextCheck::new(input);
     let text = |name: &str| get::<Option<String>>(written, name);
     let headers: Option<Vec<Header>> = get(written, "headers")?;
+
+    // `HeaderName` converts names to lower case, so keep the script's spelling separately.
     let set = headers
         .iter()
         .flatten()
@@ -31,6 +36,9 @@ pub(super) fn read(written: &Object<'_>, input: &Input, limit: usize) -> Result<
         .cloned()
         .collect();
     let mut headers = headers.unwrap_or_default();
+
+    // A value that is invalid in an HTTP header, such as one with a line break, is still allowed if the destination
+    // takes headers as variables.
     let is_variable = |List((name, value)): &mut Header| {
         input.takes_variables
             && HeaderName::try_from(name.as_str()).is_ok()
@@ -59,6 +67,8 @@ pub(super) fn read(written: &Object<'_>, input: &Input, limit: usize) -> Result<
         ..Output::default()
     };
     texts(&output).try_for_each(|text| damage.refuse(text))?;
+
+    // The empty format means that the script set or removed `content-type`, but returned no body.
     let named = output.headers.iter().find(|(name, _)| name == CONTENT_TYPE);
     if let Some(format) = text("format")?.or(named.map(|_| String::new())) {
         let writer = Writer {
@@ -125,6 +135,7 @@ fn fields(object: &Object<'_>, name: &str) -> Result<Vec<Field<'static>>, Failur
         .collect()
 }
 
+/// Returns the new query string without its `?`. The script may have returned either a string or fields.
 fn query(
     written: &Object<'_>,
     input: &Input,
@@ -178,6 +189,7 @@ fn method(text: &str) -> Result<Method, Failure> {
         .map_err(|_| Failure::Misfit("`method` is not a method, such as \"PUT\"".into()))
 }
 
+/// Returns the output's strings other than its headers and body, to check their content and size.
 fn texts(output: &Output) -> impl Iterator<Item = &String> {
     let Output {
         path,

@@ -13,6 +13,7 @@ pub(super) const FILE: &str = "<script>";
 const MAX_START_CANDIDATES: usize = 20;
 /// The inner function lets a script declare a `module` of its own.
 const OPENING: &str = "(module, exports) => (function () {";
+/// The JavaScript expression that finds the script's function by name, unless an `export` names another function.
 const DECLARED: &str = "typeof transform === 'function' ? transform : typeof handler === 'function' ? handler : undefined";
 
 /// Returns JavaScript for a function of `module` and `exports` that runs the script's top level.
@@ -22,6 +23,8 @@ pub(super) fn compile(text: &str, limits: Limits) -> Result<String, Failure> {
         .strip_prefix("#!")
         .map_or_else(|| text.to_owned(), |rest| format!("//{rest}"));
     let mut declared = DECLARED.to_owned();
+
+    // `export` is a syntax error inside a function. Rewrite each one that the parser reports, and parse again.
     let mut failure = loop {
         let failure = match checked(&code, &declared, limits) {
             Ok(program) => return Ok(program),
@@ -34,6 +37,7 @@ pub(super) fn compile(text: &str, limits: Limits) -> Result<String, Failure> {
         }
     };
 
+    // The script may have a bare function, such as `event => …`. Try to export it at each position where it may begin.
     let alone = function_starts(&code)
         .rev()
         .take(MAX_START_CANDIDATES)
@@ -61,6 +65,7 @@ fn is_nameless(failure: &Failure) -> bool {
     matches!(failure, Failure::Syntax { message, .. } if message.contains("function name expected"))
 }
 
+/// Wraps `code` in a function, and returns that program if its top level runs and provides a function to call.
 fn checked(code: &str, declared: &str, limits: Limits) -> Result<String, Failure> {
     let program = format!("{OPENING}{code}\n;return {declared} }})()");
     Realm::new(&program, limits, false)?

@@ -84,6 +84,8 @@ impl Realm {
         };
         let output = self.timed(|main| {
             call::<()>(main, "reset", ())?;
+
+            // Large integers reach the script as `BigInt`. If it fails on one, it may run again with rounded numbers.
             let result = loop {
                 begin(lines.as_ref().map(|_| Vec::new()));
                 let result = settled(main, &facts);
@@ -100,7 +102,9 @@ impl Realm {
                 return Ok(None);
             }
 
-            // Markers can make a script fail or loop that works with numbers. Then there is no twin: see js/numbers.js.
+            // The *twin* is the result of a second run, with markers in place of the numbers that JavaScript would
+            // write differently. It shows where to restore their original text (see `js/numbers.js`). Markers can make
+            // a script that calculates with them fail or loop, and then there is no twin.
             let needs_twin: bool = call(main, "needsTwin", ())?;
             let twin =
                 match needs_twin.then(|| self.clock.with_step_limit(|| settled(main, &facts))) {
@@ -113,6 +117,7 @@ impl Realm {
                     twin => twin.and_then(Result::ok),
                 };
 
+            // `finish` returns an object with the output, `null` to skip the event, or a string with an error message.
             let written: Value<'_> = call(main, "finish", (result.clone(), twin))?;
             let output = match written.as_object() {
                 Some(written) => output::read(written, input, self.limits.output)?,

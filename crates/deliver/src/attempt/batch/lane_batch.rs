@@ -40,8 +40,9 @@ pub(super) struct LaneBatch<'w> {
 }
 
 impl<'w> Attempt<'w> {
-    /// How many of the claim's further jobs to take along, at most `max_following`, and within which limits. None if the first
-    /// jobs of all claimed lanes make the larger batch.
+    /// Returns how many of the lane's following jobs to add to this job's batch (at most `max_following`), and the
+    /// batch's limits. The count is zero if the first jobs of all claimed lanes would make a larger batch, unless the
+    /// jobs are a debounced burst.
     pub(super) fn plan_lane_batch(
         &self,
         max_following: usize,

@@ -13,15 +13,17 @@ use crate::limits::bucket::Bucket;
 pub(super) struct Usage {
     pub(super) subscription: i32,
     pub(super) tenant_key: Option<TenantKey>,
-    /// That key, or else that of the source's or endpoint's tenant.
+    /// The tenant that the limits apply to: `tenant_key` if it names one, or else the source's or endpoint's tenant.
     pub(super) tenant: TenantKey,
     pub(super) claims: i64,
-    /// What its bucket held, and how long ago.
+    /// The number of tokens in the tenant's bucket when it was last stored. It is `None` if the bucket has no row.
     pub(super) tokens: Option<f64>,
+    /// The time since the bucket was last stored.
     pub(super) seconds: Option<f64>,
 }
 
-/// Returns `None` while another gateway claims for the handler. Leaves out the owners that have no tenant.
+/// Locks the handler's tenant limits until the transaction ends, and returns the usage of each owner that has a tenant.
+/// Returns `None` if another gateway holds the lock.
 pub(super) async fn lock(
     tx: &mut PgConnection,
     handler: &str,

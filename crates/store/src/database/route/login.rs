@@ -1,5 +1,9 @@
 //! Logs in on an open connection, in the ways that the connection string allows.
 //! <https://www.postgresql.org/docs/current/protocol-flow.html#PROTOCOL-FLOW-START-UP>
+//!
+//! Each message after the first has a one-byte tag. The server sends `R` (authentication request), `N` (notice), `D`
+//! (data row) and `Z` (ready for query). The client sends `p` (password or SASL response), `Q` (query) and `X`
+//! (terminate).
 
 use hookgate_base::scram::{Binding, Hash, Scram};
 use hookgate_config::protection::{Preference, Protection};
@@ -53,12 +57,14 @@ pub(super) async fn log_in(
         &wire::length_prefixed(first.as_bytes()),
     )
     .await?;
+
     authenticate(target, host, &mut channel).await?;
     if target.protection.must_identify && !channel.tls.is_some_and(|tls| tls.has_identified) {
         return Err(Failure::permanent(
             "`sslcertmode=require` needs `sslcert`, and a server that asks for it (`ssl_ca_file`)",
         ));
     }
+
     let mut session = Session {
         stream: channel.stream,
         welcome: wire::message(b'R', &OK.to_be_bytes()),
@@ -71,6 +77,7 @@ pub(super) async fn log_in(
             break;
         }
     }
+
     session.primary = primary(&mut *session.stream).await?;
     if target.seeks_primary && session.primary.is_none() {
         wire::send(&mut *session.stream, &wire::message(b'X', &[])).await?;
@@ -95,7 +102,8 @@ async fn authenticate(target: &Target, host: &Host, channel: &mut Channel) -> Re
             ));
         }
     };
-    // These come before the password is sent in any form.
+
+    // Check that the connection string allows this method before the password is sent in any form.
     let protection = &target.protection;
     if protection
         .methods
@@ -112,12 +120,14 @@ async fn authenticate(target: &Target, host: &Host, channel: &mut Channel) -> Re
     if asked == OK {
         return Ok(());
     }
+
     let password = target
         .password(host)
         .map_err(|why| Failure::permanent(format!("the server asks for a password: {why}")))?;
     if asked == SASL {
         authenticate_scram(protection, channel, &mechanisms, password).await?;
     } else {
+        // For MD5, Postgres expects `md5(md5(password + user) + salt)`. The request's data is the salt.
         let md5 =
             |a: &str, b: &[u8]| hex::encode(Md5::new().chain_update(a).chain_update(b).finalize());
         let answer = match asked {
@@ -163,7 +173,8 @@ async fn authenticate_scram(
     } else {
         SCRAM
     };
-    // Postgres takes the user from the startup message, and ignores this one.
+
+    // The SCRAM user name is empty, because Postgres takes the user from the startup message.
     let stream = &mut *channel.stream;
     let scram = Scram::new(Hash::sha256(), binding, "", rand::random());
     let first = scram.first();
@@ -175,6 +186,7 @@ async fn authenticate_scram(
     ]
     .concat();
     wire::send(stream, &wire::message(b'p', &body)).await?;
+
     let challenge = expect(stream, SASL_CONTINUE).await?;
     // Thousands of hashes would hold up other tasks.
     let hashing = tokio::task::spawn_blocking(move || {
@@ -198,6 +210,7 @@ async fn authenticate_scram(
     Ok(())
 }
 
+/// Reads the server's next authentication request, and returns its code (such as `SASL`) and its data.
 async fn request(server: &mut dyn Stream) -> Result<(u32, Vec<u8>), Failure> {
     loop {
         let (tag, body) = wire::receive(server).await?;

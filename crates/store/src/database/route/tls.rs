@@ -68,7 +68,8 @@ pub(super) async fn handshake(
 ) -> Result<(Box<dyn Stream>, HandshakeInfo), Failure> {
     let name = match ServerName::try_from(host.name.clone()) {
         Ok(name) => name,
-        // An address is not sent to the server, and nothing is compared with it.
+        // rustls requires a name even if it is not verified. Use an IP address as a placeholder, because addresses are
+        // not sent to the server.
         Err(_) if target.protection.mode < SslMode::VerifyFull => {
             std::net::IpAddr::from([0, 0, 0, 0]).into()
         }
@@ -78,12 +79,14 @@ pub(super) async fn handshake(
             ));
         }
     };
+
     let target = Arc::clone(target);
     let loading = tokio::task::spawn_blocking(move || configuration(&target.protection));
     let (config, identity) = loading
         .await
         .map_err(Failure::permanent)?
         .map_err(Failure::permanent)?;
+
     let stream = TlsConnector::from(Arc::new(config))
         .connect(name, stream)
         .await
@@ -104,6 +107,7 @@ pub(super) async fn handshake(
     ))
 }
 
+/// Checks that the TLS files in the connection string are usable, without connecting.
 pub(super) fn check_files(protection: &Protection) -> Result<(), FileError> {
     if protection.mode == SslMode::Disable {
         Ok(())
@@ -112,6 +116,8 @@ pub(super) fn check_files(protection: &Protection) -> Result<(), FileError> {
     }
 }
 
+/// Reads the files and builds the configuration for one handshake. Afterwards, the returned `Identity` tells whether
+/// the client's certificate was sent.
 fn configuration(protection: &Protection) -> Result<(ClientConfig, Arc<Identity>), FileError> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let verifier = Verifier {
@@ -132,6 +138,7 @@ fn configuration(protection: &Protection) -> Result<(ClientConfig, Arc<Identity>
         key: key.map(Arc::new),
         is_sent: AtomicBool::new(false),
     });
+
     let versions = [(2, &rustls::version::TLS12), (3, &rustls::version::TLS13)].into_iter();
     let versions: Vec<_> = versions
         .filter(|(minor, _)| protection.minor_versions.contains(minor))
@@ -183,6 +190,7 @@ fn trust(
     })
 }
 
+/// Reads the certificate revocation lists in a file, or in all files of a directory.
 fn revocation_lists(path: &Path) -> Result<Vec<CertificateRevocationListDer<'static>>, FileError> {
     let files = match std::fs::read_dir(path) {
         Ok(entries) => entries
@@ -267,6 +275,7 @@ impl ResolvesClientCert for Identity {
     }
 }
 
+/// Converts a handshake error to a failure whose message tells the operator what to fix.
 fn explain(error: io::Error) -> Failure {
     use CertificateError::{BadSignature, UnknownIssuer};
     // A connection that merely broke has no error of rustls inside.

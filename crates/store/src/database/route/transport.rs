@@ -16,6 +16,7 @@ use super::failure::Failure;
 use super::tls::{self, HandshakeInfo};
 use super::wire::{self, Stream};
 
+/// The protocol's code for requesting TLS. The server responds with `S` (yes), `N` (no) or `E` (an error).
 const SSL_REQUEST: u32 = 80_877_103;
 
 pub(super) enum Address {
@@ -36,7 +37,8 @@ pub(super) struct Channel {
     pub(super) tls: Option<HandshakeInfo>,
 }
 
-/// With `resets`, closing discards what the server has not received, so that a commit which was given up never arrives.
+/// Opens a socket. With `resets`, closing a TCP socket discards its unsent data, so that the operating system does not
+/// keep trying to deliver a commit that the caller has abandoned.
 pub(super) async fn connect(
     target: &Target,
     address: &Address,
@@ -99,6 +101,8 @@ fn tune(stream: &TcpStream, tcp: &Tcp) -> io::Result<()> {
     }
 }
 
+/// Starts TLS on the socket if `encryption` asks for it. With `sslnegotiation=direct`, the handshake begins without
+/// asking the server first.
 pub(super) async fn secure(
     target: &Arc<Target>,
     host: &Host,

@@ -37,6 +37,7 @@ pub(super) fn strings(bytes: &[u8]) -> Vec<String> {
 
 /// Reads the names and values of a client's first message.
 pub(super) async fn startup(client: &mut dyn Stream) -> io::Result<Vec<(String, String)>> {
+    // The first four bytes are the protocol version.
     let strings = strings(body(client).await?.get(4..).unwrap_or_default());
     let pairs = strings
         .as_chunks::<2>()
@@ -55,6 +56,8 @@ pub(super) async fn receive(server: &mut dyn Stream) -> Result<(u8, Vec<u8>), Fa
     if tag != b'E' {
         return Ok((tag, body));
     }
+
+    // Each field of an error begins with a letter: `C` for the SQLSTATE code, and `M` for the message.
     let fields = strings(&body);
     let field = |kind| {
         fields

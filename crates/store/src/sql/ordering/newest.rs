@@ -94,6 +94,16 @@ pub async fn select_next(
     overlapping: &[&str],
 ) -> sqlx::Result<Vec<Newest>> {
     let competing = competing_jobs();
+
+    // The statement has these steps:
+    // - `every` reads the competing jobs with their watermarks, and `queued` omits those that are deliberately delayed.
+    // - `live` has the replaceable jobs that are not stale, and works out a version for those that have none.
+    // - `candidate` keeps the newest of them for each object, and adds the jobs that can't be replaced.
+    // - `next` picks one candidate for each lane, and `noted` records what it replaces and whether it is out of order.
+    // - `ended` lists the stale and superseded jobs, `gone` deletes them, and `told` adds their rows to `attempts`.
+    // - `untold` leaves a notice for operators if a deleted job awaited a decision, had started, or became stale in an
+    //   unresolved tie.
+    // - `counted` subtracts the deleted jobs from their lanes' counts.
     let remembered = superseded::remembered();
     let query = format!("\
          with every as materialized (

@@ -20,12 +20,14 @@ pub struct Tie {
     pub subscription: i32,
     pub object: ObjectKey,
     pub version: i64,
+    /// Whether the subscription has `order = "latest"`.
     pub is_latest: bool,
-    /// Those whose order can still be chosen.
+    /// The queued events whose order can still be chosen.
     pub queued: Vec<Uuid>,
-    /// Those that have been seen before. Some may be `queued` or the `mark`.
+    /// The events that can't be moved, are dead, or are remembered from an earlier claim. Some may also be in `queued`,
+    /// or be the `mark`.
     pub earlier: Vec<Uuid>,
-    /// The one that was handled last. It is nil if the lane does not know which that was.
+    /// The event that was handled last, if it has this version. It is the nil UUID if that event can't be identified.
     pub mark: Option<Uuid>,
 }
 
@@ -79,24 +81,28 @@ pub async fn find(
 #[derive(Debug, Clone, Copy, PartialEq, Eq, sqlx::Type)]
 #[sqlx(type_name = "text", rename_all = "snake_case")]
 pub enum TieResolution {
-    /// It is in order with each of the others.
+    /// The event's order relative to each of the others is known, or does not matter.
     Clear,
-    /// A newer one has run.
+    /// A newer event of the tie has already run.
     Older,
 }
 
+/// The position that was computed for one queued event of a tie.
 #[derive(Debug)]
 pub struct Placed<'a> {
     pub tie: &'a Tie,
     pub delivery: Uuid,
-    /// How many are surely older.
+    /// The number of events in the tie that are known to be older.
     pub place: i16,
+    /// The result of the comparison, or `None` if the order remains uncertain.
     pub verdict: Option<TieResolution>,
     /// Whether it is surely newer than its object's watermark, which must then not make it stale for being recorded late.
     pub passes_mark: bool,
 }
 
-/// Stores the places. Each object remembers up to `most` events of its highest tie.
+/// Stores the positions in the jobs. A job with `passes_mark` gets a new `seq` if it was recorded before the watermark.
+/// Each object also remembers up to `most` events of the tie with its highest version, so that events which arrive
+/// later can be compared with them.
 pub async fn store(conn: &mut PgConnection, placed: &[Placed<'_>], most: i32) -> sqlx::Result<()> {
     let query = format!(
         "with placed as materialized (
