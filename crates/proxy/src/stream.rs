@@ -50,8 +50,11 @@ pub(super) fn unknown_length() -> Body {
     Body::from_stream(stream::empty::<io::Result<Bytes>>())
 }
 
-/// A request's body, unless the time to send it is over. Opening a connection takes a while, so it looks again when it
-/// is written, and then fails. hyper does not read a body whose length is 0, so it is left to hyper to declare that.
+/// Builds a request body that can be sent only while `fence` holds, because another attempt may own the key after the
+/// lease ends. Returns `None` if it is already too late.
+///
+/// Connecting takes time, so the body checks again when it is written, and fails if it is late. hyper would not poll a
+/// body with `Content-Length: 0`, so that header is removed and hyper derives it from the body.
 pub(super) fn fenced(bytes: Bytes, headers: &mut HeaderMap, fence: Fence) -> Option<Body> {
     let is_absent = bytes.is_empty() && headers.remove(CONTENT_LENGTH).is_none();
     fence.holds().then(|| {
@@ -93,6 +96,7 @@ impl HttpBody for Fenced {
 
     fn size_hint(&self) -> SizeHint {
         match self.bytes.as_ref().map_or(0, Bytes::len) {
+            // An unknown length makes hyper poll the empty body, which then fails.
             0 if !self.fence.holds() => SizeHint::default(),
             length => SizeHint::with_exact(length as u64),
         }

@@ -30,7 +30,7 @@ use crate::shared_connection::until_moved;
 /// <https://learn.microsoft.com/en-us/azure/event-hubs/apache-kafka-configurations>.
 const DEFAULT_MAX_REQUEST_BYTES: usize = 1_000_000;
 
-/// More than a request's header and the naming of one batch take.
+/// The bytes that are reserved for a request's header and for one batch's topic and partition.
 const FRAMING: usize = 320;
 
 /// The most batches that are taken from the queue at once.
@@ -71,7 +71,7 @@ pub(super) async fn any_abandoned<T>(replies: &mut [oneshot::Sender<T>]) {
             .any(|reply| reply.poll_closed(cx).is_ready())
     };
 
-    // However many there are, looking at them must leave the task its turn.
+    // Without `unconstrained`, polling many channels would use up the task's cooperative scheduling budget in Tokio.
     unconstrained(poll_fn(|cx| {
         if each(cx) {
             Poll::Ready(())
@@ -84,7 +84,7 @@ pub(super) async fn any_abandoned<T>(replies: &mut [oneshot::Sender<T>]) {
 
 pub(super) struct Broker {
     link: Arc<Link>,
-    /// The forward's concurrency limits its length.
+    /// The batches that are waiting to be sent. The forward's concurrency limits their number.
     queue: Batcher<Waiting>,
     _sender: AbortOnDropHandle<()>,
 }
@@ -120,7 +120,7 @@ impl Broker {
         }
     }
 
-    /// Tells its latest connection from every other.
+    /// Returns a random id of the latest connection, by which a partition detects a reconnect.
     pub(super) fn session(&self) -> u64 {
         self.link.session.load(Ordering::Relaxed)
     }
@@ -235,6 +235,9 @@ impl Link {
                 return None;
             }
         };
+
+        // Reject batches whose producer id belongs to an earlier connection. The error makes `partition.rs` get a new
+        // id.
         let session = self.session.load(Ordering::Relaxed);
         for (_, reply) in waiting.extract_if(.., |(encoded, _)| {
             encoded.session.is_some_and(|own| own != session)
@@ -254,7 +257,8 @@ impl Link {
             return None;
         };
 
-        // The broker gives up first, so that it tells which partitions have their batches.
+        // `patience` is our own timeout. The broker's is shorter, so that it can still respond and report which
+        // partitions have stored their batches.
         let mut request = Produce {
             batches: BTreeMap::new(),
             timeout: patience.mul_f64(0.8),
@@ -264,7 +268,8 @@ impl Link {
             .iter()
             .all(|encoded| encoded.replica_timeout.is_some())
         {
-            // The rest of the attempt is for another connection, but a retry may need all of it for this one.
+            // Batches with sequence numbers are safe to resend. So wait for at most half of the forward's timeout, and
+            // keep the rest for a new connection. A retried job gets all of the time, in case the broker is just slow.
             patience = if parcels.iter().any(|encoded| encoded.is_retry) {
                 patience
             } else {

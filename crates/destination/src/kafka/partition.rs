@@ -26,7 +26,7 @@ use super::sequence::{SequenceNumber, Sequencer};
 /// The default of `max.message.bytes`. <https://kafka.apache.org/documentation/#topicconfigs_max.message.bytes>
 const DEFAULT_MAX_MESSAGE_BYTES: usize = 1_048_588;
 
-/// Records are combined up to this size, which is half of that.
+/// Records are combined up to this size, which is about half of Kafka's default limit.
 const MAX_BATCH_BYTES: usize = 512 << 10;
 
 /// Encoding more than this would hold up other tasks.
@@ -38,8 +38,8 @@ const MAX_DEQUEUED_RECORDS: usize = 4096;
 /// The first and the longest pause before a batch is sent again.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(500));
 
-/// How long a broker may wait for the replicas of a numbered batch: the first time, and later. Its other partitions wait
-/// as long.
+/// How long a broker may wait for replicas to confirm a batch with a sequence number: on the first send, and on a
+/// resend. Both are short, because the batches for the broker's other partitions wait meanwhile.
 const REPLICA_TIMEOUTS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(5));
 
 /// A record on its way to the partition.
@@ -56,7 +56,7 @@ pub(super) struct Entry {
 #[derive(Clone)]
 pub(super) enum WriteOutcome {
     Answered(PartitionResponse),
-    /// It has this size. The limit comes with its name, if it is known.
+    /// The batch is too large. The fields are its size in bytes and, if known, the limit and that limit's name.
     TooLarge(usize, Option<(usize, String)>),
     RequestError(RequestError),
 }
@@ -74,6 +74,7 @@ impl WriteOutcome {
     }
 }
 
+/// The result that one record's attempt gets. It is unrelated to the `receipts` table.
 pub(super) struct Receipt {
     pub(super) outcome: WriteOutcome,
     /// Whether the batch had other records too.
@@ -83,7 +84,7 @@ pub(super) struct Receipt {
 type Waiting = Awaited<Entry, Receipt>;
 
 pub(super) struct Partition {
-    /// The forward's concurrency limits its length.
+    /// The records that are waiting to be sent. The forward's concurrency limits their number.
     queue: Batcher<Waiting>,
     _writer: AbortOnDropHandle<()>,
 }
@@ -137,9 +138,11 @@ struct Writer {
 
 /// Each partition has a producer id of its own, so that no trouble of one changes the numbers of another.
 struct Producer {
-    /// A cluster that is set up anew gives the same producer id to somebody else, and would take our batches for repeats
-    /// of theirs. So an id is for one topic, and outlasts its connection only to settle an unconfirmed batch.
+    /// The topic for which the producer id was obtained. A recreated cluster may give the same producer id to another
+    /// client, and would then discard our batches as duplicates. So the id is dropped when the topic's id changes.
     topic_id: Arc<str>,
+    /// The connection on which the producer id was obtained. A new connection may lead to a recreated cluster, so the
+    /// id is then kept only while a batch is unconfirmed.
     session: u64,
     /// `None` if the cluster gives no id.
     sequencer: Option<Sequencer>,
@@ -178,7 +181,9 @@ impl Writer {
     /// Takes the records of the next batch. The rest keep their order.
     fn choose(&self, waiting: &mut Vec<Waiting>) -> Vec<Waiting> {
         let forward = &self.cluster.forward;
-        // One that is about to be given up would leave the outcome of its whole batch unknown.
+
+        // Fail records that have less than a tenth of their timeout left. If one timed out during the write, the
+        // outcome of its whole batch would be unknown.
         let is_late = |(entry, reply): &mut Waiting| {
             reply.is_closed() || left(entry.deadline) < forward.policy.timeout / 10
         };
@@ -194,6 +199,8 @@ impl Writer {
                 .ok();
         }
 
+        // If all records of the unconfirmed batch are queued again, send exactly those. The batch then keeps its
+        // sequence number, so the broker can detect a duplicate.
         let sequencer = self
             .producer
             .as_ref()
@@ -208,6 +215,7 @@ impl Writer {
             }
         }
 
+        // Otherwise take as many records as fit, and at least one.
         let mut size = 0;
         let sharing = waiting.iter().take_while(|(entry, _)| {
             size += entry.record.size();
@@ -241,6 +249,7 @@ impl Writer {
                     batch,
                     is_retry: entries.iter().any(|entry| entry.record.is_retry),
                     replica_timeout: number.map(|_| REPLICA_TIMEOUTS.0),
+                    // Tie the batch to the producer's connection, unless an earlier batch is still unconfirmed.
                     session: self.producer.as_ref().map(|it| it.session).filter(|_| {
                         before
                             .as_ref()
@@ -379,7 +388,8 @@ impl Writer {
         }
     }
 
-    /// `so_far` is the result if this is dropped.
+    /// Sends a batch, and resends it if it has a sequence number and its outcome is unknown. `so_far` holds the outcome
+    /// to report if this future is dropped.
     async fn send(
         &self,
         encoded: EncodedBatch,
@@ -452,7 +462,9 @@ impl Writer {
         }
     }
 
-    /// The topic's limit, if this login may read it. A broker that has no settings to ask for has the usual one.
+    /// Returns the topic's size limit and its name, if `size` exceeds it. Returns `None` if the limit can't be read
+    /// within half of the remaining time. A broker that does not support the query is assumed to have the default
+    /// limit.
     async fn limit_below(
         &self,
         size: usize,

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 pub(super) struct SequenceNumber {
     pub(super) producer: i64,
     pub(super) epoch: i16,
-    /// That of the batch's first record.
+    /// The sequence number of the batch's first record. Each record uses one number.
     pub(super) sequence: i32,
 }
 

@@ -58,12 +58,14 @@ impl StreamNodes {
         locked(&self.streams).get(stream).cloned()
     }
 
-    /// Another node each time.
+    /// Assigns the stream to a known node, as a fallback if the servers in `to` are unavailable. `learn` moves that
+    /// node to the back of the list, so repeated calls try each node in turn.
     pub(super) fn any(&self, stream: &str, dialer: &Dialer) -> Option<Arc<Node>> {
         let server = locked(&self.seen).front()?.clone();
         Some(self.learn(stream, server, dialer))
     }
 
+    /// Records that `server` has the stream, and returns its node. Streams on the same server share a connection.
     pub(super) fn learn(&self, stream: &str, server: Url, dialer: &Dialer) -> Arc<Node> {
         let mut seen = locked(&self.seen);
         seen.retain(|known| *known != server);

@@ -16,7 +16,8 @@ use super::failure::{WriteError, text};
 use super::row::Row;
 use super::sql::{self, Layout};
 
-/// The server's time for a statement, as a fraction of ours. So it is the server that gives up, and it says why.
+/// The fraction of the remaining time that is used as `statement_timeout`. Postgres then times out before the client
+/// does, and returns an error that gives the reason.
 const TIMEOUT_FRACTION: f64 = 0.9;
 /// The age at which a connection is replaced, so that it follows a name that has moved.
 const LIFETIME: Duration = Duration::from_secs(300);
@@ -199,6 +200,7 @@ impl Writer {
             self.close().await;
         }
         if let Some(mut session) = self.session.take() {
+            // A dead connection may never respond, so keep at least half of the time for a new one.
             let patience = self.place.target.connect_timeout.min(left(deadline) / 2);
             if with_timeout(patience, run(&mut session.conn, beginning(deadline)))
                 .await
@@ -273,8 +275,10 @@ impl Writer {
     }
 }
 
-/// The limits end with the transaction, so they hold behind a pooler. The second frees the keys of a gateway that has
-/// vanished before its commit. A stricter isolation level would fail on a row that another gateway has just written.
+/// Returns the SQL that begins a transaction and sets its timeouts.
+///
+/// `set local` also works behind a connection pooler. The idle timeout releases the locks of a gateway that disappears
+/// before its commit. A stricter isolation level would fail on a row that another gateway has just written.
 fn beginning(deadline: Instant) -> String {
     let limit = left(deadline)
         .mul_f64(TIMEOUT_FRACTION)

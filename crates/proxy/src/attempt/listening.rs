@@ -45,7 +45,7 @@ impl Reply {
 
 /// A response's body that has been read to its end.
 pub(super) struct Read {
-    /// All of it if it is whole. A longer one lacks only its middle.
+    /// The body's bytes. If it exceeds `max_response`, its middle may have been dropped.
     pub(super) start: Vec<u8>,
     pub(super) extent: Extent,
     pub(super) caller: Streamed,
@@ -55,7 +55,8 @@ pub(super) struct Read {
 pub(super) struct Streamed(Option<mpsc::Sender<Option<Bytes>>>);
 
 impl Streamed {
-    /// Without this, the caller's stream breaks off, so that it does not take a part for the whole.
+    /// Ends the caller's stream normally, unless the API's response was cut off. A stream that is dropped without this
+    /// ends with an error, so that the caller does not mistake a partial response for a complete one.
     pub(super) async fn end(self, extent: Extent) {
         if let Some(caller) = self.0.filter(|_| extent != Extent::Cut) {
             let _ = timeout(MAX_WAIT_WITHOUT_CALLER, caller.send(None)).await;
@@ -197,6 +198,9 @@ impl Attempt<'_> {
                     }
                 };
                 start.extend_from_slice(&piece);
+
+                // Keep the first `max_bytes` and the last `TAIL_BYTES`. The tail may grow to twice that size, so that
+                // it is not moved for every chunk.
                 if start.len().saturating_sub(max_bytes) > 2 * TAIL_BYTES {
                     start.drain(max_bytes..start.len() - TAIL_BYTES);
                 }

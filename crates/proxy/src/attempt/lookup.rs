@@ -25,11 +25,13 @@ use crate::{DerivedKey, ProxyResponse, RequestOutcome, message, outcome};
 enum LookupResult {
     Found(Response),
     Missing,
+    /// The lookup proved nothing, for the given reason. After a 401, this includes the `WWW-Authenticate` headers.
     Unclear(String, Option<Challenge>),
 }
 
 impl Attempt<'_> {
-    /// Sends the request again if the earlier attempt has left nothing. That ended `ago`, or is still open.
+    /// Runs the lookup, and sends the request again if the earlier attempt had no effect. `ago` is the time since that
+    /// attempt ended, or `None` if its connection is still open.
     pub(crate) async fn look_up(
         &self,
         mut claimed: Claimed,
@@ -114,7 +116,8 @@ impl Attempt<'_> {
         })
     }
 
-    /// Whether each value of a derived key is in the lookup's URL, its headers or its result.
+    /// Whether each value of a derived key is in the lookup's URL, its headers or its result. For example, if the key
+    /// is an order and an item, a lookup by order alone may find the refund for a different item.
     fn has_whole_key(&self, url: &str, found: &[u8]) -> bool {
         let all = fields::from_request(&self.parts.headers, self.parts.uri.query(), &self.body);
         let value = |field: &KeyField| match field {
@@ -135,6 +138,8 @@ impl Attempt<'_> {
                 .unwrap_or_default(),
         };
 
+        // Search the path and query, which follow the URL's third slash, and the response. Only whole words count, so
+        // that `7` does not match `17`.
         let target =
             percent_decode_str(url.splitn(4, '/').last().unwrap_or(url)).decode_utf8_lossy();
         let text = format!("{target} {}", String::from_utf8_lossy(found));

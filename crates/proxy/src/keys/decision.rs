@@ -69,6 +69,10 @@ pub(crate) enum Takeover {
     LookUp,
 }
 
+/// Compares the new request (`claim`) with what is stored under its key.
+///
+/// A key is *parked* if it has a *hold*, which asks an operator for a decision. A caller that renews its token while it
+/// waits can get several holds for one request. These are *siblings*, and at most one of them is sent.
 pub(super) fn decide(claim: &Claim, key: &KnownKey) -> Decision {
     let is_same_caller = is_same_caller(claim, key);
     let is_same_request = key.fingerprint == claim.fingerprint;
@@ -195,7 +199,8 @@ fn decide_uncertain(claim: &Claim, key: &KnownKey) -> Decision {
     }
 }
 
-/// While Postgres was down, the earlier attempt could not record that its connection is still open.
+/// Whether Postgres has just restarted, and the first request is from before that. A lookup must then wait, because the
+/// earlier attempt could not record during the outage that its connection is still open.
 fn is_within_restart_grace(key: &KnownKey) -> bool {
     let started_at = key.database_started_at;
     let has_restarted = key

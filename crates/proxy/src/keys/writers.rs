@@ -23,7 +23,8 @@ use crate::sql::proxy_keys as store;
 
 /// The name under which failures are logged.
 pub(super) const STEP: &str = "proxy_keys";
-/// The tasks for claims, and as many for responses. The pool has one more connection, for all else.
+/// The number of tasks that write claims. The same number write responses, and each task uses one connection. That
+/// leaves one of the pool's connections for all other queries.
 const TASKS: u32 = (hookgate_store::database::PROXY_POOL_SIZE - 1) / 2;
 /// The most items of a batch. A claim may take two subtransactions, and Postgres gets slow above 64:
 /// <https://www.postgresql.org/docs/current/subxacts.html>
@@ -42,8 +43,10 @@ const RETRIES: (u32, Backoff) = (
     Backoff::doubling(Duration::from_millis(50), Duration::from_secs(3)),
 );
 
+/// The result of an attempt, which is to be stored under its key.
 type End = Arc<store::End>;
 type Queue<T, R> = Arc<AsyncMutex<Batches<Awaited<T, R>>>>;
+/// When the retention settings were last read, and their values.
 type CachedRetention = Arc<Mutex<Option<(Instant, Retention)>>>;
 
 struct QueuedClaim {

@@ -1,14 +1,15 @@
-//! Finds the arguments of a call whose numbers are passed on with other digits. This module does no I/O.
+//! Detects JSON numbers in tool calls and results that lose precision when they are parsed as floats. For example,
+//! `0.100000000000000000001` becomes `0.1`. This module does no I/O.
 //!
-//! A fraction is read as a float. It can't be refused or kept exact instead, because the repeat of an earlier call must
-//! have that call's key and fingerprint.
+//! A rounded argument is still passed on. It can't be rejected or kept exact, because a repeat of an earlier call must
+//! get the same key and fingerprint as that call. In a result, such a number is returned as a string.
 
 use std::collections::BTreeMap;
 
 use serde_json::value::RawValue;
 use serde_json::{Number, Value};
 
-/// The first number among the arguments of this JSON-RPC message that changes, as it is passed on.
+/// Finds the first number in this JSON-RPC message's arguments that parsing changes, and returns its rounded value.
 pub(super) fn first_rounded(message: &[u8]) -> Option<Number> {
     let params = members(serde_json::from_slice(message).ok()?)?.remove("params")?;
     within(members(params)?.remove("arguments")?)
@@ -45,6 +46,7 @@ fn members(object: &RawValue) -> Option<BTreeMap<String, &RawValue>> {
     serde_json::from_str(object.get()).ok()
 }
 
+/// Searches `value` recursively for a number that parsing changes, and returns its rounded value.
 fn within(value: &RawValue) -> Option<Number> {
     let text = value.get();
     match text.as_bytes().first()? {

@@ -33,6 +33,8 @@ impl RateLimit {
 
     /// Admits and counts one request. If the limit is reached, returns the time until a request is allowed again.
     fn take(self, due: &mut Due, now: Instant) -> Result<(), Duration> {
+        // Each admitted request moves `due` one interval ahead. The last request of a full burst therefore finds it
+        // `burst - 1` intervals in the future, and anything beyond that is over the limit.
         let at = due.map_or(now, |due| due.max(now));
         let ahead = at.saturating_duration_since(now);
         let allowed = self.interval * (self.burst.saturating_sub(1));

@@ -15,10 +15,14 @@ pub(super) struct Framing {
     filled: usize,
     /// The first bytes of the request line, in lower case.
     first: [u8; MAX_NAME_LENGTH],
+    /// Whether the request line has been read.
     begun: bool,
+    /// Whether the empty line after the headers has been read.
     ended: bool,
     http2: bool,
+    /// Whether a `Content-Length` header was seen.
     length: bool,
+    /// Whether a `Transfer-Encoding` header was seen.
     encoding: bool,
     size: usize,
 }

@@ -34,6 +34,7 @@ struct Classified {
     /// Those of them that run only because the command asks for them.
     chosen: Vec<Key>,
     uncertain: BTreeMap<Uncertainty, Vec<Found>>,
+    /// The events that were not addressed to this source.
     foreign: Vec<Key>,
     /// The times of the missing events that rest on each assumption.
     assumed: BTreeMap<&'static str, Vec<DateTime<Utc>>>,
@@ -354,7 +355,8 @@ impl Turn<'_> {
     }
 }
 
-/// The events of a page's first and last second, whose others may be on another page.
+/// Keeps the events of a page's first and last second, because these seconds may continue on another page. Times within
+/// one second differ only by the small offsets from `ties.rs`, so a distance under 500 ms means the same second.
 fn at_edges(mut events: Vec<(Key, DateTime<Utc>)>) -> Vec<(Key, DateTime<Utc>)> {
     let times = || events.iter().map(|(_, at)| *at);
     let edges = [times().min(), times().max()];

@@ -31,7 +31,8 @@ use crate::turn::{Turn, TurnError};
 use crate::webhooks::history::Hook;
 use crate::webhooks::snapshot::Snapshot;
 
-/// A list that may be turned off is believed for a time this short.
+/// Some accounts can turn their event list off. An empty list is trusted if it went unpolled for at most this long,
+/// plus two comparison intervals if it has been compared before.
 const MAX_UNWATCHED_TIME: Duration = Duration::from_secs(60);
 
 /// What a page has shown.
@@ -127,6 +128,9 @@ impl Turn<'_> {
         self.snapshot = None;
         let snapshot = self.take_snapshot().await?;
         let absence = snapshot.absence.clone().map(TurnError::SetUp);
+
+        // If the source has no webhook to list, continue only after a recent change. An edited webhook may have pointed
+        // here between two polls.
         let is_fresh = snapshot.history.noticed_at
             > snapshot
                 .history
@@ -232,7 +236,8 @@ impl Turn<'_> {
         failed.map_or(Ok(()), |error| Err(error.into()))
     }
 
-    /// Since when the source and the endpoint exist, and since when events are remembered.
+    /// Returns two lower bounds for a window: when the source and the webhook both existed, and how far back both the
+    /// provider's events and our receipts are retained.
     async fn bounds(
         &self,
         tx: &mut PgConnection,
@@ -262,7 +267,9 @@ impl Turn<'_> {
         ))
     }
 
-    /// The lists to read, as pairs of endpoint and list. A former webhook is read until another has long taken its place.
+    /// Returns the lists to read, as pairs of a webhook's id and a list's name. The name is empty unless the provider
+    /// has several lists, such as one for each connected account. A webhook that was replaced before the window is
+    /// skipped.
     async fn lists(
         &self,
         pass: Pass,
@@ -286,6 +293,11 @@ impl Turn<'_> {
         Ok(names)
     }
 
+    /// Decides which period this pass reads from each list, and stores these windows so that any gateway can resume it.
+    ///
+    /// A window normally begins `repair.overlap` before the list's cursor, and ends shortly before now. An operator's
+    /// command can set either end.
+    ///
     /// Transaction: the windows commit together with the time of the next comparison.
     async fn choose_windows(&self, pass: Pass, snapshot: &Snapshot) -> Result<(), TurnError> {
         let source = self.claim.source;
@@ -295,8 +307,10 @@ impl Turn<'_> {
         self.report_removed_accounts(&mut tx, snapshot, &names, source_state.now)
             .await?;
 
-        // After an outage, a start compares up to now. If a gateway was already receiving, the newest webhooks are in
-        // flight rather than lost, so they are left to a second comparison.
+        // Choose where the windows end. Webhooks for events after `settled` may be in flight rather than lost, so a
+        // scheduled pass stops there. A command compares up to now, and so does a gateway that starts after an outage.
+        // If a gateway was already receiving at that start, the pass covers at least the time before it began to
+        // receive, and a second pass soon covers the rest.
         let is_regular = pass.is_regular && !source_state.is_start_due;
         let receiving_since = match is_regular || pass.is_command {
             true => None,
@@ -310,7 +324,8 @@ impl Turn<'_> {
         };
         let latest = snapshot.skew.latest(end);
 
-        // Without a webhook, only the time up to the last edit of a former one is read, and no cursor moves.
+        // If no webhook points to the source now (`absence`), stop at the last edit of its former webhooks. No cursor
+        // moves in that case.
         let last_edit = |hook: &Hook| {
             hook.left_at()
                 .map(|at| hook.edits().fold(at, |at, (_, until)| at.max(until)))
@@ -328,14 +343,18 @@ impl Turn<'_> {
             .chain(left_at)
             .fold(latest, DateTime::min);
 
-        // A list without a cursor is compared for the first time.
+        // A list without a cursor is compared for the first time. It starts at `first`, which is at least a day before
+        // repair was enabled for the source.
         let cursors = passes::cursors(&mut tx, source, &names).await?;
         let mut first = initial_start(source_state.enrolled_at);
         if cursors.contains(&None) {
-            // The database may be an old backup, or may have been out of use.
+            // The database may be an old backup, or may have been out of use. So go back to its last delivery before
+            // then.
             first = expired::last_received(&mut tx, first)
                 .await?
                 .unwrap_or(first);
+
+            // A renamed source also covers everything since the last comparison under its former name.
             first = first.min(snapshot.history.inherited.unwrap_or(first));
         }
         let request = WindowRequest {
@@ -367,13 +386,17 @@ impl Turn<'_> {
                 let mut window = Window::new(request, cursor, floor);
                 window.moves_cursor &= snapshot.absence.is_none();
 
-                // A command says where it begins, and why only if that is later than was asked.
+                // `cut` tells the operator why the pass did not begin earlier. A command reports it only if it asked
+                // for a start time, or if events expired before they were compared.
                 let reports_limit = !pass.is_command
                     || request.since.is_some()
                     || cursor.lost(creation, retention).is_some();
                 if reports_limit && window.since == floor.at {
                     cut = Some(cut.map_or(floor, |cut: Bound| cut.min(floor)));
                 }
+
+                // The webhook may have been registered shortly before the source was created. The first comparison
+                // includes that period, so that deliveries that failed in it are reported.
                 if matches!(cursor, Cursor::Enrolled(_)) && window.since == creation.at {
                     window.since = snapshot
                         .early_start(&endpoint)
@@ -394,6 +417,8 @@ impl Turn<'_> {
         let until = pass
             .asked_until
             .map_or(latest, |request| request.min(latest));
+
+        // Add the other webhooks that may have pointed here during an edit. Their `until` is not limited by `left_at`.
         lists.extend(
             self.lists_during_edits(
                 &mut tx,
@@ -410,6 +435,8 @@ impl Turn<'_> {
         if !pass.is_command {
             sources::schedule(&mut tx, source, next_comparison, source_state.is_start_due).await?;
         }
+
+        // A command or a restart often follows a fix, so retry postponed events now. A plan is only a dry run.
         if !pass.is_plan && (pass.is_command || source_state.is_start_due) {
             missing::retry_now(&mut tx, source).await?;
         }
@@ -499,7 +526,8 @@ impl Turn<'_> {
             let response = api.provider.page(context.listing(&list)).await;
             let is_refused =
                 |error: &ApiError| matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Refused);
-            // Tokens expire.
+
+            // The page token may have expired. Start again from the first page, but only once.
             if may_restart && list.page.is_some() && response.as_ref().is_err_and(is_refused) {
                 (list.page, list.ties, is_resumed, may_restart) =
                     (None, Json(Ties::default()), false, false);

@@ -4,16 +4,18 @@
 use chrono::{DateTime, SubsecRound, TimeDelta, Utc};
 use serde::{Deserialize, Serialize};
 
-/// The microseconds that order the events of one second.
+/// The largest offset, in microseconds, if the provider's times are whole seconds. Any further events share an offset.
 const TIES: i64 = 9_999;
-/// The same for one millisecond.
+/// The largest offset if the times have milliseconds. It keeps an event within its millisecond.
 const FINE_TIES: i64 = 999;
 
 /// Orders the events of one second, or of one millisecond, by their places in a list, across its pages.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Ties {
+    /// The time of the previous event, in Unix milliseconds.
     millisecond: i64,
+    /// How many consecutive events have had that time.
     listed: i64,
     /// Whether a page has shown the list to run the other way than was expected.
     is_reversed: bool,
@@ -45,6 +47,9 @@ impl Ties {
                 0
             };
             (self.millisecond, self.listed) = (at.timestamp_millis(), earlier + 1);
+
+            // Three events with the same second get 0, 1 and 2 if the oldest is listed first. Otherwise they get 9999,
+            // 9998 and 9997, because it is not yet known how many older ones will follow.
             let micros = if is_oldest_first {
                 earlier
             } else {

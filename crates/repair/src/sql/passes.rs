@@ -20,10 +20,13 @@ pub(crate) struct Pass {
     pub(crate) is_command: bool,
     /// Neither a command nor a start has asked for it.
     pub(crate) is_regular: bool,
+    /// Whether this is a dry run, which reports missing events but does not recover them or move a cursor.
     pub(crate) is_plan: bool,
     pub(crate) asked_since: Option<DateTime<Utc>>,
     pub(crate) asked_until: Option<DateTime<Utc>>,
+    /// Whether the operator passed `--before-source`, to include events from before the source was created.
     pub(crate) before_source: bool,
+    /// Whether the windows have already been chosen and stored.
     pub(crate) has_lists: bool,
 }
 

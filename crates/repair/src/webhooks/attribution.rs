@@ -1,15 +1,28 @@
-//! Decides whether an event without a receipt was addressed to this source. This module does no I/O.
+//! Decides whether an event without a receipt was addressed to this source. `compare/classify.rs` uses the verdict to
+//! recover the event, ignore it, or leave it to an operator. This module does no I/O.
 //!
 //! Many providers list all events of an account, including those that went to staging or to a webhook's former URL.
-//! Recovering such an event would handle it twice. So [`Case::judge`] takes three steps:
+//! Recovering such an event would handle it twice.
 //!
-//! 1. `by_history` finds the webhook's settings at the event's time. That time lies `within_span` a span of known settings,
-//!    between two spans (`across_edit`), or before the first one (`before_history`).
-//! 2. The provider's record of the delivery, if there is one, confirms or overrules that result.
+//! Here, a *webhook* (`Hook`, or "endpoint" in messages) is a URL and a set of event types that are registered at the
+//! provider. Repair polls these settings, and `history.rs` stores them as *spans*: periods in which they did not
+//! change. Between two spans lies an *edit*, during which the settings are unknown. For example, if a webhook pointed
+//! to staging at 10:00 and here at 10:10, an event from 10:05 may have gone to either. A span's `Owner` says where the
+//! URL led: to this source (`Here`), probably to it (`Unclear`), to another name of it (`Renamed`), to another
+//! `Source`, outside this gateway (`Stranger`), or nowhere because the webhook was deleted (`Nobody`).
+//!
+//! [`Case::judge`] takes three steps:
+//!
+//! 1. `by_history` finds the webhook's settings at the event's time. That time lies in a span (`within_span`), between
+//!    two spans (`across_edit`), or before the first one (`before_history`).
+//! 2. The provider's record of the delivery (its *trace*), if there is one, confirms or overrules that result.
 //! 3. `objection` looks for a reason why another receiver may have got the event too.
 //!
 //! One thing is assumed: a setting that is the same in two consecutive polls also applied between them, unless the
-//! delivery record says otherwise. `status` reports each such edit, and each [`Case::assumption`].
+//! trace says otherwise. `hookgate status` reports each edit that a poll detects, and each [`Case::assumption`].
+//!
+//! Many providers round times down to seconds. `is_from(at, since)` is `at >= since` with allowance for that, and
+//! `end_of(at)` is the latest moment that `at` may stand for.
 
 #[cfg(test)]
 mod tests;
@@ -22,11 +35,12 @@ use crate::webhooks::history::{DISABLED, History, Hook, Owner, Span, State};
 
 /// An edit may reach the provider's senders late. For this long, a delivery without a receipt may have used the former URL.
 const EDIT_PROPAGATION: TimeDelta = TimeDelta::minutes(1);
-/// The same for an event with an exact time whose delivery the provider keeps no record of.
+/// An event with an exact time but no known outcome counts as part of an edit for this long after the edit.
 const UNTRACED_EDIT_PROPAGATION: TimeDelta = TimeDelta::milliseconds(500);
 /// Where the provider does not retry, a person may do so for this long.
 const MANUAL_RETRY_PERIOD: TimeDelta = TimeDelta::days(1);
 
+/// The verdict on an event that has no receipt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Attribution {
     /// It was addressed to the source and delivered nowhere else. Repair recovers it.
@@ -39,8 +53,10 @@ pub(crate) enum Attribution {
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Uncertainty {
+    /// The reason that operators see. Events with the same reason are reported together, so it calls them "they".
     pub(crate) why: String,
-    /// Whether its cause is a state of the webhook. A dismissal then also covers later events, until the next edit.
+    /// Whether the cause is an ongoing state, such as a disabled webhook. If an operator dismisses the report, that
+    /// also covers later events, until the next edit.
     pub(crate) lasts: bool,
 }
 
@@ -52,7 +68,8 @@ fn uncertain(why: String) -> Attribution {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct SourceFacts {
     pub(crate) created_at: DateTime<Utc>,
-    /// When the source was disabled and enabled, in turn.
+    /// The times at which the source was disabled and enabled, alternately. An odd length means that it is still
+    /// disabled.
     pub(crate) closed: Vec<DateTime<Utc>>,
     /// For how long the provider tries again by itself, at whatever URL the webhook has by then.
     pub(crate) retries: TimeDelta,
@@ -68,11 +85,15 @@ pub(crate) struct Case<'a> {
     pub(crate) source: &'a SourceFacts,
     /// Whether the webhook has also been another source's.
     pub(crate) is_shared: bool,
+    /// When the event happened, by the provider's clock.
     pub(crate) at: DateTime<Utc>,
     pub(crate) event_type: &'a str,
     /// Whether a handler takes the type.
     pub(crate) is_handled: bool,
+    /// What the provider reports about the delivery. `Failed` refers to this webhook, and `FailedSomewhere` to any
+    /// webhook of the account. `NoFailure` means that the event was delivered, or was not sent at all.
     pub(crate) outcome: Outcome,
+    /// Whether the list suggests that the provider is still trying to deliver the event.
     pub(crate) is_pending: bool,
     /// Whose URL it was sent to, if the provider says.
     pub(crate) sent_to: Option<&'a Owner>,
@@ -85,6 +106,8 @@ impl Case<'_> {
             self.outcome = Outcome::Unknown;
         }
 
+        // An event from before the source existed matters only if its delivery failed, or if the source had another
+        // name then (`inherited`).
         let is_early =
             !is_from(self.at, self.source.created_at) && self.history.inherited.is_none();
         if is_early && !matches!(self.outcome, Outcome::Failed | Outcome::FailedSomewhere) {
@@ -104,6 +127,9 @@ impl Case<'_> {
         }
 
         let id = &self.hook.id;
+
+        // Combine the history's verdict with the URL in the trace, if there is one. That URL can resolve an uncertainty
+        // or overrule `Certain`, but an unrelated event stays unrelated.
         let known = Some(self.by_history()).filter(|verdict| *verdict != Attribution::Unrelated);
         match (
             known
@@ -129,7 +155,11 @@ impl Case<'_> {
     pub(crate) fn assumption(&self) -> Option<&'static str> {
         let has_failed =
             self.is_pending || matches!(self.outcome, Outcome::Failed | Outcome::FailedSomewhere);
+
+        // An edit between two polls can be detected if the provider reports the time of edits or the delivery's URL.
         let is_dated = self.hook.changed_at.is_some() || self.sent_to.is_some();
+
+        // If the webhook is older than the source, another service may have been serving the same URL.
         let is_older =
             self.hook.created_at < Some(self.source.created_at) && !self.source.is_endpoint;
         if !has_failed && !self.was_reached() && is_older {
@@ -141,6 +171,7 @@ impl Case<'_> {
         }
     }
 
+    /// Whether the event is from the period whose receipts may have been lost when the database was restored.
     fn is_restored(&self) -> bool {
         self.history
             .restored
@@ -176,7 +207,8 @@ impl Case<'_> {
         )))
     }
 
-    /// Whether the provider's record of its delivery could change the verdict.
+    /// Whether the event's trace could change the verdict. Fetching it may cost one API request for each event, so the
+    /// caller does that only if this returns true.
     pub(crate) fn needs_trace(self) -> bool {
         let verdict = self.judge();
         if self.hook.has_own_list && matches!(verdict, Attribution::Uncertain(_)) {
@@ -202,7 +234,9 @@ impl Case<'_> {
         .any(|outcome| Self { outcome, ..self }.judge() != verdict)
     }
 
-    /// Whether it is from before the source had a webhook, and of a type that this one then took.
+    /// Whether `hookgate repair --before-source` recovers the event, for example after the database was lost. The event
+    /// must be from before the source had a webhook, must not have gone to another source, and must have a type that
+    /// this webhook subscribed to while it was the source's.
     pub(crate) fn is_before_source(self) -> bool {
         let spans = self
             .history
@@ -246,9 +280,11 @@ impl Case<'_> {
             .filter(|hook| hook.id != self.hook.id)
     }
 
-    /// Whether another of the source's webhooks may have taken the event, so that the verdict is that one's.
+    /// Whether another enabled webhook of the source subscribed to the event at the time. If so, the event is judged
+    /// for that webhook instead.
     fn is_covered(&self) -> bool {
         let covers = |hook: &Hook| {
+            // The span with index `at` may apply if the event lies in it, or in the edit before or after it.
             let around = |at: &usize| {
                 hook.spans[..*at]
                     .last()
@@ -271,17 +307,21 @@ impl Case<'_> {
             .any(covers)
     }
 
-    /// Whether a webhook had reached the source by then. Before, another receiver may have had its URL.
+    /// Whether the source had received any request by the time of the event. Until then, another service may have been
+    /// serving its URL.
     fn was_reached(&self) -> bool {
         self.history
             .reached_at
             .is_some_and(|first| first <= end_of(self.at))
     }
 
+    /// Whether these settings include the event's type. A list for a single webhook has only events that it subscribed
+    /// to.
     fn is_subscribed(&self, state: &State) -> bool {
         self.hook.has_own_list || state.takes(self.event_type)
     }
 
+    /// Returns the verdict that follows from the webhook's settings at the time of the event.
     fn by_history(&self) -> Attribution {
         let spans = &self.hook.spans;
         if self
@@ -314,7 +354,9 @@ impl Case<'_> {
         }
     }
 
-    /// Whether it is from the second in which the webhook's history begins, and no other webhook can have got it instead.
+    /// Whether the event may count as part of the first span, although its rounded time is just before it. For example,
+    /// an event that is listed at 10:00:00 may belong to a span that begins at 10:00:00.4. The webhook must be unedited
+    /// and point here. If it may not have existed yet, all other webhooks must point here too.
     fn is_in_first_second(&self) -> bool {
         let is_unedited = self.hook.changed_at <= self.hook.created_at;
         let is_new = self
@@ -332,7 +374,7 @@ impl Case<'_> {
         is_unedited && spans.all(is_beside)
     }
 
-    /// The verdict if the event happened in this span.
+    /// Returns the verdict if the event happened in the span with index `at`.
     fn within_span(&self, at: usize) -> Attribution {
         let Some(Span { state, .. }) = self.hook.spans.get(at) else {
             return Attribution::Unrelated;
@@ -348,16 +390,24 @@ impl Case<'_> {
             .take_while(|owner| !matches!(owner, Owner::Source(_)))
             .any(Owner::is_own_by_any_name);
 
+        // Whether a span began while the delivery could still be retried, so that a retry would use its URL.
         let is_retried_in = |span: &Span| {
             (self.at..self.at + self.source.retries.max(MANUAL_RETRY_PERIOD)).contains(&span.since)
         };
+
+        // The source's path on another host suggests a mistyped host name.
         let has_own_path = self
             .hook
             .own_spans()
             .any(|span| span.state.path == state.path);
+
+        // An empty path means that the credentials can't read the webhook, so its types come from `repair.events`. A
+        // type that was added there later may have been enabled at the provider all along.
         let is_added = |span: &Span| {
             state.path.is_empty() && state.owner.is_own() && self.is_subscribed(&span.state)
         };
+
+        // A recorded delivery attempt proves that the event was sent, even if the webhook appeared to be disabled.
         let was_sent = self.hook.has_own_list || self.outcome == Outcome::Failed;
         let lasting = |what: &str, so: &str| {
             Attribution::Uncertain(Uncertainty {
@@ -384,6 +434,7 @@ impl Case<'_> {
                 }
             }
             Owner::Here => Attribution::Certain,
+            // Wherever the URL led, the delivery failed and the provider will not retry it.
             Owner::Unclear if self.outcome == Outcome::Failed && self.source.retries.is_zero() => {
                 Attribution::Certain
             }
@@ -452,7 +503,9 @@ impl Case<'_> {
         if self.failed_while_moving_here(spans) {
             return self.within_span(last);
         }
-        // A dismissal does not cover what may have come after its cause had ended.
+
+        // The spans disagree or are uncertain. Use only the last span's reason: an operator may have dismissed an
+        // earlier span's, and that must not hide an event that may have happened after it.
         Some(self.within_span(last))
             .filter(|verdict| matches!(verdict, Attribution::Uncertain(_)))
             .unwrap_or_else(|| self.edited())
@@ -476,7 +529,8 @@ impl Case<'_> {
     fn before_history(&self, last: usize) -> Attribution {
         let spans = self.hook.spans.get(..=last).unwrap_or_default();
         let is_dated = self.hook.changed_at.is_some();
-        // It may have been another customer's.
+
+        // For a customer's endpoint, the webhook may have belonged to another customer before repair first saw it.
         let is_newcomer = self
             .others()
             .any(|hook| hook.first_seen_at < self.hook.first_seen_at);
@@ -484,6 +538,10 @@ impl Case<'_> {
             && (is_newcomer || self.hook.created_at.is_none() && !self.was_reached());
 
         let id = &self.hook.id;
+
+        // Such an event is usually uncertain. But if the provider does not report the time of edits (`is_dated`), the
+        // history only begins at the first poll. A failed delivery is then judged by the first known settings, unless
+        // the webhook may have had another owner. `assumption` reports this.
         if (0..=last).all(|at| self.within_span(at) == Attribution::Unrelated) {
             self.unless_unrelated(
                 spans,
@@ -500,7 +558,9 @@ impl Case<'_> {
         }
     }
 
-    /// The verdict on an event that no known state took. `may_differ` says that there was an unknown one.
+    /// Returns the verdict on an event that is unrelated according to all of `spans`. It is still uncertain if the
+    /// webhook was the source's in one of them, and unseen settings may have sent the event here. `may_differ` says
+    /// whether there is a reason to suspect such settings.
     fn unless_unrelated(&self, spans: &[Span], may_differ: bool) -> Attribution {
         let is_suspect = match self.outcome {
             Outcome::Failed | Outcome::FailedSomewhere => true,
@@ -514,7 +574,8 @@ impl Case<'_> {
         }
     }
 
-    /// What has neither failed nor arrived was not sent here. But disabling or deleting a webhook may drop its failures.
+    /// Whether the event can't have been sent here, because it has neither a receipt nor a failed delivery. This does
+    /// not hold for a disabled or deleted webhook, whose failures the provider may have dropped.
     fn went_elsewhere(&self, spans: &[Span]) -> bool {
         let is_plain = |span: &Span| span.state.is_enabled && span.state.owner != Owner::Unclear;
         self.outcome == Outcome::NoFailure && spans.iter().all(is_plain) && !self.hook.is_deleted()
@@ -527,7 +588,7 @@ impl Case<'_> {
         ))
     }
 
-    /// Why an event that was sent to the source's URL must not run by itself.
+    /// Returns the reason, if any, why an event that was addressed to the source must not be recovered automatically.
     fn objection(&self) -> Option<String> {
         let Self {
             hook, source, at, ..
@@ -536,12 +597,18 @@ impl Case<'_> {
         let was_closed = |times: &[DateTime<Utc>]| {
             is_from(at, times[0]) && times.get(1).is_none_or(|end| at < *end)
         };
+
+        // Whether the edit between two spans may have moved the URL elsewhere while the provider was still retrying.
+        // Equal settings on both sides may hide a change that was undone.
         let may_have_left = |pair: &[Span]| {
             let is_hidden = pair[0].state == pair[1].state && self.outcome == Outcome::Unknown;
             (is_hidden || !pair[1].state.owner.is_own_by_any_name())
                 && at < pair[1].since
                 && pair[0].until < at + source.retries
         };
+
+        // If the provider reports no failure, another receiver may have acknowledged the event. Recovering it then
+        // requires evidence that the webhook led to this gateway at the time.
         let is_confirmed = self.was_reached()
             && is_from(at, hook.first_seen_at)
             && (self.is_unedited_since() || self.sent_to.is_some());

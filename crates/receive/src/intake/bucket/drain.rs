@@ -299,7 +299,8 @@ fn texts(names: &[Name]) -> Vec<String> {
 struct GracePeriod {
     /// The object that holds up the log, and since when.
     waiting: Option<(Name, Instant)>,
-    /// Nobody came for an object while those up to this name were due. Waiting for each of them would add up.
+    /// Objects up to this name get no grace period. They were already due when another object's period expired, and
+    /// waiting again for each of them would block the log for too long.
     over_through: Option<Name>,
 }
 

@@ -24,7 +24,7 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(2);
 /// The number of names in one answer of S3. A longer listing is dear, and the drain has enough to do without it.
 /// <https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListObjectsV2.html>
 pub(super) const LIST_PAGE_SIZE: usize = 1000;
-/// Objects are read into memory. One that is larger than this and than the whole log is left where it is.
+/// Objects are read into memory, so an object is not recorded if it exceeds both this size and twice the log's limit.
 pub(super) const MAX_OBJECT_BYTES: u64 = 64 << 20;
 
 /// Lists until the future is dropped.

@@ -57,8 +57,9 @@ use store::Store;
 
 /// How long the database has to confirm a request before the request goes to the bucket too.
 const DIRECT_WRITE_TIMEOUT: Duration = Duration::from_secs(1);
-/// The same, from the request's beginning, for one that first waited for its turn. The append and the wait after it
-/// must still fit into three seconds.
+/// How long after the start of a request its direct write times out. This shortens the timeout of a request that first
+/// waited for earlier ones. Some providers wait only three seconds, which must also cover the append and
+/// `order::MARGIN`.
 const DIRECT_WRITE_DEADLINE: Duration = Duration::from_millis(1500);
 /// The minimum time for a direct write. With less, a request that waited long would add an object to the log after all.
 const MIN_DIRECT_WRITE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -67,6 +68,7 @@ const APPEND_DEADLINE: Duration = Duration::from_secs(2);
 /// How long a start waits for the bucket.
 const STARTUP_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The result of storing a request, whether in the database or in the bucket.
 type AppendResult = Result<Recorded, NotDurable>;
 
 /// The part of the bucket log that requests use.
@@ -86,20 +88,26 @@ struct Request {
     arrival: Box<Arrival>,
     memory: Memory,
     began: Instant,
+    /// Whether the source may have ordered handlers, so that the rules of `order.rs` apply.
     is_ordered: bool,
+    /// Whether the request uses the recorder's queue for large requests, where a slow write does not indicate an
+    /// outage.
     is_large: bool,
 }
 
-/// How far a request's direct write has come.
+/// The state of a request's write to the database at the time when the request is appended to the log.
 #[derive(Debug, Clone, Copy)]
 enum Direct {
+    /// The request was routed to the bucket, so the database has not been tried.
     NotBegun,
+    /// The write has timed out, but is still running and may commit.
     Unconfirmed,
     Failed,
 }
 
 impl BucketSpool {
-    /// Examines the bucket and starts the log's tasks. Fails if the bucket has a lasting fault, but not if it is away.
+    /// Checks the bucket and starts the log's tasks. Fails on a permanent error, but not if the bucket is only
+    /// unavailable.
     pub(super) async fn start(
         bucket: Bucket,
         transfer: Transfer,
@@ -175,7 +183,7 @@ impl BucketSpool {
         arrival.set_response_deadline(self.settings.timeout);
         let HandlerNeeds { response, order } = HandlerNeeds::new(&mut arrival, &self.writer);
 
-        // The request may have waited for the start already, and must not also wait for a turn that can't come.
+        // Nothing can be recorded until startup is complete, so the request must not wait for the drain.
         if !self.writer.startup.is_complete() {
             self.log.set_database_unavailable(true);
         }
@@ -191,12 +199,16 @@ impl BucketSpool {
             return Err(NotDurable::Busy);
         }
 
+        // The direct write times out at `due` or `latest`, whichever is first. So it gets the full second if `route`
+        // took up to 0.5 s, 0.7 s if `route` took 0.8 s, and never less than 0.5 s.
         let is_large = recorder.is_large(&arrival);
         let now = Instant::now();
         let due = now + DIRECT_WRITE_TIMEOUT;
         let latest = (began + DIRECT_WRITE_DEADLINE).max(now + MIN_DIRECT_WRITE_TIMEOUT);
 
-        // If the direct write is given up, the bucket answers. Should it still commit, it needs the place of that copy.
+        // A direct write that times out may still commit, and must then get the same position in the order as its copy
+        // in the bucket. That position depends on when the sender gets its response (see `arrival/late.rs`), which
+        // would be about `MARGIN` after the timeout.
         if route != Route::Bucket && !response && !is_large {
             arrival.set_response_deadline(
                 self.settings
@@ -229,6 +241,7 @@ impl BucketSpool {
             return Box::pin(self.append(request, direct, Direct::NotBegun)).await;
         }
 
+        // A large write is expected to be slow, so only the recorder's own timeout applies to it.
         let confirmed = match is_large {
             true => Ok((&mut direct).await),
             false => timeout_at(due.min(latest), &mut direct).await,
@@ -264,6 +277,8 @@ impl BucketSpool {
             is_ordered,
             is_large,
         } = request;
+
+        // Estimate when the sender will get its response: an ordered request is acknowledged `MARGIN` after the append.
         arrival.set_response_time(self.writer.clock.reserve(arrival.events()) + order::MARGIN);
         let mut append = pin!(self.appender.append(arrival.to_plain_entry(), memory));
 
@@ -282,6 +297,7 @@ impl BucketSpool {
             Direct::Unconfirmed => None,
         };
 
+        // If the append fails, fall back to the direct write. In a race, the first write that succeeds wins.
         let stored = match (append_result, state) {
             (Some(Ok(stored)), _) => stored,
             (Some(Err(why)), Direct::Failed) => return Err(why),
@@ -295,6 +311,8 @@ impl BucketSpool {
                 Either::Right((Err(_), append)) => append.await?,
             },
         };
+
+        // Delay the response until every listing that could have missed the object is too old to use (rule 1).
         if is_ordered {
             sleep_until(order::acknowledge_at(stored)).await;
         }

@@ -1,20 +1,27 @@
-//! Decides how order is kept across gateways that share a bucket. This module reads no clock and does no I/O.
+//! Keeps requests in order when several gateways share an intake log in a bucket.
 //!
-//! Three rules apply to sources with ordered handlers. *L* is [`MARGIN`].
+//! Suppose that one gateway stores request A in the bucket during a database outage, and acknowledges it. The sender
+//! then sends B to another gateway, which can reach the database. If B were recorded at once, it would overtake A. The
+//! second gateway can learn about A only by listing the bucket, which is too slow to do for every request.
+//!
+//! So three rules apply to sources with ordered handlers. *L* is [`MARGIN`].
 //!
 //! 1. *Wait.* A request is acknowledged *L* after its object was stored: [`acknowledge_at`].
-//! 2. *Check.* A request that began at *t* goes directly to the database only if some listing began after *t − L*, and
-//!    all objects of that listing are gone: [`View::route`].
-//! 3. *List again.* The drain takes only names that are older than the listing that shows them, or not beyond the last
-//!    name of an earlier one: [`Backlog::due`].
+//! 2. *Check.* A request that began at *t* goes directly to the database only if a listing that began after *t − L* is
+//!    *cleared*, which means that all of its objects have been recorded or removed: [`View::route`].
+//! 3. *List again.* The *drain*, which moves objects to the database, takes an object only when the latest listing
+//!    can't have missed an earlier one: [`Backlog::due`].
 //!
-//! If A was acknowledged before B began, A's object existed at least *L* earlier. So either B's listing showed it and B
-//! waited for it, or B has an object too, which sorts after A's. `simulation.rs` shows that each rule is needed.
+//! If A was acknowledged before B began, A's object existed at least *L* before B began. So either the listing showed A
+//! and B waited for it, or B went to the bucket too, where its name sorts after A's. Names begin with a timestamp, so
+//! the gateways' clocks must agree within *L*. `simulation.rs` shows that each rule is needed.
 //!
-//! This needs clocks that agree within *L*. Without rule 1, every request would need a listing that began after it, and
-//! so a round trip to the bucket. With it, only spooled requests pay. A request waits only for the objects before it,
-//! because under steady traffic the bucket is never empty. If the bucket does not answer, requests go on, or its outage
-//! would refuse webhooks.
+//! Rule 1 delays only the requests that go to the bucket, and lets all others share a recent listing. Rule 2 does not
+//! wait for an empty bucket, which may never happen under steady traffic. If the bucket is unavailable, rule 2 is
+//! skipped, so that a bucket outage does not cause webhooks to be rejected.
+//!
+//! This module does no I/O, and callers pass in the time. `lister.rs`, `append.rs` and `drain.rs` update the `Backlog`,
+//! and requests read its `View` through `state.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -26,11 +33,11 @@ use super::name::Name;
 
 /// How old a listing may be, and how far the gateways' estimates of the database's time may differ.
 pub(super) const MARGIN: Duration = Duration::from_millis(500);
-/// How long a request waits for earlier objects to go. Meanwhile it adds no object, so the drain catches up under
-/// steady traffic too.
+/// How long a request waits for earlier objects to be recorded before it goes to the bucket itself. A waiting request
+/// adds no object, which lets the drain catch up under steady traffic.
 const DRAIN_WAIT: Duration = Duration::from_secs(1);
-/// The same while the drain is so close behind that the wait will succeed. A slow bucket takes longer than [`DRAIN_WAIT`] to
-/// list and read. Each request would then add an object that holds up the next ones, for ever.
+/// The longest wait if the drain has almost caught up. A slow bucket takes longer than [`DRAIN_WAIT`] to list and read.
+/// Without the longer wait, each request would add an object that delays the next ones, and the log would never empty.
 const MAX_DRAIN_WAIT: Duration = Duration::from_secs(2);
 /// For this long after the bucket held objects, another gateway may well be adding more.
 const COOLDOWN: Duration = Duration::from_secs(5);
@@ -51,7 +58,7 @@ pub(super) enum Route {
     Bucket,
 }
 
-/// What requests need of a [`Backlog`].
+/// The summary of a [`Backlog`] that decides a request's route. It is copied, so that requests read it without a lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct View {
     /// When the newest listing began whose objects are all gone.
@@ -60,6 +67,7 @@ pub(super) struct View {
     unresponsive_from: Option<Instant>,
     /// From when there is no reason to expect objects in the bucket. `None` while it is known to hold some.
     presumed_empty_from: Option<Instant>,
+    /// Whether this gateway's last attempt to write to the bucket failed.
     rejects_writes: bool,
     /// When objects were last found to be recorded.
     progress: Option<Instant>,
@@ -72,21 +80,27 @@ impl View {
             .is_some_and(|from| from <= began + DRAIN_WAIT)
     }
 
-    /// Rule 2: the route of a request that began at `began`. The error says that it must wait, and when to ask again if
-    /// the view does not change before.
+    /// Applies rule 2 to a request that began at `began`. `Err(time)` means that the request must wait, and call this
+    /// again at that time or when the view changes.
     pub(super) fn route(&self, began: Instant, now: Instant) -> Result<Route, Instant> {
         if self.cleared.is_some_and(|listing| listing + MARGIN > began) {
             return Ok(Route::Direct);
         }
 
         let has_come = |time: Option<Instant>| time.is_some_and(|time| time <= now);
-        // A bucket that holds objects is worth a try even if it lists slowly, because a direct write would pass them.
+
+        // Skip the check if listings fail or are slow. But if the bucket may hold objects and still accepts writes, the
+        // request should go there, because a direct write would overtake them.
         if has_come(self.unresponsive_from)
             && (has_come(self.presumed_empty_from) || self.rejects_writes)
         {
             return Ok(Route::Unchecked);
         }
 
+        // Decide how long to wait. So far, requests that began before `listing + MARGIN` may go to the database. If the
+        // drain has made progress recently, wait until `MAX_DRAIN_WAIT` after that point, so that a request waits
+        // longer the closer it is to its turn. For example, if the cleared listing began at 0 s, a request from 0.6 s
+        // waits until 2.5 s. A request from 2 s gets only the minimum, `DRAIN_WAIT`, and waits until 3 s.
         let is_draining = self.progress.is_some_and(|at| at + MAX_DRAIN_WAIT > began);
         let within_reach = self
             .cleared
@@ -96,6 +110,8 @@ impl View {
         if limit <= now {
             return Ok(Route::Bucket);
         }
+
+        // Check again sooner if the bucket will count as unresponsive before the limit.
         Err(self
             .unresponsive_from
             .filter(|from| *from > now)
@@ -115,12 +131,13 @@ pub(super) struct Backlog {
     recorded: BTreeSet<Name>,
     /// When the last listing began, and its last name.
     listing: Option<(Instant, Option<Name>)>,
-    /// The last name of the listing before that.
+    /// The last name in the previous listing. Objects up to this name may be recorded (rule 3).
     due_through: Option<Name>,
-    /// When the last listing began, by the database's clock.
+    /// When the last listing began, by the database's clock. Objects with older names may be recorded (rule 3).
     due_before: DateTime<Utc>,
 }
 
+/// A listed object that is still waiting to be recorded.
 #[derive(Debug, Clone, Copy)]
 struct Present {
     size: u64,
@@ -157,6 +174,7 @@ impl Backlog {
         self.view
     }
 
+    /// Gives the bucket `MARGIN` to respond. If the previous listing failed, the bucket still counts as unresponsive.
     pub(super) fn listing_begins(&mut self, now: Instant) {
         self.view.unresponsive_from.get_or_insert(now + MARGIN);
     }
@@ -174,8 +192,9 @@ impl Backlog {
         );
     }
 
-    /// Takes in a complete listing with the objects' sizes. Its beginning is given by both clocks. Returns those of its
-    /// objects that are recorded already, and only have to be deleted.
+    /// Updates the backlog from a complete listing, which maps names to sizes. The listing started at `began` by the
+    /// monotonic clock, which is `began_at` by the database's clock. Returns the listed objects that are already
+    /// recorded, and only have to be deleted.
     pub(super) fn listed(
         &mut self,
         (began, began_at): (Instant, DateTime<Utc>),
@@ -187,13 +206,20 @@ impl Backlog {
             .listing
             .replace((began, objects.keys().next_back().copied()));
         self.due_through = earlier.and_then(|(_, last)| last);
+
+        // Forget recorded objects that were deleted. If one of our own objects was stored before the listing began and
+        // is not in it, another gateway has already removed it.
         self.recorded.retain(|name| objects.contains_key(name));
         self.unlisted
             .retain(|(name, _, stored)| *stored >= began && !objects.contains_key(name));
+
+        // The cooldown starts with the first empty listing. Later empty listings do not extend it.
         self.view.unresponsive_from = None;
         let is_empty = objects.is_empty() && self.unlisted.is_empty();
         self.view.presumed_empty_from =
             is_empty.then(|| self.view.presumed_empty_from.unwrap_or(now + COOLDOWN));
+
+        // An object that was listed before keeps its `absent_from`.
         let waiting = objects
             .into_iter()
             .filter(|(name, _)| !self.recorded.contains(name))
@@ -238,17 +264,22 @@ impl Backlog {
         self.update_cleared();
     }
 
+    /// Advances `cleared` to the newest listing that showed none of the remaining objects. If no object remains, that
+    /// is the latest listing. `None` sorts first, so nothing is cleared while an object from the very first listing
+    /// remains.
     fn update_cleared(&mut self) {
         let before_all = self.present.values().map(|object| object.absent_from).min();
         let cleared = before_all.unwrap_or(self.listing.map(|(began, _)| began));
         self.view.cleared = self.view.cleared.max(cleared);
     }
 
-    /// Rule 3: the objects that may be recorded now, in order, with their sizes.
+    /// Applies rule 3: returns the objects that may be recorded now, in order, with their sizes.
     ///
-    /// A listing is no snapshot. It can pass A's place just before A's object appears, and go on to show B's. But
-    /// once any object at or after B's place was listed, A's object exists, and the next listing shows it. So does a
-    /// listing that began after B's object was named, because A's existed *L* before that.
+    /// A listing is not a snapshot. It can pass A's position just before A's object appears, and then show B's. So B is
+    /// due only if A must have existed when the latest listing began. Either of two facts proves that:
+    ///
+    /// - The time in B's name is before the start of that listing. A existed at least *L* before B was named.
+    /// - The previous listing already showed B or a later name.
     pub(super) fn due(&self) -> impl Iterator<Item = (Name, u64)> {
         self.listed_objects()
             .take_while(|(name, _)| name.time < self.due_before || Some(*name) <= self.due_through)

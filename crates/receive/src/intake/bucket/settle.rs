@@ -62,6 +62,8 @@ impl Settler {
             end: Ok(()),
         };
 
+        // Flatten the objects into one list, without the entries that the last call settled. `object_names[i]` is the
+        // object that holds `entries[i]`.
         let (mut object_names, mut entries) = (Vec::new(), Vec::new());
         for (name, mut of_object) in objects {
             let first = self
@@ -103,6 +105,8 @@ impl Settler {
             }
             self.limit.adapt(count, done - before);
         }
+
+        // If an entry is left, neither its object nor any later one may be deleted.
         self.halted_at = entries
             .get(done)
             .map(|stored| (object_names[done], stored.position.0));

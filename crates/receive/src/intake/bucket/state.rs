@@ -61,10 +61,11 @@ pub(super) struct LogState {
     /// The lasting faults that the drain and the sweeper have met. A policy may treat a probe differently.
     pub(super) read_fault: Option<String>,
     pub(super) delete_fault: Option<String>,
+    /// How many requests went to the database without a check of their order, and when the last one did.
     unchecked: (u64, Option<DateTime<Utc>>),
 }
 
-/// Room in the log for an entry that is being appended. Dropping it frees the room.
+/// A number of bytes that are reserved in the log for an entry that is being appended. Dropping it frees them.
 #[derive(Debug)]
 pub(super) struct Reservation(Arc<BucketLog>, u64);
 
@@ -239,13 +240,14 @@ impl BucketLog {
         })
     }
 
-    /// For how long the log has not run empty, although the database was there.
+    /// How long the log has been non-empty while the database was available. Returns `None` if the log is empty or the
+    /// database is unavailable.
     pub(in crate::intake) fn behind_for(&self) -> Option<Duration> {
         let since = self.read(|known| known.since.and(known.since.max(known.database_back)))?;
         (!self.is_database_unavailable()).then(|| since.elapsed())
     }
 
-    /// The log's state as of the last listing. Names do not tell sources.
+    /// The log's state as of the last listing. `sources` is empty, because an object's name does not include them.
     pub(in crate::intake) fn status(&self) -> LogStatus {
         self.read(|known| LogStatus {
             database_away: self.is_database_unavailable(),

@@ -11,6 +11,7 @@ use hookgate_store::sql::requests::receipts::ReceiptBody;
 /// `history` is what came under one id before, oldest first. `fingerprints` is what the request has under that id. A
 /// batch may have several, and those that repeat the end of the history are retries.
 pub(super) fn bodies(mut history: Vec<ReceiptBody>, fingerprints: &[[u8; 16]]) -> Vec<ReceiptBody> {
+    // Consecutive identical bodies count as one.
     let runs: Vec<_> = fingerprints.chunk_by(PartialEq::eq).collect();
     let is_retry = |count: &usize| {
         let end = &history[history.len() - count..];
@@ -19,6 +20,8 @@ pub(super) fn bodies(mut history: Vec<ReceiptBody>, fingerprints: &[[u8; 16]]) -
             .all(|(body, run)| body.fingerprint == run[0])
     };
 
+    // Find the longest overlap between the end of the history and the start of the request. With the history A, B and
+    // the request B, A, the B is a retry and the A is a return to an earlier state.
     let retries = (1..=runs.len().min(history.len()))
         .rev()
         .find(is_retry)
@@ -35,6 +38,8 @@ pub(super) fn bodies(mut history: Vec<ReceiptBody>, fingerprints: &[[u8; 16]]) -
             turn,
         });
     }
+
+    // Expand the runs again, so that the result has one body for each fingerprint.
     history[first..]
         .iter()
         .zip(runs)
