@@ -51,6 +51,7 @@ pub fn encode_job(key: JobKey) -> String {
     URL_SAFE_NO_PAD.encode([key.delivery.as_bytes().as_slice(), &numbers].concat())
 }
 
+/// Decodes a job's key: 16 bytes for the delivery id, then four bytes each for the event, subscription and run.
 pub fn decode_job(cursor: &str) -> Result<JobKey, ApiError> {
     let bytes: [u8; 28] = bytes(cursor)?;
     let number =

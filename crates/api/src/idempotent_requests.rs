@@ -62,7 +62,9 @@ pub(crate) async fn once(
     let Some(key) = contract::optional_key(request.headers())? else {
         return Ok(next.run(request).await);
     };
-    // Names are unique only within a tenant, and a stored response must never reach another.
+
+    // Derive the row's id from the tenant, caller, route and key. The tenant is included because callers' names are
+    // unique only within a tenant, and a stored response must never reach another tenant.
     let named = caller
         .tenant
         .as_deref()
@@ -70,6 +72,7 @@ pub(crate) async fn once(
         .chain([&*caller.name, route.as_str(), &key]);
     let digest = Sha256::digest(named.collect::<Vec<_>>().join("\0"));
     let id = Uuid::from_bytes(std::array::from_fn(|at| digest[at]));
+
     let (parts, body) = request.into_parts();
     let largest = if route.as_str().ends_with("/bulk") {
         MAX_BULK_BODY_BYTES
@@ -79,6 +82,7 @@ pub(crate) async fn once(
     let body = to_bytes(body, largest)
         .await
         .map_err(|_| Problem::BodyTooLarge(largest))?;
+
     let has_url_keys = route.as_str().contains("/v1/endpoints");
     let sealing = has_url_keys.then(|| operator.settings().configured.endpoint_keys.clone());
     let fingerprint = Covers::default().of(&parts, &body);
@@ -98,6 +102,7 @@ pub(crate) async fn once(
                 .into_response());
         }
         conn.done().await?;
+
         let (parts, body) = next.run(request).await.into_parts();
         let body = to_bytes(body, usize::MAX)
             .await
@@ -111,8 +116,8 @@ pub(crate) async fn once(
         .unwrap_or(Err(Problem::Uncertain))
 }
 
-/// Seals an answer that has the keys of endpoints' URLs, whether or not payloads are sealed. Without a sealing key
-/// nothing is kept of it.
+/// Encrypts a response that contains endpoints' secret URL keys, even if payload encryption is off. Returns the
+/// encryption key's id followed by the ciphertext. Without an encryption key, the result is empty.
 fn sealed(keys: &SealingKeys, id: Uuid, body: &[u8]) -> Vec<u8> {
     let sealed = keys.seal_bytes(body, &format!("answer/{id}"));
     sealed
@@ -120,6 +125,7 @@ fn sealed(keys: &SealingKeys, id: Uuid, body: &[u8]) -> Vec<u8> {
         .unwrap_or_default()
 }
 
+/// Decrypts a response that `sealed` encrypted. Returns `None` if no body was stored or it can't be decrypted.
 fn opened(keys: &SealingKeys, id: Uuid, stored: &[u8]) -> Option<Vec<u8>> {
     let (key, bytes) = stored.split_at_checked(size_of::<KeyId>())?;
     keys.open_bytes(key, bytes, &format!("answer/{id}")).ok()

@@ -33,7 +33,7 @@ pub(super) struct HeldDays {
     done: BTreeMap<Day, HoldCounts>,
     /// Where to resume each day whose cleanup ran out of time: the id of the last delivery examined.
     unfinished: BTreeMap<Day, (HoldCounts, Uuid)>,
-    /// The newest restore when those were found.
+    /// The id of the newest restore from the archive. Both maps are cleared when it changes.
     restore: i64,
     /// Opens encrypted deliveries whose ordering keys must be read.
     data_keys: Arc<DataKeys>,
@@ -76,6 +76,8 @@ impl HeldDays {
             return Ok(None);
         }
 
+        // A hold on an ordering key can be checked only after the deliveries' keys have been extracted. If that times
+        // out, keep the day until the next run.
         let by_key = day.held_by_key(&mut *single(pool).await?).await?;
         if let Some(range) = by_key
             && !stored_keys::read_range(

@@ -152,13 +152,14 @@ async fn archive_and_drop(
     Ok(Expiry::Unarchived)
 }
 
-/// Attaches a day's deliveries that can't be dropped after all. A pass has them detached for long enough that an erasure
-/// may have missed them.
+/// Reattaches a day's deliveries that can't be dropped after all. Archiving keeps them detached for so long that a
+/// running erasure may have missed them, so erasures must scan the day again.
 async fn attach_again(pool: &PgPool, day: &Day, pass: Option<&Pass<'_>>) -> sqlx::Result<()> {
     let Some(pass) = pass else {
         return day.attach(&mut *pool.acquire().await?, DELIVERIES).await;
     };
-    // Transaction: the erasures go back together with the day's return.
+
+    // Transaction: the erasures' cursors are moved back in the same commit that attaches the partition.
     let mut tx = begin(pool).await?;
     pass.check_lease(&mut tx).await?;
     day.attach(&mut tx, DELIVERIES).await?;
@@ -210,6 +211,8 @@ async fn drop_day(
         }
 
         let holds = legal_hold::counts(&mut *single(pool).await?).await?;
+
+        // An active legal hold may keep the partition, in which case the unprotected rows are deleted individually.
         if holds.made > holds.released {
             let mut tx = begin(pool).await?;
             partitions::allow_deletes(&mut tx, day.class, day.day).await?;
@@ -339,6 +342,7 @@ async fn attachment_of(pool: &PgPool, day: &Day, parent: &str) -> sqlx::Result<O
     day.attachment(&mut *single(pool).await?, parent).await
 }
 
+/// Whether unfinished jobs still need the day's payloads.
 async fn is_wanted(pool: &PgPool, day: &Day) -> sqlx::Result<bool> {
     day.is_wanted(&mut *single(pool).await?).await
 }

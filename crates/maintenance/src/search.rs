@@ -138,7 +138,7 @@ async fn sum_hours(pool: &PgPool) -> sqlx::Result<()> {
 
         let began = Instant::now();
         match with_timeout(4 * TIME_LIMIT, check(pool, &due)).await {
-            // The database is away.
+            // The database is unavailable, so the other hours would fail too.
             Err(error) if error.as_database_error().is_none() => return Err(error),
             checked => outcome = outcome.and(checked),
         }
@@ -158,11 +158,15 @@ async fn check(pool: &PgPool, due: &Due) -> sqlx::Result<()> {
         return Ok(());
     }
     session::set_statement_timeout(&mut tx, TIME_LIMIT).await?;
+
     let counts = hours::counts(&mut tx, due.hour).await?;
     let was_always_empty = counts.iter().chain(&due.counts).all(|count| *count == 0);
     if !was_always_empty && (due.is_invalid || counts != due.counts) {
         traffic::sums::store(&mut tx, due.hour).await?;
     }
+
+    // Also record whether the hour has deliveries whose ordering keys have not been extracted yet. Check this only if
+    // it had some before, or if the deliveries (the first count) or the extraction rules have changed.
     let has_other_deliveries = due.is_invalid || counts.first() != due.counts.first();
     let may_lack_keys =
         !was_always_empty && (has_other_deliveries || due.has_new_places || due.has_unread_keys);

@@ -39,7 +39,7 @@ pub(super) struct Sweep {
 }
 
 impl Sweep {
-    /// The sweep of one of the `tables` that share a maintenance task.
+    /// Creates a sweep for one table. `tables` is the number of tables that share the maintenance task's time limit.
     pub(super) fn shared_among(tables: u32) -> Self {
         Self {
             rows: 10 * MIN_ROWS,
@@ -120,7 +120,8 @@ impl Sweep {
     }
 }
 
-/// The size of the step after one of `rows` that `took` this long. It at most doubles.
+/// Scales the batch size so that the next step takes about `TARGET_STEP_TIME`. For example, if 1,000 rows took 500 ms,
+/// the next step deletes 500. The size at most doubles.
 fn resized(rows: i64, took: Duration) -> i64 {
     ((rows as f64 * TARGET_STEP_TIME.div_duration_f64(took).min(2.0)) as i64)
         .clamp(MIN_ROWS, MAX_ROWS)

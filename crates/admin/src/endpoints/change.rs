@@ -35,7 +35,7 @@ pub enum Change {
     Delete,
 }
 
-/// What is `None` stays as it is.
+/// The values to set on an endpoint. A field that is `None` is left unchanged.
 #[derive(Debug, Clone, Default)]
 pub struct Values {
     pub tenant: Option<String>,
@@ -239,6 +239,7 @@ impl ChangeContext<'_> {
         Ok((settings, id))
     }
 
+    /// Returns the time at which a replaced secret or URL expires.
     fn end_of(&self, overlap: Option<Duration>) -> Result<DateTime<Utc>, ChangeError> {
         let overlap =
             Some(overlap.unwrap_or(DEFAULT_OVERLAP)).filter(|overlap| *overlap <= MAX_OVERLAP);
@@ -316,7 +317,8 @@ fn check(template: &SourceSettings, values: &Values) -> Result<(), ChangeError> 
     Ok(())
 }
 
-/// The credentials stay sealed, so this works without their key.
+/// Plans a change of state, or returns `None` if the endpoint already has that state. The credentials are not
+/// decrypted, so this works without their key.
 fn switched(
     stored: &StoredEndpoint,
     state: EndpointState,

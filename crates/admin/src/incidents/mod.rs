@@ -26,7 +26,8 @@ enum Action {
     Unmute,
 }
 
-/// Transaction: the incident's new state, its alert and the audit record commit together.
+/// Applies an operator's action to an open incident. Transaction: the incident's new state, its alert and the audit
+/// record commit together.
 async fn apply(
     operator: &Operator,
     id: &str,
@@ -57,6 +58,7 @@ async fn apply(
     let mut records = sql::records(&mut tx).await?;
     let mut record = match records.iter().position(|record| record.id == id) {
         Some(index) => records.remove(index),
+        // The incident is so new that no poll has stored it yet.
         None => Record::new(
             incident,
             &snapshot.findings,

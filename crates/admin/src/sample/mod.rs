@@ -151,6 +151,7 @@ pub fn signed(spec: &SampleSpec<'_>, secret: &Secret) -> Result<SignedRequest, S
         return Ok(written);
     }
 
+    // The request does not have the requested id. Try each header and body field in which the provider can send one.
     let in_header = provider.delivery_id.iter().filter_map(|place| {
         let (mut headers, body) = unsigned(spec).ok()?;
         name_in_header(&mut headers, provider, place, spec.id);
@@ -172,7 +173,7 @@ pub fn signed(spec: &SampleSpec<'_>, secret: &Secret) -> Result<SignedRequest, S
         .ok()
     });
 
-    // The shortest has replaced an id, where others have added a second.
+    // Prefer the shortest body, which has replaced the existing id instead of adding a second one.
     let changed = requests
         .chain(in_header)
         .filter(has_id)
@@ -283,6 +284,7 @@ pub(crate) fn insert_secret(body: Vec<u8>, token: Option<&str>) -> Vec<u8> {
     const PLACE: &str = "{{secret}}";
     match (String::from_utf8(body), token) {
         (Ok(text), Some(token)) if text.contains(PLACE) => {
+            // The placeholder is inside a JSON string, so escape the token and drop the surrounding quotes.
             let quoted = Value::from(token).to_string();
             text.replace(PLACE, &quoted[1..quoted.len() - 1])
                 .into_bytes()
@@ -332,6 +334,7 @@ fn generic_event(spec: &SampleSpec<'_>) -> (Headers, Vec<u8>) {
     (headers, body.to_string().into_bytes())
 }
 
+/// Adds a header with the value `event`, which is an event's type or id. Does nothing unless `place` is a header.
 fn name_in_header(headers: &mut Headers, provider: &Provider, place: &Locate, event: &str) {
     match place {
         Locate::Header(name) => headers.push(name, event),
@@ -347,6 +350,7 @@ fn name_in_header(headers: &mut Headers, provider: &Provider, place: &Locate, ev
 pub fn put(document: &mut Value, pointer: &str, text: &str) {
     let mut place = document;
     for key in hookgate_providers::fields::steps(pointer) {
+        // Only small numbers count as array indexes, so that a numeric key can't allocate a huge array.
         let index = key.parse::<usize>().ok().filter(|index| *index < 16);
         if place.is_null() {
             *place = if index.is_some() {

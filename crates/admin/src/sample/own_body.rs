@@ -14,6 +14,7 @@ const FORM: &str = "application/x-www-form-urlencoded";
 
 /// Adds the headers that the provider sends with every event, and says whether the body is JSON or a form.
 pub(super) fn headers(provider: &Provider, mut headers: Headers, body: &[u8]) -> Headers {
+    // A header counts as constant if there are at least two samples, and all have it with the same literal value.
     if let [first, _, ..] = provider.samples {
         for line @ (name, value) in first.headers {
             let is_constant = !value.contains("{{")
@@ -137,6 +138,7 @@ fn in_json(document: &[u8], pointer: &str, id: &str) -> Option<Vec<u8>> {
     ))
 }
 
+/// Applies `change` to the value of the last form field called `name`, and returns the new body.
 fn in_form(body: &[u8], name: &str, change: impl Fn(&[u8]) -> Option<Vec<u8>>) -> Option<Vec<u8>> {
     let layout = Layout::of(multipart_type(body).as_deref().unwrap_or(FORM), body)?;
     let slot = layout

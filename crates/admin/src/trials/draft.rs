@@ -35,12 +35,13 @@ pub(super) struct StoredDelivery<'a> {
 pub(super) struct Draft {
     /// The handler's `from` and `events`. `None` without a handler.
     subscription: Option<(Pattern, Vec<Pattern>)>,
+    /// The condition that is being tested.
     tried: Option<Filter>,
     /// The handler's conditions that compare a credential.
     hidden: Option<Filter>,
-    /// Its other conditions.
+    /// The deployed handler's remaining conditions, which `tried` would replace.
     deployed: Option<Filter>,
-    /// `None` if there is neither a forward nor a script.
+    /// Builds messages with the script that is being tested. It is `None` if there is neither a forward nor a script.
     builder: Option<MessageBuilder>,
     /// The forward as it is deployed, if another script is tried.
     deployed_builder: Option<MessageBuilder>,
@@ -50,7 +51,8 @@ pub(super) struct Draft {
 }
 
 impl Draft {
-    /// Compiles what is asked, and notes its texts in `trial`. The error is the mistake in the condition or the script.
+    /// Compiles the requested condition and script, each of which defaults to the deployed version. Also fills in the
+    /// texts that `trial` shows. An error describes a mistake in the condition or the script.
     pub(super) async fn new(
         request: &TrialRequest,
         handler: Option<&Handler>,
@@ -226,6 +228,8 @@ impl Draft {
         passing.retain(|event| self.takes_type(matching::type_of(stored, *event)));
         passing.sort_unstable();
 
+        // The tested condition sees only the masked request, so it can't reveal a secret. The hidden conditions come
+        // from the configuration, and need the real values.
         let masked = without_secret(stored, provider);
         let mut misses: Option<Vec<String>> = None;
         for (stored, filter) in [(&masked, when), (stored, self.hidden.as_ref())] {
@@ -251,6 +255,7 @@ impl Draft {
         }
     }
 
+    /// Determines the event's outcome after the conditions were applied, and builds its message if it passed them.
     async fn result(
         &self,
         routed: Routed,
@@ -317,12 +322,13 @@ impl Draft {
     }
 }
 
-/// What a condition makes of an event.
+/// The result of applying the conditions to an event.
 struct Routed {
     /// Why it excludes the event, if it does.
     misses: Option<Vec<String>>,
     /// The events of the job.
     passing: Vec<i32>,
+    /// Whether the forward sends the provider's whole batch in one request, so that its events share a job.
     is_whole: bool,
 }
 

@@ -7,6 +7,8 @@
 //! A token may be configured by its hash alone. That hash is not a safe MAC key, because anyone who can read the
 //! configuration could then forge a cookie. For such a token, the MAC's key comes from `secrets.sealing_key`. If that
 //! setting is missing, each process uses a random key.
+//!
+//! `END` is the expiry time in Unix seconds. The code calls the signed part, `END.NONCE`, the cookie's *terms*.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -82,7 +84,8 @@ pub(super) fn issue_confined(
     (signed, format!("{hash}~{value}"))
 }
 
-/// Signs for a confined token. No other token's name has a space.
+/// Builds a placeholder for a tenant's token, so that its cookies can be signed like those of a configured token. The
+/// name can't collide with a real one, because it contains a space.
 fn stand_in(hash: TokenHash) -> OperatorToken {
     let name = format!("confined {}", hex::encode(&hash.0[..8]));
     OperatorToken {
@@ -184,6 +187,7 @@ fn signed_by(
         .map(|token| VerifiedCookie::new(settings, token, terms, end))
 }
 
+/// Signs a cookie's terms. `purpose` is `session` or `csrf`, so that one kind of MAC can't be used as the other.
 fn mac(settings: &Settings, token: &OperatorToken, purpose: &str, terms: &str) -> String {
     /// A random MAC key for tokens that are configured as a hash, used if there is no sealing key. Sessions signed with
     /// this key are invalid after a restart.

@@ -28,7 +28,7 @@ enum State {
     Ended,
 }
 
-/// The logins that this process has seen, each with the time at which it expires.
+/// The logins that this process has seen. Maps each login's id to its state and its expiry time in Unix seconds.
 #[derive(Debug, Default)]
 pub struct Logouts(Mutex<HashMap<[u8; 32], (State, i64)>>);
 
@@ -72,7 +72,8 @@ impl Logouts {
         locked(&self.0).get(&login.id).map(|(state, _)| *state)
     }
 
-    /// A login that has ended stays so, even if a check that began earlier finds it open.
+    /// Caches a login's state. If the cache is full, evicts the login that expires first. An ended login stays ended,
+    /// even if a check that began earlier finds it open.
     fn remember(&self, login: &Login, state: State) {
         let mut known = locked(&self.0);
         if known.len() >= MAX_CACHED_LOGINS && !known.contains_key(&login.id) {

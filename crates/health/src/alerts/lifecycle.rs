@@ -1,4 +1,7 @@
 //! Decides when an incident opens and resolves, and which alerts that causes. This module does no I/O.
+//!
+//! An *incident* groups related findings, which are its *causes*. After each poll for findings, `advance` compares them
+//! with the stored incidents. A new cause can trigger an alert, and an incident is removed when its last cause is gone.
 
 use chrono::{DateTime, TimeDelta, Utc};
 use hookgate_config::findings::kinds;
@@ -9,9 +12,10 @@ use super::event::{Alert, Change};
 use crate::findings::incident::{self, Detected};
 use crate::findings::{ALL_HANDLERS, Finding};
 
-/// How long a cause must be gone, according to the process that saw it last.
+/// How long a cause must be absent before the process that last saw it removes it.
 pub(super) const CLEAR_AFTER: TimeDelta = TimeDelta::seconds(4);
-/// The same for any other process. Some findings are local to one process, which needs time to report them again.
+/// How long a cause must be absent before any other process removes it. Some findings are local to one process, which
+/// needs time to report them again.
 const CLEAR_FOREIGN_AFTER: TimeDelta = TimeDelta::seconds(25);
 /// A cause that recurs after this long is alerted again, even though its incident has stayed open.
 const REPEAT_AFTER: TimeDelta = TimeDelta::minutes(30);
@@ -163,7 +167,8 @@ impl Record {
         })
     }
 
-    /// Ends the page. If the incident outlasts the mute, it is alerted again.
+    /// Mutes the incident, and returns the alert that stops the paging, if it was firing. If the incident outlasts the
+    /// mute, it triggers a new alert.
     pub fn mute(&mut self, actor: &str, until: DateTime<Utc>, now: DateTime<Utc>) -> Option<Alert> {
         self.muted_until = Some(until);
         self.acknowledged_by = None;

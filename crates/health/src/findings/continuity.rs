@@ -9,8 +9,10 @@ use sqlx::PgConnection;
 
 use super::Finding;
 
-/// Needs attention for an hour if deliveries are known to be lost. Nothing can bring back what the database had, so no
-/// command could end the finding.
+/// Reports that the database has reverted to an earlier state, for example after a restore from a backup.
+///
+/// If deliveries are known to be lost, the finding needs attention for an hour. It then becomes informational by
+/// itself, because no command could resolve it.
 pub(super) async fn went_back(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
     let finding = |DataLoss {
                        at,
@@ -42,7 +44,8 @@ pub(super) async fn went_back(conn: &mut PgConnection) -> sqlx::Result<Vec<Findi
         .collect())
 }
 
-/// What waits in the log of another database is not recorded, however well this one is.
+/// Corrects the advice about waiting requests if the intake log belongs to another database. They won't be recorded
+/// even if this database is healthy.
 pub(super) fn adjust_intake_advice(found: &mut [Finding]) {
     if found
         .iter()
@@ -57,6 +60,7 @@ pub(super) fn adjust_intake_advice(found: &mut [Finding]) {
     }
 }
 
+/// Reports the stores, such as an intake log, that this gateway does not read because they belong to another database.
 pub(super) fn foreign_stores(receiving: &Receiving) -> Vec<Finding> {
     let findings = receiving.stores.foreign().map(|(store, sentence)| {
         let summary = format!(

@@ -27,7 +27,7 @@ const AFFECTED_ONE_IN: usize = 10;
 const ALWAYS_WIDESPREAD: usize = 4_000;
 
 const REFUSED: &str = "request.refused";
-/// It causes an event even at one endpoint, because only a person can end it.
+/// This finding triggers an alert even if only one endpoint has it, because it never resolves without an operator.
 const GAP: &str = "repair.gap";
 
 /// Endpoints by the name of their template.
@@ -40,7 +40,8 @@ enum PeerGroup {
     Repaired,
 }
 
-/// Returns `None` unless the finding needs attention, and one customer may be its cause.
+/// Returns the endpoints to compare with when deciding whether this problem is widespread. Returns `None` if the
+/// finding is only informational, or if a single customer can't have caused it.
 fn peer_group(finding: &Finding) -> Option<PeerGroup> {
     if !is_endpoint(&finding.about) || finding.severity == Severity::Info {
         return None;
@@ -89,7 +90,8 @@ pub(super) async fn samples(
     Ok(samples)
 }
 
-/// `findings` must all be about sources. The most severe of those that are folded gives the text.
+/// Merges the findings about endpoints into one for each template and kind, and downgrades the problems that customers
+/// can cause unless they are widespread. All `findings` must be about sources.
 pub(super) fn by_template(findings: Vec<Finding>, samples: &Samples) -> Vec<Finding> {
     let mut folded = Vec::new();
     let mut groups: BTreeMap<(String, String), Vec<Finding>> = BTreeMap::new();
@@ -153,6 +155,8 @@ fn is_widespread(group: &[Finding], sample: &[Sampled]) -> bool {
         || affected.len() >= ALWAYS_WIDESPREAD
 }
 
+/// Merges a group into one finding about the template. The first finding provides the text, so the group must be sorted
+/// with the most severe first.
 fn fold(template: String, group: &[Finding]) -> Option<Finding> {
     let mut finding = group.first()?.clone();
     let names: Vec<&str> = group

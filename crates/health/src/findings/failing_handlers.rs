@@ -15,11 +15,11 @@ use sqlx::PgConnection;
 use super::Finding;
 use super::sql::{self as facts, Backlog};
 
-/// For how many seconds nothing must have succeeded. A restart of the application takes less.
+/// How long a handler must fail without any success before it is reported. An application restart takes less time.
 const MIN_FAILING_SECONDS: i64 = 30;
-/// The same for a destination that only asks hookgate to wait. Many limit their calls by the minute.
+/// The threshold for a destination that only asks hookgate to wait. Many rate limits reset after a minute.
 const MIN_DEFERRED_SECONDS: i64 = 65;
-/// The same if it has asked only once, with a long `Retry-After`.
+/// The threshold for a destination that has asked hookgate to wait only once, with a long `Retry-After`.
 const MIN_DEFERRED_ONCE_SECONDS: i64 = 330;
 /// If fewer tenants or endpoints get 429, they have reached their own limits, and the handler is not failing.
 const MIN_LIMITED_CUSTOMERS: i64 = 3;
@@ -42,6 +42,8 @@ pub(super) async fn handlers(
             .iter()
             .find(|queue| queue.handler == failing.handler)?;
         let mut finding = finding(failing, queue.jobs - queue.held)?.event_if(!queue.takes_alerts);
+
+        // A circuit breaker's name has the form `destination#handler`.
         let suffix = format!("#{}", failing.handler);
         finding.destination = breakers
             .iter()
@@ -56,7 +58,8 @@ pub(super) async fn handlers(
         .collect())
 }
 
-/// `jobs` are all that the handler has to run.
+/// Returns a finding if the failures have lasted long enough and affect more than one event. `jobs` is the number of
+/// the handler's unfinished jobs, excluding those that are waiting for approval.
 fn finding(failing: &Failing, jobs: i64) -> Option<Finding> {
     let Failing {
         handler,
@@ -68,7 +71,8 @@ fn finding(failing: &Failing, jobs: i64) -> Option<Finding> {
     } = failing;
     let events = failing.events + i64::from(failing.has_earlier);
 
-    // Jobs that a lane or a 429 keeps from being tried can't show whether the event is at fault, and are not handled either.
+    // Count the jobs that are blocked by a 429 response or by a failed job in their lane. They have not failed
+    // themselves, but they are affected too.
     let waiting = if *is_deferred {
         jobs - failing.events
     } else {
@@ -95,6 +99,7 @@ fn finding(failing: &Failing, jobs: i64) -> Option<Finding> {
         return None;
     }
 
+    // From two minutes on, round the displayed duration down to whole minutes.
     let time = if *seconds < 120 {
         *seconds
     } else {

@@ -27,6 +27,8 @@ impl Detected {
             .filter(|finding| finding.needs_attention())
     }
 
+    /// Whether the finding is a symptom of this incident. That is the case if it has the same kind and subject, or if
+    /// it declares this kind in `explained_by` and the incident is global or about the same subject.
     fn explains(&self, finding: &Finding, all: &[Finding]) -> bool {
         let has_subject = self
             .causes(all)
@@ -67,6 +69,8 @@ pub fn group(findings: &[Finding], records: &[Record]) -> Vec<Detected> {
             .any(|record| record.id == incident.id() && record.is_muted())
     };
 
+    // Process likely causes first, so that their incidents exist when their symptoms are assigned. `false` sorts first,
+    // which favors findings that need attention and, within a kind, those that an operator already knows about.
     let mut causes_first: Vec<(usize, &Finding)> = findings.iter().enumerate().collect();
     causes_first.sort_by_cached_key(|(_, finding)| {
         let declared_at = kinds::ALL.iter().position(|kind| finding.is(kind));

@@ -1,6 +1,7 @@
 //! The queries behind the findings that `status` and alerts report.
 //!
-//! `takes_alerts` says that a handler subscribes to the built-in source `hookgate`.
+//! `takes_alerts` means that a handler subscribes to the built-in source `hookgate`, which publishes the alerts.
+//! Callers use it to avoid sending an alert about a failing handler to that same handler.
 
 use std::time::Duration;
 
@@ -271,8 +272,10 @@ pub(super) struct Sampled {
     pub(super) is_repaired: bool,
 }
 
-/// The first `size` endpoints of a template by name. Because these may have few with repair, it adds the template's among
-/// `size` sources that have it.
+/// Returns a sample of a template's endpoints, from which `endpoints.rs` estimates how widespread a problem is.
+///
+/// The sample has the first `size` endpoints by name. Few of those may use repair, so it also includes the template's
+/// endpoints among up to `size` rows of `repair_sources`.
 pub(super) async fn sample(
     conn: &mut PgConnection,
     template: &str,
@@ -324,7 +327,8 @@ pub(super) async fn parked(conn: &mut PgConnection) -> sqlx::Result<Vec<(String,
         .await
 }
 
-/// For each handler, how many of the oldest jobs are from before its keys or versions were read in another way.
+/// Counts the jobs that were assigned to a lane before the rule for extracting ordering keys or versions changed, as
+/// (handler, jobs). Only the oldest jobs are examined.
 pub(super) async fn in_former_lanes(conn: &mut PgConnection) -> sqlx::Result<Vec<(String, i64)>> {
     let query = "\
          select h.name, count(*)
@@ -363,6 +367,8 @@ pub(super) async fn untyped(conn: &mut PgConnection) -> sqlx::Result<Vec<(String
 ///
 /// Only a source with regular traffic has a usual gap: it has sent for a week and for five times its longest gap, which is
 /// at most a long weekend.
+///
+/// Such a source is silent if it has sent nothing for three times that gap, and for at least ten minutes.
 pub(super) async fn silent(
     conn: &mut PgConnection,
     heard: &[SourceActivity],

@@ -16,6 +16,7 @@ pub(super) async fn take(
     time: Duration,
     has_archive: bool,
 ) -> sqlx::Result<Option<Lease>> {
+    // Only a process with an archive updates `equipped_at`, so a recent value shows that such a process is running.
     let stamp = has_archive.then_some("equipped_at");
     let row = LeaseRow {
         table: "hookgate.archive_writer",
@@ -41,8 +42,8 @@ pub(super) async fn take(
         .then_some(lease))
 }
 
-/// Begins a transaction that has checked the lease. The planner would spend longer on compiling its statements than on
-/// running them.
+/// Begins a transaction, and fails if the lease was lost. JIT is disabled, because compiling these statements would
+/// take longer than running them.
 pub(super) async fn begin(
     pool: &PgPool,
     lease: &Lease,

@@ -36,6 +36,9 @@ fn ledger(day: &Day) -> String {
 /// SQL for the `id`, `source`, `bytes` and `stamp` of the deliveries that `selection` picks.
 ///
 /// Duplicates are not stamped: a sender that repeats one event every minute would keep its day from ever being complete.
+///
+/// `bytes` estimates the record's size in memory. It adds a fixed overhead to the variable-length columns: 1,000 bytes
+/// for the delivery, 500 for each event and 300 for each attempt.
 fn stamped(day: &Day, selection: &str) -> String {
     format!(
         "select d.id, d.source, d.bytes + a.bytes as bytes,
@@ -86,7 +89,7 @@ pub(super) async fn open(tx: &mut PgConnection, day: &Day) -> sqlx::Result<()> {
 
 /// Drops the ledger, and notes that the archive now has the only copy of the day.
 pub(crate) async fn close(tx: &mut PgConnection, day: &Day) -> sqlx::Result<()> {
-    // A day has an object for each source.
+    // Allow extra time, because a day has at least one object for each source, and all of them are updated.
     sql!("set local statement_timeout = '50s'").run(tx).await?;
     catalog::mark_stored(tx, (day.class, day.day)).await?;
     sql!(AssertSqlSafe(format!(
@@ -171,8 +174,8 @@ pub(super) async fn mark_written(
     .await
 }
 
-/// Lets up to `limit` deliveries that a lost object may have had wait again, from the id `from`. Returns the id to go
-/// on from, or `None` when all are done.
+/// Marks the deliveries that a lost object may have contained as unwritten. Examines up to `limit` rows, starting at
+/// the id `from`. Returns the id at which to continue, or `None` when all are done.
 pub(super) async fn mark_lost(
     tx: &mut PgConnection,
     day: &Day,

@@ -44,13 +44,13 @@ use hookgate_operations::legal_hold;
 pub(super) use ledger::close;
 use writing::DayWriter;
 
-/// The name of the maintenance step whose failure says that the bucket is away or refuses.
+/// The name of the maintenance step that is reported as failing if the bucket is unavailable or rejects requests.
 pub(super) const STEP: &str = "archive";
 /// How many deliveries one statement compares with the ledger.
 const COMPARE_BATCH_SIZE: i64 = 2_000;
 /// How many objects one statement expires.
 const EXPIRE_BATCH_SIZE: u64 = 1_000;
-/// The pause after the database was away or busy. The next round of maintenance may be a minute off.
+/// The delay before a retry if the database was unavailable or busy. The next regular round may be a minute away.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// A pass that has made no step for this long waits on a dead connection. It is given up.
 const STALL_TIMEOUT: Duration = Duration::from_secs(600);
@@ -144,7 +144,7 @@ enum Failure {
          says how"
     )]
     NotConfigured,
-    /// It concerns every day, so the pass tries no other.
+    /// The bucket is unusable. This affects every day, so the pass attempts no more writes.
     #[error(transparent)]
     Bucket(ArchiveError),
     #[error(transparent)]
@@ -228,7 +228,9 @@ impl Pass<'_> {
         }
         ledger::open(&mut tx, day).await?;
 
-        // While the bucket is away, this spares each pass the comparison of the whole day.
+        // Skip the comparison if the day is already known to be incomplete: the ledger has an unwritten delivery, or an
+        // earlier pass wrote an object that this pass has not verified. Each query asks for just the first row.
+        // Otherwise every pass would compare the whole day while the bucket is unavailable.
         let is_behind = !ledger::waiting(&mut tx, day, (i32::MIN, Uuid::nil()), 1)
             .await?
             .is_empty()
@@ -242,6 +244,8 @@ impl Pass<'_> {
                 .await?
                 .is_empty();
         tx.commit().await?;
+
+        // Continue after the first difference, because comparing also adds the changed deliveries to the ledger.
         let mut next = (!is_behind).then_some(Uuid::nil());
         let mut has_all = !is_behind;
         while let Some(after) = next {

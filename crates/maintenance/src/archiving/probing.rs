@@ -11,7 +11,8 @@ use hookgate_health::failing_steps::ARCHIVE_BUCKET;
 /// Stores each failure, and its end, so that every process can report it. Runs until the future is dropped.
 pub(crate) async fn watch(pool: &PgPool, archive: Option<&Archive>) {
     let Some(archive) = archive else { return };
-    // An earlier process may have left a failure behind.
+
+    // `is_cleared` starts as false, so that the first success removes any failure that an earlier process stored.
     let mut probe = Probe::new(archive.bucket().clone());
     let mut is_cleared = false;
     loop {

@@ -119,7 +119,9 @@ impl DayWriter<'_> {
         Ok(())
     }
 
-    /// Transaction: one for each part of the ledger. The object is discarded last, so that an interruption loses nothing.
+    /// Marks the deliveries of a missing or damaged object as unwritten, so that they are uploaded again.
+    ///
+    /// Transaction: one for each page of the ledger. The object is discarded last, so an interruption loses nothing.
     async fn write_again(&self, object: &Object, error: &ArchiveError) -> sqlx::Result<()> {
         tracing::warn!(object = object.name, %error, "archive.written_again: Postgres still has its deliveries");
         let mut next = Some(object.contents.first_id);
@@ -240,8 +242,11 @@ impl DayWriter<'_> {
         run_blocking(move || Ok(found.into_iter().map(Row::into_record).collect())).await
     }
 
-    /// Merges the records that the archive has already with their lines there, and adds their ids to `done`. Returns the
-    /// others. They have changed since they were written, were restored, or came back with a backup of the database.
+    /// Updates the records that are already in the archive by rewriting their objects, and adds their ids to `done`.
+    /// Returns the remaining records, which need a new object.
+    ///
+    /// A record can already be archived if its delivery changed after it was written, was restored from the archive, or
+    /// came back with a database backup.
     async fn merge(
         &self,
         place: &Provenance,
@@ -305,7 +310,8 @@ impl DayWriter<'_> {
         Ok(records)
     }
 
-    /// Transaction: the object enters the catalog together with the marks of its deliveries.
+    /// Packs the records and uploads them as the object `begun`. Transaction: the catalog marks the object as copied in
+    /// the same commit in which the ledger marks its deliveries as written.
     async fn upload(
         &self,
         begun: Object,

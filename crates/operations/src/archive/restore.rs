@@ -220,6 +220,8 @@ impl Restorer<'_> {
     }
 }
 
+/// Returns the id of a running erasure that may affect this object. An outbox message can descend from a delivery of
+/// any source, so the erasures of all sources count for it.
 async fn erasure_in_the_way(tx: &mut PgConnection, object: &Object) -> sqlx::Result<Option<i64>> {
     let source = Some(object.place.source.as_str()).filter(|source| *source != OUTBOX);
     restored::erasure_in_the_way(
@@ -238,8 +240,8 @@ async fn open_partitions(pool: &PgPool, day: &Day) -> sqlx::Result<()> {
     reattach(pool, day).await
 }
 
-/// Attaches the partitions that expiry had detached when a restore of their day began. Transaction: erasures go back
-/// together with each partition's return, because they can't have seen its rows.
+/// Reattaches the partitions that retention had detached when a restore of their day began. Transaction: attaching a
+/// partition also moves the cursors of running erasures back, because they could not see its rows.
 pub async fn reattach(pool: &PgPool, day: &Day) -> sqlx::Result<()> {
     for parent in partitions::PARENTS {
         let attachment = day.attachment(&mut *single(pool).await?, parent).await?;

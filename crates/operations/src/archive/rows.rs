@@ -27,7 +27,7 @@ pub(super) struct Rows {
     last_run: i32,
 }
 
-/// This database's numbers for what an object names.
+/// Maps an object's source, handler names and data key numbers to their ids in this database.
 struct IdMapping {
     source: i32,
     subscriptions: BTreeMap<String, i32>,
@@ -35,7 +35,8 @@ struct IdMapping {
 }
 
 impl Rows {
-    /// Transaction: the rows for unknown names commit together.
+    /// Converts the records of one object, which all have the same source. Transaction: the rows for unknown sources
+    /// and handlers commit together.
     pub(super) async fn new(
         pool: &PgPool,
         keys: &DataKeys,
@@ -168,6 +169,9 @@ impl IdMapping {
             body,
             data_key,
         } = record.request();
+
+        // The record lists the subscriptions that filtered it by their ids at the time of archiving. Translate each id
+        // through its handler's name.
         let filtered = |former: i64| {
             let named = record
                 .filtered
@@ -209,7 +213,8 @@ impl IdMapping {
         self.add_history(batch, record);
     }
 
-    /// The members of a record's attempts, dead jobs and duplicates have the names of their columns.
+    /// Adds the rows for a record's attempts, duplicates, dead jobs and event ids. The first three are serialized
+    /// directly, because their fields have the same names as the columns.
     fn add_history(&self, batch: &mut JsonRows, record: &Record) {
         let row = |mut row: Value| {
             (row["delivery"], row["retention"]) = (json!(record.id), json!(record.retention));

@@ -21,7 +21,8 @@ use crate::replay::{runs_job, subscribes_to_type};
 const MAX_PAYLOADS: usize = 100;
 const MAX_BYTES: usize = 8 << 20;
 
-/// Where conditions change what the state of the jobs would select. Each entry is a delivery and a handler's id.
+/// The cases in which a handler's condition overrides the selection by job state. Each entry is a delivery id and a
+/// handler id.
 #[derive(Debug, Clone, Default)]
 pub(super) struct ConditionResults {
     /// The condition excludes every event that would run.
@@ -86,6 +87,8 @@ pub(super) async fn check(
     Ok(results)
 }
 
+/// Whether the replay would run the candidate's handler for at least one event of the delivery. `jobs` is needed only
+/// for a batch, in which each event can have a different state.
 fn has_event_to_run(
     selection: &ReplaySelection,
     candidate: &Candidate,

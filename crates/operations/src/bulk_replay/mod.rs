@@ -73,7 +73,8 @@ struct ReplaySelection {
 }
 
 impl ReplaySelection {
-    /// The replay of each delivery. Without `handlers`, it runs the handler that the filter names, or else all.
+    /// Builds the request that is applied to each delivery. Without `handlers`, it runs the handler that the filter
+    /// names, or all handlers if the filter names none.
     fn request_per_delivery(&self) -> ReplayRequest {
         let handlers = self
             .handlers
@@ -115,7 +116,8 @@ impl ReplaySelection {
         Ok(())
     }
 
-    /// A name that no longer exists matches nothing. Reads no list of sources or subscriptions, which may be long.
+    /// Converts the selection to the criteria for the SQL search. A name that no longer exists matches nothing. This
+    /// avoids loading all sources or subscriptions, because there may be very many.
     async fn criteria(
         &self,
         conn: &mut PgConnection,
@@ -140,6 +142,8 @@ impl ReplaySelection {
         // A conflict (same event id, different body) may be forged or a duplicate. Replay conflicts only if the filter
         // asks for the state `conflict` or lists delivery ids.
         let runs_conflicts = filter.state == Some(DeliveryState::Conflict) || filter.ids.is_some();
+
+        // No source has the id 0, so an unknown source matches nothing.
         let source = match &filter.source {
             Some(name) => Some(scope::source_id(conn, name, None).await?.unwrap_or(0)),
             None => None,
@@ -285,6 +289,8 @@ async fn advance(
         cursor = last;
     }
 
+    // Fewer matches than the limit means that the window is exhausted, so skip to its end. If `end` is `None`, this
+    // completes the replay.
     if (ids.len() as i64) < limit {
         let mut tx = begin(pool).await?;
         bulk::move_cursor::<BulkReplay>(&mut tx, running.id, cursor, end).await?;
@@ -326,7 +332,8 @@ async fn search(
     for most in [limit, MAX_SCANNED_DELIVERIES] {
         let mut tx = begin(pool).await?;
         let mut window = criteria.window(&mut tx, keys, range, most).await?;
-        // Only now, because these settings rule out the index of terms.
+
+        // Apply these planner settings after finding the window, because they disable the index of search terms.
         session::plan_by_index(&mut tx).await?;
         criteria.conditions =
             conditions::check(&mut tx, keys, selection, criteria, &mut window, limit).await?;

@@ -62,6 +62,8 @@ pub(super) async fn plan(
                     part.deliveries += count.deliveries;
                     part.replayed |= count.replayed > 0;
                 }
+
+                // The row without a handler holds the window's totals.
                 _ => {
                     plan.deliveries += count.replayed;
                     plan.cancelled =
@@ -85,6 +87,7 @@ pub(super) async fn plan(
         }
     }
 
+    // Estimate the duration from the rate limit. The extra second covers the remainder of the division.
     plan.seconds = plan.deliveries.div_euclid(i64::from(rate.max(1))) + 1;
     plan.handlers = parts.into_values().collect();
     plan.done = plan

@@ -1,5 +1,16 @@
 //! Queries for the table `bulk_replays`, which stores each bulk replay and its progress, and the search for the
 //! deliveries that a bulk replay selects.
+//!
+//! The search reads one *window* at a time, which is a range of deliveries that is small enough for one query. Three
+//! queries share the clauses that `matching` builds, so that a replay selects what its plan counted:
+//!
+//! - `candidates` finds the deliveries whose payloads `conditions.rs` must check. It runs first.
+//! - `count` returns the numbers for the plan (`plan.rs`), which an operator sees before starting the replay.
+//! - `next` returns the deliveries for the next batches of a running replay (`mod.rs`).
+//!
+//! Two cases can repeat a side effect, so the operator must opt in to them. A dead job is *uncertain* if its last
+//! attempt may have taken effect. A delivery is *unguarded* if it was restored from the archive and its *guards*, such
+//! as the stored results of `cx.step`, have expired.
 
 use std::time::{Duration, Instant};
 
@@ -30,7 +41,7 @@ use crate::numbered::Numbered;
 use crate::replay::PartState;
 use crate::replay::api::Replayed;
 
-/// How long errors and bodies are read for one window.
+/// The time limit for searching the error messages and bodies of one window.
 pub(super) const CONTENT_SEARCH_TIME_LIMIT: Duration = Duration::from_millis(500);
 
 const COLUMNS: &str =
@@ -54,8 +65,11 @@ pub(super) struct NewBulkReplay<'a> {
     pub(super) asked_by: &'a str,
     pub(super) reason: Option<&'a str>,
     pub(super) request: &'a Value,
+    /// The request's idempotency key.
     pub(super) key: Option<&'a str>,
+    /// The rate limit, in deliveries per second.
     pub(super) rate: i32,
+    /// The number of deliveries that the plan counted.
     pub(super) expected: i64,
     pub(super) unguarded: i64,
     pub(super) uncertain: i64,
@@ -123,7 +137,7 @@ pub(super) async fn find_identical(
 #[derive(Debug, Clone, Copy, FromRow)]
 pub(super) struct PlanSnapshot {
     pub(super) asked_at: DateTime<Utc>,
-    /// `None` if an earlier release started the replay.
+    /// The highest subscription id at that time, or `None` if an earlier release started the replay.
     last_subscription: Option<i32>,
 }
 
@@ -135,19 +149,28 @@ pub(super) struct RunningReplay {
     pub(super) counted: PlanSnapshot,
     pub(super) asked_by: String,
     pub(super) request: Value,
+    /// The id up to which the deliveries have been processed.
     pub(super) cursor: Uuid,
+    /// The id at which the replay ends.
     pub(super) last: Uuid,
     /// The number of deliveries that the replay's rate limit allows right now.
     pub(super) allowed: i64,
 }
 
-/// Selects each [`RunningReplay`]. After a pause or a crash, `allowed` is capped at one second's worth of deliveries.
+/// Selects each [`RunningReplay`].
+///
+/// The rate limit is a token bucket that is stored as one timestamp, `paced_at`. Each second since then allows `rate`
+/// deliveries. For example, with a rate of 200 and a `paced_at` of 0.25 seconds ago, `allowed` is 50. At most one
+/// second counts, so that a pause or a crash is not followed by a large burst.
 pub(super) const RUNNING: &str = "
     select id, asked_at, last_subscription, asked_by, request, cursor, last,
            floor(least(extract(epoch from clock_timestamp() - paced_at), 1) * rate)::bigint as allowed
       from hookgate.bulk_replays where state = 'running' order by id";
 
 /// Adds a batch of `deliveries` to a bulk replay's counters, and charges it to the rate limit.
+///
+/// Each delivery moves `paced_at` forward by `1 / rate` seconds. As in `RUNNING`, unused time beyond one second is
+/// discarded first.
 pub(super) async fn add_counts(
     conn: &mut PgConnection,
     id: i64,
@@ -159,6 +182,7 @@ pub(super) async fn add_counts(
             set replayed = replayed + $2, queued = queued + $3, redriven = redriven + $4, hastened = hastened + $5,
                 paced_at = greatest(paced_at, clock_timestamp() - interval '1 second') + interval '1 second' * $2 / rate
           where id = $1";
+
     let counts = [
         deliveries,
         done.queued.len(),
@@ -197,6 +221,7 @@ pub(super) struct Criteria {
     pub(super) event: Option<String>,
     pub(super) ordering_key: Option<String>,
     pub(super) ids: Option<Vec<Uuid>>,
+    /// The delivery states that match, or `None` for all.
     pub(super) states: Option<Vec<String>>,
     /// If set, only this handler's jobs are considered when a delivery's state is compared with `states`.
     pub(super) state_handler: Option<String>,
@@ -208,19 +233,21 @@ pub(super) struct Criteria {
     pub(super) force: bool,
     /// Whether dismissed jobs are replayed like other dead jobs.
     pub(super) runs_dismissed: bool,
-    /// The filter of a list, if the fields above do not say all.
+    /// The filter that the list of deliveries uses. It is set only if the fields above can't express the request, as
+    /// with a search in bodies.
     pub(super) search: Option<Filter>,
-    /// If the search asks about attempts, the handlers that it selects in the latest window.
+    /// If `search` filters by attempts, the pairs of delivery and handler that match in the current window.
     pub(super) among: Option<Matches>,
-    /// For a running replay. What came to match after its plan is left out.
+    /// When the plan was made, so that later matches can be excluded. It is `None` while the plan is being counted.
     pub(super) counted: Option<PlanSnapshot>,
+    /// Whether the replay shortens the wait of jobs whose handler has a `delay` or `debounce`.
     pub(super) delays: Delays,
-    /// The results for the latest window.
+    /// The results of checking the handlers' conditions against the payloads of the current window.
     pub(super) conditions: ConditionResults,
 }
 
 impl Criteria {
-    /// The first window of the range, with up to `limit` deliveries. The plan and the replay both go by these.
+    /// Returns the first window of the range, with up to `limit` deliveries, and updates `among` for it.
     pub(super) async fn window(
         &mut self,
         conn: &mut PgConnection,
@@ -244,6 +271,7 @@ impl Criteria {
             return Ok(window);
         }
 
+        // An index can narrow the search by state only if there is exactly one state.
         let state = self.states.as_deref().and_then(|states| {
             if let [only] = states {
                 Some(only.as_str())
@@ -272,6 +300,13 @@ impl Criteria {
 /// | $14, $15 | the deliveries and handler names of `among` |
 /// | $16, $17 | from `counted`: the time of the plan, and the newest subscription at that time |
 /// | $18 to $21 | from `conditions`: the excluded deliveries and handlers, then the admitted ones |
+///
+/// The result has only the `from` and `where` clauses. Callers prepend a select list, and may append `and ...`.
+///
+/// Within `w`, the alias `t` is a subscription that matches the delivery's event type, and `z` summarizes its dead jobs
+/// for the delivery. `w.state` is the name of a `PartState`, or null if the handler has no event in the delivery. A
+/// delivery with several events can have jobs in different states, and the first matching `when` takes precedence. Each
+/// `offset 0` prevents Postgres from merging a subquery into the outer query.
 fn matching(window: &Window, criteria: &Criteria) -> String {
     let rows = window.rows(SEARCHED);
     let dead = all_dead();
@@ -284,10 +319,14 @@ fn matching(window: &Window, criteria: &Criteria) -> String {
         }
         None => "true",
     };
+
     let is_uncertain = is_uncertain("x");
     let is_unhandled = is_unhandled();
     let orphaned_call = orphaned_call();
     let pattern = like_stored("n.pattern");
+
+    // Choose whose jobs determine the delivery's state: those of the filter's handler, of each replayed handler
+    // separately, or of all handlers. `counts` is true for a row `x` that belongs to one of these jobs.
     let state_subscriptions = match (&criteria.state_handler, &criteria.handlers) {
         (Some(_), _) => Some(handler_subscriptions),
         (None, Some(_)) => Some("array[w.subscription]"),
@@ -297,16 +336,20 @@ fn matching(window: &Window, criteria: &Criteria) -> String {
     let counts = state_subscriptions.map_or("true".to_owned(), |ids| {
         format!("x.subscription = any({ids})")
     });
+
     let is_waiting = criteria.delays.is_waiting();
     let runs_dismissed = criteria.runs_dismissed;
 
-    // Several states stand for all deliveries that the handler received, which include those that it reported as unhandled.
+    // There are several states only if the filter names a handler but no state. That selects every delivery which the
+    // handler received, including those that it reported as unhandled.
     let was_received = match criteria.states.as_deref() {
         Some([_, _, ..]) => format!(
             "exists (select from hookgate.attempts x where x.retention = d.retention and x.delivery = d.id and {counts} offset 0)"
         ),
         _ => "false".to_owned(),
     };
+
+    // Exclude deliveries that became dead or done only after the plan was made ($16).
     let was_in_state = match criteria.states.as_deref() {
         Some([only]) if only == "dead" => format!(
             "exists (select from {dead} x where x.delivery = d.id and x.redriven_to is null and x.died_at <= $16 and {counts})"
@@ -317,6 +360,7 @@ fn matching(window: &Window, criteria: &Criteria) -> String {
         ),
         _ => "true".to_owned(),
     };
+
     format!(
         "from ({rows}) d
          cross join lateral (
@@ -456,15 +500,19 @@ const EXCLUDED: &str =
 const ADMITTED: &str =
     "(((d.id, w.handler) in (select * from unnest($20::uuid[], $21::int[]))) is true)";
 
-/// SQL condition: the replay has something to run for the handler `w`.
+/// Returns an SQL condition that is true if the replay has something to run for the handler `w`. The job's state
+/// decides this, unless the check of the payload has overridden it.
 fn has_work() -> String {
     format!("(w.state = any($11::text[]) and not {EXCLUDED} or {ADMITTED})")
 }
 
-/// A delivery and a handler for which only the payload shows whether anything runs.
+/// A delivery and a handler for which the payload must be read to decide whether anything runs. Either the state is
+/// selected but the handler's condition may exclude the delivery, or the state is not selected but the delivery is a
+/// batch whose filtered events may match now.
 #[derive(Debug, FromRow)]
 pub(super) struct Candidate {
     pub(super) id: Uuid,
+    /// The size of the stored body, in bytes.
     pub(super) size: i32,
     pub(super) events: i32,
     /// The events that are not duplicates, or `None` for all.

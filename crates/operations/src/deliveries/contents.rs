@@ -23,7 +23,7 @@ use super::sql::Candidate;
 /// A search condition on a delivery's JSON body: a pointer and, optionally, the value that it must have.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct BodyCondition {
-    /// The ways to read the path.
+    /// The JSON pointers that the path could mean. For example, `a.b` is either `/a/b` or `/a.b`.
     pointers: Vec<String>,
     /// The path as the name of a form's field.
     name: Field,
@@ -75,7 +75,8 @@ impl BodyCondition {
         }))
     }
 
-    /// The events that meet the condition. What a batch has outside its events counts for each.
+    /// Returns the indexes of the events that meet the condition. In a batch, the path may be relative to an event or
+    /// to the whole body. A match outside the array of events applies to all of them.
     fn events_in(&self, stored: &Stored) -> Vec<i32> {
         let headers = headers::decode(&stored.headers);
         let provider = find(&stored.provider).unwrap_or(&Provider::DEFAULT);
@@ -101,6 +102,8 @@ impl BodyCondition {
         let Some((array, _)) = first.and_then(|pointer| pointer.rsplit_once('/')) else {
             return is_at_root.then_some(0).into_iter().collect();
         };
+
+        // A path into the array, such as `/events/2/id`, matches only the event with that index.
         let index = |pointer: &String| {
             pointer
                 .strip_prefix(array)?
@@ -139,7 +142,7 @@ impl BodyCondition {
             .map_err(|error| sqlx::Error::Decode(error.into()))
     }
 
-    /// Of a repeated field, each value counts.
+    /// Whether the field exists and has the requested value. If the field is repeated, any of its values may match.
     fn is_at(&self, fields: &Fields<'_>) -> bool {
         let pointers: Vec<&str> = self.pointers.iter().map(String::as_str).collect();
         fields
@@ -269,9 +272,11 @@ pub(super) async fn matching(
         .map_err(|error| sqlx::Error::Decode(error.into()))
 }
 
-/// Leaves out the requests whose key was forgotten: like erased ones, they have no content that could match.
+/// Loads stored requests, skipping those whose data key was deleted. Like erased requests, they can't match anything.
 async fn load(conn: &mut PgConnection, keys: &DataKeys, ids: &[Uuid]) -> sqlx::Result<Vec<Stored>> {
     let mut loaded = Vec::new();
+
+    // Load all requests in one query. If a deleted key makes that fail, load them one at a time.
     let mut parts: Vec<&[Uuid]> = ids.chunks(usize::MAX).collect();
     while let Some(part) = parts.pop() {
         match deliveries::load_many(conn, keys, part).await {

@@ -45,6 +45,7 @@ pub(super) async fn page(
     let filter = filter.resolve(&mut tx).await?;
     let prefilter = filter.prefilter(&mut tx).await?;
 
+    // Without a filter, every delivery matches. One extra row then shows whether there is a next page.
     let window_size = match prefilter.hint {
         _ if filter.is_open() => limit + 1,
         SearchHint::None if prefilter.sources.is_none() => MAX_SCANNED_DELIVERIES,
@@ -71,6 +72,7 @@ pub(super) async fn page(
         add_handlers(&mut tx, &mut items).await?;
     }
 
+    // The next page starts at the first limit that was reached: the page size, the window or the scan for keys.
     let end = items
         .last()
         .filter(|_| is_full)

@@ -109,7 +109,7 @@ impl Filter {
         Ok(self)
     }
 
-    /// Whether SQL alone can't decide.
+    /// Whether the filter may require the gateway to read errors or bodies, which SQL can't search.
     pub(super) fn reads_contents(&self) -> bool {
         self.error.is_some()
             || self.search.is_some()
@@ -117,7 +117,8 @@ impl Filter {
             || self.operation.is_some()
     }
 
-    /// Leaves only the matches in the window. It ends earlier than before if `enough` are found, or the time is over.
+    /// Removes the deliveries that don't match from the window. If contents must be read, this stops after `enough`
+    /// matches or at the deadline `until`, and shortens the window to the part that it examined.
     pub(crate) async fn narrow(
         &self,
         conn: &mut PgConnection,
@@ -134,6 +135,7 @@ impl Filter {
             return Ok(());
         }
 
+        // Always examine the first batch, so that the search makes progress even after the deadline.
         let (mut found, mut read) = (Vec::new(), 0);
         while read < candidates.len()
             && (read == 0 || found.len() < enough && Instant::now() < until)
@@ -196,6 +198,7 @@ impl Filter {
         Ok(Some(matches))
     }
 
+    /// Returns the candidates with an error message that contains the filter's `error`, or all if that is not set.
     async fn with_error(
         &self,
         conn: &mut PgConnection,
@@ -240,6 +243,7 @@ fn first_batch(candidates: &[Candidate]) -> &[Candidate] {
     &candidates[..fitting.count().max(1)]
 }
 
+/// Parses an HTTP status or class. For example, `502` becomes `502..=502`, and `5xx` becomes `500..=599`.
 fn statuses(text: &str) -> Result<RangeInclusive<i16>, ApiError> {
     let text = text.trim().to_ascii_lowercase();
     let with = |digits| {

@@ -1,12 +1,19 @@
-//! Erases deliveries in the archive, by rewriting each object that contains one. Also counts them for an erasure's plan.
-//! It scans the catalog with a cursor, and handles the *follow-ups* that the scan would miss (see `archive/sql.rs`).
+//! Erases deliveries in the archive, by rewriting each object that contains one. `buckets.rs` calls `clean` repeatedly
+//! once Postgres has nothing left to erase. `plan.rs` calls `count` to preview the same work.
 //!
-//! Promise: when an erasure is done, no listed object, no former version and no unfinished upload has what it erased.
-//! This holds if gateways crash, archive or restore meanwhile:
+//! Each step starts from a set of deliveries, its *roots*, and erases them together with the messages that they
+//! published (their *families*, see `families.rs`). The roots are one of the following:
 //!
-//! - Postgres is erased first. So only uploads that began before then can have the content, and they are waited for.
-//! - The same wait follows each replacement, because another upload may have been made from the former version.
-//! - A restore waits for the erasure (`store::restored::erasure_in_the_way`).
+//! - The deliveries that match the filter in the next object of the catalog, which is scanned with a cursor.
+//! - *Follow-ups*, which are deliveries that the scan would miss. For example, a message that an erased delivery
+//!   published may not match the filter itself. `archive/sql.rs` stores them.
+//!
+//! Promise: when an erasure is done, no listed object, previous version or unfinished upload contains the erased data.
+//! This holds even if gateways crash, archive or restore in the meantime:
+//!
+//! - Postgres is erased first. Only uploads that began earlier can contain the data, and the erasure waits for them.
+//! - The same wait follows each replacement, because another upload may have been made from the previous version.
+//! - A restore waits for the erasure (`restored::erasure_in_the_way` in `hookgate-store`).
 
 mod sql;
 
@@ -44,10 +51,12 @@ const PLAN_TIMEOUT: Duration = Duration::from_secs(10);
 /// How many follow-ups one step of a plan examines.
 const FOLLOW_UP_BATCH_SIZE: usize = 1_000;
 
+/// Like the other wait reasons in this file, this completes the sentence "The erasure waits for ...".
 const NO_ARCHIVE: &str =
     "a gateway that has `archive.url`, because the archive may have matching deliveries";
 
-/// Takes one step. `worker` names this process.
+/// Runs the next step of an erasure in the archive, and returns whether work remains. `archive` is `None` if this
+/// gateway has none configured. `worker` identifies this process as the holder of the erasure's lease.
 pub(super) async fn clean(
     pool: &PgPool,
     keys: &DataKeys,
@@ -64,6 +73,7 @@ pub(super) async fn clean(
     }
 
     let Some(archive) = archive else {
+        // Don't overwrite the status that a gateway with an archive may have stored.
         let has_wait_reason = sql::has_wait_reason(&mut *single(pool).await?, id).await?;
         return Ok(if has_wait_reason {
             CleanupStatus::LeftToOthers
@@ -72,6 +82,7 @@ pub(super) async fn clean(
         });
     };
 
+    // The lease keeps gateways from rewriting the same objects. `"true"` means that there is no extra SQL condition.
     let lease = bulk::lease::<Erasure>(id, worker);
     if !lease.take(pool, "true").await? {
         return Ok(CleanupStatus::LeftToOthers);
@@ -95,6 +106,8 @@ pub(super) async fn clean(
         Ok(Err(error)) => error.to_string(),
         Err(_) => format!("it has not answered within {} s", STEP_TIMEOUT.as_secs()),
     };
+
+    // The step failed, so let another gateway try.
     query(pool, async |conn| lease.release(conn).await).await?;
     Ok(CleanupStatus::ArchiveFailed(why))
 }
@@ -105,6 +118,7 @@ struct Eraser<'a> {
 }
 
 impl Eraser<'_> {
+    /// Erases one group of follow-ups or, if there are none, the matches in the next object.
     async fn step(&self) -> Result<CleanupStatus, ArchiveError> {
         let Loader {
             pool,
@@ -119,9 +133,12 @@ impl Eraser<'_> {
             ))
         };
 
+        // `since` is a time after the erasure's last change. Uploads that began before it may contain erased data.
         let (since, cursor, has_wait_reason) =
             query(pool, async |conn| sql::begin_step(conn, id).await).await?;
-        // Say so before the first request, which takes long if the bucket is frozen.
+
+        // Return early once, so that the caller stores a wait reason for operators to see. The first request to the
+        // bucket can take a long time if the bucket is unresponsive.
         if !has_wait_reason
             && sql::next_object(&mut *single(pool).await?, scope, cursor)
                 .await?
@@ -130,6 +147,7 @@ impl Eraser<'_> {
             return in_progress();
         }
 
+        // Delete the previous versions of replaced objects, and check that those earlier uploads have ended.
         if !archive.clean_up(pool, since).await? {
             return Ok(CleanupStatus::Waiting(
                 "an upload to the archive to end".to_owned(),
@@ -142,7 +160,8 @@ impl Eraser<'_> {
             None => {
                 let next = sql::next_object(&mut *single(pool).await?, scope, cursor).await?;
                 let Some(object) = next else {
-                    // Another gateway may have replaced an object since this step settled the uploads.
+                    // The scan is complete. If another gateway has replaced an object since this step checked the
+                    // uploads, they must be checked again.
                     let is_quiet =
                         sql::is_quiet_since(&mut *single(pool).await?, id, since).await?;
                     return if is_quiet {
@@ -154,6 +173,7 @@ impl Eraser<'_> {
                 Roots::Matches(Box::new(object))
             }
         };
+
         if let Some((held, unfinished)) = self.erase(&roots).await? {
             query(pool, async |conn| {
                 sql::advance_cursor(conn, id, (cursor, &roots), (held, unfinished)).await
@@ -163,14 +183,17 @@ impl Eraser<'_> {
         in_progress()
     }
 
-    /// Erases the roots' families. Returns how many deliveries stay for a legal hold and for unfinished work, or `None`
-    /// if something has changed meanwhile, so that the step must be repeated.
+    /// Erases the roots' families. Returns the numbers of deliveries that can't be erased, as (under a legal hold, with
+    /// unfinished jobs). Returns `None` if a concurrent change requires the step to be repeated.
     async fn erase(&self, roots: &Roots) -> Result<Option<(i64, i64)>, ArchiveError> {
         let (loader, running) = (self.loader, self.running);
         let holds = legal_hold::counts(&mut *single(loader.pool).await?).await?;
         let mut archive_index = ArchiveIndex::default();
         let ids = loader.roots(&mut archive_index, roots).await?;
         let mut families = loader.families(&mut archive_index, &ids).await?;
+
+        // If the operator asked to erase unfinished deliveries too, cancel their jobs first. `decide(true)` assumes
+        // that jobs can be cancelled, while `decide(false)` keeps every family that still has one.
         let cancelled = if running.unfinished {
             families.decide(true).cancelled
         } else {
@@ -194,8 +217,8 @@ impl Eraser<'_> {
         Ok(Some(count_remaining(&archive_index, roots, &decision)))
     }
 
-    /// Erases the members that Postgres has, and returns whether that was possible for all of them. Transaction: they
-    /// commit together with the counters.
+    /// Erases the family members that are still in Postgres, and returns whether all of them could be erased.
+    /// Transaction: the changes commit together with the counters.
     async fn erase_stored(&self, families: &Families, decision: &Decision) -> sqlx::Result<bool> {
         let Loader { pool, keys, .. } = self.loader;
         let ids: Vec<Uuid> = decision
@@ -207,6 +230,8 @@ impl Eraser<'_> {
         if ids.is_empty() {
             return Ok(true);
         }
+
+        // The ordering keys are needed to find the deliveries' lanes, whose labels are erased too.
         stored_keys::read(pool, keys, &ids).await?;
         let mut tx = begin(pool).await?;
         ordering_keys::without_jit(&mut tx).await?;
@@ -247,6 +272,8 @@ impl Eraser<'_> {
             return Ok(false);
         };
 
+        // The new version is uploaded, but not yet in the catalog. Abandon it if the erasure was cancelled, or if a
+        // legal hold was created after `holds` was read, because that hold may protect these deliveries.
         let mut tx = begin(pool).await?;
         legal_hold::block_new_holds(&mut tx).await?;
         let is_wanted = legal_hold::counts(&mut tx).await?.made == holds.made
@@ -256,6 +283,8 @@ impl Eraser<'_> {
         }
 
         let is_replaced = is_wanted && catalog::replace(&mut tx, &replacement).await?;
+
+        // Deliveries that exist only in the archive may still have step results and lane labels in Postgres.
         let absent: Vec<_> = ids
             .iter()
             .filter_map(|id| archive_index.only_archived(id))
@@ -276,6 +305,8 @@ impl Eraser<'_> {
             .await?;
         }
 
+        // Count only those deliveries, in both the total and the archive's counter. The others were counted when they
+        // were erased in Postgres.
         let erased = if is_replaced { absent.len() } else { 0 };
         sql::add_counts(&mut tx, self.running.id, erased, erased).await?;
         tx.commit().await?;
@@ -283,8 +314,10 @@ impl Eraser<'_> {
     }
 }
 
-/// Counts the deliveries that stay: for a legal hold, and for unfinished work. Those that Postgres has were counted
-/// there, and those that match are counted with their own object.
+/// Counts the deliveries that can't be erased, as (under a legal hold, with unfinished jobs).
+///
+/// Two kinds are skipped so that they aren't counted twice. Deliveries in Postgres were already counted there. A
+/// follow-up that matches the filter is counted when the scan reads its object.
 fn count_remaining(archive_index: &ArchiveIndex, roots: &Roots, decision: &Decision) -> (i64, i64) {
     let is_counted = |id: &Uuid| {
         archive_index.only_archived(id).is_some_and(|entry| {
@@ -301,8 +334,10 @@ fn count_remaining(archive_index: &ArchiveIndex, roots: &Roots, decision: &Decis
     (count(true), count(false))
 }
 
-/// Adds to a plan what the erasure would do in the archive. `follow_ups` are the messages of the deliveries that the plan has
-/// counted in Postgres. What can't be read before the deadline is counted as `archive_unread`.
+/// Adds the archived deliveries that the erasure would affect to `plan`, without erasing anything.
+///
+/// `unfinished` says whether the erasure may cancel jobs. `follow_ups` are the messages published by the deliveries
+/// that the plan has counted in Postgres. Deliveries that can't be read before the deadline count as `archive_unread`.
 pub(super) async fn count(
     (pool, keys, archive): (&PgPool, &DataKeys, Option<&Archive>),
     (scope, unfinished): (&Scope, bool),
@@ -319,11 +354,14 @@ pub(super) async fn count(
         plan,
     };
 
+    // Use the same order as the erasure: first the follow-ups, then the objects. The loop returns when it has read
+    // everything, and breaks with a reason if it has to stop early.
     let mut chunks = ids
         .chunks(FOLLOW_UP_BATCH_SIZE)
         .filter(|_| archive.is_some());
     let mut cursor = 0;
     let problem = loop {
+        // For an object, `passed` is its id and the number of its deliveries that are not erased yet.
         let (roots, passed) = match chunks.next() {
             Some(ids) => (Roots::FollowUps(OUTBOX.to_owned(), ids.to_vec()), None),
             None => {
@@ -373,6 +411,7 @@ pub(super) async fn count(
     Ok(())
 }
 
+/// Adds up a plan's numbers across steps. A plan erases nothing, so it has to remember what it has already counted.
 struct Counter<'a> {
     unfinished: bool,
     follow_ups: BTreeSet<Uuid>,
@@ -382,17 +421,21 @@ struct Counter<'a> {
 }
 
 impl Counter<'_> {
+    /// Counts what one step of the erasure would do with these roots.
     async fn add(&mut self, loader: Loader<'_>, roots: &Roots) -> Result<(), ArchiveError> {
         let mut archive_index = ArchiveIndex::default();
         let ids = loader.roots(&mut archive_index, roots).await?;
         let mut families = loader.families(&mut archive_index, &ids).await?;
         families.exclude(&self.ahead);
         let decision = families.decide(self.unfinished);
+
         let plan = &mut *self.plan;
         for member in families
             .members()
             .filter(|member| decision.erased.contains(&member.id))
         {
+            // A member in Postgres was already counted if it matches the filter or is a follow-up. Any other member
+            // there can only be reached through an archived delivery, so it is counted now.
             let is_archived = archive_index.only_archived(&member.id).is_some();
             let is_counted = member.matches || self.follow_ups.contains(&member.id);
             plan.deliveries +=
@@ -406,6 +449,7 @@ impl Counter<'_> {
         plan.held += held;
         plan.unfinished += unfinished;
         plan.left_unfinished += unfinished;
+
         let times = || {
             families
                 .members()

@@ -40,12 +40,12 @@ pub(super) struct ArchiveIndex {
     pub(super) objects: BTreeMap<i64, (Object, Vec<Uuid>)>,
 }
 
-/// Where a step begins.
+/// The deliveries whose families one step of an erasure examines.
 #[derive(Debug)]
 pub(super) enum Roots {
-    /// At the deliveries in this object that match the filter.
+    /// The deliveries in this object that match the filter.
     Matches(Box<Object>),
-    /// At these deliveries of a source, whether they match or not.
+    /// A source's name and some of its deliveries, which are examined even if they don't match the filter.
     FollowUps(String, Vec<Uuid>),
 }
 
@@ -98,6 +98,8 @@ impl Loader<'_> {
             let families =
                 Families::load_with_archive(&mut tx, self.scope, roots, archive_index).await?;
             tx.commit().await?;
+
+            // Each loaded object can reveal more relatives, so repeat until no object is added.
             let known = archive_index.objects.len();
             self.add_covering(archive_index, Some(OUTBOX), &families.descendants())
                 .await?;
@@ -113,6 +115,7 @@ impl Loader<'_> {
         }
     }
 
+    /// Indexes the objects whose id ranges include any of `ids`.
     async fn add_covering(
         self,
         archive_index: &mut ArchiveIndex,
@@ -126,6 +129,7 @@ impl Loader<'_> {
         Ok(())
     }
 
+    /// Downloads an object and indexes its deliveries, unless it is already indexed or completely erased.
     async fn add(
         self,
         archive_index: &mut ArchiveIndex,
@@ -250,7 +254,7 @@ impl Loader<'_> {
     }
 }
 
-/// An object's records are in the order of their ids.
+/// Finds a record by binary search, which works because an object's records are sorted by id.
 fn position(records: &[Record], id: Uuid) -> Option<usize> {
     records.binary_search_by_key(&id, |record| record.id).ok()
 }

@@ -1,7 +1,8 @@
-//! Extends an erasure to the bucket log.
+//! Extends an erasure to the *bucket log*, where gateways store requests while the database is unavailable.
 //!
-//! Requests that wait there are erased once they are in the database, so the erasure waits for them. Requests that were
-//! set aside may never get there, and are deleted from the bucket.
+//! Requests that are waiting in the log are erased once they reach the database, so the erasure waits for them.
+//! Requests that were *set aside*, because they could not be read or recorded, may never get there. They are deleted
+//! from the bucket instead.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -40,6 +41,7 @@ pub(super) struct BucketLog {
 struct Progress {
     /// The last object that was looked at.
     after: String,
+    /// The number of objects that had to be kept although they may contain matching requests.
     left: i64,
 }
 
@@ -183,6 +185,7 @@ fn may_wait(survey: &Survey, scope: &Scope) -> bool {
         .is_some_and(|oldest| first_id_at(oldest - MAX_APPEND_DELAY) <= scope.last)
 }
 
+/// Decides which requests in a set-aside object are erased. Both the plan and the erasure use this.
 async fn decide(
     conn: &mut PgConnection,
     inspector: &Inspector,
@@ -208,7 +211,9 @@ async fn decide(
             }
             decision.erased = decision.requests.len() as i64;
         }
-        // All that is known is that its requests were received before it was written.
+
+        // The object can't be read, so we only know that its requests arrived before it was written. Delete it only if
+        // the erasure covers everything up to that time, and no legal hold may apply.
         (Content::Unreadable(_), Some(name)) => {
             let Scope {
                 source,

@@ -34,7 +34,7 @@ pub(super) enum CleanupStatus {
     Waiting(String),
     /// The archive has failed with this error, which `status` reports.
     ArchiveFailed(String),
-    /// Another process has to go on, because this one lacks a bucket.
+    /// Another process has to continue, because it holds the lease or because this one has no access to the bucket.
     LeftToOthers,
 }
 

@@ -130,7 +130,7 @@ impl Families {
         self.children.values().flatten().copied().collect()
     }
 
-    /// The ancestors whose legal holds only the archive can tell.
+    /// Returns the ancestors that are not in Postgres. They must be read from the archive to check for legal holds.
     pub(super) fn absent_ancestors(&self) -> Vec<Uuid> {
         self.ancestors.intersection(&self.absent).copied().collect()
     }
@@ -178,7 +178,8 @@ impl Families {
         }
     }
 
-    /// Decides on each family. With `cancels`, waiting jobs are no reason to stay.
+    /// Decides which families can be erased. If `cancels` is true, a job that can be cancelled does not prevent
+    /// erasure.
     pub(super) fn decide(&self, cancels: bool) -> Decision {
         let (mut erased, mut left) = (BTreeSet::new(), BTreeMap::new());
         for root in &self.roots {

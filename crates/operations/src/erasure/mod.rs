@@ -206,6 +206,8 @@ async fn search(
     (range, limit): (Range, i64),
     deadline: Instant,
 ) -> sqlx::Result<Option<Matches>> {
+    // A search by ordering key or tenant may first have to extract missing keys from payloads. That is slow, so `reach`
+    // limits how much of the range this step covers.
     let by_key = scope.ordering_key.is_some()
         || scope.tenant.is_some() && tenants::are_read(&mut *single(pool).await?).await?;
     let reach = match by_key {
@@ -253,6 +255,7 @@ async fn search(
 
         // A delivery with unread keys counts as held. Read its keys, and look again.
         if has_read || !stored_keys::read(pool, keys, &families.held()).await? {
+            // A full batch may have left matches in the window, so the next step continues after the last match.
             let end = if ids.len() as i64 == limit {
                 ids.last().copied()
             } else {

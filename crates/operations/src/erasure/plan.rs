@@ -35,6 +35,7 @@ pub(crate) async fn plan(
         settings.configured.provider_of(source)
     })
     .await?;
+
     let deadline = Instant::now() + limit;
     let mut range = scope.range();
     let mut plan = ErasurePlan::default();
@@ -48,6 +49,7 @@ pub(crate) async fn plan(
         else {
             return Ok(None);
         };
+
         found.families.exclude(&ahead);
         let decision = found.families.decide(unfinished);
         plan.deliveries += decision.erased.len() as i64;
@@ -55,6 +57,7 @@ pub(crate) async fn plan(
         plan.left_unfinished += decision.unfinished as i64;
         plan.held += decision.held as i64;
         messages.extend(found.families.messages_of(&decision));
+
         let times = || {
             found
                 .families
@@ -64,6 +67,7 @@ pub(crate) async fn plan(
         };
         plan.oldest = plan.oldest.into_iter().chain(times()).min();
         plan.newest = plan.newest.into_iter().chain(times()).max();
+
         let Some(end) = found.end else { break };
         if Instant::now() > deadline {
             return Ok(None);
@@ -81,10 +85,12 @@ pub(crate) async fn plan(
         &mut plan,
     )
     .await?;
+
     let (proxied, held_proxied, is_all) = proxied::count(pool, keys, scope, deadline).await?;
     plan.proxied = proxied;
     plan.held_proxied = held_proxied;
     plan.proxied_unread = !is_all;
+
     let mut tx = begin(pool).await?;
     ordering_keys::without_jit(&mut tx).await?;
     (plan.refusals, plan.held_refusals) = content::count_refusals(&mut tx, scope).await?;

@@ -21,7 +21,7 @@ use super::sql::RunningErasure;
 use crate::approval::proxied::reject_erased;
 use crate::legal_hold;
 
-/// A response may have a megabyte.
+/// The number of rows per query. It is small because each response can be a megabyte.
 const PAGE_SIZE: i64 = 50;
 
 /// The rows of one page that a filter selects.
@@ -33,6 +33,7 @@ struct Selected {
     next: Option<Uuid>,
 }
 
+/// Whether the scope can match proxied requests, which requires that it filters only by time or key.
 pub(super) fn may_select(scope: &Scope) -> bool {
     scope.source.is_none() && scope.tenant.is_none() && scope.event.is_none() && scope.ids.is_none()
 }
@@ -189,7 +190,7 @@ fn unescaped(mut text: &str) -> String {
     while let Some(at) = text.find('\\') {
         plain += &text[..at];
 
-        // Two characters, six, or a pair of surrogates.
+        // An escape is 2 bytes long (`\n`), 6 (`\u00e9`), or 12 for a surrogate pair.
         let read = |length: usize| {
             Some((
                 serde_json::from_str::<String>(&format!("\"{}\"", text.get(at..at + length)?))
@@ -234,8 +235,8 @@ pub(super) async fn count(
     Ok((erasable, held, true))
 }
 
-/// A request that waits for approval is rejected, since nobody could see what they approve. Transaction: each page
-/// commits together with its count.
+/// Erases the matching requests and responses. A request that is waiting for approval is rejected, because nobody could
+/// review it any more. Transaction: each page commits together with its count.
 pub(super) async fn erase(
     pool: &PgPool,
     keys: &DataKeys,

@@ -118,6 +118,8 @@ async fn pick(
 
 /// Returns the old handler's subscriptions that have jobs to move. Fails unless the new handler subscribes
 /// to the sources of all those jobs.
+///
+/// If a source was removed, this subscribes the new handler to it as inactive, except in a dry run.
 async fn load_subscriptions(
     pool: &PgPool,
     from: &str,
@@ -389,6 +391,8 @@ impl Move<'_> {
 
 /// Builds a job for each event that the new handler has not received yet. If the handler processes whole requests, the
 /// events of each delivery are merged into one job.
+///
+/// `covered` lists the events that it has already received, as (delivery, event, subscription).
 fn merged<'a>(
     moves: impl Iterator<Item = &'a Move<'a>>,
     covered: &HashSet<(Uuid, i32, i32)>,

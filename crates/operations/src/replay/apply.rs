@@ -121,6 +121,7 @@ pub(crate) fn states_to_run(
     only: Only,
     runs_conflicts: bool,
 ) -> Vec<PartState> {
+    // Each entry is (the state in the plan, the corresponding job state, whether the request allows it).
     let states = [
         (PartState::Dead, Some(WorkState::Dead), true),
         (PartState::Uncertain, Some(WorkState::Uncertain), true),
@@ -152,8 +153,11 @@ pub(super) async fn apply(
     let mut queued = Vec::new();
     let mut unfinished = Vec::new();
     let mut last_run = None;
+
+    // For each subscription, the deliveries whose dead jobs are requeued.
     let mut dead: BTreeMap<i32, Vec<Uuid>> = BTreeMap::new();
-    // By subscription and delivery, the dead jobs to requeue if other jobs of that delivery must stay dead.
+
+    // If only some dead jobs of a delivery are requeued, this has their events, by (subscription, delivery).
     let mut dead_events: BTreeMap<(i32, Uuid), Vec<i32>> = BTreeMap::new();
 
     for part in parts {
@@ -161,6 +165,8 @@ pub(super) async fn apply(
         let action = Action::on(state, request);
         let job = &part.job;
         let handler = part.subscription.handler.clone();
+
+        // A bulk replay skips jobs that ended after its plan was counted.
         let ended_at = part
             .existing
             .and_then(|existing| existing.ended_at)
@@ -170,6 +176,8 @@ pub(super) async fn apply(
         }
 
         events.push((job.delivery, job.event));
+
+        // A job that has no position in its lane yet is ordered by the time at which its event was received.
         let place = Some(missed::place(part.received_at));
         match action {
             Action::Leave if state == Some(WorkState::Skipped) => done.skip(&handler, SKIPPED),

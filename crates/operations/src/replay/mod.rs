@@ -11,6 +11,9 @@
 //!
 //! A handler gets a new job only if the event matches its current condition. A bulk replay also applies that condition to
 //! existing jobs. To override it, a single replay names the handler or is forced, and a bulk replay sets `run_filtered`.
+//!
+//! Bulk replays use this code too, for a batch of deliveries at a time. This file selects the handlers and events, and
+//! `apply.rs` changes their jobs.
 
 pub mod api;
 mod apply;
@@ -110,7 +113,7 @@ impl Part<'_> {
     }
 }
 
-/// What narrows a batch of a bulk replay.
+/// The additional restrictions that apply when the deliveries are part of a bulk replay.
 pub(super) struct Bulk<'a> {
     pub(super) only: Only,
     pub(super) run_filtered: bool,
@@ -371,7 +374,8 @@ fn select_parts<'a>(
                 continue;
             }
 
-            // A job keeps its form, and so its downstream key, even if the handler now takes batches in another way.
+            // `whole` means that the delivery's events share one job. An existing job keeps its grouping even if the
+            // handler's setting has changed, so that its downstream key stays the same.
             let whole = existing.map_or(subscription.whole && locked.events > 1, |existing| {
                 existing.is_whole
             });

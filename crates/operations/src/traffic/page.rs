@@ -53,6 +53,8 @@ pub(super) async fn count(
         next: None,
     };
     let mut remaining = query.range;
+
+    // Convert the limit from intervals to hours. For example, 1,500 intervals of one minute are 25 hours.
     let mut hours_left = (MAX_INTERVALS * step_seconds / 3600).max(1) as usize;
 
     for _ in 0..MAX_SEGMENTS {
@@ -181,6 +183,7 @@ fn merge(
     handlers.dedup_by(|row: &mut Handled, sum| {
         let is_same = (row.at, &row.handler) == (sum.at, &sum.handler);
         if is_same {
+            // `delay_seconds` is an average, so weight each row by its number of measurements.
             let total = |one: &Handled| one.delay_seconds.unwrap_or_default() * one.delayed as f64;
             let delay = total(sum) + total(row);
             sum.done += row.done;

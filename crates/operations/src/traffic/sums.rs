@@ -1,5 +1,8 @@
 //! Counts deliveries and attempts per time interval: from their rows, or from the stored sums of whole hours. Both come
 //! from the same queries.
+//!
+//! Maintenance calls `store` for past hours, and `page.rs` reads the counts for the traffic charts. The *step* is the
+//! interval length that a client requests. The *grain* is the interval length of a stored sum.
 
 use hookgate_store::sql::search::hours::Hour;
 use hookgate_store::sql::search::scan::{Order, Window};
@@ -12,7 +15,8 @@ use super::api::{Handled, Received};
 /// The lengths of the stored intervals, in seconds.
 const GRAINS: [i32; 2] = [60, 3600];
 
-/// The longest stored interval of which a step of this many seconds is a multiple.
+/// Returns the longest grain that divides `step`. For example, a step of 300 seconds uses the sums per minute, and a
+/// step of 90 seconds can't use stored sums.
 pub(super) fn grain(step: u64) -> Option<i32> {
     GRAINS
         .into_iter()
@@ -53,8 +57,11 @@ fn received_in(window: &Window) -> String {
     )
 }
 
-/// A query for the attempts of the window's deliveries, by the interval in which each ended and by handler, with the
-/// columns of `handled_sums`. A delivery's id begins with the milliseconds of its receipt.
+/// Returns a query that counts the attempts of the window's deliveries, by handler and by the interval in which each
+/// attempt ended. It has the columns of `handled_sums`.
+///
+/// `delay` is the number of seconds from receiving a delivery to the success of its original run. The first 12 hex
+/// digits of a delivery's id are the time of receipt in Unix milliseconds, which saves a join with `deliveries`.
 fn handled_in(window: &Window) -> String {
     format!(
         "select w.at, (select u.handler from hookgate.subscriptions u where u.id = w.subscription) as handler,

@@ -35,7 +35,8 @@ struct World<'a> {
     reference: Reference,
     process: Process,
     running: Vec<Started>,
-    /// The objections that have been the only one to a job, and "" if a job had none.
+    /// The objections that were the only one for some job, plus "" if a job had none. This shows that each objection
+    /// was tested in isolation.
     decisive: &'a mut BTreeSet<&'static str>,
 }
 
@@ -76,7 +77,8 @@ impl World<'_> {
         }
     }
 
-    /// Records a new event as `receive/record/write.rs` does, with one thing out of the ordinary.
+    /// Records a new event as `receive/record/write.rs` does, and checks whether it was claimed eagerly. `twist` is a
+    /// name from `TWISTS`, "stop" for a worker that is shutting down, or "" for an ordinary event.
     async fn send(&mut self, key: u8, twist: &'static str) {
         let arrival = |_| {
             self.stage
@@ -99,6 +101,7 @@ impl World<'_> {
             }
             _ => {}
         }
+
         let table = registry::load(&self.stage.pool).await.unwrap();
         let mut rows = NewRows::default();
         arrivals
@@ -113,12 +116,14 @@ impl World<'_> {
             });
         }
         rows.deliveries[0].events += i32::from(twist == "events");
+
         let (_, before, after) = TWISTS
             .iter()
             .find(|(name, ..)| *name == twist)
             .unwrap_or(&("", "select", "select"));
         self.execute(&before.replace("KEY", &hex::encode(rows.receipts[0].key)))
             .await;
+
         let breakers = Arc::clone(&self.process.worker.breakers);
         let read_breakers = async || {
             breakers.expire();
@@ -165,6 +170,7 @@ impl World<'_> {
             is_taken != written.has_queued,
             "nobody is told of a queued job",
         );
+
         if objections.len() <= 1 {
             self.decisive.insert(objections.first().unwrap_or(&""));
         }
@@ -174,6 +180,7 @@ impl World<'_> {
             arrivals.iter().map(|arrival| Job::new(arrival.id, key)),
             twist,
         );
+
         if let Some(reservation) = reservation.filter(|_| twist != "unconfirmed") {
             let is_slow = twist == "slow" && is_taken;
             if is_slow {
@@ -320,7 +327,8 @@ impl World<'_> {
         if !self.reference.option.is_empty() {
             return self.send(0, "").await;
         }
-        // These seeds have no lanes.
+
+        // Two seeds in every 120 run a fixed scenario. Both are multiples of 3, so their handlers have no lanes.
         match self.seed % 120 {
             9 => return self.with_prefetching().await,
             12 => return self.with_a_slow_database().await,
@@ -358,6 +366,7 @@ async fn a_job_is_handed_over_exactly_if_nothing_speaks_against_it() {
     );
     let mut decisive = BTreeSet::new();
     for seed in first..first + histories {
+        // In every 40 seeds, one tests each entry of `HANDLERS`. The rest use a plain handler, mostly with lanes.
         let (option, has_lanes) = HANDLERS
             .get(seed as usize % 40)
             .copied()

@@ -76,9 +76,11 @@ fn policy(seed: u64) -> Policy {
 /// Whether the test case for `seed` ends by running all remaining jobs. Only a quarter of the cases do, because this
 /// takes longer than the rest of the case.
 fn comes_to_its_end(seed: u64) -> bool {
+    // Dividing by 24 makes this choice independent of `seed % 3` in `polls` and `seed % 8` in `Random::new`.
     (seed / 24).is_multiple_of(4)
 }
 
+/// Generates and runs random operations. Appends them to `operations`, so that the caller can shrink a failure.
 async fn drawn(
     stage: &mut Stage,
     seed: u64,
@@ -153,6 +155,8 @@ async fn shrink(
                 _ => at += size,
             }
         }
+
+        // Halve the chunk size. At size 1, repeat until no further operation can be removed.
         if !(shorter && size == 1) {
             size /= 2;
         }

@@ -2,6 +2,9 @@
 //!
 //! An operation selects its target, such as a job, by an index modulo the number of candidates. The index therefore
 //! stays valid when other operations are removed. This makes it possible to shrink a failing history.
+//!
+//! In `Poll`, `Silence`, `Beat`, `Crash` and `Stop`, the number is the process (0 or 1). In `TwoCopies` and
+//! `CopyAndReplay`, it selects an event. Any other unnamed `usize` in an `Operation` selects a running task.
 
 use super::reference::Key;
 use hookgate_operations::lanes::LaneAction;
@@ -195,6 +198,8 @@ impl Random {
                 _ => Operation::Store(self.below(64), self.end()),
             };
         }
+
+        // The width of each range is the operation's weight. `below(64)` picks an arbitrary target index.
         match self.below(108) {
             0..12 => Operation::Receive(self.sendings()),
             12..13 => Operation::ReceiveReadOnly(self.sending()),
@@ -362,6 +367,7 @@ impl Random {
         }
     }
 
+    /// Returns the three ordering keys in random order.
     fn keys(&mut self) -> [u8; 3] {
         let mut keys = [0, 1, 2];
         keys.swap(0, self.below(3));

@@ -198,6 +198,7 @@ impl Process {
         &mut self,
         claim: Claim,
     ) -> Result<(JoinHandle<()>, Started), Violation> {
+        // Each claim holds a reference to `claims`, in addition to the one that the handler's slots hold.
         if Arc::strong_count(&claim.active.slots.claims) - 1 > PLACES {
             return Err("more was claimed than there are places".to_owned());
         }
@@ -242,6 +243,8 @@ pub(super) fn handlers(policy: Policy) -> Vec<Handler> {
         handler.policy_mut().backoff_base = wait;
         handler.policy_mut().backoff_cap = 20 * DAY;
         handler.policy_mut().block_for = 5 * DAY;
+
+        // The limit is a duration. Half a snooze of margin allows exactly `SNOOZES` snoozes.
         handler.policy_mut().snooze_limit = SNOOZE * Meant::SNOOZES as u32 + SNOOZE / 2;
     }
     handlers
@@ -262,6 +265,7 @@ async fn free(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
     obey(reference::Handler::Free, cx).await
 }
 
+/// Implements both handlers. It reports its start to the test, and then executes the test's commands.
 async fn obey(handler: reference::Handler, cx: &mut Context) -> Result<(), HandlerError> {
     let (commands, mut given) = unbounded_channel();
     let delivery = cx.delivery().id();

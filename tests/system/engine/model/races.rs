@@ -1,5 +1,8 @@
 //! Races two transactions in a fixed order. The test holds the first transaction open, either directly or by blocking
 //! it with a lock. The second transaction runs until it finishes or waits for a lock. Then the first continues.
+//!
+//! Each public method executes the `Operation` of the same name. It returns `false` if the race is not possible in the
+//! current state. The strings passed to `hit` are labels for the coverage report.
 
 use std::time::Duration;
 
@@ -88,6 +91,8 @@ impl World<'_> {
         Ok(ran)
     }
 
+    /// Runs `beside` while the transaction that records the requests `held` is open. That transaction is called T1,
+    /// because it is the first of an event's three transactions.
     pub(super) async fn beside_t1(
         &mut self,
         held: &[Sending],
@@ -109,6 +114,8 @@ impl World<'_> {
             }
             None => None,
         };
+
+        // Update the model in commit order. If `beside` finished without waiting (`true`), it came first.
         match other {
             Some((doing, true)) => {
                 let observed = self.finish(doing).await?;
@@ -225,6 +232,8 @@ impl World<'_> {
         self.stage.hold(GO_ON).await?;
         let rescued = self.finish(rescue).await?;
         let stored = self.finish(storing).await?;
+
+        // The attempt's outcome shows which transaction won, because crash recovery records it as lost.
         let subscription = self.stage.names.subscription(work.job.handler);
         let outcome: Option<String> = sqlx::query_scalar(
             "select outcome from hookgate.attempts
@@ -354,6 +363,8 @@ impl World<'_> {
             .count()
     }
 
+    /// Checks that recording locks lanes in a consistent order. While lane `m` is locked, one transaction records
+    /// events for `x, m, y` and another for `y, m, x`. If they locked the lanes in those orders, they would deadlock.
     pub(super) async fn cross(&mut self, [x, m, y]: [u8; 3]) -> Result<(), Violation> {
         let new = |key: u8| Sending::New {
             key,
@@ -386,6 +397,8 @@ impl World<'_> {
         for task in tasks {
             self.stage.crossing.push(task.await.map_err(text)??);
         }
+
+        // The sequence numbers in lane `m` show which of the two transactions committed first.
         let rows = self.rows().await?;
         let seq = |messages: &[Message]| {
             let job = rows

@@ -1,6 +1,9 @@
 //! The reference model: a single-threaded, in-memory specification of how jobs, lanes and leases must behave.
 //!
 //! Derived values are computed, never stored. For example, a lane's `pending` is found by counting its jobs.
+//!
+//! `world.rs` applies each operation to both the production code and this model, and `rows.rs` compares the results.
+//! `Job`, `Lane`, `Dead` and `Attempt` mirror the database rows. This file has the state, and the submodules change it.
 
 mod operated;
 mod received;
@@ -30,6 +33,7 @@ pub(super) enum Policy {
     Halt,
 }
 
+/// The test's two handlers. `Ordered` runs its jobs in lanes, and `Free` runs them in any order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Handler {
     Ordered,
@@ -64,6 +68,7 @@ impl Handler {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct JobId {
+    /// The event's index in `Reference::events`.
     pub(super) event: usize,
     pub(super) handler: Handler,
     pub(super) run: i32,
@@ -72,6 +77,7 @@ pub(super) struct JobId {
 /// The ordering key that identifies a lane.
 pub(super) type Key = u8;
 
+/// A due time. The model has no clock, so `Later` becomes `Now` when the test advances time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum When {
     Now,
@@ -90,9 +96,12 @@ pub(super) enum State {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Job {
     pub(super) state: State,
+    /// The job's queue: 0 for first attempts, 1 for retries and 2 for replays.
     pub(super) class: i16,
     pub(super) lane: Option<Key>,
+    /// The lane that the job left in order to be retried outside it.
     pub(super) home: Option<Key>,
+    /// The job's position in its lane.
     pub(super) seq: Option<i64>,
     pub(super) due: When,
     pub(super) attempt: i32,
@@ -124,7 +133,9 @@ pub(super) struct Lane {
     pub(super) pausing: bool,
     pub(super) due: When,
     pub(super) holder: Option<Token>,
+    /// The number of snoozes since a job of this lane last finished.
     pub(super) snoozed: i32,
+    /// The highest `seq` that has finished. A job with a lower one runs out of order.
     pub(super) done_seq: i64,
 }
 
@@ -171,6 +182,7 @@ impl Event {
     }
 }
 
+/// The target of a claim or a lock. This is unrelated to `State::Held`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Held {
     Lane(Key),
@@ -183,6 +195,7 @@ pub(super) struct Work {
     pub(super) token: Token,
     pub(super) held: Held,
     pub(super) job: JobId,
+    /// The lane's other claimed jobs, which run after `job`.
     pub(super) rest: VecDeque<JobId>,
     /// Whether the job was suspected of crashing workers at the time it was claimed.
     pub(super) suspect: bool,
@@ -203,6 +216,7 @@ pub(super) enum Went {
 enum Transition {
     Done,
     Retry(When),
+    /// The job leaves its lane and is retried separately, so that the lane can continue.
     Outside(When),
     /// The lane halts. The job stays queued, with no retry delay.
     Halt,
@@ -211,6 +225,7 @@ enum Transition {
     Dead(&'static str),
 }
 
+/// Why a worker releases a claim without a result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reason {
     NotStarted(When),
@@ -220,9 +235,13 @@ pub(super) enum Reason {
 /// The action that a replay takes for one handler's job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Act {
+    /// Requeues a dead job.
     Redrive,
+    /// Makes a waiting job due now.
     RunNow,
+    /// Leaves a completed job alone.
     Leave,
+    /// Runs a completed job again, at its original position in the lane.
     Repeat { seq: Option<i64> },
 }
 
@@ -259,6 +278,7 @@ impl Reference {
         }
     }
 
+    /// Counts a situation for the coverage report. The label has no effect on the model.
     fn hit(&mut self, transition: &'static str) {
         self.ledger.hit(transition);
     }

@@ -86,6 +86,7 @@ struct FoundDead {
 pub(super) struct Rows {
     pub(super) jobs: BTreeMap<JobId, Job>,
     pub(super) lanes: BTreeMap<Key, Lane>,
+    /// Each dead job and its reason. `Dead::reason` is left empty, because it can only hold a static string.
     pub(super) dead: BTreeMap<JobId, (Dead, String)>,
     pending: BTreeMap<Key, usize>,
 }

@@ -1,5 +1,8 @@
 //! Runs the production code and the reference side by side. The production code carries out each operation, the
 //! reference checks the result, and then all rows are compared.
+//!
+//! An operation that can take part in a race has three phases. `start` returns a `Doing`, `finish` waits for it and
+//! returns an `Observed`, and `judge` checks that against the reference. `races.rs` interleaves these phases.
 
 mod judged;
 mod operated;
@@ -93,8 +96,10 @@ pub(super) enum Observed {
     Received(Vec<(Message, Result<Recorded, NotDurable>)>),
     Polled {
         process: usize,
+        /// The free slots of each handler before the poll, in the order of `Handler::ALL`.
         places: [usize; 2],
         found: Vec<(Slot, Started)>,
+        /// Whether the worker found nothing and would now sleep.
         rests: bool,
     },
     Stored {
@@ -112,6 +117,7 @@ pub(super) enum Observed {
     Lane {
         key: Key,
         act: lanes::LaneAction,
+        /// The number of jobs that the action cancelled.
         left: Result<i64, LaneError>,
     },
 }
@@ -278,6 +284,8 @@ impl<'s> World<'s> {
         self.reference
             .ledger
             .hit("all that was ready was found by whoever was told");
+
+        // Then finish the jobs that need crash recovery, more time or an operator.
         let mut rounds = 0;
         while !self.reference.jobs.is_empty() {
             rounds += 1;
@@ -318,6 +326,7 @@ impl<'s> World<'s> {
         self.nothing_lost()
     }
 
+    /// Lets both workers poll, and then completes every running job successfully.
     async fn work_off(&mut self) -> Result<(), Violation> {
         for process in [0, 1] {
             self.step(&Operation::Poll(process)).await?;

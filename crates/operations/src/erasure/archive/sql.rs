@@ -2,6 +2,9 @@
 //!
 //! A follow-up (table `erasure_debts`) is an archived delivery that must be erased although the scan would miss it. It
 //! is either a message that an erased delivery published, or in an object that the cursor has already passed.
+//!
+//! Every change that the erasure makes clears the column `quiet_since`, and the next step sets it to the current time.
+//! The erasure must wait for the uploads that began before that time, because they may contain erased data.
 
 use chrono::{DateTime, Utc};
 use hookgate_config::OUTBOX;
@@ -85,7 +88,7 @@ pub(super) async fn has_work(
         .await
 }
 
-/// Whether the erasure says what it waits for.
+/// Whether a wait reason is stored, which tells operators why the erasure has not finished.
 pub(super) async fn has_wait_reason(conn: &mut PgConnection, id: i64) -> sqlx::Result<bool> {
     sql!(
         "select waits_for is not null from hookgate.erasures where id = $1",
@@ -150,7 +153,7 @@ pub(super) async fn deliveries_after(
     sql!(AssertSqlSafe(query), scope, after).value(conn).await
 }
 
-/// The follow-ups that one object may have, with their source.
+/// Returns the next group of follow-ups that fall within one object, as (source name, delivery ids).
 pub(super) async fn next_follow_ups(
     conn: &mut PgConnection,
     id: i64,
@@ -182,8 +185,9 @@ pub(super) async fn add_counts(
         .await
 }
 
-/// Notes that the roots are dealt with, and counts those that stay, unless another gateway has done so. `cursor` is
-/// where the step began.
+/// Completes a step by moving the cursor past its object, or by deleting its follow-ups. Also adds the deliveries that
+/// could not be erased to the counters, unless another gateway completed the step first. `cursor` is where the step
+/// began.
 pub(super) async fn advance_cursor(
     conn: &mut PgConnection,
     id: i64,

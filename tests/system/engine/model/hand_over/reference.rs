@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use crate::model::process::{self, LEASE, PLACES};
 
-/// The options with which a handler gets no job this way, and whether it then has lanes.
+/// The handler options that rule out eager claims, as (option, whether the handler has lanes).
 pub(super) const HANDLERS: [(&str, bool); 7] = [
     ("delay", false),
     ("window", true),
@@ -27,7 +27,8 @@ const OPEN: &str =
     "insert into hookgate.breakers (name, state, open_until) values ('b', 'open', now() + '1 day')";
 const CLOSE: &str = "delete from hookgate.breakers";
 
-/// What can be special about one recording, with the SQL that brings it about and that ends it.
+/// The unusual circumstances in which an event can be recorded, as (name, setup SQL, cleanup SQL). A bare `select` does
+/// nothing. `World::send` sets up the cases that need more than SQL.
 #[rustfmt::skip]
 pub(super) const TWISTS: [(&str, &str, &str); 18] = [
     ("large", "select", "select"),
@@ -50,7 +51,8 @@ pub(super) const TWISTS: [(&str, &str, &str); 18] = [
     ("lane reordered", "update hookgate.lanes set in_order_to = 1", "update hookgate.lanes set in_order_to = null"),
 ];
 
-/// A lost or slow confirmation is none, and "stop", "full", "behind" and "busy lane" come on top.
+/// The number of distinct objections. Every handler option and twist is one, except for two twists: "unconfirmed" and
+/// "slow". The four additional ones are "stop", "full", "behind" and "busy lane".
 pub(super) const OBJECTIONS: usize = HANDLERS.len() + TWISTS.len() - 2 + 4;
 
 #[derive(Debug)]
@@ -152,6 +154,7 @@ impl Reference {
             .collect()
     }
 
+    /// Adds newly recorded jobs, and tracks whether the worker must search the queue before its next eager claim.
     pub(super) fn note(&mut self, new: impl Iterator<Item = Job>, twist: &str) {
         let wants_slot =
             !(matches!(twist, "large" | "events") || twist == "twin" && self.has_lanes);

@@ -46,6 +46,7 @@ impl Reference {
                 self.hit("received → ready");
             }
         }
+
         for key in touched {
             let fresh = !self.lanes.contains_key(&key);
             let lane = self.lanes.entry(key).or_insert_with(Lane::idle);
@@ -93,6 +94,8 @@ impl Reference {
         }
     }
 
+    /// Requeues the event's dead jobs that satisfy `is_meant`, and returns whether there were any. `how` is the label
+    /// for the coverage report.
     pub(super) fn redrive(
         &mut self,
         event: usize,
@@ -135,6 +138,8 @@ impl Reference {
         seq.is_some_and(|seq| lane.done_seq > seq)
     }
 
+    /// Makes the event's waiting jobs due now, and returns whether there were any. `by_hand` is true for an operator's
+    /// replay, and false for a provider's redelivery.
     fn run_now(&mut self, event: usize, handlers: &[Handler], by_hand: bool) -> bool {
         let mut any = false;
         let wanted = |id: &JobId| id.event == event && handlers.contains(&id.handler);
@@ -201,6 +206,7 @@ impl Reference {
             vec![]
         };
         self.lock(event, &more);
+
         let dead: Vec<Handler> = plan
             .iter()
             .filter(|(_, act)| *act == Act::Redrive)
@@ -211,6 +217,7 @@ impl Reference {
             |handler, _| dead.contains(&handler),
             "dead → ready, by an operator",
         );
+
         let (mut queued, mut made_due) = (0, 0);
         for (handler, act) in plan {
             match act {

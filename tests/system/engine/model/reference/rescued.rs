@@ -59,13 +59,16 @@ impl Reference {
         self.registered.push(worker);
     }
 
-    /// Releases the claim of a worker that stops. Its job is dead if it was cut off too often before that worker began.
+    /// Releases the claim of a worker that shuts down. Its job is marked dead if it has been interrupted too often.
     pub(crate) fn stop(&mut self, held: Held, token: Token) {
+        // The order of registration serves as a clock: an attempt with `began < born` started before this worker did.
         let born = self
             .registered
             .iter()
             .rposition(|worker| *worker == token.worker)
             .map_or(0, |place| place + 1);
+
+        // Count the consecutive lost attempts that started before this worker did, plus the current attempt.
         let is_endless = |id: &JobId| {
             let earlier = (1..self.jobs[id].attempt).rev().map(|number| (*id, number));
             let lost = earlier.take_while(|key| {
@@ -75,6 +78,7 @@ impl Reference {
             });
             lost.filter(|key| self.began[key] < born).count() + 1 >= Handler::CUT_OFF
         };
+
         let running = self
             .running_in(held)
             .filter(|_| self.holder(held) == Some(token));

@@ -73,6 +73,7 @@ impl Reference {
         self.start(first)
     }
 
+    /// Marks a job as running, and returns its attempt number.
     fn start(&mut self, id: JobId) -> Result<i32, Violation> {
         let job = self
             .jobs
@@ -160,6 +161,7 @@ impl Reference {
             });
             return Ok(Went::Ended);
         }
+
         let transition = self
             .jobs
             .contains_key(&id)
@@ -184,6 +186,7 @@ impl Reference {
                 before.attempt
             ));
         }
+
         let in_lane = before.lane.is_some();
         self.ledger.hit(transition.ledger_label(in_lane, end));
         match transition {
@@ -218,6 +221,8 @@ impl Reference {
             }
         }
         work.wrote = false;
+
+        // If the job ran in a lane, update the lane. The worker then starts the next job or releases its claim.
         let Held::Lane(key) = work.held else {
             return Ok(Went::Ended);
         };
@@ -227,6 +232,7 @@ impl Reference {
             Transition::Retry(_) | Transition::Outside(_) | Transition::Halt | Transition::Hold => {
             }
         }
+
         let pausing = self.paused || self.lanes.get(&key).is_some_and(|lane| lane.pausing);
         let next = if transition == Transition::Done && !pausing {
             work.rest.pop_front()
@@ -241,6 +247,7 @@ impl Reference {
             }
             self.hit("next in its lane, but one before it came back");
         }
+
         let halts = self.policy == Policy::Halt
             && matches!(transition, Transition::Halt | Transition::Dead(_));
         let due = match transition {

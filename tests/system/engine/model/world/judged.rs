@@ -21,6 +21,8 @@ impl World<'_> {
         let mut prepared = Vec::new();
         for sending in sendings {
             let known = self.reference.events.len();
+
+            // `body` is a number in the payload. The original has 0, so sending 1 with the same id is a conflict.
             let (event, body) = match *sending {
                 Sending::New { key, subscribers } => {
                     let state = EventState::Sent;
@@ -256,6 +258,8 @@ impl World<'_> {
 
     /// Checks the work that a worker claimed but then postponed. This happens if a lane has no runnable job, or if two
     /// jobs that are suspected of crashing workers would run together.
+    ///
+    /// `vain` lists the ready lanes that had no runnable job. `suspected` says whether a suspect job may be running.
     pub(super) async fn judge_put_off(
         &mut self,
         vain: Vec<Key>,

@@ -201,6 +201,7 @@ impl World<'_> {
         Ok(meant.unwrap_or(job))
     }
 
+    /// Returns the number of free slots that the process has for the handler.
     fn places(&self, process: usize, handler: Handler) -> usize {
         let taken = self.processes[process]
             .slots
@@ -209,7 +210,7 @@ impl World<'_> {
         PLACES - taken.count()
     }
 
-    /// Selects a running task by `number`, modulo the number of running tasks.
+    /// Selects a running task by `number`, modulo the number of running tasks. Returns (process, index in its `slots`).
     pub(crate) fn find(&self, number: usize) -> Option<(usize, usize)> {
         let slots = |process: usize| {
             (0..self.processes[process].slots.len()).map(move |slot| (process, slot))
