@@ -398,7 +398,10 @@ pub(super) async fn is_listed(conn: &mut PgConnection, name: &str) -> sqlx::Resu
 
 /// Of the objects with the same deliveries as this one, keeps the one with the most erased, and then with the longest
 /// history.
-pub(super) async fn discard_superseded_versions(tx: &mut PgConnection, id: i64) -> sqlx::Result<()> {
+pub(super) async fn discard_superseded_versions(
+    tx: &mut PgConnection,
+    id: i64,
+) -> sqlx::Result<()> {
     let query = "\
          update hookgate.archive_objects set state = 'discarded'
           where id in (select v.id from hookgate.archive_objects o

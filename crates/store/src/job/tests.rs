@@ -266,10 +266,7 @@ fn a_forwards_job_that_is_only_ever_deferred_is_given_up_in_time_and_a_functions
             starts_timer: true
         }
     );
-    assert_eq!(
-        deferred(&counted, Some(3 * 86_400)),
-        given_up(3 * 86_400)
-    );
+    assert_eq!(deferred(&counted, Some(3 * 86_400)), given_up(3 * 86_400));
 }
 
 #[test]
