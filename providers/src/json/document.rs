@@ -244,6 +244,7 @@ impl<'t> Document<'t> {
 fn scalar_end(text: &str, start: usize) -> usize {
     let bytes = &text.as_bytes()[start..];
     let length = if bytes.first() == Some(&b'"') {
+        // Treat the opening quote as escaped, so that it does not end the string.
         let mut escaped = true;
         let is_end = |byte: &u8| {
             let ends = *byte == b'"' && !escaped;

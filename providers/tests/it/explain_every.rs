@@ -40,7 +40,8 @@ impl Signed {
         std::slice::from_ref(&self.secret)
     }
 
-    /// Whether this sample is cheap enough to verify many times. Public-key verification is slow in unoptimised builds.
+    /// Whether to verify this sample many times. This excludes public-key signatures, which are slow in unoptimised
+    /// builds. It also excludes JWTs, and every sample after a provider's first.
     fn is_cheap(&self) -> bool {
         self.stride() == 1
     }

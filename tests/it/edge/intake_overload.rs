@@ -91,7 +91,7 @@ async fn large_events_that_wait_in_vain_keep_no_small_one_out() {
                 String::new()
             },
         );
-        // The queue has room for two large events and nothing else.
+        // Events of at least `batch_bytes` have a separate queue with one writer. Here it has room for two of them.
         (
             config.recorder.batch_bytes,
             config.recorder.queue_bytes,
@@ -140,6 +140,8 @@ async fn large_events_that_wait_in_vain_keep_no_small_one_out() {
         for n in small..small + 10 {
             small_one_is_recorded(n).await;
         }
+        // The first large event is stored. The second times out behind it, and is accepted only if there is an intake
+        // log. The third finds the queue full.
         let mut statuses: Vec<u16> = answers.iter().map(|answer| answer.status).collect();
         statuses.sort_unstable();
         assert_eq!(

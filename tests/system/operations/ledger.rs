@@ -142,7 +142,9 @@ pub(crate) struct Work {
     pub(crate) repeats: u32,
     /// How many runs a person has allowed to start.
     pub(crate) approvals: u32,
+    /// Whether the response to the last effect was lost, so that hookgate can't know the outcome.
     pub(crate) is_uncertain: bool,
+    /// Whether an operator has forced a replay, which exempts this work from the ordering check.
     pub(crate) is_forced: bool,
     /// The `hookgate-run` of the last effect.
     pub(crate) run: u64,
@@ -157,6 +159,7 @@ pub(crate) struct Proxied {
     pub(crate) hours_old: u64,
 }
 
+/// The state of a proxied request. `Held` and `Uncertain` requests wait for an operator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Standing {
     New,
@@ -166,7 +169,7 @@ pub(crate) enum Standing {
     Finished,
 }
 
-/// All that a restored backup takes back.
+/// The expected state of the database. Restoring a backup rolls all of it back.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Ledger {
     pub(crate) requests: Vec<Request>,
@@ -293,7 +296,7 @@ impl Ledger {
     }
 }
 
-/// The id that `age.sql` makes of a delivery's id.
+/// The id that `age.sql` makes of a delivery's id. The top 48 bits of a UUIDv7 are its time in milliseconds.
 pub(crate) fn aged(id: Uuid, hours: u64) -> Uuid {
     Uuid::from_u128(id.as_u128() - (u128::from(hours * 3_600_000) << 80))
 }

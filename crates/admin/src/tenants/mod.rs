@@ -101,7 +101,8 @@ async fn delete(
         && let Started::Planned(content) = erasure::ask(operator, &erasing, actor, false).await?
     {
         if !request.plan {
-            // What arrives until the endpoints are gone must not get a small erasure refused.
+            // The erasure checks `count` again when it starts, and more webhooks may arrive before then. Raising `count`
+            // lets a small erasure grow to `MAX_UNCONFIRMED_ITEMS` without being refused.
             erasing.count = Some(
                 content
                     .confirmed(&erasing.filter, request.count)?
@@ -136,7 +137,8 @@ async fn delete(
     Ok(done)
 }
 
-/// Counts a tenant's tokens, and finds what only a change of the file removes. An unknown tenant is refused.
+/// Counts a tenant's tokens, and finds its sources and tokens in the configuration file, which the API can't delete.
+/// An unknown tenant is refused.
 async fn standing(operator: &Operator, tenant: &str) -> Result<TenantDeletion, ApiError> {
     let settings = operator.settings();
     let tokens_in_file = settings.configured.tenant_tokens.count(tenant);

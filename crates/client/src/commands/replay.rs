@@ -93,7 +93,7 @@ impl Run for Args {
         }
 
         let id = named.delivery(client).await?;
-        // The replay says best why a delivery's events can't be read.
+        // Ignore errors here. If the delivery's events can't be read, the replay request returns a clearer error.
         if let Ok(Some((_, events))) = named.in_batch(client, id).await {
             print_stderr(format!(
                 "note: this event came in a request with {events} events, and the replay covers them all"

@@ -12,7 +12,7 @@ use tokio::io::{BufReader, copy_buf, split};
 use tokio::net::TcpListener;
 use tokio::time::timeout;
 
-/// How long the port waits for the client, and afterwards for its one reconnect, which no other program must get.
+/// How long the relay waits for the client to connect, and how long it keeps the port after the connection ends.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(5);
 const BUFFER: usize = 64 * 1024;
 
@@ -23,6 +23,8 @@ pub(super) async fn start(server: Box<dyn Stream>) -> io::Result<SocketAddr> {
     tokio::spawn(async move {
         // The client learns of an error when its connection closes.
         let _ = carry(&listener, server).await;
+        // The client library tries to reconnect once. Keep the port and close each new connection, so that no other
+        // program can bind the port and receive the client's credentials.
         let _ = timeout(ACCEPT_TIMEOUT, async {
             while listener.accept().await.is_ok() {}
         })

@@ -96,7 +96,8 @@ async fn examine(
     };
     let filter = Filter::stored(when);
 
-    // The others either met the condition, or came before it. One that meets it ends the search, so they are read first.
+    // The deliveries in `others` either met the condition, or arrived before it was configured. They are read first,
+    // because a single match shows that the condition works.
     let sample: Vec<&Recent> = others
         .iter()
         .take(SAMPLE_SIZE)
@@ -201,6 +202,8 @@ fn finding(
         .count(deliveries as i64)
         .detail(json!({ "test": test, "delivery": newest.id }));
     finding.advice.push_str(rare);
+    // `Awaited` means that the condition tests whether the field exists. Its author expects events without the field,
+    // so no alert is sent.
     if *flaw == Some(Flaw::Awaited) {
         finding.info().event_if(false)
     } else {

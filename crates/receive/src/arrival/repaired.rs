@@ -1,7 +1,7 @@
 //! Handles events that repair has found missing, whether they are then fetched or resent as webhooks.
 //!
-//! Its bytes may differ from those of the webhook that was missed, so it is known by its id alone. It gets a new
-//! delivery id, and the [`Place`] of the time when it happened.
+//! Such an event's body may differ from that of the missed webhook, so it is deduplicated by its id alone. It gets a
+//! new delivery id, and the [`Place`] of the time when it happened.
 //!
 //! Nothing in a webhook shows that it is a resend. So the ids of each batch are looked up among the missing events.
 //! Other webhooks with one id and different bodies may be two events, and stay a conflict.
@@ -57,9 +57,11 @@ impl Arrival {
         });
     }
 
-    /// Whether the event's origin follows from its id alone, so that it is the same if a restored backup loses the
-    /// event and repair brings other bytes. An event from before the source had `repair` may have run under the origin
-    /// of its content, and keeps that.
+    /// Whether the event's origin, the hash from which its downstream keys are derived, depends only on its id. The keys
+    /// then stay the same if restoring a backup loses the event, and repair recovers it with a different body.
+    ///
+    /// An event from before the source had `repair` is excluded, because it may already have run with keys derived from
+    /// its content. So is an event with a custom `delivery_id`, which may identify an object instead of an event.
     pub(super) fn derives_origin_from_id(&self, source: &RoutedSource) -> bool {
         let at = self.happened_at.unwrap_or(self.received_at);
         source.repaired_since.is_some_and(|since| since <= at)

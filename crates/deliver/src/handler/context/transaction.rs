@@ -46,6 +46,8 @@ impl Context {
                 "this handler runs without a database",
             ));
         };
+        // The tag reveals later whether the handler ran `COMMIT` itself. The same SQL sets server-side timeouts, because
+        // dropping a handler does not cancel its running statement.
         let mark = handler_tx::tag_sql(parts.token, self.left());
         match &self.handlers_pool {
             Some(handlers) => self.in_time(handlers.begin_with(&mark)).await,
