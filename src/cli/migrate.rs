@@ -12,7 +12,9 @@ pub(super) async fn run(invocation: &Invocation, builder: Builder) -> Result<Exi
     let builder = builder.running_on(config);
     print_warnings(&builder);
     builder.migrate().await.map_err(super::serve::refused)?;
-    invocation.screen.line("The schema is up to date.");
+    invocation
+        .screen
+        .line("Migration finished. The schema is up to date.");
     invocation.screen.value(&json!({"migrated": true}));
     Ok(Exit::Done)
 }
