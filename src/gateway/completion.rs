@@ -416,7 +416,7 @@ impl Completion {
         let limits = async { configuration::limits(&mut *single(pool).await?).await };
         let limits = limits
             .await
-            .map_err(Error::database("the configuration in force can't be read"))?;
+            .map_err(Error::database("the active configuration can't be read"))?;
         let kept = if limits.are_set() {
             limits.retention()
         } else {
@@ -481,7 +481,7 @@ impl Completion {
         loop {
             let verdict = own.refresh(&mut *own.lock().await).await;
             let verdict =
-                verdict.map_err(Error::database("the configuration in force can't be read"))?;
+                verdict.map_err(Error::database("the active configuration can't be read"))?;
             if !(waits_for_workers && verdict.lacks_handlers)
                 || began.elapsed() >= MAX_WAIT_FOR_WORKERS
             {

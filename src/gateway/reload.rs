@@ -192,7 +192,7 @@ impl Reload {
             Some(verdict) if occasion == ReloadTrigger::Saved && verdict.is_active => {}
             Some(verdict) => warnings.extend(verdict.notices.iter().map(Notice::line)),
             None => warnings.push(
-                "the database did not say whether this file is in force: reload again".to_owned(),
+                "the database did not say whether this file is active: reload again".to_owned(),
             ),
         }
         Ok(Reloaded {

@@ -159,11 +159,11 @@ impl Comparison {
         let difference = if !routing_options.is_empty() {
             self.has_other_routing = true;
             format!(
-                "{kind} {name} has other settings in force: {}",
+                "{kind} {name} has different settings in the active configuration: {}",
                 routing_options.join(", ")
             )
         } else if has_other_digest {
-            format!("{kind} {name} has other settings in the file in force")
+            format!("{kind} {name} has different settings in the active configuration")
         } else {
             return false;
         };
@@ -187,7 +187,7 @@ impl Comparison {
             if is_different {
                 let table = if name.contains('/') { "/" } else { "proxy." };
                 self.differences.push(format!(
-                    "{table}{name} has other keys or approvals in force, so it refuses some requests"
+                    "{table}{name} has different keys or approvals in the active configuration, so it rejects some requests"
                 ));
                 self.other_guards.insert(name, guards);
             }

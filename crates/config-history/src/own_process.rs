@@ -246,8 +246,8 @@ impl OwnProcess {
             ),
         };
         format!(
-            "To put this file in force, {step}; if it is the wrong file, give the process the right one. What no running \
-             process has any more gives way by itself within a minute"
+            "If this process has an outdated file, update the file and reload it. To make its file the active \
+             configuration instead, {step}. Settings that no running process uses any more are reverted within a minute"
         )
     }
 

@@ -39,7 +39,7 @@ pub(super) async fn activate(
                     .map(|route| format!("route.{route} (its tools)"));
                 // Nobody has asked for this, if the newer gateway has only crashed.
                 let how = if matches!(trigger, Trigger::Revert(_)) {
-                    " (an earlier file is in force again)"
+                    " (an earlier file is active again)"
                 } else {
                     store::DECLARED
                 };

@@ -239,7 +239,7 @@ pub(super) async fn revert_orphaned(
 
     tracing::warn!(
         parts = names.join(", "),
-        "config.taken_back: no running process had the settings in force, so this process's file applies again"
+        "config.taken_back: no running process had the active settings, so this process's file applies again"
     );
     Ok(())
 }

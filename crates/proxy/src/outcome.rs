@@ -141,8 +141,7 @@ pub(super) fn not_now(outcome: RequestOutcome, why: &str) -> ProxyResponse {
     (outcome, response)
 }
 
-pub(super) const OUTDATED: &str =
-    "this gateway's file has other keys or approvals for this request than those in force";
+pub(super) const OUTDATED: &str = "this gateway's file has other keys or approvals for this request than the active configuration";
 
 pub(super) fn outdated() -> ProxyResponse {
     not_now(RequestOutcome::Unavailable, OUTDATED)

@@ -233,7 +233,7 @@ impl ChangeContext<'_> {
         })?;
         let id = self.template.ok_or_else(|| {
             ChangeError::Conflict(format!(
-                "the template {name} is in this gateway's file, but not in force: run `hookgate reload`"
+                "the template {name} is in this gateway's file, but is not active: run `hookgate reload`"
             ))
         })?;
         Ok((settings, id))

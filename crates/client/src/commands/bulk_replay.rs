@@ -153,7 +153,8 @@ impl StartArgs {
             ""
         };
         format!(
-            "\n{which} a dead job that may have taken effect (its last run was interrupted, or ended its own transaction). \
+            "\n{which} a dead job that may have taken effect (its last run was interrupted, ended its own \
+             transaction, or was made by an earlier release that did not record how the program ended). \
              {what}{ids}{more}"
         )
     }

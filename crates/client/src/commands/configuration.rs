@@ -44,7 +44,7 @@ impl Run for Command {
                     .post::<Announcement>("configuration/confirm", &request)
                     .await?;
                 screen.table(&changes(&done));
-                screen.line("These limits are in force. What is past them is being deleted.");
+                screen.line("These limits are active. Older data is being deleted.");
                 screen.value(&done);
             }
             Command::TakeOver { yes } => {
@@ -78,7 +78,7 @@ impl Run for Command {
 fn show(screen: Screen, shown: &Configuration) {
     if let Some(fingerprint) = &shown.fingerprint {
         screen.line(format!(
-            "Release {} is in force (fingerprint {}).",
+            "Release {} is active (fingerprint {}).",
             text(&shown.release),
             text(fingerprint)
         ));
@@ -104,7 +104,7 @@ fn show(screen: Screen, shown: &Configuration) {
             show_size(kept.quarantine_bytes.try_into().unwrap_or_default())
         ));
     } else {
-        screen.line("No retention is in force yet, so nothing is deleted.");
+        screen.line("No retention period is active yet, so nothing is deleted.");
     }
 
     let mut processes = Table::new(["HOST", "PID", "ROLES", "RELEASE", "FINGERPRINT", "FILE"]);
@@ -116,12 +116,7 @@ fn show(screen: Screen, shown: &Configuration) {
             process.roles.join(","),
             text(&process.release),
             text(&process.fingerprint),
-            if is_active {
-                "in force"
-            } else {
-                "not in force"
-            }
-            .to_owned(),
+            if is_active { "active" } else { "not active" }.to_owned(),
         ]);
     }
 

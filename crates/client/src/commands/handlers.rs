@@ -220,7 +220,8 @@ fn caught_up(done: &CaughtUp) -> Vec<String> {
         (done.left, "on the list"),
         (
             done.doubtful,
-            "in doubt: a command, a conflict, or given to a handler that may have stood in (--yes runs these)",
+            "in doubt, because a run could repeat an effect. This applies to API commands, conflicts, and events \
+             that went to a newer, changed or removed handler, which may have done the same work (--yes runs these)",
         ),
     ];
     let line = |(count, what)| {

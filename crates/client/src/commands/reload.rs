@@ -41,7 +41,7 @@ impl Run for Args {
             screen.line(format!("warning: {warning}"));
         }
         if self.force && done.in_force {
-            screen.line("The file is in force.");
+            screen.line("The configuration is active.");
         }
         screen.value(&done);
         Ok(if done.routed_otherwise {

@@ -344,7 +344,7 @@ async fn status_names_a_gateway_whose_tools_differ() {
             .text()
             .await
             .unwrap()
-            .contains("source payments has other settings")
+            .contains("source payments has different settings")
     })
     .await;
     other.shutdown().await;
