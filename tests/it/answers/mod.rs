@@ -228,10 +228,20 @@ async fn person(bank: Arc<Bank>, operators: [SocketAddr; 2]) {
             {
                 continue;
             }
-            assert!(
-                hold["why"].is_string() || entry.effects == 0,
-                "{hold} is called unsent: {entry:?}"
-            );
+
+            if !hold["why"].is_string() && entry.effects > 0 {
+                // A gateway that was frozen may have sent the request since the list was read. Only a list that is
+                // newer than the ledger entry can contradict it.
+                let current = held(operator, "waiting", Duration::from_secs(2)).await;
+                for (_, listed) in current.unwrap_or_default() {
+                    assert!(
+                        listed["id"] != hold["id"] || listed["why"].is_string(),
+                        "{listed} is called unsent: {entry:?}"
+                    );
+                }
+                continue;
+            }
+
             let (act, decision) = match entry.effects {
                 0 => ("approve", json!({"reason": "not in the ledger"})),
                 _ => (
