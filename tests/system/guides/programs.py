@@ -35,8 +35,12 @@ def environment(**variables: str) -> dict[str, str]:
 
 def free_address() -> str:
     while True:
-        with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", next(PORTS))) as listener:
-            return f"127.0.0.1:{listener.getsockname()[1]}"
+        # Bind without listening. A process that another thread is starting can briefly inherit this socket, and a
+        # listening one would then block the port.
+        with contextlib.suppress(OSError), socket.socket() as probe:
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            probe.bind(("127.0.0.1", next(PORTS)))
+            return f"127.0.0.1:{probe.getsockname()[1]}"
 
 
 def run(command: Command, folder: Path, env: Mapping[str, str], codes: Sequence[int] = (0,)) -> str:
