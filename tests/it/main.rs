@@ -18,6 +18,7 @@ mod embedding;
 mod env_file;
 mod events;
 mod examples;
+mod heartbeats;
 mod hosting;
 mod idle;
 mod ingest;

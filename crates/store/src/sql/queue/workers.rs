@@ -55,10 +55,14 @@ pub async fn heartbeat(
 }
 
 /// Like [`heartbeat`], for the poller. Its row, if there is one, says whether the worker has any claim.
+///
+/// The statement waits for the next poll, and a reload may change the handlers meanwhile. So it returns no row if the
+/// stored list differs, instead of overwriting that list with an outdated one.
 pub fn heartbeat_statement(id: Uuid, handlers: &[String]) -> Statement {
     let query = format!(
-        "{HEARTBEAT} returning exists (select from hookgate.lanes where worker = $1)
-                          or exists (select from hookgate.jobs where worker = $1)"
+        "{HEARTBEAT} and handlers @> $2 and handlers <@ $2
+         returning exists (select from hookgate.lanes where worker = $1)
+                or exists (select from hookgate.jobs where worker = $1)"
     );
     sql!(sqlx::AssertSqlSafe(query), id, handlers)
 }
