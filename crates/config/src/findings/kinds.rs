@@ -367,7 +367,7 @@ declare! {
 
     PAUSE_ACTIVE = FindingKind::notice("pause.active")
         .meaning("A [pause](../operate/replay.md#pause-and-resume) is active.")
-        .advice("Run `hookgate resume` with the same scope to end it")
+        .advice("To end it, run `hookgate resume` with the arguments that named what to pause")
         .link("handlers");
 
     PAUSE_MORE = FindingKind::notice("pause.more")

@@ -114,7 +114,7 @@ async fn explain(
         (None, _) if alike.is_unsent => (SentState::Nothing, UNSENT),
         (None, _) => (
             SentState::Original,
-            "There was no script: the forward passed the original on unchanged, alone or in a batch.",
+            "There was no transformation: the forward passed the original on unchanged, alone or in a batch.",
         ),
         _ if is_erased => (
             SentState::Erased,
