@@ -3,8 +3,8 @@
 use hookgate_store::sql::queue::workers::{Registration, heartbeat_statement, register};
 use uuid::Uuid;
 
-use crate::support::gateway::count;
 use crate::support::postgres::database;
+use crate::support::rows::count;
 
 #[tokio::test]
 async fn a_heartbeat_from_before_a_reload_does_not_bring_back_a_removed_handler() {
