@@ -55,7 +55,7 @@ struct Cli {
     /// The configuration file [default: $HOOKGATE_CONFIG, else hookgate.toml]
     #[arg(long, global = true, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Load environment variables from this file; `serve` and `migrate` do not load .env
+    /// Load variables from this file; `serve` and `migrate` do not load .env
     #[arg(long, global = true, value_name = "FILE")]
     env_file: Option<PathBuf>,
     /// Print one JSON value instead of text

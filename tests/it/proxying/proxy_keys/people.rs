@@ -302,7 +302,7 @@ async fn an_outdated_gateway_refuses_what_it_would_guard_less_and_new_keys_are_a
     eventually("it knows", true, async || {
         new.command("status")
             .await
-            .contains("proxy.pay has other keys")
+            .contains("proxy.pay has different keys")
     })
     .await;
     let without_key = client()
