@@ -119,10 +119,6 @@ impl ResponseMeaning {
 
 /// A response's extension: the API has answered a lookup with 401, and these values of `WWW-Authenticate`.
 #[derive(Debug, Clone)]
-#[cfg_attr(
-    not(feature = "mcp"),
-    expect(dead_code, reason = "only tools pass it on")
-)]
 pub(crate) struct Challenge(pub(crate) Vec<HeaderValue>);
 
 /// For a request that was not sent, because of this gateway.
