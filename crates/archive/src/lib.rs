@@ -120,7 +120,7 @@ impl Archive {
         &self.bucket
     }
 
-    /// Opens and examines the archive that the file names. A bucket that is away is no reason not to start, because Postgres
+    /// Opens and examines the archive that the file names. A bucket that is unavailable is no reason not to start, because Postgres
     /// keeps the days meanwhile.
     pub async fn start(settings: &Settings) -> Result<Option<Self>, Error> {
         let unusable = |error: BucketError| Error::invalid_config(format!("archive.url: {error}"));

@@ -8,7 +8,7 @@ use sqlx::PgConnection;
 
 use super::Finding;
 
-/// The requests that wait for a person. They are in the list of held jobs, so the finding is of the same kind.
+/// The requests that wait for an operator. They are in the list of held jobs, so the finding is of the same kind.
 pub(super) async fn held(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
     let finding = |(proxy, held, uncertain): (String, i64, i64)| {
         let parts = [

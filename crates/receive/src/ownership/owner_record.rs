@@ -22,7 +22,7 @@ pub(super) struct OwnerRecord {
     pub(super) process: Uuid,
     #[serde(rename = "mark")]
     pub(super) restore_counter: i64,
-    /// Differs in every write, so that a reader sees that the owner's gateways run, also while their database is away.
+    /// Differs in every write, so that a reader sees that the owner's gateways run, also while their database is unavailable.
     pub(super) beat: Uuid,
     /// Whether its writer has stopped. Any other gateway of the owner takes that back within a round.
     pub(super) has_left: bool,

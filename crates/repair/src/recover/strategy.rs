@@ -55,7 +55,7 @@ impl Situation {
     /// What keeps a way closed that an operator can open. While there is one, the event is not given up.
     pub(crate) fn obstacle(&self) -> Option<&'static str> {
         (self.resends() && !self.is_reachable)
-            .then_some("it can't be sent again while the endpoint is disabled or points elsewhere: mend the endpoint")
+            .then_some("it can't be sent again while the endpoint is disabled or points elsewhere: fix the endpoint")
     }
 }
 

@@ -490,7 +490,7 @@ pub(super) fn state(delivery: &DeliverySummary) -> String {
     }
 }
 
-/// When the job runs by itself. One that waits for a person has no such time.
+/// When the job runs by itself. A job that is held for review has no such time.
 pub(crate) fn next_try(job: &Job) -> Option<Stamp> {
     job.due
         .filter(|_| job.stopped.is_none() && job.state != JobState::Held)

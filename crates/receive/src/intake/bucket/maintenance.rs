@@ -19,7 +19,7 @@ use crate::intake::transfer::EntryOutcome;
 
 /// The time between two rounds.
 const INTERVAL: Duration = Duration::from_secs(10);
-/// The time between two rounds while the bucket or the database is away.
+/// The time between two rounds while the bucket or the database is unavailable.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
