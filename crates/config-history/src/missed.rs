@@ -130,6 +130,19 @@ pub async fn oldest(
     .await
 }
 
+/// Returns those of these deliveries that run only if an operator confirms it.
+pub async fn doubtful_among(
+    conn: &mut PgConnection,
+    handler: &str,
+    ids: &[Uuid],
+) -> sqlx::Result<Vec<Uuid>> {
+    let query = format!(
+        "select distinct delivery from hookgate.missed_jobs
+          where {OPEN} and is_doubtful and not is_dropped and delivery = any($2) order by 1"
+    );
+    sql!(AssertSqlSafe(query), handler, ids).values(conn).await
+}
+
 /// Takes these deliveries off a handler's list, and returns their events in order, with any new type. The caller has locked them.
 pub async fn take(
     conn: &mut PgConnection,

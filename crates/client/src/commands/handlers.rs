@@ -242,11 +242,14 @@ fn caught_up(done: &CaughtUp) -> Vec<String> {
         ));
     }
 
-    lines.extend(
-        done.deliveries
-            .iter()
-            .map(|id| format!("  hookgate deliveries show {id}")),
-    );
+    for id in &done.deliveries {
+        let mut command = format!("  hookgate deliveries show {id}");
+        if done.doubtful_deliveries.contains(id) {
+            command += "    # in doubt";
+        }
+        lines.push(command);
+    }
+
     if done.dropped > 0 {
         let dropped = counted(done.dropped, "of them was", "of them were");
         lines.push(format!(

@@ -199,6 +199,9 @@ pub struct CaughtUp {
     pub dropped: i64,
     /// The oldest 20 deliveries that are still on the list.
     pub deliveries: Vec<Uuid>,
+    /// Those of `deliveries` that have a `doubtful` event.
+    #[serde(default)]
+    pub doubtful_deliveries: Vec<Uuid>,
     /// Whether more events remain to be run. If true, repeat the request.
     pub more: bool,
 }

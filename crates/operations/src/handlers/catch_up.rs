@@ -200,6 +200,8 @@ pub(super) async fn catch_up(
     {
         (done.left, done.doubtful, done.dropped) = (left.events, left.doubtful, left.dropped);
         done.deliveries = missed::oldest(&mut conn, handler, (true, true), MAX_LISTED).await?;
+        done.doubtful_deliveries =
+            missed::doubtful_among(&mut conn, handler, &done.deliveries).await?;
     }
     Ok(done)
 }

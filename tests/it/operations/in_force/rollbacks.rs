@@ -258,6 +258,37 @@ async fn what_an_earlier_release_has_rolled_back_is_named_after_the_next_upgrade
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn only_a_handler_that_was_added_later_puts_a_missed_event_in_doubt() {
+    let (database, mut destination) = (database().await, Destination::answering(&[]).await);
+    let pool = database.pool().await;
+    let sibling = forward("sibling", "shop", "push", &destination.url());
+    let both = sibling.clone() + &forward("later", "shop", "issues", &destination.url());
+    GatewayProcess::start(&database, &file(0, "*", &sibling, &destination)).stop();
+    GatewayProcess::start(&database, &file(0, "*", &both, &destination)).stop();
+
+    let narrowed = GatewayProcess::start(&database, &file(0, "ping", &both, &destination));
+    for (id, event) in [("1", "push"), ("2", "issues")] {
+        narrowed.send("shop", id, event).await;
+        assert_eq!(next(&mut destination).await, id);
+    }
+    narrowed.stop();
+
+    let restored = GatewayProcess::start(&database, &file(0, "*", &both, &destination));
+    wait_for_gap_scans(&pool).await;
+    let plan = restored.json("handlers catch-up app --plan");
+    assert_eq!(plan["left"], 2);
+    assert_eq!(plan["doubtful"], 1);
+
+    let doubtful = plan["deliveries"][1].as_str().unwrap();
+    let text = restored.ask("handlers catch-up app --plan").text;
+    assert!(
+        text.contains(&format!("{doubtful}    # in doubt")),
+        "{text}"
+    );
+    assert_eq!(text.matches("# in doubt").count(), 1, "{text}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn events_whose_type_the_file_can_not_read_are_named_until_they_run() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let app = forward("app", "shop", "push", &destination.url());

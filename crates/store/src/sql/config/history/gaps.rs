@@ -210,10 +210,12 @@ pub async fn candidates(
           where d.id = any($1) and d.recorded_at between $3 and $4 and d.erased_at is null and d.restored_at is null
             and {} and {} and (d.events > 1 or not {}) and (d.conflict_with is null or d.events > 1 or {})",
         // A younger handler may be this one under a new name, and so may one that no worker has any more. One that has
-        // missed the delivery too did not stand in.
+        // missed the delivery too did not stand in, nor did one whose filter was set when this handler was created.
         went_to(
             "h.id <> $2
-             and (h.selected_at >= $3 or not $7 and h.id > $2
+             and (h.selected_at >= $3
+                  or not $7 and h.id > $2
+                     and h.selected_at is distinct from (select created_at from hookgate.handlers where id = $2)
                   or not exists (select from hookgate.workers w
                                   where h.name = any(w.handlers) and w.heartbeat_at > now() - interval '20 seconds'))
              and not exists (select from hookgate.missed_jobs m where m.delivery = d.id and m.handler = h.id)"
