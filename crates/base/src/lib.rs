@@ -40,6 +40,7 @@ pub mod scram;
 pub mod sealing;
 pub mod sqlstate;
 mod startup;
+pub mod state_table;
 mod states;
 pub mod supervisor;
 mod text;

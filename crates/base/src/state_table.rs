@@ -1,0 +1,82 @@
+//! The interface through which a backfill writes to a table of current state. The table destination implements it.
+
+use chrono::{DateTime, Utc};
+use futures_util::future::BoxFuture;
+
+/// The primary key of an object's row.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct RowKey {
+    pub source: String,
+    /// The object's account as its events name it, or an empty string if they name none.
+    pub account: String,
+    pub kind: String,
+    pub id: String,
+}
+
+/// Counts the writes to a row. It is 0 for a row that does not exist.
+pub type Revision = i64;
+
+/// An object as Stripe's API returned it. This type has no `Debug`, because it contains the object.
+#[derive(Clone)]
+pub struct ApiState {
+    pub key: RowKey,
+    /// The whole object as JSON, or `None` if it has been deleted.
+    pub data: Option<String>,
+    /// The API read the object between these two times, on the provider's clock.
+    pub read_from: DateTime<Utc>,
+    pub read_until: DateTime<Utc>,
+    /// A revision that the row had before the request began. If the row still has it, this state is the newer one.
+    pub after_revision: Option<Revision>,
+}
+
+/// What a write did to an object's row.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum WriteOutcome {
+    Inserted,
+    /// The row had another state, and now has this one. That includes marking it as deleted.
+    Updated,
+    /// The row already had this state. Its `synced_at` was updated.
+    Unchanged,
+    /// The row has a newer state, and was left alone.
+    Stale,
+    /// It is unknown which state is newer. Fetch the object, and write it with this [`ApiState::after_revision`].
+    Conflict(Revision),
+}
+
+/// A row that is not marked as deleted, and has not been written recently.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct UnsyncedRow {
+    pub id: String,
+    /// The object's field `livemode`.
+    pub livemode: Option<bool>,
+    pub revision: Revision,
+}
+
+/// The error is a message for the operator, without any object's data.
+pub type TableFuture<'a, T> = BoxFuture<'a, Result<T, String>>;
+
+/// The table of a forward with `mode = "state"`. Every method creates the table if it does not exist, and takes at most
+/// the forward's `timeout`.
+pub trait StateTable: Send + Sync {
+    /// Writes the states in one transaction, and returns an outcome for each, in the same order.
+    fn write(&self, states: Vec<ApiState>) -> TableFuture<'_, Vec<WriteOutcome>>;
+
+    /// The current time on the clock that sets `synced_at`.
+    fn now(&self) -> TableFuture<'_, DateTime<Utc>>;
+
+    /// Lists the rows with the source, account and type of `after` and a greater id, sorted by id.
+    fn unsynced<'a>(
+        &'a self,
+        after: &'a RowKey,
+        synced_before: DateTime<Utc>,
+        limit: i64,
+    ) -> TableFuture<'a, Vec<UnsyncedRow>>;
+
+    /// Lists the accounts of a source's rows that are greater than `after`, in order. The empty account is never listed.
+    fn accounts<'a>(
+        &'a self,
+        source: &'a str,
+        after: &'a str,
+        limit: i64,
+    ) -> TableFuture<'a, Vec<String>>;
+}
