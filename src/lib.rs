@@ -60,6 +60,6 @@ pub use hookgate_base::Error;
 pub use hookgate_base::condition::{About, Condition, Scalar};
 pub use hookgate_deliver::handler::{
     Batch, BatchContext, BatchEvent, BatchFn, Compensation, Context, DefinitionError, Delivery,
-    Dependency, DependencyCall, Fail, FromDelivery, Handler, HandlerError, HandlerFn, Named, On,
-    OnFailure, Order, Publish, Raw, Step, compensation, on,
+    Dependency, DependencyCall, Fail, Fetch, FromDelivery, Handler, HandlerError, HandlerFn, Named,
+    On, OnFailure, Order, Publish, Raw, Step, compensation, on,
 };

@@ -99,7 +99,7 @@ pub use load::one_source::{HandlerEvents, OneSource};
 pub use load::{DEFAULT_TOML, LoadOptions};
 pub use parse_errors::{from_other_toml, is_near};
 pub(crate) use policy::UNBOUNDED;
-pub use policy::{Conflict, GIVE_UP_AFTER, HandlerPolicy, OnFailure, Order, bounds, listed};
+pub use policy::{Conflict, Fetch, GIVE_UP_AFTER, HandlerPolicy, OnFailure, Order, bounds, listed};
 pub use print::digest_input;
 pub use provider::endpoint_key;
 pub use proxy::{

@@ -36,6 +36,11 @@ settings! {
         /// The delay between recording an event and its first attempt, up to 14d.
         #[option(default = "0s", reload)]
         delay: Duration,
+        /// Whether to fetch the event's object from the provider's API just before each attempt. The default is
+        /// `"never"`. `"when_needed"` fetches it if the event is thin, ambiguous or out of order, and `"always"`
+        /// fetches it for every event. The source needs the option `api`.
+        #[option(example = "when_needed", reload)]
+        fetch: Option<Fetch>,
         /// Delays events until no more arrive for their ordering key, and sorts them by version. With
         /// `order = "latest"`, the handler then gets only the newest event. With `"lane"` it gets all of them, in a
         /// single request if it has `batch`.
@@ -243,7 +248,7 @@ struct Attempts(u32);
 
 checked!(Attempts => u32::KIND, from: |_, attempts, _| Ok(Self(attempts)), absent: Self(UNBOUNDED));
 
-values!(Order => "word", OnFailure => "word");
+values!(Order => "word", OnFailure => "word", Fetch => "word");
 
 fn unbounded() -> u32 {
     UNBOUNDED
@@ -290,6 +295,20 @@ pub impl Order {
             Self::Latest => "latest",
         }
     }
+}
+
+/// When hookgate fetches an event's object from the provider's API before it runs a handler.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Fetch {
+    /// The handler gets each event as it was received.
+    #[default]
+    Never,
+    /// The object is fetched if the event does not contain it, or if the event is ambiguous or out of order.
+    WhenNeeded,
+    /// The object is fetched for every event.
+    Always,
 }
 
 /// Whether later jobs in a lane wait, continue or stop when the lane's first job fails.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use hookgate_base::condition::{Condition, HoldWhen};
 use hookgate_config::internal::*;
-use hookgate_config::{HandlerPolicy, OnFailure, Order, Rate};
+use hookgate_config::{Fetch, HandlerPolicy, OnFailure, Order, Rate};
 use hookgate_store::job::Policy;
 use hookgate_store::registry::Placement;
 use hookgate_store::sql::config::registry::{HandlerRow, Routing};
@@ -65,6 +65,7 @@ pub struct Handler {
     /// The name of the circuit breaker of a forward or pull handler. No job starts while the breaker is open.
     pub(crate) breaker: Option<Arc<str>>,
     pub(crate) when: Vec<Condition>,
+    pub(crate) fetch: Fetch,
     pub(crate) responds: bool,
     pub(crate) approval: Approval,
     pub(crate) hold_when: Option<HoldWhen>,
@@ -132,6 +133,10 @@ pub impl Handler {
 
     fn order(&self) -> Order {
         self.order
+    }
+
+    fn fetches(&self) -> bool {
+        self.fetch != Fetch::Never
     }
 
     fn policy_mut(&mut self) -> &mut Policy {

@@ -42,7 +42,7 @@ pub use dependency::{Dependency, DependencyCall};
 pub use error::{Fail, HandlerError};
 pub use from_delivery::{FromDelivery, Raw};
 pub use function::HandlerFn;
-pub use hookgate_config::{OnFailure, Order};
+pub use hookgate_config::{Fetch, OnFailure, Order};
 pub use journal::Journal;
 pub use options::{Named, On, on};
 pub use publish::Draft;

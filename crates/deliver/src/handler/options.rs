@@ -6,7 +6,7 @@ use std::time::Duration;
 use hookgate_base::condition::Condition;
 use hookgate_config::internal::*;
 use hookgate_config::{
-    self as config, HandlerPolicy, OnFailure, Order, Rate, TenantLimits, Waiting,
+    self as config, Fetch, HandlerPolicy, OnFailure, Order, Rate, TenantLimits, Waiting,
 };
 use hookgate_store::job::Policy;
 
@@ -72,6 +72,7 @@ impl On {
             waiting: Waiting::default(),
             per_tenant: TenantLimits::default(),
             when: Vec::new(),
+            fetch: Fetch::Never,
             responds: false,
             approval: Approval::None,
         }
@@ -93,6 +94,7 @@ pub struct Named {
     waiting: Waiting,
     per_tenant: TenantLimits,
     when: Vec<Condition>,
+    fetch: Fetch,
     responds: bool,
     approval: Approval,
 }
@@ -208,6 +210,14 @@ impl Named {
     /// the newest with [`Order::Latest`], and with [`Order::Lane`] all in the order of their versions.
     pub fn debounce(mut self, quiet: Duration, longest: Duration) -> Self {
         self.waiting.debounce = Some((quiet, longest));
+        self
+    }
+
+    /// Fetches the event's object from the provider's API just before each attempt, and puts it into the event. For
+    /// Stripe it is in `data.object`, for Mollie in `_embedded.entity`, and for other providers in `fetched_object`.
+    /// The source needs the option `api`. Default [`Fetch::Never`].
+    pub fn fetch(mut self, fetch: Fetch) -> Self {
+        self.fetch = fetch;
         self
     }
 
@@ -339,6 +349,7 @@ where
             per_tenant: self.per_tenant,
             breaker: None,
             when: self.when,
+            fetch: self.fetch,
             responds: self.responds,
             approval: self.approval,
             hold_when: None,

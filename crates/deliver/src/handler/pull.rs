@@ -22,6 +22,7 @@ pub fn configured(pull: &config::PullSettings) -> Handler {
     let patterns: Vec<&str> = pull.events.iter().map(Pattern::as_str).collect();
     let named = on(pull.from.as_str(), &patterns)
         .name(pull.name.as_str())
+        .fetch(pull.handler.fetch.unwrap_or_default())
         .policy(
             &pull.policy,
             pull.handler.waiting(pull.policy.order),
