@@ -33,6 +33,7 @@ pub mod judge;
 pub mod jwt;
 mod lock;
 pub mod lookup_wait;
+pub mod objects;
 pub mod outbound;
 pub mod percent;
 mod retry_after;

@@ -14,6 +14,7 @@ mod proxies;
 mod public_urls;
 mod repair;
 mod sign_in;
+mod source_api;
 mod subscriptions;
 mod templates;
 mod times;
@@ -108,6 +109,7 @@ impl Settings {
         public_urls::check(self, &mut found);
         proxies::check(self, &mut found);
         repair::check(self, &mut found);
+        source_api::check(self, &mut found);
         templates::check(self, &mut found);
         api_sources::check(self, &mut found);
         tools::check(self, &mut found);

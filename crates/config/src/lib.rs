@@ -131,6 +131,7 @@ pub use sections::sign_in::{OidcSettings, ProxySettings};
 pub use sections::traces::Traces;
 pub use sections::worker::{Shares, Worker};
 pub use settings::Settings;
+pub use source::api::SourceApiSettings;
 pub use source::{OnConflict, ReplayGuard, Source, SourceSettings};
 pub use tenants::TenantLimits;
 pub use tool::ToolSettings;

@@ -20,7 +20,7 @@ use crate::declare::{
 };
 
 const DAY: Duration = Duration::from_secs(86_400);
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 settings! {
     /// The credentials for a provider's API, and how it is used.
@@ -183,7 +183,7 @@ fn up_to_30_days(overlap: &Duration) -> Result<(), String> {
     )
 }
 
-fn rate_above_zero(rate: &Option<Rate>) -> Result<(), String> {
+pub(crate) fn rate_above_zero(rate: &Option<Rate>) -> Result<(), String> {
     refuse_if(
         rate.is_zero(),
         "is 0, so the provider could never be asked: make it at least 1",
@@ -260,7 +260,7 @@ impl Deref for ApiUrl {
 
 impl ApiUrl {
     /// Errors do not quote the text, because it may contain credentials.
-    fn parse(key: &str, text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(key: &str, text: &str) -> Result<Self, String> {
         if Url::parse(text).is_ok_and(|url| has_credentials(&url) || url.query().is_some()) {
             return Err(format!(
                 "`{key}` has credentials or a query in it, which end up in logs: write only https://host/path"

@@ -1,5 +1,6 @@
 //! `[source.NAME]`: reads and validates the settings of one ingest endpoint.
 
+pub(crate) mod api;
 mod hmac;
 
 use std::time::Duration;
@@ -18,6 +19,7 @@ use super::values::size;
 use super::{Invalid, Name, Rate, RepairSettings, Reply, RetentionClass, provider};
 use crate::declare::{ReadError, Reader, Size, Table, declare, settings, values};
 use crate::internal::*;
+use api::SourceApiSettings;
 use hmac::{HMAC_EXAMPLE, hmac_options};
 
 pub(crate) const TOKEN_EXAMPLE: &str =
@@ -32,6 +34,10 @@ settings! {
         /// options, and setting those of another provider is an error.
         #[option()]
         repair: Option<Box<RepairSettings>>,
+        /// The provider's API, from which objects are read for `fetch` and `hookgate backfill`. Stripe needs only
+        /// `token`, or nothing if the source has `repair`. Other providers need `object_url`.
+        #[option()]
+        api: Option<Box<SourceApiSettings>>,
         /// Whether the source is a template for endpoints, which are created at runtime. Each endpoint has its own URL,
         /// secrets and tenant, so a template has no `secrets`, `url_key` or `tenant`. Its other options apply to each
         /// endpoint separately. It requires `secrets.sealing_key`, except in `hookgate dev`.

@@ -3,6 +3,7 @@
 use hookgate_base::jwt::Key;
 
 use super::{RepairMethod, RepairRules, RepairSettings};
+use crate::Secret;
 use crate::validators::refuse_if;
 
 pub(crate) const ALL: [RepairRules; 8] = [
@@ -225,11 +226,7 @@ pub const STRIPE: RepairRules = RepairRules {
 };
 
 /// The prefixes are those of <https://docs.stripe.com/keys>.
-fn stripe(repair: &RepairSettings) -> Result<String, String> {
-    let key = repair
-        .token
-        .as_ref()
-        .ok_or("`token` is not set: give it a restricted key (rk_…) or a secret key (sk_…)")?;
+pub(crate) fn check_stripe_key(key: &Secret) -> Result<(), String> {
     let unfit = [
         ("pk_", "a publishable key"),
         ("whsec_", "a signing secret"),
@@ -240,9 +237,18 @@ fn stripe(repair: &RepairSettings) -> Result<String, String> {
         .find(|(prefix, _)| key.expose().trim().starts_with(prefix))
     {
         return Err(format!(
-            "`token` is {what}: use a restricted key (rk_…) or a secret key (sk_…) of the account"
+            "is {what}: use a restricted key (rk_…) or a secret key (sk_…) of the account"
         ));
     }
+    Ok(())
+}
+
+fn stripe(repair: &RepairSettings) -> Result<String, String> {
+    let key = repair
+        .token
+        .as_ref()
+        .ok_or("`token` is not set: give it a restricted key (rk_…) or a secret key (sk_…)")?;
+    check_stripe_key(key).map_err(|why| format!("`token` {why}"))?;
     let is_id = |id: &String| {
         id.starts_with("acct_") && id.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
     };
