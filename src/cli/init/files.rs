@@ -97,10 +97,16 @@ impl Existing {
             .ok()
     }
 
-    /// An option of a source whose value is text.
+    /// An option of a source whose value is text. A nested option is named like `api.version`.
     pub(super) fn option(&self, source: &str, option: &str) -> Option<&str> {
-        let written = || self.file.get("source")?.get(source)?.get(option)?.as_str();
-        self.variable(&format!("source__{source}__{option}"))
+        let written = || {
+            let mut value = self.file.get("source")?.get(source)?;
+            for key in option.split('.') {
+                value = value.get(key)?;
+            }
+            value.as_str()
+        };
+        self.variable(&format!("source__{source}__{}", option.replace('.', "__")))
             .or_else(written)
     }
 
@@ -159,6 +165,15 @@ fn or_empty<T: Default>(file: &Path, read: io::Result<T>) -> Result<T, Failure> 
 
 pub(super) fn cannot(what: &str, file: &Path, error: &io::Error) -> Failure {
     Failure::no(format!("cannot {what} {}: {error}", file.display()))
+}
+
+/// Returns `text` followed by a blank line and `block`, with the line endings of `text`.
+pub(super) fn with_block(text: &str, block: &str) -> String {
+    let mut addition = format!("{}{block}", gap(text.as_bytes(), true));
+    if text.contains("\r\n") {
+        addition = addition.replace('\n', "\r\n");
+    }
+    format!("{text}{addition}")
 }
 
 /// Appends `block` to the file, separated from existing content by a blank line.

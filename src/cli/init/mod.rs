@@ -9,6 +9,7 @@ mod guide;
 mod handler;
 mod notes;
 mod register;
+mod sync;
 
 use std::path::{Path, PathBuf};
 
@@ -39,6 +40,9 @@ pub(super) struct Args {
     /// Also write a handler for the Node or Python project in this folder, and a forward to it
     #[arg(long, conflicts_with = "register")]
     handler: bool,
+    /// For Stripe: also keep a Postgres table of customers, subscriptions and invoices in sync
+    #[arg(long, conflicts_with_all = ["register", "handler"])]
+    sync: bool,
     #[command(flatten)]
     flags: register::Flags,
 }
@@ -65,12 +69,15 @@ pub(super) async fn run(
         .name
         .as_ref()
         .map_or(args.provider.as_str(), Name::as_str);
-    if args.flags.register {
+    if args.flags.register || args.sync {
         let name = &if args.name.is_some() {
             name.to_owned()
         } else {
             register::usual_source(invocation, name)?
         };
+        if args.sync {
+            return sync::run(invocation, &guide, name, env_file);
+        }
         return register::Task {
             invocation,
             guide,
@@ -191,6 +198,9 @@ fn print_next_steps(
     }
     if register::works_for(provider) {
         screen.line("\nWith --register, this command creates the endpoint at the provider and stores its secret.");
+    }
+    if provider == "stripe" {
+        screen.line("With --sync, it sets up a Postgres table of your customers, subscriptions and invoices.");
     }
     let options = run_options(invocation, env_file);
     screen.line(format!("\nThen\n  hookgate dev{options}"));

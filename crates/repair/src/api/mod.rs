@@ -123,6 +123,11 @@ pub trait ProviderApi: Send + Sync {
         Ok(())
     }
 
+    /// The account's default API version, if an earlier response has shown it. Makes no request.
+    fn default_api_version(&self) -> Option<String> {
+        None
+    }
+
     /// What the calls so far have noticed that operators must know. Makes no request.
     fn remarks(&self) -> Vec<Remark> {
         Vec::new()
@@ -291,6 +296,8 @@ pub struct Wanted {
     pub secret: Option<secrecy::SecretString>,
     /// Whether an existing endpoint gets `secret` although it has one.
     pub replaces_secret: bool,
+    /// The API version to pin a new endpoint to.
+    pub api_version: Option<String>,
 }
 
 pub struct Registered {

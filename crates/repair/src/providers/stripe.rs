@@ -63,6 +63,7 @@ fn open(repair: &RepairSettings, client: Client) -> Box<dyn ProviderApi> {
         read_ahead: Mutex::default(),
         left_out: Mutex::default(),
         versions: Mutex::default(),
+        default_version: Mutex::default(),
     })
 }
 
@@ -82,6 +83,8 @@ struct Stripe {
     left_out: Mutex<BTreeSet<String>>,
     /// For each pinned endpoint, its API version and another in which events were listed.
     versions: Mutex<BTreeMap<String, (String, String)>>,
+    /// The account's default API version.
+    default_version: Mutex<Option<String>>,
 }
 
 /// What [`Endpoint::details`] holds.
@@ -289,6 +292,10 @@ impl ProviderApi for Stripe {
         self.delete(endpoint).await
     }
 
+    fn default_api_version(&self) -> Option<String> {
+        locked(&self.default_version).clone()
+    }
+
     fn remarks(&self) -> Vec<Remark> {
         let mut remarks = Vec::from_iter(locked(&self.left_out).iter().map(|pattern| Remark {
             text: format!("\"{pattern}\" is left out, because one endpoint can't get both thin and snapshot events"),
@@ -348,6 +355,10 @@ impl Stripe {
                 });
         }
         let response = send(request).await?;
+        if path == ENDPOINTS {
+            // The request names no version, so the response has the default: <https://docs.stripe.com/api/versioning>.
+            *locked(&self.default_version) = response.header("stripe-version").map(str::to_owned);
+        }
         let list: List<Object> = response.json()?;
         let next = match list.next_page_url.filter(|link| !link.is_empty()) {
             Some(link) => query_of(&link).map(str::to_owned),

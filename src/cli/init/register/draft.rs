@@ -75,7 +75,14 @@ impl<'a> Draft<'a> {
             .advise("choose another name with --name NAME"));
         }
         if !existing.has_option(name, "repair") {
-            draft.add("repair", &flags.repair(invocation, provider, usual)?)?;
+            // If the source has an `api`, repair must use the same account.
+            let api_token = existing.option(name, "api.token.env");
+            let variables = api_token.map_or(usual.to_vec(), |variable| vec![variable]);
+            let api_url = existing.option(name, "api.url");
+            draft.add(
+                "repair",
+                &flags.repair(invocation, provider, &variables, api_url)?,
+            )?;
         }
         if let Some(url) = draft.missing_url(&existing, flags)? {
             draft.add("public_url", &quoted(url.as_str().trim_end_matches('/')))?;
@@ -115,12 +122,39 @@ impl<'a> Draft<'a> {
     }
 
     fn append(&mut self, block: &str) {
-        let addition = format!("{}{block}", files::gap(self.text.as_bytes(), true));
-        self.text += &if self.text.contains("\r\n") {
-            addition.replace('\n', "\r\n")
-        } else {
-            addition
+        self.text = files::with_block(&self.text, block);
+    }
+
+    /// Returns the API version for a new endpoint: `api.version`, or else the account's default. The default is saved as
+    /// `api.version`, so that fetched objects still match the webhooks after the account is upgraded.
+    pub(super) fn pin_api_version(
+        &mut self,
+        default: Option<String>,
+        notes: &mut Vec<String>,
+    ) -> Result<Option<String>, Failure> {
+        let name = self.name;
+        let existing = Existing::parse(&self.file, &self.text, &self.invocation.options.env)?;
+        if let Some(configured) = existing.option(name, "api.version") {
+            return Ok(Some(configured.to_owned()));
+        }
+        let Some(version) = default else {
+            return Ok(None);
         };
+
+        // A source that is already complete and has no `api` may never fetch objects, so its file is left unchanged.
+        let should_save = existing.has_option(name, "api") || !self.additions.is_empty();
+        match edit::with_api_version(&self.text, name, &version) {
+            Some(edited) if should_save => {
+                self.text = edited;
+                self.additions
+                    .push(format!("`api.version` of [source.{name}]"));
+            }
+            _ => notes.push(format!(
+                "if handlers fetch objects, set `api.version = {}` in [source.{name}]",
+                quoted(&version)
+            )),
+        }
+        Ok(Some(version))
     }
 
     fn add(&mut self, option: &str, value: &str) -> Result<(), Failure> {

@@ -7,14 +7,52 @@ use toml::de::DeTable;
 use toml::{Table, Value};
 
 /// Adds `option = value` to the source.
-pub(super) fn with_option(text: &str, source: &str, option: &str, value: &str) -> Option<String> {
+pub(in crate::cli::init) fn with_option(
+    text: &str,
+    source: &str,
+    option: &str,
+    value: &str,
+) -> Option<String> {
     let mut meant: Table = text.parse().ok()?;
     source_in(&mut meant, source)?.insert(option.to_owned(), value.parse().ok()?);
-    let newline = if text.contains("\r\n") { "\r\n" } else { "\n" };
     let written = written(text, source)?;
-    let neighbours = ["secrets", "provider"]
-        .into_iter()
-        .filter_map(|name| written.get_key_value(name));
+    let line = format!("{option} = {value}");
+    insert_after(text, &written, &["secrets", "provider"], &line, &meant)
+}
+
+/// Adds `version` to the source's `api`, which is created if it is missing.
+pub(super) fn with_api_version(text: &str, source: &str, version: &str) -> Option<String> {
+    let line = format!("version = {}", quoted(version));
+    let mut meant: Table = text.parse().ok()?;
+    let Some(api) = source_in(&mut meant, source)?.get_mut("api") else {
+        return with_option(text, source, "api", &format!("{{ {line} }}"));
+    };
+    api.as_table_mut()?
+        .insert("version".to_owned(), version.into());
+
+    let written = written(text, source)?;
+    let api = written.get("api")?.get_ref().as_table()?;
+    insert_after(
+        text,
+        api,
+        &["token", "test_token", "url", "rate"],
+        &line,
+        &meant,
+    )
+}
+
+/// Inserts `line` after one of the `neighbours` in `table`, so that the text parses to `meant`.
+fn insert_after(
+    text: &str,
+    table: &DeTable<'_>,
+    neighbours: &[&str],
+    line: &str,
+    meant: &Table,
+) -> Option<String> {
+    let newline = if text.contains("\r\n") { "\r\n" } else { "\n" };
+    let neighbours = neighbours
+        .iter()
+        .filter_map(|name| table.get_key_value(*name));
     let mut candidates = neighbours.flat_map(|(key, neighbour)| {
         let start = key.span().start;
         let end = neighbour.span().end;
@@ -27,15 +65,11 @@ pub(super) fn with_option(text: &str, source: &str, option: &str, value: &str) -
             .find(['\r', '\n'])
             .map_or(text.len(), |length| end + length);
         [
-            inserted(
-                text,
-                line_end,
-                &format!("{newline}{prefix}{option} = {value}"),
-            ),
-            inserted(text, end, &format!(", {option} = {value}")),
+            inserted(text, line_end, &format!("{newline}{prefix}{line}")),
+            inserted(text, end, &format!(", {line}")),
         ]
     });
-    candidates.find(|candidate| means(candidate, &meant))
+    candidates.find(|candidate| means(candidate, meant))
 }
 
 /// Puts `secret` first in the source's `secrets`.
@@ -115,6 +149,25 @@ mod tests {
             ),
         ] {
             assert_eq!(with_option(before, "s", "x", "1").as_deref(), Some(after));
+        }
+    }
+
+    #[test]
+    fn the_api_version_is_added_however_api_is_written() {
+        for (before, after) in [
+            ("", "api = { version = \"v\" }\n"),
+            (
+                "api = { token = { env = 'K' } }",
+                "api = { token = { env = 'K' }, version = \"v\" }",
+            ),
+            ("api.token = 'k'", "api.token = 'k'\napi.version = \"v\""),
+            (
+                "[source.s.api]\ntoken = 'k'",
+                "[source.s.api]\ntoken = 'k'\nversion = \"v\"",
+            ),
+        ] {
+            let file = |api: &str| format!("[source.s]\nsecrets = []\n{api}");
+            assert_eq!(with_api_version(&file(before), "s", "v"), Some(file(after)));
         }
     }
 

@@ -76,7 +76,8 @@ impl Flags {
         &self,
         invocation: &Invocation,
         provider: &str,
-        usual: [&str; 2],
+        usual: &[&str],
+        default_api_url: Option<&str>,
     ) -> Result<String, Failure> {
         let has_owner = self.repository.is_some() || self.organization.is_some();
         if has_owner != (provider == "github") {
@@ -91,10 +92,15 @@ impl Flags {
             "token = {{ env = {} }}",
             quoted(self.token_variable(invocation, usual)?)
         )];
+        let api_url = self
+            .api_url
+            .as_deref()
+            .or(default_api_url)
+            .map(str::to_owned);
         let given = [
             ("repository", &self.repository),
             ("organization", &self.organization),
-            ("api_url", &self.api_url),
+            ("api_url", &api_url),
         ];
         options.extend(
             given
@@ -107,7 +113,7 @@ impl Flags {
     fn token_variable<'a>(
         &'a self,
         invocation: &Invocation,
-        usual: [&'a str; 2],
+        usual: &[&'a str],
     ) -> Result<&'a str, Failure> {
         for name in self
             .token_env
@@ -125,7 +131,7 @@ impl Flags {
         Err(match self.token_env {
             Some(_) => Failure::usage("the variable that --token-env names is not set, or blank")
                 .advise("give the variable's name, not the token, and set it in the environment or the env file"),
-            None => Failure::no(format!("there is no token for the provider's API in {} or {}", usual[0], usual[1]))
+            None => Failure::no(format!("there is no token for the provider's API in {}", usual.join(" or ")))
                 .advise("set one in the environment or the env file, or name another variable with --token-env NAME"),
         })
     }

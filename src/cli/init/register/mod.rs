@@ -10,12 +10,12 @@
 //! After a crash the files therefore hold the secret, or name a blank one, which both `check` and the next run report.
 
 mod draft;
-mod edit;
+pub(super) mod edit;
 mod events;
 mod flags;
 mod remote;
 mod report;
-mod rewrite;
+pub(super) mod rewrite;
 mod slot;
 
 use std::path::Path;
@@ -98,6 +98,9 @@ impl Task<'_> {
         let own = remote.own_endpoints(&mut notes).await?;
         let existing = own.first();
         let mut wanted = remote.wanted(&own, &events, self.flags.replace_secret, &mut notes)?;
+        if existing.is_none() {
+            wanted.api_version = draft.pin_api_version(remote.default_api_version(), &mut notes)?;
+        }
         let slot = self.slot(&mut draft, &loaded, existing)?;
         let is_ours = matches!(self.guide.secret, SecretOrigin::Ours(_));
         if let SecretOrigin::Ours(form) = self.guide.secret {

@@ -171,8 +171,14 @@ impl<'a> Remote<'a> {
             url,
             events,
             secret: None,
+            api_version: None,
             replaces_secret: replaces_secret && !own.is_empty(),
         })
+    }
+
+    /// The account's default API version. It is known after [`Self::own_endpoints`].
+    pub(super) fn default_api_version(&self) -> Option<String> {
+        self.api.provider.default_api_version()
     }
 
     pub(super) async fn register(

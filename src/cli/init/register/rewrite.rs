@@ -12,10 +12,10 @@ use super::super::files::cannot;
 
 /// The modes of new files.
 pub(super) const PRIVATE: u32 = 0o600;
-pub(super) const SHARED: u32 = 0o644;
+pub(in crate::cli::init) const SHARED: u32 = 0o644;
 
 /// Keeps other runs out of the file's folder until it is dropped. Two at once would each create an endpoint.
-pub(super) fn lock_folder_of(file: &Path) -> Result<Option<File>, Failure> {
+pub(in crate::cli::init) fn lock_folder_of(file: &Path) -> Result<Option<File>, Failure> {
     let Ok(folder) = File::open(folder_of(file)) else {
         return Ok(None);
     };
@@ -55,7 +55,7 @@ pub(super) fn read(file: &Path) -> Result<Option<Vec<u8>>, Failure> {
 
 /// The files that have been written.
 #[derive(Default)]
-pub(super) struct Rewrites(Vec<Rewrite>);
+pub(in crate::cli::init) struct Rewrites(Vec<Rewrite>);
 
 struct Rewrite {
     file: PathBuf,
@@ -65,7 +65,7 @@ struct Rewrite {
 
 impl Rewrites {
     /// Fails if the file can't be written, also if it has this content already.
-    pub(super) fn write(
+    pub(in crate::cli::init) fn write(
         &mut self,
         file: &Path,
         content: Vec<u8>,

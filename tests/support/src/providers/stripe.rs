@@ -92,7 +92,11 @@ impl Fake for Stripe {
         }
         let reply = self
             .route(world, asked)
-            .map_or_else(|refusal| refusal, |body| Reply::ok(&body));
+            .map_or_else(|refusal| refusal, |body| Reply::ok(&body))
+            .header(
+                "stripe-version",
+                asked.header("stripe-version").unwrap_or(VERSION),
+            );
         self.answered
             .extend(key.map(|key| (key.to_owned(), reply.clone())));
         if asked.method == "POST" && std::mem::take(&mut self.loses_answer) {

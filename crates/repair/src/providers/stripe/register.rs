@@ -45,8 +45,8 @@ impl Stripe {
         .map(drop)
     }
 
-    /// Chooses the kind of endpoint to create. It has no fixed API version, so its webhooks have the same version as the
-    /// events that the API lists. Thin events, whose types begin with `v1.` or `v2.`, need a v2 event destination.
+    /// Chooses the kind of endpoint to create. Thin events, whose types begin with `v1.` or `v2.`, need a v2 event
+    /// destination, and have no API version.
     fn fitting(&self, wanted: &Wanted) -> Details {
         let is_thin =
             !wanted.events.is_empty() && wanted.events.iter().all(|pattern| is_thin(pattern));
@@ -57,7 +57,7 @@ impl Stripe {
             is_v2: is_thin,
             of_self: is_thin || !of_accounts,
             of_accounts,
-            version: None,
+            version: wanted.api_version.clone().filter(|_| !is_thin),
             types,
         }
     }
@@ -148,7 +148,8 @@ impl Stripe {
         } else {
             "test"
         };
-        let changes = vec![format!("created the endpoint in {mode} mode")];
+        let mut changes = vec![format!("created the endpoint in {mode} mode")];
+        changes.extend(version.map(|version| format!("pinned it to the API version {version}")));
         Ok(Registered {
             endpoint,
             secret: Some(secret.into()),
