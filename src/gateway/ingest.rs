@@ -175,6 +175,11 @@ fn start_background_tasks(process: &Arc<ProcessState>, ingest: &Ingest, tasks: &
         secret_usage::store_forever(uses, pool)
     });
 
+    let state = (Arc::clone(&ingest.api_versions), pools.operator.clone());
+    tasks.spawn_after_startup("api_versions", &state, |(sampler, pool)| {
+        receive::api_versions::store_forever(sampler, pool)
+    });
+
     let state = (Arc::clone(&ingest.misdirected.list), pools.operator.clone());
     tasks.spawn_after_startup("misdirected_requests", &state, |(list, pool)| {
         misdirected::store_forever(list, pool)
@@ -273,6 +278,7 @@ async fn ingest(
         keys: KeyStore::new(Outbound::new(&config.outbound, test_server)),
         loop_warning: hops::LoopWarning::default(),
         uses: Arc::default(),
+        api_versions: Arc::default(),
         tracer: tracer.clone(),
     };
     Ok((ingest, ingest_state, writers))

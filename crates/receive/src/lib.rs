@@ -16,6 +16,7 @@
 #[macro_use(module_path)]
 extern crate hookgate_base;
 
+pub mod api_versions;
 pub mod arrival;
 pub mod command;
 pub mod credentials;
@@ -78,6 +79,7 @@ pub struct Ingest {
     pub pairing: Arc<Pairing>,
     pub loop_warning: hops::LoopWarning,
     pub uses: Arc<SecretUsage>,
+    pub api_versions: Arc<api_versions::VersionSampler>,
     /// If `None`, nothing is traced.
     pub tracer: Option<Tracer>,
 }

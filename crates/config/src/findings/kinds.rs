@@ -455,6 +455,12 @@ declare! {
         .advice("Unless the gateway was down, check that the provider can reach it")
         .link("sources/{about}");
 
+    SOURCE_API_VERSION = FindingKind::info("source.api_version")
+        .meaning("In the last week, a source's webhooks changed to another version of the provider's API. The notice \
+                  lists the fields that disappeared.")
+        .advice("Check that your handlers and SQL views work with the new version")
+        .link("sources/{about}");
+
     REPAIR_EDITED = FindingKind::info("repair.edited")
         .meaning("In the last day, the registration changed between two polls. The provider does not show whether it \
                   had other settings in between.")

@@ -49,6 +49,10 @@ impl Ingest {
             return Box::pin(command::post(self, call, body, memory, verification)).await;
         }
 
+        let events = verification.verified.events();
+        self.api_versions
+            .observe(source, events, &call.headers, &body);
+
         let is_modal = slack_modal::is_submission(&verification);
         let arrival = Box::new(
             self.build_arrival(call, body, verification)

@@ -1,5 +1,6 @@
 //! The statements that only receiving needs. They follow the rules of `hookgate_store::sql`.
 
+pub(crate) mod api_versions;
 pub mod calls;
 pub mod commands;
 pub(crate) mod copies;

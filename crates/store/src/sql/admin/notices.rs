@@ -30,6 +30,8 @@ pub const UNFINISHED: &str = "lane.unfinished";
 pub const UPGRADED: &str = "proxy.upgraded";
 /// A gateway could not write to the database. The detail says when and why.
 pub const OUTAGE: &str = "database.outage";
+/// A source's webhooks have a new API version. The detail names both versions and the fields that disappeared.
+pub const API_VERSION: &str = "source.api_version";
 /// A handler's jobs were waiting for a limit. This is not shown, but keeps them from counting as overdue.
 pub const LIMITED: &str = "handler.limited";
 
