@@ -68,6 +68,8 @@ pub use handshake::{Handshake, Reply};
 pub use identity::FormerKey;
 pub use keys::{KeyRequest, Keys};
 pub use locate::Locate;
+#[doc(hidden)]
+pub use object::Payload;
 pub use object::{Object, Objects};
 pub use overrides::{OneOrMore, OverrideError, Overrides};
 pub use place::{Placed, Places, place};

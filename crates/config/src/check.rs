@@ -15,6 +15,7 @@ mod public_urls;
 mod repair;
 mod sign_in;
 mod source_api;
+mod state_tables;
 mod subscriptions;
 mod templates;
 mod times;
@@ -102,6 +103,7 @@ impl Settings {
         destinations::check(self, &mut found);
         credentials::check(self, &mut found);
         kinds::check(self, &mut found);
+        state_tables::check(self, &mut found);
         subscriptions::check(self, &mut found);
         handlers::check(self, &mut found);
         overlapping_forwards::check(self, &mut found);

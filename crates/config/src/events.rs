@@ -5,6 +5,7 @@
 //! event by that name. Such a pattern matches all types with that first part.
 
 mod catalog;
+pub(crate) mod stripe_objects;
 
 use hookgate_providers::{Locate, Provider};
 
@@ -13,6 +14,7 @@ use super::{Settings, Source};
 pub use catalog::current;
 use hookgate_base::condition::Pattern;
 use hookgate_base::internal::*;
+pub use stripe_objects::of_stripe_objects;
 
 /// Returns `patterns` plus the expansion of each shorthand among them. There are two shorthands. The first part of an
 /// event type, such as `pull_request`, expands to `pull_request.*`. A value of GitLab's event header, such as `Push

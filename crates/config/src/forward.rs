@@ -15,6 +15,7 @@ mod schemes;
 pub(super) mod script;
 pub(crate) mod shown;
 mod signing;
+pub(crate) mod state_table;
 pub(super) mod table;
 mod transport;
 mod written;
@@ -120,6 +121,14 @@ settings! {
         /// if it does not exist.
         #[option(example = "public.webhook_events", only = ["postgres"], apart = TABLE_EXAMPLE)]
         table: Option<table::TableName>,
+        /// For Postgres: `"events"` adds a row for each event. `"state"` keeps one row for each object, with its
+        /// [current state](../handle/tables-commands.md#a-table-of-current-state), and changes the defaults of `events`,
+        /// `order`, `fetch` and `concurrency`.
+        #[option(default = "events", example = "state", only = ["postgres"], apart = STATE_EXAMPLE)]
+        mode: state_table::TableMode,
+        /// With `mode = "state"`: the types of object to keep. By default, the table keeps all types.
+        #[option(default = [], example = ["customer", "subscription"], only = ["postgres"], apart = OBJECTS_EXAMPLE)]
+        objects: Vec<String>,
         /// Required for Kafka: the topic. `{event}` and `{source}` are replaced with the event's type and the name of
         /// its source. Any of their characters that are invalid in a topic name become `_`.
         #[option(example = "hooks.{source}", only = ["kafka"], apart = KAFKA_EXAMPLE)]
@@ -179,6 +188,10 @@ const EXITS_EXAMPLE: &str =
     "[[forward]]\nname = \"import\"\nfrom = \"@outbox\"\ncommand = [\"./import.py\"]";
 const TABLE_EXAMPLE: &str =
     "[[forward]]\nname = \"rows\"\nfrom = \"@outbox\"\nto = \"postgres://db.internal/app\"";
+const STATE_EXAMPLE: &str = "[[forward]]\nname = \"mirror\"\nfrom = \"stripe\"\nto = \"postgres://db.internal/app\"\n\
+    table = \"stripe_objects\"";
+const OBJECTS_EXAMPLE: &str = "[[forward]]\nname = \"subscribers\"\nfrom = \"stripe\"\nto = \"postgres://db.internal/app\"\n\
+    table = \"subscribers\"\nmode = \"state\"";
 const OAUTH2_EXAMPLE: &str = "[[forward]]\nname = \"crm\"\nfrom = \"stripe\"\nto = \"https://crm.example.com/hooks\"\nsign = \"none\"";
 const BATCH_EXAMPLE: &str = "[[forward]]\nname = \"warehouse\"\nfrom = \"stripe\"\nto = \"https://data.example.com/events\"\nsign = \"none\"";
 const AWS_EXAMPLE: &str = "[[forward]]\nname = \"orders\"\nfrom = \"stripe\"\nto = \"https://orders.example.com/hooks\"\nsign = \"none\"";
@@ -302,7 +315,10 @@ impl ForwardSettings {
         let (frozen, rules) = written
             .resolve(table, sources, reader)
             .ok_or(ReadError::Rejected)?;
-        let forward = Self::extend(frozen, table, reader)?;
+        let mut forward = Self::extend(frozen, table, reader)?;
+        if forward.is_state_table() {
+            forward.apply_state_defaults(table, sources);
+        }
         reader
             .accept((rules.check)(&table.path, &forward))
             .map(|()| forward)

@@ -18,6 +18,7 @@ use toml::de::{DeArray, DeTable, DeValue};
 use super::error::ConfigError;
 use super::parse_errors;
 use crate::declare::Entry;
+use crate::forward::state_table::OWN_DEFAULTS;
 pub(super) use written::Written;
 
 #[derive(Default)]
@@ -123,7 +124,12 @@ impl<'t> Layers<'t> {
         let fill = |heir: &mut Spanned<DeValue<'t>>| {
             if let DeValue::Table(heir) = heir.get_mut() {
                 let counts = lists_waits(heir);
+                let mode = heir.get("mode").and_then(|mode| mode.get_ref().as_str());
+                let is_state_table = mode == Some("state");
                 for (key, value) in &ancestor {
+                    if is_state_table && OWN_DEFAULTS.iter().any(|own| key.get_ref() == own) {
+                        continue;
+                    }
                     if !(heir.contains_key(key) || counts && key.get_ref() == "attempts") {
                         heir.insert(key.clone(), value.clone());
                     }

@@ -85,6 +85,7 @@ pub use forward::kafka::{Compression, Sasl};
 pub use forward::oauth2::{ClientAuth, OAuth2Settings};
 pub use forward::program::Program;
 pub use forward::script::{ScriptEnv, ScriptLimits, ScriptSource};
+pub use forward::state_table::TableMode;
 pub use forward::table::TableName;
 pub use forward::{
     Connection, Forward, ForwardTls, Http2, Method, Permanent, Repeats, Signing, StaticHeader,

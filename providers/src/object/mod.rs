@@ -5,10 +5,12 @@
 
 mod catalogue;
 mod compound;
+mod payload;
 mod reader;
 mod rule;
 
 pub(crate) use compound::is_compound;
+pub use payload::Payload;
 pub(crate) use reader::Reader;
 
 use crate::pointers::Pointers;
@@ -35,6 +37,9 @@ pub struct Object {
     /// The JSON pointer of the object's state, relative to the event. It is empty if that is the whole event. If
     /// two events of an object have the same state and rank, their order does not matter.
     pub state_pointer: &'static str,
+    /// How much of the object the event contains.
+    #[doc(hidden)]
+    pub payload: Payload,
 }
 
 impl Object {
@@ -124,6 +129,12 @@ impl Provider {
     #[doc(hidden)]
     pub fn has_overlapping_events(&self) -> bool {
         catalogue::OVERLAPPING.contains(&self.name) || self.objects() == Objects::Unknown
+    }
+
+    /// Whether at least some of this provider's events contain a whole object.
+    #[doc(hidden)]
+    pub fn sends_whole_objects(&self) -> bool {
+        payload::WITH_WHOLE_OBJECTS.contains(&self.name)
     }
 
     /// Reads the objects of a stored request again, without verifying or hashing it. Returns one entry for each of

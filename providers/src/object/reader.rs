@@ -1,7 +1,7 @@
 //! Reads the object of an event.
 
 use super::rule::{Rule, Version};
-use super::{Object, Objects, catalogue};
+use super::{Object, Objects, Payload, catalogue, payload};
 use crate::event::first_version;
 use crate::view::Values;
 use crate::{Event, Locate, Provider, Repeated, find, intern};
@@ -11,6 +11,7 @@ const MAX_SECONDS: i64 = 100_000_000_000;
 
 /// The catalogue's rules for a provider, unless its configuration overrides them.
 pub(crate) struct Reader {
+    provider: &'static str,
     rules: &'static [Rule],
     /// Whether the ordering key is the object. The rules then only supply versions.
     has_own_key: bool,
@@ -33,6 +34,7 @@ impl Reader {
             with_default_key
         };
         Self {
+            provider: provider.name,
             rules: with_rules.map_or(&[], |it| catalogue::rules(it.name)),
             has_own_key,
             event_type: with_rules.map_or(&[], |it| it.event_type),
@@ -58,7 +60,11 @@ impl Reader {
     /// Every location that [`Reader::read`] needs.
     pub(crate) fn locations(&self) -> Vec<Locate> {
         let of_rules = self.rules.iter().flat_map(Rule::locations);
-        of_rules.chain(self.event_type.iter().copied()).collect()
+        let of_events = self
+            .event_type
+            .iter()
+            .chain(payload::action_locations(self.provider));
+        of_rules.chain(of_events.copied()).collect()
     }
 
     pub(super) fn comparable(&self, version: i64) -> i64 {
@@ -114,7 +120,10 @@ impl Reader {
                 Version::Latest(locations) => latest_version(values, locations)?,
                 Version::Rank => rank.map(i64::from),
             };
+            let action = values.first(payload::action_locations(self.provider))?;
+            let action = action.as_deref().unwrap_or(&event_type);
             return Ok(Some(Object {
+                payload: payload::classify(self.provider, action, &kind, rule.state),
                 kind,
                 id,
                 account: values.first(rule.account)?,
@@ -145,6 +154,7 @@ impl Reader {
             rank: None,
             owns_ordering_key: true,
             state_pointer: "",
+            payload: Payload::Partial,
         })
     }
 }

@@ -191,7 +191,7 @@ impl Rule {
     }
 }
 
-fn matches(patterns: Types, event_type: &str) -> bool {
+pub(super) fn matches(patterns: Types, event_type: &str) -> bool {
     patterns.iter().any(
         |pattern| match (pattern.strip_suffix('*'), pattern.strip_prefix('*')) {
             (Some(start), _) => event_type.starts_with(start),

@@ -193,6 +193,12 @@ fn deletions(source: &SourceSettings, config: &Settings, found: &mut Findings) {
     for handler in
         handlers.filter(|it| it.policy.order == Order::Latest && it.policy.ordering_key.is_none())
     {
+        // A state table orders these deletions by itself.
+        let mut forwards = config.forwards.iter();
+        if forwards.any(|forward| forward.name == *handler.name && forward.is_state_table()) {
+            continue;
+        }
+
         let is_taken = |topic: &&str| handler.events.iter().any(|pattern| pattern.matches(topic));
         for topic in ["inventory_levels/disconnect", "payment_terms/delete"]
             .into_iter()
