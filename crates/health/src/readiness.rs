@@ -1,5 +1,7 @@
 //! Checks whether this process can do its work. `/readyz`, `status` and the outage alert all use these checks.
 
+mod database_state;
+
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -11,12 +13,11 @@ use hookgate_receive::record::readiness::Recording;
 use hookgate_receive::rejected::release::Receiving;
 use hookgate_store::database::{self, Unreplicated};
 use hookgate_store::outage;
-use hookgate_store::sql::queue::workers;
-use hookgate_store::sql::retention::partitions;
-use hookgate_store::sql::system::session;
 use schemars::JsonSchema;
 use serde::Serialize;
 use sqlx::PgPool;
+
+use database_state::DatabaseState;
 
 /// The total timeout for the database queries of a readiness check. If the database hangs, `/readyz` fails after this
 /// time.
@@ -235,17 +236,18 @@ async fn run_checks(vitals: &Vitals) -> sqlx::Result<Vec<Check>> {
     if let Some(fault) = replicated.as_ref().err().and_then(Unreplicated::from_error) {
         return Ok(vec![failed("database", &fault.to_string())]);
     }
-    // One transaction for all checks, which only read.
-    let mut conn = database::begin(&vitals.pool).await?;
-    if !session::may_write(&mut conn).await? {
+
+    let state = DatabaseState::read(&vitals.pool, vitals.worker_lease).await?;
+    if !state.may_write {
         return Ok(vec![failed(
             "database",
             "Postgres is read-only, or is a standby",
         )]);
     }
     replicated?;
-    let pending = database::pending_on(&mut conn).await?;
     checks.push(passed("database", "answers"));
+
+    let pending = state.pending_migrations;
     if pending > 0 {
         checks.push(failed(
             "migrations",
@@ -255,25 +257,19 @@ async fn run_checks(vitals: &Vitals) -> sqlx::Result<Vec<Check>> {
     }
     checks.push(passed("migrations", "current"));
 
-    let today = partitions::now(&mut conn).await?.date_naive();
-    checks.push(
-        match partitions::missing(&mut conn, today, today)
-            .await?
-            .is_empty()
-        {
-            true => passed("partitions", "today's exist"),
-            false => failed(
-                "partitions",
-                "today's are missing; maintenance makes them, see its log",
-            ),
-        },
-    );
+    checks.push(match state.has_partitions {
+        true => passed("partitions", "today's exist"),
+        false => failed(
+            "partitions",
+            "today's are missing; maintenance makes them, see its log",
+        ),
+    });
     checks.push(match vitals.recording.is_failing() {
         false => passed("recording", "works"),
         true => failed("recording", &vitals.write_failure()),
     });
-    if let Some(lease) = vitals.worker_lease {
-        checks.push(match workers::alive(&mut conn, lease).await? {
+    if let Some(workers) = state.workers {
+        checks.push(match workers {
             0 => failed(
                 "workers",
                 "no worker sent a heartbeat within its lease; start one with the worker role",

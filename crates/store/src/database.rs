@@ -31,13 +31,15 @@ pub use client_timeouts::{
 };
 pub use connections::{
     KeptConnection, Single, acquire, begin, begin_on, begin_snapshot, begin_with,
-    engine_session_names, is_pooled, query, single, single_on,
+    engine_session_names, is_pooled, query, read_row, single, single_on,
 };
 pub use continuity::{Continuity, Loss};
 pub use error_text::without_rows;
 pub use handlers_pool::{CommitOutcome, HandlersPool};
 pub(crate) use migrations::schema_version;
-pub use migrations::{migrate, pending, pending_on, require_current_schema, require_writable};
+pub use migrations::{
+    is_migrated_sql, migrate, pending, pending_on, require_current_schema, require_writable,
+};
 pub use replication::{Replication, Unreplicated};
 pub use route::Route;
 pub use route::{Addresses, relay_error_text};

@@ -12,11 +12,12 @@ use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
 use sqlx::pool::PoolConnection;
-use sqlx::postgres::{PgConnectOptions, PgConnection, PgPool};
+use sqlx::postgres::{PgConnectOptions, PgConnection, PgPool, PgRow};
 use sqlx::{AssertSqlSafe, ConnectOptions, Connection, Postgres, SqlSafeStr, Transaction};
 
 use super::client_timeouts::breaks_connection;
 use super::unchecked::{UncheckedConnection, skips_release_checks};
+use crate::sql::Statement;
 use crate::sql::system::session::{self, GENERIC_PLANS_BY_INDEX, setting};
 
 /// The settings of a pool's sessions.
@@ -350,6 +351,22 @@ pub async fn query<T>(
     let mut conn = single(pool).await?;
     let found = statements(&mut conn).await?;
     conn.done().await.map(|()| found)
+}
+
+/// Runs a recurring read without the pool's health checks, which would triple its cost. Use it only with the operator
+/// pool, whose connections the poller checks. The caller must tolerate an error from a connection that broke while idle.
+pub async fn read_row(pool: &PgPool, statement: Statement) -> sqlx::Result<PgRow> {
+    let mut conn = match pool.try_acquire() {
+        Some(conn) => conn,
+        None => acquire(pool).await?,
+    };
+
+    let mut session = single_on(pool, &mut conn).await?;
+    let row = statement.row(&mut session).await?;
+    session.done().await?;
+
+    super::release_unchecked(conn);
+    Ok(row)
 }
 
 /// The same as [`single`], on a given connection of this pool.

@@ -150,3 +150,15 @@ pub async fn pending_on(conn: &mut sqlx::PgConnection) -> sqlx::Result<usize> {
         .filter(|migration| !applied.contains(&migration.version))
         .count())
 }
+
+/// SQL condition: no migration is pending.
+pub fn is_migrated_sql() -> String {
+    let versions: Vec<String> = MIGRATIONS
+        .iter()
+        .map(|migration| migration.version.to_string())
+        .collect();
+    format!(
+        "array(select version from hookgate.migrations where success) @> '{{{}}}'",
+        versions.join(",")
+    )
+}

@@ -214,10 +214,16 @@ pub async fn remove_expired(
 
 /// The number of gateways with a heartbeat within their lease, for the readiness check.
 pub async fn alive(conn: &mut PgConnection, lease: Duration) -> sqlx::Result<i64> {
-    let query = "\
-         select count(*) from hookgate.workers
-          where heartbeat_at >= clock_timestamp() - $1 * interval '1 millisecond' and leased_until is null";
+    let query = sqlx::AssertSqlSafe(count_alive_sql("$1"));
     sql!(query, lease.as_millis() as f64).value(conn).await
+}
+
+/// The query of [`alive`]. `lease_ms` is an SQL expression.
+pub fn count_alive_sql(lease_ms: &str) -> String {
+    format!(
+        "select count(*) from hookgate.workers
+          where heartbeat_at >= clock_timestamp() - {lease_ms} * interval '1 millisecond' and leased_until is null"
+    )
 }
 
 /// Whether the lane or job is still claimed with this token.

@@ -43,11 +43,12 @@ pub async fn missing(
 ) -> sqlx::Result<Vec<NaiveDate>> {
     let query = "\
          select c.relname::text from pg_inherits i join pg_class c on c.oid = i.inhrelid
-          where c.relnamespace = 'hookgate'::regnamespace";
-    let attached: Vec<String> = sql!(query).values(conn).await?;
-    Ok(from
-        .iter_days()
-        .take_while(|day| *day <= to)
+          where c.relnamespace = 'hookgate'::regnamespace and c.relname = any($1::text[]::name[])";
+    let days = || from.iter_days().take_while(move |day| *day <= to);
+    let expected: Vec<String> = days().flat_map(names).collect();
+
+    let attached: Vec<String> = sql!(query, expected).values(conn).await?;
+    Ok(days()
         .filter(|day| !names(*day).all(|name| attached.contains(&name)))
         .collect())
 }
@@ -62,6 +63,18 @@ pub fn name(parent: &str, class: &str, day: NaiveDate) -> String {
 pub(crate) fn name_for_delivery(parent: &str, class: &str, delivery: Uuid) -> Option<String> {
     let class = CLASSES.into_iter().find(|known| *known == class)?;
     Some(name(parent, class, stamped_at(delivery)?.date_naive()))
+}
+
+/// SQL condition: all of today's partitions are attached.
+pub fn exist_for_today_sql() -> String {
+    format!(
+        "not exists (
+             select from unnest('{{{parents}}}'::text[]) parent, unnest('{{{classes}}}'::text[]) class
+              where to_regclass(format('hookgate.%s_%s_%s', parent, class, to_char(now() at time zone 'UTC', 'YYYYMMDD')))
+                    in (select inhrelid from pg_inherits) is not true)",
+        parents = PARENTS.join(","),
+        classes = CLASSES.join(",")
+    )
 }
 
 /// Returns the names of all partitions that must exist for a day. If any of them was dropped, `missing` reports the
