@@ -3,6 +3,7 @@
 //! - [`readiness`] checks whether this process can do its work.
 //! - [`findings`] lists the problems of the whole deployment, and groups them into incidents.
 //! - [`alerts`] sends an event when an incident opens or ends.
+//! - [`changes`] lets an idle gateway skip its periodic checks.
 //!
 //! Promise: `status`, the dashboard, alerts and metrics all show the same list of findings.
 
@@ -16,6 +17,7 @@
 extern crate hookgate_base;
 
 pub mod alerts;
+pub mod changes;
 pub mod failing_steps;
 pub mod findings;
 pub mod readiness;

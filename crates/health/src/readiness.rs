@@ -55,6 +55,15 @@ impl Vitals {
         self.intake_check().is_some_and(|check| check.ok) && self.endpoints_check().is_none()
     }
 
+    /// Whether this process knows, without asking the database, that it may be unable to store webhooks.
+    pub(crate) fn has_local_fault(&self) -> bool {
+        self.recording.is_failing()
+            || self.recording.is_in_outage()
+            || self.recording.replication.is_failing()
+            || self.intake_check().is_some_and(|check| !check.ok)
+            || self.endpoints_check().is_some()
+    }
+
     fn intake_check(&self) -> Option<Check> {
         let log = self.intake.as_ref()?;
         let bucket = self.receiving.logs.bucket.as_ref();

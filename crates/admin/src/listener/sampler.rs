@@ -1,4 +1,4 @@
-//! Updates the gauges whose values come from the database, every 15 seconds.
+//! Updates the gauges whose values come from the database, every 15 seconds if anything has changed.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -7,6 +7,7 @@ use std::time::Duration;
 use hookgate_api::Operator;
 use hookgate_base::Startup;
 use hookgate_config::findings::IncidentKind;
+use hookgate_health::changes::{ChangeDetector, Purpose};
 use hookgate_operations::deliveries::api::JobState;
 use hookgate_operations::traffic;
 use hookgate_repair::report::{self, Which};
@@ -29,10 +30,11 @@ const SNAPSHOT_WARNING_AGE: Duration = Duration::from_secs(300);
 /// Updates the gauges until `shutdown`. A failed read is counted, and the gauges keep their values.
 pub async fn sample_forever(operator: Arc<Operator>, shutdown: CancellationToken) {
     let mut sampler = Sampler::default();
+    let mut changes = ChangeDetector::new(Purpose::Gauges, operator.lease);
     let mut tick = tokio::time::interval(SAMPLE_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     while shutdown.run_until_cancelled(tick.tick()).await.is_some() {
-        let sampled = sampler.sample(&operator).await;
+        let sampled = sampler.sample(&operator, &mut changes).await;
         outage::record_result("gauges", &sampled);
         if sampled.is_err() {
             counter!(telemetry::SAMPLE_FAILURES).increment(1);
@@ -88,7 +90,15 @@ impl Series {
 }
 
 impl Sampler {
-    async fn sample(&mut self, operator: &Operator) -> sqlx::Result<()> {
+    async fn sample(
+        &mut self,
+        operator: &Operator,
+        changes: &mut ChangeDetector,
+    ) -> sqlx::Result<()> {
+        if !changes.needs_check(&status::health::vitals(operator)).await {
+            return Ok(());
+        }
+
         let mut read = None;
         let gauges = async {
             let mut reading = operator.read().await?;
@@ -100,6 +110,8 @@ impl Sampler {
 
         // Without a standby, there may be findings although no connection was free.
         let (mut found, oldest) = read.ok_or(sqlx::Error::PoolTimedOut)?;
+        changes.record_result(&status.findings);
+
         let age = oldest.as_ref().map_or(0.0, |oldest| oldest.seconds);
         found.push((
             Series {

@@ -25,6 +25,7 @@ use serde_json::Value;
 use sqlx::PgConnection;
 use uuid::Uuid;
 
+use crate::changes::{ChangeDetector, Purpose};
 use crate::findings::{self as attention, Finding};
 use crate::readiness::Vitals;
 use event::Alert;
@@ -50,11 +51,11 @@ pub struct Monitor {
 }
 
 /// What one poll leaves for the next.
-#[derive(Default)]
 struct Pending {
     /// Alerts to send directly, each with the number of attempts so far.
     direct: Vec<(Alert, u32)>,
     is_clearing: bool,
+    changes: ChangeDetector,
 }
 
 impl Monitor {
@@ -87,7 +88,11 @@ impl Monitor {
     }
 
     async fn watch_findings(&self) {
-        let mut pending = Pending::default();
+        let mut pending = Pending {
+            direct: Vec::new(),
+            is_clearing: false,
+            changes: ChangeDetector::new(Purpose::Alerts, self.lease),
+        };
         loop {
             let began = Instant::now();
             // The side effects of a database outage must not open further incidents.
@@ -105,6 +110,11 @@ impl Monitor {
     }
 
     async fn poll(&self, pending: &mut Pending) -> sqlx::Result<()> {
+        // While an alert is waiting to be sent, it is in `alert_queue`, and the poll is not skipped.
+        if !pending.changes.needs_check(&self.vitals).await && pending.direct.is_empty() {
+            return Ok(());
+        }
+
         let has_subscribers = with_timeout(TIMEOUT, self.update_incidents(pending)).await?;
         if !pending.direct.is_empty() {
             with_timeout(TIMEOUT, self.send_directly(&mut pending.direct)).await?;
@@ -148,6 +158,7 @@ impl Monitor {
             sql::enqueue(&mut tx, alert).await?;
         }
         tx.commit().await?;
+        pending.changes.record_result(&findings);
 
         pending.direct.extend(
             alerts

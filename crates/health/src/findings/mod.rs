@@ -1,7 +1,7 @@
 //! Answers "what needs attention" for the API, `status`, the dashboard, the metrics and the alert events.
 //!
 //! To add a kind of finding, declare it in [`kinds`], write a function like those in `sources.rs`, and add a line to
-//! [`find`].
+//! [`find`]. Add the rows that it reads to `changes.sql`, or an idle gateway will be slow to alert about it.
 
 mod conditions;
 mod continuity;
@@ -99,6 +99,14 @@ pub async fn find(conn: &mut PgConnection, receiving: &Receiving) -> sqlx::Resul
     roll_back(conn).await?;
     found.extend(endpoints::by_template(source_findings, &samples));
     Ok(found)
+}
+
+/// Returns those findings of [`find`] that need no database.
+pub(crate) fn local(receiving: &Receiving) -> Vec<Finding> {
+    let mut found = continuity::foreign_stores(receiving);
+    found.extend(processes::stall());
+    found.extend(intake::logs(receiving));
+    found
 }
 
 async fn roll_back(conn: &mut PgConnection) -> sqlx::Result<()> {

@@ -1,0 +1,129 @@
+//! Lets the background tasks skip the health checks while their result can't have changed.
+//!
+//! Collecting all findings takes about a hundred statements. Instead, a task first runs the one in `changes.sql`, which
+//! hashes the rows that the checks read. If neither that hash nor this process's own state has changed, the task keeps
+//! its previous result. `hookgate status` does not use this, and always runs every check.
+
+use std::time::{Duration, Instant};
+
+use chrono::{TimeDelta, Utc};
+use hookgate_config::findings::kinds;
+use hookgate_store::database::{read_row, with_poll_timeout, without_rows};
+use hookgate_store::sql::admin::incidents::SourceActivity;
+use hookgate_store::sql::config::processes::RUNNING;
+use hookgate_store::sql::queue::workers;
+use hookgate_store::sql::sql;
+use sqlx::{AssertSqlSafe, Row as _};
+
+use crate::findings::{self, Finding};
+use crate::readiness::Vitals;
+
+/// The checks run at least this often, for changes that the hash misses, such as a notice that expires. This must be
+/// shorter than the 30 minutes after which `incidents::delete_resolved` forgets a notice.
+const MAX_RESULT_AGE: Duration = Duration::from_secs(20 * 60);
+
+/// What a task uses the checks for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    Alerts,
+    Gauges,
+}
+
+/// Tells one task whether it has to run the checks again.
+#[derive(Debug)]
+pub struct ChangeDetector {
+    query: String,
+    is_first_run: bool,
+    /// The inputs that were read before the current run of the checks.
+    current: Option<Inputs>,
+    /// The inputs and time of the last run, if its result can be kept.
+    checked: Option<(Inputs, Instant)>,
+}
+
+/// What the result of the checks depends on.
+#[derive(Debug, PartialEq)]
+struct Inputs {
+    database_hash: i64,
+    local_findings: Vec<Finding>,
+    activity: Vec<SourceActivity>,
+    unquarantined_requests: Vec<(String, &'static str)>,
+}
+
+impl ChangeDetector {
+    /// `lease` is `worker.lease`.
+    pub fn new(purpose: Purpose, lease: Duration) -> Self {
+        // Operator sessions plan a statement again for each execution if it has parameters, so this one has none.
+        let query = format!(
+            include_str!("changes.sql"),
+            for_alerts = purpose == Purpose::Alerts,
+            for_gauges = purpose == Purpose::Gauges,
+            running = RUNNING,
+            count_workers = workers::count_alive_sql(&lease.as_millis().to_string()),
+        );
+        Self {
+            query,
+            is_first_run: true,
+            current: None,
+            checked: None,
+        }
+    }
+
+    /// Returns whether the checks have to run. If they then succeed, call [`Self::record_result`].
+    pub async fn needs_check(&mut self, vitals: &Vitals) -> bool {
+        // The first run is needed in any case, and a gateway without alerts has no second.
+        if std::mem::take(&mut self.is_first_run) {
+            return true;
+        }
+        self.current = self.read_inputs(vitals).await;
+
+        let is_unchanged = self.checked.as_ref().is_some_and(|(inputs, at)| {
+            self.current.as_ref() == Some(inputs) && at.elapsed() < MAX_RESULT_AGE
+        });
+        if !is_unchanged {
+            self.checked = None;
+        }
+        !is_unchanged
+    }
+
+    /// Allows later runs to be skipped, unless a finding needs attention: its alert may be delayed, and it may expire.
+    /// Neither applies to dead jobs, which often stay for days.
+    pub fn record_result(&mut self, findings: &[Finding]) {
+        let depends_on_time = findings
+            .iter()
+            .any(|finding| finding.needs_attention() && !finding.is(&kinds::JOB_DEAD));
+        if !depends_on_time {
+            self.checked = self.current.take().map(|inputs| (inputs, Instant::now()));
+        }
+    }
+
+    /// Returns `None` if the checks must run in any case.
+    async fn read_inputs(&self, vitals: &Vitals) -> Option<Inputs> {
+        if vitals.has_local_fault() {
+            return None;
+        }
+
+        let statement = sql!(AssertSqlSafe(self.query.clone()));
+        let row = with_poll_timeout(read_row(&vitals.pool, statement)).await;
+        let database_hash = match row.and_then(|row| row.try_get::<Option<i64>, _>(0)) {
+            Ok(hash) => hash?,
+            // The checks report what is wrong.
+            Err(error) => {
+                let error = without_rows(&error);
+                tracing::debug!(step = "changes", error, "step.failed");
+                return None;
+            }
+        };
+
+        let receiving = &vitals.receiving;
+        let an_hour_ago = Utc::now() - TimeDelta::hours(1);
+        Some(Inputs {
+            database_hash,
+            local_findings: findings::local(receiving),
+            activity: receiving.heard(),
+            unquarantined_requests: receiving.refused_and_not_kept(an_hour_ago),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,88 @@
+-- Hashes the state that findings and gauges depend on. Returns null while they can change with time alone.
+--
+-- changes.rs fills in the names in braces. `xmin` changes whenever a row is updated. For tables that an idle gateway
+-- updates too, the relevant columns are listed instead.
+select case
+    when exists (select from hookgate.jobs)
+      or exists (select from hookgate.outbox)
+      or exists (select from hookgate.dead where died_at > now() - interval '1 minute')
+      or exists (select from hookgate.breakers where state <> 'closed')
+      or exists (select from hookgate.missing_events where gap is null)
+      or exists (select from hookgate.proxy_holds where decision is null)
+      or exists (select from hookgate.proxy_holds where decision is not null and decided_at > now() - interval '20 minutes')
+      or exists (select from hookgate.open_incidents where state @? '$.causes[*] ? (@.kind != "job.dead" || @.absent_since != null)')
+    then null
+
+    when {for_alerts} and (exists (select from hookgate.alert_queue)
+                           or exists (select from hookgate.incidents where not reported))
+    then null
+
+    when {for_gauges} and (exists (select from pg_stat_activity
+                                    where datname = current_database() and xact_start < now() - interval '15 seconds')
+                           or exists (select from pg_prepared_xacts where database = current_database()))
+    then null
+
+    else hashtextextended(row(
+        -- The server, privileges and partitions
+        current_setting('transaction_read_only'),
+        (now() at time zone 'UTC')::date,
+        array(select xmin from pg_namespace where nspname = 'hookgate'),
+        array(select xmin from pg_class where relnamespace = 'hookgate'::regnamespace and relkind in ('r', 'p')),
+        array(select xmin from pg_proc where pronamespace = 'hookgate'::regnamespace),
+        (select count(*) from pg_auth_members),
+        (select count(*) from hookgate.migrations),
+        (select max(went_back_at) from hookgate.marks),
+        array(select xmin from hookgate.failing_steps),
+        array(select xmin from hookgate.erasures where state = 'running'),
+
+        -- Processes, configuration and operators' actions
+        array(select (id, roles, release, sources, asks_for, differences, step, intake_log, intake_fault)
+                from hookgate.processes where {running} order by id),
+        ({count_workers}),
+        (select max(id) from hookgate.audit),
+        array(select xmin from hookgate.registry),
+        array(select xmin from hookgate.endpoint_changes),
+        array(select xmin from hookgate.announced_limits),
+        array(select xmin from hookgate.sources where template is null),
+        array(select (xmin, unserved_since < now() - interval '1 minute') from hookgate.handlers),
+        array(select id from hookgate.selection_gaps where ended_at < now() - interval '1 minute'),
+        (select count(*) from hookgate.missed_jobs where closed_at is null),
+
+        -- Requests
+        (select id from hookgate.deliveries order by id desc limit 1),
+        (select max(recorded_at) from hookgate.late_deliveries),
+        (select id from hookgate.refusals order by id desc limit 1),
+        array(select xmin from hookgate.misdirected where last_at > now() - interval '1 hour'),
+        array(select source from hookgate.arrivals
+               where last_at - first_at >= interval '7 days'
+                 and last_at < now() - greatest(3 * gap, 600) * interval '1 second'),
+
+        -- Handlers
+        (select (count(*), max(died_at)) from hookgate.dead where redriven_to is null and not erased and dismissed_at is null),
+        array(select xmin from hookgate.lanes where state in ('halted', 'paused')),
+        (select max(told_at) from hookgate.open_calls),
+        (select max(doubted_at) from hookgate.streaks),
+
+        -- Proxies
+        (select max(seen_at) from hookgate.proxy_faults),
+        (select max(rekeyed_at) from hookgate.proxies),
+        (select max(restored_at) from hookgate.files_seen),
+
+        -- Repair
+        array(select (xmin, failing_since < now() - interval '5 minutes') from hookgate.repair_sources
+               where failure is not null or problems <> '[]'),
+        (select max(recovered_at) from hookgate.repair_sources),
+        (select count(*) from hookgate.repair_sources
+          where is_on and due_at < now() - interval '5 minutes'
+            and greatest(due_at, start_at, quiet_until, leased_until) < now() - interval '5 minutes'),
+        array(select xmin from hookgate.repair_gaps where dismissed_at is null),
+        array(select (select (is_on, compared_to) from hookgate.repair_sources where source = s.id)
+                from hookgate.sources s where {for_gauges} and template is null),
+
+        -- Notices and incidents
+        array(select xmin from hookgate.notices where seen_at > now() - interval '1 day'),
+        -- Each gateway that sees a cause writes its own id into it, so `xmin` would never stop changing.
+        array(select (id, jsonb_path_query_array(state, '$.causes[*].since'), (state ->> 'muted_until')::timestamptz < now())
+                from hookgate.open_incidents order by id)
+    )::text, 0)
+end
