@@ -12,7 +12,7 @@ use hookgate_maintenance::key_rotation;
 use hookgate_operations::handlers::rescan;
 use hookgate_operations::{archive, bulk_replay, erasure};
 use hookgate_receive::producers::outbox;
-use hookgate_store::{outage, wake};
+use hookgate_store::{database, outage, wake};
 
 use super::parts::ProcessState;
 use super::reload::Reload;
@@ -162,6 +162,7 @@ fn start_maintenance(tasks: &mut Supervisor, reload: &Reload) {
     );
 
     if !reload.program.skips_housekeeping {
+        tasks.spawn_after_startup("pool_sizes", &process.pools, database::resize_pools);
         hookgate_maintenance::start_housekeeping(
             tasks,
             process.pools.clone(),

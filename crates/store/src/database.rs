@@ -15,6 +15,7 @@ pub mod ownership;
 pub mod partition_creation;
 mod replication;
 mod route;
+mod sizing;
 mod unchecked;
 
 use std::sync::Arc;
@@ -43,6 +44,7 @@ pub use migrations::{
 pub use replication::{Replication, Unreplicated};
 pub use route::Route;
 pub use route::{Addresses, relay_error_text};
+pub use sizing::resize_pools;
 pub(crate) use unchecked::PollConnection;
 pub use unchecked::{release_unchecked, without_release_checks};
 
@@ -103,8 +105,8 @@ impl Pools {
                 Duration::from_secs(time_limit),
             )
         };
-        // Connections for hookgate's own queries never expire, because a server at its connection limit might refuse to
-        // open new ones.
+        // Connections for hookgate's own queries have no time limit, because a server at its connection limit might refuse
+        // to open new ones. `resize_pools` closes those that are not needed.
         let kept = |connections, time_limit| {
             pool(connections, time_limit)
                 .idle_timeout(None)

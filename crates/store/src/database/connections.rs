@@ -11,11 +11,13 @@
 use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use sqlx::pool::PoolConnection;
 use sqlx::postgres::{PgConnectOptions, PgConnection, PgPool, PgRow};
 use sqlx::{AssertSqlSafe, ConnectOptions, Connection, Postgres, SqlSafeStr, Transaction};
 
 use super::client_timeouts::breaks_connection;
+use super::sizing::acquire_within_limit;
 use super::unchecked::{UncheckedConnection, skips_release_checks};
 use crate::sql::Statement;
 use crate::sql::system::session::{self, GENERIC_PLANS_BY_INDEX, setting};
@@ -186,9 +188,16 @@ pub fn is_pooled(pool: &PgPool) -> bool {
 /// How long `acquire` waits for a new connection before it also checks whether one was returned to the pool.
 const SLOW_CONNECT_THRESHOLD: Duration = Duration::from_millis(50);
 
-/// Gets a connection from the pool. While the server refuses new connections, sqlx keeps trying to connect, even if an
-/// existing connection has become idle meanwhile. So this function also polls the pool for idle connections.
+/// Gets a connection from the pool, within the limits of [`super::resize_pools`].
 pub async fn acquire(pool: &PgPool) -> sqlx::Result<PoolConnection<Postgres>> {
+    // Boxing keeps the callers' futures small, and their types shallow.
+    let acquiring: BoxFuture<'_, _> = Box::pin(acquire_within_limit(pool));
+    acquiring.await
+}
+
+/// Takes or opens a connection. While the server refuses new connections, sqlx keeps trying to connect, even if an
+/// existing connection has become idle meanwhile. So this function also polls the pool for idle connections.
+pub(super) async fn acquire_now(pool: &PgPool) -> sqlx::Result<PoolConnection<Postgres>> {
     let came_back = async {
         loop {
             tokio::time::sleep(SLOW_CONNECT_THRESHOLD).await;

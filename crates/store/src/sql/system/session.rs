@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use sqlx::{AssertSqlSafe, Either, Executor, FromRow, PgConnection, PgPool, Row};
 
-use crate::sql::sql;
+use crate::sql::{Statement, sql};
 
 /// Planner settings that make hookgate's own statements use the indexes they were written for.
 ///
@@ -49,7 +49,7 @@ pub async fn plan_by_index(conn: &mut PgConnection) -> sqlx::Result<()> {
 /// transactions that write data used NOTIFY, they could commit only one at a time.
 pub(crate) async fn notify(pool: &PgPool, channel: &str, payload: &str) -> sqlx::Result<()> {
     sql!("select pg_notify($1, $2)", channel, payload)
-        .run(&mut *pool.acquire().await?)
+        .run(&mut *crate::database::acquire(pool).await?)
         .await
 }
 
@@ -174,6 +174,21 @@ pub async fn set_statement_timeout(conn: &mut PgConnection, longest: Duration) -
     )
     .run(conn)
     .await
+}
+
+/// Counts how many more connections the limits of the server, the database and the role allow. Every role may read these
+/// columns of other users' sessions. Background processes have no database or no user.
+/// <https://www.postgresql.org/docs/current/runtime-config-connection.html#GUC-MAX-CONNECTIONS>
+pub(crate) fn free_connections() -> Statement {
+    let query = "\
+         select least(current_setting('max_connections')::int - count(*)
+                          - (select sum(setting::int) from pg_settings where name like '%reserved_connections'),
+                      (select nullif(datconnlimit, -1) from pg_database where datname = current_database())
+                          - count(*) filter (where datname = current_database()),
+                      (select nullif(rolconnlimit, -1) from pg_roles where rolname = session_user)
+                          - count(*) filter (where usename = session_user))
+           from pg_stat_activity where datid is not null and usesysid is not null";
+    sql!(query)
 }
 
 /// The oldest open snapshot of this database, which keeps vacuum from removing dead rows.
