@@ -30,7 +30,8 @@ async fn the_checks_run_once_after_each_change_but_not_after_a_heartbeat() {
 
     for change in [
         "insert into hookgate.sources (name, provider, release) values ('shop', 'stripe', 1)",
-        "insert into hookgate.workers (id, host, release, config_hash, handlers) values (gen_random_uuid(), 'a', 1, '', '{}')",
+        "insert into hookgate.workers (id, host, release, config_hash, handlers, schema_version)
+         values (gen_random_uuid(), 'a', 1, '', '{}', 1000)",
         "insert into hookgate.failing_steps (step, error, is_timeout) values ('days', 'disk full', false)",
         "insert into hookgate.arrivals select id, now() - interval '30 days', now() - interval '1 day', 60 from hookgate.sources",
         "grant select on hookgate.receipts to public",
