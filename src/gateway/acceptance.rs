@@ -64,6 +64,15 @@ impl Program {
             hookgate_repair::check(source, &config, resolver)
                 .map_err(Error::in_setting(format!("`source.{}`", source.name)))?;
         }
+        for source in config
+            .sources
+            .values()
+            .filter(|source| source.api.is_some())
+        {
+            let resolver = Resolver::for_operator_urls(&config.outbound.allow, self.names.clone());
+            hookgate_repair::objects::check(source, &config, resolver)
+                .map_err(Error::in_setting(format!("`source.{}.api`", source.name)))?;
+        }
         let handlers = self.all_handlers(&config, &mut remarks)?;
         let proxies = self.proxies(&config)?;
         remarks.extend(order_in_local_log(&config, &handlers));

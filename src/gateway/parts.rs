@@ -24,6 +24,7 @@ use hookgate_receive::credentials::public_keys::TestServer;
 use hookgate_receive::ownership::Stores;
 use hookgate_receive::record::readiness::Recording;
 use hookgate_receive::sources::Sources;
+use hookgate_repair::objects::ObjectClients;
 use hookgate_repair::scheduler::Scheduler;
 use hookgate_store::database::Pools;
 use hookgate_store::registry::RoutingTable;
@@ -65,6 +66,8 @@ pub(super) struct ProcessState {
     pub(super) proxies: BTreeMap<config::Name, Arc<ArcSwap<Proxy>>>,
     /// Gets back the missed events of the sources that this process receives.
     pub(super) repair: Arc<Scheduler>,
+    /// Reads objects from the APIs of the sources' providers.
+    pub(super) objects: Arc<ObjectClients>,
     /// The OpenTelemetry tracer, or `None` if tracing is disabled.
     pub(super) tracer: Option<Tracer>,
     /// Each local intake log holds a token of this while its file is open.
@@ -106,6 +109,12 @@ impl ProcessState {
         let sources = Arc::new(Sources::new(&config));
         let resolver = Resolver::for_operator_urls(&config.outbound.allow, program.names.clone());
         let repair = Arc::new(Scheduler::new(pools.operator.clone(), &config, &resolver));
+        let objects = Arc::new(ObjectClients::new(
+            pools.operator.clone(),
+            &config,
+            &resolver,
+            &repair,
+        ));
         let dialer = hookgate_net::Dialer::new(&config.outbound, resolver);
         let tracer = Tracer::new(&config.traces, &dialer, &mut running.tasks);
 
@@ -124,6 +133,7 @@ impl ProcessState {
             sources,
             proxies,
             repair,
+            objects,
             tracer,
             open_logs: running.open_logs.clone(),
             startup: running.startup().clone(),

@@ -362,6 +362,11 @@ impl Reload {
         handlers: Vec<Handler>,
         changes: &Changes,
     ) {
+        let resolver =
+            Resolver::for_operator_urls(&config.outbound.allow, self.program.names.clone());
+        // New handlers may fetch objects as soon as they start.
+        self.process.objects.reload(config, &resolver);
+
         if let Some(worker) = &self.worker {
             worker
                 .breakers
@@ -381,8 +386,6 @@ impl Reload {
         self.process.sources.replace(config, &changes.sources);
         #[cfg(feature = "mcp")]
         self.process.tools.replace(config);
-        let resolver =
-            Resolver::for_operator_urls(&config.outbound.allow, self.program.names.clone());
         self.process
             .repair
             .follow(config, &resolver, &changes.sources);

@@ -18,6 +18,7 @@ extern crate hookgate_base;
 
 pub mod api;
 mod compare;
+pub mod objects;
 pub mod providers;
 mod recover;
 pub mod report;

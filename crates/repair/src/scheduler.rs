@@ -13,6 +13,7 @@ use tokio::task::JoinSet;
 use uuid::Uuid;
 
 pub use super::sql::sources::enrol_endpoints;
+use crate::api::client::RateLimits;
 use crate::sql::sources::{self, Claim};
 use crate::target::Target;
 use crate::turn;
@@ -53,6 +54,7 @@ pub struct Scheduler {
     /// Sources that have lost their `repair` here. A claim during the reload may have turned it on again.
     dropped: Mutex<Vec<String>>,
     has_claimed: AtomicBool,
+    pub(crate) rate_limits: RateLimits,
 }
 
 impl fmt::Debug for Scheduler {
@@ -128,6 +130,7 @@ impl Scheduler {
             targets,
             dropped,
             has_claimed,
+            rate_limits: RateLimits::default(),
         };
         scheduler.follow(settings, resolver, &BTreeSet::new());
         scheduler
@@ -156,6 +159,7 @@ impl Scheduler {
                         repair.clone(),
                         shared,
                         resolver.clone(),
+                        self.rate_limits.clone(),
                     ))
                 });
             targets.insert(name, target);

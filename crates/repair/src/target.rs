@@ -12,8 +12,10 @@ use hookgate_store::sql::config::endpoints;
 use sqlx::PgPool;
 use tokio_util::sync::CancellationToken;
 
+use crate::PacedApi;
+use crate::api::client::{Purpose, RateLimits};
+use crate::api::open::open_for;
 use crate::webhooks::endpoint::SourceUrl;
-use crate::{PacedApi, open};
 
 /// A source with `repair`, as this process has it.
 pub(crate) struct Target {
@@ -24,6 +26,7 @@ pub(crate) struct Target {
     pub(crate) replaced: CancellationToken,
     settings: Arc<Settings>,
     resolver: Resolver,
+    rate_limits: RateLimits,
     api: OnceLock<Result<PacedApi, String>>,
 }
 
@@ -33,6 +36,7 @@ impl Target {
         repair: RepairSettings,
         settings: Arc<Settings>,
         resolver: Resolver,
+        rate_limits: RateLimits,
     ) -> Self {
         let url = SourceUrl::new(&source, &settings.server);
         Self {
@@ -42,6 +46,7 @@ impl Target {
             replaced: CancellationToken::new(),
             settings,
             resolver,
+            rate_limits,
             api: OnceLock::new(),
         }
     }
@@ -83,6 +88,7 @@ impl Target {
                     repair,
                     Arc::clone(&self.settings),
                     self.resolver.clone(),
+                    self.rate_limits.clone(),
                 );
                 Some(Self {
                     api: OnceLock::from(Err(why)),
@@ -111,6 +117,7 @@ impl Target {
             repair,
             Arc::clone(&self.settings),
             self.resolver.clone(),
+            self.rate_limits.clone(),
         );
         let now = Utc::now();
         let former = credentials
@@ -126,8 +133,15 @@ impl Target {
     /// It outlives the turns, because it holds connections and temporary tokens.
     pub(crate) fn api(&self) -> Result<&PacedApi, String> {
         let opened = || {
-            open(&self.source, &self.settings, self.resolver.clone())
-                .map_err(|error| error.to_string())
+            let rate_limit = self.rate_limits.of_source(self.source.name.as_str());
+            open_for(
+                Purpose::Repair,
+                &self.source,
+                &self.settings,
+                self.resolver.clone(),
+                rate_limit,
+            )
+            .map_err(|error| error.to_string())
         };
         self.api.get_or_init(opened).as_ref().map_err(String::clone)
     }

@@ -25,13 +25,14 @@ use tokio::time::{Instant, sleep, timeout};
 
 pub use error::{ApiError, ErrorKind};
 use hookgate_base::locked;
+use hookgate_base::objects::ReadInterval;
 use hookgate_config::{Connection, Rate};
 use hookgate_net::BoxError;
 use hookgate_net::Dialer;
 use hookgate_net::http::endpoint::Wording;
 use hookgate_net::http::service::{Echoes, NoAnswer, Service};
 use pace::Pace;
-pub(crate) use pace::Paces;
+pub(crate) use pace::{Paces, RateLimit, RateLimits};
 
 /// The time limit for a request with its answer.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -47,6 +48,10 @@ const RETRIES: [Duration; 3] = [
 const MAX_RETRY_AFTER_WAIT: Duration = Duration::from_secs(5);
 /// The longest wait for a turn within the rate which is sat out here.
 const MAX_RATE_LIMIT_WAIT: Duration = Duration::from_secs(65);
+/// The same for a fetch, which occupies a handler's slot while it waits.
+const MAX_FETCH_RATE_LIMIT_WAIT: Duration = Duration::from_secs(10);
+/// A `Date` has whole seconds, and servers renew it only once a second.
+const MAX_DATE_LAG: Duration = Duration::from_secs(2);
 const MAX_REDIRECTS: usize = 3;
 
 const WORDING: Wording = Wording {
@@ -58,6 +63,19 @@ const WORDING: Wording = Wording {
     doubt: "",
 };
 
+const OBJECTS_WORDING: Wording = Wording {
+    url: "api",
+    tls: "tls",
+    ..WORDING
+};
+
+/// What a client is used for.
+#[derive(Clone, Copy)]
+pub(crate) enum Purpose {
+    Repair,
+    Objects,
+}
+
 /// Clones share the connections and the rate.
 #[derive(Clone)]
 pub struct Client(Arc<Shared>);
@@ -65,7 +83,10 @@ pub struct Client(Arc<Shared>);
 struct Shared {
     base: Url,
     service: Service,
-    reads: Mutex<Pace>,
+    reads: RateLimit,
+    max_read_wait: Duration,
+    /// Limits a backfill to half of `reads`.
+    background: Mutex<Pace>,
     resends: Mutex<Pace>,
     budget: Mutex<Pace>,
     /// The `Date` of the last answer that had one, and when its request was under way.
@@ -77,13 +98,21 @@ impl Client {
         base: Url,
         connection: Connection,
         dialer: &Dialer,
+        purpose: Purpose,
+        reads: RateLimit,
     ) -> Result<Self, BoxError> {
-        let service = Service::new(base.clone(), connection, &WORDING, dialer)?;
-        let (reads, resends, budget, dated) = Default::default();
+        let (wording, max_read_wait) = match purpose {
+            Purpose::Repair => (&WORDING, MAX_RATE_LIMIT_WAIT),
+            Purpose::Objects => (&OBJECTS_WORDING, MAX_FETCH_RATE_LIMIT_WAIT),
+        };
+        let service = Service::new(base.clone(), connection, wording, dialer)?;
+        let (background, resends, budget, dated) = Default::default();
         Ok(Self(Arc::new(Shared {
             base,
             service,
             reads,
+            max_read_wait,
+            background,
             resends,
             budget,
             dated,
@@ -95,6 +124,19 @@ impl Client {
         locked(&self.0.reads).rate = Some(reads);
         locked(&self.0.resends).rate = resends;
         locked(&self.0.budget).rate = budget;
+
+        let half = match reads.jobs / 2 {
+            0 => Rate {
+                per: reads.per * 2,
+                ..reads
+            },
+            jobs => Rate { jobs, ..reads },
+        };
+        locked(&self.0.background).rate = Some(half);
+    }
+
+    pub(crate) async fn wait_for_background_turn(&self) -> Result<(), ApiError> {
+        turn(&self.0.background, MAX_RATE_LIMIT_WAIT).await
     }
 
     /// The latest requests, for whichever client has the source's next turn. `now` is the database's time.
@@ -107,7 +149,7 @@ impl Client {
         } = &*self.0;
         Paces {
             at: now,
-            used: [reads, resends, budget].map(|pace| locked(pace).used(Instant::now())),
+            used: [&**reads, resends, budget].map(|pace| locked(pace).used(Instant::now())),
         }
     }
 
@@ -118,7 +160,7 @@ impl Client {
             budget,
             ..
         } = &*self.0;
-        for (pace, used) in [reads, resends, budget].into_iter().zip(&paces.used) {
+        for (pace, used) in [&**reads, resends, budget].into_iter().zip(&paces.used) {
             locked(pace).resume(
                 used,
                 (now - paces.at).to_std().unwrap_or_default(),
@@ -130,7 +172,7 @@ impl Client {
     /// Waits until the rate of resends allows another.
     pub(crate) async fn wait_to_resend(&self) -> Result<(), ApiError> {
         locked(&self.0.budget).count(Instant::now());
-        turn(&self.0.resends).await
+        turn(&self.0.resends, MAX_RATE_LIMIT_WAIT).await
     }
 
     pub(crate) fn resend_wait(&self) -> Duration {
@@ -139,14 +181,11 @@ impl Client {
             .max(locked(&self.0.budget).wait(Instant::now()))
     }
 
-    /// What the provider's clock may show now. A `Date` has whole seconds, and servers renew it only once a second.
+    /// What the provider's clock may show now.
     pub(crate) fn clock(&self) -> Option<Range<DateTime<Utc>>> {
         let (date, under_way) = locked(&self.0.dated).clone()?;
         let after = |span| date.checked_add_signed(chrono::TimeDelta::from_std(span).ok()?);
-        Some(
-            after(under_way.end.elapsed())?
-                ..after(under_way.start.elapsed() + Duration::from_secs(2))?,
-        )
+        Some(after(under_way.end.elapsed())?..after(under_way.start.elapsed() + MAX_DATE_LAG)?)
     }
 
     pub fn get(&self, target: impl AsRef<str>) -> Request<'_> {
@@ -205,7 +244,7 @@ impl Client {
     }
 
     async fn ready(&self) -> Result<(), ApiError> {
-        turn(&self.0.reads).await?;
+        turn(&self.0.reads, self.0.max_read_wait).await?;
         loop {
             let left = locked(&self.0.reads).paused(Instant::now());
             if left.is_zero() {
@@ -221,8 +260,8 @@ impl Client {
     }
 }
 
-async fn turn(pace: &Mutex<Pace>) -> Result<(), ApiError> {
-    let wait = locked(pace).take(Instant::now(), MAX_RATE_LIMIT_WAIT);
+async fn turn(pace: &Mutex<Pace>, max_wait: Duration) -> Result<(), ApiError> {
+    let wait = locked(pace).take(Instant::now(), max_wait);
     let wait = wait.map_err(|wait| {
         ApiError::refused("the provider's rate limit is used up").limited_for(wait)
     })?;
@@ -448,6 +487,7 @@ impl Request<'_> {
             headers: head.headers,
             body,
             asked,
+            elapsed: sent.elapsed(),
         })
     }
 
@@ -473,6 +513,8 @@ pub struct Response {
     pub body: Bytes,
     /// The request's method, host and path.
     asked: String,
+    /// How long the request took.
+    elapsed: Duration,
 }
 
 impl Response {
@@ -483,6 +525,15 @@ impl Response {
     /// When it was sent, by the provider's clock if it tells.
     pub(crate) fn date(&self) -> DateTime<Utc> {
         error::date(&self.headers).unwrap_or_else(Utc::now)
+    }
+
+    /// When the provider read what this response contains.
+    pub(crate) fn read_interval(&self) -> ReadInterval {
+        let date = self.date();
+        ReadInterval {
+            earliest: date - self.elapsed,
+            latest: date + MAX_DATE_LAG,
+        }
     }
 
     /// The link to the next page in the header `Link`: <https://www.rfc-editor.org/rfc/rfc8288#section-3>.

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use chrono::{DateTime, Utc};
 use hookgate_config::{Rate, RepairSettings};
 
-use crate::api::client::{ApiError, Client};
+use crate::api::client::{ApiError, Client, Response};
 
 pub type ApiResult<T> = Result<T, ApiError>;
 
@@ -41,6 +41,9 @@ pub struct Abilities {
 #[async_trait]
 pub trait ProviderApi: Send + Sync {
     fn abilities(&self) -> Abilities;
+
+    /// Sends an authenticated GET request to a URL of the API, for `api.object_url`.
+    async fn get_url(&self, url: &str) -> ApiResult<Response>;
 
     /// Every webhook endpoint that the credentials can see, from all pages.
     async fn endpoints(&self) -> ApiResult<Vec<Endpoint>>;

@@ -7,7 +7,7 @@ use hookgate_config::{Settings, SourceSettings};
 use hookgate_net::{BoxError, Dialer};
 use reqwest::Url;
 
-use crate::api::client::Client;
+use crate::api::client::{Client, Purpose, RateLimit};
 use crate::api::{Abilities, ApiResult, Endpoint, EventResult, Kind, Listed, ProviderApi};
 use crate::providers::KINDS;
 
@@ -53,6 +53,8 @@ pub fn check(
         url,
         repair.connection(),
         &Dialer::new(&settings.outbound, resolver),
+        Purpose::Repair,
+        RateLimit::default(),
     )?;
     Ok(())
 }
@@ -63,6 +65,23 @@ pub fn open(
     source: &SourceSettings,
     settings: &Settings,
     resolver: Resolver,
+) -> Result<PacedApi, OpenError> {
+    open_for(
+        Purpose::Repair,
+        source,
+        settings,
+        resolver,
+        RateLimit::default(),
+    )
+}
+
+/// Like [`open`], with a rate limit that the source's other clients share.
+pub(crate) fn open_for(
+    purpose: Purpose,
+    source: &SourceSettings,
+    settings: &Settings,
+    resolver: Resolver,
+    rate_limit: RateLimit,
 ) -> Result<PacedApi, OpenError> {
     let repair = source.repair.as_ref().ok_or(OpenError::NotSet)?;
     let provider = &source.provider.name;
@@ -88,12 +107,17 @@ pub fn open(
         url,
         repair.connection(),
         &Dialer::new(&settings.outbound, resolver),
+        purpose,
+        rate_limit,
     )?;
     let api = (kind.open)(repair, client.clone());
     let mut abilities = api.abilities();
     if let Some(rate) = repair.rate {
         abilities.reads = rate;
         abilities.resends = abilities.resends.map(|_| rate);
+    }
+    if let Some(rate) = source.api.as_ref().and_then(|api| api.rate) {
+        abilities.reads = rate;
     }
     client.set_rates(abilities.reads, abilities.resends, api.resend_budget());
     Ok(PacedApi {

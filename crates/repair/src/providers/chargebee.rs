@@ -188,6 +188,11 @@ impl ProviderApi for Chargebee {
         }
     }
 
+    async fn get_url(&self, url: &str) -> ApiResult<Response> {
+        let key = self.key.as_ref().map_or("", Secret::expose);
+        self.client.get(url).basic(key, "").send().await
+    }
+
     async fn endpoints(&self) -> ApiResult<Vec<Endpoint>> {
         self.relisting.forget();
         let mut endpoints = Vec::new();

@@ -184,6 +184,10 @@ impl ProviderApi for GitHub {
         }
     }
 
+    async fn get_url(&self, url: &str) -> ApiResult<Response> {
+        self.get(url).await
+    }
+
     fn has_own_lists(&self) -> bool {
         true
     }

@@ -156,6 +156,10 @@ impl ProviderApi for GitLab {
         }
     }
 
+    async fn get_url(&self, url: &str) -> ApiResult<Response> {
+        self.send(self.client.get(url)).await
+    }
+
     fn has_own_lists(&self) -> bool {
         true
     }

@@ -6,7 +6,7 @@ mod gitlab;
 mod paddle;
 mod paypal;
 mod square;
-mod stripe;
+pub(crate) mod stripe;
 mod workos;
 
 use super::api::Kind;

@@ -91,6 +91,10 @@ impl ProviderApi for Paddle {
         }
     }
 
+    async fn get_url(&self, url: &str) -> ApiResult<Response> {
+        self.send(self.client.get(url), "read").await
+    }
+
     fn has_own_lists(&self) -> bool {
         true
     }

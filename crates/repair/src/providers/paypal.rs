@@ -162,6 +162,10 @@ impl ProviderApi for PayPal {
         }
     }
 
+    async fn get_url(&self, url: &str) -> ApiResult<Response> {
+        self.send(|| self.client.get(url)).await
+    }
+
     async fn endpoints(&self) -> ApiResult<Vec<Endpoint>> {
         let list: Webhooks = self
             .send(|| self.client.get("/v1/notifications/webhooks"))

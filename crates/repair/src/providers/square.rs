@@ -215,6 +215,10 @@ impl ProviderApi for Square {
         }
     }
 
+    async fn get_url(&self, url: &str) -> ApiResult<Response> {
+        self.send(self.client.get(url)).await
+    }
+
     /// <https://developer.squareup.com/reference/square/webhook-subscriptions-api/list-webhook-subscriptions>
     async fn endpoints(&self) -> ApiResult<Vec<Endpoint>> {
         self.relisting.forget();

@@ -42,7 +42,7 @@ const ENDPOINTS: &str = "/v1/webhook_endpoints";
 const DESTINATIONS: &str = "/v2/core/event_destinations";
 const AFTER: &str = "starting_after=";
 /// `/v2` needs a version: <https://docs.stripe.com/api-v2-overview>. Requests to `/v1` name none.
-const VERSION: &str = "2026-03-25.dahlia";
+pub(crate) const VERSION: &str = "2026-03-25.dahlia";
 /// `*` does not subscribe to these: <https://docs.stripe.com/api/events/types>.
 const OPT_IN: [&str; 3] = [
     "identity.verification_session.redacted",
@@ -130,13 +130,13 @@ struct Object {
 
 #[derive(Clone, Copy, Deserialize)]
 #[serde(untagged)]
-enum Created {
+pub(crate) enum Created {
     V1(#[serde(with = "chrono::serde::ts_seconds")] DateTime<Utc>),
     V2(Timestamp),
 }
 
 impl Created {
-    fn time(self) -> DateTime<Utc> {
+    pub(crate) fn time(self) -> DateTime<Utc> {
         let (Self::V1(at) | Self::V2(Timestamp(at))) = self;
         at
     }
@@ -157,6 +157,10 @@ impl ProviderApi for Stripe {
             fetches: true,
             reads: rate,
         }
+    }
+
+    async fn get_url(&self, url: &str) -> ApiResult<Response> {
+        send(self.request(Method::GET, url, "")).await
     }
 
     async fn endpoints(&self) -> ApiResult<Vec<Endpoint>> {

@@ -13,7 +13,7 @@ use hookgate_config::{Rate, RepairSettings, Secret};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use crate::api::client::{Client, Request};
+use crate::api::client::{Client, Request, Response};
 use crate::api::relist::Relisting;
 use crate::api::timestamp::Timestamp;
 use crate::api::unlisted;
@@ -110,6 +110,11 @@ impl ProviderApi for Workos {
                 per: Duration::from_secs(1),
             },
         }
+    }
+
+    async fn get_url(&self, url: &str) -> ApiResult<Response> {
+        let key = self.key.as_ref().map_or("", Secret::expose);
+        self.client.get(url).bearer(key).send().await
     }
 
     /// `WebhookEndpointsController_list` in <https://github.com/workos/openapi-spec>

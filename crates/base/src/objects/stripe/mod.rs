@@ -9,6 +9,8 @@ use super::{ObjectRef, Scope, fill_template};
 pub use catalogue::{OBJECT_TYPES, ObjectType};
 
 pub const PROVIDER: &str = "stripe";
+/// The [`ObjectRef::kind`] that retrieves a thin event itself, which has more fields than its webhook.
+pub const THIN_EVENT: &str = "v2.core.event";
 
 /// The type with this name, which is the value of an object's `object` field.
 pub fn object_type(name: &str) -> Option<&'static ObjectType> {
@@ -49,6 +51,10 @@ pub fn object_path(object: &ObjectRef, event: &Value) -> Option<String> {
         "id" => Some(object.id.clone()),
         parent => event["data"]["object"][parent].as_str().map(str::to_owned),
     };
+    if object.kind == THIN_EVENT {
+        return fill_template("/v2/core/events/{id}", field).ok();
+    }
+
     let templates = object_type(&object.kind)
         .map(|kind| kind.paths)
         .unwrap_or_default();

@@ -266,6 +266,7 @@ mod tests {
             headers: headers.collect(),
             body: body.into(),
             asked: "GET api.test/events".to_owned(),
+            elapsed: Duration::ZERO,
         };
         let mut echoes = Echoes::default();
         echoes.add("s3cret/token");

@@ -1,9 +1,11 @@
 //! Keeps requests within a rate. This module does no I/O.
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
+use hookgate_base::locked;
 use hookgate_config::Rate;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -16,6 +18,27 @@ pub(crate) struct Pace {
     turns: VecDeque<Instant>,
     /// Until when the provider has asked to be left alone.
     paused_until: Option<Instant>,
+}
+
+/// The rate limit that all clients of one source share.
+pub(crate) type RateLimit = Arc<Mutex<Pace>>;
+
+/// The rate limits of this process's sources. Each lasts as long as a client uses it.
+#[derive(Clone, Default)]
+pub(crate) struct RateLimits(Arc<Mutex<HashMap<String, Weak<Mutex<Pace>>>>>);
+
+impl RateLimits {
+    pub(crate) fn of_source(&self, name: &str) -> RateLimit {
+        let mut limits = locked(&self.0);
+        if let Some(limit) = limits.get(name).and_then(Weak::upgrade) {
+            return limit;
+        }
+
+        limits.retain(|_, limit| limit.strong_count() > 0);
+        let limit = RateLimit::default();
+        limits.insert(name.to_owned(), Arc::downgrade(&limit));
+        limit
+    }
 }
 
 /// What a client has used of its rates, as it is stored between turns.
@@ -36,11 +59,18 @@ impl Pace {
             .collect()
     }
 
-    /// Goes on from what was used `ago`.
+    /// Goes on from what was used `ago`. Requests that this process has made since then still count.
     pub(super) fn resume(&mut self, ages: &[u64], ago: Duration, now: Instant) {
+        let stored_at = now.checked_sub(ago);
+        let newer = self
+            .turns
+            .iter()
+            .copied()
+            .filter(|turn| Some(*turn) > stored_at);
         self.turns = ages
             .iter()
             .filter_map(|age| now.checked_sub(ago + Duration::from_millis(*age)))
+            .chain(newer)
             .collect();
     }
 
@@ -119,6 +149,23 @@ mod tests {
                 Ok(0)
             ]
         );
+    }
+
+    #[test]
+    fn resuming_repair_keeps_the_fetches_since_its_last_turn() {
+        let mut pace = Pace {
+            rate: Rate::parse("2/m").ok(),
+            ..Pace::default()
+        };
+        let start = Instant::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+
+        pace.count(at(0));
+        let stored = pace.used(at(1));
+        pace.count(at(2));
+        pace.resume(&stored, Duration::from_secs(2), at(3));
+
+        assert_eq!(pace.used(at(3)), [3000, 1000]);
     }
 
     #[test]

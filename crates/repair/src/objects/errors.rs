@@ -1,0 +1,63 @@
+//! Converts the HTTP client's errors to those of [`hookgate_base::objects`].
+
+use hookgate_base::objects::{FetchError, FetchErrorKind, ReadInterval};
+
+use crate::api::client::{ApiError, ErrorKind, Response};
+
+/// When the provider looked for the object, if the response was 404 or 410.
+pub(super) fn missing_at(error: &ApiError) -> Option<ReadInterval> {
+    let response = error
+        .response()
+        .filter(|_| error.kind() == ErrorKind::NotFound);
+    response.map(Response::read_interval)
+}
+
+pub(super) fn not_found(error: ApiError, read: ReadInterval) -> FetchError {
+    let advice = "this does not prove a deletion; if it continues, check that the API key is for the account that sent the event";
+    described(error, FetchErrorKind::NotFound(read), advice)
+}
+
+/// Replaces the client's advice, which is about the options of `repair`.
+pub(super) fn described(error: ApiError, kind: FetchErrorKind, advice: &str) -> FetchError {
+    FetchError {
+        kind,
+        retry_after: error.retry_after(),
+        message: format!(
+            "the request to the provider's API failed: {}",
+            error.advise(advice)
+        ),
+    }
+}
+
+impl From<ApiError> for FetchError {
+    fn from(error: ApiError) -> Self {
+        use FetchErrorKind::{RateLimited, Rejected, Unavailable};
+
+        let (kind, advice) = match error.kind() {
+            ErrorKind::Credentials => (
+                Rejected,
+                "the source's API key is wrong or has expired: replace it",
+            ),
+            ErrorKind::Forbidden => (
+                Rejected,
+                "give the source's API key permission to read this type of object",
+            ),
+            ErrorKind::NotFound | ErrorKind::Refused => {
+                (Rejected, "check the source's `api` options")
+            }
+            ErrorKind::Limited => (
+                RateLimited,
+                "if this continues, check the source's `api.rate`",
+            ),
+            ErrorKind::Unavailable => (
+                Unavailable,
+                "if this continues, see the provider's status page",
+            ),
+            ErrorKind::Unreadable => (
+                Unavailable,
+                "if this continues, check the source's `api` options",
+            ),
+        };
+        described(error, kind, advice)
+    }
+}
