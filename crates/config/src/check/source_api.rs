@@ -156,11 +156,12 @@ fn template_options(
     };
     let name = &source.name;
     let objects = source.provider.objects();
-    if objects == Objects::Unknown {
-        found.error(format!("`{table}.object_url` needs the id of each event's object: set `source.{name}.ordering_key` to its location"));
+    if objects == Objects::Unknown && url.template.contains("{id}") {
+        found.error(format!("`{table}.object_url` has {{id}}, but hookgate does not know where this source's object ids are: \
+             use a JSON pointer such as {{/id}}, or set `source.{name}.ordering_key`"));
     }
-    if objects == Objects::OrderingKey && url.template.contains("{type}") {
-        found.error(format!("`{table}.object_url` has {{type}}, but objects from `ordering_key` have no type: use a JSON pointer"));
+    if objects != Objects::Defined && url.template.contains("{type}") {
+        found.error(format!("`{table}.object_url` has {{type}}, but this source's objects have no type: use a JSON pointer"));
     }
     if !api.has_credentials()
         && repair_url(source).is_some_and(|repair| repair.origin() != url.origin.origin())

@@ -4,6 +4,8 @@
 //! An event is thin if its type begins with `v1.` or `v2.`. One of a connected account has `{"account": ID}` as its
 //! `extra`.
 
+mod objects;
+
 use std::collections::BTreeMap;
 
 use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
@@ -35,6 +37,8 @@ pub struct Stripe {
     pub created: usize,
     /// The answers to writes, by their idempotency keys.
     pub answered: BTreeMap<String, Reply>,
+    /// Customers, invoices and other objects, oldest first.
+    pub objects: Vec<Value>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -171,6 +175,14 @@ fn rfc3339(at: DateTime<Utc>) -> String {
 
 /// What the webhook and the API's form of an event have in common.
 fn rendered(event: &Event, version: &str) -> Value {
+    let mut body = invoice_event(event, version);
+    for (name, value) in event.extra["fields"].as_object().into_iter().flatten() {
+        body[name] = value.clone();
+    }
+    body
+}
+
+fn invoice_event(event: &Event, version: &str) -> Value {
     let object = format!("in_{}", event.object);
     if is_thin(event) {
         return json!({
@@ -515,6 +527,9 @@ impl Stripe {
     }
 
     fn route(&mut self, world: &mut World, asked: &Asked) -> Answer {
+        if let Some(kind) = objects::requested_type(asked) {
+            return objects::respond(self, world, asked, kind);
+        }
         let segments = asked.segments();
         let (resource, rest) = match segments.as_slice() {
             ["v1", "webhook_endpoints", rest @ ..]
