@@ -58,7 +58,7 @@ pub(crate) const HEADLINES: [Headline; 18] = [
     row("p50 to the handler at 5 a second", "ms after the acknowledgement", "latency", "/ours/figures/idle_after_ack_p50_ms", Threshold::AtMost(0.5)),
     row("p99 to the handler at half load", "× the acknowledgement's", "latency", "/quotients/handler_to_ack_p99", Threshold::AtMost(2.0)),
     row("p99 with a snapshot held", "× before", "backup", "/quotients/held_to_before_p99", Threshold::AtMost(1.5)),
-    row("Idle", "transactions a second", "idle", "/ours/figures/transactions_per_s", Threshold::AtMost(2.0)),
+    row("Idle", "statements a minute", "idle", "/ours/figures/statements_per_minute", Threshold::AtMost(120.0)),
 ];
 
 /// A headline's figure in one report.
@@ -147,13 +147,13 @@ mod tests {
     fn a_mark_holds_only_in_a_valid_run() {
         let idle = |rate: f64, valid: bool, ok: bool| {
             let outcome = json!({
-                "name": "idle", "ours": {"figures": {"transactions_per_s": rate}},
+                "name": "idle", "ours": {"figures": {"statements_per_minute": rate}},
                 "checks": [{"ok": ok}], "disturbance": {"valid": valid},
             });
             table(&json!({"scenarios": [outcome]})).unwrap()
         };
         assert!(idle(1.0, true, true).ends_with("holds |"));
-        assert!(idle(3.0, true, true).ends_with("missed |"));
+        assert!(idle(121.0, true, true).ends_with("missed |"));
         assert!(idle(1.0, false, true).ends_with("NOT VALID |"));
         assert!(idle(1.0, true, false).ends_with("NOT VALID |"));
     }

@@ -74,11 +74,15 @@ impl Postgres {
 
     /// Returns the URL of the named database on this server.
     pub(crate) fn url_of(&self, database: &str) -> Result<String, BoxError> {
-        Ok(format!(
-            "postgres://hookgate:{}@127.0.0.1:{}/{database}?sslmode=disable",
-            self.password,
-            self.port()
-        ))
+        Ok(self.url_through(self.port(), database))
+    }
+
+    /// Like [`Self::url_of`], for a relay that listens on another port.
+    pub(crate) fn url_through(&self, port: u16, database: &str) -> String {
+        format!(
+            "postgres://hookgate:{}@127.0.0.1:{port}/{database}?sslmode=disable",
+            self.password
+        )
     }
 
     /// Builds a command that runs the Postgres client program `name` against this server.
@@ -100,7 +104,7 @@ impl Postgres {
             .env("PGPASSWORD", &self.password);
     }
 
-    fn port(&self) -> u16 {
+    pub(crate) fn port(&self) -> u16 {
         self.server.connect_options().get_port()
     }
 

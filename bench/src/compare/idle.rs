@@ -1,17 +1,20 @@
-//! The `idle` scenario: what a gateway with one HTTP forward and nothing to do costs. Kinds of destination that it
-//! does not use must add nothing to that.
+//! The `idle` scenario: what a gateway with nothing to do costs. Memory and threads are measured with one HTTP forward,
+//! because unused kinds of destination must add nothing to them. [`traffic`] measures the load on the database.
+
+mod relay;
+mod traffic;
 
 use std::path::Path;
 use std::time::Duration;
 
 use super::hookgate::{Handlers, Hookgate, Program};
 use super::outcome::{Outcome, Side};
-use super::testbed::{Testbed, emptied};
+use super::testbed::Testbed;
 use crate::{BoxError, processor};
 
 /// Tokio has ended its spare threads by then, and the gateway has done the upkeep of its first minute.
 const SETTLING: Duration = Duration::from_secs(70);
-/// The time over which transactions are counted. Upkeep runs once a minute.
+/// The time over which statements are counted. Upkeep runs once a minute.
 const COUNTING: Duration = Duration::from_secs(60);
 const ROLES: &str = r#"["ingest", "worker"]"#;
 
@@ -56,33 +59,11 @@ async fn measure(testbed: &Testbed<'_>, program: &Path) -> Result<Side, BoxError
     } else {
         (SETTLING, COUNTING)
     };
-    // A session may keep its counts until it ends. So two whole lives are compared, of which one is longer:
-    // <https://www.postgresql.org/docs/current/monitoring-stats.html#MONITORING-STATS-VIEWS>.
-    let before = transactions(testbed).await?;
     let mut side = live(testbed, &hookgate, settling).await?;
-    let between = transactions(testbed).await?;
-    live(testbed, &hookgate, settling + counting).await?;
-    let more = (transactions(testbed).await? - between) - (between - before);
-    side.figure(
-        "transactions_per_s",
-        more.max(0) as f64 / counting.as_secs_f64(),
-    );
     testbed.remove("idle").await?;
-    Ok(side)
-}
 
-/// Waits until the database has no session, and returns the number of its transactions so far.
-async fn transactions(testbed: &Testbed<'_>) -> Result<i64, BoxError> {
-    let pool = &testbed.postgres.pool;
-    emptied(
-        pool,
-        "select count(*) from pg_stat_activity where datname = 'idle'",
-        0,
-        testbed.time_limits,
-    )
-    .await?;
-    let count = "select xact_commit + xact_rollback from pg_stat_database where datname = 'idle'";
-    Ok(sqlx::query_scalar(count).fetch_one(pool).await?)
+    traffic::measure(testbed, program, settling, counting, &mut side).await?;
+    Ok(side)
 }
 
 /// Runs a gateway for this long, and returns its size at the end.
