@@ -200,7 +200,7 @@ pub fn with_moving_names(
 }
 
 /// For hookgate's own tests, and not a stable API. Leaves out the work that most short-lived gateways don't need:
-/// retention, archiving, search indexes, sampled gauges and the warm-up of connections. Crash recovery still runs.
+/// retention, archiving, search indexes, sampled gauges and the warm-up and resizing of pools. Crash recovery still runs.
 #[doc(hidden)]
 #[must_use]
 pub fn without_housekeeping(builder: Builder) -> Builder {
