@@ -146,6 +146,7 @@ impl Program {
         let mut names = BTreeSet::new();
         for handler in &handlers {
             handler.check().map_err(Error::configuration)?;
+            check_fetch(handler, config)?;
             if !names.insert(handler.name()) {
                 return Err(Error::invalid_config(format!(
                     "two handlers are named `{}`: give one of them, in the program, as [[forward]] or as [[pull]], another name",
@@ -156,6 +157,27 @@ impl Program {
         refuse_two_answers(&handlers).map_err(Error::configuration)?;
         Ok(handlers)
     }
+}
+
+/// Checks that a handler with `fetch` has API access at each of its sources.
+fn check_fetch(handler: &Handler, config: &Settings) -> Result<(), Error> {
+    if !handler.fetches() {
+        return Ok(());
+    }
+
+    for source in config.sources.values() {
+        if matches_source(handler.sources(), source.name.as_str())
+            && let Err(fix) = source.can_fetch()
+        {
+            return Err(Error::invalid_config(format!(
+                "handler `{}` sets `fetch`, but source `{}` has no access to its provider's API: {fix}, or set `fetch` \
+                 to \"never\"",
+                handler.name(),
+                source.name
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Compares the handler's event patterns with the event types that its providers send. Warns about a pattern that

@@ -43,7 +43,9 @@ pub(super) fn start(
         stop: running.stop_worker.clone(),
         tracer: tracer.clone(),
     };
-    let worker = Arc::new(Worker::new(pools, settings(config), handlers, shared));
+    let objects = Arc::clone(&process.objects);
+    let worker =
+        Arc::new(Worker::new(pools, settings(config), handlers, shared).with_objects(objects));
 
     let tasks = &mut running.tasks;
     let state = (Arc::clone(&worker), pools.operator.clone());

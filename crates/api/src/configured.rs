@@ -50,6 +50,8 @@ pub struct ForwardTarget {
     pub place: Option<String>,
     /// The name of the forward's script.
     pub transform: Option<String>,
+    /// Whether the forward adds fetched objects to events.
+    pub fetches: bool,
 }
 
 impl ForwardTarget {
@@ -76,6 +78,7 @@ impl ForwardTarget {
             to: servers.join(","),
             place: (!places.is_empty()).then(|| places.join(", ")),
             transform,
+            fetches: forward.fetch_before_sending() != config::Fetch::Never,
         }
     }
 }

@@ -302,6 +302,14 @@ shown!(StaticHeader, |it| match it.value.to_str() {
 });
 
 impl ForwardSettings {
+    /// When the engine fetches an event's object. A state table fetches objects itself, after it has checked the row.
+    pub fn fetch_before_sending(&self) -> crate::Fetch {
+        if self.is_state_table() {
+            return crate::Fetch::Never;
+        }
+        self.handler.fetch.unwrap_or_default()
+    }
+
     pub(super) fn read(
         table: &Table<'_>,
         sources: &BTreeMap<Name, SourceSettings>,

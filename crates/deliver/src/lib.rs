@@ -43,6 +43,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use hookgate_base::answers::Answers;
+use hookgate_base::objects::ObjectReader;
 use hookgate_base::sealing::DataKeys;
 use hookgate_store::breaker::{self, Breakers};
 use hookgate_store::database::{Continuity, HandlersPool, Pools, Replication};
@@ -145,6 +146,10 @@ pub struct Worker {
     pub breakers: Arc<Breakers>,
     answers: Arc<Answers>,
     data_keys: Arc<DataKeys>,
+    /// Reads objects from providers' APIs.
+    objects: Option<Arc<dyn ObjectReader>>,
+    /// Limits the concurrent fetches for pull workers, whose jobs take no slots.
+    pull_fetches: Semaphore,
     pub handlers: ArcSwap<active_handler::HandlerList>,
     pub discovery: discovery::QueueDiscovery,
     streaks: streaks::Streaks,
@@ -211,6 +216,8 @@ impl Worker {
             abort,
             answers,
             data_keys,
+            objects: None,
+            pull_fetches: Semaphore::new(attempt::fetch::pulled::MAX_CONCURRENT_FETCHES),
             handlers: ArcSwap::default(),
             discovery: discovery::QueueDiscovery::default(),
             streaks: streaks::Streaks::default(),
@@ -232,6 +239,13 @@ impl Worker {
             worker.settings.config_hash.clone(),
         );
         worker
+    }
+
+    /// Sets the reader with which handlers' objects are fetched.
+    #[must_use]
+    pub fn with_objects(mut self, objects: Arc<dyn ObjectReader>) -> Self {
+        self.objects = Some(objects);
+        self
     }
 
     /// The handlers that the worker runs now.

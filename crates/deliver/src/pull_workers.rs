@@ -27,6 +27,7 @@ use hookgate_store::sql::{JobKey, Token};
 use sqlx::PgConnection;
 
 use crate::active_handler::ActiveHandler;
+use crate::attempt::fetch::pulled::PulledObjects;
 use crate::attempt::{Attempt, AttemptResult};
 use crate::attempt::{event, payload};
 use crate::claim::Claim;
@@ -73,8 +74,8 @@ pub struct LeasedJobs {
     /// When the lease on the jobs expires. `None` if no jobs were claimed.
     pub until: Option<DateTime<Utc>>,
     pub jobs: Vec<(Ticket, Pulled)>,
-    /// Whether a claimed job was held for approval instead.
-    has_held: bool,
+    /// Whether a claimed job was held for approval, or ended while its object was being fetched.
+    has_withheld: bool,
 }
 
 /// Identifies the job, attempt and claim that a pull worker reports on.
@@ -132,10 +133,10 @@ impl Worker {
                 .await?;
             if let Some(until) = until {
                 let loaded = self.load_lease(&active, &lease, until).await?;
-                if !(loaded.has_held && loaded.jobs.is_empty()) {
+                if !(loaded.has_withheld && loaded.jobs.is_empty()) {
                     return Ok(loaded);
                 }
-                // The pull worker must not learn of held jobs, so its claim is as if it had not been made.
+                // The pull worker must not learn of withheld jobs, so its claim is as if it had not been made.
                 self.query(async |conn| workers::deregister(conn, lease.token.worker).await)
                     .await?;
                 if began.elapsed() >= wait.max(SKIP_HELD_JOBS_FOR) {
@@ -229,7 +230,7 @@ impl Worker {
         &self,
         active: &Arc<ActiveHandler>,
         lease: &Lease,
-        until: DateTime<Utc>,
+        mut until: DateTime<Utc>,
     ) -> Result<LeasedJobs, PullError> {
         let handler = &active.handler;
         let worker = lease.token.worker;
@@ -242,12 +243,14 @@ impl Worker {
 
         let mut jobs = Vec::with_capacity(leased.len());
         let mut bytes = 0;
-        let mut has_held = false;
+        let mut has_withheld = false;
         let wanted: Vec<_> = leased.iter().map(|leased| &leased.job).collect();
         let largest = payload::largest(self, leased.len());
         let small = self
             .query(async |conn| deliveries::small_payloads(conn, &wanted, largest).await)
             .await?;
+        let mut objects = Box::pin(PulledObjects::fetch(self, handler, &wanted, &small)).await;
+
         for leased in leased {
             let job = &leased.job;
             let token = Token {
@@ -278,7 +281,11 @@ impl Worker {
                 };
 
             let is_packed = payload::packed(&payload).is_some();
-            let event = event::for_handler(payload, job, handler).and_then(|event| {
+            let event = match (event::for_handler(payload, job, handler), &mut objects) {
+                (Ok(event), Some(objects)) => Box::pin(objects.add_to(job, event)).await,
+                (event, _) => event,
+            };
+            let event = event.and_then(|event| {
                 run_blocking_if(is_packed, || {
                     Pulled::new(active.apply_hold_condition(event), &handler.name)
                 })
@@ -292,7 +299,7 @@ impl Worker {
                 {
                     self.conclude(active, &leased, token, HandlerError::unapproved().into())
                         .await?;
-                    has_held = true;
+                    has_withheld = true;
                     continue;
                 }
                 // The worker uses the approval, which a failover must not revive unnoticed.
@@ -316,14 +323,24 @@ impl Worker {
                 }
                 Ok(_) => self.requeue_unsent(job, token, Duration::ZERO).await,
                 Err(error) => {
-                    self.conclude(active, &leased, token, error.into()).await?;
+                    self.conclude(active, &leased, token, AttemptResult::not_called(error))
+                        .await?;
+                    has_withheld |= objects.is_some();
                 }
             }
+        }
+
+        // The time spent on fetching must not count against the pull worker.
+        if objects.is_some() && !jobs.is_empty() {
+            let renewed = self
+                .query(async |conn| workers::extend(conn, worker, lease.length).await)
+                .await?;
+            until = renewed.ok_or(PullError::Over)?;
         }
         Ok(LeasedJobs {
             until: Some(until).filter(|_| !jobs.is_empty()),
             jobs,
-            has_held,
+            has_withheld,
         })
     }
 

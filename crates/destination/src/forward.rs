@@ -49,7 +49,7 @@ pub fn configured(
     let patterns: Vec<&str> = forward.events.iter().map(Pattern::as_str).collect();
     let named = on(forward.from.as_str(), &patterns)
         .name(forward.name.as_str())
-        .fetch(forward.handler.fetch.unwrap_or_default())
+        .fetch(forward.fetch_before_sending())
         .policy(
             &forward.policy,
             forward.handler.waiting(forward.policy.order),

@@ -66,6 +66,7 @@ pub(super) fn outgoing(
             || facts.traceparent.is_some() && is_trace_header(name)
             || is_stored && is_unfit_to_store(name.as_str(), &facts)
             || !is_stored && facts.forward.signs_for_aws() && is_for_aws(name)
+            || delivery.is_object_fetched() && is_outdated_signature(name.as_str(), &facts)
             || is_unwanted(name.as_str(), delivery.headers(), &facts)
     });
     out.extend(facts.configured.clone());
@@ -175,6 +176,18 @@ fn is_unwanted(
         }
         None => is_proxy_header(name, provider, lines),
     }
+}
+
+/// Whether a header has the provider's signature of the received body, and will not be replaced by a new signature.
+fn is_outdated_signature(
+    name: &str,
+    HeaderInputs {
+        forward, provider, ..
+    }: &HeaderInputs<'_>,
+) -> bool {
+    provider.vouches_in_header(name)
+        && !is_secret(name, provider)
+        && !matches!(forward.signing, Signing::Provider { .. })
 }
 
 /// Whether a received header must not reach a queue, a table or a program's environment, where many can read it for

@@ -25,10 +25,11 @@ const REQUIRED_ATTRIBUTES: [&str; 10] = [
 ];
 
 /// Those that follow the operator's own.
-const PREFERRED_ATTRIBUTES: [&str; 9] = [
+const PREFERRED_ATTRIBUTES: [&str; 10] = [
     "hookgate-test",
     "hookgate-ambiguous",
     "hookgate-out-of-order",
+    "hookgate-object-fetched",
     "hookgate-delivery-id",
     "hookgate-tenant",
     "hookgate-caller",

@@ -61,6 +61,9 @@ pub struct Envelope {
     /// Whether the event's webhook never arrived, and hookgate fetched the event from its provider's API.
     #[serde(default)]
     pub fetched: bool,
+    /// Whether the body contains an object that hookgate fetched for this attempt, because the handler sets `fetch`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub object_fetched: bool,
     /// Whether this is a test event, created by an operator.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub test: bool,
@@ -85,6 +88,7 @@ impl Default for Envelope {
             tenant_key: None,
             metadata: None,
             fetched: false,
+            object_fetched: false,
             test: false,
             ambiguous: false,
             out_of_order: false,
@@ -141,6 +145,7 @@ impl Envelope {
             tenant_key: None,
             metadata: None,
             fetched: sender.is_some_and(|sender| sender.fetched),
+            object_fetched: false,
             test: sender.is_some_and(|sender| sender.test),
             ambiguous: false,
             out_of_order: false,
@@ -220,6 +225,10 @@ impl Envelope {
             ("hookgate-caller", self.caller.as_deref()),
             ("hookgate-tenant", self.tenant.as_deref()),
             ("hookgate-fetched", self.fetched.then_some("true")),
+            (
+                "hookgate-object-fetched",
+                self.object_fetched.then_some("true"),
+            ),
             ("hookgate-test", self.test.then_some("true")),
             (ORDERING_HEADERS[0], self.ambiguous.then_some("true")),
             (ORDERING_HEADERS[1], self.out_of_order.then_some("true")),

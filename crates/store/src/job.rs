@@ -50,7 +50,7 @@ pub enum Outcome {
     Skipped,
     /// The application has no handler for the event. The job ends, and a plain replay runs it again.
     Unhandled,
-    /// A forward's script did not end, and a retry may succeed. The destination was not asked.
+    /// A forward's script did not end, or a fetch failed. Nothing was sent, and a retry may succeed.
     Unprepared,
     /// The handler returned a permanent error, so the job is not retried.
     Permanent,

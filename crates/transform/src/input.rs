@@ -1,5 +1,5 @@
 //! Builds a script's input from a delivery. The input contains none of the source's credentials, and is the same in
-//! every attempt and replay.
+//! every attempt and replay, apart from a fetched object.
 
 use bytes::Bytes;
 use hookgate_base::headers::{is_credential, is_login};
@@ -66,6 +66,7 @@ pub fn from_delivery(
         tenant: envelope.tenant,
         metadata: envelope.metadata,
         fetched: envelope.fetched,
+        object_fetched: envelope.object_fetched,
         test: envelope.test,
         ambiguous: envelope.ambiguous,
         out_of_order: envelope.out_of_order,

@@ -117,6 +117,7 @@ pub struct Input {
     pub tenant: Option<String>,
     pub metadata: Option<serde_json::Value>,
     pub fetched: bool,
+    pub object_fetched: bool,
     pub test: bool,
     pub ambiguous: bool,
     pub out_of_order: bool,

@@ -30,6 +30,8 @@ export class Context<Tx = never> {
   readonly lane: string | undefined;
   /** The object that the event describes, if its provider defines one. The id is unique for its type and account. */
   readonly object: { readonly type: string; readonly id: string; readonly account: string | undefined } | undefined;
+  /** The gateway fetched the event's object for this attempt, because the handler sets `fetch`. */
+  readonly objectFetched: boolean;
   /** The number of a forced replay, and otherwise 0. */
   readonly run: number;
   /** This event can't be ordered against another of its object, so fetch the object. */
@@ -55,6 +57,7 @@ export class Context<Tx = never> {
     this.lane = text(job, 'lane');
     const [type, id] = [text(job, 'object-type'), text(job, 'object-id')];
     this.object = type && id ? { type, id, account: text(job, 'object-account') } : undefined;
+    this.objectFetched = text(job, 'object-fetched') === 'true';
     this.run = runOf(job);
     this.ambiguous = text(job, 'ambiguous') === 'true';
     this.outOfOrder = text(job, 'out-of-order') === 'true';

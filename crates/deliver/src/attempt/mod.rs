@@ -1,4 +1,4 @@
-//! One attempt at a job: admit → run → report to the breaker → decide → measure → store.
+//! One attempt at a job: admit → fetch → run → report to the breaker → decide → measure → store.
 //!
 //! Two types in `store/job.rs` describe the result: an `Outcome` says how the attempt ended, and a `Transition` says
 //! what becomes of the job.
@@ -9,6 +9,7 @@ mod admit;
 mod batch;
 pub(crate) mod event;
 mod fast_commit;
+pub mod fetch;
 mod interrupt;
 mod observe;
 pub(crate) mod payload;

@@ -65,6 +65,7 @@ impl Attempt<'_> {
             },
             // No worker has seen the job.
             Outcome::Held { .. } => HealthReport::Unclear,
+            _ if result.called == Some(false) => HealthReport::Unclear,
             _ => HealthReport::Succeeded,
         };
         let breakers = &self.worker.breakers;

@@ -40,7 +40,7 @@ use crate::recovery::stall::{InStage, Stage};
 use crate::remote;
 
 /// The cap on a handler's timeout, so that adding it to the current time can't overflow.
-const MAX_HANDLER_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600);
+pub(super) const MAX_HANDLER_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// How an attempt ended, and what it left to be stored.
 #[derive(Debug)]
@@ -98,6 +98,14 @@ impl AttemptResult {
             is_test: false,
             unhandled: UnhandledJobs::NONE,
             is_handler_failure: false,
+        }
+    }
+
+    /// The result of an attempt that ended before the handler was called, and so had no effect.
+    pub(crate) fn not_called(error: HandlerError) -> Self {
+        Self {
+            called: Some(false),
+            ..error.into()
         }
     }
 
@@ -161,7 +169,7 @@ impl<'a> Attempt<'a> {
                 }
                 result
             }
-            Err(error) => error.into(),
+            Err(error) => AttemptResult::not_called(error),
         };
         active.slots.record_run(began.elapsed());
         drop((running, admitted.memory));
@@ -178,7 +186,12 @@ impl<'a> Attempt<'a> {
         } else {
             event::for_handler(payload, self.job, &active.handler)
         };
-        let mut delivery = active.apply_hold_condition(delivery?);
+        let mut delivery = delivery?;
+        if active.handler.fetches() {
+            delivery = Box::pin(self.fetch_object(delivery)).await?;
+        }
+
+        delivery = active.apply_hold_condition(delivery);
         if remote::has_history(self.job, &active.handler) {
             let unread = |error| {
                 HandlerError::unprepared(format!("not sent: its history can't be read: {error}"))
@@ -214,6 +227,7 @@ impl<'a> Attempt<'a> {
         let mut cx =
             Context::new(worker.context_parts(handler, job, claim.token, delivery, timeout));
         cx.span = span;
+        cx.notes.objects.clone_from(&worker.objects);
         cx.handlers_pool = Some(Arc::clone(&worker.handlers_pool));
         cx.notes.lease = Some((Arc::clone(&worker.heartbeats), std::time::Instant::now()));
         let overtime = handler.runner.overtime();

@@ -25,6 +25,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use crate::Worker;
 use crate::active_handler::ActiveHandler;
+use crate::attempt::fetch::BurstCache;
 use crate::claim::own_claims::InUse;
 use crate::limits::per_tenant::TenantClaimGuard;
 use crate::limits::slots::EndpointSlots;
@@ -55,6 +56,8 @@ pub struct Claim {
     pub(crate) endpoint: Option<EndpointKey>,
     /// The endpoint's share of the slots, if this process runs the jobs.
     pub(crate) endpoint_slots: Option<Arc<EndpointSlots>>,
+    /// The objects that were fetched for a debounced burst.
+    pub(crate) fetched: BurstCache,
     _guards: (InUse, Arc<()>, Option<TenantClaimGuard>),
 }
 
@@ -100,6 +103,7 @@ impl Claim {
             suspect: None,
             endpoint,
             endpoint_slots,
+            fetched: BurstCache::default(),
             _guards,
         }
     }

@@ -127,6 +127,12 @@ impl Delivery {
         self.facts.envelope.fetched
     }
 
+    /// Whether the event contains an object that hookgate fetched for this attempt. See
+    /// [`Named::fetch`](super::Named::fetch).
+    pub fn is_object_fetched(&self) -> bool {
+        self.facts.envelope.object_fetched
+    }
+
     /// Whether this event can't be ordered against another of its object, because their versions are equal or one is
     /// missing. Fetch the object's state from the provider then.
     pub fn is_ambiguous(&self) -> bool {
@@ -149,7 +155,8 @@ impl Delivery {
     }
 
     /// The request's body, byte for byte as received and signed. For an event of a batch this is the whole batch;
-    /// [`Raw`](super::Raw) has only the event. An event that came by GET has its query here, as a form.
+    /// [`Raw`](super::Raw) has only the event. An event that came by GET has its query here, as a form. If
+    /// [`Self::is_object_fetched`], this is JSON that includes the fetched object.
     pub fn body(&self) -> &Bytes {
         &self.facts.body
     }

@@ -364,7 +364,7 @@ where
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+pub(crate) mod tests {
     use super::*;
     use crate::handler::{Context, HandlerError, Raw};
 

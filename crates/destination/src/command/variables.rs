@@ -15,7 +15,7 @@ const MAX_VARIABLE_BYTES: usize = 16 * 1024;
 const MAX_TOTAL_HEADER_BYTES: usize = 64 * 1024;
 
 /// hookgate's own headers that become variables as they are.
-const GATEWAY_HEADERS: [&str; 15] = [
+const GATEWAY_HEADERS: [&str; 16] = [
     "hookgate-ambiguous",
     "hookgate-attempt",
     "hookgate-delivery-id",
@@ -24,6 +24,7 @@ const GATEWAY_HEADERS: [&str; 15] = [
     "hookgate-hops",
     "hookgate-lane",
     "hookgate-object-account",
+    "hookgate-object-fetched",
     "hookgate-object-id",
     "hookgate-object-type",
     "hookgate-operation-id",

@@ -156,14 +156,15 @@ impl Composer {
         })
     }
 
-    /// Whether each event of a batch is a message of its own. A script gets one event, and so do a command, a row and
-    /// a URL with the event's fields.
+    /// Whether each event of a batch is a message of its own. A script gets one event, and so do a command, a row,
+    /// a URL with the event's fields, and a forward that fetches objects.
     ///
     /// Otherwise the request is sent once. Its provider signed it whole, so the destination could not verify one event
     /// of it.
     pub fn is_per_event(&self) -> bool {
         self.script.is_some()
             || self.names_fields
+            || self.settings.fetch_before_sending() != config::Fetch::Never
             || self.settings.batch.is_some()
             || matches!(
                 self.settings.to.scheme(),

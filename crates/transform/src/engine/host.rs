@@ -175,6 +175,8 @@ pub(super) fn facts(input: &Input) -> String {
         #[serde(skip_serializing_if = "std::ops::Not::not")]
         fetched: bool,
         #[serde(skip_serializing_if = "std::ops::Not::not")]
+        object_fetched: bool,
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
         test: bool,
         #[serde(skip_serializing_if = "std::ops::Not::not")]
         ambiguous: bool,
@@ -199,6 +201,7 @@ pub(super) fn facts(input: &Input) -> String {
         tenant: input.tenant.as_deref(),
         metadata: input.metadata.as_ref(),
         fetched: input.fetched,
+        object_fetched: input.object_fetched,
         test: input.test,
         ambiguous: input.ambiguous,
         out_of_order: input.out_of_order,

@@ -48,6 +48,8 @@ class Facts:
         described = EventObject(job.text("object-type"), job.text("object-id"), job.text("object-account") or None)
         self.object = described if described.id else None
         """The object that the event describes, if its provider defines one."""
+        self.object_fetched = job.text("object-fetched") == "true"
+        """The gateway fetched the event's object for this attempt, because the handler sets `fetch`."""
         self.run = job.run
         """The number of a forced replay, and otherwise 0."""
         self.ambiguous = job.text("ambiguous") == "true"

@@ -29,6 +29,7 @@ use crate::attempt::payload::{MAX_SMALL_PAYLOAD_BYTES, Reserved, preserve_downst
 use crate::claim::own_claims::InUse;
 use crate::claim::unclaim::UnclaimReason;
 use crate::handler::{Batch, Batching, Call, Part};
+use crate::internal::*;
 use crate::remote;
 
 /// The jobs of a lane batch that have not ended, in order, and their parts.
@@ -190,9 +191,21 @@ impl<'w> Attempt<'w> {
                 break;
             }
 
-            let mut delivery = claim
-                .active
-                .apply_hold_condition(event::delivery(stored, &job, handler));
+            let attempt = Attempt {
+                worker,
+                claim,
+                job: &job,
+                started_at,
+            };
+            let mut delivery = event::delivery(stored, &job, handler);
+            if handler.fetches() {
+                match Box::pin(attempt.fetch_object(delivery)).await {
+                    Ok(with_object) => delivery = with_object,
+                    Err(_) => break,
+                }
+            }
+
+            delivery = claim.active.apply_hold_condition(delivery);
             if remote::has_history(&job, handler)
                 && remote::add_history(worker, &job, &mut delivery)
                     .await
@@ -201,12 +214,6 @@ impl<'w> Attempt<'w> {
                 break;
             }
 
-            let attempt = Attempt {
-                worker,
-                claim,
-                job: &job,
-                started_at,
-            };
             if attempt.runs_alone(&delivery) || began.elapsed() > handler.timeout {
                 break;
             }

@@ -210,7 +210,8 @@ async fn run_attempt(
         Ok(delivery) => delivery,
         Err(error) => {
             drop((slot, memory));
-            let applied = Box::pin(attempt.conclude(error.into(), turn_began)).await;
+            let result = AttemptResult::not_called(error);
+            let applied = Box::pin(attempt.conclude(result, turn_began)).await;
             return Progress::single(applied);
         }
     };

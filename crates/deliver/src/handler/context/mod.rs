@@ -23,6 +23,7 @@ use super::{Delivery, HandlerError, SharedState};
 pub use calls::downstream_key;
 use hookgate_base::answers::Answer;
 use hookgate_base::handler_protocol::UnhandledJobs;
+use hookgate_base::objects::ObjectReader;
 use hookgate_store::breaker::Breakers;
 use hookgate_store::database::{Continuity, HandlersPool};
 use hookgate_store::sql::config::scripts::Transformed;
@@ -81,6 +82,8 @@ pub struct Notes {
     pub unhandled: UnhandledJobs,
     /// Whether the application says that it is up, and that only this event's handler failed.
     pub is_handler_failure: bool,
+    /// Reads objects from providers' APIs. `None` outside a gateway.
+    pub objects: Option<Arc<dyn ObjectReader>>,
     /// The worker's heartbeats, and when the attempt began.
     pub(crate) lease: Option<(
         Arc<crate::recovery::heartbeat::Heartbeats>,

@@ -96,6 +96,12 @@ const UNSENT: &str = "Nothing was sent: the attempt ended before that.";
 
 type Explained = (SentState, String, Option<SentMessage>);
 
+fn fetches(operator: &Operator, forward: &str) -> bool {
+    let settings = operator.settings();
+    let target = settings.configured.destinations.get(forward);
+    target.is_some_and(|target| target.fetches)
+}
+
 async fn explain(
     operator: &Operator,
     id: Uuid,
@@ -107,11 +113,16 @@ async fn explain(
             SentState::Unavailable,
             "The worker stopped before it recorded what it sent.",
         ),
+        (None, _) if alike.is_skipped => (SentState::Nothing, UNSENT),
         _ if alike.is_skipped => (
             SentState::Skipped,
             "The script skipped this event, so nothing was sent.",
         ),
         (None, _) if alike.is_unsent => (SentState::Nothing, UNSENT),
+        (None, _) if fetches(operator, &alike.handler) => (
+            SentState::Unavailable,
+            "This forward sets `fetch`, so it may have added the current object to the original. Fetched objects are not stored.",
+        ),
         (None, _) => (
             SentState::Original,
             "There was no transformation: the forward passed the original on unchanged, alone or in a batch.",

@@ -83,7 +83,7 @@ pub(super) async fn explain(
             SentState::Inexact,
             format!(
                 "This is not exactly what was sent: the script ({name}) now gives another result. The source's or the \
-                 forward's settings, or hookgate's version, may have changed since."
+                 forward's settings, or hookgate's version, may have changed since, or the script had a fetched object."
             ),
         ),
         (false, false) => (

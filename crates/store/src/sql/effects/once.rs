@@ -32,3 +32,13 @@ pub async fn claim(conn: &mut PgConnection, key: Uuid, delivery: Uuid) -> sqlx::
     .await?;
     Ok(false)
 }
+
+/// Reserves the key for this delivery, unless another delivery has it. Returns the delivery that has the key.
+pub async fn reserve(conn: &mut PgConnection, key: Uuid, delivery: Uuid) -> sqlx::Result<Uuid> {
+    // The update changes nothing. Unlike `do nothing`, it returns a row that a concurrent transaction has inserted.
+    let query = "\
+         insert into hookgate.once as o (key, delivery) values ($1, $2)
+             on conflict (key) do update set delivery = o.delivery
+         returning delivery";
+    sql!(query, key, delivery).value(conn).await
+}

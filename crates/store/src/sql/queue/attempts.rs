@@ -47,7 +47,7 @@ pub fn is_unhandled() -> String {
 pub fn may_have_acted() -> String {
     format!(
         "({UNCLEAR} or h.kind = 'forward' and ({UNANSWERED} or (a.status in (409, 410) and a.called is not false) is true)
-          or h.kind = 'pull' and a.outcome in ('failed', 'snoozed'))"
+          or h.kind = 'pull' and a.outcome in ('failed', 'snoozed') and a.called is not false)"
     )
 }
 
