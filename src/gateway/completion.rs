@@ -109,13 +109,13 @@ impl Completion {
         } = &*self.process;
         loop {
             tokio::time::sleep(RESTORE_COUNTER_INTERVAL).await;
-            let rows = wake
+            let counter = wake
                 .poller
                 .piggyback_or_run(operator, || continuity.increment_statement())
                 .await;
             outage::record_result(
                 "mark",
-                &rows.and_then(|rows| continuity.apply_increment(&rows)),
+                &counter.and_then(|counter| continuity.apply_increment(counter)),
             );
         }
     }

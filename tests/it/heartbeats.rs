@@ -21,9 +21,10 @@ async fn a_heartbeat_from_before_a_reload_does_not_bring_back_a_removed_handler(
     register(&mut conn, &reloaded).await.unwrap();
 
     let outdated = heartbeat_statement(reloaded.id, &["kept".to_owned(), "removed".to_owned()]);
+    let outdated = outdated.into_statement();
     assert!(outdated.rows(&mut conn).await.unwrap().is_empty());
 
-    let current = heartbeat_statement(reloaded.id, &reloaded.handlers);
+    let current = heartbeat_statement(reloaded.id, &reloaded.handlers).into_statement();
     assert_eq!(current.rows(&mut conn).await.unwrap().len(), 1);
 
     drop(conn);

@@ -24,7 +24,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(180);
 /// A transaction that Postgres has ended.
 #[derive(Debug, Clone)]
 struct Transaction {
-    session: String,
+    is_poll: bool,
     /// The session's name outside transactions.
     pool: String,
     statements: usize,
@@ -67,17 +67,25 @@ impl Counter {
                 .rev()
                 .cloned()
                 .collect();
-            if last.len() == LOOKS
-                && last
-                    .iter()
-                    .all(|it| it.session.starts_with("hookgate lookout"))
-            {
+            if last.len() == LOOKS && last.iter().all(|it| it.is_poll) {
                 return last;
             }
             let grown = tokio::time::timeout_at(deadline, self.record.grown.notified()).await;
             assert!(grown.is_ok(), "something else polls: {last:#?}");
         }
     }
+}
+
+/// Whether a row begins like the result of a poll: with a timestamp, a boolean, a bigint and an integer.
+fn is_poll_result(row: &[u8]) -> bool {
+    let mut offset = 2;
+    for length in [8_u32, 1, 8, 4] {
+        if row.get(offset..offset + 4) != Some(&length.to_be_bytes()[..]) {
+            return false;
+        }
+        offset += 4 + length as usize;
+    }
+    true
 }
 
 /// Reads the server's messages: <https://www.postgresql.org/docs/current/protocol-message-formats.html>
@@ -89,7 +97,7 @@ async fn carry(
     let (mut from_client, mut to_client) = client.into_split();
     let (mut from_server, mut to_server) = tokio::io::split(server.dial().await?);
     tokio::spawn(async move { tokio::io::copy(&mut from_client, &mut to_server).await });
-    let (mut name, mut session, mut statements) = (String::new(), None, 0);
+    let (mut name, mut is_poll, mut statements) = (String::new(), false, 0);
     loop {
         let (kind, length) = (from_server.read_u8().await?, from_server.read_u32().await?);
         let mut body = vec![0_u8; length as usize - 4];
@@ -98,19 +106,14 @@ async fn carry(
             b'S' if body.starts_with(b"application_name\0") => {
                 name = String::from_utf8_lossy(&body[b"application_name\0".len()..]).into_owned();
             }
-            // The poller's name lasts only for its transaction.
-            b'Z' if body == b"T" => session = Some(name.clone()),
+            b'D' => is_poll |= is_poll_result(&body),
             // A statement is complete, has given the one row that was asked for, or has failed.
             b'C' | b's' | b'E' => statements += 1,
             b'Z' if body == b"I" && statements > 0 => {
-                let (session, statements) = (
-                    session.take().unwrap_or_else(|| name.clone()),
-                    std::mem::take(&mut statements),
-                );
                 record.transactions.lock().unwrap().push(Transaction {
-                    session,
+                    is_poll: std::mem::take(&mut is_poll),
                     pool: name.clone(),
-                    statements,
+                    statements: std::mem::take(&mut statements),
                     at: Instant::now(),
                 });
                 record.grown.notify_one();
@@ -147,8 +150,8 @@ async fn rests_and_finds_work_that_nobody_announces(pooler: bool) {
             .all(|look| look.pool.starts_with("hookgate operator")),
         "a connection more: {looks:#?}"
     );
-    // The look and three errands, in a transaction that sets its name and ten limits.
-    let most = if pooler { 18 } else { 17 };
+    // A poll is one statement, even with heartbeats. Behind a pooler, it needs a transaction that sets its limits.
+    let most = if pooler { 8 } else { 1 };
     assert!(
         looks.iter().all(|look| look.statements <= most),
         "{looks:#?}"

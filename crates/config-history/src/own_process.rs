@@ -23,7 +23,7 @@ use hookgate_store::sql::config::history::{self, skip_rules};
 use hookgate_store::sql::config::processes::{self, ProcessRow};
 use hookgate_store::sql::config::registry;
 use hookgate_store::sql::search::Stamp;
-use sqlx::{PgPool, Row as _};
+use sqlx::PgPool;
 use tokio::sync::{Mutex, MutexGuard, Notify};
 use uuid::Uuid;
 
@@ -327,12 +327,12 @@ impl OwnProcess {
                 self.logs.get().and_then(Logs::fault),
             )
         });
-        let (rows, compared) = tokio::join!(heartbeat, self.compare_logs(poller));
+        let (reverted, compared) = tokio::join!(heartbeat, self.compare_logs(poller));
         let mut state = self.lock().await;
 
         // A failure begins the count anew, because the other processes may not have reached the database either.
         let before = std::mem::take(&mut state.orphaned);
-        let was_reverted: Option<bool> = rows?.first().map(|row| row.try_get(0)).transpose()?;
+        let was_reverted: Option<bool> = reverted?;
         match was_reverted {
             // The row of this process is gone. The next comparison stores it again.
             None => state.compared = None,
@@ -390,10 +390,9 @@ impl OwnProcess {
         }
         drop(state);
 
-        let rows = poller
+        let found: Option<i64> = poller
             .piggyback_or_run(&self.pool, processes::counting_without_common_order)
             .await?;
-        let found: Option<i64> = rows.first().map(|row| row.try_get(0)).transpose()?;
         let mut state = self.lock().await;
         if let Some(gateways) = found.filter(|_| !state.is_unshared) {
             let (summary, advice) = report::unshared_logs(gateways);

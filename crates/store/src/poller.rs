@@ -2,7 +2,7 @@
 //! task.
 //!
 //! Instead of sleeping and polling, a task tells the poller which [`WorkFlag`]s it waits for, and how long it can wait.
-//! One statement serves all requests that are due. Small writes such as heartbeats can piggyback on its transaction.
+//! One statement serves all requests that are due. Small writes such as heartbeats can piggyback on that statement.
 //! Each poll borrows a connection from the operator pool.
 //!
 //! While polls fail or are slow, the poller is *degraded*: every task then polls for itself and reports its own errors.
@@ -15,17 +15,17 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use sqlx::PgPool;
 use sqlx::postgres::PgRow;
+use sqlx::{FromRow as _, PgPool, Row as _};
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{sleep, timeout};
 
 use crate::database::{PollConnection, single, with_poll_timeout, without_rows};
 use crate::outage;
-use crate::sql::Statement;
 pub(crate) use crate::sql::system::work_flags::PollResult;
 pub use crate::sql::system::work_flags::WorkFlag;
 use crate::sql::system::work_flags::{self, WorkFlags};
+use crate::sql::{DecodeValue, Piggyback};
 use hookgate_base::locked;
 
 /// Every process asks for a poll each second. So a statement that can wait this long needs no poll of its own.
@@ -55,10 +55,10 @@ struct Shared {
 
 struct Request {
     flags: &'static [WorkFlag],
-    statement: Option<Statement>,
+    statement: Option<Piggyback>,
     requested_at: Instant,
     within: Duration,
-    response: oneshot::Sender<(CompletedPoll, Vec<PgRow>)>,
+    response: oneshot::Sender<(CompletedPoll, Arc<PgRow>)>,
 }
 
 impl std::fmt::Debug for Request {
@@ -126,37 +126,44 @@ impl Poller {
         response.map(|(poll, _)| poll)
     }
 
-    /// Runs a quick statement in the transaction of a poll that begins `within` this time, and returns its rows after the
-    /// commit. Returns `None` as soon as the poller is degraded. The statement may or may not have taken effect then.
-    pub async fn piggyback(&self, statement: Statement, within: Duration) -> Option<Vec<PgRow>> {
-        self.request(&[], Some(statement), within)
-            .await
-            .map(|(_, rows)| rows)
+    /// Runs a quick statement as a part of a poll that begins `within` this time. After the commit, returns its value,
+    /// or `Some(None)` if it had no row. Returns `None` as soon as the poller is degraded. The statement may or may not
+    /// have taken effect then.
+    pub async fn piggyback<T: DecodeValue>(
+        &self,
+        statement: Piggyback,
+        within: Duration,
+    ) -> Option<Option<T>> {
+        let column = statement.name;
+        let (_, row) = self.request(&[], Some(statement), within).await?;
+        row.try_get::<Option<T>, _>(column).ok()
     }
 
     /// Runs a statement that may be repeated: along with the next poll if possible, and otherwise on `pool`.
-    pub async fn piggyback_or_run(
+    pub async fn piggyback_or_run<T: DecodeValue>(
         &self,
         pool: &PgPool,
-        statement: impl Fn() -> Statement,
-    ) -> sqlx::Result<Vec<PgRow>> {
-        if let Some(rows) = self.piggyback(statement(), NEXT_POLL).await {
-            return Ok(rows);
+        statement: impl Fn() -> Piggyback,
+    ) -> sqlx::Result<Option<T>> {
+        if let Some(value) = self.piggyback::<T>(statement(), NEXT_POLL).await {
+            return Ok(value);
         }
-        with_poll_timeout(async {
+
+        let rows = with_poll_timeout(async {
             let mut conn = single(pool).await?;
-            let rows = statement().rows(&mut conn).await?;
+            let rows = statement().into_statement().rows(&mut conn).await?;
             conn.done().await.map(|()| rows)
         })
-        .await
+        .await?;
+        rows.first().map(|row| row.try_get(0)).transpose()
     }
 
     async fn request(
         &self,
         flags: &'static [WorkFlag],
-        statement: Option<Statement>,
+        statement: Option<Piggyback>,
         within: Duration,
-    ) -> Option<(CompletedPoll, Vec<PgRow>)> {
+    ) -> Option<(CompletedPoll, Arc<PgRow>)> {
         if self.is_degraded() {
             return None;
         }
@@ -218,18 +225,18 @@ impl Poller {
                     drop(requests);
                     sleep((began.elapsed() * SLOW_BACKOFF_FACTOR).min(RECOVERY_PERIOD)).await;
                 }
-                Ok((result, rows)) => {
+                Ok((result, row)) => {
                     self.0
                         .is_healthy
                         .send_if_modified(|is_healthy| !std::mem::replace(is_healthy, true));
-                    for (request, rows) in requests.into_iter().zip(rows) {
+                    for request in requests {
                         // The task may have been woken otherwise.
                         let _ = request.response.send((
                             CompletedPoll {
                                 result: result.clone(),
                                 began,
                             },
-                            rows,
+                            Arc::clone(&row),
                         ));
                     }
                 }
@@ -293,33 +300,33 @@ impl Drop for DegradeOnDrop<'_> {
     }
 }
 
-/// Polls once. Returns the rows of each request's statement too. Transaction: the poll and all statements.
+/// Polls once. Also returns the whole row, which has the value of each request's statement.
 async fn poll_once(
     pool: &PgPool,
     was_degraded: bool,
     requests: &mut [Request],
     lease: Duration,
-) -> sqlx::Result<(PollResult, Vec<Vec<PgRow>>)> {
+) -> sqlx::Result<(PollResult, Arc<PgRow>)> {
     let requested = requests
         .iter()
         .fold(WorkFlags::default(), |requested, request| {
             requested.with(request.flags)
         });
+    let piggybacks: Vec<Piggyback> = requests
+        .iter_mut()
+        .filter_map(|request| request.statement.take())
+        .collect();
+
     let mut connection = PollConnection::take(pool, was_degraded).await?;
-    let mut session = connection.begin().await?;
-    let result = work_flags::poll(&mut session, requested, lease).await?;
+    let mut session = connection.single().await?;
+    let row = work_flags::poll(&mut session, requested, lease, piggybacks).await?;
+    let result = PollResult::from_row(&row)?;
     if !result.may_write {
         // The pool closes the connection, so that the next one finds the new primary.
         return Err(std::io::Error::other("the server takes no writes").into());
     }
-    let mut rows = Vec::with_capacity(requests.len());
-    for request in requests {
-        rows.push(match request.statement.take() {
-            Some(statement) => statement.rows(&mut session).await?,
-            None => Vec::new(),
-        });
-    }
-    session.commit().await?;
+
+    session.done().await?;
     connection.release_unchecked();
-    Ok((result, rows))
+    Ok((result, Arc::new(row)))
 }

@@ -15,7 +15,7 @@ use hookgate_store::database::{Single, single, with_timeout};
 use hookgate_store::outage;
 use hookgate_store::poller::NEXT_POLL;
 use hookgate_store::sql::queue::workers;
-use sqlx::{PgPool, Row as _};
+use sqlx::PgPool;
 use tokio::sync::Notify;
 
 use crate::Worker;
@@ -173,14 +173,12 @@ async fn send_with_poll(worker: &Worker) -> Option<bool> {
     let sent = Instant::now();
     let within = NEXT_POLL.min(worker.settings.heartbeat / 4);
     let beating = workers::heartbeat_statement(worker.id, &worker.handler_names());
-    let has_claims: bool = worker
+    let has_claims = worker
         .wake
         .poller
-        .piggyback(beating, within)
-        .await?
-        .first()?
-        .try_get(0)
-        .ok()?;
+        .piggyback::<bool>(beating, within)
+        .await
+        .flatten()?;
     worker.heartbeats.record_success(sent);
     Some(has_claims)
 }

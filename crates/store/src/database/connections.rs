@@ -80,10 +80,8 @@ pub(super) const OPERATOR: SessionLimits = SessionLimits {
     planning: &[("plan_cache_mode", "force_custom_plan"), ("jit", "off")],
 };
 
-/// The settings of the poller's transactions, which run in the operator pool's sessions.
-///
-/// A poll holds locks on many tables while it waits for one. It gives up before Postgres' default `deadlock_timeout`, so
-/// that it never makes a migration fail. <https://www.postgresql.org/docs/current/runtime-config-locks.html>
+/// The settings of the poller's transactions behind a pooler. On a direct connection, a poll is a single statement in a
+/// session of the operator pool.
 const POLLER: SessionLimits = SessionLimits {
     name: "hookgate lookout",
     settings: &[
@@ -91,7 +89,7 @@ const POLLER: SessionLimits = SessionLimits {
         ("statement_timeout", "3s"),
         ("idle_in_transaction_session_timeout", "2s"),
     ],
-    planning: &GENERIC_PLANS_BY_INDEX,
+    planning: &[],
 };
 
 /// Begins a transaction at the level of [`ISOLATION`].
@@ -170,14 +168,12 @@ impl SessionLimits {
     }
 }
 
-/// The SQL that begins a poll on a connection of this pool.
-pub(super) fn begin_poll_sql(pool: &PgPool) -> String {
-    let begin = format!("{BEGIN}; set local application_name = '{}'", POLLER.name);
-    if is_pooled(pool) {
+/// The SQL that begins a poll's transaction, which is needed only behind a pooler.
+pub(super) fn begin_poll_sql(pool: &PgPool) -> Option<String> {
+    is_pooled(pool).then(|| {
+        let begin = format!("{BEGIN}; set local application_name = '{}'", POLLER.name);
         POLLER.begin(&begin)
-    } else {
-        begin + &POLLER.set_locally()
-    }
+    })
 }
 
 /// Whether the pool connects through a pooler, so that a session's settings would reach other clients.

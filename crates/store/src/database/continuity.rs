@@ -20,13 +20,12 @@ use std::time::{Duration, Instant};
 
 use hookgate_base::locked;
 use hookgate_base::sqlstate::ErrorClass;
-use sqlx::postgres::PgRow;
-use sqlx::{PgConnection, PgPool, Row as _};
+use sqlx::{PgConnection, PgPool};
 use tokio::sync::watch;
 use uuid::Uuid;
 
 use super::{acquire, query};
-use crate::sql::Statement;
+use crate::sql::Piggyback;
 use crate::sql::system::restore_counters::{self, Incarnation, ServerRun};
 use crate::sql::system::session;
 
@@ -293,24 +292,25 @@ impl Continuity {
         if *self.state.borrow() == State::Unjoined {
             return Ok(());
         }
-        self.apply_increment(
-            &query(pool, async |conn| {
-                self.increment_statement().rows(conn).await
-            })
-            .await?,
-        )
+        let counters = query(pool, async |conn| {
+            self.increment_statement()
+                .into_statement()
+                .values::<i64>(conn)
+                .await
+        })
+        .await?;
+        self.apply_increment(counters.first().copied())
     }
 
-    /// The statement of [`Self::increment`]. Pass its rows to [`Self::apply_increment`] after the commit.
-    pub fn increment_statement(&self) -> Statement {
+    /// The statement of [`Self::increment`]. Pass its result to [`Self::apply_increment`] after the commit.
+    pub fn increment_statement(&self) -> Piggyback {
         restore_counters::increment_statement(self.process, locked(&self.known).counter)
     }
 
-    pub fn apply_increment(&self, rows: &[PgRow]) -> sqlx::Result<()> {
+    pub fn apply_increment(&self, counter: Option<i64>) -> sqlx::Result<()> {
         let state = self.state.borrow().clone();
-        match (rows.first(), state) {
-            (Some(row), _) => {
-                let counter = row.try_get(0)?;
+        match (counter, state) {
+            (Some(counter), _) => {
                 let mut known = locked(&self.known);
                 known.counter = known.counter.max(counter);
             }

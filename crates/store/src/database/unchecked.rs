@@ -5,10 +5,10 @@
 //! for this, so a task-local flag tells the pool's `after_release` hook to skip the check.
 
 use sqlx::pool::PoolConnection;
-use sqlx::{AssertSqlSafe, Connection as _, PgPool, Postgres, Transaction};
+use sqlx::{AssertSqlSafe, Connection as _, PgPool, Postgres};
 
 use super::HEALTH_CHECK_TIMEOUT;
-use super::connections::{acquire, begin_poll_sql};
+use super::connections::{Single, acquire, begin_poll_sql};
 
 tokio::task_local! {
     /// Set while a connection returns to its pool unchecked.
@@ -25,7 +25,7 @@ pub(super) fn is_releasing_unchecked() -> bool {
 #[derive(Debug)]
 pub(crate) struct PollConnection {
     conn: PoolConnection<Postgres>,
-    beginning: String,
+    beginning: Option<String>,
 }
 
 impl PollConnection {
@@ -46,10 +46,16 @@ impl PollConnection {
         })
     }
 
-    pub(crate) async fn begin(&mut self) -> sqlx::Result<Transaction<'_, Postgres>> {
-        self.conn
-            .begin_with(AssertSqlSafe(self.beginning.clone()))
-            .await
+    /// Like [`super::single`], with the poller's limits.
+    pub(crate) async fn single(&mut self) -> sqlx::Result<Single<'_>> {
+        match self.beginning.clone() {
+            Some(begin) => self
+                .conn
+                .begin_with(AssertSqlSafe(begin))
+                .await
+                .map(Single::Within),
+            None => Ok(Single::Borrowed(&mut self.conn)),
+        }
     }
 
     /// Returns the connection without a check. The caller has committed, and has seen that the server takes writes.

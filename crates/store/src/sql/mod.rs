@@ -25,6 +25,7 @@ pub mod config;
 pub mod effects;
 mod file;
 pub mod ordering;
+mod piggyback;
 pub mod queue;
 pub mod requests;
 pub mod retention;
@@ -35,6 +36,7 @@ pub mod system;
 use sqlx::FromRow;
 use uuid::Uuid;
 
+pub use piggyback::Piggyback;
 pub use statement::{Argument, DecodeRow, DecodeValue, Statement, sql};
 
 /// Proves who holds a claim on a lane or job. It consists of the worker process's id and a number that the process

@@ -7,7 +7,7 @@ use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
 use crate::sql::search::Stamp;
-use crate::sql::{Statement, sql};
+use crate::sql::{Piggyback, sql};
 
 /// SQL condition: the process is running. A process reports every five seconds.
 pub const RUNNING: &str = "seen_at > clock_timestamp() - interval '20 seconds'";
@@ -115,11 +115,14 @@ pub fn heartbeat_statement(
     id: Uuid,
     holds_requests: bool,
     intake_fault: Option<String>,
-) -> Statement {
+) -> Piggyback {
     let query = "\
          update hookgate.processes set seen_at = clock_timestamp(), holds_requests = $2, intake_fault = $3
           where id = $1 returning is_overruled";
-    sql!(query, id, holds_requests, intake_fault)
+    Piggyback::new("process_heartbeat", query)
+        .bind(id)
+        .bind(holds_requests)
+        .bind(intake_fault)
 }
 
 /// For each host with a running process whose intake log fails: its name, whether that is the bucket log, and the fault.
@@ -206,11 +209,14 @@ pub async fn any_has_bucket_log(conn: &mut PgConnection) -> sqlx::Result<bool> {
 /// The number of running processes that receive webhooks, if their intake logs can't keep the order that a handler asks
 /// for. That takes the bucket log on all of them, or no log on any.
 pub async fn without_common_order(conn: &mut PgConnection) -> sqlx::Result<Option<i64>> {
-    counting_without_common_order().optional_value(conn).await
+    counting_without_common_order()
+        .into_statement()
+        .optional_value(conn)
+        .await
 }
 
 /// The statement of [`without_common_order`].
-pub fn counting_without_common_order() -> Statement {
+pub fn counting_without_common_order() -> Piggyback {
     let query = format!(
         "select count(*) from hookgate.processes where {RUNNING} and 'ingest' = any(roles)
          having count(*) > 1 and (bool_or(intake_log = 'local') or count(distinct intake_log) > 1)
@@ -218,7 +224,7 @@ pub fn counting_without_common_order() -> Statement {
                            and handler not in (select id from hookgate.handlers where sources = '{alerts}'))",
         alerts = hookgate_config::builtin_source::SOURCE
     );
-    sql!(AssertSqlSafe(query))
+    Piggyback::new("without_common_order", query)
 }
 
 /// The sources that no running process receives, although some process receives webhooks. With `by_accident`, leaves

@@ -13,7 +13,8 @@ pub const GRACE_PERIOD: Duration = Duration::from_secs(60);
 
 /// SQL condition: the handler `h` has a live worker, or needs none. `$1` is the lease in milliseconds. This form is planned
 /// as a hash table, however many handlers a worker has.
-pub(crate) const IS_SERVED: &str = "\
+/// The SQL function `hookgate.work_flags` repeats this condition for the flag `Unserved`.
+const IS_SERVED: &str = "\
      h.retired_at is not null
      or h.name in (select unnest(w.handlers) from hookgate.workers w
                     where coalesce(w.leased_until, w.heartbeat_at + $1 * interval '1 millisecond') >= clock_timestamp())";

@@ -7,7 +7,7 @@ use chrono::{DateTime, Utc};
 use sqlx::PgConnection;
 use uuid::Uuid;
 
-use crate::sql::{ClaimTarget, JobKey, Statement, Token, sql};
+use crate::sql::{ClaimTarget, JobKey, Piggyback, Token, sql};
 
 /// The data with which a worker registers.
 #[derive(Debug, Clone)]
@@ -58,13 +58,13 @@ pub async fn heartbeat(
 ///
 /// The statement waits for the next poll, and a reload may change the handlers meanwhile. So it returns no row if the
 /// stored list differs, instead of overwriting that list with an outdated one.
-pub fn heartbeat_statement(id: Uuid, handlers: &[String]) -> Statement {
+pub fn heartbeat_statement(id: Uuid, handlers: &[String]) -> Piggyback {
     let query = format!(
-        "{HEARTBEAT} and handlers @> $2 and handlers <@ $2
-         returning exists (select from hookgate.lanes where worker = $1)
-                or exists (select from hookgate.jobs where worker = $1)"
+        "{HEARTBEAT} and handlers @> $2 and handlers <@ $2 returning hookgate.has_claims($1)"
     );
-    sql!(sqlx::AssertSqlSafe(query), id, handlers)
+    Piggyback::new("worker_heartbeat", query)
+        .bind(id)
+        .bind(handlers.to_vec())
 }
 
 /// Deletes the row of a worker that is shutting down. If the worker still has claims, the row is kept so that crash

@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use super::session::IS_USABLE;
 use crate::sql::admin::notices;
-use crate::sql::{Statement, sql};
+use crate::sql::{Piggyback, sql};
 
 /// One database in one run of one server. No copy, standby or restored backup on another server has the same place.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow, Serialize, Deserialize)]
@@ -168,11 +168,13 @@ async fn query_unprepared<T: crate::sql::DecodeValue>(
 }
 
 /// Increments a process's counter and returns it. Returns no row if the counter is below `at_least`.
-pub(crate) fn increment_statement(process: Uuid, at_least: i64) -> Statement {
+pub(crate) fn increment_statement(process: Uuid, at_least: i64) -> Piggyback {
     let query = "\
          update hookgate.marks set mark = mark + 1, at = clock_timestamp() where process = $1 and mark >= $2
          returning mark";
-    sql!(query, process, at_least)
+    Piggyback::new("restore_counter", query)
+        .bind(process)
+        .bind(at_least)
 }
 
 /// Gives a process a counter above `last` and the one that may have followed it, and returns it.

@@ -3,114 +3,47 @@
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
-use hookgate_config::builtin_source;
+use sqlx::postgres::PgRow;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
-use crate::sql::admin::incidents;
 use crate::sql::config::endpoints;
-use crate::sql::config::history;
 use crate::sql::config::registry::generation_sql;
-use crate::sql::queue::unserved;
-use crate::sql::requests::outbox;
-use crate::sql::sql;
+use crate::sql::{Piggyback, sql};
 
 /// Something that a task waits for. A flag may be set although its task then finds nothing to do. It must never be absent
 /// while the task would find something, so each condition is wider than the task's own.
+///
+/// The conditions are in the SQL function `hookgate.work_flags`: see `migrations/schema.sql`. To change one, replace the
+/// function in a migration. The previous release calls it too, so a bit must keep its meaning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WorkFlag {
     /// Any job is ready, running or waiting for its time.
-    Jobs,
-    Messages,
+    Jobs = 1,
+    Messages = 2,
     /// A handler subscribes to messages.
-    MessageSubscribers,
-    Replays,
+    MessageSubscribers = 4,
+    Replays = 8,
     /// A change of the configuration may have kept events from a handler.
-    Rescan,
-    Erasures,
-    Restores,
-    Repairs,
-    OpenCalls,
+    Rescan = 16,
+    Erasures = 32,
+    Restores = 64,
+    Repairs = 128,
+    OpenCalls = 256,
     /// A handler subscribes to alerts, or a stored incident may have to be resolved.
-    Alerts,
-    UnalertedHolds,
-    ExpiredHolds,
+    Alerts = 512,
+    UnalertedHolds = 1024,
+    ExpiredHolds = 2048,
     /// Crash recovery may have a claim, a lease or a session to end.
-    Rescue,
+    Rescue = 4096,
     /// A handler has gained or lost its workers, or its loss may have to be reported.
-    Unserved,
+    Unserved = 8192,
     /// Asks for [`PollResult::endpoints`].
-    Endpoints,
+    Endpoints = 16384,
 }
 
 impl WorkFlag {
-    const ALL: [Self; 15] = [
-        Self::Jobs,
-        Self::Messages,
-        Self::MessageSubscribers,
-        Self::Replays,
-        Self::Rescan,
-        Self::Erasures,
-        Self::Restores,
-        Self::Repairs,
-        Self::OpenCalls,
-        Self::Alerts,
-        Self::UnalertedHolds,
-        Self::ExpiredHolds,
-        Self::Rescue,
-        Self::Unserved,
-        Self::Endpoints,
-    ];
-
     fn bit(self) -> i32 {
-        1 << self as u32
-    }
-
-    /// `$1` is the workers' lease in milliseconds.
-    fn condition(self) -> String {
-        const CLAIMED_LANE: &str = "exists (select from hookgate.lanes where worker is not null)";
-        let running =
-            |table| format!("exists (select from hookgate.{table} where state = 'running')");
-        let alerts = || incidents::has_subscriber(&format!("'{}'", builtin_source::SOURCE));
-        match self {
-            Self::Jobs => format!(
-                "exists (select from hookgate.jobs where lane is null)
-                 or exists (select from hookgate.lanes where state = 'ready') or {CLAIMED_LANE}"
-            ),
-            Self::Messages => outbox::HAS_MESSAGES.to_owned(),
-            Self::MessageSubscribers => outbox::has_subscribers(),
-            Self::Replays => running("bulk_replays"),
-            Self::Rescan => history::needs_rescan_sql(),
-            Self::Erasures => running("erasures"),
-            Self::Restores => running("restores"),
-            Self::Repairs => "exists (select from hookgate.repair_sources where due_at <= now())".to_owned(),
-            Self::OpenCalls => "exists (select from hookgate.open_calls where check_at <= now())".to_owned(),
-            Self::Alerts => format!("{} or exists (select from hookgate.open_incidents)", alerts()),
-            Self::UnalertedHolds => format!(
-                "{} and (exists (select from hookgate.holds where alerted_at is null and decision is null)
-                         or exists (select from hookgate.proxy_holds where alerted_at is null and decision is null))",
-                alerts()
-            ),
-            Self::ExpiredHolds => "\
-                 exists (select from hookgate.holds where decision is null and expires_at <= now())
-                 or exists (select from hookgate.proxy_holds where decision is null and expires_at <= now())
-                 or exists (select from hookgate.proxy_keys
-                             where began_at is not null and status is null and lease_until <= now())"
-                .to_owned(),
-            Self::Rescue => format!(
-                "exists (select from hookgate.workers
-                          where coalesce(leased_until, heartbeat_at + $1 * interval '1 millisecond') < clock_timestamp())
-                 or exists (select from hookgate.jobs where worker is not null) or {CLAIMED_LANE}
-                 or exists (select from pg_stat_get_activity(null)
-                             where wait_event = 'ClientWrite' and backend_xid is not null)"
-            ),
-            Self::Unserved => format!(
-                "exists (select from hookgate.handlers h
-                          where (h.unserved_since is null) <> ({})
-                             or h.unserved_since is not null and not h.unserved_told and exists (select from hookgate.jobs))",
-                unserved::IS_SERVED
-            ),
-            Self::Endpoints => "false".to_owned(),
-        }
+        self as i32
     }
 }
 
@@ -152,39 +85,103 @@ impl PollResult {
     }
 }
 
-/// Polls for the flags in `asked`. The others cost nothing to run: `case` does not evaluate their subqueries.
+/// Polls for the `requested` flags and runs the piggybacks, all in one statement. The row has the columns of
+/// [`PollResult`], and one for each piggyback, which is null if that returned no row.
 ///
-/// There are only two texts, so that a session keeps their plans. The short one is for the outbox's frequent polls,
-/// because behind a pooler each is planned anew.
+/// A poll holds locks on many tables while it waits for one. It gives up before Postgres' default `deadlock_timeout`, so
+/// that it never makes a migration fail. <https://www.postgresql.org/docs/current/runtime-config-locks.html>
 pub(crate) async fn poll(
     conn: &mut PgConnection,
     requested: WorkFlags,
     lease: Duration,
-) -> sqlx::Result<PollResult> {
-    let outbox_flags =
-        WorkFlags::default().with(&[WorkFlag::Messages, WorkFlag::MessageSubscribers]);
-    let included = WorkFlag::ALL
-        .into_iter()
-        .filter(|flag| requested != outbox_flags || outbox_flags.has(*flag));
-    let shown = included.map(|flag| {
-        let (bit, condition) = (flag.bit(), flag.condition());
-        format!("case when $2 & {bit} = 0 then 0 when {condition} then {bit} else 0 end")
-    });
+    mut piggybacks: Vec<Piggyback>,
+) -> sqlx::Result<PgRow> {
+    // A fixed order means fewer different texts for each session to prepare.
+    piggybacks.sort_by_key(|piggyback| piggyback.name);
+
+    let mut expressions = String::new();
+    let mut columns = String::new();
+    let mut parameter_count = 3;
+    for piggyback in &piggybacks {
+        let name = piggyback.name;
+        let text = piggyback.text_after(parameter_count);
+        expressions.push_str(&format!(", {name} as ({text})"));
+        columns.push_str(&format!(", (select * from {name}) as {name}"));
+        parameter_count += piggyback.parameter_count();
+    }
+
+    // Postgres reads `settings` before it computes the columns. The settings end with the transaction.
     let query = format!(
-        "select clock_timestamp() as now, current_setting('transaction_read_only') = 'off' as may_write,
-                (select {generation} from hookgate.registry) as generation, {shown} as shown,
+        "with settings as materialized (
+             select set_config('application_name', 'hookgate lookout', true), set_config('lock_timeout', '500ms', true)
+         ){expressions}
+         select clock_timestamp() as now, current_setting('transaction_read_only') = 'off' as may_write,
+                (select {generation} from hookgate.registry) as generation,
+                hookgate.work_flags($2, $1 * interval '1 millisecond') as shown,
                 case when $3 then (select {history} from hookgate.endpoint_changes) end as history,
-                case when $3 then (select version from hookgate.endpoint_changes) end as version",
-        shown = shown.collect::<Vec<_>>().join(" + "),
+                case when $3 then (select version from hookgate.endpoint_changes) end as version{columns}
+           from settings",
         generation = generation_sql!(),
         history = endpoints::HISTORY
     );
-    sql!(
+    let mut statement = sql!(
         AssertSqlSafe(query),
         lease.as_millis() as f64,
         requested.0,
         requested.has(WorkFlag::Endpoints)
-    )
-    .one(conn)
-    .await
+    );
+    for piggyback in piggybacks {
+        statement = piggyback.bind_arguments_to(statement);
+    }
+
+    // Read the whole response, because the commit can still fail after the row was sent.
+    let mut rows = statement.rows(conn).await?;
+    rows.pop().ok_or(sqlx::Error::RowNotFound)
+}
+
+#[cfg(test)]
+mod tests {
+    use hookgate_testkit::postgres::database;
+    use sqlx::Row as _;
+
+    use super::*;
+    use crate::sql::system::session::setting;
+
+    const LEASE: Duration = Duration::from_secs(20);
+
+    #[tokio::test]
+    async fn each_piggyback_gets_its_own_arguments_and_result() {
+        let database = database().await;
+        let pool = database.pool().await;
+        let mut conn = pool.acquire().await.unwrap();
+        let piggybacks = vec![
+            Piggyback::new("no_row", "select 1 where $1").bind(false),
+            Piggyback::new("difference", "select $1 - $2")
+                .bind(7_i32)
+                .bind(2_i32),
+        ];
+
+        let row = poll(&mut conn, WorkFlags::default(), LEASE, piggybacks)
+            .await
+            .unwrap();
+
+        assert_eq!(row.get::<Option<i32>, _>("difference"), Some(5));
+        assert_eq!(row.get::<Option<i32>, _>("no_row"), None);
+    }
+
+    #[tokio::test]
+    async fn the_lock_timeout_applies_to_piggybacks_and_ends_with_the_poll() {
+        let database = database().await;
+        let pool = database.pool().await;
+        let mut conn = pool.acquire().await.unwrap();
+        let before = setting(&mut conn, "lock_timeout").await.unwrap();
+        let piggyback = Piggyback::new("during", "select current_setting('lock_timeout')");
+
+        let row = poll(&mut conn, WorkFlags::default(), LEASE, vec![piggyback])
+            .await
+            .unwrap();
+
+        assert_eq!(row.get::<String, _>("during"), "500ms");
+        assert_eq!(setting(&mut conn, "lock_timeout").await.unwrap(), before);
+    }
 }

@@ -168,6 +168,8 @@ async fn refresh_conflicts(conn: &mut PgConnection) -> sqlx::Result<()> {
 /// the SQL condition `processes`.
 ///
 /// An extraction rule counts as used while an intake log may hold requests that it was applied to.
+///
+/// The SQL function `hookgate.work_flags` repeats this condition for the flag `Rescan`.
 fn orphans_sql(processes: &str) -> String {
     format!(
         "from hookgate.config_revisions orphan
@@ -178,13 +180,5 @@ fn orphans_sql(processes: &str) -> String {
                or not exists (select from hookgate.processes where {RUNNING} and holds_requests and intake_log <> 'off'))",
         orphan_is_used = has_config_hash("true", "orphan.config_hash"),
         successor_is_used = has_config_hash(processes, "successor.config_hash"),
-    )
-}
-
-/// SQL condition: a gap waits for its scan, or a revision is orphaned.
-pub(crate) fn needs_rescan_sql() -> String {
-    format!(
-        "exists (select from hookgate.selection_gaps) or exists (select {})",
-        orphans_sql("true")
     )
 }
