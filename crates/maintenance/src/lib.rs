@@ -12,6 +12,7 @@
 #[macro_use(module_path)]
 extern crate hookgate_base;
 
+mod activity;
 pub mod approval_alerts;
 mod archiving;
 mod clock;

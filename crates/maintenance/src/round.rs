@@ -1,5 +1,6 @@
 //! Runs a *round* of the slow maintenance tasks every minute: creates partitions, corrects lane counters, and deletes
-//! expired data. Stores which tasks failed, so that every process can report them.
+//! expired data. Stores which tasks failed, so that every process can report them. While the database is idle, most
+//! rounds are skipped: see `activity.rs`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,6 +25,7 @@ use sqlx::PgPool;
 use tokio::sync::Notify;
 use tokio::time::interval;
 
+use crate::activity::Activity;
 use crate::expired_rows::ExpiredRows;
 use crate::removed_sources::RemovedSources;
 use crate::{TIME_LIMIT, archiving, held_days, kept_days, retention};
@@ -31,7 +33,7 @@ use hookgate_health::failing_steps::{self, FailingStep};
 
 /// The interval between runs of the slower maintenance tasks.
 const ROUND_INTERVAL: Duration = Duration::from_secs(60);
-/// Every so many rounds also purge empty tables, which finds a missing privilege before it matters.
+/// After this many ticks, a round also purges empty tables, which finds a missing privilege before it matters.
 const FULL_ROUND_EVERY: u64 = 15;
 /// How long an unused circuit breaker's row is kept after its open period has ended. This exceeds the longest default
 /// retry delay (`backoff_cap`), so the row still exists when a waiting job is retried.
@@ -46,6 +48,8 @@ const JOB_BATCH_SIZE: i64 = 1000;
 pub(super) struct Round {
     passed: Vec<&'static str>,
     failed: Vec<FailingStep>,
+    /// Whether any task returned an error. Unlike `failed`, this includes outages.
+    has_errors: bool,
     /// The tables that were empty when the round began.
     empty: Vec<String>,
 }
@@ -76,6 +80,7 @@ impl Round {
         let Err(error) = outcome else {
             return self.passed.push(task);
         };
+        self.has_errors = true;
         if let Some(class) = ErrorClass::from_error(error).filter(|class| !class.is_outage()) {
             let is_timeout = matches!(
                 class,
@@ -114,6 +119,15 @@ impl Round {
         outage::record_result("failing_steps", &stored);
         stored.is_ok()
     }
+
+    /// Like [`Self::end`]. If anything has failed, the next run is due even on an idle database.
+    pub(super) async fn end_and_schedule_retry(self, pool: &PgPool, activity: &mut Activity) {
+        let has_errors = self.has_errors;
+        let is_stored = self.end(pool).await;
+        if has_errors || !is_stored {
+            activity.require_run();
+        }
+    }
 }
 
 /// Runs a round at each tick, and whenever the active retention has changed. While there is an archive, it leaves
@@ -136,16 +150,28 @@ pub(super) async fn run_forever(
 
     // The first run covers the changes until now.
     retention_changed.notified().now_or_never();
-    let mut rounds = 0_u64;
+    let mut ticks_until_full_round = 0_u64;
+    let mut activity = Activity::default();
     loop {
         tokio::select! {
-            _ = tick.tick() => {}
-            () = retention_changed.notified() => rounds = 0,
+            _ = tick.tick() => ticks_until_full_round = ticks_until_full_round.saturating_sub(1),
+            () = retention_changed.notified() => {
+                ticks_until_full_round = 0;
+                activity.require_run();
+            }
         }
+
+        // The archive also depends on its bucket, whose changes the database does not show.
+        if !has_archive && !activity.is_run_due(pool).await {
+            continue;
+        }
+
         // A round takes its connections unchecked, and must not delete by the limits of a backup.
         let _ = with_timeout(TIME_LIMIT, continuity.require(pool)).await;
         let mut round = Round::default();
-        if !rounds.is_multiple_of(FULL_ROUND_EVERY) {
+        if ticks_until_full_round == 0 {
+            ticks_until_full_round = FULL_ROUND_EVERY;
+        } else {
             let empty = async { pages::empty_tables(&mut *single(pool).await?).await };
             round.empty = with_timeout(TIME_LIMIT, empty).await.unwrap_or_default();
         }
@@ -198,12 +224,10 @@ pub(super) async fn run_forever(
         purge_tables(&mut round, pool, &mut rows, &mut removed).await;
 
         // A task that has failed is tried again, whatever its table holds.
-        rounds = if round.failed.is_empty() {
-            rounds + 1
-        } else {
-            0
-        };
-        round.end(pool).await;
+        if !round.failed.is_empty() {
+            ticks_until_full_round = 0;
+        }
+        round.end_and_schedule_retry(pool, &mut activity).await;
     }
 }
 

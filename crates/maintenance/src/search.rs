@@ -19,6 +19,7 @@ use sqlx::PgPool;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use crate::TIME_LIMIT;
+use crate::activity::Activity;
 use crate::round::Round;
 use hookgate_operations::traffic;
 
@@ -50,11 +51,16 @@ where
 {
     let mut tick = interval(POLL_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut activity = Activity::default();
     loop {
         tick.tick().await;
+        if !activity.is_run_due(pool).await {
+            continue;
+        }
+
         let mut round = Round::default();
         round.record(step, &work().await);
-        round.end(pool).await;
+        round.end_and_schedule_retry(pool, &mut activity).await;
     }
 }
 
