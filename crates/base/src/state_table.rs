@@ -50,6 +50,7 @@ pub struct UnsyncedRow {
     /// The object's field `livemode`.
     pub livemode: Option<bool>,
     pub revision: Revision,
+    pub synced_at: DateTime<Utc>,
 }
 
 /// The error is a message for the operator, without any object's data.

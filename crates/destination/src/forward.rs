@@ -18,6 +18,8 @@ use super::batch::{Item, Packer};
 pub use super::compose::OwnSchemes;
 use super::compose::{AttemptInfo, Cause, ComposeError, Composer, Outgoing};
 use super::pace::Paces;
+#[cfg(feature = "table")]
+use super::table::state::handler::StateHandler;
 use super::{Destination, Kind, Message, retry_safety};
 use hookgate_base::condition::Pattern;
 use hookgate_base::locked;
@@ -84,8 +86,13 @@ pub fn configured(
         _ => None,
     };
 
+    let runner: Arc<dyn Run> = match forward.mode {
+        #[cfg(feature = "table")]
+        config::TableMode::State => Arc::new(StateHandler::new(forwarder, dialer)?),
+        _ => forwarder,
+    };
     let handler = named
-        .complete(HandlerKind::Forward, forwarder)
+        .complete(HandlerKind::Forward, runner)
         .forwarding(breaker, per_event, script, batching);
     Ok(handler.holding(forward.hold_when.as_ref(), forward.repeats.hold_for))
 }

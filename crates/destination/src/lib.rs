@@ -72,6 +72,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use hookgate_base::answers::Answer;
 use hookgate_base::handler_protocol::UnhandledJobs;
+use hookgate_base::state_table::StateTable;
 use hookgate_config::{ForwardSettings, Rules};
 pub(crate) use hookgate_net::Dialer;
 use hookgate_net::{BoxError, Failure};
@@ -200,6 +201,22 @@ impl Accepted {
         is_doubted: false,
         unhandled: UnhandledJobs::NONE,
     };
+}
+
+/// Opens the table of a forward with `mode = "state"` for a backfill. It connects when it is first used.
+pub fn open_state_table(
+    forward: &ForwardSettings,
+    dialer: &Arc<Dialer>,
+) -> Result<Arc<dyn StateTable>, BoxError> {
+    #[cfg(feature = "table")]
+    {
+        table::state::backfill::open(forward, dialer)
+    }
+    #[cfg(not(feature = "table"))]
+    {
+        let _ = (forward, dialer);
+        Err("this build can't write to a table: build hookgate with the feature `table`".into())
+    }
 }
 
 /// The URL schemes of all kinds.

@@ -4,7 +4,7 @@ use hookgate_base::internal::*;
 
 use super::Findings;
 use crate::events::stripe_objects;
-use crate::{ForwardSettings, Order, Settings, SourceSettings};
+use crate::{Fetch, ForwardSettings, Order, Settings, SourceSettings};
 
 pub(super) fn check(config: &Settings, found: &mut Findings) {
     for forward in &config.forwards {
@@ -65,6 +65,16 @@ fn check_source(
         found.error(format!(
             "`{section}.mode` is \"state\", but the events of `source.{name}` do not contain whole objects, so they must \
              be fetched: set `source.{name}.api`, and do not set `{section}.fetch` to \"never\""
+        ));
+    }
+
+    if matches!(
+        forward.handler.fetch,
+        Some(Fetch::WhenNeeded | Fetch::Always)
+    ) && let Err(fix) = source.can_fetch()
+    {
+        found.error(format!(
+            "`{section}.fetch` is set, but the objects of `source.{name}` can't be fetched: {fix}"
         ));
     }
 

@@ -1,5 +1,6 @@
 //! Reads a forward's `to`: one URL or a list of servers, and the credentials that a secret URL may hold.
 
+use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
 
 use base64::Engine as _;
@@ -8,6 +9,7 @@ use percent_encoding::percent_decode_str;
 use reqwest::Url;
 use serde::{Serialize, Serializer};
 
+use super::state_table::SourceApi;
 use super::{
     Form, Forward, Rules, Signing, StaticHeader, WrittenForward, auth_header, has_credentials,
 };
@@ -25,6 +27,8 @@ pub struct Addressed {
     pub server_name: Option<String>,
     /// The names in `headers` as they are written, if they have capitals.
     pub spellings: Vec<String>,
+    /// For a state table: the sources whose objects it may fetch, by name.
+    pub source_apis: BTreeMap<String, SourceApi>,
 }
 
 /// How a forward logs in to a server. This type has no `Debug`, because it holds the credentials.
@@ -95,6 +99,7 @@ impl From<Forward> for Addressed {
             written: None,
             server_name: None,
             spellings: Vec::new(),
+            source_apis: BTreeMap::new(),
         }
     }
 }

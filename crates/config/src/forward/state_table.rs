@@ -26,6 +26,13 @@ pub enum TableMode {
 
 values!(TableMode => "word");
 
+/// What a state table needs to know about a source's API.
+#[derive(Debug, Clone)]
+pub struct SourceApi {
+    /// The pinned API version.
+    pub version: Option<String>,
+}
+
 impl ForwardSettings {
     pub fn is_state_table(&self) -> bool {
         self.mode == TableMode::State
@@ -44,7 +51,7 @@ impl ForwardSettings {
             || source.version.is_some()
     }
 
-    /// Sets those of [`OWN_DEFAULTS`] that are not written in `table`.
+    /// Sets those of [`OWN_DEFAULTS`] that are not written in `table`, and notes which sources have an API.
     pub(super) fn apply_state_defaults(
         &mut self,
         table: &Table<'_>,
@@ -52,6 +59,14 @@ impl ForwardSettings {
     ) {
         let sources = self.from.among(sources);
         let is_unset = |option: &str| table.entry(option).is_none();
+
+        for source in &sources {
+            if self.may_fetch_from(source) {
+                let version = source.api_version().map(str::to_owned);
+                self.source_apis
+                    .insert(source.name.to_string(), SourceApi { version });
+            }
+        }
 
         if is_unset("concurrency") {
             self.policy.concurrency = DEFAULT_CONCURRENCY;
@@ -65,7 +80,7 @@ impl ForwardSettings {
             .all(|source| source.provider.name == "stripe" && source.event_type.is_none());
         if is_unset("events") && has_stripe_types && !sources.is_empty() && !self.objects.is_empty()
         {
-            let with_thin_events = sources.iter().any(|source| self.may_fetch_from(source));
+            let with_thin_events = !self.source_apis.is_empty();
             let patterns = stripe_objects::patterns(&self.objects, with_thin_events);
             self.events = patterns
                 .iter()

@@ -1,17 +1,14 @@
 //! Queues a forward's rows for a few writer tasks. Rows that are queued at the same time share a transaction, but a
 //! writer never waits for more rows.
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use hookgate_base::batcher::{self, Batcher, Batches, UNLIMITED};
 use hookgate_base::supervisor;
-use hookgate_base::with_causes;
 use hookgate_config::ForwardSettings;
 use hookgate_net::{BoxError, Dialer, Failure};
-use hookgate_store::database::{Addresses, Route};
 use tokio::sync::{Mutex, OnceCell, oneshot};
 use tokio::time::{Instant, timeout};
 
@@ -33,11 +30,17 @@ const MAX_BATCHED_BODY_BYTES: usize = 256 * 1024;
 /// How long an unused connection stays open.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
-struct Table {
+/// What waits in a [`WriteQueue`]: an event's row, or a change of an object's state.
+#[async_trait]
+pub(super) trait Queued: Sized + Send + 'static {
+    /// Writes the items, and replies to each.
+    async fn write(writer: &mut Writer, batch: Vec<Self>);
+}
+
+pub(super) struct WriteQueue<T> {
     place: Arc<TargetTable>,
-    dialer: Arc<Dialer>,
     /// The writers start with the first event, and end when this is dropped.
-    queue: OnceCell<Batcher<Waiting>>,
+    queue: OnceCell<Batcher<T>>,
 }
 
 struct Waiting {
@@ -50,74 +53,64 @@ pub(crate) fn open(
     forward: &Arc<ForwardSettings>,
     dialer: &Arc<Dialer>,
 ) -> Result<Box<dyn Destination>, BoxError> {
-    let table = forward
-        .table
-        .clone()
-        .ok_or("`table` is missing: write it in the configuration")?;
-    let target = forward
-        .database()
-        .map_err(|why| format!("`to` {why}"))?
-        .target;
-    Route::check_files_of(&target).map_err(|why| format!("`to` can't be used: {why}"))?;
-    let place = Arc::new(TargetTable {
-        forward: Arc::clone(forward),
-        table,
-        target,
-    });
-    Ok(Box::new(Table {
-        place,
-        dialer: Arc::clone(dialer),
-        queue: OnceCell::new(),
-    }))
+    Ok(Box::new(WriteQueue::<Waiting>::new(TargetTable::new(
+        forward, dialer,
+    )?)))
 }
 
 #[async_trait]
-impl Destination for Table {
+impl Destination for WriteQueue<Waiting> {
     async fn send(&self, message: Message<'_>) -> Result<Accepted, Failure> {
+        let row = Row::new(&message);
+        let deadline = shortly_before(message.deadline);
+        self.submit(move |reply| Waiting {
+            row,
+            deadline,
+            reply,
+        })
+        .await?;
+        Ok(Accepted::PLAIN)
+    }
+}
+
+#[async_trait]
+impl Queued for Waiting {
+    async fn write(writer: &mut Writer, batch: Vec<Self>) {
+        write(writer, batch).await;
+    }
+}
+
+impl<T: Queued> WriteQueue<T> {
+    pub(super) fn new(place: Arc<TargetTable>) -> Self {
+        Self {
+            place,
+            queue: OnceCell::new(),
+        }
+    }
+
+    /// Queues an item, and waits for the writer's reply.
+    pub(super) async fn submit<R>(
+        &self,
+        item: impl FnOnce(oneshot::Sender<Result<R, Failure>>) -> T,
+    ) -> Result<R, Failure> {
         let queue = self
             .queue
             .get_or_try_init(|| async { self.start() })
             .await?;
         let (reply, result) = oneshot::channel();
-        let deadline = shortly_before(message.deadline);
 
         // If there are no writers, `reply` is dropped.
-        let _ = queue.push(|| Waiting {
-            row: Row::new(&message),
-            deadline,
-            reply,
-        });
+        let _ = queue.push(|| item(reply));
         let stopped = |_| {
             Err(Failure::Unanswered(
                 "the table's writer has stopped".to_owned(),
             ))
         };
-        result
-            .await
-            .unwrap_or_else(stopped)
-            .map(|()| Accepted::PLAIN)
+        result.await.unwrap_or_else(stopped)
     }
-}
 
-impl Table {
-    fn start(&self) -> Result<Batcher<Waiting>, Failure> {
-        let dialer = Arc::clone(&self.dialer);
-        let allowed: Addresses = Box::new(move |host, port| {
-            let dialer = Arc::clone(&dialer);
-            Box::pin(async move {
-                dialer
-                    .addresses(&host, port)
-                    .await
-                    .map_err(|error| with_causes(&*error))
-            })
-        });
-        let route = Route::to_destination(&self.place.target, allowed).map_err(|error| {
-            Failure::Unreachable(format!(
-                "no connection to {}: {error}",
-                self.place.forward.shown_servers()
-            ))
-        })?;
-
+    fn start(&self) -> Result<Batcher<T>, Failure> {
+        let route = self.place.route()?;
         let (queue, batches) = batcher::queue(UNLIMITED, MAX_BATCH_ROWS);
         let shared = Arc::new((Mutex::new(batches), route));
         for _ in 0..MAX_WRITERS.min(self.place.forward.policy.concurrency) {
@@ -131,7 +124,7 @@ impl Table {
     }
 }
 
-async fn work(mut writer: Writer, batches: &Mutex<Batches<Waiting>>) {
+async fn work<T: Queued>(mut writer: Writer, batches: &Mutex<Batches<T>>) {
     loop {
         let next = async {
             let mut turn = batches.lock().await;
@@ -145,7 +138,7 @@ async fn work(mut writer: Writer, batches: &Mutex<Batches<Waiting>>) {
         match next {
             Ok(Some((mut turn, mut batch))) => {
                 turn.top_up(&mut batch).await;
-                let mut writing = pin!(write(&mut writer, batch));
+                let mut writing = T::write(&mut writer, batch);
                 if timeout(SECOND_WRITER_DELAY, &mut writing).await.is_err() {
                     drop(turn);
                     writing.await;

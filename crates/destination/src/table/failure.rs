@@ -5,7 +5,7 @@ use hookgate_config::{ForwardSettings, TableName};
 use hookgate_net::Failure;
 use hookgate_store::database::{relay_error_text, without_rows};
 
-use super::sql;
+use super::{sql, state};
 
 /// Why rows were not written.
 pub(super) enum WriteError {
@@ -87,6 +87,13 @@ impl WriteError {
                     )),
                     (Some(ErrorClass::TooLarge), _) => {
                         Failure::above(&format!("{table} refuses it: {}", text(error)))
+                    }
+                    _ if forward.is_state_table() && lacks_unique_key(error) => {
+                        let key = state::sql::KEY;
+                        let why = format!(
+                            "{table} has no unique key for its objects: run `create unique index on {table} ({key})`"
+                        );
+                        Failure::refused(503, why, &forward.permanent)
                     }
                     (Some(class), _) => {
                         let status = if is_row_error(class) { 422 } else { 503 };

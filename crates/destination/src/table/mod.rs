@@ -1,4 +1,4 @@
-//! Writes each event as a row of a table, in any Postgres.
+//! Writes each event as a row of a table, in any Postgres. With `mode = "state"`, `state/` keeps a row for each object instead.
 //!
 //! Guarantees:
 //!
@@ -11,4 +11,5 @@ pub(super) mod client;
 mod failure;
 mod row;
 mod sql;
+pub(super) mod state;
 mod writer;

@@ -3,11 +3,12 @@
 
 use std::sync::Arc;
 
-use hookgate_config::TableName;
+use hookgate_config::{TableMode, TableName};
 use hookgate_store::sql::{Statement, sql};
 use sqlx::{AssertSqlSafe, PgConnection};
 
 use super::row::Row;
+use super::state;
 
 /// A column that hookgate writes if the table has it.
 struct Column {
@@ -283,11 +284,15 @@ pub(super) async fn has_schema(conn: &mut PgConnection, table: &TableName) -> sq
 
 /// The statements that create the table. Even `create schema if not exists` needs a privilege, so it is left out if
 /// it can be.
-pub(super) fn definition(table: &TableName, has_schema: bool) -> String {
+pub(super) fn definition(table: &TableName, mode: TableMode, has_schema: bool) -> String {
     let schema = table.schema.iter().filter(|_| !has_schema);
     let schema: String = schema
         .map(|schema| format!("create schema {}; ", TableName::quoted(schema)))
         .collect();
+    if mode == TableMode::State {
+        return format!("{schema}{}", state::sql::definition(table));
+    }
+
     let columns = COLUMNS
         .map(|column| format!("{} {}", column.name, column.definition))
         .join(", ");

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use hookgate_base::sqlstate::ErrorClass;
+use hookgate_base::with_causes;
 use hookgate_config::target::Target;
 use hookgate_config::{ForwardSettings, TableName};
-use hookgate_net::{Failure, left};
-use hookgate_store::database::with_timeout;
+use hookgate_net::{BoxError, Dialer, Failure, left};
+use hookgate_store::database::{Addresses, Route, with_timeout};
 use sqlx::postgres::PgConnectOptions;
 use sqlx::{AssertSqlSafe, ConnectOptions, Connection, Executor, PgConnection};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -15,6 +17,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::failure::{WriteError, text};
 use super::row::Row;
 use super::sql::{self, Layout};
+use super::state;
 
 /// The fraction of the remaining time that is used as `statement_timeout`. Postgres then times out before the client
 /// does, and returns an error that gives the reason.
@@ -29,6 +32,50 @@ pub(super) struct TargetTable {
     pub(super) forward: Arc<ForwardSettings>,
     pub(super) table: TableName,
     pub(super) target: Arc<Target>,
+    dialer: Arc<Dialer>,
+}
+
+impl TargetTable {
+    pub(super) fn new(
+        forward: &Arc<ForwardSettings>,
+        dialer: &Arc<Dialer>,
+    ) -> Result<Arc<Self>, BoxError> {
+        let table = forward
+            .table
+            .clone()
+            .ok_or("`table` is missing: write it in the configuration")?;
+        let target = forward
+            .database()
+            .map_err(|why| format!("`to` {why}"))?
+            .target;
+        Route::check_files_of(&target).map_err(|why| format!("`to` can't be used: {why}"))?;
+        Ok(Arc::new(Self {
+            forward: Arc::clone(forward),
+            table,
+            target,
+            dialer: Arc::clone(dialer),
+        }))
+    }
+
+    /// Opens a route to the database that follows the rules of `outbound`.
+    pub(super) fn route(&self) -> Result<Route, Failure> {
+        let dialer = Arc::clone(&self.dialer);
+        let allowed: Addresses = Box::new(move |host, port| {
+            let dialer = Arc::clone(&dialer);
+            Box::pin(async move {
+                dialer
+                    .addresses(&host, port)
+                    .await
+                    .map_err(|error| with_causes(&*error))
+            })
+        });
+        Route::to_destination(&self.target, allowed).map_err(|error| {
+            Failure::Unreachable(format!(
+                "no connection to {}: {error}",
+                self.forward.shown_servers()
+            ))
+        })
+    }
 }
 
 pub(super) struct Writer {
@@ -47,6 +94,8 @@ struct Session {
     opened: Instant,
     /// Read again after an error, which may come from a change of the table.
     layout: Option<Layout>,
+    /// Whether the table is known to have the columns for `mode = "state"`.
+    has_state_columns: bool,
 }
 
 impl Writer {
@@ -181,8 +230,48 @@ impl Writer {
         self.write(&[&*row], deadline).await
     }
 
+    /// Runs `work` in a transaction, after creating or checking the table of current state.
+    pub(super) async fn in_state_table<T, F>(
+        &mut self,
+        deadline: Instant,
+        work: F,
+    ) -> Result<T, WriteError>
+    where
+        F: for<'c> FnOnce(
+            &'c mut PgConnection,
+            &'c TableName,
+        ) -> BoxFuture<'c, Result<T, WriteError>>,
+    {
+        let mut session = self.begin(deadline).await?;
+        let transaction = async {
+            if !session.has_state_columns {
+                self.read_columns(&mut session.conn, deadline).await?;
+                state::sql::check_columns(&self.table, &self.columns).map_err(WriteError::Unfit)?;
+                session.has_state_columns = true;
+            }
+
+            let value = work(&mut session.conn, &self.table).await?;
+            run(&mut session.conn, "commit".to_owned())
+                .await
+                .map_err(WriteError::Committing)?;
+            Ok::<T, WriteError>(value)
+        };
+
+        let result = timeout_at(deadline, transaction)
+            .await
+            .unwrap_or(Err(WriteError::Late));
+        let is_row_error = result.as_ref().is_err_and(WriteError::may_be_row_error);
+        if is_row_error {
+            self.roll_back(session, deadline).await;
+        } else if result.is_ok() {
+            self.session = Some(session);
+        }
+        result
+    }
+
     async fn roll_back(&mut self, mut session: Session, deadline: Instant) {
         session.layout = None;
+        session.has_state_columns = false;
         if let Ok(Ok(())) =
             timeout_at(deadline, run(&mut session.conn, "rollback".to_owned())).await
         {
@@ -217,6 +306,7 @@ impl Writer {
                 conn,
                 opened: Instant::now(),
                 layout: None,
+                has_state_columns: false,
             })
         };
         with_timeout(left(deadline), Box::pin(opening))
@@ -224,14 +314,24 @@ impl Writer {
             .map_err(WriteError::Connecting)
     }
 
-    /// Reads the table's columns, in a transaction that is open before and after.
-    ///
-    /// Transaction: a missing table is created and committed by itself, so that it stays if the first row is refused.
     async fn examine(
         &mut self,
         conn: &mut PgConnection,
         deadline: Instant,
     ) -> Result<Layout, WriteError> {
+        self.read_columns(conn, deadline).await?;
+        Layout::new(&self.table, &self.columns)
+            .map_err(|why| WriteError::Unfit(format!("{} {why}", self.table)))
+    }
+
+    /// Reads the table's columns, in a transaction that is open before and after.
+    ///
+    /// Transaction: a missing table is created and committed by itself, so that it stays if the first row is refused.
+    async fn read_columns(
+        &mut self,
+        conn: &mut PgConnection,
+        deadline: Instant,
+    ) -> Result<(), WriteError> {
         self.table = sql::locate(conn, &self.place.table).await?;
         let mut columns = sql::columns(conn, &self.table).await?;
         if columns.is_empty() {
@@ -243,8 +343,7 @@ impl Writer {
             columns = sql::columns(conn, &self.table).await?;
         }
         self.columns = columns;
-        Layout::new(&self.table, &self.columns)
-            .map_err(|why| WriteError::Unfit(format!("{} {why}", self.table)))
+        Ok(())
     }
 
     async fn create(&self, conn: &mut PgConnection) -> Result<(), WriteError> {
@@ -259,7 +358,11 @@ impl Writer {
             )));
         }
 
-        let definition = sql::definition(table, sql::has_schema(conn, table).await?);
+        let definition = sql::definition(
+            table,
+            self.place.forward.mode,
+            sql::has_schema(conn, table).await?,
+        );
         match run(conn, definition.clone()).await {
             Err(error)
                 if ErrorClass::from_error(&error).is_some_and(|class| !class.is_outage()) =>

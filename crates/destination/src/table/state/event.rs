@@ -1,0 +1,119 @@
+//! Reads from an event what it says about its object's row. This module does no I/O.
+
+use bytes::Bytes;
+use hookgate_base::objects::{ObjectRef, stripe};
+use hookgate_base::state_table::RowKey;
+use hookgate_config::{Fetch, ForwardSettings, declared_name};
+use hookgate_deliver::attempt::fetch::is_sample;
+use hookgate_deliver::handler::{Delivery, HandlerError};
+use hookgate_deliver::internal::*;
+use hookgate_providers::{Payload, element};
+use hookgate_store::sql::storable;
+use serde_json::Value;
+
+use super::rule::{Change, Content, Interval, Origin};
+
+pub(super) struct StateEvent {
+    pub(super) change: Change,
+    /// What to fetch if the change conflicts with the row. `None` if the object can't be fetched.
+    pub(super) reference: Option<ObjectRef>,
+}
+
+/// The error ends the job: it skips an event that is not for this table, or fails one that can't be stored.
+pub(super) fn read(
+    forward: &ForwardSettings,
+    delivery: &Delivery,
+) -> Result<StateEvent, HandlerError> {
+    let skipped = |why: &str| HandlerError::skipped(why.to_owned());
+    let Some(object) = delivery.object() else {
+        return Err(skipped("the event does not describe an object"));
+    };
+    let is_listed = forward.objects.contains(&object.kind);
+    if !is_listed && !forward.objects.is_empty() {
+        return Err(skipped(
+            "the type of the event's object is not in `objects`",
+        ));
+    }
+
+    let json = event_json(delivery);
+    let mut content = match object.payload {
+        Payload::Whole(pointer) => element(&json, pointer)
+            .filter(|data| data.starts_with('{'))
+            .map_or(Content::Partial, Content::whole),
+        Payload::Partial => Content::Partial,
+        Payload::Deleted => Content::Deleted,
+        Payload::Preview => return Err(skipped("the event's object is only a preview")),
+    };
+
+    let provider = delivery.facts().provider.name;
+    let source = declared_name(delivery.source());
+    let is_sample = delivery.facts().envelope.test || is_sample(delivery, &object.id);
+    let api = forward.source_apis.get(source).filter(|_| !is_sample);
+    let mut reference = api.and_then(|_| ObjectRef::of_event(provider, Some(object), json));
+
+    if let (Some(api), Some(reference)) = (api, &mut reference) {
+        reference.is_deletion |= object.payload == Payload::Deleted;
+        if let Content::Whole(data) = &content {
+            let is_unusable = provider == stripe::PROVIDER
+                && (has_truncated_list(data)
+                    || has_other_api_version(reference, api.version.as_deref()));
+            if is_unusable || forward.handler.fetch == Some(Fetch::Always) {
+                content = Content::Partial;
+            }
+        }
+    } else if matches!(content, Content::Partial) {
+        // Some types never come whole, such as the branch in a GitHub push. They are an error only if they were asked for.
+        let is_expected =
+            is_listed || provider == stripe::PROVIDER || object.payload != Payload::Partial;
+        let why = "the event does not contain the whole object, and the object can't be fetched";
+        if is_sample || !is_expected {
+            return Err(skipped(why));
+        }
+        return Err(HandlerError::permanently(format!(
+            "{why}: set `source.{source}.api`, make sure that `fetch` is not \"never\", and replay the event"
+        )));
+    }
+
+    let change = Change {
+        key: RowKey {
+            source: delivery.source().to_owned(),
+            account: storable(object.account.as_deref().unwrap_or_default(), usize::MAX),
+            kind: storable(&object.kind, usize::MAX),
+            id: storable(&object.id, usize::MAX),
+        },
+        content,
+        interval: Interval::of_event(object.version, object.rank, delivery.received_at()),
+        received_at: delivery.received_at(),
+        origin: Origin::Event {
+            can_fetch: reference.is_some(),
+        },
+    };
+    Ok(StateEvent { change, reference })
+}
+
+/// The event's own JSON, also if the request is compressed, a form or a batch.
+fn event_json(delivery: &Delivery) -> Bytes {
+    let fields = delivery.fields();
+    let document = fields.document(delivery.facts().provider);
+    match &delivery.facts().element {
+        Some(pointer) => {
+            Bytes::copy_from_slice(element(&document, pointer).unwrap_or_default().as_bytes())
+        }
+        None => Bytes::copy_from_slice(&document),
+    }
+}
+
+fn has_truncated_list(data: &str) -> bool {
+    // Parse only the few objects that may have one.
+    let mut after_key = data.split("\"has_more\"").skip(1);
+    let is_separator = |c: char| c == ':' || c.is_whitespace();
+    after_key.any(|rest| rest.trim_start_matches(is_separator).starts_with("true"))
+        && serde_json::from_str::<Value>(data)
+            .is_ok_and(|object| stripe::has_truncated_list(&object))
+}
+
+/// Fields differ between API versions, and all rows should have those of the pinned version.
+fn has_other_api_version(reference: &ObjectRef, pinned: Option<&str>) -> bool {
+    let versions = reference.scope.api_version.as_deref().zip(pinned);
+    versions.is_some_and(|(of_event, pinned)| of_event != pinned)
+}

@@ -1,0 +1,250 @@
+//! Decides whether a state of an object replaces the one in its row. This module does no I/O.
+//!
+//! Every state has an [`Interval`] in its object's history. If the intervals of two states don't overlap, the later
+//! state wins. If they overlap and the states differ, only the provider's API can say which is current.
+
+use std::sync::Arc;
+
+use chrono::{DateTime, Utc};
+use hookgate_base::state_table::{Revision, RowKey, WriteOutcome};
+use serde_json::Value;
+
+/// A change may become visible in the API a little later than its event's timestamp says.
+const VISIBILITY_MARGIN_SECONDS: i64 = 2;
+const MAX_RANK: i16 = 255;
+
+/// A point in an object's history. See `hookgate_providers::Object` for the version and the rank.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Position {
+    pub(super) version: i64,
+    pub(super) rank: i16,
+}
+
+/// The object had a state at some point between these two, inclusive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Interval {
+    pub(super) earliest: Position,
+    pub(super) latest: Position,
+}
+
+impl Interval {
+    /// For a fetched object whose provider's versions can't be compared with the time of the request.
+    pub(super) const UNKNOWN: Self = Self::between(i64::MIN, i64::MAX);
+
+    const fn between(earliest: i64, latest: i64) -> Self {
+        Self {
+            earliest: Position {
+                version: earliest,
+                rank: 0,
+            },
+            latest: Position {
+                version: latest,
+                rank: MAX_RANK,
+            },
+        }
+    }
+
+    pub(super) fn of_event(
+        version: Option<i64>,
+        rank: Option<u8>,
+        received_at: DateTime<Utc>,
+    ) -> Self {
+        match (version, rank) {
+            (Some(version), Some(rank)) => {
+                let position = Position {
+                    version,
+                    rank: rank.into(),
+                };
+                Self {
+                    earliest: position,
+                    latest: position,
+                }
+            }
+            (Some(version), None) => Self::between(version, version),
+            // The change happened before its event arrived. Dates are versions in microseconds, and versions in any
+            // other unit are smaller numbers.
+            (None, _) => Self::between(i64::MIN, received_at.timestamp_micros()),
+        }
+    }
+
+    /// Stripe's versions are Unix times in seconds.
+    pub(super) fn of_stripe_read(from: DateTime<Utc>, until: DateTime<Utc>) -> Self {
+        Self::between(
+            from.timestamp() - VISIBILITY_MARGIN_SECONDS,
+            until.timestamp(),
+        )
+    }
+
+    /// The interval of the later of two states, whichever that is.
+    pub(super) fn or_later(self, other: Self) -> Self {
+        Self {
+            earliest: self.earliest.max(other.earliest),
+            latest: self.latest.max(other.latest),
+        }
+    }
+
+    fn is_before(self, other: Self) -> bool {
+        self.latest < other.earliest
+    }
+}
+
+/// This type has no `Debug`, because it contains the object.
+#[derive(Clone)]
+pub(super) enum Content {
+    Whole(Arc<str>),
+    Deleted,
+    /// The object has changed, but its new state is unknown.
+    Partial,
+    /// The API responded with 404, which does not prove that the object was deleted.
+    NotFound,
+}
+
+impl Content {
+    /// Replaces each NUL character with U+FFFD, because `jsonb` rejects it.
+    pub(super) fn whole(json: &str) -> Self {
+        if !json.contains(r"\u0000") {
+            return Self::Whole(json.into());
+        }
+
+        // An escaped backslash does not begin another escape sequence.
+        let pieces: Vec<String> = json
+            .split(r"\\")
+            .map(|piece| piece.replace(r"\u0000", r"\ufffd"))
+            .collect();
+        Self::Whole(pieces.join(r"\\").into())
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Origin {
+    Event {
+        can_fetch: bool,
+    },
+    /// `after_revision` is a revision that the row had before the request began.
+    Api {
+        after_revision: Option<Revision>,
+    },
+}
+
+/// A state that may be written to its object's row.
+#[derive(Clone)]
+pub(super) struct Change {
+    pub(super) key: RowKey,
+    pub(super) content: Content,
+    pub(super) interval: Interval,
+    pub(super) received_at: DateTime<Utc>,
+    pub(super) origin: Origin,
+}
+
+#[derive(Clone)]
+pub(super) struct RowState {
+    /// The last known state, also of a deleted object.
+    pub(super) data: Option<Arc<str>>,
+    pub(super) is_deleted: bool,
+    pub(super) interval: Interval,
+    pub(super) received_at: DateTime<Utc>,
+}
+
+impl RowState {
+    fn has(&self, content: &Content) -> bool {
+        match (content, &self.data) {
+            (Content::Deleted, _) => self.is_deleted,
+            (Content::Whole(new), Some(old)) => !self.is_deleted && is_same_json(old, new),
+            _ => false,
+        }
+    }
+}
+
+/// An object's row during one transaction.
+#[derive(Clone, Default)]
+pub(super) struct ObjectRow {
+    /// `None` if the row does not exist.
+    pub(super) state: Option<RowState>,
+    pub(super) stored_revision: Revision,
+    pub(super) is_modified: bool,
+}
+
+impl ObjectRow {
+    /// The revision that the row has once the transaction commits.
+    pub(super) fn revision(&self) -> Revision {
+        self.stored_revision + i64::from(self.is_modified)
+    }
+
+    pub(super) fn apply(&mut self, change: &Change) -> WriteOutcome {
+        let outcome = self.decide(change);
+        if matches!(outcome, WriteOutcome::Stale | WriteOutcome::Conflict(_)) {
+            return outcome;
+        }
+
+        let mut new = RowState {
+            data: match &change.content {
+                Content::Whole(data) => Some(Arc::clone(data)),
+                Content::Deleted | Content::Partial | Content::NotFound => None,
+            },
+            is_deleted: matches!(change.content, Content::Deleted),
+            interval: change.interval,
+            received_at: change.received_at,
+        };
+        if let Some(old) = self.state.take() {
+            new.data = new.data.or(old.data);
+            new.interval = new.interval.or_later(old.interval);
+            new.received_at = new.received_at.max(old.received_at);
+        }
+
+        // An unchanged row gets a new revision too. The object may have changed and changed back, and a fetch that saw
+        // the state in between must not be written.
+        self.state = Some(new);
+        self.is_modified = true;
+        outcome
+    }
+
+    fn decide(&self, change: &Change) -> WriteOutcome {
+        let conflict = WriteOutcome::Conflict(self.revision());
+        let is_partial = matches!(change.content, Content::Partial | Content::NotFound);
+        let Some(stored) = &self.state else {
+            return if is_partial {
+                conflict
+            } else {
+                WriteOutcome::Inserted
+            };
+        };
+
+        let was_read_after_row = change.origin
+            == Origin::Api {
+                after_revision: Some(self.revision()),
+            };
+        if change.interval.is_before(stored.interval) && !was_read_after_row {
+            return WriteOutcome::Stale;
+        }
+        if stored.is_deleted && matches!(change.content, Content::NotFound) {
+            return WriteOutcome::Stale;
+        }
+        if is_partial {
+            return conflict;
+        }
+
+        let is_newer = was_read_after_row || stored.interval.is_before(change.interval);
+        match change.origin {
+            // Only a backfill reports unchanged rows, so the usual case needs no comparison.
+            Origin::Event { .. } if is_newer => WriteOutcome::Updated,
+            _ if stored.has(&change.content) => WriteOutcome::Unchanged,
+            _ if is_newer => WriteOutcome::Updated,
+            Origin::Event { can_fetch: false } if wins_tie(change, stored) => WriteOutcome::Updated,
+            Origin::Event { can_fetch: false } => WriteOutcome::Stale,
+            _ => conflict,
+        }
+    }
+}
+
+/// Breaks a tie without the provider's API: a deletion wins, and otherwise the event that was received last. A retry
+/// or replay keeps its time of receipt, so it can't undo a later event.
+fn wins_tie(change: &Change, stored: &RowState) -> bool {
+    let is_deletion = matches!(change.content, Content::Deleted);
+    (is_deletion, change.received_at) >= (stored.is_deleted, stored.received_at)
+}
+
+/// Ignores whitespace and the order of fields, which `jsonb` does not keep.
+fn is_same_json(one: &str, other: &str) -> bool {
+    let parse = |text: &str| serde_json::from_str::<Value>(text).ok();
+    parse(one).is_some_and(|one| Some(one) == parse(other))
+}
