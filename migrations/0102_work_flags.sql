@@ -81,6 +81,11 @@ begin
         when exists (select from hookgate.repair_sources where due_at <= now())
         then 128 else 0 end
 
+    -- Backfills
+    + case when requested & 32768 = 0 then 0
+        when exists (select from hookgate.backfills where state = 'running' and due_at <= now())
+        then 32768 else 0 end
+
     -- OpenCalls
     + case when requested & 256 = 0 then 0
         when exists (select from hookgate.open_calls where check_at <= now())

@@ -27,6 +27,7 @@ use sqlx::PgPool;
 use crate::Error;
 
 mod acceptance;
+mod backfill;
 mod background;
 mod completion;
 mod endpoints;

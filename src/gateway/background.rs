@@ -12,6 +12,7 @@ use hookgate_maintenance::key_rotation;
 use hookgate_operations::handlers::rescan;
 use hookgate_operations::{archive, bulk_replay, erasure};
 use hookgate_receive::producers::outbox;
+use hookgate_repair::backfill;
 use hookgate_store::{database, outage, wake};
 
 use super::parts::ProcessState;
@@ -109,6 +110,16 @@ fn start_bulk_work(tasks: &mut Supervisor, process: &Arc<ProcessState>, vitals: 
             Arc::clone(&process.data_keys),
             Arc::clone(&process.wake),
         )
+    });
+    tasks.spawn_after_startup("backfill", process, |process| {
+        let reader = Arc::clone(&process.objects);
+        let runner = backfill::Runner::new(
+            process.pools.operator.clone(),
+            process.wake.poller.clone(),
+            reader,
+            process.config.worker.lease,
+        );
+        runner.run(process.backfill_targets.subscribe())
     });
     tasks.spawn_after_startup("config_rescan", process, |process| {
         rescan::run(

@@ -24,6 +24,7 @@ use hookgate_receive::credentials::public_keys::TestServer;
 use hookgate_receive::ownership::Stores;
 use hookgate_receive::record::readiness::Recording;
 use hookgate_receive::sources::Sources;
+use hookgate_repair::backfill::Targets;
 use hookgate_repair::objects::ObjectClients;
 use hookgate_repair::scheduler::Scheduler;
 use hookgate_store::database::Pools;
@@ -31,7 +32,7 @@ use hookgate_store::registry::RoutingTable;
 use hookgate_store::sql::queue::breakers;
 use hookgate_store::wake::Wake;
 use hookgate_telemetry::traces::Tracer;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
 use tokio_util::task::TaskTracker;
 
 use super::completion::Completion;
@@ -68,6 +69,8 @@ pub(super) struct ProcessState {
     pub(super) repair: Arc<Scheduler>,
     /// Reads objects from the APIs of the sources' providers.
     pub(super) objects: Arc<ObjectClients>,
+    /// The state tables that this process can backfill. A reload replaces them.
+    pub(super) backfill_targets: watch::Sender<Targets>,
     /// The OpenTelemetry tracer, or `None` if tracing is disabled.
     pub(super) tracer: Option<Tracer>,
     /// Each local intake log holds a token of this while its file is open.
@@ -115,6 +118,7 @@ impl ProcessState {
             &resolver,
             &repair,
         ));
+        let backfill_targets = watch::Sender::new(super::backfill::targets(&config, &resolver));
         let dialer = hookgate_net::Dialer::new(&config.outbound, resolver);
         let tracer = Tracer::new(&config.traces, &dialer, &mut running.tasks);
 
@@ -134,6 +138,7 @@ impl ProcessState {
             proxies,
             repair,
             objects,
+            backfill_targets,
             tracer,
             open_logs: running.open_logs.clone(),
             startup: running.startup().clone(),

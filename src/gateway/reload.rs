@@ -366,6 +366,9 @@ impl Reload {
             Resolver::for_operator_urls(&config.outbound.allow, self.program.names.clone());
         // New handlers may fetch objects as soon as they start.
         self.process.objects.reload(config, &resolver);
+        self.process
+            .backfill_targets
+            .send_replace(super::backfill::targets(config, &resolver));
 
         if let Some(worker) = &self.worker {
             worker

@@ -15,6 +15,7 @@
 extern crate hookgate_base;
 
 pub mod audit;
+pub mod backfill;
 pub mod configuration;
 pub mod endpoints;
 pub mod incidents;

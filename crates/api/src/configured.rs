@@ -39,7 +39,38 @@ pub struct Configured {
     pub breakers: BTreeSet<String>,
     /// Where each configured forward leads, by its name.
     pub destinations: BTreeMap<String, ForwardTarget>,
+    /// What a backfill of each state table can load, by the forward's name.
+    pub backfills: BTreeMap<String, BackfillOptions>,
     pub deployed: DeployedHandlers,
+}
+
+#[derive(Debug)]
+pub struct BackfillOptions {
+    pub objects: Vec<String>,
+    /// The forward's Stripe sources. If one has no API key, the error says how to set it.
+    pub sources: BTreeMap<String, Result<(), String>>,
+}
+
+impl BackfillOptions {
+    fn by_forward(config: &Settings) -> BTreeMap<String, Self> {
+        let mut all = BTreeMap::new();
+        for forward in config
+            .forwards
+            .iter()
+            .filter(|forward| forward.is_state_table())
+        {
+            let sources = forward
+                .from
+                .among(&config.sources)
+                .into_iter()
+                .filter(|source| source.provider.name == hookgate_base::objects::stripe::PROVIDER)
+                .map(|source| (source.name.to_string(), source.can_fetch()))
+                .collect();
+            let objects = forward.objects.clone();
+            all.insert(forward.name.to_string(), Self { objects, sources });
+        }
+        all
+    }
 }
 
 #[derive(Debug)]
@@ -193,6 +224,7 @@ impl Configured {
             erasure_caveat: store.as_ref().and_then(config::S3Settings::keeps_deleted),
             breakers,
             destinations: destinations.collect(),
+            backfills: BackfillOptions::by_forward(config),
             deployed: DeployedHandlers::from_config(config),
         }
     }

@@ -17,6 +17,7 @@
 extern crate hookgate_base;
 
 pub mod api;
+pub mod backfill;
 mod compare;
 pub mod objects;
 pub mod providers;

@@ -9,7 +9,7 @@ use hookgate_operations::{
 use super::openapi;
 use crate::status::health;
 use crate::{
-    audit, configuration, endpoints, incidents, reload, repair, sources, status, tenants,
+    audit, backfill, configuration, endpoints, incidents, reload, repair, sources, status, tenants,
     test_events, trials,
 };
 
@@ -25,6 +25,7 @@ const FEATURES: &[fn(Routes) -> Routes] = &[
     replay::routes::table,
     bulk_replay::routes::table,
     repair::routes::table,
+    backfill::routes::table,
     erasure::routes::table,
     legal_hold::routes::table,
     archive::routes::table,

@@ -3,6 +3,7 @@
 mod approval;
 mod archive;
 mod audit;
+mod backfill;
 mod breakers;
 mod bulk;
 mod bulk_replay;
@@ -48,6 +49,7 @@ pub const COMMANDS: &[Command] = &[
     Command::new::<bulk_replay::Plural>(),
     Command::new::<repair::Start>(),
     Command::new::<repair::Plural>(),
+    Command::new::<backfill::Args>(),
     Command::new::<erasure::Args>(),
     Command::new::<legal_hold::Command>(),
     Command::new::<archive::Command>(),

@@ -53,6 +53,7 @@ fn guarded(delivery: Uuid) -> Vec<Guarded> {
             "/api/v1/replays/{id}"
             | "/api/v1/erasures/{id}"
             | "/api/v1/archive/restores/{id}"
+            | "/api/v1/backfills/{id}"
             | "/api/v1/repairs/{id}"
             | "/api/v1/repairs/{id}/events",
         ) => StatusCode::BAD_REQUEST,

@@ -39,6 +39,8 @@ pub enum WorkFlag {
     Unserved = 8192,
     /// Asks for [`PollResult::endpoints`].
     Endpoints = 16384,
+    /// A backfill is waiting for a gateway.
+    Backfills = 32768,
 }
 
 impl WorkFlag {
