@@ -5,6 +5,7 @@ mod conformance;
 mod endpoints;
 mod github;
 mod gitlab;
+mod objects;
 mod paddle;
 mod passes;
 mod paypal;

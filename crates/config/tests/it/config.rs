@@ -11,6 +11,7 @@ mod refusals;
 mod repair;
 mod secrets;
 mod slips;
+mod source_api;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

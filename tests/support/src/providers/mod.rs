@@ -11,6 +11,7 @@ pub mod chargebee;
 mod exchange;
 pub mod github;
 pub mod gitlab;
+pub mod mollie;
 pub mod paddle;
 pub mod paypal;
 mod sdk;

@@ -103,3 +103,104 @@ pub fn account_in_events(kind: &str, account: Option<&str>, livemode: bool) -> O
         account => account.map(str::to_owned),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use hookgate_providers::{Headers, Request, find};
+    use serde_json::json;
+
+    use super::*;
+
+    fn path_of(event: &Value) -> Option<String> {
+        object_path(&object_of_event(event.to_string().into())?, event)
+    }
+
+    fn snapshot(event_type: &str, kind: &str) -> Value {
+        json!({ "type": event_type, "data": { "object": { "object": kind, "id": "id_1", "customer": "cus_1" } } })
+    }
+
+    #[test]
+    fn the_path_depends_on_the_objects_type_and_parent() {
+        for (event_type, kind, path) in [
+            (
+                "charge.dispute.created",
+                "dispute",
+                Some("/v1/disputes/id_1"),
+            ),
+            (
+                "customer.tax_id.created",
+                "tax_id",
+                Some("/v1/customers/cus_1/tax_ids/id_1"),
+            ),
+            ("balance.available", "balance", Some("/v1/balance")),
+            ("invoice.upcoming", "invoice", None),
+            ("customer.discount.created", "discount", None),
+        ] {
+            assert_eq!(path_of(&snapshot(event_type, kind)).as_deref(), path);
+        }
+    }
+
+    #[test]
+    fn a_cancelled_subscription_is_not_deleted() {
+        let event = snapshot("customer.subscription.deleted", "subscription");
+        assert!(
+            !object_of_event(event.to_string().into())
+                .unwrap()
+                .is_deletion
+        );
+    }
+
+    #[test]
+    fn a_thin_events_url_must_be_a_path_of_the_api() {
+        let path_for = |url: &str| {
+            let related = json!({ "type": "v2.core.account", "id": "acct_1", "url": url });
+            path_of(&json!({ "type": "v2.core.account.updated", "related_object": related }))
+        };
+
+        let valid = "/v2/core/accounts/acct_1?include=identity";
+        assert_eq!(path_for(valid).as_deref(), Some(valid));
+        for url in [
+            "https://other.invalid/v1/a",
+            "//other.invalid/v1/a",
+            "/v1/../a",
+            "/v1/%2e%2e/a",
+        ] {
+            assert_eq!(path_for(url), None, "{url}");
+        }
+    }
+
+    #[test]
+    fn listed_objects_get_the_same_account_as_their_events() {
+        let scopes = [
+            (None, true),
+            (None, false),
+            (Some("acct_1"), true),
+            (Some("acct_1"), false),
+        ];
+        for kind in OBJECT_TYPES {
+            for (account, livemode) in scopes {
+                let mut event = snapshot("example.updated", kind.name);
+                event["account"] = json!(account);
+                event["livemode"] = json!(livemode);
+                let body = event.to_string();
+                let request = Request {
+                    method: "POST",
+                    url: "",
+                    headers: &Headers::new(),
+                    body: body.as_bytes(),
+                };
+
+                let object = find(PROVIDER)
+                    .unwrap()
+                    .objects_at(&request, &[None])
+                    .remove(0);
+                assert_eq!(
+                    account_in_events(kind.name, account, livemode),
+                    object.unwrap().account,
+                    "{}",
+                    kind.name
+                );
+            }
+        }
+    }
+}

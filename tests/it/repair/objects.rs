@@ -1,0 +1,53 @@
+//! Reading objects from a provider's API.
+
+mod gateway;
+mod stripe;
+mod url_template;
+
+use std::collections::BTreeMap;
+
+use hookgate_base::objects::{FetchError, ObjectReader, ObjectRef, Priority};
+use hookgate_base::outbound::Resolver;
+use hookgate_config::{Mode, Settings};
+use hookgate_repair::objects::ObjectClients;
+use hookgate_repair::scheduler::Scheduler;
+use serde_json::Value;
+use sqlx::PgPool;
+
+use crate::support::providers::SOURCE;
+
+fn settings(toml: &str, variables: &BTreeMap<String, String>) -> Settings {
+    Settings::from_toml(toml, variables, Mode::Dev).unwrap()
+}
+
+fn resolver() -> Resolver {
+    Resolver::for_operator_urls(&[], None)
+}
+
+fn reader_with(toml: &str, variables: &BTreeMap<String, String>) -> ObjectClients {
+    // The pool never connects, because only endpoints need the database.
+    let pool = PgPool::connect_lazy("postgres://unused.invalid/unused").unwrap();
+    let settings = settings(toml, variables);
+    let repair = Scheduler::new(pool.clone(), &settings, &resolver());
+    ObjectClients::new(pool, &settings, &resolver(), &repair)
+}
+
+fn reader(toml: &str) -> ObjectClients {
+    reader_with(toml, &BTreeMap::new())
+}
+
+fn by_id(kind: &str, id: &str) -> ObjectRef {
+    ObjectRef {
+        kind: kind.to_owned(),
+        id: id.to_owned(),
+        ..ObjectRef::default()
+    }
+}
+
+/// The object, or null if it was deleted.
+async fn get(reader: &ObjectClients, object: &ObjectRef) -> Result<Value, FetchError> {
+    let fetched = reader.get(SOURCE, object, Priority::Live).await?;
+    Ok(fetched.data.map_or(Value::Null, |data| {
+        serde_json::from_str(data.get()).unwrap()
+    }))
+}
