@@ -22,10 +22,7 @@ pub(super) fn described(error: ApiError, kind: FetchErrorKind, advice: &str) -> 
     FetchError {
         kind,
         retry_after: error.retry_after(),
-        message: format!(
-            "the request to the provider's API failed: {}",
-            error.advise(advice)
-        ),
+        message: error.advise(advice).to_string(),
     }
 }
 

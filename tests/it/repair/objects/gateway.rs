@@ -74,10 +74,7 @@ async fn fetches_and_repair_share_one_rate_limit() {
         stripe.emit(stripe.change("invoice.paid", invoice)).await;
     }
     fixture
-        .until(
-            "hookgate.jobs where due_at < now() + interval '10 seconds'",
-            0,
-        )
+        .until("hookgate.jobs where due < now() + interval '10 seconds'", 0)
         .await;
 
     assert_eq!(stripe.requests().len(), 10);

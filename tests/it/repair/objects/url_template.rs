@@ -6,10 +6,10 @@ use serde_json::{Value, json};
 use super::{by_id, get, reader, reader_with};
 use crate::support::providers::chargebee::Chargebee;
 use crate::support::providers::github::GitHub;
-use crate::support::providers::gitlab::GitLab;
+use crate::support::providers::gitlab::Gitlab;
 use crate::support::providers::mollie::Mollie;
 use crate::support::providers::paddle::Paddle;
-use crate::support::providers::paypal::PayPal;
+use crate::support::providers::paypal::Paypal;
 use crate::support::providers::square::Square;
 use crate::support::providers::workos::Workos;
 use crate::support::providers::{Fake, SOURCE, Served};
@@ -101,7 +101,7 @@ async fn credentials_can_be_in_another_header_or_use_basic_authentication() {
     );
 }
 
-/// These fakes have no objects. They return 404 to an authenticated request, and 401 or 403 to any other.
+/// These fakes have no objects. So an authenticated request gets 404.
 async fn authenticates_like_repair<F: Fake>() {
     let fake = Served::<F>::start().await;
     let toml = format!(
@@ -131,9 +131,9 @@ async fn authenticates_like_repair<F: Fake>() {
 async fn the_credentials_of_repair_are_used_by_default() {
     authenticates_like_repair::<Chargebee>().await;
     authenticates_like_repair::<GitHub>().await;
-    authenticates_like_repair::<GitLab>().await;
+    authenticates_like_repair::<Gitlab>().await;
     authenticates_like_repair::<Paddle>().await;
-    authenticates_like_repair::<PayPal>().await;
+    authenticates_like_repair::<Paypal>().await;
     authenticates_like_repair::<Square>().await;
     authenticates_like_repair::<Workos>().await;
 }
