@@ -90,6 +90,10 @@ const TONES = {
   comparing: 'busy',
   recovering: 'busy',
   missing: 'warn',
+  caught_up: 'good',
+  behind: 'warn',
+  backfilling: 'busy',
+  incomplete: 'warn',
 };
 
 export function badge(state, words = state.replaceAll('_', ' ')) {

@@ -9,6 +9,7 @@ import { fact, facts, page } from '../parts.js';
 import { pauseButton } from '../pause.js';
 import { recent } from '../recent.js';
 import { to } from '../route.js';
+import { syncedTables } from '../synced-tables.js';
 import { collect, together, total } from '../traffic.js';
 import { trialLink } from '../trial.js';
 import { loadTroubles, troubles } from '../trouble.js';
@@ -32,16 +33,18 @@ export async function load({ id: name, query }, signal) {
   const items = async (path, parameters) => (await get(path, parameters, signal)).items;
   const handler = (await items('handlers')).find((one) => one.name === name);
   if (!handler) throw new Problem(404, { detail: 'No such handler', action: 'The Handlers page lists all of them.' });
-  const [traffic, backlog, attention, retried, died] = await Promise.all([
+  const [traffic, backlog, attention, retried, died, allTables] = await Promise.all([
     collect(query.range, signal),
     items('backlog'),
     loadTroubles(signal, name),
     items('deliveries', { handler: name, retrying: true, errors: true, limit: FAILURES }),
     items('deliveries', { handler: name, state: 'dead', errors: true, limit: FAILURES }),
+    items('tables'),
   ]);
+  const tables = allTables.filter((table) => table.forward === name);
   const failures = [...new Map([...retried, ...died].map((one) => [one.id, one])).values()];
   failures.sort((a, b) => (a.id < b.id ? 1 : -1));
-  return { handler, traffic, attention, failures, queue: backlog.find((row) => row.handler === name) };
+  return { handler, traffic, attention, failures, tables, queue: backlog.find((row) => row.handler === name) };
 }
 
 /** @typedef {Awaited<ReturnType<typeof load>>} Data */
@@ -55,7 +58,7 @@ export function isPartial({ traffic }) {
  * @param {Data} data
  * @param {Route} route
  */
-export function view({ handler, traffic, attention, failures, queue }, route) {
+export function view({ handler, traffic, attention, failures, tables, queue }, route) {
   const { name, paused_at: pausedAt, retired_at: retiredAt, live_workers: workers } = handler;
   const steps = traffic.handlers.get(name) ?? together(traffic, []);
   return page(
@@ -69,6 +72,7 @@ export function view({ handler, traffic, attention, failures, queue }, route) {
       !retiredAt && pauseButton('handler', name, pausedAt),
     ),
     troubles({ ...attention, backlog: queue && [queue] }),
+    syncedTables(tables),
     figures(traffic, steps, queue),
     charts(traffic, attemptsChart(traffic, steps), delayChart(traffic, steps)),
     failures.length > 0 && h('section', null, h('h2', null, 'Recent failures'), recent('Recent failures', failures)),

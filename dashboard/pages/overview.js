@@ -10,6 +10,7 @@ import { incidentList } from '../incidents.js';
 import { backlog as intakeBacklog, intakeLog } from '../intake.js';
 import { badge, page, part, snippet, table } from '../parts.js';
 import { to } from '../route.js';
+import { syncedTables } from '../synced-tables.js';
 import { collect, quantile, together, total } from '../traffic.js';
 import { item, loadTroubles } from '../trouble.js';
 
@@ -36,7 +37,7 @@ export async function load(route, signal) {
 
 async function everything({ query }, signal) {
   const items = async (path, parameters) => (await get(path, parameters, signal)).items;
-  const [traffic, sources, handlers, backlog, found, refused, text] = await Promise.all([
+  const [traffic, sources, handlers, backlog, found, refused, text, tables] = await Promise.all([
     collect(query.range, signal),
     get('sources', { limit: SOURCES }, signal),
     items('handlers'),
@@ -44,8 +45,9 @@ async function everything({ query }, signal) {
     loadTroubles(signal),
     get('refusals', { limit: REMEMBERED }, signal),
     metrics(signal),
+    items('tables'),
   ]);
-  return { traffic, sources: sources.items, hasMore: Boolean(sources.next), handlers, backlog, refused, text, ...found };
+  return { traffic, sources: sources.items, hasMore: Boolean(sources.next), handlers, backlog, refused, text, tables, ...found };
 }
 
 /** Whether only part of the traffic counts is loaded. If so, the page is loaded again at once. */
@@ -68,6 +70,7 @@ export function view(data, route) {
     isSilent && traffic.handlers.size === 0
       ? own.length > 0 && firstEvent(own)
       : charts(traffic, receivedChart(traffic, all(traffic.sources)), attemptsChart(traffic, all(traffic.handlers))),
+    syncedTables(data.tables),
     sourceTable(data),
     handlerTable(data),
   );

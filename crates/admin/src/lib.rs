@@ -25,6 +25,7 @@ pub mod repair;
 pub mod sample;
 pub mod sources;
 pub mod status;
+pub mod tables;
 pub mod tenants;
 mod test_events;
 mod trials;

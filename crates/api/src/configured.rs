@@ -83,6 +83,8 @@ pub struct ForwardTarget {
     pub transform: Option<String>,
     /// Whether the forward adds fetched objects to events.
     pub fetches: bool,
+    /// The name of the table, if the forward has `mode = "state"`.
+    pub state_table: Option<String>,
 }
 
 impl ForwardTarget {
@@ -109,6 +111,11 @@ impl ForwardTarget {
             to: servers.join(","),
             place: (!places.is_empty()).then(|| places.join(", ")),
             transform,
+            state_table: forward
+                .table
+                .as_ref()
+                .filter(|_| forward.is_state_table())
+                .map(ToString::to_string),
             fetches: forward.fetch_before_sending() != config::Fetch::Never,
         }
     }

@@ -62,6 +62,8 @@ select case
         array(select xmin from hookgate.lanes where state in ('halted', 'paused')),
         (select max(told_at) from hookgate.open_calls),
         (select max(doubted_at) from hookgate.streaks),
+        array(select (id, state, state = 'running' and progressed_at < now() - interval '10 minutes')
+                from hookgate.backfills order by id),
 
         -- Proxies
         (select max(seen_at) from hookgate.proxy_faults),

@@ -9,8 +9,8 @@ use hookgate_operations::{
 use super::openapi;
 use crate::status::health;
 use crate::{
-    audit, backfill, configuration, endpoints, incidents, reload, repair, sources, status, tenants,
-    test_events, trials,
+    audit, backfill, configuration, endpoints, incidents, reload, repair, sources, status, tables,
+    tenants, test_events, trials,
 };
 
 /// The function with which each feature adds its routes, in the order of the index page.
@@ -32,6 +32,7 @@ const FEATURES: &[fn(Routes) -> Routes] = &[
     runs::routes::table,
     quarantine::routes::table,
     handlers::routes::table,
+    tables::routes::table,
     trials::table,
     lanes::routes::table,
     pauses::routes::table,

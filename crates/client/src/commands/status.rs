@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use chrono::Utc;
 use hookgate_admin::status::api::Attention;
+use hookgate_admin::tables::api::TableStatus;
 use hookgate_config::show_duration;
 use hookgate_operations::breakers::api::{Breaker, BreakerState};
 use hookgate_operations::traffic::api::Backlog;
@@ -27,11 +28,12 @@ pub(crate) struct Args;
 
 impl Run for Args {
     async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
-        let (attention, backlog, breakers, repaired) = tokio::join!(
+        let (attention, backlog, breakers, repaired, tables) = tokio::join!(
             attention(client),
             client.all::<Backlog>("backlog"),
             client.all::<Breaker>("breakers"),
-            super::repair::first_sources(client)
+            super::repair::first_sources(client),
+            state_tables(client)
         );
         // The intake log is known without the database.
         if attention
@@ -47,8 +49,8 @@ impl Run for Args {
         let findings = &attention.findings;
         let show_findings = || screen.lines(&lines(&attention));
         // A finding may say why the rest can't be read.
-        let (backlog, breakers, (repaired, has_more)) = backlog
-            .and_then(|backlog| Ok((backlog, breakers?, repaired?)))
+        let (backlog, breakers, (repaired, has_more), tables) = backlog
+            .and_then(|backlog| Ok((backlog, breakers?, repaired?, tables?)))
             .inspect_err(|_| show_findings())?;
 
         screen.table_or(&table(&backlog), "No pending or dead jobs.");
@@ -66,6 +68,12 @@ impl Run for Args {
             } else {
                 ""
             });
+        }
+        for table in &tables {
+            screen.line(state_table_line(table));
+        }
+        if !tables.is_empty() {
+            screen.line("");
         }
         show_findings();
         if attention.ok {
@@ -92,7 +100,7 @@ impl Run for Args {
             "held": count("job.held"), "refused": count("request.refused") + count("refusals.burst"),
             "halted_lanes": count("lane.halted"), "paused_lanes": count("lane.paused"),
             "open_breakers": open, "pauses": pauses, "repair": repaired, "problems": attention.problems,
-            "incidents": attention.incidents,
+            "incidents": attention.incidents, "tables": tables,
         }));
         Ok(if attention.ok { Exit::Done } else { Exit::No })
     }
@@ -108,6 +116,22 @@ async fn attention(client: &Client) -> Result<ApiResponse<Attention>, Failure> {
             ),
             _ => failure,
         })
+}
+
+/// An older gateway has no state tables, and no route for them.
+async fn state_tables(client: &Client) -> Result<Vec<ApiResponse<TableStatus>>, Failure> {
+    match client.all::<TableStatus>("tables").await {
+        Err(failure) if failure.exit == Exit::NotFound => Ok(Vec::new()),
+        tables => tables,
+    }
+}
+
+fn state_table_line(status: &TableStatus) -> String {
+    let state = status.state.as_str().replace('_', " ");
+    text(&format!(
+        "Table {} ({}) is {state}: {}",
+        status.table, status.forward, status.summary
+    ))
 }
 
 /// Each incident with its causes and the advice for each kind of cause, followed by the remaining notices.

@@ -330,6 +330,13 @@ declare! {
                  outage")
         .link("intake");
 
+    BACKFILL_STOPPED = FindingKind::warning("backfill.stopped", AtRisk)
+        .explained_by(&[Storage, Stalled, HandlerFailing])
+        .meaning("The latest backfill of a state table has failed, or has made no progress for ten minutes.")
+        .advice("Fix the cause and run `hookgate backfill {about}`, or give up with `hookgate backfill {about} \
+                 --cancel`")
+        .link("handlers/{about}");
+
     REPAIR_FAILING = FindingKind::error("repair.failing", AtRisk)
         .meaning("Reconciliation has failed three times in a row, or for five minutes. Until then it is a notice.")
         .advice("Fix the error. Reconciliation is retried automatically, or you can run `hookgate repair {about}` \

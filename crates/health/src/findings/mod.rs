@@ -3,6 +3,7 @@
 //! To add a kind of finding, declare it in [`kinds`], write a function like those in `sources.rs`, and add a line to
 //! [`find`]. Add the rows that it reads to `changes.sql`, or an idle gateway will be slow to alert about it.
 
+mod backfills;
 mod conditions;
 mod continuity;
 mod database;
@@ -68,6 +69,7 @@ pub async fn find(conn: &mut PgConnection, receiving: &Receiving) -> sqlx::Resul
     check!("answers", notices::doubted);
     check!("notices", notices::recent);
     check!("conditions", conditions::unmatched, receiving);
+    check!("backfills", backfills::stopped);
     check!("outbox", outbox::late);
     check!("messages", outbox::unhandled);
     check!("proxied requests", proxies::held);

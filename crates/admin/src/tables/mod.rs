@@ -1,0 +1,7 @@
+//! Reports how current each state table is. It reads only hookgate's own database, so it also works while the table's
+//! database is unavailable.
+
+pub mod api;
+pub(crate) mod routes;
+mod sql;
+mod summary;

@@ -1,0 +1,64 @@
+//! `/tables`. The list is not paginated, because the configuration limits its size.
+
+use hookgate_api::{Json, JsonResult, OperatorState, Page, Routes};
+use hookgate_repair::backfill;
+use hookgate_repair::report::{self, Which};
+use hookgate_store::sql::retention::partitions;
+
+use super::api::TableStatus;
+use super::sql;
+use super::summary::TableFacts;
+
+#[rustfmt::skip]
+pub(crate) fn table(routes: Routes) -> Routes {
+    routes.get("/tables", "Shows how current each state table is", &[], tables)
+}
+
+async fn tables(operator: OperatorState) -> JsonResult<Page<TableStatus>> {
+    let settings = operator.settings();
+    let forwards = &settings.configured.destinations;
+    let mut items = Vec::new();
+    if forwards.values().all(|target| target.state_table.is_none()) {
+        return Ok(Json(Page { items, next: None }));
+    }
+
+    let mut tx = operator.read().await?;
+    let now = partitions::now(&mut tx).await?;
+    let backfills = backfill::report::latest(&mut tx).await?;
+    let repairs = report::read(&mut tx, Which::All).await?;
+
+    for (forward, target) in forwards {
+        let Some(table) = &target.state_table else {
+            continue;
+        };
+        let Some(queue) = sql::queue(&mut tx, forward).await? else {
+            continue;
+        };
+
+        let options = settings.configured.backfills.get(forward);
+        let facts = TableFacts {
+            repairs: repairs
+                .iter()
+                .filter(|repair| queue.sources.contains(&repair.source))
+                .cloned()
+                .collect(),
+            backfill: backfills
+                .iter()
+                .find(|run| run.forward == *forward)
+                .cloned(),
+            can_backfill: options
+                .is_some_and(|options| options.sources.values().any(Result::is_ok)),
+            queue,
+        };
+        items.push(TableStatus {
+            forward: forward.clone(),
+            table: table.clone(),
+            state: facts.state(),
+            summary: facts.summary(now),
+            reconciled_up_to: facts.reconciled_up_to(),
+            queue: facts.queue,
+            backfill: facts.backfill,
+        });
+    }
+    Ok(Json(Page { items, next: None }))
+}

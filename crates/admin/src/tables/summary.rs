@@ -1,0 +1,178 @@
+//! Decides a table's state, and describes it. This module does no I/O.
+
+use chrono::{DateTime, Utc};
+use hookgate_base::counted;
+use hookgate_repair::backfill::report::{Backfill, BackfillState};
+use hookgate_repair::report::Completeness;
+use hookgate_repair::state::ProblemKind;
+use hookgate_store::sql::search::Stamp;
+
+use super::api::{TableQueue, TableState};
+
+/// A busy table always has pending events, so it is behind only if one has waited this long, or has failed.
+const MAX_LAG_SECONDS: i64 = 60;
+
+#[derive(Default)]
+pub(super) struct TableFacts {
+    pub(super) queue: TableQueue,
+    /// The state of those sources that have `repair`.
+    pub(super) repairs: Vec<Completeness>,
+    pub(super) backfill: Option<Backfill>,
+    pub(super) can_backfill: bool,
+}
+
+impl TableFacts {
+    /// The time since the last event plays no part, because a quiet account is healthy.
+    pub(super) fn state(&self) -> TableState {
+        let queue = &self.queue;
+        let backfill = self.backfill.as_ref().map(|run| &run.state);
+        let needs_backfill = self.can_backfill && backfill != Some(&BackfillState::Done);
+
+        if queue.paused {
+            TableState::Paused
+        } else if queue.retrying > 0 || queue.lag_seconds > Some(MAX_LAG_SECONDS) {
+            TableState::Behind
+        } else if backfill == Some(&BackfillState::Running) {
+            TableState::Backfilling
+        } else if queue.unapplied > 0 || needs_backfill || self.is_missing_webhooks() {
+            TableState::Incomplete
+        } else {
+            TableState::CaughtUp
+        }
+    }
+
+    pub(super) fn reconciled_up_to(&self) -> Option<Stamp> {
+        if self.repairs.len() < self.queue.sources.len() {
+            return None;
+        }
+        // `None` is the smallest value, so one source that was never compared makes the result `None`.
+        self.repairs
+            .iter()
+            .map(|repair| repair.complete_up_to)
+            .min()?
+    }
+
+    fn is_missing_webhooks(&self) -> bool {
+        self.repairs.iter().any(|repair| {
+            let is_endpoint_broken = repair
+                .problems
+                .iter()
+                .any(|problem| problem.kind != ProblemKind::Remark);
+            repair.missing > 0 || !repair.gaps.is_empty() || is_endpoint_broken
+        })
+    }
+
+    pub(super) fn summary(&self, now: DateTime<Utc>) -> String {
+        let queue = &self.queue;
+        let ago = |time: Stamp| format!("{} ago", short_duration((now - time.0).num_seconds()));
+        let mut parts = Vec::new();
+
+        if let Some(lag) = queue.lag_seconds {
+            let events = counted(queue.pending, "event", "events");
+            parts.push(format!(
+                "{events} pending for up to {}",
+                short_duration(lag)
+            ));
+        }
+        if queue.retrying > 0 {
+            parts.push(format!("{} being retried", queue.retrying));
+        }
+        if queue.unapplied > 0 {
+            parts.push(format!(
+                "{} not applied",
+                counted(queue.unapplied, "event", "events")
+            ));
+        }
+        parts.push(match queue.last_event_at {
+            Some(time) => format!("last event applied {}", ago(time)),
+            None => "no event applied yet".to_owned(),
+        });
+
+        if self.is_missing_webhooks() {
+            parts.push("webhooks may be missing".to_owned());
+        } else if let Some(time) = self.reconciled_up_to() {
+            parts.push(format!("no webhook missed up to {}", ago(time)));
+        }
+
+        if let Some(run) = &self.backfill {
+            let ended = ago(run.finished_at.unwrap_or(run.progressed_at));
+            let total = run.progress.total;
+            let listed = counted(total.listed, "object", "objects");
+            parts.push(match run.state {
+                BackfillState::Running => format!("backfill has read {listed}"),
+                BackfillState::Done => format!("backfilled {ended}"),
+                _ => format!("backfill {} {ended}", run.state),
+            });
+            if total.unverified > 0 {
+                parts.push(format!(
+                    "{} unverified",
+                    counted(total.unverified, "row", "rows")
+                ));
+            }
+        } else if self.can_backfill {
+            parts.push("never backfilled".to_owned());
+        }
+
+        parts.join(", ")
+    }
+}
+
+fn short_duration(seconds: i64) -> String {
+    match seconds {
+        ..120 => format!("{}s", seconds.max(0)),
+        120..7200 => format!("{}m", seconds / 60),
+        7200..172_800 => format!("{}h", seconds / 3600),
+        _ => format!("{}d", seconds / 86_400),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chrono::TimeDelta;
+
+    use super::*;
+
+    #[test]
+    fn a_quiet_table_and_a_busy_table_are_caught_up() {
+        let now = Utc::now();
+        let mut facts = TableFacts::default();
+        facts.queue.last_event_at = Some(Stamp(now - TimeDelta::days(9)));
+        assert_eq!(facts.state(), TableState::CaughtUp);
+        assert_eq!(facts.summary(now), "last event applied 9d ago");
+
+        facts.queue.pending = 500;
+        facts.queue.lag_seconds = Some(2);
+        assert_eq!(facts.state(), TableState::CaughtUp);
+    }
+
+    #[test]
+    fn an_old_pending_event_makes_a_table_behind() {
+        let mut facts = TableFacts::default();
+        facts.queue.pending = 1;
+        facts.queue.lag_seconds = Some(600);
+        assert_eq!(facts.state(), TableState::Behind);
+        assert_eq!(
+            facts.summary(Utc::now()),
+            "1 event pending for up to 10m, no event applied yet"
+        );
+    }
+
+    #[test]
+    fn an_empty_queue_does_not_hide_missing_data() {
+        let causes: [fn(&mut TableFacts); 3] = [
+            |facts| facts.queue.unapplied = 1,
+            |facts| facts.can_backfill = true,
+            |facts| {
+                facts.repairs.push(Completeness {
+                    missing: 1,
+                    ..Completeness::default()
+                })
+            },
+        ];
+        for cause in causes {
+            let mut facts = TableFacts::default();
+            cause(&mut facts);
+            assert_eq!(facts.state(), TableState::Incomplete);
+        }
+    }
+}
