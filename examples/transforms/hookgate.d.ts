@@ -38,6 +38,8 @@ export interface Event<Body = any> {
   readonly metadata?: Record<string, unknown>;
   /** Present if the webhook never arrived, and hookgate fetched the event from the provider's API. */
   readonly fetched?: true;
+  /** Present if the body contains an object that hookgate fetched for this attempt. */
+  readonly objectFetched?: true;
   /** Present if this is a test event, which an operator made up. */
   readonly test?: true;
   /** Present if this event can't be ordered against another of its object. */

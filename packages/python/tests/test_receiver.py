@@ -50,6 +50,14 @@ def test_a_handler_gets_the_object_if_there_is_one() -> None:
     assert got == [EventObject("coupon", "a b", "acct_1"), None]
 
 
+def test_a_handler_can_tell_whether_the_object_was_fetched() -> None:
+    hooks, got = Receiver(), []
+    hooks.on("*")(lambda event, cx: got.append(cx.object_fetched))
+    hooks.test("a.b", {}, headers={"hookgate-object-fetched": "true"})
+    hooks.test("a.b", {})
+    assert got == [True, False]
+
+
 def test_an_event_goes_to_its_closest_handler():
     hooks, got = Receiver(), []
     for pattern in ["*", "a.b", "a.*"]:

@@ -39,6 +39,14 @@ test('a handler gets the object if there is one', async () => {
   assert.deepEqual(got, [{ type: 'coupon', id: 'a b', account: 'acct_1' }, undefined]);
 });
 
+test('a handler can tell whether the object was fetched', async () => {
+  const got = [];
+  const hooks = receiver().on('*', (_, cx) => got.push(cx.objectFetched));
+  await hooks.test('a.b', {}, { headers: { 'hookgate-object-fetched': 'true' } });
+  await hooks.test('a.b', {});
+  assert.deepEqual(got, [true, false]);
+});
+
 test('an event goes to its closest handler', async () => {
   const [hooks, got] = [receiver(), []];
   for (const pattern of ['*', 'a.b', 'a.*']) hooks.on(pattern, () => got.push(pattern));

@@ -3,6 +3,7 @@
 mod batches;
 mod deliver;
 mod effects;
+mod fetch;
 mod handler;
 mod limits;
 mod lock_order;
