@@ -39,12 +39,14 @@ impl From<ApiError> for FetchError {
                 Rejected,
                 "give the source's API key permission to read this type of object",
             ),
+            // A conflict with another request, or a failure of a service behind the API: <https://docs.stripe.com/api/errors>.
+            ErrorKind::Refused if matches!(error.status(), Some(409 | 424)) => (Unavailable, ""),
             ErrorKind::NotFound | ErrorKind::Refused => {
                 (Rejected, "check the source's `api` options")
             }
             ErrorKind::Limited => (
                 RateLimited,
-                "if this continues, check the source's `api.rate`",
+                "if this continues, check the source's `api.rate` or `repair.rate`",
             ),
             ErrorKind::Unavailable => (
                 Unavailable,

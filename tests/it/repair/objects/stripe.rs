@@ -251,3 +251,14 @@ async fn a_rejected_key_does_not_appear_in_the_error() {
         "{error}"
     );
 }
+
+#[tokio::test]
+async fn a_conflict_or_a_failed_dependency_is_temporary() {
+    let (stripe, reader) = start("").await;
+
+    for status in [409, 424] {
+        stripe.fail(Fault::status(status));
+        let error = get(&reader, &by_id("invoice", "in_1")).await.unwrap_err();
+        assert_eq!(error.kind, FetchErrorKind::Unavailable);
+    }
+}
