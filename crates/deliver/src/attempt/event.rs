@@ -71,6 +71,7 @@ pub fn placed_delivery(stored: Stored, job: &Job, placement: Option<&Placement>)
         indexes = job.elements.clone().unwrap_or_else(|| vec![job.event]);
     }
 
+    let source_ordering_key = placement.and_then(|_| ordering_key.clone());
     if let Some(placement) = placement {
         let received = RequestParts {
             method: &stored.method,
@@ -101,6 +102,7 @@ pub fn placed_delivery(stored: Stored, job: &Job, placement: Option<&Placement>)
         event_id,
         event_type,
         ordering_key,
+        source_ordering_key,
         version,
         object: OnceLock::new(),
         element,

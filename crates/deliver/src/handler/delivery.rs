@@ -49,6 +49,8 @@ pub struct DeliveryFacts {
     /// Whether a person has to approve the job, whatever its handler's options say in this process.
     pub asks_approval: bool,
     pub ordering_key: Option<String>,
+    /// The source's ordering key. It is set only if the handler has its own locations for keys or versions.
+    pub source_ordering_key: Option<String>,
     pub sequence: Option<i64>,
     pub replay: bool,
     /// Identifies the work by what the sender sent. `None` if the job's downstream key follows from the delivery's id.
@@ -265,6 +267,7 @@ where
             types: Vec::new(),
             asks_approval: false,
             ordering_key: None,
+            source_ordering_key: None,
             sequence: None,
             replay: false,
             origin: Some(Uuid::new_v4()),

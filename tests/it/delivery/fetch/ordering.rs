@@ -4,6 +4,8 @@ use serde_json::json;
 
 use super::{CREATED, Shop, forward, invoice, next_body, snapshot};
 use crate::support::destination::Destination;
+use crate::support::gateway::{STANDARD_SECRET, Signed};
+use crate::support::scripted::Scripted;
 use crate::support::work::execute;
 
 #[tokio::test]
@@ -73,4 +75,32 @@ async fn a_debounced_burst_costs_one_fetch_and_the_next_burst_another() {
         end_quiet_period(&shop).await;
         assert_eq!(shop.api.asked().len(), 2, "{order}");
     }
+}
+
+#[tokio::test]
+async fn a_handlers_own_ordering_key_does_not_change_which_object_is_fetched() {
+    let api =
+        Scripted::start(|request| async move { axum::Json(json!({ "path": request.target })) })
+            .await;
+    let source = format!(
+        "[source.orders]\nprovider = 'standard-webhooks'\nsecrets = [{{ literal = '{STANDARD_SECRET}' }}]\n\
+         ordering_key = ['json:/order']\n\
+         api = {{ token = {{ literal = 'key' }}, object_url = 'http://{}/orders/{{id}}' }}\n",
+        api.addr
+    );
+    let mut app = Destination::answering(&[]).await;
+    let options = "fetch = 'when_needed'\norder = 'lane'\nordering_key = ['json:/customer']";
+    let config = source + &forward(&app, options).replace("'shop'", "'orders'");
+    let shop = Shop::start(&config, vec![]).await;
+
+    let webhook = Signed::standard(
+        "msg_1",
+        r#"{"type":"order.paid","order":"1","customer":"2"}"#,
+    )
+    .to("orders");
+    webhook.insist(shop.gateway.ingest_addr().unwrap()).await;
+    assert_eq!(
+        next_body(&mut app).await["fetched_object"]["path"],
+        "/orders/1"
+    );
 }

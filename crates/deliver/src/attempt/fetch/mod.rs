@@ -72,7 +72,7 @@ impl Fetcher<'_> {
         if self.handler.fetch == Fetch::WhenNeeded && !is_needed {
             return Ok(None);
         }
-        let Some(object) = object_to_fetch(delivery, body.event()) else {
+        let Some(object) = object_to_fetch(self.handler, delivery, body.event()) else {
             return Ok(None);
         };
 
@@ -115,14 +115,18 @@ impl Fetcher<'_> {
 }
 
 /// The object to fetch for an event, or `None` if it has none. `event` is the event's JSON.
-fn object_to_fetch(delivery: &Delivery, event: &[u8]) -> Option<ObjectRef> {
+fn object_to_fetch(handler: &Handler, delivery: &Delivery, event: &[u8]) -> Option<ObjectRef> {
     let provider = delivery.facts.provider;
     let event = Bytes::copy_from_slice(event);
 
-    // Without a definition of objects, the URL template takes the ordering key or fields of the event.
+    // Without a definition of objects, the URL template takes the source's ordering key or fields of the event.
     if provider.objects() != Objects::Defined {
+        let source_key = match handler.placement {
+            Some(_) => &delivery.facts.source_ordering_key,
+            None => &delivery.facts.ordering_key,
+        };
         return Some(ObjectRef {
-            id: delivery.ordering_key().unwrap_or_default().to_owned(),
+            id: source_key.clone().unwrap_or_default(),
             event,
             ..ObjectRef::default()
         });
