@@ -75,6 +75,8 @@ pub(super) fn classify(provider: &str, event: &str, kind: &str, state: &'static 
 fn is_deletion(provider: &str, event: &str, kind: &str) -> bool {
     let is = |types: Types| matches(types, event);
     match provider {
+        // No event has these as a whole, so there is no copy to delete.
+        "github" if matches!(kind, "star" | "custom_property") => false,
         "asana" | "clerk" | "github" | "mux" | "notion" | "paddle" | "pagerduty" | "polar"
         | "resend" | "square" | "woocommerce" | "workos" => is(&["*.deleted"]),
         "bigcommerce" => is(&["*/deleted"]),

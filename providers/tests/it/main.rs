@@ -22,6 +22,7 @@ mod libraries;
 mod multipart;
 mod objects;
 mod offers;
+mod payloads;
 mod provider_keys;
 mod repeated_keys;
 mod request;

@@ -2,3 +2,4 @@
 
 mod destinations;
 mod forwards;
+mod state_table;

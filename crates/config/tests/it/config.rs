@@ -12,6 +12,7 @@ mod repair;
 mod secrets;
 mod slips;
 mod source_api;
+mod state_tables;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
