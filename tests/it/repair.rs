@@ -1,5 +1,6 @@
 //! Getting back the events that never arrived, against fakes of the providers.
 
+mod backfill;
 mod chargebee;
 mod conformance;
 mod endpoints;
