@@ -1,5 +1,6 @@
 //! Getting back the events that never arrived, against fakes of the providers.
 
+mod api_versions;
 mod backfill;
 mod chargebee;
 mod conformance;
@@ -14,5 +15,6 @@ mod register;
 mod scene;
 mod square;
 mod stripe;
+mod table_status;
 mod watching;
 mod workos;

@@ -13,7 +13,7 @@ use tokio::process::Command;
 use crate::support::built::example;
 use crate::support::eventually::eventually;
 use crate::support::providers::github::{APP_KEY, GitHub, Owner};
-use crate::support::providers::stripe::Stripe;
+use crate::support::providers::stripe::{Stripe, VERSION};
 use crate::support::providers::{Fake, Fault, PUBLIC_URL, Served};
 
 const KEY: &str = "0123456789abcdef-of-the-url";
@@ -144,6 +144,10 @@ impl<F: Fake> RegisterFixture<F> {
 }
 
 impl RegisterFixture<Stripe> {
+    fn pinned_version(&self) -> Option<String> {
+        self.served.with(|fake, _| fake.shape.pinned.clone())
+    }
+
     fn endpoints(&self) -> usize {
         self.served.with(|fake, world| fake.endpoints(world).len())
     }
@@ -185,6 +189,63 @@ async fn an_empty_folder_gets_an_endpoint_its_secret_and_repair_and_a_second_run
     let (code, said) = desk.run("init stripe --register").await;
     assert!(code == 0 && said.contains("Nothing was changed"), "{said}");
     assert_eq!((desk.files(), desk.writes()), (files, 1));
+}
+
+#[tokio::test]
+async fn after_init_sync_the_endpoint_gets_the_tables_events_and_the_accounts_api_version() {
+    let fixture = RegisterFixture::new(Stripe::default()).await;
+    fixture.write(".env", "APP_DATABASE_URL=postgres://app@localhost/app\n");
+    assert_eq!(fixture.run("init stripe --name shop --sync").await.0, 0);
+    fixture.register("").await;
+
+    let events = fixture.events();
+    for event in [
+        "customer.deleted",
+        "customer.subscription.updated",
+        "invoice.paid",
+    ] {
+        assert!(events.iter().any(|name| name == event), "{events:?}");
+    }
+    assert_eq!(fixture.pinned_version().as_deref(), Some(VERSION));
+    let saved =
+        format!("api = {{ token = {{ env = \"STRIPE_API_KEY\" }}, version = \"{VERSION}\" }}");
+    assert!(fixture.read("hookgate.toml").contains(&saved));
+    fixture.is_accepted().await;
+}
+
+#[tokio::test]
+async fn registering_uses_the_key_and_the_version_of_the_sources_api() {
+    let fixture = RegisterFixture::new(Stripe::default()).await;
+    fixture.write(
+        "hookgate.toml",
+        "[source.shop]\nprovider = 'stripe'\nsecrets = []\napi = { token = { env = 'API_TOKEN' }, version = '2024-06-20' }\n",
+    );
+    fixture.register("").await;
+
+    assert_eq!(fixture.pinned_version().as_deref(), Some("2024-06-20"));
+    assert!(
+        fixture
+            .read("hookgate.toml")
+            .contains("repair = { token = { env = \"API_TOKEN\" }")
+    );
+}
+
+#[tokio::test]
+async fn init_sync_uses_the_existing_source_and_adds_its_forward_only_once() {
+    let fixture = RegisterFixture::new(Stripe::default()).await;
+    fixture.write(".env", "APP_DATABASE_URL=postgres://app@localhost/app\n");
+    fixture.register("").await;
+    let before = fixture.read("hookgate.toml");
+
+    assert_eq!(fixture.run("init stripe --sync").await.0, 0);
+    let expected = format!("{before}\n[[forward]]\nname = \"shop-sync\"\nfrom = \"shop\"\n");
+    assert!(fixture.read("hookgate.toml").starts_with(&expected));
+    fixture.is_accepted().await;
+
+    let files = fixture.files();
+    assert_eq!(fixture.run("init stripe --sync").await.0, 1);
+    assert_eq!(fixture.run("init github --sync").await.0, 2);
+    assert_eq!(fixture.files(), files);
 }
 
 #[tokio::test]

@@ -1,6 +1,7 @@
 //! `/tables`. The list is not paginated, because the configuration limits its size.
 
 use hookgate_api::{Json, JsonResult, OperatorState, Page, Routes};
+use hookgate_base::objects::stripe;
 use hookgate_repair::backfill;
 use hookgate_repair::report::{self, Which};
 use hookgate_store::sql::retention::partitions;
@@ -35,7 +36,15 @@ async fn tables(operator: OperatorState) -> JsonResult<Page<TableStatus>> {
             continue;
         };
 
-        let options = settings.configured.backfills.get(forward);
+        let mut types_to_backfill = Vec::new();
+        if let Some(options) = settings.configured.backfills.get(forward)
+            && options.sources.values().any(Result::is_ok)
+        {
+            let loaded = sql::backfilled_types(&mut tx, forward).await?;
+            types_to_backfill.clone_from(&options.objects);
+            types_to_backfill.retain(|name| is_listable(name) && !loaded.contains(name));
+        }
+
         let facts = TableFacts {
             repairs: repairs
                 .iter()
@@ -46,8 +55,7 @@ async fn tables(operator: OperatorState) -> JsonResult<Page<TableStatus>> {
                 .iter()
                 .find(|run| run.forward == *forward)
                 .cloned(),
-            can_backfill: options
-                .is_some_and(|options| options.sources.values().any(Result::is_ok)),
+            types_to_backfill,
             queue,
         };
         items.push(TableStatus {
@@ -61,4 +69,8 @@ async fn tables(operator: OperatorState) -> JsonResult<Page<TableStatus>> {
         });
     }
     Ok(Json(Page { items, next: None }))
+}
+
+fn is_listable(object_type: &str) -> bool {
+    stripe::object_type(object_type).is_some_and(stripe::ObjectType::is_listable)
 }

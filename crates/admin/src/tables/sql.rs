@@ -31,3 +31,13 @@ pub(super) async fn queue(
           where h.name = $1 and h.retired_at is null";
     sql!(query, forward).optional(conn).await
 }
+
+/// The object types that a successful backfill of the forward has loaded.
+pub(super) async fn backfilled_types(
+    conn: &mut PgConnection,
+    forward: &str,
+) -> sqlx::Result<Vec<String>> {
+    let query = "\
+         select array(select distinct unnest(objects) from hookgate.backfills where forward = $1 and state = 'done')";
+    sql!(query, forward).value(conn).await
+}

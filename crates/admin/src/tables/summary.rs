@@ -18,7 +18,8 @@ pub(super) struct TableFacts {
     /// The state of those sources that have `repair`.
     pub(super) repairs: Vec<Completeness>,
     pub(super) backfill: Option<Backfill>,
-    pub(super) can_backfill: bool,
+    /// Those of the forward's `objects` that a backfill can load, but has not.
+    pub(super) types_to_backfill: Vec<String>,
 }
 
 impl TableFacts {
@@ -26,7 +27,8 @@ impl TableFacts {
     pub(super) fn state(&self) -> TableState {
         let queue = &self.queue;
         let backfill = self.backfill.as_ref().map(|run| &run.state);
-        let needs_backfill = self.can_backfill && backfill != Some(&BackfillState::Done);
+        let needs_backfill =
+            !self.types_to_backfill.is_empty() || backfill == Some(&BackfillState::Failed);
 
         if queue.paused {
             TableState::Paused
@@ -109,8 +111,14 @@ impl TableFacts {
                     counted(total.unverified, "row", "rows")
                 ));
             }
-        } else if self.can_backfill {
-            parts.push("never backfilled".to_owned());
+        }
+        if let Some((last, others)) = self.types_to_backfill.split_last()
+            && self.state() != TableState::Backfilling
+        {
+            parts.push(match others {
+                [] => format!("backfill needed for {last}"),
+                _ => format!("backfill needed for {} and {last}", others.join(", ")),
+            });
         }
 
         parts.join(", ")
@@ -161,7 +169,7 @@ mod tests {
     fn an_empty_queue_does_not_hide_missing_data() {
         let causes: [fn(&mut TableFacts); 3] = [
             |facts| facts.queue.unapplied = 1,
-            |facts| facts.can_backfill = true,
+            |facts| facts.types_to_backfill.push("invoice".to_owned()),
             |facts| {
                 facts.repairs.push(Completeness {
                     missing: 1,
