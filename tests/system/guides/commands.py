@@ -91,6 +91,9 @@ def run_one(words: list[str], gateway: Gateway) -> None:
         case ["archive", "restore" | "adopt", *_] | ["intake", "retry" | "discard", *_]:
             # This gateway has no bucket, and refuses. A wrong command line would exit with 2.
             run(command, folder, gateway.env, codes=[1])
+        case ["backfill", *_]:
+            # This gateway has no such forward. A wrong command line would exit with 2.
+            run(command, folder, gateway.env, codes=[5])
         case ["repair", "missing", *_]:
             run(command, folder, gateway.env, codes=[5])
         case ["repair", source, *_] if source not in ("list", "dismiss"):
