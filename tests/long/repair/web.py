@@ -53,10 +53,10 @@ def serving(respond: Callable[[Request], Response]) -> Iterator[str]:
             headers = {name.lower(): value for name, value in self.headers.items()}
             response = respond(Request(self.command, path, dict(parse_qsl(query)), headers, body))
             content = json.dumps(response.body).encode()
-            self.send_response(response.status)
+            self.send_response_only(response.status)
             self.send_header("content-type", "application/json")
             self.send_header("content-length", str(len(content)))
-            for name, value in response.headers.items():
+            for name, value in ({"date": self.date_time_string()} | response.headers).items():
                 self.send_header(name, value)
             self.end_headers()
             self.wfile.write(content)
