@@ -26,8 +26,10 @@ const TICK: Duration = Duration::from_secs(1);
 const QUIET_TICKS: u32 = 30;
 /// Background tasks always use the operator pool. It is quiet if it has at most this many uses in [`QUIET_TICKS`].
 const MAX_QUIET_OPERATOR_USES: u32 = 400;
-/// How long a task waits for the quiet operator pool's connection. The poller treats 250 ms as a slow database.
-const MAX_QUIET_WAIT: Duration = Duration::from_millis(150);
+/// An idle gateway uses the ingest pool once a minute, to read the database's clock.
+const MAX_QUIET_INGEST_USES: u32 = 1;
+/// How long a task waits for a busy connection of the operator pool. The poller treats 250 ms as a slow database.
+const MAX_OPERATOR_WAIT: Duration = Duration::from_millis(150);
 /// How often the first waiting task checks for an idle connection. sqlx has no notification for that.
 const WAIT_INTERVAL: Duration = Duration::from_millis(1);
 
@@ -134,21 +136,22 @@ impl Sizer {
         self.total() >= self.max_total.load(Relaxed)
     }
 
-    /// An idle gateway keeps only two pooled connections, and does not use the one for ingest.
+    /// An idle gateway keeps only two pooled connections, and hardly uses the one for ingest.
     fn is_busy(&self) -> bool {
-        self.total() > 2 || self.ingest.uses.load(Relaxed) > 0
+        self.total() > 2 || self.ingest.uses.load(Relaxed) > MAX_QUIET_INGEST_USES
     }
 
     /// How long a task should wait for a busy connection before it opens another. The wait is limited, so that a slow
     /// query can't block heartbeats or acknowledgements.
     fn max_wait(&self, pool: &PgPool) -> Option<Duration> {
-        if self.is_at_limit() {
-            return Some(pool.options().get_acquire_timeout() / 4);
+        if !self.operator.is(pool) {
+            let max_wait = pool.options().get_acquire_timeout() / 4;
+            return self.is_at_limit().then_some(max_wait);
         }
-        let is_quiet = self.operator.is(pool)
-            && self.is_operator_quiet.load(Relaxed)
+
+        let is_quiet = self.is_operator_quiet.load(Relaxed)
             && self.operator.uses.load(Relaxed) <= MAX_QUIET_OPERATOR_USES;
-        is_quiet.then_some(MAX_QUIET_WAIT)
+        (is_quiet || self.is_at_limit()).then_some(MAX_OPERATOR_WAIT)
     }
 
     /// The caller holds the returned guard until it has its connection, so that no other task counts on the same one.
@@ -214,7 +217,7 @@ impl Sizer {
         // Senders wait for these pools, so each keeps a connection. Returning it sends a ping, which detects a broken
         // connection, and keeps a firewall from dropping it.
         for sized in [&self.ingest, &self.proxy] {
-            if sized.take_uses() == 0 {
+            if sized.take_uses() <= MAX_QUIET_INGEST_USES {
                 sized.shrink_to(1).await;
                 if let Some(conn) = sized.pool.try_acquire() {
                     release_unchecked(conn);
