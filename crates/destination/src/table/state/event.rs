@@ -25,6 +25,11 @@ pub(super) fn read(
     delivery: &Delivery,
 ) -> Result<StateEvent, HandlerError> {
     let skipped = |why: &str| HandlerError::skipped(why.to_owned());
+    if delivery.facts().envelope.test {
+        return Err(skipped(
+            "a test event must not change the row of a real object",
+        ));
+    }
     let Some(object) = delivery.object() else {
         return Err(skipped("the event does not describe an object"));
     };
@@ -47,7 +52,7 @@ pub(super) fn read(
 
     let provider = delivery.facts().provider.name;
     let source = declared_name(delivery.source());
-    let is_sample = delivery.facts().envelope.test || is_sample(delivery, &object.id);
+    let is_sample = is_sample(delivery, &object.id);
     let api = forward.source_apis.get(source).filter(|_| !is_sample);
     let mut reference = api.and_then(|_| ObjectRef::of_event(provider, Some(object), json));
 

@@ -166,7 +166,7 @@ fn fetched_change(cx: &Context, event: &Change, fetched: &Fetched, revision: Rev
     let read = if cx.delivery().facts().provider.name == stripe::PROVIDER {
         Interval::of_stripe_read(fetched.read.earliest, fetched.read.latest)
     } else {
-        Interval::UNKNOWN
+        Interval::until(fetched.read.latest)
     };
     Change {
         key: event.key.clone(),

@@ -12,6 +12,9 @@ use serde_json::Value;
 /// A change may become visible in the API a little later than its event's timestamp says.
 const VISIBILITY_MARGIN_SECONDS: i64 = 2;
 const MAX_RANK: i16 = 255;
+/// Stripe's links that expire, and so can differ between two copies of one state:
+/// <https://docs.stripe.com/invoicing/hosted-invoice-page>
+const EXPIRING_LINKS: [&str; 4] = ["hosted_invoice_url", "invoice_pdf", "pdf", "receipt_url"];
 
 /// A point in an object's history. See `hookgate_providers::Object` for the version and the rank.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,9 +31,6 @@ pub(super) struct Interval {
 }
 
 impl Interval {
-    /// For a fetched object whose provider's versions can't be compared with the time of the request.
-    pub(super) const UNKNOWN: Self = Self::between(i64::MIN, i64::MAX);
-
     const fn between(earliest: i64, latest: i64) -> Self {
         Self {
             earliest: Position {
@@ -61,10 +61,14 @@ impl Interval {
                 }
             }
             (Some(version), None) => Self::between(version, version),
-            // The change happened before its event arrived. Dates are versions in microseconds, and versions in any
-            // other unit are smaller numbers.
-            (None, _) => Self::between(i64::MIN, received_at.timestamp_micros()),
+            (None, _) => Self::until(received_at),
         }
+    }
+
+    /// For a state without a version, which was seen at `time`. Versions that are dates count microseconds, and versions
+    /// in any other unit are smaller numbers, so this is an upper bound for all providers.
+    pub(super) fn until(time: DateTime<Utc>) -> Self {
+        Self::between(i64::MIN, time.timestamp_micros())
     }
 
     /// Stripe's versions are Unix times in seconds.
@@ -243,8 +247,16 @@ fn wins_tie(change: &Change, stored: &RowState) -> bool {
     (is_deletion, change.received_at) >= (stored.is_deleted, stored.received_at)
 }
 
-/// Ignores whitespace and the order of fields, which `jsonb` does not keep.
+/// Ignores whitespace and the order of fields, which `jsonb` does not keep, and the text of [`EXPIRING_LINKS`].
 fn is_same_json(one: &str, other: &str) -> bool {
-    let parse = |text: &str| serde_json::from_str::<Value>(text).ok();
+    let parse = |text: &str| {
+        let mut object: Value = serde_json::from_str(text).ok()?;
+        for name in EXPIRING_LINKS {
+            if let Some(Value::String(link)) = object.get_mut(name) {
+                link.clear();
+            }
+        }
+        Some(object)
+    };
     parse(one).is_some_and(|one| Some(one) == parse(other))
 }

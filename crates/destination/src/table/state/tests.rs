@@ -174,6 +174,25 @@ fn a_404_deletes_nothing_and_is_accepted_only_for_a_deleted_row() {
 }
 
 #[test]
+fn a_renewed_link_is_not_a_change() {
+    let read = |json, second| Change {
+        content: Content::whole(json),
+        ..api_read(None, second, None)
+    };
+    let mut row = ObjectRow::default();
+    commit(&mut row, &read(r#"{"invoice_pdf":null}"#, 10));
+
+    assert_eq!(
+        commit(&mut row, &read(r#"{"invoice_pdf":"a"}"#, 20)),
+        WriteOutcome::Updated
+    );
+    assert_eq!(
+        commit(&mut row, &read(r#"{"invoice_pdf":"b"}"#, 30)),
+        WriteOutcome::Unchanged
+    );
+}
+
+#[test]
 fn only_real_nul_characters_are_replaced() {
     let Content::Whole(data) = Content::whole(r#"["\u0000", "\\u0000", "\\\u0000"]"#) else {
         panic!("the content is not whole");
