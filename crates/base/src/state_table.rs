@@ -51,6 +51,8 @@ pub struct UnsyncedRow {
     pub livemode: Option<bool>,
     pub revision: Revision,
     pub synced_at: DateTime<Utc>,
+    /// Whether an event has written the row, and not only backfills.
+    pub has_event: bool,
 }
 
 /// The error is a message for the operator, without any object's data.

@@ -162,6 +162,34 @@ async fn a_404_is_not_a_deletion_if_the_table_has_rows_of_two_accounts() {
 }
 
 #[tokio::test]
+async fn rows_that_a_wrong_key_loaded_do_not_confirm_that_key() {
+    let fixture = Fixture::new().await;
+    let stripe = &fixture.stripe;
+    stripe.put(object("customer", "cus_of_the_key"));
+    let gateway = fixture.gateway().await;
+    backfill(&gateway, "", 0).await;
+
+    for id in ["in_deleted", "in_unknown"] {
+        stripe
+            .emit(stripe.change("invoice.created", object("invoice", id)))
+            .await;
+    }
+    eventually("the webhooks' rows", 3, async || {
+        count(&fixture.pool, "objects").await
+    })
+    .await;
+    fixture.age_rows().await;
+    fixture.forget(&["in_unknown"]);
+    stripe.miss(stripe.delete("in_deleted"));
+    let report = backfill(&gateway, "--objects invoice", 1).await;
+
+    // Only the deletion that Stripe has an event for is certain.
+    assert_eq!(report["total"]["unverified"], 1);
+    assert_eq!(fixture.ids("deleted_at is not null").await, ["in_deleted"]);
+    gateway.shutdown().await;
+}
+
+#[tokio::test]
 #[ignore = "system: waits for a lagging API"]
 async fn a_404_for_a_new_row_is_checked_again() {
     let fixture = Fixture::new().await;

@@ -42,6 +42,8 @@ pub(super) struct Account {
 pub(super) struct KnownObject {
     pub(super) kind: String,
     pub(super) id: String,
+    /// If so, the key belongs to the account that sends the webhooks.
+    pub(super) has_event: bool,
 }
 
 impl Account {
@@ -197,11 +199,26 @@ struct KeyCheck<'a> {
     started_at: DateTime<Utc>,
 }
 
+/// Which rows a search for a known object tries.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Rows {
+    WithEvent,
+    All,
+}
+
+enum Search {
+    Found(KnownObject),
+    NoRows,
+    /// Stripe knows none of the rows, but they may all have been deleted.
+    MaybeDeleted,
+    OtherAccount,
+}
+
 impl KeyCheck<'_> {
     async fn reject_live_rows(&self) -> Result<(), StepError> {
         let live = Account::new(None, true);
         for kind in &self.types {
-            if !self.first_rows(&live, kind).await?.is_empty() {
+            if !self.first_rows(&live, kind, Rows::All).await?.is_empty() {
                 return Err(StepError::Permanent(
                     "the table has live objects, but the source has only a test key: set `api.token` to the live key".to_owned(),
                 ));
@@ -212,31 +229,17 @@ impl KeyCheck<'_> {
 
     /// Returns `None` if the account has no rows, and an error if the key can retrieve none of the rows that it tries.
     async fn find_known_object(&self, account: &Account) -> Result<Option<KnownObject>, StepError> {
-        let mut unknown_type: Option<&str> = None;
-        for kind in &self.types {
-            // Users choose the ids of products and coupons, so another account may have the same ones.
-            let has_foreign_rows =
-                unknown_type.is_some_and(|unknown| !is_missing_once_deleted(unknown));
-            if has_foreign_rows && is_missing_once_deleted(kind) {
-                break;
-            }
-
-            for row in self.first_rows(account, kind).await? {
-                match verify::retrieve_row(self.context, account, kind, &row).await? {
-                    Lookup::Known(_) => {
-                        return Ok(Some(KnownObject {
-                            kind: kind.clone(),
-                            id: row.id,
-                        }));
-                    }
-                    Lookup::NotFound(_) => unknown_type = Some(kind.as_str()),
-                }
-            }
+        // Rows from events are the better evidence, because an earlier backfill may have used the same wrong key.
+        let mut search = self.search(account, Rows::WithEvent).await?;
+        if matches!(search, Search::NoRows | Search::MaybeDeleted) {
+            search = self.search(account, Rows::All).await?;
+        }
+        match search {
+            Search::Found(known) => return Ok(Some(known)),
+            Search::NoRows => return Ok(None),
+            Search::MaybeDeleted | Search::OtherAccount => {}
         }
 
-        if unknown_type.is_none() {
-            return Ok(None);
-        }
         let mode = if account.livemode { "live" } else { "test" };
         Err(StepError::Permanent(format!(
             "Stripe knows none of the table's {mode} objects that were checked, so the API key seems to belong to \
@@ -244,10 +247,36 @@ impl KeyCheck<'_> {
         )))
     }
 
+    async fn search(&self, account: &Account, which: Rows) -> Result<Search, StepError> {
+        let mut result = Search::NoRows;
+        for kind in &self.types {
+            // Users choose the ids of products and coupons, so another account may have the same ones.
+            if matches!(result, Search::OtherAccount) && is_missing_once_deleted(kind) {
+                break;
+            }
+
+            for row in self.first_rows(account, kind, which).await? {
+                result = match verify::retrieve_row(self.context, account, kind, &row).await? {
+                    Lookup::Known(_) => {
+                        return Ok(Search::Found(KnownObject {
+                            kind: kind.clone(),
+                            id: row.id,
+                            has_event: row.has_event,
+                        }));
+                    }
+                    Lookup::NotFound(_) if is_missing_once_deleted(kind) => Search::MaybeDeleted,
+                    Lookup::NotFound(_) => Search::OtherAccount,
+                };
+            }
+        }
+        Ok(result)
+    }
+
     async fn first_rows(
         &self,
         account: &Account,
         kind: &str,
+        which: Rows,
     ) -> Result<Vec<UnsyncedRow>, StepError> {
         let mut rows = Vec::new();
         let mut after = account.row_key(self.context, kind, "");
@@ -262,7 +291,11 @@ impl KeyCheck<'_> {
                 break;
             };
             after.id.clone_from(&last.id);
-            rows.extend(page.into_iter().filter(|row| account.should_have(row)));
+            rows.extend(
+                page.into_iter().filter(|row| {
+                    account.should_have(row) && (row.has_event || which == Rows::All)
+                }),
+            );
         }
         rows.truncate(MAX_CHECKED_ROWS);
         Ok(rows)

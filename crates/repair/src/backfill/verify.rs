@@ -4,7 +4,7 @@
 //!
 //! - Stripe responds with 404 for deleted objects of this type.
 //! - The row is in the key's mode, and is too old for the API to be lagging behind its webhook.
-//! - The key belongs to the account that the table's rows came from.
+//! - The key belongs to the account that the table's rows came from, or Stripe lists the deletion's event.
 
 use chrono::TimeDelta;
 use hookgate_base::objects::{FetchErrorKind, Fetched, ObjectRef, Priority, ReadInterval, stripe};
@@ -69,7 +69,9 @@ async fn verify_row(
             if !is_missing_once_deleted(kind) {
                 checkpoint.has_foreign_rows = true;
             }
-            if checkpoint.has_foreign_rows || !is_key_confirmed(context, account).await? {
+            let is_trusted =
+                !checkpoint.has_foreign_rows && is_key_confirmed(context, account, row).await?;
+            if !is_trusted && !has_deletion_event(context, account, &key).await? {
                 progress.record_unverified(&key);
                 return Ok(());
             }
@@ -84,7 +86,11 @@ async fn verify_row(
 }
 
 /// Asks again for each deletion, because a reload or another gateway may use another key than the plan did.
-async fn is_key_confirmed(context: &Context, account: &Account) -> Result<bool, StepError> {
+async fn is_key_confirmed(
+    context: &Context,
+    account: &Account,
+    row: &UnsyncedRow,
+) -> Result<bool, StepError> {
     // Stripe rejects a request for a connected account unless the key belongs to its platform.
     if account.id.is_some() {
         return Ok(true);
@@ -92,8 +98,27 @@ async fn is_key_confirmed(context: &Context, account: &Account) -> Result<bool, 
     let Some(known) = &account.known_object else {
         return Ok(false);
     };
+    if row.has_event && !known.has_event {
+        return Ok(false);
+    }
+
     let lookup = retrieve(context, account, &known.kind, &known.id).await?;
     Ok(matches!(lookup, Lookup::Known(_)))
+}
+
+/// Whether Stripe lists an event for the object's deletion. It keeps events for 30 days.
+async fn has_deletion_event(
+    context: &Context,
+    account: &Account,
+    key: &RowKey,
+) -> Result<bool, StepError> {
+    // After a 404, the reader looks for a deletion since the time of this event.
+    let object = ObjectRef {
+        event: r#"{"created": 0}"#.into(),
+        ..object_ref(context, account, &key.kind, &key.id)
+    };
+    let lookup = get(context, &object).await?;
+    Ok(matches!(lookup, Lookup::Known(Fetched { data: None, .. })))
 }
 
 /// Retrieves and writes an object until no other write comes in between.
@@ -177,15 +202,22 @@ async fn retrieve(
     kind: &str,
     id: &str,
 ) -> Result<Lookup, StepError> {
-    let object = ObjectRef {
+    get(context, &object_ref(context, account, kind, id)).await
+}
+
+fn object_ref(context: &Context, account: &Account, kind: &str, id: &str) -> ObjectRef {
+    ObjectRef {
         kind: kind.to_owned(),
         id: id.to_owned(),
         scope: account.scope(context),
         ..ObjectRef::default()
-    };
+    }
+}
+
+async fn get(context: &Context, object: &ObjectRef) -> Result<Lookup, StepError> {
     let result = context
         .reader
-        .get(&context.source, &object, Priority::Background)
+        .get(&context.source, object, Priority::Background)
         .await;
     match result {
         Ok(fetched) => Ok(Lookup::Known(fetched)),

@@ -123,7 +123,8 @@ fn to_change(state: ApiState) -> Change {
             .as_deref()
             .map_or(Content::Deleted, Content::whole),
         interval: Interval::of_stripe_read(state.read_from, state.read_until),
-        received_at: Utc::now(),
+        // A row keeps this value until an event is written to it.
+        received_at: DateTime::UNIX_EPOCH,
         origin: Origin::Api {
             after_revision: state.after_revision,
         },

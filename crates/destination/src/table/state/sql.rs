@@ -201,7 +201,7 @@ pub(super) async fn unsynced(
     limit: i64,
 ) -> sqlx::Result<Vec<UnsyncedRow>> {
     let query = format!(
-        "select id, data->>'livemode' = 'true', revision, synced_at from {table}
+        "select id, data->>'livemode' = 'true', revision, synced_at, received_at > 'epoch' from {table}
           where source = $1 and account = $2 and type = $3 and id > $4 and deleted_at is null and synced_at < $5
           order by id limit $6"
     );
@@ -220,17 +220,17 @@ pub(super) async fn unsynced(
         synced_before,
         limit
     );
-    let rows: Vec<(String, Option<bool>, Revision, DateTime<Utc>)> =
-        statement.unnamed().all(conn).await?;
+    let rows: Vec<(_, _, _, _, _)> = statement.unnamed().all(conn).await?;
 
-    let rows = rows
-        .into_iter()
-        .map(|(id, livemode, revision, synced_at)| UnsyncedRow {
+    let rows = rows.into_iter().map(
+        |(id, livemode, revision, synced_at, has_event)| UnsyncedRow {
             id,
             livemode,
             revision,
             synced_at,
-        });
+            has_event,
+        },
+    );
     Ok(rows.collect())
 }
 
