@@ -90,8 +90,9 @@ impl PollResult {
 /// Polls for the `requested` flags and runs the piggybacks, all in one statement. The row has the columns of
 /// [`PollResult`], and one for each piggyback, which is null if that returned no row.
 ///
-/// A poll holds locks on many tables while it waits for one. It gives up before Postgres' default `deadlock_timeout`, so
-/// that it never makes a migration fail. <https://www.postgresql.org/docs/current/runtime-config-locks.html>
+/// `hookgate.work_flags` holds locks on many tables while it waits for one, so it gives up before Postgres' default
+/// `deadlock_timeout`. The few tables that the statement names itself are locked earlier, with the session's timeout.
+/// <https://www.postgresql.org/docs/current/runtime-config-locks.html>
 pub(crate) async fn poll(
     conn: &mut PgConnection,
     requested: WorkFlags,
