@@ -293,6 +293,157 @@ create table hookgate.workers (
 );
 CREATE INDEX workers_former ON hookgate.workers (id) WHERE former_keys;
 
+-- Whether a worker has claimed any job or lane.
+CREATE OR REPLACE FUNCTION hookgate.has_claims(worker_id uuid)
+ RETURNS boolean
+ LANGUAGE plpgsql
+ STABLE
+ SET enable_seqscan TO 'off'
+ SET enable_bitmapscan TO 'off'
+ SET jit TO 'off'
+ SET plan_cache_mode TO 'force_generic_plan'
+AS $function$
+begin
+    return exists (select from hookgate.lanes where worker = worker_id)
+        or exists (select from hookgate.jobs where worker = worker_id);
+end
+$function$;
+
+-- Tells the poller which background tasks may have work, with one bit for each.
+CREATE OR REPLACE FUNCTION hookgate.work_flags(requested integer, worker_lease interval)
+ RETURNS integer
+ LANGUAGE plpgsql
+ STABLE
+ SET enable_seqscan TO 'off'
+ SET enable_hashjoin TO 'off'
+ SET enable_mergejoin TO 'off'
+ SET enable_bitmapscan TO 'off'
+ SET enable_sort TO 'off'
+ SET jit TO 'off'
+ SET plan_cache_mode TO 'force_generic_plan'
+AS $function$
+declare
+    flags integer;
+begin
+    -- Messages
+    flags := case when requested & 2 = 0 then 0
+        when (select min(at) from hookgate.outbox) is not null
+        then 2 else 0 end
+
+    -- MessageSubscribers
+    + case when requested & 4 = 0 then 0
+        when exists (select from hookgate.subscriptions
+                      where source = (select id from hookgate.sources where name = '@outbox') and active)
+        then 4 else 0 end;
+
+    -- The outbox may poll ten times a second, and need not open the other tables.
+    if requested = 2 + 4 then
+        return flags;
+    end if;
+
+    return flags
+
+    -- Jobs
+    + case when requested & 1 = 0 then 0
+        when exists (select from hookgate.jobs where lane is null)
+          or exists (select from hookgate.lanes where state = 'ready')
+          or exists (select from hookgate.lanes where worker is not null)
+        then 1 else 0 end
+
+    -- Replays
+    + case when requested & 8 = 0 then 0
+        when exists (select from hookgate.bulk_replays where state = 'running')
+        then 8 else 0 end
+
+    -- Rescan
+    + case when requested & 16 = 0 then 0
+        when exists (select from hookgate.selection_gaps)
+          or exists (
+               with running as (
+                   select marks as config_hashes, holds_requests, intake_log from hookgate.processes
+                    where seen_at > clock_timestamp() - interval '20 seconds'
+               )
+               select from hookgate.config_revisions orphan
+                 join hookgate.config_revisions successor
+                   on successor.has_conflict and (successor.kind, successor.name) = (orphan.kind, orphan.name)
+                where orphan.has_conflict
+                  and (orphan.config_hash in (select unnest(config_hashes) from running)) is not true
+                  and (successor.config_hash in (select unnest(config_hashes) from running)) is true
+                  and (orphan.kind <> 'extraction'
+                       or not exists (select from running where holds_requests and intake_log <> 'off')))
+        then 16 else 0 end
+
+    -- Erasures
+    + case when requested & 32 = 0 then 0
+        when exists (select from hookgate.erasures where state = 'running')
+        then 32 else 0 end
+
+    -- Restores
+    + case when requested & 64 = 0 then 0
+        when exists (select from hookgate.restores where state = 'running')
+        then 64 else 0 end
+
+    -- Repairs
+    + case when requested & 128 = 0 then 0
+        when exists (select from hookgate.repair_sources where due_at <= now())
+        then 128 else 0 end
+
+    -- Backfills
+    + case when requested & 32768 = 0 then 0
+        when exists (select from hookgate.backfills where state = 'running' and due_at <= now())
+        then 32768 else 0 end
+
+    -- OpenCalls
+    + case when requested & 256 = 0 then 0
+        when exists (select from hookgate.open_calls where check_at <= now())
+        then 256 else 0 end
+
+    -- Alerts
+    + case when requested & 512 = 0 then 0
+        when exists (select from hookgate.subscriptions
+                      where source = (select id from hookgate.sources where name = 'hookgate') and active)
+          or exists (select from hookgate.open_incidents)
+        then 512 else 0 end
+
+    -- UnalertedHolds
+    + case when requested & 1024 = 0 then 0
+        when exists (select from hookgate.subscriptions
+                      where source = (select id from hookgate.sources where name = 'hookgate') and active)
+         and (exists (select from hookgate.holds where alerted_at is null and decision is null)
+              or exists (select from hookgate.proxy_holds where alerted_at is null and decision is null))
+        then 1024 else 0 end
+
+    -- ExpiredHolds
+    + case when requested & 2048 = 0 then 0
+        when exists (select from hookgate.holds where decision is null and expires_at <= now())
+          or exists (select from hookgate.proxy_holds where decision is null and expires_at <= now())
+          or exists (select from hookgate.proxy_keys
+                      where began_at is not null and status is null and lease_until <= now())
+        then 2048 else 0 end
+
+    -- Rescue
+    + case when requested & 4096 = 0 then 0
+        when exists (select from hookgate.workers
+                      where coalesce(leased_until, heartbeat_at + worker_lease) < clock_timestamp())
+          or exists (select from hookgate.jobs where worker is not null)
+          or exists (select from hookgate.lanes where worker is not null)
+          or exists (select from pg_stat_get_activity(null)
+                      where wait_event = 'ClientWrite' and backend_xid is not null)
+        then 4096 else 0 end
+
+    -- Unserved
+    + case when requested & 8192 = 0 then 0
+        when exists (
+               select from hookgate.handlers h
+                where (h.unserved_since is null) <> (
+                          h.retired_at is not null
+                          or h.name in (select unnest(w.handlers) from hookgate.workers w
+                                         where coalesce(w.leased_until, w.heartbeat_at + worker_lease) >= clock_timestamp()))
+                   or h.unserved_since is not null and not h.unserved_told and exists (select from hookgate.jobs))
+        then 8192 else 0 end;
+end
+$function$;
+
 -- The token bucket of each handler that has a rate limit.
 create table hookgate.buckets (
   handler text not null,
@@ -603,6 +754,7 @@ create table hookgate.handlers (
   unserved_since timestamptz,
   unserved_told boolean not null default false,
   selected_at timestamptz not null default now(),
+  created_at timestamptz default now(),
   constraint handlers_pkey PRIMARY KEY (id),
   constraint handlers_kind_check CHECK (kind = ANY (ARRAY['rust'::text, 'forward'::text, 'pull'::text])),
   constraint handlers_name_key UNIQUE (name),
@@ -1528,6 +1680,30 @@ create table hookgate.repair_gaps (
 );
 CREATE INDEX repair_gaps_source ON hookgate.repair_gaps (source);
 
+-- Runs that load a provider's objects into a state table, with their checkpoints and results.
+create table hookgate.backfills (
+  id bigint not null generated always as identity,
+  forward text not null,
+  source text not null,
+  objects text[] not null,
+  accounts text[] not null,
+  actor text not null,
+  state text not null default 'running'::text,
+  plan jsonb,
+  checkpoint jsonb,
+  progress jsonb not null default '{}'::jsonb,
+  error text,
+  claim uuid,
+  due_at timestamptz not null default now(),
+  created_at timestamptz not null default now(),
+  progressed_at timestamptz not null default now(),
+  finished_at timestamptz,
+  constraint backfills_pkey PRIMARY KEY (id),
+  constraint backfills_finished_check CHECK ((state = 'running'::text) = (finished_at IS NULL)),
+  constraint backfills_state_check CHECK (state = ANY (ARRAY['running'::text, 'done'::text, 'failed'::text, 'cancelled'::text]))
+);
+CREATE UNIQUE INDEX backfills_running ON hookgate.backfills (forward) WHERE state = 'running'::text;
+
 -- Events that a provider lists but that have not arrived.
 create table hookgate.missing_events (
   source integer not null,
@@ -1849,6 +2025,18 @@ create table hookgate.streaks (
   doubted_at timestamptz,
   doubted_delivery uuid,
   constraint streaks_pkey PRIMARY KEY (handler)
+);
+
+-- The fields of each event type in each API version of a source, for reporting those that disappear.
+create table hookgate.api_versions (
+  source integer not null,
+  version text not null,
+  event_type text not null,
+  all_fields text[] not null,
+  common_fields text[] not null,
+  first_seen_at timestamptz not null default now(),
+  constraint api_versions_pkey PRIMARY KEY (source, version, event_type),
+  constraint api_versions_source_fkey FOREIGN KEY (source) REFERENCES hookgate.sources(id) ON DELETE CASCADE
 );
 
 -- The usual interval between a source's events, for detecting a source that has gone silent.
