@@ -115,7 +115,7 @@ impl ForwardTarget {
                 .table
                 .as_ref()
                 .filter(|_| forward.is_state_table())
-                .map(ToString::to_string),
+                .map(|table| table.to_string().replace('"', "")),
             fetches: forward.fetch_before_sending() != config::Fetch::Never,
         }
     }

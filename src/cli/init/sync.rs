@@ -73,7 +73,15 @@ pub(super) fn run(
     let screen = invocation.screen;
     let env = env_file.display();
     for Variable { name, description } in &variables {
-        if files::append_variable(env_file, name, || format!("# {description}\n{name}=''\n"))? {
+        // A blank line in the env file would hide the environment's value from `--register`.
+        if invocation
+            .variable(name)
+            .is_some_and(|value| !value.trim().is_empty())
+        {
+            screen.line(format!("kept     {name}, which is already set"));
+        } else if files::append_variable(env_file, name, || {
+            format!("# {description}\n{name}=''\n")
+        })? {
             screen.line(format!(
                 "wrote    {name}='' to {env}; fill it in: {description}"
             ));
