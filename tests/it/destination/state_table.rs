@@ -309,7 +309,11 @@ async fn without_an_api_a_thin_event_fails_and_leaves_the_row_alone() {
 #[tokio::test]
 async fn a_table_with_other_columns_gets_an_error_with_the_right_definition() {
     let mirror = Mirror::start("from = 'github'").await;
-    execute(&mirror.pool, "create table objects (webhook_id text)").await;
+    execute(
+        &mirror.pool,
+        "create table public.objects (webhook_id text)",
+    )
+    .await;
     let body = r#"{"action":"opened","issue":{"id":7,"title":"a\u0000","updated_at":"2026-01-01T00:00:00Z"}}"#;
     Signed::github("1", "issues", body)
         .insist(mirror.gateway.ingest_addr().unwrap())

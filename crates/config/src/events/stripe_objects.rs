@@ -40,6 +40,8 @@ pub fn of_stripe_objects(objects: &[String]) -> Vec<String> {
     let mut types = current("stripe");
     types.retain(|name| wanted.iter().any(|prefix| has_prefix(name, prefix)));
     types.retain(|name| name != "invoice.upcoming");
+    types.sort();
+    types.dedup();
     types
 }
 

@@ -92,16 +92,20 @@ impl ForwardSettings {
     /// The table rejects older states by itself, and resolves a tie by fetching the object, so it needs no lanes. If it
     /// can't fetch, `"latest"` helps, because that compares the contents of all tied events.
     fn default_state_order(&self, sources: &[&SourceSettings]) -> Order {
-        let needs_lanes = self.handler.debounce.is_some()
-            || !self.policy.reorder_window.is_zero()
-            || sources.iter().any(|source| !self.may_fetch_from(source));
-        let allows_latest = self.policy.on_failure == OnFailure::Block
-            && !sources
-                .iter()
-                .any(|source| self.has_custom_ordering(source));
+        let needs_lanes = self.handler.debounce.is_some() || !self.policy.reorder_window.is_zero();
+        let lacks_api = sources.iter().any(|source| !self.may_fetch_from(source));
 
-        if needs_lanes && allows_latest {
+        // Some other providers' deletions have no version, so a late update would supersede them in the queue.
+        let is_plain_stripe = |source: &&SourceSettings| {
+            source.provider.name == "stripe" && !self.has_custom_ordering(source)
+        };
+        let allows_latest =
+            self.policy.on_failure == OnFailure::Block && sources.iter().all(is_plain_stripe);
+
+        if allows_latest && (needs_lanes || lacks_api) {
             Order::Latest
+        } else if needs_lanes {
+            Order::Lane
         } else {
             Order::None
         }

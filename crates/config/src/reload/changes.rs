@@ -37,6 +37,18 @@ impl Settings {
         changes.forwards = changes.compare("forward", &before.forwards, &after.forwards);
         let pulls = changes.compare("pull", &before.pulls, &after.pulls);
         changes.forwards.extend(pulls);
+
+        // A state table depends on the `api` of its sources.
+        for forward in next.forwards.iter().filter(|it| it.is_state_table()) {
+            if changes
+                .sources
+                .iter()
+                .any(|name| forward.from.matches(name))
+            {
+                changes.forwards.insert(forward.name.to_string());
+            }
+        }
+
         changes.compare("tool", &before.tools, &after.tools);
         changes.compare("operator.token", &before.tokens, &after.tokens);
         changes.compare("proxy", &before.proxies, &after.proxies);

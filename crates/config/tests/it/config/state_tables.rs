@@ -24,6 +24,8 @@ fn lanes_are_the_default_only_where_they_help_and_are_safe() {
         (STRIPE, "order = 'none'", Order::None),
         (STRIPE_BY_CUSTOMER, "", Order::None),
         (STRIPE_WITH_API, "", Order::None),
+        ("provider = 'woocommerce'", "", Order::None),
+        ("provider = 'woocommerce'", "debounce = {}", Order::Lane),
         (STRIPE_WITH_API, "debounce = {}", Order::Latest),
         (
             STRIPE_WITH_API,
@@ -38,6 +40,13 @@ fn lanes_are_the_default_only_where_they_help_and_are_safe() {
         );
         settings.refuse_contradictions().unwrap();
     }
+}
+
+#[test]
+fn a_reload_that_adds_an_api_replaces_the_forward() {
+    let forward = "mode = 'state'\norder = 'none'";
+    let changes = settings(STRIPE, forward).changes_to(&settings(STRIPE_WITH_API, forward));
+    assert!(changes.unwrap().forwards.contains("mirror"));
 }
 
 #[test]
