@@ -141,6 +141,9 @@ pub enum FetchErrorKind {
     NotFound(ReadInterval),
     /// The object that a list's cursor refers to was deleted.
     InvalidCursor,
+    /// The object is a connected account's test object, and the source has only a live key. That is no mistake in the
+    /// configuration, because Stripe sends test events to every live Connect endpoint.
+    NoTestKey,
     RateLimited,
     /// There was no response, a 5xx status, or an unreadable response.
     Unavailable,

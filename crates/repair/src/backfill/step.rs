@@ -34,7 +34,10 @@ pub(super) enum StepError {
 impl StepError {
     pub(super) fn is_permanent(&self) -> bool {
         match self {
-            Self::Api(error) => error.kind == FetchErrorKind::Rejected,
+            Self::Api(error) => matches!(
+                error.kind,
+                FetchErrorKind::Rejected | FetchErrorKind::NoTestKey
+            ),
             Self::Table(_) => false,
             Self::Permanent(_) => true,
         }

@@ -167,7 +167,12 @@ impl StripeObjects {
         ) {
             (Some(false), _, Some(test_key)) => test_key,
             (Some(false), Some(true), None) => {
-                return Err(FetchError::rejected(
+                let kind = match scope.account {
+                    Some(_) => FetchErrorKind::NoTestKey,
+                    None => FetchErrorKind::Rejected,
+                };
+                return Err(FetchError::new(
+                    kind,
                     "the object is in Stripe's test mode, and the source has only a live key: set `api.test_token`",
                 ));
             }

@@ -5,11 +5,14 @@ use serde_json::{Value, json};
 use crate::repair::scene::RepairFixture;
 use crate::support::destination::Destination;
 use crate::support::endpoints::start;
+use crate::support::eventually::eventually;
 use crate::support::gateway::client;
 use crate::support::postgres::database;
 use crate::support::providers::mollie::Mollie;
 use crate::support::providers::stripe::Stripe;
 use crate::support::providers::{Emit, Fake, PUBLIC_URL, SOURCE, Served};
+use crate::support::rows::count;
+use crate::support::work::unfinished;
 
 fn forward(source: &str, app: &Destination) -> String {
     format!(
@@ -107,4 +110,35 @@ async fn an_endpoint_reads_objects_with_its_own_key() {
         .emit(stripe.change("v1.invoice.paid", invoice.clone()))
         .await;
     assert_eq!(next_body(&mut app).await["data"]["object"], invoice);
+}
+
+#[tokio::test]
+async fn a_connected_accounts_test_event_does_not_fail_without_a_test_key() {
+    let database = database().await;
+    let pool = database.pool().await;
+    let stripe = Served::<Stripe>::start().await;
+    let mut app = Destination::answering(&[200]).await;
+    let source = stripe
+        .api_source_toml()
+        .replace(Stripe::TOKEN, "rk_live_example");
+    let config = source + &forward(SOURCE, &app) + &state_table(&database.url());
+    let gateway = start(&database, &config, Vec::new()).await;
+    stripe.deliver_to(gateway.ingest_addr());
+
+    let invoice = json!({ "object": "invoice", "id": "in_1" });
+    let event = stripe
+        .change("v1.invoice.paid", invoice)
+        .with_field("context", "acct_1");
+    stripe.emit(event).await;
+
+    assert_eq!(next_body(&mut app).await["related_object"]["id"], "in_1");
+    eventually("both jobs end", 0, async || unfinished(&pool).await).await;
+    assert_eq!(count(&pool, "dead").await, 0);
+    assert!(stripe.requests().is_empty());
+}
+
+fn state_table(url: &str) -> String {
+    format!(
+        "[[forward]]\nname = 'mirror'\nfrom = '{SOURCE}'\nto = '{url}'\ntable = 'objects'\nmode = 'state'\nfetch = 'always'\n"
+    )
 }

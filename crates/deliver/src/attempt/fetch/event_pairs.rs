@@ -97,7 +97,8 @@ impl Fetcher<'_> {
             },
             ..ObjectRef::default()
         };
-        let Some(json) = self.read(delivery, &event).await?.data else {
+        let fetched = self.read(delivery, &event).await?;
+        let Some(json) = fetched.and_then(|fetched| fetched.data) else {
             return Ok(None);
         };
         let retrieved: ThinEvent = serde_json::from_str(json.get()).unwrap_or_default();

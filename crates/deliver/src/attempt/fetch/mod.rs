@@ -79,7 +79,9 @@ impl Fetcher<'_> {
         if let Some(fetched) = self.burst.and_then(|burst| burst.get(delivery, &object)) {
             return Ok(Some(body.with_object(&object, &fetched)));
         }
-        let fetched = self.read(delivery, &object).await?;
+        let Some(fetched) = self.read(delivery, &object).await? else {
+            return Ok(None);
+        };
         let new_body = body.with_object(&object, &fetched);
         if let Some(burst) = self.burst {
             burst.insert(delivery, &object, fetched);
@@ -87,7 +89,12 @@ impl Fetcher<'_> {
         Ok(Some(new_body))
     }
 
-    async fn read(&self, delivery: &Delivery, object: &ObjectRef) -> Result<Fetched, HandlerError> {
+    /// Returns `None` for a connected account's test object, if the source has no test key.
+    async fn read(
+        &self,
+        delivery: &Delivery,
+        object: &ObjectRef,
+    ) -> Result<Option<Fetched>, HandlerError> {
         let Some(reader) = &self.worker.objects else {
             return Err(failure(
                 delivery,
@@ -110,7 +117,11 @@ impl Fetcher<'_> {
             let why = "timed out waiting for its response, or for the source's API rate limit";
             Err(FetchError::new(FetchErrorKind::Unavailable, why))
         });
-        response.map_err(|error| failure(delivery, &error))
+        match response {
+            Ok(fetched) => Ok(Some(fetched)),
+            Err(error) if error.kind == FetchErrorKind::NoTestKey => Ok(None),
+            Err(error) => Err(failure(delivery, &error)),
+        }
     }
 }
 

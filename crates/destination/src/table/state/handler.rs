@@ -131,6 +131,9 @@ impl StateHandler {
         mut change: Change,
         error: FetchError,
     ) -> Result<(), HandlerError> {
+        if error.kind == FetchErrorKind::NoTestKey {
+            return Err(unsent(cx, HandlerError::skipped(error.message)));
+        }
         if matches!(error.kind, FetchErrorKind::NotFound(_)) {
             change.content = Content::NotFound;
             if self.write(cx, change).await?.is_none() {
