@@ -1,11 +1,18 @@
 //! Lets an application that embeds hookgate supply its own database pool and HTTP server.
 
+use std::time::{Duration, Instant};
+
+use hookgate_base::internal::InternalError as _;
 use hookgate_config::internal::*;
 use hookgate_config::{DatabaseUrl, DatabaseVariables, ProcessRole, Settings};
 use sqlx::PgPool;
 
 use super::Database;
 use crate::Error;
+
+/// How long a command waits if the server has no free connection. Running gateways free some within a few seconds.
+const MAX_CONNECTION_WAIT: Duration = Duration::from_secs(15);
+const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// The resources that the embedding application supplies itself. By default, it supplies none.
 #[derive(Debug, Clone, Default)]
@@ -56,7 +63,15 @@ impl Provided {
     /// Like [`Database::prepare`], but fails if the database can't be reached.
     pub(super) async fn open(&self, config: &Settings) -> Result<Database, Error> {
         let database = Database::prepare(&config.database, self.pool.as_ref()).await?;
-        database.route.reach(&config.database).await?;
-        Ok(database)
+
+        let deadline = Instant::now() + MAX_CONNECTION_WAIT;
+        loop {
+            match database.route.reach(&config.database).await {
+                Ok(()) => return Ok(database),
+                Err(error) if error.is_at_connection_limit() && Instant::now() < deadline => {}
+                Err(error) => return Err(error),
+            }
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
     }
 }

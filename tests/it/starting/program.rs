@@ -209,3 +209,25 @@ async fn on_a_platform_it_waits_for_a_connection_and_for_writes_and_then_migrate
     })
     .await;
 }
+
+#[tokio::test]
+#[ignore = "system: waits through an outage"]
+async fn migrate_waits_for_a_free_connection() {
+    let administrator = database().await;
+    let (pool, name) = (administrator.pool().await, administrator.name());
+    let role = format!("migrator_{name}");
+    let limited = format!(
+        "drop schema hookgate cascade; create role {role} login connection limit 0;
+         grant create on database {name} to {role}"
+    );
+    execute(&pool, &limited).await;
+    let url = TestDatabase::at(name, administrator.options().username(&role)).url();
+
+    let mut service = Service::start("migrate", &url, "");
+    let early_exit = tokio::time::timeout(Duration::from_secs(2), service.child.wait()).await;
+    assert!(early_exit.is_err(), "{}", service.log());
+
+    execute(&pool, &format!("alter role {role} connection limit 2")).await;
+    let status = service.child.wait().await.unwrap();
+    assert!(status.success(), "{}", service.log());
+}

@@ -28,8 +28,10 @@ const QUIET_TICKS: u32 = 30;
 const MAX_QUIET_OPERATOR_USES: u32 = 400;
 /// An idle gateway uses the ingest pool once a minute, to read the database's clock.
 const MAX_QUIET_INGEST_USES: u32 = 1;
-/// How long a task waits for a busy connection of the operator pool. The poller treats 250 ms as a slow database.
-const MAX_OPERATOR_WAIT: Duration = Duration::from_millis(150);
+/// How long a task waits for the operator pool's only connection. The poller treats 250 ms as a slow database.
+const SHORT_WAIT: Duration = Duration::from_millis(150);
+/// Under load, the operator pool needs one connection for slow queries, and another for polls and heartbeats.
+const MIN_BUSY_OPERATOR_SIZE: u32 = 2;
 /// How often the first waiting task checks for an idle connection. sqlx has no notification for that.
 const WAIT_INTERVAL: Duration = Duration::from_millis(1);
 
@@ -144,14 +146,19 @@ impl Sizer {
     /// How long a task should wait for a busy connection before it opens another. The wait is limited, so that a slow
     /// query can't block heartbeats or acknowledgements.
     fn max_wait(&self, pool: &PgPool) -> Option<Duration> {
-        if !self.operator.is(pool) {
-            let max_wait = pool.options().get_acquire_timeout() / 4;
-            return self.is_at_limit().then_some(max_wait);
+        let is_operator = self.operator.is(pool);
+        if self.is_at_limit() {
+            return Some(if is_operator && pool.size() < MIN_BUSY_OPERATOR_SIZE {
+                SHORT_WAIT
+            } else {
+                pool.options().get_acquire_timeout() / 2
+            });
         }
 
-        let is_quiet = self.is_operator_quiet.load(Relaxed)
+        let is_quiet = is_operator
+            && self.is_operator_quiet.load(Relaxed)
             && self.operator.uses.load(Relaxed) <= MAX_QUIET_OPERATOR_USES;
-        (is_quiet || self.is_at_limit()).then_some(MAX_OPERATOR_WAIT)
+        is_quiet.then_some(SHORT_WAIT)
     }
 
     /// The caller holds the returned guard until it has its connection, so that no other task counts on the same one.
@@ -186,12 +193,14 @@ impl Sizer {
 
     /// Closes a connection of the largest pool that can spare one, preferring a pool with an idle connection.
     async fn close_one_connection(&self) {
+        let is_spare =
+            |pool: &PgPool| !self.operator.is(pool) || pool.size() > MIN_BUSY_OPERATOR_SIZE;
         let largest = self
             .all()
             .into_iter()
             .map(|sized| &sized.pool)
             .filter(|pool| pool.size() > 1)
-            .max_by_key(|pool| (pool.num_idle() > 0, pool.size()));
+            .max_by_key(|pool| (is_spare(pool), pool.num_idle() > 0, pool.size()));
 
         if let Some(pool) = largest
             && let Ok(Ok(conn)) = timeout(TICK, acquire(pool)).await
