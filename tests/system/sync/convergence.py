@@ -142,7 +142,7 @@ class Scenario(contextlib.ExitStack):
         number = self.gateways[0].api("backfills", {"forward": "mirror"})["id"]
 
         def report() -> Json:
-            return self.gateways[0].api(f"backfills/{number}")
+            return mirror.get(self.gateways[0], f"backfills/{number}")
 
         # Either gateway may be running the backfill.
         eventually("the backfill's first pages", lambda: report()["total"]["listed"] >= 200)

@@ -9,7 +9,7 @@ from gateway import PUBLIC_URL, Gateway
 from ledger import NUMBERS
 from objects import State
 from postgres import Postgres
-from programs import COMMAND_TIMEOUT, Failure, eventually, free_address
+from programs import COMMAND_TIMEOUT, Failure, eventually, free_address, request
 from provider import SECRET
 from stripe_api import API_KEY
 from web import Json
@@ -106,13 +106,19 @@ def expect_correct(when: str, database: Postgres, states: Iterable[State]) -> No
         raise Failure("\n".join([f"{when}, {len(wrong)} of {len(by_id)} rows are wrong", *examples]))
 
 
+def get(gateway: Gateway, path: str) -> Json:
+    """Retries, because the operator API responds with 503 if a busy machine delays its database connection."""
+    response = eventually(f"a response to GET {path}", lambda: request(gateway.operator, f"/api/v1/{path}"))
+    return dict(json.loads(response))
+
+
 def drain(gateway: Gateway) -> None:
     """Waits until all jobs have ended, and fails if one is dead."""
     try:
-        eventually("all jobs to end", lambda: not gateway.api("jobs?limit=1")["items"], COMMAND_TIMEOUT)
+        eventually("all jobs to end", lambda: not get(gateway, "jobs?limit=1")["items"], COMMAND_TIMEOUT)
     except Failure as failure:
-        raise Failure(f"{failure}: {gateway.api('jobs?limit=3')['items']}") from failure
-    if dead := gateway.api("dead?limit=3")["items"]:
+        raise Failure(f"{failure}: {get(gateway, 'jobs?limit=3')['items']}") from failure
+    if dead := get(gateway, "dead?limit=3")["items"]:
         raise Failure(f"some jobs are dead: {dead}")
 
 
