@@ -15,7 +15,7 @@ pub(crate) use reader::Reader;
 
 use crate::pointers::Pointers;
 use crate::view::View;
-use crate::{Event, Provider, Request, decoded, event};
+use crate::{Event, Locate, Provider, Request, decoded, event};
 
 /// The object whose state an event reports.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -129,6 +129,31 @@ impl Provider {
     #[doc(hidden)]
     pub fn has_overlapping_events(&self) -> bool {
         catalogue::OVERLAPPING.contains(&self.name) || self.objects() == Objects::Unknown
+    }
+
+    /// The object types that the catalogue and the samples name. The provider may have others.
+    #[doc(hidden)]
+    pub fn known_object_types(&self) -> Vec<String> {
+        let mut types = Vec::new();
+        for rule in catalogue::rules(self.name) {
+            if let Locate::Lit(kind) = rule.kind {
+                types.push(kind.to_owned());
+            }
+        }
+
+        for sample in self.samples {
+            let (headers, body) = sample.render("1", 0);
+            let request = Request {
+                method: "POST",
+                url: "/",
+                headers: &headers,
+                body: &body,
+            };
+            types.extend(
+                Object::of_request(&self.claimed_events(&request)).map(|object| object.kind),
+            );
+        }
+        types
     }
 
     /// Whether at least some of this provider's events contain a whole object.

@@ -77,6 +77,8 @@ fn is_deletion(provider: &str, event: &str, kind: &str) -> bool {
     match provider {
         // No event has these as a whole, so there is no copy to delete.
         "github" if matches!(kind, "star" | "custom_property") => false,
+        // The issue continues in the other repository with a new id.
+        "github" if event == "issues.transferred" => true,
         "asana" | "clerk" | "github" | "mux" | "notion" | "paddle" | "pagerduty" | "polar"
         | "resend" | "square" | "woocommerce" | "workos" => is(&["*.deleted"]),
         "bigcommerce" => is(&["*/deleted"]),

@@ -93,6 +93,7 @@ fn deletions_and_partial_payloads_are_told_from_whole_objects() {
         ("shopify", "fulfillment_orders/cancelled", Partial),
         ("github", "issues.deleted", Deleted),
         ("github", "workflow_run.completed", Whole("/workflow_run")),
+        ("github", "issues.transferred", Deleted),
         ("github", "push", Partial),
         ("github", "star.deleted", Partial),
         ("chargebee", "customer_deleted", Deleted),

@@ -1,5 +1,7 @@
 //! Checks the forwards that keep a table of current state.
 
+use std::collections::BTreeSet;
+
 use hookgate_base::internal::*;
 
 use super::Findings;
@@ -41,6 +43,8 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
                 .all(|source| source.provider.name == "stripe")
         {
             check_stripe_objects(&section, forward, found);
+        } else {
+            check_object_spelling(&section, forward, &sources, found);
         }
     }
 }
@@ -83,6 +87,32 @@ fn check_source(
             "`{section}.order` is \"latest\", and the forward or `source.{name}` sets `ordering_key` or `version`, so \
              events that the table needs could be skipped: remove `order`"
         ));
+    }
+}
+
+/// Rejects a type that differs from a known one only by its case or plural, because all its events would be skipped.
+fn check_object_spelling(
+    section: &str,
+    forward: &ForwardSettings,
+    sources: &[&SourceSettings],
+    found: &mut Findings,
+) {
+    let providers: BTreeSet<&str> = sources.iter().map(|source| source.provider.name).collect();
+    let known: Vec<String> = providers
+        .into_iter()
+        .filter_map(hookgate_providers::find)
+        .flat_map(|provider| provider.known_object_types())
+        .collect();
+    let stem = |name: &str| name.trim_end_matches('s').to_lowercase();
+
+    for object in &forward.objects {
+        if !known.contains(object)
+            && let Some(meant) = known.iter().find(|name| stem(name) == stem(object))
+        {
+            found.error(format!(
+                "`{section}.objects` has \"{object}\", which is not one of the provider's object types: write \"{meant}\""
+            ));
+        }
     }
 }
 

@@ -77,6 +77,16 @@ fn options_that_would_leave_the_table_incomplete_are_rejected() {
     for (source, options, expected) in [
         (STRIPE, "objects = ['invoice']", "has no effect"),
         (
+            "provider = 'github'",
+            "mode = 'state'\nobjects = ['issues']",
+            "write \"issue\"",
+        ),
+        (
+            "provider = 'shopify'",
+            "mode = 'state'\nobjects = ['order']",
+            "write \"orders\"",
+        ),
+        (
             STRIPE,
             "mode = 'state'\nobjects = ['invoices']",
             "write \"invoice\"",
