@@ -354,7 +354,7 @@ async fn a_table_has_one_backfill_at_a_time_which_can_be_cancelled() {
         ),
         ("mirror --accounts cus_1", "acct_123"),
         ("mirror --source github", "name one of shop"),
-        ("unknown", "no forward of this name"),
+        ("unknown", "choose one of: mirror"),
     ] {
         let output = command(&gateway, arguments).await;
         let error = String::from_utf8_lossy(&output.stderr);

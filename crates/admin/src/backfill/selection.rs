@@ -20,9 +20,10 @@ pub(super) struct Selection {
 impl Selection {
     pub(super) fn new(request: BackfillRequest, configured: &Configured) -> Result<Self, ApiError> {
         let forward = request.forward;
-        let options = configured.backfills.get(&forward).ok_or(ApiError::NotFound(
-            "there is no forward of this name with `mode = \"state\"`; GET /api/v1/tables lists them",
-        ))?;
+        let options = configured
+            .backfills
+            .get(&forward)
+            .ok_or_else(|| unknown_forward(configured))?;
 
         let source = choose_source(request.source, options)?;
         if configured.template(&source).is_some() {
@@ -50,6 +51,19 @@ impl Selection {
             && self.objects == backfill.objects
             && self.accounts == backfill.accounts
     }
+}
+
+fn unknown_forward(configured: &Configured) -> ApiError {
+    let names: Vec<&str> = configured.backfills.keys().map(String::as_str).collect();
+    if names.is_empty() {
+        return ApiError::NotFound(
+            "no forward has `mode = \"state\"`, so there is no table to backfill",
+        );
+    }
+    ApiError::Unknown(format!(
+        "no forward of this name has a state table; choose one of: {}",
+        names.join(", ")
+    ))
 }
 
 fn choose_source(requested: Option<String>, options: &BackfillOptions) -> Result<String, ApiError> {

@@ -120,10 +120,11 @@ fn stripe_options(
     }
 }
 
-/// A version is a date, optionally followed by a release name and preview flags.
+/// A version is a date, followed by a release name since 2024-09-30, and optionally by preview flags.
 fn is_stripe_version(version: &str) -> bool {
     let date = version.split(['.', ';']).next().unwrap_or_default();
-    date.replace(|c: char| c.is_ascii_digit(), "0") == "0000-00-00"
+    let is_date = date.replace(|c: char| c.is_ascii_digit(), "0") == "0000-00-00";
+    is_date && (date < "2024-09-30" || version.contains('.'))
 }
 
 fn template_options(

@@ -208,7 +208,7 @@ pub(super) const RULES: &[(&str, &[Rule])] = &[
         &[typed(First(&[Json("/data/object"), Lit("object")]), "/data/id").state("/data")],
     ),
     // <https://github.com/mollie/mollie-api-php/blob/HEAD/src/Resources/WebhookEvent.php>
-    ("mollie", &[typed(TYPE, "/entityId")]),
+    ("mollie", &[typed(TYPE, "/entityId").except(&["hook.ping"])]),
     // <https://github.com/muxinc/mux-node-sdk/blob/HEAD/src/resources/webhooks/webhooks.ts>
     (
         "mux",

@@ -39,6 +39,10 @@ async fn mollies_signed_and_classic_webhooks_arrive_with_the_payment() {
     let gateway = start(&database, &(signed + &classic), Vec::new()).await;
     mollie.deliver_to(gateway.ingest_addr());
 
+    // A ping has no object to fetch.
+    mollie.emit(Emit::of("hook.ping").about("hook_1")).await;
+    assert_eq!(next_body(&mut app).await["type"], "hook.ping");
+
     mollie.emit(Emit::of("payment.paid").about("tr_1")).await;
     assert_eq!(
         next_body(&mut app).await["_embedded"]["entity"]["status"],

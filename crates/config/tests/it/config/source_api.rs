@@ -70,6 +70,11 @@ fn missing_and_contradictory_options_are_rejected() {
         &[TOKEN, "api.version = 'latest'"],
         "not a Stripe API version",
     );
+    assert_rejected(
+        "stripe",
+        &[TOKEN, "api.version = '2025-03-31'"],
+        "not a Stripe API version",
+    );
     assert_rejected("stripe", &[TOKEN, URL], "not supported for Stripe");
     assert_rejected(
         "stripe",
