@@ -2,12 +2,15 @@
 //! data. It reflects this process's configuration file, not the database.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use hookgate_archive::Archive;
+use hookgate_base::outbound::Resolver;
 use hookgate_base::sealing::SealingKeys;
 use hookgate_config::internal::*;
 use hookgate_config::{self as config, ForwardSettings, Settings};
+use hookgate_net::Dialer;
 use hookgate_providers::Provider;
 use hookgate_receive::credentials::secret_usage::usage_id_for;
 use hookgate_store::breaker;
@@ -49,9 +52,18 @@ pub struct BackfillOptions {
     pub objects: Vec<String>,
     /// The forward's Stripe sources. If one has no API key, the error says how to set it.
     pub sources: BTreeMap<String, Result<(), String>>,
+    forward: ForwardSettings,
+    dialer: Arc<Dialer>,
 }
 
 impl BackfillOptions {
+    /// Connects to the table's database, and counts the rows up to `limit`.
+    pub async fn count_rows(&self, limit: i64) -> Result<i64, String> {
+        let table = hookgate_destination::open_state_table(&self.forward, &self.dialer)
+            .map_err(|error| error.to_string())?;
+        table.count_rows(limit).await
+    }
+
     fn by_forward(config: &Settings) -> BTreeMap<String, Self> {
         let mut all = BTreeMap::new();
         for forward in config
@@ -66,8 +78,14 @@ impl BackfillOptions {
                 .filter(|source| source.provider.name == hookgate_base::objects::stripe::PROVIDER)
                 .map(|source| (source.name.to_string(), source.can_fetch()))
                 .collect();
-            let objects = forward.objects.clone();
-            all.insert(forward.name.to_string(), Self { objects, sources });
+            let resolver = Resolver::for_operator_urls(&config.outbound.allow, None);
+            let options = Self {
+                objects: forward.objects.clone(),
+                sources,
+                forward: forward.clone(),
+                dialer: Dialer::new(&config.outbound, resolver),
+            };
+            all.insert(forward.name.to_string(), options);
         }
         all
     }

@@ -58,9 +58,12 @@ pub struct UnsyncedRow {
 /// The error is a message for the operator, without any object's data.
 pub type TableFuture<'a, T> = BoxFuture<'a, Result<T, String>>;
 
-/// The table of a forward with `mode = "state"`. Every method creates the table if it does not exist, and takes at most
-/// the forward's `timeout`.
+/// The table of a forward with `mode = "state"`. Every method except `count_rows` creates the table if it does not
+/// exist, and takes at most the forward's `timeout`.
 pub trait StateTable: Send + Sync {
+    /// Counts the rows up to `limit`, within two seconds. A table that does not exist has none.
+    fn count_rows(&self, limit: i64) -> TableFuture<'_, i64>;
+
     /// Writes the states in one transaction, and returns an outcome for each, in the same order.
     fn write(&self, states: Vec<ApiState>) -> TableFuture<'_, Vec<WriteOutcome>>;
 

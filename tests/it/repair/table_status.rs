@@ -158,3 +158,40 @@ async fn a_stalled_or_failed_backfill_is_an_incident_until_it_is_cancelled() {
     fixture.run("backfill mirror --cancel").await;
     fixture.run("status").await;
 }
+
+#[tokio::test]
+async fn an_emptied_or_dropped_table_needs_another_backfill() {
+    let fixture = Fixture::new().await;
+    fixture
+        .stripe
+        .put(json!({ "object": "customer", "id": "cus_1", "livemode": false }));
+
+    for statement in ["truncate public.objects", "drop table public.objects"] {
+        fixture.run("backfill mirror").await;
+        fixture.wait_for("caught_up", "backfilled").await;
+        execute(&fixture.pool, statement).await;
+        fixture.wait_for("incomplete", "only 0 of 1 row").await;
+    }
+
+    let (_, output) = status(&fixture.gateway).await;
+    assert!(
+        output.contains("Run `hookgate backfill mirror`."),
+        "{output}"
+    );
+    let tables = super::scene::count(&fixture.pool, "pg_tables where tablename = 'objects'").await;
+    assert_eq!(tables, 0, "status must not create the table");
+}
+
+#[tokio::test]
+async fn a_backfill_of_one_type_does_not_hide_the_failure_of_another() {
+    let fixture = Fixture::new().await;
+    let history = "\
+        insert into hookgate.backfills (forward, source, accounts, actor, finished_at, objects, state)
+        values ('mirror', 'shop', '{}', 'test', now(), '{customer,invoice}', 'done'),
+               ('mirror', 'shop', '{}', 'test', now(), '{customer,invoice}', 'failed'),
+               ('mirror', 'shop', '{}', 'test', now(), '{customer}', 'done')";
+    execute(&fixture.pool, history).await;
+    fixture
+        .wait_for("incomplete", "backfill needed for invoice")
+        .await;
+}

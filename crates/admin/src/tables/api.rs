@@ -31,6 +31,8 @@ pub struct TableStatus {
     /// Reconciliation has compared the received events with the provider's up to this time. Null unless all of the
     /// forward's sources have `repair`.
     pub reconciled_up_to: Option<Stamp>,
+    /// Whether an object type was never loaded, its last backfill failed, or the table has lost most of its rows.
+    pub needs_backfill: bool,
     /// The most recent backfill.
     pub backfill: Option<Backfill>,
 }

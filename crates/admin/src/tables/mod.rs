@@ -1,5 +1,4 @@
-//! Reports how current each state table is. It reads only hookgate's own database, so it also works while the table's
-//! database is unavailable.
+//! Reports how current each state table is. This also works while the table's database is unavailable.
 
 pub mod api;
 pub(crate) mod routes;

@@ -32,12 +32,18 @@ pub(super) async fn queue(
     sql!(query, forward).optional(conn).await
 }
 
-/// The object types that a successful backfill of the forward has loaded.
+/// Returns each object type whose last backfill succeeded, with the number of objects that it listed. Running and
+/// cancelled backfills are ignored.
 pub(super) async fn backfilled_types(
     conn: &mut PgConnection,
     forward: &str,
-) -> sqlx::Result<Vec<String>> {
+) -> sqlx::Result<Vec<(String, i64)>> {
     let query = "\
-         select array(select distinct unnest(objects) from hookgate.backfills where forward = $1 and state = 'done')";
-    sql!(query, forward).value(conn).await
+         select name, coalesce((progress -> 'types' -> name ->> 'listed')::bigint, 0)
+           from (select distinct on (o.name) o.name, b.state, b.progress
+                   from hookgate.backfills b, unnest(b.objects) as o (name)
+                  where b.forward = $1 and b.state in ('done', 'failed')
+                  order by o.name, b.id desc) latest
+          where state = 'done'";
+    sql!(query, forward).all(conn).await
 }

@@ -12,6 +12,18 @@ use super::api::{TableQueue, TableState};
 /// A busy table always has pending events, so it is behind only if one has waited this long, or has failed.
 const MAX_LAG_SECONDS: i64 = 60;
 
+/// Whether the table still has the rows that backfills loaded.
+#[derive(Default)]
+pub(super) enum RowCheck {
+    #[default]
+    Passed,
+    TooFew {
+        found: i64,
+        listed: i64,
+    },
+    Failed(String),
+}
+
 #[derive(Default)]
 pub(super) struct TableFacts {
     pub(super) queue: TableQueue,
@@ -20,6 +32,7 @@ pub(super) struct TableFacts {
     pub(super) backfill: Option<Backfill>,
     /// Those of the forward's `objects` that a backfill can load, but has not.
     pub(super) types_to_backfill: Vec<String>,
+    pub(super) rows: RowCheck,
 }
 
 impl TableFacts {
@@ -27,8 +40,6 @@ impl TableFacts {
     pub(super) fn state(&self) -> TableState {
         let queue = &self.queue;
         let backfill = self.backfill.as_ref().map(|run| &run.state);
-        let needs_backfill =
-            !self.types_to_backfill.is_empty() || backfill == Some(&BackfillState::Failed);
 
         if queue.paused {
             TableState::Paused
@@ -36,10 +47,18 @@ impl TableFacts {
             TableState::Behind
         } else if backfill == Some(&BackfillState::Running) {
             TableState::Backfilling
-        } else if queue.unapplied > 0 || needs_backfill || self.is_missing_webhooks() {
+        } else if queue.unapplied > 0 || self.needs_backfill() || self.is_missing_webhooks() {
             TableState::Incomplete
         } else {
             TableState::CaughtUp
+        }
+    }
+
+    pub(super) fn needs_backfill(&self) -> bool {
+        match self.backfill.as_ref().map(|run| &run.state) {
+            Some(BackfillState::Running) => false,
+            Some(BackfillState::Failed) => true,
+            _ => !self.types_to_backfill.is_empty() || matches!(self.rows, RowCheck::TooFew { .. }),
         }
     }
 
@@ -113,12 +132,23 @@ impl TableFacts {
             }
         }
         if let Some((last, others)) = self.types_to_backfill.split_last()
-            && self.state() != TableState::Backfilling
+            && self.needs_backfill()
         {
             parts.push(match others {
                 [] => format!("backfill needed for {last}"),
                 _ => format!("backfill needed for {} and {last}", others.join(", ")),
             });
+        }
+
+        match &self.rows {
+            RowCheck::Passed => {}
+            RowCheck::TooFew { found, listed } => parts.push(format!(
+                "but it has only {found} of {}",
+                counted(listed, "row", "rows")
+            )),
+            RowCheck::Failed(error) => {
+                parts.push(format!("but its rows can't be counted: {error}"))
+            }
         }
 
         parts.join(", ")

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use chrono::Utc;
 use hookgate_admin::status::api::Attention;
-use hookgate_admin::tables::api::TableStatus;
+use hookgate_admin::tables::api::{TableState, TableStatus};
 use hookgate_config::show_duration;
 use hookgate_operations::breakers::api::{Breaker, BreakerState};
 use hookgate_operations::traffic::api::Backlog;
@@ -71,12 +71,23 @@ impl Run for Args {
         }
         for table in &tables {
             screen.line(state_table_line(table));
+            if table.needs_backfill {
+                screen.line(format!(
+                    "  Run `hookgate backfill {}`.",
+                    text(&table.forward)
+                ));
+            }
         }
         if !tables.is_empty() {
             screen.line("");
         }
         show_findings();
-        if attention.ok {
+        let has_incomplete_table = tables
+            .iter()
+            .any(|table| table.state == TableState::Incomplete);
+        if attention.ok && has_incomplete_table {
+            screen.line("Nothing else needs attention.");
+        } else if attention.ok {
             screen.line("Nothing needs attention.");
         }
 

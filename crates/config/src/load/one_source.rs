@@ -87,8 +87,9 @@ impl OneSource {
                      `hookgate endpoints put {name}.ID`"
                 ));
             }
-            let mut handlers = interests(root, "forward", reader)?;
-            handlers.extend(interests(root, "pull", reader)?);
+            let is_stripe = source.provider.name == "stripe";
+            let mut handlers = interests(root, "forward", is_stripe, reader)?;
+            handlers.extend(interests(root, "pull", is_stripe, reader)?);
             let mut one = Self {
                 settings,
                 source,
@@ -133,6 +134,7 @@ impl OneSource {
 fn interests(
     root: &Table<'_>,
     kind: &str,
+    is_stripe: bool,
     reader: &mut Reader<'_>,
 ) -> Result<Vec<HandlerEvents>, ReadError> {
     root.each_listed(kind, |table| {
@@ -140,9 +142,25 @@ fn interests(
         Ok(HandlerEvents {
             handler,
             from: table.get::<SourcePattern>("from", reader)?.0,
-            events: table.get("events", reader)?,
+            events: handler_events(table, is_stripe, reader)?,
         })
     })
+}
+
+/// A state table without `events` needs the events of its `objects`.
+fn handler_events(
+    table: &Table<'_>,
+    is_stripe: bool,
+    reader: &mut Reader<'_>,
+) -> Result<Vec<Pattern>, ReadError> {
+    if table.entry("events").is_none() && table.entry("objects").is_some() {
+        let objects: Vec<String> = table.get("objects", reader)?;
+        let types = crate::events::of_stripe_objects(&objects);
+        if is_stripe && !types.is_empty() {
+            return Ok(types.iter().filter_map(|name| name.parse().ok()).collect());
+        }
+    }
+    table.get("events", reader)
 }
 
 fn inside<'v, 't>(

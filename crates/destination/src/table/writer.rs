@@ -269,6 +269,28 @@ impl Writer {
         result
     }
 
+    /// Counts the table's rows up to `limit`, without creating the table.
+    pub(super) async fn count_rows(
+        &mut self,
+        limit: i64,
+        deadline: Instant,
+    ) -> Result<i64, WriteError> {
+        let mut session = self.begin(deadline).await?;
+        let counting = async {
+            let table = sql::locate(&mut session.conn, &self.place.table).await?;
+            if sql::columns(&mut session.conn, &table).await?.is_empty() {
+                return Ok(0);
+            }
+            Ok::<i64, WriteError>(state::sql::count(&mut session.conn, &table, limit).await?)
+        };
+
+        let result = timeout_at(deadline, counting)
+            .await
+            .map_err(|_| WriteError::Late)?;
+        self.roll_back(session, deadline).await;
+        result
+    }
+
     async fn roll_back(&mut self, mut session: Session, deadline: Instant) {
         session.layout = None;
         session.has_state_columns = false;

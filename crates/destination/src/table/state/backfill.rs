@@ -20,6 +20,9 @@ use super::{sql, write};
 use crate::table::failure::WriteError;
 use crate::table::writer::{TargetTable, Writer};
 
+/// `status` waits for the count.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
+
 struct BackfillTable {
     place: Arc<TargetTable>,
     timeout: Duration,
@@ -71,6 +74,18 @@ impl BackfillTable {
 }
 
 impl StateTable for BackfillTable {
+    fn count_rows(&self, limit: i64) -> TableFuture<'_, i64> {
+        Box::pin(async move {
+            let route = self.place.route().map_err(message)?;
+            let mut writer = Writer::new(Arc::clone(&self.place), route.options());
+            let result = writer
+                .count_rows(limit, Instant::now() + COUNT_TIMEOUT)
+                .await;
+            writer.close().await;
+            result.map_err(|error| message(writer.explain(&error)))
+        })
+    }
+
     fn write(&self, states: Vec<ApiState>) -> TableFuture<'_, Vec<WriteOutcome>> {
         let changes: Vec<Change> = states.into_iter().map(to_change).collect();
         self.transaction(move |conn, table| Box::pin(write::apply_changes(conn, table, changes)))

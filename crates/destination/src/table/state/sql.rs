@@ -189,6 +189,18 @@ fn known_version(position: Position) -> Option<i64> {
     Some(position.version).filter(|version| ![i64::MIN, i64::MAX].contains(version))
 }
 
+pub(crate) async fn count(
+    conn: &mut PgConnection,
+    table: &TableName,
+    limit: i64,
+) -> sqlx::Result<i64> {
+    let query = format!("select count(*) from (select from {table} limit $1) as t");
+    sql!(AssertSqlSafe(query), limit)
+        .unnamed()
+        .value(conn)
+        .await
+}
+
 pub(super) async fn now(conn: &mut PgConnection) -> sqlx::Result<DateTime<Utc>> {
     sql!("select now()").unnamed().value(conn).await
 }
