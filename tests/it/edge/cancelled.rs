@@ -2,7 +2,7 @@
 //! database connections must stay usable.
 
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, stream};
 use hookgate::{Order, Running, on};
@@ -89,7 +89,14 @@ async fn all_balances(gateway: &Running, pool: &PgPool, sent: u32) {
         recorded(pool).await,
         (sent.into(), sent.into(), sent.into())
     );
-    assert_eq!(open_transactions(pool).await, 0);
+
+    // Background tasks open short transactions too. Postgres ends a leaked one after two seconds, so a longer wait
+    // would hide it.
+    let deadline = Instant::now() + Duration::from_millis(500);
+    while open_transactions(pool).await > 0 {
+        assert!(Instant::now() < deadline, "a transaction was left open");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
