@@ -104,7 +104,9 @@ async fn the_newest_requests_of_a_source_are_kept_over_all_gateways() {
     small.shutdown().await;
 }
 
-#[tokio::test]
+/// Each `outcome` renders the metrics of all tests so far, which blocks its thread. The gateways need other threads, or
+/// their writes can time out meanwhile.
+#[tokio::test(flavor = "multi_thread")]
 async fn a_source_adds_no_more_than_its_rate_whichever_gateway_is_asked() {
     metric::counting();
     let database = database().await;
@@ -123,8 +125,8 @@ async fn a_source_adds_no_more_than_its_rate_whichever_gateway_is_asked() {
             401
         );
     }
-    eventually("each is counted", (3, 7), async || {
-        (outcome("rated", "kept"), outcome("rated", "rate"))
+    eventually("each is counted", [3, 7, 0], async || {
+        ["kept", "rate", "failed"].map(|name| outcome("rated", name))
     })
     .await;
     assert_eq!(count(&pool, "refusals").await, 3);
