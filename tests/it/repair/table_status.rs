@@ -183,13 +183,14 @@ async fn an_emptied_or_dropped_table_needs_another_backfill() {
 }
 
 #[tokio::test]
-async fn a_backfill_of_one_type_does_not_hide_the_failure_of_another() {
+async fn a_backfill_of_another_type_or_source_does_not_hide_a_failed_one() {
     let fixture = Fixture::new().await;
     let history = "\
         insert into hookgate.backfills (forward, source, accounts, actor, finished_at, objects, state)
         values ('mirror', 'shop', '{}', 'test', now(), '{customer,invoice}', 'done'),
                ('mirror', 'shop', '{}', 'test', now(), '{customer,invoice}', 'failed'),
-               ('mirror', 'shop', '{}', 'test', now(), '{customer}', 'done')";
+               ('mirror', 'shop', '{}', 'test', now(), '{customer}', 'done'),
+               ('mirror', 'old-name', '{}', 'test', now(), '{invoice}', 'done')";
     execute(&fixture.pool, history).await;
     fixture
         .wait_for("incomplete", "backfill needed for invoice")

@@ -40,7 +40,7 @@ async fn tables(operator: OperatorState) -> JsonResult<Page<TableStatus>> {
             continue;
         };
 
-        let loaded = sql::backfilled_types(&mut tx, forward).await?;
+        let loaded = sql::backfilled_types(&mut tx, forward, &queue.sources).await?;
         found.push((forward, table, queue, loaded));
     }
     // Release the connection before waiting for other databases.

@@ -33,17 +33,18 @@ pub(super) async fn queue(
 }
 
 /// Returns each object type whose last backfill succeeded, with the number of objects that it listed. Running and
-/// cancelled backfills are ignored.
+/// cancelled backfills are ignored, and so are those of a source that the forward no longer has.
 pub(super) async fn backfilled_types(
     conn: &mut PgConnection,
     forward: &str,
+    sources: &[String],
 ) -> sqlx::Result<Vec<(String, i64)>> {
     let query = "\
          select name, coalesce((progress -> 'types' -> name ->> 'listed')::bigint, 0)
            from (select distinct on (o.name) o.name, b.state, b.progress
                    from hookgate.backfills b, unnest(b.objects) as o (name)
-                  where b.forward = $1 and b.state in ('done', 'failed')
+                  where b.forward = $1 and b.state in ('done', 'failed') and split_part(b.source, '.', 1) = any($2)
                   order by o.name, b.id desc) latest
           where state = 'done'";
-    sql!(query, forward).all(conn).await
+    sql!(query, forward, sources).all(conn).await
 }
