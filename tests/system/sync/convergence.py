@@ -168,8 +168,8 @@ class Scenario(contextlib.ExitStack):
         mirror.drain(self.gateways[0])
         delivered = {event.state for event in self.stripe.events.values() if event.is_delivered}
         expected = delivered.intersection(self.stripe.objects.values())
-        mirror.expect_correct("before repair", self.database, [*expected, *self.unchanged])
-        print(f"   {len(expected) + UNCHANGED} rows are correct before repair", flush=True)
+        mirror.expect_correct("after the webhooks", self.database, [*expected, *self.unchanged])
+        print(f"   {len(expected) + UNCHANGED} rows are correct after the webhooks", flush=True)
 
         checked_ids = {state.id for state in expected}
         for name, replaces in NAIVE_RULES.items():
