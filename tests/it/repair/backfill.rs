@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 
 use super::scene::count;
 use crate::support::eventually::eventually;
-use crate::support::providers::Fault;
-use crate::support::work::execute;
+use crate::support::providers::{Emit, Fault};
+use crate::support::work::{execute, unfinished};
 use fixture::{Fixture, backfill, command, object, object_with};
 
 async fn wait_for_backfill(fixture: &Fixture, condition: &str) {
@@ -386,5 +386,33 @@ async fn a_table_has_one_backfill_at_a_time_which_can_be_cancelled() {
         fixture.stripe.object_requests(),
         ["/v1/customers", "/v1/invoices"]
     );
+    gateway.shutdown().await;
+}
+
+#[tokio::test]
+async fn rows_from_the_samples_of_send_do_not_disturb_a_backfill() {
+    let fixture = Fixture::new().await;
+    fixture.stripe.put(object("customer", "cus_1"));
+    let gateway = fixture.gateway().await;
+    for (number, sample) in hookgate_providers::find("stripe")
+        .unwrap()
+        .samples
+        .iter()
+        .enumerate()
+    {
+        let (_, body) = sample.render(&format!("evt_sample_{number}"), Utc::now().timestamp());
+        let fields: Value = serde_json::from_slice(&body).unwrap();
+        let event = Emit::of(sample.event)
+            .with(json!({ "fields": fields }))
+            .with_field("api_version", Value::Null);
+        fixture.stripe.emit(event).await;
+    }
+    eventually("all jobs end", 0, async || unfinished(&fixture.pool).await).await;
+    assert!(!fixture.ids("account like 'acct%'").await.is_empty());
+
+    let report = backfill(&gateway, "", 0).await;
+
+    assert_eq!(report["total"]["inserted"], 1);
+    assert_eq!(report["skipped_accounts"], json!([]));
     gateway.shutdown().await;
 }

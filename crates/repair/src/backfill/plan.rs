@@ -16,6 +16,8 @@ use super::{ALL_ACCOUNTS, OWN_ACCOUNT, Target};
 const TABLE_PAGE_SIZE: i64 = 1000;
 /// How many rows of each type the key check tries.
 const MAX_CHECKED_ROWS: usize = 50;
+/// The connected account in some samples of `hookgate send`. It does not exist at Stripe.
+const SAMPLE_ACCOUNT: &str = "acct_HookgateDemo";
 
 /// What a backfill loads. It is stored as JSON.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -96,6 +98,7 @@ pub(super) async fn create(
     let mut connected: BTreeSet<String> = claim.accounts.iter().cloned().collect();
     if connected.is_empty() {
         connected = accounts_in_table(context).await?;
+        connected.remove(SAMPLE_ACCOUNT);
         if let Some(configured) = target.accounts.get(&context.source) {
             connected.extend(configured.iter().cloned());
         }

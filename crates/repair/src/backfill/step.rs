@@ -148,7 +148,7 @@ pub(super) async fn run(
         .count();
     if checkpoint.skipped_accounts == connected {
         return Err(StepError::Permanent(format!(
-            "the API key can't access any of the connected accounts (`--accounts self` leaves them out): {error}"
+            "the API key can't access any of the connected accounts, such as {id} (`--accounts self` leaves them out): {error}"
         )));
     }
 
