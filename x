@@ -12,6 +12,8 @@ usage='Usage: ./x COMMAND [ARGS]
   system   run the system tests                 tests/system/run ARGS
   setup    only install what demo and test need
 
+To run only some tests: ./x test --test it delivery::order::
+
 Missing Debian or Ubuntu packages are installed first. Unless you are root, you are asked before that.'
 
 say() { printf '%s\n' "$@" >&2; }
@@ -107,7 +109,8 @@ case "${1:-}" in
   system) command=(tests/system/run) ;;
   setup) command=(true) ;;
   help | -h | --help) echo "$usage" && exit ;;
-  *) say "$usage" && exit 2 ;;
+  '') say "$usage" && exit 2 ;;
+  *) say "Unknown command: $1" '' "$usage" && exit 2 ;;
 esac
 
 check_rust

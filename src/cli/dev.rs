@@ -23,7 +23,7 @@ const INGEST_VARIABLE: &str = "HOOKGATE__SERVER__INGEST";
                   hookgate hookgate`."
 )]
 pub(super) struct Args {
-    /// The port for webhooks [default: the port of server.ingest, usually 8080]
+    /// The port for webhooks; not with --demo [default: the port of server.ingest, usually 8080]
     #[arg(long, conflicts_with = "demo")]
     port: Option<u16>,
     /// Run a demo with its own sources and secrets, on your configured addresses

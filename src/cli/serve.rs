@@ -275,7 +275,7 @@ impl Stop {
 
     /// Returns some time after a signal. A start should finish, so that the gateway stops in order, but it may be waiting
     /// for a long migration.
-    async fn overdue(self) {
+    pub(super) async fn overdue(self) {
         self.signalled().await;
         tokio::time::sleep(std::time::Duration::from_secs(20)).await;
     }

@@ -15,6 +15,7 @@ use hookgate_client::{Client, Exit, Failure, Invocation, Screen, local_url};
 use serde_json::json;
 
 use super::serve::{self, Stop};
+use super::watch;
 use crate::gateway::{Builder, Gateway, Running};
 use environment::DemoEnvironment;
 use expectations::{RequestKind, Sent, differences};
@@ -51,19 +52,29 @@ pub(super) async fn run(
             builder.handler(handler)
         })
         .running_on(config);
+
+    // A signal lets the start finish, because only the gateway's shutdown stops its Postgres.
     let running = tokio::select! {
         started = start(screen, builder, &stage) => started?,
-        () = &mut stopped => return Ok(Exit::Done),
+        () = Stop::listen()?.overdue() => return Ok(Exit::Done),
     };
-    let stop = Stop::listen()?;
+
     let show = async {
-        let told = run_scenario(screen, &running, &stage, &senders, &sources, &provider).await;
+        let told = run_scenario(
+            screen, &running, &stage, &senders, &sources, &provider, exit,
+        )
+        .await;
         // Keep the gateway running even if the demo had an unexpected result, so that the user can investigate. In that
         // case `told` is still `Ok`, and holds a failing exit code.
         if told.is_ok() && !exit {
             screen.line("\nThe gateway keeps running. Press Ctrl-C to stop.");
             if let Some(operator) = running.operator_addr() {
+                let begun = chrono::Utc::now();
                 screen.line(format!("\nDashboard: {}", local_url(operator)));
+                if !screen.json {
+                    let api = Client::new(local_url(operator), stage.token.clone())?;
+                    watch::print_events(screen, &api, begun).await;
+                }
             }
             std::future::pending::<()>().await;
         }
@@ -71,7 +82,7 @@ pub(super) async fn run(
     };
     let told = tokio::select! {
         told = show => told,
-        () = stop.signalled() => Ok(Exit::Done),
+        () = &mut stopped => Ok(Exit::Done),
     };
     serve::end(running, Stop::again()?).await?;
     told
@@ -136,6 +147,7 @@ async fn run_scenario(
     senders: &[Sender],
     sources: &str,
     provider: &FakeGitHub,
+    will_exit: bool,
 ) -> Result<Exit, Failure> {
     let (Some(ingest), Some(operator)) = (running.ingest_addr(), running.operator_addr()) else {
         return Err(Failure::no(
@@ -167,8 +179,11 @@ async fn run_scenario(
         ));
         screen.line("For commands, put it into HOOKGATE_TOKEN.");
     }
-    if left.is_ok() {
-        commands(screen, local_url(operator).as_ref(), &sent);
+    screen.line(format!("\nAPI: {}\n", local_url(operator)));
+    if will_exit {
+        screen.line("The gateway now stops. To try commands, run the demo without --exit.");
+    } else if left.is_ok() {
+        commands(screen, &sent);
     }
     screen.value(&json!({
         "as_told": differences.is_empty(),
@@ -215,14 +230,17 @@ fn summary(screen: Screen, sent: &[Sent], refusals: usize, differences: &[String
     }
 }
 
-fn commands(screen: Screen, operator: &str, sent: &[Sent]) {
+fn commands(screen: Screen, sent: &[Sent]) {
     let hookgate = this_program();
     let id = sent
         .iter()
         .find_map(|one| one.delivery.as_deref())
         .unwrap_or("ID");
-    screen.line(format!("\nAPI: {operator}\n"));
-    screen.line(format!("  curl {operator}api/v1/deliveries"));
+    let folder = std::env::current_dir().unwrap_or_default();
+    screen.line(format!(
+        "Try these in another terminal, in {}:\n",
+        folder.display()
+    ));
     for command in [
         "deliveries list".to_owned(),
         format!("deliveries show {id}"),

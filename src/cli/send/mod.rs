@@ -458,7 +458,10 @@ fn choose(
             Exit::NotFound,
             format!("no source has the provider {}", args.provider),
         )
-        .advise(format!("add one with `hookgate init {}`", args.provider)));
+        .advise(format!(
+            "add one with `hookgate init {}`, or name another file with --config",
+            args.provider
+        )));
     };
     let source = named(name)?;
     if ![source.provider.name, name.as_str(), declared_name(name)].contains(&args.provider.as_str())

@@ -1,5 +1,9 @@
 //! The demo at configured addresses, and in a database of the user's.
 
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process};
+
 use super::{empty_database, free_address, run};
 use crate::support::gateway::start;
 use crate::support::postgres::{database, use_fresh_databases};
@@ -92,4 +96,33 @@ async fn the_demo_leaves_the_database_of_a_gateway_alone() {
         .await,
         0
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: starts or restores a Postgres of its own"]
+async fn ctrl_c_during_the_start_stops_the_demos_postgres() {
+    let folder = tempfile::tempdir().unwrap();
+    // Under root, Postgres runs as another user.
+    let readable = std::os::unix::fs::PermissionsExt::from_mode(0o755);
+    std::fs::set_permissions(folder.path(), readable).unwrap();
+    let mut demo = tokio::process::Command::new(env!("CARGO_BIN_EXE_hookgate"))
+        .args(["dev", "--demo", "--exit"])
+        .current_dir(folder.path())
+        .env("HOOKGATE__SERVER__INGEST", "127.0.0.1:0")
+        .env("HOOKGATE__SERVER__OPERATOR", "127.0.0.1:0")
+        .spawn()
+        .unwrap();
+
+    let pid_file = folder
+        .path()
+        .join("hookgate-data/demo/postgres/postmaster.pid");
+    while !std::fs::read_to_string(&pid_file).is_ok_and(|text| text.contains("ready")) {
+        assert!(demo.try_wait().unwrap().is_none(), "Postgres never started");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    let pid = Pid::from_raw(demo.id().unwrap().cast_signed()).unwrap();
+    kill_process(pid, Signal::INT).unwrap();
+
+    assert!(demo.wait().await.unwrap().success());
+    assert!(!pid_file.exists());
 }

@@ -68,7 +68,9 @@ pub(super) struct Store {
 /// Why the log can't be used.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    #[error("another process uses it: give each gateway an `intake.folder` of its own")]
+    #[error(
+        "another process uses it: stop the gateway or demo that is already running here, or give each gateway an `intake.folder` of its own"
+    )]
     InUse,
     #[error("{0}: check that hookgate may write there, or set `intake.folder`")]
     Folder(io::Error),
