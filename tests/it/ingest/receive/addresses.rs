@@ -51,7 +51,14 @@ async fn a_source_with_a_key_is_found_by_it_and_is_otherwise_unknown() {
         format!("/in/off/{KEY}"),
     ];
     for target in elsewhere {
-        assert_eq!(push(&target).send(to).await, unknown, "{target}");
+        // On a busy machine, the time budget for reading misdirected requests can run out. For the rest of that second,
+        // every 404 closes its connection. So the response is compared with those just before and after it.
+        let previous = push("/in/nobody").send(to).await;
+        let response = push(&target).send(to).await;
+        if response != unknown && response != previous {
+            assert_eq!(response, push("/in/nobody").send(to).await, "{target}");
+        }
+
         let get = Call::new("GET", &target).send(to).await;
         assert_eq!(get, unknown_get, "nor does another method tell: {target}");
     }
