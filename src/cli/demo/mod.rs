@@ -33,6 +33,7 @@ pub(super) async fn run(
 ) -> Result<Exit, Failure> {
     let screen = invocation.screen;
     let mut stopped = std::pin::pin!(Stop::listen()?.signalled());
+    let interrupted = if exit { Exit::No } else { Exit::Done };
     let mut stage = DemoEnvironment::new(&invocation.options, database)?;
     let provider = FakeGitHub::start()
         .await
@@ -40,7 +41,7 @@ pub(super) async fn run(
     let sources = fixtures::sources() + &provider.repair();
     tokio::select! {
         chosen = choose_database(screen, &mut stage, &sources) => chosen?,
-        () = &mut stopped => return Ok(Exit::Done),
+        () = &mut stopped => return Ok(interrupted),
     }
     let config = stage.resolve(&(stage.configuration(stage.free_addresses()) + &sources))?;
     let senders = fixtures::senders(&config);
@@ -56,7 +57,7 @@ pub(super) async fn run(
     // A signal lets the start finish, because only the gateway's shutdown stops its Postgres.
     let running = tokio::select! {
         started = start(screen, builder, &stage) => started?,
-        () = Stop::listen()?.overdue() => return Ok(Exit::Done),
+        () = Stop::listen()?.overdue() => return Ok(interrupted),
     };
 
     let show = async {
@@ -82,7 +83,7 @@ pub(super) async fn run(
     };
     let told = tokio::select! {
         told = show => told,
-        () = &mut stopped => Ok(Exit::Done),
+        () = &mut stopped => Ok(interrupted),
     };
     serve::end(running, Stop::again()?).await?;
     told

@@ -39,6 +39,9 @@ pub(super) fn known(name: &str) -> Result<&'static Provider, Failure> {
 pub(super) fn unknown(name: &str) -> Failure {
     let similar_names = ALL.iter().filter(|provider| similar(name, provider.name));
     let mut near: Vec<&str> = similar_names.map(|provider| provider.name).collect();
+    // Swapped letters are the most common typo, so a name with all the typed letters comes first.
+    near.sort_by_key(|known| !name.chars().all(|letter| known.contains(letter)));
+
     // A title also names the provider's products, such as Meta's WhatsApp.
     for provider in ALL {
         let mut words = provider

@@ -123,6 +123,6 @@ async fn ctrl_c_during_the_start_stops_the_demos_postgres() {
     let pid = Pid::from_raw(demo.id().unwrap().cast_signed()).unwrap();
     kill_process(pid, Signal::INT).unwrap();
 
-    assert!(demo.wait().await.unwrap().success());
+    assert_eq!(demo.wait().await.unwrap().code(), Some(1));
     assert!(!pid_file.exists());
 }
