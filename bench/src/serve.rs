@@ -64,11 +64,9 @@ pub(crate) async fn run(options: &Options) -> Result<(), BoxError> {
     let running = gateway.start().await?;
     let url =
         |address: Option<std::net::SocketAddr>| address.map(|address| format!("http://{address}/"));
-    println!(
-        "{}",
-        json!({"ingest": url(running.ingest_addr()), "operator": url(running.operator_addr())})
-    );
-    tally.report().await?;
+    let addresses =
+        json!({"ingest": url(running.ingest_addr()), "operator": url(running.operator_addr())});
+    tally.report(&addresses.to_string()).await?;
     running.shutdown().await;
     println!("{}", serde_json::to_string(&tally.books())?);
     Ok(())

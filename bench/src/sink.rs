@@ -21,12 +21,12 @@ use crate::tally::{Expected, Tally};
 pub(crate) async fn run(expected: &Expected) -> Result<(), BoxError> {
     let tally = Arc::new(Tally::new(*expected));
     let listener = TcpListener::bind("127.0.0.1:0").await?;
-    println!("{}", listener.local_addr()?);
+    let address = listener.local_addr()?;
     let shared = Arc::clone(&tally);
     let serving = tokio::spawn(serve(listener, move |handler, headers: &HeaderMap| {
         shared.starts(handler, headers)
     }));
-    tally.report().await?;
+    tally.report(&address.to_string()).await?;
     serving.abort();
     println!("{}", serde_json::to_string(&tally.books())?);
     Ok(())

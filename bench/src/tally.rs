@@ -121,8 +121,13 @@ impl Tally {
 
     /// Prints progress to stdout until SIGTERM. Prints `ran N FIRST` while jobs are running, and `all FIRST LAST` once
     /// all have run. `N` is the number of runs, and `FIRST` and `LAST` are the start times of the first and last run.
-    pub(crate) async fn report(&self) -> Result<(), BoxError> {
+    ///
+    /// `first_line` says that the process is ready. The parent may send SIGTERM as soon as it has read that line, and a
+    /// signal that arrives while the handler is being installed is lost.
+    pub(crate) async fn report(&self, first_line: &str) -> Result<(), BoxError> {
         let mut terminate = signal(SignalKind::terminate())?;
+        println!("{first_line}");
+
         let mut beat = tokio::time::interval(Duration::from_millis(200));
         let mut told = 0;
         loop {
