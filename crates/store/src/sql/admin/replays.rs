@@ -256,7 +256,9 @@ fn queue_sql() -> String {
                      from hookgate.attempts a
                     where (a.delivery, a.retention, a.subscription) = (j.delivery, j.retention, j.subscription)
                       and (a.event = j.event or j.event = any(a.elements))) is true,
-           coalesce(w.due, now()), case when w.due is not null then j.came_at end, w.quiet_ms,
+           -- Jobs without a lane start in the order of their due times, so each gets its own.
+           coalesce(w.due, case when j.lane is null then clock_timestamp() else now() end),
+           case when w.due is not null then j.came_at end, w.quiet_ms,
            j.lane is not null
            and (select bool_or(a.ambiguous) from hookgate.attempts a
                  where (a.delivery, a.event, a.retention) = (j.delivery, j.event, j.retention)
