@@ -122,7 +122,13 @@ impl Service {
 
     fn next(&self) -> String {
         let mut message = [0; 4096];
-        let length = self.socket.recv(&mut message).expect("a notification");
+        // A socket with a timeout can be interrupted when a child process exits.
+        let length = loop {
+            match self.socket.recv(&mut message) {
+                Err(error) if error.kind() == std::io::ErrorKind::Interrupted => {}
+                received => break received.expect("a notification"),
+            }
+        };
         String::from_utf8(message[..length].to_vec()).unwrap()
     }
 

@@ -267,6 +267,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "system: waits for real timeouts"]
     async fn a_cancelled_begin_keeps_neither_its_connection_nor_its_transaction() {
         let database = database().await;
         let toml = format!(

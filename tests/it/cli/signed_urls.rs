@@ -10,7 +10,7 @@ use hookgate_providers::{ALL, Provider, Secret, Unsigned, sign};
 use super::{code, err, folder, hookgate, json, out, run};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{client, start_with};
-use crate::support::postgres::{TestDatabase, database};
+use crate::support::postgres::{TestDatabase, database, each_case};
 use crate::support::rows::count;
 
 fn signers() -> impl Iterator<Item = &'static Provider> {
@@ -150,7 +150,7 @@ async fn the_advice_of_init_and_of_refusals_show_makes_signed_urls_verify() {
     let other = signers()
         .map(|provider| (own(provider), "https://former.example.com/x".to_owned()))
         .collect();
-    for wrong in [whole, other] {
+    for wrong in each_case([whole, other]) {
         let database = database().await;
         let gateway = serve(folder.path(), &database, wrong).await;
         for provider in signers() {

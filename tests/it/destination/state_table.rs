@@ -12,7 +12,7 @@ use sqlx::PgPool;
 
 use crate::support::eventually::eventually;
 use crate::support::gateway::{GITHUB_SECRET, Signed, client, gateway_builder, toml};
-use crate::support::postgres::{TestDatabase, database, use_fresh_databases};
+use crate::support::postgres::{TestDatabase, database, each_case, use_fresh_databases};
 use crate::support::providers::mollie::Mollie;
 use crate::support::providers::stripe::Stripe;
 use crate::support::providers::{Emit, Event, Fake, SOURCE, Served};
@@ -145,11 +145,11 @@ fn invoice(id: &str, status: &str, total: i64) -> Value {
 #[tokio::test]
 async fn an_invoice_ends_paid_in_all_24_arrival_orders_without_a_request() {
     // With `order = "none"`, only the table orders the events.
-    for options in [
+    for options in each_case([
         WITH_API,
         WITHOUT_API,
         &format!("{WITHOUT_API}\norder = 'none'"),
-    ] {
+    ]) {
         let mirror = Mirror::start(options).await;
         let changes = [
             ("invoice.created", "draft", 5),
@@ -352,10 +352,10 @@ async fn thin_events_that_leave_no_row_outdated_are_skipped() {
         "/v2/core/accounts/id_1",
     );
 
-    for (options, events) in [
+    for (options, events) in each_case([
         (WITH_API, vec![ping, without_path]),
         (WITHOUT_API, vec![ping, meter_errors, account]),
-    ] {
+    ]) {
         let mirror = Mirror::start(options).await;
         for (count, (event_type, kind, url)) in (1_i64..).zip(events) {
             let event = json!({

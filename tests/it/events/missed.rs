@@ -14,7 +14,7 @@ use crate::support::days::{day, maintained, old_day};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, enable_housekeeping, start, start_receiving};
-use crate::support::postgres::{database, use_fresh_databases};
+use crate::support::postgres::{database, each_case, use_fresh_databases};
 use crate::support::rows::count;
 use crate::support::witness::witness;
 use crate::support::work::execute;
@@ -102,7 +102,7 @@ async fn a_resent_event_never_overrides_a_newer_one_and_does_override_an_older_o
 #[tokio::test(flavor = "multi_thread")]
 async fn a_resent_event_is_marked_if_a_newer_delivery_has_expired() {
     enable_housekeeping();
-    for has_hold in [false, true] {
+    for has_hold in each_case([false, true]) {
         let database = database().await;
         let pool = database.pool().await;
         let at_midnight = old_day(&pool, "short", day(1)).await;

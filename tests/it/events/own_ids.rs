@@ -8,7 +8,7 @@ use super::{all_done, forward, operate};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{GITHUB_SECRET, Signed, start};
-use crate::support::postgres::{TestDatabase, database};
+use crate::support::postgres::{TestDatabase, database, each_case};
 use crate::support::rows::count;
 
 fn desk(provider: &str, more: &str) -> String {
@@ -53,7 +53,7 @@ async fn keys(app: &mut Destination) -> Vec<String> {
 async fn a_body_that_returns_after_another_is_a_new_event_with_a_key_of_its_own_and_its_retry_is_not()
  {
     let mut of_each_database = Vec::new();
-    for _ in 0..2 {
+    for _ in each_case(0..2) {
         let (database, mut app) = (database().await, Destination::answering(&[]).await);
         let gateway = start(
             &database,

@@ -10,7 +10,7 @@ use sqlx::{ConnectOptions, PgPool};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, pooled, start_receiving};
 use crate::support::pgbouncer::before;
-use crate::support::postgres::{TestDatabase, database, use_fresh_databases};
+use crate::support::postgres::{TestDatabase, database, each_case, use_fresh_databases};
 use crate::support::work::{SIMULATE_RESTORE, execute, number};
 
 /// Makes migration 36 pending again.
@@ -191,7 +191,7 @@ async fn a_newer_schema_is_accepted_and_another_history_is_not() {
             Some("migration 12 is marked as failed"),
         ),
     ];
-    for (change, refusal) in cases {
+    for (change, refusal) in each_case(cases) {
         let database = database().await;
         execute(&database.pool().await, &format!("{NEWER}; {change}")).await;
         match (migrate(&database).await, refusal) {

@@ -17,6 +17,7 @@ use crate::support::gateway::{
     STRIPE_SECRET, Signed, config, enable_housekeeping, start, start_with,
 };
 use crate::support::operator::{call, erase, get, post};
+use crate::support::postgres::each_case;
 use crate::support::process::{Ledger, database_with_ledger};
 use crate::support::puppet::puppet;
 use crate::support::rows::{count, tables_with};
@@ -59,7 +60,7 @@ async fn hopeless(raw: Raw, _: &mut Context) -> Result<(), HandlerError> {
 /// it, this test fails.
 #[tokio::test]
 async fn nothing_of_an_erased_request_is_left_in_any_table() {
-    for seal in [false, true] {
+    for seal in each_case([false, true]) {
         let (database, pool) = database_with_effects().await;
         let sealing = format!(
             "[secrets]\nseal_payloads = true\nsealing_key = {{ literal = \"{}=\" }}\n",

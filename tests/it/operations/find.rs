@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{STANDARD_SECRET, STRIPE_SECRET, Signed, client, start};
-use crate::support::postgres::{TestDatabase, database};
+use crate::support::postgres::{TestDatabase, database, each_case};
 use crate::support::rows::count;
 
 pub(crate) const SEALED: &str = "[secrets]\nsealing_key = \"AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=\"\nseal_payloads = true\n";
@@ -65,7 +65,7 @@ pub(crate) async fn found(running: &Running, query: &[(&str, &str)]) -> (Vec<Str
 async fn a_value_in_the_json_is_found_also_in_sealed_bodies_and_batches() {
     const YEAR: (&str, &str) = ("after", "2020-01-01T00:00:00Z");
     let gocardless = "[source.gocardless]\nprovider = 'gocardless'\nsecrets = [\"It's a Secret to Everybody\"]\n";
-    for more in [gocardless.to_owned(), format!("{gocardless}{SEALED}")] {
+    for more in each_case([gocardless.to_owned(), format!("{gocardless}{SEALED}")]) {
         let database = database().await;
         let gateway = start(&database, &more, Vec::new()).await;
         let at = gateway.ingest_addr().expect("it receives");

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, start};
+use crate::support::postgres::each_case;
 use crate::support::puppet::puppet;
 use crate::support::work::{
     attempts, database_with_effects, deaths, jobs, let_time_pass, number, tried, unfinished,
@@ -40,7 +41,7 @@ async fn deliver(gateway: &Running, id: &str, key: &str) -> String {
 /// Without `force`, a replay runs only the handlers that have not succeeded (F01 in docs/CASES.md).
 #[tokio::test]
 async fn by_default_only_what_is_not_done_runs() {
-    for order in [Order::None, Order::Lane] {
+    for order in each_case([Order::None, Order::Lane]) {
         let (database, pool) = database_with_effects().await;
         let named = |name: &str| puppet(on("stripe", &["*"]).name(name).order(order));
         let ((done, mut done_calls), (dead, mut dead_calls)) = (named("done"), named("dead"));
@@ -85,7 +86,7 @@ async fn by_default_only_what_is_not_done_runs() {
 #[tokio::test]
 async fn by_force_a_finished_job_runs_again_as_a_replay_with_the_same_downstream_key_at_its_place()
 {
-    for order in [Order::None, Order::Lane] {
+    for order in each_case([Order::None, Order::Lane]) {
         let (database, pool) = database_with_effects().await;
         let (handler, mut calls) = puppet(on("stripe", &["*"]).name("again").order(order));
         let gateway = start(&database, "", vec![handler]).await;
@@ -140,7 +141,7 @@ async fn by_force_a_finished_job_runs_again_as_a_replay_with_the_same_downstream
 
 #[tokio::test]
 async fn two_clicks_make_one() {
-    for order in [Order::None, Order::Lane] {
+    for order in each_case([Order::None, Order::Lane]) {
         let (database, pool) = database_with_effects().await;
         let (handler, mut calls) = puppet(on("stripe", &["*"]).name("twice").order(order));
         let gateway = start(&database, "", vec![handler]).await;
@@ -194,7 +195,7 @@ async fn two_clicks_make_one() {
 
 #[tokio::test]
 async fn a_handler_that_was_added_later_is_back_filled_by_replay_once() {
-    for order in [Order::None, Order::Lane] {
+    for order in each_case([Order::None, Order::Lane]) {
         let (database, pool) = database_with_effects().await;
         let before = start(&database, "", vec![]).await;
         let delivery = deliver(&before, "evt_1", "in_1").await;
@@ -221,7 +222,7 @@ async fn a_handler_that_was_added_later_is_back_filled_by_replay_once() {
 
 #[tokio::test]
 async fn a_replay_for_one_handler_leaves_the_others_waiting() {
-    for order in [Order::None, Order::Lane] {
+    for order in each_case([Order::None, Order::Lane]) {
         let (database, pool) = database_with_effects().await;
         let named = |name: &str| puppet(on("stripe", &["*"]).name(name).order(order));
         let ((asked, mut asked_calls), (other, mut other_calls)) = (named("asked"), named("other"));
@@ -271,7 +272,7 @@ async fn a_conflict_runs_when_an_operator_releases_it() {
 
 #[tokio::test]
 async fn a_replay_by_hand_uses_up_no_automatic_retry() {
-    for order in [Order::None, Order::Lane] {
+    for order in each_case([Order::None, Order::Lane]) {
         let (database, pool) = database_with_effects().await;
         let hour = std::time::Duration::from_secs(3600);
         let tries = on("stripe", &["*"])

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, config, start, start_with};
+use crate::support::postgres::each_case;
 use crate::support::process::{Ledger, database_with_ledger};
 use crate::support::puppet::{Calls, puppet};
 use crate::support::work::{database_with_effects, deaths, number, unfinished};
@@ -87,7 +88,7 @@ async fn deliver_dead(
 
 #[tokio::test]
 async fn a_plan_counts_and_the_replay_runs_what_failed_in_its_order_below_live_work() {
-    for order in [Order::None, Order::Lane] {
+    for order in each_case([Order::None, Order::Lane]) {
         let (database, pool) = database_with_effects().await;
         let (handler, mut calls) = puppet(on("stripe", &["*"]).name("billing").order(order));
         let gateway = start(&database, "", vec![handler]).await;

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, gateway_builder, start};
+use crate::support::postgres::each_case;
 use crate::support::puppet::puppet;
 use crate::support::rows::count;
 use crate::support::work::{database_with_effects, deaths, execute, unfinished};
@@ -187,7 +188,7 @@ async fn a_program_that_a_signal_ended_is_uncertain_and_one_that_failed_is_not()
         "[secrets]\nseal_payloads = true\nsealing_key = {{ literal = '{}=' }}\n",
         "A".repeat(43)
     );
-    for (script, more, resend) in [
+    for (script, more, resend) in each_case([
         ("kill -TERM $$", "", "duplicate"),
         ("kill -KILL $$", "", "duplicate"),
         ("exit 1", "", "requeued"),
@@ -199,7 +200,7 @@ async fn a_program_that_a_signal_ended_is_uncertain_and_one_that_failed_is_not()
         ("echo private >&2; kill -KILL $$", &sealed, "duplicate"),
         ("echo private >&2; exit 1", &sealed, "requeued"),
         ("echo earlier release; kill -KILL $$", &sealed, "duplicate"),
-    ] {
+    ]) {
         let (database, pool) = database_with_effects().await;
         let deploy = format!(
             "[[forward]]\nname = 'deploy'\nfrom = 'github'\ncommand = ['/bin/sh', '-c', '{script}']\nattempts = 1\n{more}"

@@ -7,6 +7,7 @@ use sqlx::PgPool;
 
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
+use crate::support::postgres::each_case;
 use crate::support::puppet::{Calls, puppet};
 use crate::support::work::{
     attempts, database_with_effects, deaths, effects, job, lanes, last_error, tried, unfinished,
@@ -43,7 +44,7 @@ async fn scene(order: Order, options: impl FnOnce(Named) -> Named) -> CommitFixt
 
 #[tokio::test]
 async fn an_effect_is_seen_by_nobody_until_its_job_is_done_and_then_by_all() {
-    for order in ORDERS {
+    for order in each_case(ORDERS) {
         let CommitFixture {
             gateway,
             pool,
@@ -123,7 +124,7 @@ async fn write_and_end(pool: &PgPool, calls: &mut Calls, outcome: &str) {
 
 #[tokio::test]
 async fn whatever_a_failed_run_wrote_is_rolled_back() {
-    for order in ORDERS {
+    for order in each_case(ORDERS) {
         let second = Duration::from_secs(1);
         let no_wait = |handler: Named| {
             handler
@@ -154,7 +155,7 @@ async fn whatever_a_failed_run_wrote_is_rolled_back() {
 #[tokio::test]
 async fn a_handler_that_commits_by_itself_is_dead_and_not_run_again() {
     for order in ORDERS {
-        for (sql, kept) in [("commit", 1), ("rollback", 0), ("commit; begin", 1)] {
+        for (sql, kept) in each_case([("commit", 1), ("rollback", 0), ("commit; begin", 1)]) {
             let CommitFixture {
                 gateway,
                 pool,
@@ -182,7 +183,7 @@ async fn a_handler_that_commits_by_itself_is_dead_and_not_run_again() {
 #[tokio::test]
 async fn a_handler_that_commits_by_itself_and_then_fails_is_not_run_again_either() {
     for order in ORDERS {
-        for panics in [false, true] {
+        for panics in each_case([false, true]) {
             let CommitFixture {
                 gateway,
                 pool,
@@ -210,7 +211,7 @@ async fn a_handler_that_commits_by_itself_and_then_fails_is_not_run_again_either
 
 #[tokio::test]
 async fn a_failed_statement_that_the_handler_swallowed_fails_the_run() {
-    for order in ORDERS {
+    for order in each_case(ORDERS) {
         let CommitFixture {
             gateway,
             pool,
@@ -236,7 +237,7 @@ async fn a_failed_statement_that_the_handler_swallowed_fails_the_run() {
 
 #[tokio::test]
 async fn an_effect_that_the_database_refuses_at_commit_uses_up_the_retry_budget_like_any_failure() {
-    for order in ORDERS {
+    for order in each_case(ORDERS) {
         let options = |handler: Named| {
             handler
                 .attempts(2)
@@ -287,10 +288,11 @@ async fn an_attempt_row_that_cannot_be_written_neither_undoes_nor_repeats_a_succ
             "alter table hookgate.a rename to attempts",
         ),
     ];
-    for (order, (trouble, end)) in ORDERS
-        .into_iter()
-        .flat_map(|order| troubles.map(|trouble| (order, trouble)))
-    {
+    for (order, (trouble, end)) in each_case(
+        ORDERS
+            .into_iter()
+            .flat_map(|order| troubles.map(|trouble| (order, trouble))),
+    ) {
         let CommitFixture {
             gateway,
             pool,

@@ -8,7 +8,7 @@ use hookgate_providers::{Headers, Secret, Unsigned, find, sign};
 use crate::support::batch::{Batching, Seen, observer};
 use crate::support::eventually::eventually;
 use crate::support::gateway::start;
-use crate::support::postgres::database;
+use crate::support::postgres::{database, each_case};
 use crate::support::rows::count;
 use crate::support::work::{attempts, database_with_effects, deaths, number, unfinished};
 
@@ -179,7 +179,7 @@ async fn each_element_runs_once_with_its_own_bytes_and_facts_and_an_overlapping_
         element,
         first,
         version,
-    } in with_ids()
+    } in each_case(with_ids())
     {
         let provider = batching.provider;
         let database = database().await;
@@ -235,7 +235,7 @@ async fn each_element_runs_once_with_its_own_bytes_and_facts_and_an_overlapping_
 async fn a_batch_of_one_gives_its_element_too() {
     for Case {
         batching, element, ..
-    } in with_ids()
+    } in each_case(with_ids())
     {
         let database = database().await;
         let (handler, mut observed) = observer(on("batch", &["*"]).name("observe"));
@@ -254,10 +254,11 @@ async fn a_batch_of_one_gives_its_element_too() {
 #[tokio::test]
 async fn an_empty_one_is_acknowledged_and_stored_whoever_sends_it() {
     // Skip Adyen. It signs each item instead of the whole request, so an empty batch has no signature to verify.
-    for Case { batching, .. } in with_ids()
-        .into_iter()
-        .filter(|case| case.batching.provider != "adyen")
-    {
+    for Case { batching, .. } in each_case(
+        with_ids()
+            .into_iter()
+            .filter(|case| case.batching.provider != "adyen"),
+    ) {
         let database = database().await;
         let pool = database.pool().await;
         let (handler, observed) = observer(on("batch", &["*"]).name("observe"));
@@ -286,7 +287,7 @@ async fn an_honest_retry_that_differs_in_a_counter_is_a_duplicate() {
         ("hubspot", r#""attemptNumber":0"#, r#""attemptNumber":1"#),
         ("line", r#""isRedelivery":false"#, r#""isRedelivery":true"#),
     ];
-    for (provider, before, after) in counters {
+    for (provider, before, after) in each_case(counters) {
         let Case {
             batching, element, ..
         } = with_ids()

@@ -8,7 +8,7 @@ use crate::support::batch::Batching;
 use crate::support::destination::{Arrived, Destination};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{client, start};
-use crate::support::postgres::{TestDatabase, database};
+use crate::support::postgres::{TestDatabase, database, each_case};
 use crate::support::rows::{acts, count};
 use crate::support::work::{deaths, lanes, number, unfinished};
 
@@ -129,7 +129,7 @@ async fn a_request_that_is_no_batch_has_no_indexes_and_a_batch_of_one_has() {
 
 #[tokio::test]
 async fn a_retry_and_a_forced_replay_are_about_the_same_events_under_the_same_id() {
-    for order in ["none", "lane"] {
+    for order in each_case(["none", "lane"]) {
         let database = database().await;
         let pool = database.pool().await;
         let mut to = Destination::answering(&[500, 204]).await;
@@ -168,7 +168,7 @@ async fn a_retry_and_a_forced_replay_are_about_the_same_events_under_the_same_id
 
 #[tokio::test]
 async fn a_redelivery_of_any_of_its_events_revives_a_dead_one_once() {
-    for order in ["none", "lane"] {
+    for order in each_case(["none", "lane"]) {
         let database = database().await;
         let pool = database.pool().await;
         let mut to = Destination::answering(&[500, 204]).await;

@@ -6,7 +6,7 @@ use sqlx::PgPool;
 
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start, start_receiving};
-use crate::support::postgres::database;
+use crate::support::postgres::{database, each_case};
 use crate::support::rows::{count, recorded};
 use crate::support::witness::witness;
 use crate::support::work::{execute, unfinished};
@@ -51,7 +51,7 @@ async fn an_empty_one_is_acknowledged_and_stored() {
 
 #[tokio::test]
 async fn two_elements_with_one_id_and_different_bodies_are_a_conflict_and_not_lost() {
-    for (policy, jobs) in [("park", vec![0]), ("process", vec![0, 1])] {
+    for (policy, jobs) in each_case([("park", vec![0]), ("process", vec![0, 1])]) {
         let database = database().await;
         let pool = database.pool().await;
         let (handler, _runs) = witness(on("payments", &["*"]).name("book"));

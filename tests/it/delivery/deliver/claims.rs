@@ -8,12 +8,13 @@ use hookgate::{Order, on};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{SHORT_LEASE, Signed, config, start, start_with};
 use crate::support::metric::{counter, counting};
+use crate::support::postgres::each_case;
 use crate::support::puppet::puppet;
 use crate::support::work::{database_with_effects, deaths, execute, number, unfinished};
 
 #[tokio::test]
 async fn a_handler_runs_no_more_at_once_than_its_concurrency_in_lanes_and_outside() {
-    for order in [Order::None, Order::Lane] {
+    for order in each_case([Order::None, Order::Lane]) {
         let (database, pool) = database_with_effects().await;
         let (narrow, mut narrow_calls) = puppet(
             on("stripe", &["*"])
@@ -86,7 +87,7 @@ async fn a_source_that_appears_later_has_the_handlers_that_match_it() {
 
 #[tokio::test]
 async fn a_paused_subscription_is_recorded_for_and_not_run() {
-    for order in [Order::None, Order::Lane] {
+    for order in each_case([Order::None, Order::Lane]) {
         let (database, pool) = database_with_effects().await;
         let (paused, mut calls) = puppet(on("stripe", &["*"]).name("paused").order(order));
         let (other, mut other_calls) = puppet(on("stripe", &["*"]).name("other").order(order));
@@ -148,7 +149,7 @@ async fn handlers_that_sit_on_every_connection_do_not_make_their_worker_look_dea
 
 #[tokio::test]
 async fn a_claim_whose_worker_is_not_registered_is_taken_back() {
-    for order in [Order::None, Order::Lane] {
+    for order in each_case([Order::None, Order::Lane]) {
         let (database, pool) = database_with_effects().await;
         let (handler, mut calls) = puppet(on("stripe", &["*"]).name("lost").order(order));
         let mut config = config(&database, "");

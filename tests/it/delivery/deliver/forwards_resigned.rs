@@ -11,7 +11,7 @@ use serde_json::json;
 use crate::support::destination::{Arrived, Destination};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Answer, Signed, client, config, start_with};
-use crate::support::postgres::{TestDatabase, database};
+use crate::support::postgres::{TestDatabase, database, each_case};
 use crate::support::work::{database_with_effects, last_error, let_time_pass, number};
 
 /// All providers in this test accept secrets of this form.
@@ -105,7 +105,7 @@ async fn the_destination_verifies_each_provider_as_if_it_had_sent_the_request_it
         ("twilio", None),
         ("hubspot", None),
     ];
-    for (provider, headers) in cases {
+    for (provider, headers) in each_case(cases) {
         let database = database().await;
         let mut destination = Destination::answering(&[]).await;
         let url = destination.url();
@@ -172,7 +172,7 @@ async fn the_destination_verifies_each_provider_as_if_it_had_sent_the_request_it
 
 #[tokio::test]
 async fn a_replay_of_what_was_signed_long_ago_is_fresh() {
-    for provider in ["stripe", "slack", "svix", "hubspot"] {
+    for provider in each_case(["stripe", "slack", "svix", "hubspot"]) {
         let database = database().await;
         let mut destination = Destination::answering(&[]).await;
         let url = destination.url();

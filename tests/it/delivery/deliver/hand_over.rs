@@ -8,7 +8,7 @@ use sqlx::PgPool;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start, start_with};
 use crate::support::lost_answer::Line;
-use crate::support::postgres::{TestDatabase, database};
+use crate::support::postgres::{TestDatabase, database, each_case};
 use crate::support::puppet::{Calls, puppet};
 use crate::support::work::{execute, number, unfinished};
 
@@ -55,7 +55,7 @@ async fn until_handed_over(gateway: &Running, pool: &PgPool, calls: &mut Calls) 
 #[tokio::test]
 async fn a_handler_gets_the_same_from_memory_as_from_the_database() {
     let sealed = "[secrets]\nsealing_key = 'AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA='\nseal_payloads = true\n";
-    for (order, file) in [(Order::None, ""), (Order::Lane, sealed)] {
+    for (order, file) in each_case([(Order::None, ""), (Order::Lane, sealed)]) {
         let database = database().await;
         let pool = database.pool().await;
         let (tell, mut told) = tokio::sync::mpsc::unbounded_channel();
@@ -117,7 +117,7 @@ async fn a_handler_gets_the_same_from_memory_as_from_the_database() {
 #[tokio::test]
 async fn a_job_whose_recording_was_not_confirmed_runs_before_the_next_heartbeat_and_loses_no_attempt()
  {
-    for order in [Order::None, Order::Lane] {
+    for order in each_case([Order::None, Order::Lane]) {
         let database = database().await;
         let pool = database.pool().await;
         let (line, through) = Line::to(&database).await;

@@ -8,6 +8,7 @@ use sqlx::PgPool;
 
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start, start_with};
+use crate::support::postgres::each_case;
 use crate::support::puppet::{Call, Calls, puppet};
 use crate::support::work::{
     attempts, database_with_effects, deaths, execute, jobs, lanes, let_time_pass, number,
@@ -157,10 +158,10 @@ async fn a_head_that_blocked_its_lane_for_long_enough_retries_outside_it_and_is_
 
 #[tokio::test]
 async fn a_lane_with_much_to_do_leaves_its_place_to_another_when_its_turn_is_over() {
-    for (turn, next) in [
+    for (turn, next) in each_case([
         (Duration::from_secs(3600), "hot"),
         (Duration::ZERO, "other"),
-    ] {
+    ]) {
         let (database, pool) = database_with_effects().await;
         let (handler, calls) = puppet(
             on("stripe", &["*"])
@@ -287,7 +288,7 @@ async fn stepping_aside_counts_by_the_time_it_really_took() {
 
 #[tokio::test]
 async fn a_job_that_steps_aside_alone_comes_back_at_its_time_and_at_last_fails() {
-    for order in [Order::Lane, Order::None] {
+    for order in each_case([Order::Lane, Order::None]) {
         let (database, pool) = database_with_effects().await;
         let (handler, mut calls) =
             puppet(on("stripe", &["*"]).name("aside").order(order).attempts(1));

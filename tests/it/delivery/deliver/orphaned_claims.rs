@@ -13,7 +13,9 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use crate::support::eventually::eventually;
 use crate::support::gateway::{SHORT_LEASE, Signed, config, start, start_with};
-use crate::support::postgres::{TestDatabase, Watchdog, fresh_folder, use_fresh_databases};
+use crate::support::postgres::{
+    TestDatabase, Watchdog, each_case, fresh_folder, use_fresh_databases,
+};
 use crate::support::proxy::Proxy;
 use crate::support::puppet::{Call, puppet};
 use crate::support::server::{Database, Stop};
@@ -28,7 +30,7 @@ const RESUME: &str = "update hookgate.subscriptions set paused = false";
 
 #[tokio::test]
 async fn a_claim_whose_commit_was_not_heard_of_is_handed_back() {
-    for order in ORDERS {
+    for order in each_case(ORDERS) {
         let (database, pool) = database_with_effects().await;
         let (handler, mut calls) = puppet(on("stripe", &["*"]).name("unheard").order(order));
         let gateway = start(&database, "", vec![handler]).await;

@@ -6,7 +6,7 @@ use hookgate::{Order, Running, on};
 
 use crate::support::eventually::eventually;
 use crate::support::gateway::{SHORT_LEASE, Signed, config, start, start_with};
-use crate::support::postgres::TestDatabase;
+use crate::support::postgres::{TestDatabase, each_case};
 use crate::support::puppet::{Calls, puppet};
 use crate::support::work::{
     attempts, database_with_effects, effects, execute, lanes, number, tried, unfinished,
@@ -117,7 +117,7 @@ async fn a_worker_that_cannot_say_that_it_lives_does_not_go_on_in_its_lane() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_completion_under_way_wins_over_the_rescue_that_meets_it() {
-    for order in [Order::None, Order::Lane] {
+    for order in each_case([Order::None, Order::Lane]) {
         let (database, pool) = database_with_effects().await;
         let (gateway, mut calls) = short_leased(&database, order).await;
         let mut held = Vec::new();

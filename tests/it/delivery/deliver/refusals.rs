@@ -7,6 +7,7 @@ use hookgate::{Order, on};
 
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
+use crate::support::postgres::each_case;
 use crate::support::puppet::puppet;
 use crate::support::work::{
     attempts, database_with_effects, execute, job, last_error, tried, unfinished,
@@ -30,7 +31,7 @@ fn refusal(event: &str) -> String {
 
 #[tokio::test]
 async fn a_success_that_the_database_refuses_to_settle_is_a_failure_that_says_why() {
-    for order in ORDERS {
+    for order in each_case(ORDERS) {
         let (database, pool) = database_with_effects().await;
         // Set a long retry delay. The default backoff may be close to zero, so the test could miss the waiting job.
         let named = on("stripe", &["*"])

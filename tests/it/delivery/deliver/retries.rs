@@ -7,6 +7,7 @@ use sqlx::PgPool;
 
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
+use crate::support::postgres::each_case;
 use crate::support::puppet::{Calls, puppet};
 use crate::support::work::{
     attempts, database_with_effects, deaths, job, last_error, let_time_pass, number, tried,
@@ -51,7 +52,7 @@ async fn waits(pool: &PgPool, calls: &mut Calls) -> Vec<f64> {
 
 #[tokio::test]
 async fn the_wait_is_drawn_below_a_bound_that_grows_and_is_capped() {
-    for order in ORDERS {
+    for order in each_case(ORDERS) {
         let policy = |handler: Named| {
             handler.backoff(Duration::from_secs(1000), 2, Duration::from_secs(5000))
         };
@@ -82,7 +83,7 @@ async fn the_wait_is_drawn_below_a_bound_that_grows_and_is_capped() {
 
 #[tokio::test]
 async fn nothing_runs_before_its_time() {
-    for order in ORDERS {
+    for order in each_case(ORDERS) {
         let (gateway, pool, mut calls) = scene(order, |handler| handler).await;
         let later = HandlerError::because("later").retry_after(Duration::from_secs(600));
         calls.next().await.end(later);
@@ -107,7 +108,7 @@ async fn nothing_runs_before_its_time() {
 
 #[tokio::test]
 async fn a_wait_that_was_asked_for_is_capped() {
-    for order in ORDERS {
+    for order in each_case(ORDERS) {
         let (gateway, pool, mut calls) = scene(order, |handler| match order {
             Order::Lane => handler.block_for(HOUR * 2),
             Order::None | Order::Latest => handler,
@@ -129,7 +130,7 @@ async fn a_wait_that_was_asked_for_is_capped() {
 
 #[tokio::test]
 async fn a_used_up_budget_ends_in_a_dead_job_that_says_why_and_is_not_run_again() {
-    for order in ORDERS {
+    for order in each_case(ORDERS) {
         let policy = |handler: Named| handler.attempts(3).backoff(Duration::ZERO, 1, HOUR);
         let (gateway, pool, mut calls) = scene(order, policy).await;
         for _ in 0..3 {
@@ -168,7 +169,7 @@ async fn never_called(_: Impossible, cx: &mut Context) -> Result<(), HandlerErro
 
 #[tokio::test]
 async fn a_payload_that_does_not_decode_is_dead_at_once() {
-    for order in ORDERS {
+    for order in each_case(ORDERS) {
         let (database, pool) = database_with_effects().await;
         let handler = on("stripe", &["*"])
             .name("decode")
@@ -285,7 +286,7 @@ async fn an_error_text_is_kept_as_far_as_postgres_can_hold_it() {
 #[tokio::test]
 async fn a_dead_job_that_its_sender_delivers_again_has_a_fresh_budget_and_goes_on_counting_attempts()
  {
-    for order in ORDERS {
+    for order in each_case(ORDERS) {
         let policy = |handler: Named| handler.attempts(2).backoff(Duration::ZERO, 1, HOUR);
         let (gateway, pool, mut calls) = scene(order, policy).await;
         calls.next().await.fail();

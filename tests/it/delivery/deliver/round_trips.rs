@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start, start_with};
-use crate::support::postgres::TestDatabase;
+use crate::support::postgres::{TestDatabase, each_case};
 use crate::support::puppet::puppet;
 use crate::support::work::{database_with_effects, effects, number, unfinished};
 
@@ -48,7 +48,7 @@ async fn carry(mut client: TcpStream, server: TestDatabase, trips: Trips) -> Opt
 
 #[tokio::test]
 async fn one_insert_takes_three_round_trips_and_seven_in_a_lane() {
-    for (order, expected) in [(Order::None, 3), (Order::Lane, 7)] {
+    for (order, expected) in each_case([(Order::None, 3), (Order::Lane, 7)]) {
         let (database, pool) = database_with_effects().await;
         let trips = Trips::default();
         let mut config = relayed(&database, &trips);

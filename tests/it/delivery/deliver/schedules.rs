@@ -7,6 +7,7 @@ use sqlx::PgPool;
 
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
+use crate::support::postgres::each_case;
 use crate::support::puppet::{Calls, puppet};
 use crate::support::work::{
     attempts, database_with_effects, deaths, execute, job, let_time_pass, number, tried, unfinished,
@@ -45,7 +46,7 @@ async fn waits_with(pool: &PgPool, failures: i32) -> f64 {
 
 #[tokio::test]
 async fn a_list_of_waits_is_kept_to_and_ends_where_it_ends() {
-    for order in ORDERS {
+    for order in each_case(ORDERS) {
         let listed = [secs(100), secs(5000), secs(20_000)];
         let (gateway, pool, mut calls) = scene(order, |handler| handler.retry(&listed)).await;
         for (failures, wait) in (1..).zip(listed) {
@@ -104,7 +105,7 @@ async fn failing_for(pool: &PgPool, interval: &str) {
 async fn a_job_is_dead_as_soon_as_its_next_try_would_come_after_the_horizon_and_says_so() {
     for order in ORDERS {
         // `give_up_after` applies whether or not the failing job still blocks its lane.
-        for block_for in [secs(100_000), secs(1)] {
+        for block_for in each_case([secs(100_000), secs(1)]) {
             let options = |handler: Named| {
                 let handler = handler
                     .retry(&[secs(60)])
@@ -161,7 +162,7 @@ async fn a_wait_that_was_asked_for_beyond_the_horizon_is_not_waited_for() {
 
 #[tokio::test]
 async fn a_redrive_gives_every_budget_afresh_and_keeps_what_happened() {
-    for order in ORDERS {
+    for order in each_case(ORDERS) {
         let options = |handler: Named| {
             handler
                 .retry(&[secs(60), secs(60)])

@@ -13,7 +13,7 @@ use super::deliver;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{client, config, enable_housekeeping, gateway_builder};
 use crate::support::operator::erase;
-use crate::support::postgres::TestDatabase;
+use crate::support::postgres::{TestDatabase, each_case};
 use crate::support::rows::count;
 use crate::support::work::{
     database_with_effects, deaths, execute, last_error, let_time_pass, number,
@@ -414,7 +414,7 @@ async fn share(event: serde_json::Value, cx: &mut Context) -> Result<(), Handler
 
 #[tokio::test]
 async fn a_shared_step_waits_for_a_job_without_a_compensation_of_its_own() {
-    for (makes_the_call, succeeds) in [(true, true), (false, true), (false, false)] {
+    for (makes_the_call, succeeds) in each_case([(true, true), (false, true), (false, false)]) {
         let (database, pool) = database_with_effects().await;
         let (bank, mut calls) = bank();
         let handlers = vec![

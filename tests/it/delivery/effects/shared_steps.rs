@@ -10,7 +10,7 @@ use super::bank::{Bank, Charges, bank};
 use super::deliver;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{client, config, gateway_builder};
-use crate::support::postgres::TestDatabase;
+use crate::support::postgres::{TestDatabase, each_case};
 use crate::support::rows::count;
 use crate::support::work::{database_with_effects, deaths, last_error, let_time_pass, number};
 
@@ -76,7 +76,7 @@ async fn paid_with(pool: &PgPool, charge: i64, times: i64) {
 
 #[tokio::test]
 async fn another_amount_neither_gets_the_result_nor_is_sent_under_the_same_key() {
-    for is_finished in [true, false] {
+    for is_finished in each_case([true, false]) {
         let (_database, pool, gateway, mut calls) = shop().await;
         deliver(&gateway, "evt_1", "1200").await;
         let unanswered = HandlerError::because("no answer").retry_after(Duration::from_secs(3600));

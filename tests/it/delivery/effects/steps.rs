@@ -11,7 +11,7 @@ use super::bank::{Bank, bank};
 use super::{deliver, gateway, replay_by_force};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{client, start};
-use crate::support::postgres::{database, use_fresh_databases};
+use crate::support::postgres::{database, each_case, use_fresh_databases};
 use crate::support::rows::{count, tables_with};
 use crate::support::work::{
     attempts, database_with_effects, deaths, effects, execute, last_error, let_time_pass, number,
@@ -217,7 +217,7 @@ async fn charge_verified(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
 
 #[tokio::test]
 async fn a_forgotten_call_is_looked_up_and_made_only_if_it_had_no_effect() {
-    for found in [7, 0] {
+    for found in each_case([7, 0]) {
         let (database, pool) = database_with_effects().await;
         let (bank, mut charges) = bank();
         let gateway = gateway(&database, "", bank, quick("pay").run(charge_verified)).await;

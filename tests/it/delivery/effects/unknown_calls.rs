@@ -10,7 +10,7 @@ use super::bank::{Bank, Charges, bank};
 use super::deliver;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{client, config, gateway_builder};
-use crate::support::postgres::TestDatabase;
+use crate::support::postgres::{TestDatabase, each_case};
 use crate::support::rows::count;
 use crate::support::work::{
     database_with_effects, deaths, execute, last_error, let_time_pass, number,
@@ -381,7 +381,7 @@ async fn the_charge_of_a_job_that_timed_out_or_was_rejected_is_undone() {
             .verify(async |_| Ok(Some(7_i64)));
         charge.compensate("undo", ()).await.map(drop)
     }
-    for is_rejected in [false, true] {
+    for is_rejected in each_case([false, true]) {
         let ((database, pool), (bank, calls)) = (database_with_effects().await, bank());
         let named = on("stripe", &["*"]).name("order");
         let handler = if is_rejected {

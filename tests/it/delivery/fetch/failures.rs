@@ -5,6 +5,7 @@ use hookgate_store::sql::queue::attempts::may_have_acted;
 use super::{Shop, forward, invoice, next_body, thin};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
+use crate::support::postgres::each_case;
 use crate::support::rows::count;
 use crate::support::work::let_time_pass;
 
@@ -26,7 +27,7 @@ async fn assert_application_is_not_blamed(shop: &Shop) {
 
 #[tokio::test]
 async fn a_failed_fetch_is_retried_and_does_not_open_the_forwards_breaker() {
-    for (status, batch) in [(404, ""), (401, "batch = { wait = '0s' }")] {
+    for (status, batch) in each_case([(404, ""), (401, "batch = { wait = '0s' }")]) {
         let mut app = Destination::answering(&[]).await;
         let options = format!("fetch = 'always'\n{batch}\n{SENSITIVE_BREAKER}");
         let shop = Shop::start(&forward(&app, &options), vec![]).await;

@@ -5,6 +5,7 @@ use serde_json::json;
 use super::{CREATED, Shop, forward, invoice, next_body, snapshot};
 use crate::support::destination::Destination;
 use crate::support::gateway::{STANDARD_SECRET, Signed};
+use crate::support::postgres::each_case;
 use crate::support::scripted::Scripted;
 use crate::support::work::execute;
 
@@ -18,7 +19,7 @@ async fn when_needed_fetches_for_ambiguous_and_late_events() {
             "hookgate-out-of-order",
         ),
     ];
-    for (order, created, flag) in cases {
+    for (order, created, flag) in each_case(cases) {
         let mut app = Destination::answering(&[]).await;
         let shop = Shop::start(
             &forward(&app, &format!("fetch = 'when_needed'\n{order}")),
@@ -55,7 +56,7 @@ async fn a_debounced_burst_costs_one_fetch_and_the_next_burst_another() {
         ("order = 'lane'", 4),
         ("order = 'lane'\nbatch = {}", 4),
     ];
-    for (order, delivered) in cases {
+    for (order, delivered) in each_case(cases) {
         let mut app = Destination::answering(&[]).await;
         let options = format!("fetch = 'always'\ndebounce = {{ quiet = '10m' }}\n{order}");
         let shop = Shop::start(&forward(&app, &options), vec![]).await;

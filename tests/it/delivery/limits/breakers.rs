@@ -9,7 +9,7 @@ use super::moody::{Moody, WELL};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
-use crate::support::postgres::use_fresh_databases;
+use crate::support::postgres::{each_case, use_fresh_databases};
 use crate::support::scripted::Scripted;
 use crate::support::work::{
     database_with_effects, execute, jobs, let_time_pass, number, unfinished, wait_for_no_lock,
@@ -170,7 +170,7 @@ async fn a_try_that_fails_opens_it_again_for_longer() {
 /// sooner.
 #[tokio::test]
 async fn a_try_does_not_wait_for_the_retry_of_the_only_job() {
-    for order in ["none", "lane"] {
+    for order in each_case(["none", "lane"]) {
         let (database, pool) = database_with_effects().await;
         let moody = Moody::answering(500).await;
         let breaker =
@@ -192,7 +192,7 @@ async fn a_try_does_not_wait_for_the_retry_of_the_only_job() {
 
 #[tokio::test]
 async fn a_destination_with_too_few_events_to_open_it_is_tested_too_and_that_uses_up_no_retry() {
-    for order in ["none", "lane"] {
+    for order in each_case(["none", "lane"]) {
         let (database, pool) = database_with_effects().await;
         let moody = Moody::answering(500).await;
         let toml = format!(

@@ -10,6 +10,7 @@ use hookgate::{Context, Handler, HandlerError, Order, Raw, on};
 use super::breakers::{let_it_be_tried, state};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
+use crate::support::postgres::each_case;
 use crate::support::work::{database_with_effects, execute, jobs, last_error, number, unfinished};
 
 const BREAKER: &str =
@@ -70,7 +71,7 @@ where
 
 #[tokio::test]
 async fn a_call_that_is_refused_costs_no_attempt_and_keeps_its_place() {
-    for order in [Order::None, Order::Lane] {
+    for order in each_case([Order::None, Order::Lane]) {
         let (database, pool) = database_with_effects().await;
         let ledger = Ledger::default();
         let gateway = start(&database, BREAKER, vec![handler(&ledger, order)]).await;

@@ -8,6 +8,7 @@ use sqlx::PgPool;
 use super::backlog::{begun, pause};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start, start_with};
+use crate::support::postgres::each_case;
 use crate::support::puppet::puppet;
 use crate::support::work::{database_with_effects, execute, number, unfinished};
 
@@ -33,7 +34,7 @@ async fn since_empty(pool: &PgPool) -> (i64, i64) {
 /// The rate limit also applies to a backlog that built up while the destination was down (E09 in docs/CASES.md).
 #[tokio::test]
 async fn a_rate_holds_over_two_gateways_in_lanes_and_outside_for_first_runs_and_retries() {
-    for order in [Order::None, Order::Lane] {
+    for order in each_case([Order::None, Order::Lane]) {
         let (database, pool) = database_with_effects().await;
         let handler = || {
             let named = on("stripe", &["*"])

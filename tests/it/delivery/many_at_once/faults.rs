@@ -10,6 +10,7 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::{config, pooled};
 use crate::support::lost_answer::{COMMIT, Line};
 use crate::support::pgbouncer;
+use crate::support::postgres::each_case;
 use crate::support::rows::count;
 use crate::support::work::{database_with_effects, execute, let_time_pass, number, unfinished};
 
@@ -127,7 +128,7 @@ async fn a_commit_or_its_answer_that_is_lost_doubles_no_effect() {
 
 #[tokio::test]
 async fn a_job_that_is_taken_over_before_or_while_its_batch_commits_leaves_no_write() {
-    for is_before in [true, false] {
+    for is_before in each_case([true, false]) {
         let scene = Scene::new(when_full(2), |named| named).await;
         let (mut blocking, mut taking) = (
             scene.pool.begin().await.unwrap(),

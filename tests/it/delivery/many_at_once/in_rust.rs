@@ -9,6 +9,7 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, gateway_builder, start};
 use crate::support::operator::command;
 use crate::support::operator::{get, post};
+use crate::support::postgres::each_case;
 use crate::support::rows::count;
 use crate::support::work::{database_with_effects, deaths, let_time_pass, number};
 
@@ -70,7 +71,7 @@ async fn bad_events_fail_alone_and_the_others_take_effect_once() {
 
 #[tokio::test]
 async fn the_breaker_of_a_dependency_counts_a_batch_and_its_bad_event_but_no_half() {
-    for order in [Order::None, Order::Lane] {
+    for order in each_case([Order::None, Order::Lane]) {
         let scene = Scene::new(when_full(8), |named| named.order(order)).await;
         scene
             .backlog(&["a1-unpaid", "a2", "a3", "a4", "a5", "a6", "a7", "a8"])
@@ -138,7 +139,7 @@ async fn a_handler_that_commits_is_not_called_again() {
 
 #[tokio::test]
 async fn a_job_that_is_cancelled_during_its_batch_leaves_no_write() {
-    for order in [Order::None, Order::Lane] {
+    for order in each_case([Order::None, Order::Lane]) {
         let scene = Scene::new(when_full(2), |named| named.order(order)).await;
         let mut blocking = scene.pool.begin().await.unwrap();
         sqlx::raw_sql("lock table effect")

@@ -14,7 +14,7 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, gateway_builder, toml};
 use crate::support::one_forward::load;
 use crate::support::operator::post;
-use crate::support::postgres::database;
+use crate::support::postgres::{database, each_case};
 use crate::support::rows::count;
 use crate::support::scripted::{Asked, Scripted};
 use crate::support::work::{let_time_pass, number, unfinished};
@@ -114,7 +114,7 @@ async fn the_breaker_counts_a_batch_once() {
 
 #[tokio::test]
 async fn after_a_429_the_batch_comes_again_and_no_failure_counts() {
-    for lines in [PAIRS, "order = 'lane'\nbatch.wait = '0s'"] {
+    for lines in each_case([PAIRS, "order = 'lane'\nbatch.wait = '0s'"]) {
         let forward = Forward::start(&[429], lines).await;
         forward.backlog(["a1", "a2"].map(event)).await;
         eventually("all is done", 0, async || unfinished(&forward.pool).await).await;
@@ -133,7 +133,7 @@ const EIGHT: [&str; 8] = ["a1", "a2", "a3", "a4", "a5", "a6", "a7", "a8"];
 #[tokio::test]
 async fn a_failed_batch_comes_due_together_and_regroups_apart_from_new_events_while_there_is_time()
 {
-    for (more, retries) in [("", vec![2; 4]), ("give_up_after = '2h'", vec![1; 8])] {
+    for (more, retries) in each_case([("", vec![2; 4]), ("give_up_after = '2h'", vec![1; 8])]) {
         let forward = Forward::start(
             &[500],
             &format!("batch = {{ events = 8, wait = '1m' }}\n{more}"),

@@ -9,6 +9,7 @@ use uuid::Uuid;
 use super::{Scene, outcomes};
 use crate::support::eventually::eventually;
 use crate::support::gateway::enable_housekeeping;
+use crate::support::postgres::each_case;
 use crate::support::work::{
     database_with_effects, deaths, execute, jobs, lanes, let_time_pass, number, unfinished,
 };
@@ -230,7 +231,7 @@ async fn a_lane_that_halts_does_so_too_for_a_head_that_takes_its_workers_down() 
 
 #[tokio::test]
 async fn stepping_aside_is_no_failure_under_any_policy() {
-    for on_failure in POLICIES {
+    for on_failure in each_case(POLICIES) {
         let mut scene =
             Scene::new(|handler| handler.order(Order::Lane).on_failure(on_failure)).await;
         let first = scene.send("evt_1", "hot", 1).await;

@@ -11,7 +11,7 @@ use super::{Scene, outcomes};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start};
-use crate::support::postgres::use_fresh_databases;
+use crate::support::postgres::{each_case, use_fresh_databases};
 use crate::support::puppet::puppet;
 use crate::support::work::{execute, unfinished};
 
@@ -175,7 +175,7 @@ async fn a_users_key_says_what_replaces_what() {
 
 #[tokio::test]
 async fn an_event_without_a_version_is_ambiguous_and_no_version_is_forgotten() {
-    for key in [&[][..], &["json:/data/object/id"]] {
+    for key in each_case([&[][..], &["json:/data/object/id"]]) {
         let mut scene = Scene::new(|it| latest(it).ordering_key(key)).await;
         for (version, outcome) in [
             (Some(5), "ok"),

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use super::{Scene, outcomes};
 use crate::support::eventually::eventually;
 use crate::support::gateway::client;
+use crate::support::postgres::each_case;
 use crate::support::work::{attempts, deaths, execute, jobs, number, unfinished};
 
 const FIVE_MINUTES: Duration = Duration::from_secs(300);
@@ -237,7 +238,7 @@ async fn a_resume_does_not_repeat_a_job_whose_writes_may_have_committed() {
 
 #[tokio::test]
 async fn a_skipped_head_is_among_the_dead_and_its_lane_goes_on_without_it() {
-    for on_failure in [OnFailure::Block, OnFailure::Halt] {
+    for on_failure in each_case([OnFailure::Block, OnFailure::Halt]) {
         let mut scene =
             Scene::new(|handler| handler.order(Order::Lane).on_failure(on_failure)).await;
         let first = scene.send("evt_1", "hot", 1).await;

@@ -9,6 +9,7 @@ use super::{Scene, outcomes};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, gateway_builder, toml};
+use crate::support::postgres::each_case;
 use crate::support::puppet::puppet;
 use crate::support::work::{execute, number};
 
@@ -219,7 +220,7 @@ async fn a_pause_that_may_stop_nothing_says_so() {
 
 #[tokio::test]
 async fn however_many_tenants_get_429_or_500_the_forward_goes_on() {
-    for status in [429, 500] {
+    for status in each_case([429, 500]) {
         let mut app = Destination::answering(&[status; 50]).await;
         let forward = format!(
             "[[forward]]\nname = 'app'\nfrom = 'stripe'\nto = '{}'\nsign = 'none'\n[breaker]\nopen_for = '1h'\nlongest = '1h'",

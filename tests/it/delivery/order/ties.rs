@@ -11,6 +11,7 @@ use super::{Scene, outcomes};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
+use crate::support::postgres::each_case;
 use crate::support::work::{database_with_effects, execute, number, unfinished};
 
 /// An event's type, the subscription's status, and its status before.
@@ -280,7 +281,7 @@ async fn a_replay_keeps_the_mark_of_its_dead_job() {
 
 #[tokio::test]
 async fn a_forced_bulk_replay_ends_on_the_newest_state() {
-    for key in [&[][..], &["json:/data/object/id"]] {
+    for key in each_case([&[][..], &["json:/data/object/id"]]) {
         let mut scene = Scene::new(|handler| handler.order(Order::Latest).ordering_key(key)).await;
         let newer = send(&scene.gateway, 0, 1, LIFE[1]).await;
         scene.runs(newer).await;

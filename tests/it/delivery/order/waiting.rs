@@ -9,6 +9,7 @@ use serde_json::Value;
 use super::{Scene, outcomes};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
+use crate::support::postgres::each_case;
 use crate::support::work::{execute, number};
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -44,7 +45,7 @@ impl Scene {
 
 #[tokio::test]
 async fn each_event_waits_for_its_own_delay_in_every_order() {
-    for order in [Order::None, Order::Lane, Order::Latest] {
+    for order in each_case([Order::None, Order::Lane, Order::Latest]) {
         let mut scene = Scene::new(|handler| handler.order(order).delay(HOUR)).await;
         let first = scene.send("evt_1", "a", 1).await;
         scene.pass(40).await;
@@ -166,7 +167,7 @@ async fn a_burst_ends_when_it_is_quiet_although_the_option_is_gone() {
 #[tokio::test]
 async fn a_replay_ends_a_delay_but_a_bulk_replay_only_shortens_it_unless_asked() {
     use serde_json::json;
-    for order in [Order::None, Order::Lane] {
+    for order in each_case([Order::None, Order::Lane]) {
         let mut scene = Scene::new(|handler| handler.order(order).delay(5 * HOUR)).await;
         let first = scene.send("evt_1", "a", 1).await;
         let second = scene.send("evt_2", "a", 2).await;

@@ -8,6 +8,7 @@ use tokio::net::TcpListener;
 use super::{first_error, forward};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
+use crate::support::postgres::each_case;
 use crate::support::work::{database_with_effects, number};
 
 /// Sends `answer` after a request's head, and closes the connection without reading the rest.
@@ -120,7 +121,7 @@ async fn what_is_no_answer_is_quoted_with_what_is_wrong_with_it() {
             ],
         ),
     ];
-    for (answer, told) in table {
+    for (answer, told) in each_case(table) {
         let pool = attempts(answer.to_vec(), 1, 10).await;
         let error = first_error(&pool).await.expect("an error");
         assert!(

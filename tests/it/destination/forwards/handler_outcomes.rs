@@ -12,6 +12,7 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::Signed;
 use crate::support::one_forward::OneForward;
 use crate::support::operator::{command, erase, get, post};
+use crate::support::postgres::each_case;
 use crate::support::rows::tables_with;
 use crate::support::sealing::KEY;
 use crate::support::work::{number, unfinished};
@@ -243,7 +244,7 @@ async fn with_latest_an_unhandled_event_neither_replaces_older_events_nor_overwr
 
 #[tokio::test]
 async fn each_event_of_a_batch_gets_its_own_outcome() {
-    for order in ["none", "lane"] {
+    for order in each_case(["none", "lane"]) {
         let app = Fixture::start(&format!("order = '{order}'\nbatch = {{ wait = '50ms' }}")).await;
         app.deliver(&[
             ("evt_1", UPDATED, 1),

@@ -13,6 +13,7 @@ use super::forward;
 use crate::support::eventually::eventually;
 use crate::support::gateway::Signed;
 use crate::support::moving::{MovingName, NEW, OLD, on_both};
+use crate::support::postgres::each_case;
 use crate::support::work::{database_with_effects, number, unfinished};
 
 /// A server on two addresses. It answers the event `evt_slow` only once `release` is set.
@@ -156,7 +157,7 @@ async fn a_proxys_own_name_is_followed() {
 
 #[tokio::test]
 async fn a_connection_is_kept_while_its_name_stays_unless_only_a_proxy_resolves_it() {
-    for is_proxied in [false, true] {
+    for is_proxied in each_case([false, true]) {
         let ((database, pool), servers) = (database_with_effects().await, Servers::start().await);
         let (name, at) = (
             MovingName::new(),

@@ -13,6 +13,7 @@ use super::forward;
 use super::wire::{Does, NO_CONTENT, Seen, Wire};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
+use crate::support::postgres::each_case;
 use crate::support::work::{attempts, database_with_effects, number, tried, unfinished};
 
 /// Sends `count` events, each after the previous one has finished. Returns the requests that the destination saw.
@@ -181,7 +182,7 @@ async fn speak(mut stream: TcpStream, refusal: Refusal, seen: &AtomicUsize) -> s
 
 #[tokio::test]
 async fn what_an_http2_destination_turns_away_is_a_failed_attempt_and_no_hidden_resend() {
-    for refusal in [Refusal::GoAway, Refusal::Stream] {
+    for refusal in each_case([Refusal::GoAway, Refusal::Stream]) {
         let (database, pool) = database_with_effects().await;
         let (addr, seen) = http2(refusal).await;
         let forward = forward(&format!("http://{addr}/"), "http2 = 'prior-knowledge'");

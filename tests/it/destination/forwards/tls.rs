@@ -21,6 +21,7 @@ use super::{first_error, forward};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
 use crate::support::one_forward::{OneForward, event};
+use crate::support::postgres::each_case;
 use crate::support::work::{attempts, database_with_effects, number, tried};
 
 /// A certificate authority of the test's own.
@@ -124,7 +125,7 @@ async fn a_certificate_of_its_own_opens_a_destination_and_http2_is_spoken_where_
     let authority = Authority::new("ours");
     let folder = tempfile::tempdir().expect("a folder");
     let (ca, caller) = write(folder.path(), &authority, &authority);
-    for (option, version) in [("auto", Version::HTTP_2), ("never", Version::HTTP_11)] {
+    for (option, version) in each_case([("auto", Version::HTTP_2), ("never", Version::HTTP_11)]) {
         let (database, pool) = database_with_effects().await;
         let (to, spoken) = destination(&authority).await;
         let options = format!("http2 = '{option}'\ntls = {{ {ca}, {caller} }}");
@@ -285,10 +286,10 @@ async fn a_token_endpoint_is_called_with_the_forwards_certificates_unless_it_has
         "to = '{url}'\nsign = 'none'\ntls = {{ {ca}, {caller} }}\n\
          oauth2.token_url = '{url}'\noauth2.client_id = 'a'\noauth2.client_secret = 'b'"
     );
-    for (own, cause) in [
+    for (own, cause) in each_case([
         (String::new(), "answered 200"),
         (format!("oauth2.tls.{other_ca}"), "in `oauth2.tls.ca`"),
-    ] {
+    ]) {
         let gateway = OneForward::start(&format!("{both}\n{own}"), &[]).await;
         let error = gateway.attempt(event(0)).await.error;
         assert!(error.contains(cause), "{error}");

@@ -14,7 +14,7 @@ use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, gateway_builder, toml};
 use crate::support::one_forward::load;
-use crate::support::postgres::{TestDatabase, database};
+use crate::support::postgres::{TestDatabase, database, each_case};
 use crate::support::rows::count;
 use crate::support::work::{execute, let_time_pass, unfinished};
 
@@ -245,7 +245,7 @@ async fn a_batch_waits_if_one_of_its_events_must_and_a_script_sees_none_of_that_
 
 #[tokio::test]
 async fn a_pull_worker_gets_a_job_only_once_it_is_approved() {
-    for order in ["none", "lane"] {
+    for order in each_case(["none", "lane"]) {
         let database = database().await;
         let pool = database.pool().await;
         let pull = "[[pull]]\nname = 'agent'\nfrom = 'payments'\nhold_for = '1h'";

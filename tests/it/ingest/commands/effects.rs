@@ -10,7 +10,7 @@ use super::{ACME, CommandRequest, SOURCE, pays};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::start;
-use crate::support::postgres::database;
+use crate::support::postgres::{database, each_case};
 use crate::support::puppet::puppet;
 use crate::support::work::{deaths, execute, unfinished};
 
@@ -109,10 +109,10 @@ async fn a_step_counts_even_if_it_is_shared_or_its_compensation_was_asked_for() 
     async fn refund(_: Raw, _: &mut Context) -> Result<(), HandlerError> {
         Err(HandlerError::because("the bank refuses the refund").permanent())
     }
-    for (pay, dead) in [
+    for (pay, dead) in each_case([
         (pays().run(shares), 2),
         (on("payments", &["*"]).name("pay").run(undoes), 4),
-    ] {
+    ]) {
         let database = database().await;
         let pool = database.pool().await;
         let gateway = start(

@@ -11,7 +11,7 @@ use super::repeats::forward;
 use super::uncertain::{approve, becomes, charge, hold, operate, replay, until_tried};
 use crate::support::destination::Destination;
 use crate::support::gateway::{Signed, start};
-use crate::support::postgres::database;
+use crate::support::postgres::{database, each_case};
 use crate::support::work::{execute, let_time_pass};
 
 const RETRIES: &str = "idempotent = true\nbreaker = false\nretry = ['1h', '1h', '1h', '1h']";
@@ -61,10 +61,10 @@ async fn a_call_that_had_no_effect_is_repeated_for_as_long_as_it_takes() {
     let refusing = TcpSocket::new_v4().unwrap();
     refusing.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let api = Destination::answering(&[401, 401]).await;
-    for url in [
+    for url in each_case([
         format!("http://{}/", refusing.local_addr().unwrap()),
         api.url(),
-    ] {
+    ]) {
         let database = database().await;
         let pool = database.pool().await;
         let gateway = start(
@@ -83,11 +83,11 @@ async fn a_call_that_had_no_effect_is_repeated_for_as_long_as_it_takes() {
 
 #[tokio::test]
 async fn neither_a_resend_nor_a_replay_repeats_a_call_whose_key_is_forgotten() {
-    for (status, outcome, force) in [
+    for (status, outcome, force) in each_case([
         (500, "failed", None),
         (500, "failed", Some(false)),
         (201, "ok", Some(true)),
-    ] {
+    ]) {
         let (database, mut api) = (database().await, Destination::answering(&[status]).await);
         let pool = database.pool().await;
         let config = "[[forward]]\nname = 'pay'\nfrom = 'stripe'\nsign = 'none'\nidempotent = true\nattempts = 1";

@@ -6,7 +6,7 @@ use super::repeats::forward;
 use super::{ACME, SOURCE};
 use crate::support::destination::Destination;
 use crate::support::gateway::{client, start};
-use crate::support::postgres::database;
+use crate::support::postgres::{database, each_case};
 use crate::support::rows::count;
 use crate::support::work::execute;
 
@@ -71,7 +71,7 @@ async fn a_retry_with_another_boundary_or_order_of_fields_is_the_same_command() 
         ],
     ];
     // Earlier releases recorded no row in `once`. Later on, the stored request expires before its key.
-    for gone in ["once", "deliveries"] {
+    for gone in each_case(["once", "deliveries"]) {
         let database = database().await;
         let pool = database.pool().await;
         let gateway = start(&database, SOURCE, vec![]).await;
@@ -94,7 +94,7 @@ async fn a_retry_with_another_boundary_or_order_of_fields_is_the_same_command() 
 async fn a_form_that_is_sent_again_after_a_restored_backup_keeps_its_downstream_key() {
     let mut api = Destination::answering(&[]).await;
     let mut keys = Vec::new();
-    for boundary in ["x1", "y2"] {
+    for boundary in each_case(["x1", "y2"]) {
         let database = database().await;
         let gateway = start(
             &database,

@@ -10,7 +10,7 @@ use super::{ACME, CommandRequest, SOURCE, order, pays};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, enable_housekeeping, gateway_builder, start};
-use crate::support::postgres::{database, use_fresh_databases};
+use crate::support::postgres::{database, each_case, use_fresh_databases};
 use crate::support::puppet::puppet;
 use crate::support::work::{
     SIMULATE_RESTORE, attempts, deaths, execute, let_time_pass, number, tried,
@@ -87,7 +87,7 @@ pub(super) async fn until_tried(pool: &PgPool, outcomes: &[&str]) {
 #[tokio::test]
 async fn a_later_attempt_that_sent_nothing_does_not_hide_a_lost_one() {
     enable_housekeeping();
-    for later in ["snoozed", "failed"] {
+    for later in each_case(["snoozed", "failed"]) {
         let (database, mut api) = (database().await, Destination::answering(&[400]).await);
         let pool = database.pool().await;
         let gateway = start(
@@ -193,7 +193,7 @@ async fn a_key_that_the_destination_already_knows_makes_a_command_uncertain() {
 
 #[tokio::test]
 async fn a_cancelled_command_is_uncertain_only_if_it_was_running() {
-    for (order, lanes) in [(Order::None, 0), (Order::Lane, 1)] {
+    for (order, lanes) in each_case([(Order::None, 0), (Order::Lane, 1)]) {
         let database = database().await;
         let (handler, mut calls) = puppet(pays().order(order));
         let gateway = start(
@@ -466,7 +466,7 @@ async fn an_empty_result_of_a_lookup_waits_for_a_person() {
         r#"{"data": {"id": "ch_1"}, "errors": []}"#,
         r#"{"data": [{"id": "ch_1"}], "errors": []}"#,
     ];
-    for body in empty.into_iter().chain(found) {
+    for body in each_case(empty.into_iter().chain(found)) {
         let api = axum::Router::new().fallback(
             axum::routing::get(move || async move { body })
                 .post(async || http::StatusCode::BAD_GATEWAY),

@@ -1,7 +1,7 @@
 //! Tests pairing, from the handshake to the first delivery.
 
 use crate::support::eventually::eventually;
-use crate::support::postgres::database;
+use crate::support::postgres::{database, each_case};
 use crate::support::rows::{count, every_count};
 use crate::support::work::number;
 
@@ -10,7 +10,7 @@ use serde_json::json;
 
 #[tokio::test]
 async fn without_a_window_it_is_refused_like_anything_else_and_leaves_no_row() {
-    for case in pairable() {
+    for case in each_case(pairable()) {
         let database = database().await;
         let pool = database.pool().await;
         let gateway = gateway(&database, case).await;
@@ -37,7 +37,7 @@ async fn without_a_window_it_is_refused_like_anything_else_and_leaves_no_row() {
 #[tokio::test]
 async fn in_a_window_it_is_answered_exactly_and_what_follows_is_verified_with_it_in_every_gateway_and_after_a_restart()
  {
-    for case in pairable() {
+    for case in each_case(pairable()) {
         let database = database().await;
         let pool = database.pool().await;
         let (one, other) = (
@@ -95,7 +95,7 @@ async fn in_a_window_it_is_answered_exactly_and_what_follows_is_verified_with_it
 
 #[tokio::test]
 async fn a_window_takes_one_secret_and_answers_its_repetition() {
-    for case in pairable() {
+    for case in each_case(pairable()) {
         let database = database().await;
         let pool = database.pool().await;
         let gateway = gateway(&database, case).await;

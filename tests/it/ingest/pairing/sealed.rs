@@ -2,7 +2,7 @@
 
 use super::{KEY, OFFERED, OTHER_KEY, current, gateway, ingest, open, operate, pairable, see};
 use crate::support::gateway::start;
-use crate::support::postgres::database;
+use crate::support::postgres::{database, each_case};
 use crate::support::rows::tables_with;
 use crate::support::sealing::rewrap;
 use crate::support::work::execute;
@@ -10,7 +10,7 @@ use serde_json::json;
 
 #[tokio::test]
 async fn its_bytes_are_nowhere_in_the_database_and_in_no_answer() {
-    for case in pairable() {
+    for case in each_case(pairable()) {
         let database = database().await;
         let pool = database.pool().await;
         let gateway = gateway(&database, case).await;

@@ -2,7 +2,7 @@
 
 use super::call::{Call, source};
 use crate::support::gateway::{client, config, start_with};
-use crate::support::postgres::database;
+use crate::support::postgres::{database, each_case};
 
 const SMS: &str = "MessageSid=1&MessageStatus=sent";
 
@@ -46,10 +46,10 @@ async fn a_configured_url_is_the_one_that_was_signed_whatever_headers_say() {
 /// Forwarding headers are honoured only on connections from a trusted proxy (A13 in docs/CASES.md).
 #[tokio::test]
 async fn forwarding_headers_count_from_trusted_peers_only() {
-    for (trusted, status, peer) in [
+    for (trusted, status, peer) in each_case([
         ("127.0.0.0/8", 200, "203.0.113.9"),
         ("10.0.0.0/8", 401, "127.0.0.1"),
-    ] {
+    ]) {
         let database = database().await;
         let mut config = config(&database, &source("sms", "twilio", ""));
         config.server.trusted_proxies = vec![trusted.parse().unwrap()];

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use super::call::{Call, source};
 use crate::support::gateway::start_receiving;
-use crate::support::postgres::database;
+use crate::support::postgres::{database, each_case};
 use crate::support::rows::count;
 
 /// Sends what a Zendesk trigger sends. Returns the status in the answer, and the delivery's id.
@@ -53,7 +53,7 @@ async fn a_receipt_under_the_id_of_the_ticket_recognises_its_own_retry_and_no_ot
     const OF_ID: &str = "int8send(2) || 'id' || int8send(4) || '4711'";
     const OF_ID_AND_BODY: &str = r#"int8send(6) || 'object' || int8send(4) || '4711' || int8send(32)
         || sha256('{"id":"4711","status":"open"}')"#;
-    for former in [OF_ID, OF_ID_AND_BODY] {
+    for former in each_case([OF_ID, OF_ID_AND_BODY]) {
         let database = database().await;
         let pool = database.pool().await;
         let gateway = start_receiving(&database, &source("desk", "zendesk", "")).await;

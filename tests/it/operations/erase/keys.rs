@@ -10,6 +10,7 @@ use super::{erase, get, post};
 use crate::support::days::{day, id, maintained, old_day};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{GITHUB_SECRET, Signed, enable_housekeeping, start};
+use crate::support::postgres::each_case;
 use crate::support::rows::{count, tables_with};
 use crate::support::work::{database_with_effects, execute, unfinished};
 
@@ -84,7 +85,7 @@ async fn a_handlers_own_key_is_erased_held_and_replayed_like_the_sources() {
         "[secrets]\nseal_payloads = true\nsealing_key = {{ literal = \"{}=\" }}\n",
         "A".repeat(43)
     );
-    for more in ["", &sealing] {
+    for more in each_case(["", &sealing]) {
         let (database, pool) = database_with_effects().await;
         let gateway = start(
             &database,

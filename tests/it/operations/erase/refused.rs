@@ -9,6 +9,7 @@ use super::keys::{CUSTOMER, hold, invoice, ordering, plan, with_key};
 use crate::operations::quarantine::{WRONG, shop};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{enable_housekeeping, start};
+use crate::support::postgres::each_case;
 use crate::support::work::{database_with_effects, execute};
 
 /// Sends invoice number `n` of this customer to a source with a wrong secret, and waits until it is in the quarantine.
@@ -43,7 +44,7 @@ async fn only_refused_requests_with_exactly_the_key_are_erased_and_the_plan_coun
         Vec::new(),
     );
     let by_handler = (shop(WRONG, ""), vec![ordering("shop", "billing", CUSTOMER)]);
-    for (source, handlers) in [by_source, by_handler] {
+    for (source, handlers) in each_case([by_source, by_handler]) {
         let (database, pool) = database_with_effects().await;
         let gateway = start(&database, &source, handlers).await;
         for (n, customer) in [(1, "cus_1"), (2, "cus_10"), (3, "cus_2")] {

@@ -10,7 +10,7 @@ use super::{GatewayProcess, SHOP};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, enable_housekeeping};
-use crate::support::postgres::database;
+use crate::support::postgres::{database, each_case};
 use crate::support::rows::count;
 use crate::support::work::execute;
 
@@ -404,10 +404,10 @@ async fn what_a_former_file_kept_from_a_handler_by_its_type_is_named_for_as_long
 #[tokio::test(flavor = "multi_thread")]
 async fn no_event_gives_way_to_a_key_or_version_that_was_read_in_another_way() {
     let (by_revision, by_time) = ("version = ['json:/revision']", "version = ['json:/time']");
-    for (source, handler) in [
+    for (source, handler) in each_case([
         ([by_time, by_revision], ["", ""]),
         (["", ""], [by_time, by_revision]),
-    ] {
+    ]) {
         let (database, mut destination) = (database().await, Destination::answering(&[]).await);
         let (pool, app) = (
             database.pool().await,

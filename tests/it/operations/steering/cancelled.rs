@@ -7,6 +7,7 @@ use uuid::Uuid;
 use super::{ask, audited, deliver, get, miscounted, post};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
+use crate::support::postgres::each_case;
 use crate::support::puppet::puppet;
 use crate::support::work::{
     attempts, database_with_effects, deaths, effects, execute, lanes, number, unfinished,
@@ -16,7 +17,7 @@ const ORDERS: [Order; 2] = [Order::None, Order::Lane];
 
 #[tokio::test]
 async fn all_that_is_queued_of_a_handler_ends_at_once_and_can_be_redriven() {
-    for order in ORDERS {
+    for order in each_case(ORDERS) {
         let (database, pool) = database_with_effects().await;
         let (mail, mut calls) = puppet(on("stripe", &["*"]).name("mail").order(order));
         let (other, mut other_calls) = puppet(on("stripe", &["*"]).name("other").order(order));
@@ -143,7 +144,7 @@ async fn one_job_of_a_crowded_lane_ends_and_the_others_go_on_in_order() {
 
 #[tokio::test]
 async fn the_result_of_a_running_job_that_is_cancelled_is_refused_with_its_effects() {
-    for order in ORDERS {
+    for order in each_case(ORDERS) {
         let (database, pool) = database_with_effects().await;
         let (mail, mut calls) = puppet(on("stripe", &["*"]).name("mail").order(order));
         let gateway = start(&database, "", vec![mail]).await;

@@ -10,7 +10,7 @@ use super::{ask, audited, deliver, get, miscounted, post};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::start;
-use crate::support::postgres::use_fresh_databases;
+use crate::support::postgres::{each_case, use_fresh_databases};
 use crate::support::puppet::puppet;
 use crate::support::work::{
     SIMULATE_RESTORE, attempts, database_with_effects, deaths, execute, job, jobs, last_error,
@@ -33,7 +33,7 @@ async fn newest(gateway: &hookgate::Running) -> Value {
 
 #[tokio::test]
 async fn a_held_job_runs_after_a_person_approved_it_and_its_retries_ask_nobody() {
-    for order in [Order::None, Order::Lane, Order::Latest] {
+    for order in each_case([Order::None, Order::Lane, Order::Latest]) {
         let (database, pool) = database_with_effects().await;
         let (payout, mut calls) = puppet(on("stripe", &["*"]).name("payout").order(order).hold());
         let gateway = start(&database, "", vec![payout]).await;

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use super::{ask, audited, deliver, get, handler, post};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, config, start, start_with};
+use crate::support::postgres::each_case;
 use crate::support::puppet::{Calls, puppet};
 use crate::support::work::{
     attempts, database_with_effects, jobs, lanes, let_time_pass, number, unfinished,
@@ -27,7 +28,7 @@ async fn looked(gateway: &Running, calls: &mut Calls, n: u32) {
 
 #[tokio::test]
 async fn each_scope_of_a_pause_stops_what_it_names_and_nothing_else() {
-    for order in ORDERS {
+    for order in each_case(ORDERS) {
         let (database, pool) = database_with_effects().await;
         let named = |name: &str, from: &str| puppet(on(from, &["*"]).name(name).order(order));
         let ((mail, mut mail_calls), (look, mut look_calls)) =
@@ -149,7 +150,7 @@ async fn a_pause_holds_on_every_gateway_and_what_a_lane_claim_has_not_started_go
 
 #[tokio::test]
 async fn retries_and_replays_wait_for_the_end_of_a_pause_and_readiness_does_not() {
-    for order in ORDERS {
+    for order in each_case(ORDERS) {
         let (database, pool) = database_with_effects().await;
         let (mail, mut calls) = puppet(on("stripe", &["*"]).name("mail").order(order));
         let (look, mut look_calls) = puppet(on("standard", &["*"]).name("look"));

@@ -7,13 +7,14 @@ use serde_json::json;
 use super::{ask, audited, deliver, get, handler, miscounted, post};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
+use crate::support::postgres::each_case;
 use crate::support::puppet::puppet;
 use crate::support::work::{database_with_effects, deaths, execute, number, unfinished};
 
 #[tokio::test]
 async fn queued_and_dead_jobs_become_one_job_each_of_the_new_name_in_received_order() {
     for order in [Order::None, Order::Lane] {
-        for new_order in [Order::None, Order::Lane] {
+        for new_order in each_case([Order::None, Order::Lane]) {
             let (database, pool) = database_with_effects().await;
             let (old, mut calls) = puppet(on("stripe", &["*"]).name("old").order(order));
             let before = start(&database, "", vec![old]).await;
@@ -60,6 +61,10 @@ async fn queued_and_dead_jobs_become_one_job_each_of_the_new_name_in_received_or
             };
             assert_eq!((sum("moved"), sum("made")), (5, 5), "{a} {b} {c}");
             assert_eq!((unfinished(&pool).await, miscounted(&pool).await), (5, 0));
+            // Unordered jobs with the same due time would start in the order of their rows on disk.
+            let tied =
+                "select count(*) - count(distinct due) from hookgate.jobs where lane is null";
+            assert_eq!(number(&pool, tied).await, 0);
             let told = "select count(*) from hookgate.dead where reason = 'cancelled' and redriven_to = 'new'";
             assert_eq!(
                 (deaths(&pool).await.len(), number(&pool, told).await),

@@ -6,7 +6,7 @@ use serde_json::json;
 use super::{ask, audited, deliver, handler, miscounted, post};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, enable_housekeeping, start};
-use crate::support::postgres::TestDatabase;
+use crate::support::postgres::{TestDatabase, each_case};
 use crate::support::puppet::{Calls, puppet};
 use crate::support::work::{database_with_effects, deaths, number, unfinished};
 
@@ -27,7 +27,7 @@ async fn of_release(database: &TestDatabase, release: u32, handlers: Vec<Handler
 
 #[tokio::test]
 async fn its_queue_ends_cancelled_what_runs_may_end_and_new_events_are_not_for_it() {
-    for order in ORDERS {
+    for order in each_case(ORDERS) {
         let (database, pool) = database_with_effects().await;
         let (mail, mut calls) = mail(order);
         let gateway = start(&database, "", vec![mail]).await;
@@ -69,7 +69,7 @@ async fn its_queue_ends_cancelled_what_runs_may_end_and_new_events_are_not_for_i
 #[tokio::test]
 async fn a_run_that_fails_after_the_retirement_leaves_no_job_behind() {
     enable_housekeeping();
-    for order in ORDERS {
+    for order in each_case(ORDERS) {
         let (database, pool) = database_with_effects().await;
         let (mail, mut calls) = mail(order);
         let gateway = start(&database, "", vec![mail]).await;

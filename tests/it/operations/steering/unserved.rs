@@ -8,6 +8,7 @@ use super::{deliver, handler};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, enable_housekeeping, start, start_receiving};
 use crate::support::metric::{counter, counting};
+use crate::support::postgres::each_case;
 use crate::support::puppet::puppet;
 use crate::support::rows::count;
 use crate::support::told::Told;
@@ -34,7 +35,7 @@ async fn a_minute_passes(pool: &PgPool) {
 #[tokio::test]
 async fn they_wait_without_an_attempt_and_are_shown_with_since_when_and_how_many() {
     enable_housekeeping();
-    for order in [Order::None, Order::Lane] {
+    for order in each_case([Order::None, Order::Lane]) {
         counting();
         let name = format!(
             "unserved-{}",

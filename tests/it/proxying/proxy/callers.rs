@@ -1,6 +1,7 @@
 //! No caller gets another's response, and a renewed token causes no second effect.
 
 use super::rig::Rig;
+use crate::support::postgres::each_case;
 
 const CREDENTIALS: [&str; 6] = [
     "authorization",
@@ -167,10 +168,10 @@ async fn another_origin_may_be_another_shop() {
 
 #[tokio::test]
 async fn a_header_that_may_name_a_try_is_reported_unless_credentials_are_listed() {
-    for (options, is_reported) in [
+    for (options, is_reported) in each_case([
         ("", true),
         ("credentials = ['header:authorization']", false),
-    ] {
+    ]) {
         let rig = Rig::start(options).await;
         let request = |flow: &str| rig.charge("k").bearer_auth("ann").header("x-flow", flow);
         rig.sent(request("a"), 201, "").await;

@@ -31,6 +31,7 @@ use tokio::net::{TcpListener, TcpStream, UnixStream};
 use tokio_util::either::Either;
 
 use self::baseline::Baseline;
+pub use self::reuse::each_case;
 
 const TEMPLATE: &str = "hookgate_template";
 const OPEN_FILES: u64 = 8192;

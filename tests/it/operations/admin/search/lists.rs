@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::support::endpoints::{self as support, Customer};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, start};
-use crate::support::postgres::database;
+use crate::support::postgres::{database, each_case};
 use crate::support::work::number;
 
 const SEALED: &str = "[secrets]\nsealing_key = \"AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=\"\nseal_payloads = true\n";
@@ -195,7 +195,7 @@ async fn an_event_id_is_found_at_every_source_and_endpoint_that_has_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_command_finds_deliveries_and_refused_requests_but_no_masked_value() {
-    for more in ["", SEALED] {
+    for more in each_case(["", SEALED]) {
         let database = database().await;
         let gateway = start(&database, more, Vec::new()).await;
         let at = gateway.ingest_addr().unwrap();

@@ -78,6 +78,19 @@ pub async fn database() -> TestDatabase {
     hold(lease)
 }
 
+/// Iterates over the cases of a test. The databases that a case has taken are returned when it ends, instead of when the
+/// test ends. Otherwise, each further case would have to create a database and open new sessions.
+pub fn each_case<T>(cases: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
+    let held_before = HELD.with_borrow(|held| held.0.len());
+    let mut cases = cases.into_iter();
+
+    std::iter::from_fn(move || {
+        let finished = HELD.with_borrow_mut(|held| held.0.split_off(held_before));
+        drop(Held(finished));
+        cases.next()
+    })
+}
+
 /// Treats the current test's last database as if the test had ended. Returns what the next test would get of it.
 pub async fn renew_last() -> Option<TestDatabase> {
     let lease = HELD
@@ -89,6 +102,8 @@ pub async fn renew_last() -> Option<TestDatabase> {
 fn drop_surplus() {
     let mut returned = RETURNED.lock().expect("no thread panicked");
     while DATABASES.load(Ordering::Relaxed) > MAX_DATABASES && returned.len() > 1 {
+        // Keep the databases whose sessions will save later tests the most work.
+        returned.sort_by_cached_key(|lease| lease.sessions.prepared_statements());
         let lease = returned.remove(0);
         lease.listener.close();
         discard(lease.database);

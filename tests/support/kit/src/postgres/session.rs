@@ -211,6 +211,11 @@ impl State {
                 self.names.remove(name);
                 body
             }
+            // A starting gateway verifies the setting that `with_cached_plans` has changed.
+            (message::QUERY, b"show plan_cache_mode\0") => {
+                self.expected.push_back(Expected::Ready);
+                b"select 'force_custom_plan'\0".to_vec()
+            }
             (message::SYNC | message::QUERY, _) => {
                 self.expected.push_back(Expected::Ready);
                 body

@@ -76,6 +76,15 @@ impl SessionPool {
             .count()
     }
 
+    /// Counts the statements that the idle sessions have prepared.
+    pub(super) fn prepared_statements(&self) -> usize {
+        self.idle()
+            .values()
+            .flatten()
+            .map(Session::prepared_statements)
+            .sum()
+    }
+
     /// Closes the least used sessions, if a test has opened many.
     pub(super) fn shrink(&self) {
         for sessions in self.idle().values_mut() {
@@ -100,7 +109,7 @@ impl SessionPool {
 
         let session = match self.take(&startup) {
             Some(session) => session,
-            None => Session::open(&self.server_socket, &startup, client)?,
+            None => Session::open(&self.server_socket, &with_cached_plans(&startup), client)?,
         };
         session.serve(client)?;
 
@@ -120,6 +129,17 @@ impl SessionPool {
 
     fn idle(&self) -> MutexGuard<'_, BTreeMap<Vec<u8>, Vec<Session>>> {
         self.idle.lock().expect("no thread panicked")
+    }
+}
+
+/// Changes a startup message so that the session keeps its query plans. The operator API has each execution planned anew,
+/// which pays off only for large tables. Tests with fresh databases, and so all system tests, keep that setting.
+fn with_cached_plans(startup: &[u8]) -> Vec<u8> {
+    match std::str::from_utf8(startup) {
+        Ok(text) => text
+            .replace("force_custom_plan", "force_generic_plan")
+            .into_bytes(),
+        Err(_) => startup.to_vec(),
     }
 }
 
