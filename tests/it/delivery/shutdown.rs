@@ -71,6 +71,7 @@ async fn a_gateway_that_is_dropped_takes_no_more_requests() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn a_gateway_that_stops_does_not_wait_for_a_database_that_is_away() {
     let database = database().await;
     let (proxy, through) = Proxy::before(&database).await;

@@ -10,6 +10,7 @@ use crate::support::postgres::{database, use_fresh_databases};
 use crate::support::work::number;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: builds and runs an example"]
 async fn the_demo_runs_at_the_configured_ports_in_the_given_database_and_again_on_one_port() {
     use_fresh_databases();
     let url = empty_database().await.url();

@@ -139,6 +139,7 @@ async fn a_wrong_secret_is_alerted_at_a_source_with_little_traffic() {
 }
 
 #[tokio::test]
+#[ignore = "system: waits for real timeouts"]
 async fn a_handler_that_does_not_name_the_source_gets_none_and_then_nothing_is_written() {
     let database = database().await;
     let pool = database.pool().await;
@@ -168,6 +169,7 @@ async fn a_handler_that_does_not_name_the_source_gets_none_and_then_nothing_is_w
 }
 
 #[tokio::test]
+#[ignore = "system: waits for real timeouts"]
 async fn a_reader_that_dies_starts_no_chain() {
     let database = database().await;
     let pool = database.pool().await;

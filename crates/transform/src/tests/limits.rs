@@ -138,6 +138,7 @@ fn a_script_works_again_after_it_ran_out_of_time() {
 }
 
 #[test]
+#[ignore = "system: puts the gateway under load"]
 fn thousands_of_events_for_a_looping_script_hold_up_no_other_script() {
     let looping = compile(
         "event => { for (;;) {} }",
