@@ -2,11 +2,17 @@
 --
 -- Completes successful jobs that have no lane. job_updates.sql does the same, but Postgres initializes all of its parts even
 -- if they have no work. For a single job, this statement takes a third of the time.
+--
+-- The parameters are parallel arrays with one element for each job, which Postgres reads faster than JSON.
 with step as materialized (
     select s.*, j.*
-      from json_to_recordset(:updates::json) as s(
-               n int, worker uuid, claim bigint, delivery uuid, event int, subscription int, run int,
-               outcome text, started_at timestamptz, status smallint, error text, script uuid, sent uuid, output text)
+      -- The arrays are unnested in a select list. In `from`, Postgres would first copy each into a tuple store.
+      from (select unnest(:position::int[]), unnest(:worker::uuid[]), unnest(:claim::bigint[]),
+                   unnest(:delivery::uuid[]), unnest(:event::int[]), unnest(:subscription::int[]), unnest(:run::int[]),
+                   unnest(:outcome::text[]), unnest(:started_at::timestamptz[]), unnest(:status::int[]),
+                   unnest(:error::text[]), unnest(:script::uuid[]), unnest(:sent::uuid[]), unnest(:output::text[]))
+           as s(n, worker, claim, delivery, event, subscription, run,
+                outcome, started_at, status, error, script, sent, output)
      cross join lateral (
                select j.ctid as job_at, j.retention, j.seq, j.attempt, j.elements, j.ambiguous, j.out_of_order
                  from hookgate.jobs j
@@ -26,7 +32,8 @@ logged as (
 ),
 
 gone as (
-    delete from hookgate.jobs j using step s where j.ctid = s.job_at
+    -- A join would start a new scan for each row, and each scan asks the kernel for the table's size.
+    delete from hookgate.jobs where ctid = any(array(select job_at from step))
 )
 
 select n from step

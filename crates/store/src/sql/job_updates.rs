@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use serde::ser::{Serialize, SerializeMap, Serializer};
-use sqlx::postgres::PgRow;
+use sqlx::postgres::{PgBindIterExt, PgRow};
 use sqlx::{FromRow, PgConnection, Row as _};
 use uuid::Uuid;
 
@@ -166,7 +166,11 @@ pub async fn apply(
         return Ok(Vec::new());
     }
 
-    let statement = update_statement(updates, logs_attempts)?;
+    let statement = if logs_attempts && updates.iter().all(|update| update.is_plain()) {
+        finish_statement(updates)
+    } else {
+        update_statement(updates, logs_attempts)?
+    };
     let rows = statement.rows(conn).await?;
 
     // An update that changed nothing returns no row.
@@ -188,16 +192,43 @@ fn update_statement(updates: &[&JobUpdate], logs_attempts: bool) -> sqlx::Result
         .collect();
     let json = serde_json::to_string(&rows).map_err(|error| sqlx::Error::Encode(error.into()))?;
 
-    let statement = if logs_attempts && updates.iter().all(|update| update.is_plain()) {
-        sql_file!("finish.sql", sections = [], parameters = [updates = json])
-    } else {
-        sql_file!(
-            "job_updates.sql",
-            sections = [logs_attempts = logs_attempts],
-            parameters = [updates = json]
-        )
-    };
-    Ok(statement)
+    Ok(sql_file!(
+        "job_updates.sql",
+        sections = [logs_attempts = logs_attempts],
+        parameters = [updates = json]
+    ))
+}
+
+/// The statement for updates that are all [plain](JobUpdate::is_plain).
+fn finish_statement(updates: &[&JobUpdate]) -> Statement {
+    let tokens = || updates.iter().map(|update| update.token);
+    let keys = || updates.iter().map(|update| update.job.map(|(key, _)| key));
+    let attempts = || updates.iter().map(|update| update.attempt.as_ref());
+    let errors = attempts().map(|attempt| {
+        let text = attempt?.error.as_deref()?;
+        Some(storable(text, ERROR_LIMIT))
+    });
+
+    sql_file!(
+        "finish.sql",
+        sections = [],
+        parameters = [
+            position = (0..updates.len() as i32).bind_iter(),
+            worker = tokens().map(|token| token.worker).bind_iter(),
+            claim = tokens().map(|token| token.n).bind_iter(),
+            delivery = keys().map(|key| Some(key?.delivery)).bind_iter(),
+            event = keys().map(|key| Some(key?.event)).bind_iter(),
+            subscription = keys().map(|key| Some(key?.subscription)).bind_iter(),
+            run = keys().map(|key| Some(key?.run)).bind_iter(),
+            outcome = attempts().map(|row| Some(row?.outcome)).bind_iter(),
+            started_at = attempts().map(|row| row?.started_at).bind_iter(),
+            status = attempts().map(|row| row?.status.map(i32::from)).bind_iter(),
+            error = errors.bind_iter(),
+            script = attempts().map(|row| row?.script).bind_iter(),
+            sent = attempts().map(|row| row?.sent).bind_iter(),
+            output = attempts().map(|row| row?.output.as_deref()).bind_iter(),
+        ]
+    )
 }
 
 fn decode_result(row: PgRow) -> sqlx::Result<Applied> {
