@@ -8,6 +8,9 @@
 //! Both happen when a lane is claimed, so that one statement handles all events that have accumulated. On arrival, each
 //! event would have to read its whole lane. Sorting reassigns `seq`, so all other code orders by `seq` alone.
 
+#[cfg(test)]
+mod tests;
+
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
 use super::debounce::IS_DELAYED;
@@ -93,21 +96,32 @@ pub async fn select_next(
     lanes: &[LaneKey],
     overlapping: &[&str],
 ) -> sqlx::Result<Vec<Newest>> {
-    let competing = competing_jobs();
+    sql!(AssertSqlSafe(select_next_sql()), lanes, overlapping, NO_KEY)
+        .all(conn)
+        .await
+}
 
-    // The statement has these steps:
-    // - `every` reads the competing jobs with their watermarks, and `queued` omits those that are deliberately delayed.
-    // - `live` has the replaceable jobs that are not stale, and works out a version for those that have none.
-    // - `candidate` keeps the newest of them for each object, and adds the jobs that can't be replaced.
-    // - `next` picks one candidate for each lane, and `noted` records what it replaces and whether it is out of order.
-    // - `ended` lists the stale and superseded jobs, `gone` deletes them, and `told` adds their rows to `attempts`.
-    // - `untold` leaves a notice for operators if a deleted job awaited a decision, had started, or became stale in an
-    //   unresolved tie.
-    // - `counted` subtracts the deleted jobs from their lanes' counts.
+/// The statement of [`select_next`]. It has these steps:
+///
+/// - `every` reads the competing jobs with their watermarks, and `queued` omits those that are deliberately delayed.
+/// - `live` has the replaceable jobs that are not stale, and works out a version for those that have none.
+/// - `candidate` keeps the newest of them for each object, and adds the jobs that can't be replaced.
+/// - `next` picks one candidate for each lane, and `compared` compares every queued job with its lane's next job.
+/// - `remembered` lists the jobs that the next job supersedes. `noted` stores that list, and whether it is out of order.
+/// - `ended` lists the stale and superseded jobs, `gone` deletes them, and `told` adds their rows to `attempts`.
+/// - `untold` leaves a notice for operators if a deleted job awaited a decision, had started, or became stale in an
+///   unresolved tie.
+/// - `counted` subtracts the deleted jobs from their lanes' counts.
+///
+/// Steps are combined with full joins, which give the same rows as left joins here. A left join would run as a nested
+/// loop, and compare the jobs of each lane with those of all other lanes.
+fn select_next_sql() -> String {
+    let competing = competing_jobs();
     let remembered = superseded::remembered();
-    let query = format!("\
+
+    format!("\
          with every as materialized (
-             select j.*, l.pending, m.version as mark, m.seq as mark_seq, m.lacks_version, r.is_replaceable, {IS_DELAYED} as waits,
+             select j.*, l.lane_at, l.pending, m.version as mark, m.seq as mark_seq, m.lacks_version, r.is_replaceable, {IS_DELAYED} as waits,
                     f.is_older_replay, j.version < l.version and l.label <> $3 as is_behind_lane,
                     -- A job that awaits approval has no real due time, so report it as due in an hour.
                     case when j.state = 'held' then 3600
@@ -117,7 +131,8 @@ pub async fn select_next(
                              or m.version is not null and j.tie is not distinct from 'older')
                         or case when f.is_older_replay and s.is_single then {FOLLOWS_REPLAYED_MARK} end is true as is_stale
                from unnest($1::bytea[]) as c(lane)
-              cross join lateral (select lane, pending, version, label from hookgate.lanes where lane = c.lane offset 0) l
+              cross join lateral (select ctid as lane_at, lane, pending, version, label from hookgate.lanes
+                                   where lane = c.lane offset 0) l
               cross join lateral ({competing}) j
               cross join lateral (select j.object <> {UNKNOWN} and coalesce(cardinality(j.elements), 1) = 1) as s(is_single)
               cross join lateral (select j.run = 0 and s.is_single) as r(is_replaceable)
@@ -149,26 +164,33 @@ pub async fn select_next(
                     case when version is null then known_version end as inherited_version
                from candidate
               order by lane, greatest(due_in, 0), run = 0, seq, run
+         ), compared as materialized (
+             select q.delivery, q.event, q.subscription, q.run, q.retention, q.lane, q.seq, q.version, q.attempt, q.failures,
+                    q.superseded, q.tie, q.mark, q.is_stale, q.lane_at, n.version as next_version, q.job_at = n.job_at as is_next,
+                    q.is_replaceable and n.is_replaceable and n.due_in <= 0 and q.object = n.object as has_next_object
+               from queued q full join next n on n.lane = q.lane
+         ), remembered as (
+             {remembered}
          ), noted as (
              update hookgate.jobs j
                 set seq = n.place, out_of_order = j.out_of_order or n.is_overtaken, replaced_version = n.inherited_version,
-                    superseded = case when n.is_replaceable then {remembered} end
-               from next n
+                    superseded = n.entries
+               from (select * from next full join remembered using (lane) offset 0) n
               where j.ctid = n.job_at and n.due_in <= 0
                 and (n.is_overtaken or n.inherited_version is not null
                      or ((n.lane, n.object) in (select lane, object from live where jobs_so_far > 1)) is true)
          ), ended as (
-             select q.delivery, q.event, q.subscription, q.run, case when q.is_stale then 'stale' else 'superseded' end as as_what,
-                    coalesce(q.version = case when q.is_stale then q.mark else n.version end, false)
+             select q.delivery, q.event, q.subscription, q.run, q.lane_at,
+                    case when q.is_stale then 'stale' else 'superseded' end as as_what,
+                    coalesce(q.version = case when q.is_stale then q.mark else q.next_version end, false)
                         and q.tie is null and q.run = 0 as is_tied
-               from queued q left join next n on n.lane = q.lane
-              where q.is_stale
-                 or q.is_replaceable and n.is_replaceable and n.due_in <= 0 and q.object = n.object and q.job_at <> n.job_at
+               from compared q
+              where q.is_stale or q.has_next_object and not q.is_next
          ), gone as (
              delete from hookgate.jobs j using ended e
               where (j.delivery, j.event, j.subscription, j.run) = (e.delivery, e.event, e.subscription, e.run)
              returning j.retention, j.delivery, j.event, j.subscription, j.run, j.attempt + 1 as attempt, j.seq, j.lane,
-                       j.out_of_order, j.elements, e.as_what, e.is_tied, j.attempt > 0 and j.state <> 'held' as is_begun,
+                       j.out_of_order, j.elements, e.lane_at, e.as_what, e.is_tied, j.attempt > 0 and j.state <> 'held' as is_begun,
                        j.state = 'held' and (select why is not null from hookgate.holds
                                               where (delivery, event, subscription, run) = (j.delivery, j.event, j.subscription, j.run)
                                                 and decision is null limit 1) as is_undecided
@@ -191,8 +213,8 @@ pub async fn select_next(
                  on conflict (kind, about) do update set detail = excluded.detail, seen_at = excluded.seen_at
          ), counted as (
              update hookgate.lanes l set pending = l.pending - g.jobs
-               from (select lane, count(*) as jobs from gone group by lane) g
-              where l.lane = g.lane
+               from (select lane_at, count(*) as jobs from gone group by lane_at) g
+              where l.ctid = g.lane_at
          )
          select q.delivery, q.event, q.subscription, q.run, q.retention, q.lane, q.place as seq, q.elements, q.due,
                 q.attempt, q.failures, q.rescues,
@@ -220,10 +242,7 @@ pub async fn select_next(
                        q.is_behind_lane and q.object <> {WHOLE_LANE} and not q.is_older_replay
                            and (select provider from hookgate.sources
                                  where id = (select source from hookgate.subscriptions where id = q.subscription)) = any($2)
-                           as overlaps_newer) a");
-    sql!(AssertSqlSafe(query), lanes, overlapping, NO_KEY)
-        .all(conn)
-        .await
+                           as overlaps_newer) a")
 }
 
 /// The maximum number of jobs in a lane that are sorted at a time. Sorting is meant to fix the order of events that

@@ -10,23 +10,25 @@ use crate::sql::{JobKey, sql};
 /// How many superseded jobs a job remembers. These are the newest ones.
 const MAX_REMEMBERED: i64 = 100;
 
-/// SQL for the column `jobs.superseded` of the job `n`, which is about to start. `queued` is the CTE of that name in
-/// [`super::newest::select_next`].
+/// A query for the column `jobs.superseded` of each lane's next job. It lists the jobs that the next job supersedes, and
+/// those that they or the next job had superseded before. `compared` is a step of [`super::newest::select_next`].
 pub(crate) fn remembered() -> String {
     format!(
-        "(select jsonb_agg(entry)
-            from (select entry
-                    from queued q
-                   cross join lateral (
-                         select jsonb_array_elements(q.superseded)
-                          union all
-                         select jsonb_build_object('delivery', q.delivery, 'event', q.event, 'retention', q.retention,
-                                                   'attempt', q.attempt, 'failures', q.failures, 'seq', q.seq,
-                                                   'version', q.version)
-                          where q.job_at <> n.job_at) as e(entry)
-                   where q.lane = n.lane and q.object = n.object and q.is_replaceable and not q.is_stale
-                   order by (entry ->> 'version')::bigint desc, (entry ->> 'seq')::bigint desc
-                   limit {MAX_REMEMBERED}) newest)"
+        "select lane, jsonb_agg(entry order by position) as entries
+           from (select lane, entry,
+                        row_number() over (partition by lane
+                                           order by (entry ->> 'version')::bigint desc, (entry ->> 'seq')::bigint desc) as position
+                   from compared q
+                  cross join lateral (
+                        select jsonb_array_elements(q.superseded)
+                         union all
+                        select jsonb_build_object('delivery', q.delivery, 'event', q.event, 'retention', q.retention,
+                                                  'attempt', q.attempt, 'failures', q.failures, 'seq', q.seq,
+                                                  'version', q.version)
+                         where not q.is_next) as e(entry)
+                  where q.has_next_object and not q.is_stale) newest
+          where position <= {MAX_REMEMBERED}
+          group by lane"
     )
 }
 
