@@ -9,7 +9,10 @@ use super::postgres::TestDatabase;
 
 /// Bytes of the message that commits a handler's transaction and resets its session.
 pub const COMMIT: &[u8] = b"commit; reset";
-/// Bytes that identify the SQL statement for storing a successful job's result. They appear in its parameters.
+/// Bytes in the parameters of `finish.sql`, which stores the success of a job outside lanes: the array element `ok`,
+/// after its length.
+pub const DONE_UNORDERED: &[u8] = b"\0\0\0\x02ok";
+/// Bytes in the JSON parameter of `job_updates.sql`, which stores all other results.
 pub const DONE: &[u8] = b"\"outcome\":\"ok\"";
 pub const FAILED: &[u8] = b"\"outcome\":\"failed\"";
 

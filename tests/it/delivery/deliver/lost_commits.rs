@@ -9,7 +9,7 @@ use sqlx::{ConnectOptions, PgPool};
 
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start, start_with};
-use crate::support::lost_answer::{COMMIT, DONE, FAILED, Line};
+use crate::support::lost_answer::{COMMIT, DONE, DONE_UNORDERED, FAILED, Line};
 use crate::support::postgres::{TestDatabase, server_of_its_own};
 use crate::support::puppet::{Calls, puppet};
 use crate::support::work::{
@@ -26,8 +26,12 @@ struct Scene {
 
 /// Returns the bytes that identify a successful job's commit in the Postgres traffic. If the handler `writes`, the job
 /// ends with `COMMIT`. Otherwise a single statement stores the result.
-fn settles(writes: bool) -> &'static [u8] {
-    if writes { COMMIT } else { DONE }
+fn settles(order: Order, writes: bool) -> &'static [u8] {
+    match order {
+        _ if writes => COMMIT,
+        Order::None => DONE_UNORDERED,
+        _ => DONE,
+    }
 }
 
 /// Sets up two events with the same ordering key. The handler's concurrency is 1, so no job is claimed while another
@@ -118,7 +122,7 @@ async fn a_settle_that_took_place_and_was_not_heard_of_is_not_done_again() {
             if writes {
                 first.book().await;
             }
-            scene.line.lose_the_answer_to(settles(writes));
+            scene.line.lose_the_answer_to(settles(order, writes));
             first.succeed();
             let second = scene.calls.next().await;
             assert_ne!(second.delivery, settled, "the first ran again");
@@ -155,7 +159,7 @@ async fn a_settle_that_did_not_take_place_is_done_again_or_its_effects_are_writt
             if writes {
                 first.book().await;
             }
-            scene.line.lose(settles(writes));
+            scene.line.lose(settles(order, writes));
             first.succeed();
             let mut seen = 1;
             for _ in 0..runs {
