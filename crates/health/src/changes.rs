@@ -9,17 +9,18 @@ use std::time::{Duration, Instant};
 use chrono::{TimeDelta, Utc};
 use hookgate_config::findings::kinds;
 use hookgate_store::database::{read_row, with_poll_timeout, without_rows};
-use hookgate_store::sql::admin::incidents::SourceActivity;
 use hookgate_store::sql::config::processes::RUNNING;
 use hookgate_store::sql::queue::workers;
+use hookgate_store::sql::search::MAX_EXAMINED_ROWS;
 use hookgate_store::sql::sql;
-use sqlx::{AssertSqlSafe, Row as _};
+use sqlx::{AssertSqlSafe, FromRow};
 
 use crate::findings::{self, Finding};
 use crate::readiness::Vitals;
 
-/// The checks run at least this often, for changes that the hash misses, such as a notice that expires. This must be
-/// shorter than the 30 minutes after which `incidents::delete_resolved` forgets a notice.
+/// The checks run at least this often, for changes that the hash misses, such as a notice that expires or one
+/// about ordinary deliveries. This must be shorter than the 30 minutes after which `incidents::delete_resolved` forgets
+/// a notice.
 const MAX_RESULT_AGE: Duration = Duration::from_secs(20 * 60);
 
 /// What a task uses the checks for.
@@ -34,6 +35,7 @@ pub enum Purpose {
 pub struct ChangeDetector {
     query: String,
     is_first_run: bool,
+    has_jobs: bool,
     /// The inputs that were read before the current run of the checks.
     current: Option<Inputs>,
     /// The inputs and time of the last run, if its result can be kept.
@@ -45,8 +47,14 @@ pub struct ChangeDetector {
 struct Inputs {
     database_hash: i64,
     local_findings: Vec<Finding>,
-    activity: Vec<SourceActivity>,
     unquarantined_requests: Vec<(String, &'static str)>,
+}
+
+/// The result of `changes.sql`.
+#[derive(Debug, FromRow)]
+struct DatabaseState {
+    has_jobs: bool,
+    hash: Option<i64>,
 }
 
 impl ChangeDetector {
@@ -58,11 +66,13 @@ impl ChangeDetector {
             for_alerts = purpose == Purpose::Alerts,
             for_gauges = purpose == Purpose::Gauges,
             running = RUNNING,
+            max_examined_rows = MAX_EXAMINED_ROWS,
             count_workers = workers::count_alive_sql(&lease.as_millis().to_string()),
         );
         Self {
             query,
             is_first_run: true,
+            has_jobs: false,
             current: None,
             checked: None,
         }
@@ -85,27 +95,38 @@ impl ChangeDetector {
         !is_unchanged
     }
 
+    /// Whether [`Self::needs_check`] saw unfinished jobs when it last returned `false`.
+    pub fn has_jobs(&self) -> bool {
+        self.has_jobs
+    }
+
     /// Allows later runs to be skipped, unless a finding needs attention: its alert may be delayed, and it may expire.
     /// Neither applies to dead jobs, which often stay for days.
+    ///
+    /// A retry also prevents that. Its job may have failed after the hash was read, and then succeed without changing it.
     pub fn record_result(&mut self, findings: &[Finding]) {
         let depends_on_time = findings
             .iter()
             .any(|finding| finding.needs_attention() && !finding.is(&kinds::JOB_DEAD));
-        if !depends_on_time {
+        let has_retries = findings
+            .iter()
+            .any(|finding| finding.is(&kinds::JOB_RETRYING));
+
+        if !depends_on_time && !has_retries {
             self.checked = self.current.take().map(|inputs| (inputs, Instant::now()));
         }
     }
 
     /// Returns `None` if the checks must run in any case.
-    async fn read_inputs(&self, vitals: &Vitals) -> Option<Inputs> {
+    async fn read_inputs(&mut self, vitals: &Vitals) -> Option<Inputs> {
         if vitals.has_local_fault() {
             return None;
         }
 
         let statement = sql!(AssertSqlSafe(self.query.clone()));
         let row = with_poll_timeout(read_row(&vitals.pool, statement)).await;
-        let database_hash = match row.and_then(|row| row.try_get::<Option<i64>, _>(0)) {
-            Ok(hash) => hash?,
+        let state = match row.and_then(|row| DatabaseState::from_row(&row)) {
+            Ok(state) => state,
             // The checks report what is wrong.
             Err(error) => {
                 let error = without_rows(&error);
@@ -114,12 +135,13 @@ impl ChangeDetector {
             }
         };
 
+        self.has_jobs = state.has_jobs;
+
         let receiving = &vitals.receiving;
         let an_hour_ago = Utc::now() - TimeDelta::hours(1);
         Some(Inputs {
-            database_hash,
+            database_hash: state.hash?,
             local_findings: findings::local(receiving),
-            activity: receiving.heard(),
             unquarantined_requests: receiving.refused_and_not_kept(an_hour_ago),
         })
     }

@@ -1,9 +1,16 @@
--- Hashes the state that findings and gauges depend on. Returns null while they can change with time alone.
+-- Hashes the state that findings and gauges depend on. The hash is null while they can change with time alone.
+-- An ordinary webhook whose jobs succeed does not change it.
 --
 -- changes.rs fills in the names in braces. `xmin` changes whenever a row is updated. For tables that an idle gateway
 -- updates too, the relevant columns are listed instead.
-select case
-    when exists (select from hookgate.jobs)
+with recent_deliveries as materialized (
+    select id, source, event_type, events, conflict_with, filtered
+      from hookgate.deliveries order by id desc limit {max_examined_rows}
+)
+select exists (select from hookgate.jobs) as has_jobs, case
+    when exists (select from hookgate.jobs
+                  where state = 'held' or failures > 0 or failing_since is not null or due < now() - interval '1 minute')
+      or exists (select from hookgate.jobs) and exists (select from hookgate.handlers where unserved_since is not null)
       or exists (select from hookgate.outbox)
       or exists (select from hookgate.dead where died_at > now() - interval '1 minute')
       or exists (select from hookgate.breakers where state <> 'closed')
@@ -49,7 +56,20 @@ select case
         (select count(*) from hookgate.missed_jobs where closed_at is null),
 
         -- Requests
-        (select id from hookgate.deliveries order by id desc limit 1),
+        (select delivery from hookgate.conflicts order by delivery desc limit 1),
+        (select count(*) from recent_deliveries where conflict_with is not null),
+        -- The newest delivery without an event type, if a handler of its source selects by type
+        (select id from recent_deliveries d
+          where event_type is null and events = 1
+            and exists (select from hookgate.subscriptions u
+                         where u.source = (select coalesce(template, id) from hookgate.sources where id = d.source)
+                           and u.active and u.patterns <> '{{*}}')
+          order by id desc limit 1),
+        -- The first deliveries that a condition excludes. They are enough to tell whether it excludes everything.
+        array(select (subscription, least(count(*), 20))
+                from (select (select coalesce(parent, id) from hookgate.subscriptions where id = f.id) as subscription
+                        from recent_deliveries, unnest(filtered) as f(id)) excluded
+               group by subscription order by subscription),
         (select max(recorded_at) from hookgate.late_deliveries),
         (select id from hookgate.refusals order by id desc limit 1),
         array(select xmin from hookgate.misdirected where last_at > now() - interval '1 hour'),
@@ -87,4 +107,4 @@ select case
         array(select (id, jsonb_path_query_array(state, '$.causes[*].since'), (state ->> 'muted_until')::timestamptz < now())
                 from hookgate.open_incidents order by id)
     )::text, 0)
-end
+end as hash

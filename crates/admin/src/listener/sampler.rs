@@ -63,6 +63,10 @@ pub async fn miss_samples(operator: Arc<Operator>, startup: Startup) {
 #[derive(Debug, Default)]
 struct Sampler {
     shown: HashSet<Series>,
+    /// The series that the last run of the health checks has set.
+    health: Vec<(Series, f64)>,
+    /// Whether the gauges count unfinished jobs.
+    shows_jobs: bool,
     /// The database session that the last warning about an old snapshot named. It is kept to avoid repeating the
     /// warning.
     warned_holder: Option<String>,
@@ -98,6 +102,10 @@ impl Sampler {
         changes: &mut ChangeDetector,
     ) -> sqlx::Result<()> {
         if !changes.needs_check(&status::health::vitals(operator)).await {
+            if changes.has_jobs() || self.shows_jobs {
+                let gauges = read_gauges(&mut *operator.read().await?, operator.lease).await?;
+                self.show_with_health(gauges);
+            }
             return Ok(());
         }
 
@@ -111,17 +119,15 @@ impl Sampler {
         let status = status::Snapshot::read_after(operator, gauges).await?;
 
         // Without a standby, there may be findings although no connection was free.
-        let (mut found, oldest) = read.ok_or(sqlx::Error::PoolTimedOut)?;
+        let (gauges, oldest) = read.ok_or(sqlx::Error::PoolTimedOut)?;
         changes.record_result(&status.findings);
 
         let age = oldest.as_ref().map_or(0.0, |oldest| oldest.seconds);
-        found.push((
-            Series {
-                metric: telemetry::OLDEST_SNAPSHOT_SECONDS,
-                labels: Vec::new(),
-            },
-            age,
-        ));
+        let oldest_snapshot = Series {
+            metric: telemetry::OLDEST_SNAPSHOT_SECONDS,
+            labels: Vec::new(),
+        };
+        let mut found = vec![(oldest_snapshot, age)];
         if let Some(OldestSnapshot { holder, seconds }) = self.snapshot_to_warn_about(oldest) {
             tracing::warn!(%holder, seconds, "snapshot.held: dead rows pile up until its transaction ends");
         }
@@ -145,7 +151,8 @@ impl Sampler {
             ));
         }
 
-        self.show(found);
+        self.health = found;
+        self.show_with_health(gauges);
 
         let checked = self.tables.run_if_due(operator).await;
         outage::record_result("tables", &checked);
@@ -167,6 +174,16 @@ impl Sampler {
         let series = Series::for_incident(IncidentKind::Storage, "database");
         series.set(1.0);
         self.shown.insert(series);
+    }
+
+    /// Shows `gauges` beside the last result of the health checks.
+    fn show_with_health(&mut self, mut gauges: Vec<(Series, f64)>) {
+        self.shows_jobs = gauges
+            .iter()
+            .any(|(series, _)| series.metric == telemetry::JOBS);
+
+        gauges.extend(self.health.iter().cloned());
+        self.show(gauges);
     }
 
     fn show(&mut self, now: Vec<(Series, f64)>) {

@@ -20,7 +20,7 @@ use hookgate_config::builtin_source::SOURCE;
 use hookgate_deliver::handler::Handler;
 use hookgate_store::database::{Pools, begin, single, with_timeout};
 use hookgate_store::poller::{Poller, WorkFlag};
-use hookgate_store::sql::admin::incidents::{self, Problem};
+use hookgate_store::sql::admin::incidents::{self, Problem, SourceActivity};
 use serde_json::Value;
 use sqlx::PgConnection;
 use uuid::Uuid;
@@ -56,6 +56,8 @@ struct Pending {
     direct: Vec<(Alert, u32)>,
     is_clearing: bool,
     changes: ChangeDetector,
+    /// What [`Monitor::record_activity`] stored last.
+    recorded_activity: Vec<SourceActivity>,
 }
 
 impl Monitor {
@@ -92,6 +94,7 @@ impl Monitor {
             direct: Vec::new(),
             is_clearing: false,
             changes: ChangeDetector::new(Purpose::Alerts, self.lease),
+            recorded_activity: Vec::new(),
         };
         loop {
             let began = Instant::now();
@@ -112,7 +115,7 @@ impl Monitor {
     async fn poll(&self, pending: &mut Pending) -> sqlx::Result<()> {
         // While an alert is waiting to be sent, it is in `alert_queue`, and the poll is not skipped.
         if !pending.changes.needs_check(&self.vitals).await && pending.direct.is_empty() {
-            return Ok(());
+            return with_timeout(TIMEOUT, self.record_activity(pending)).await;
         }
 
         let has_subscribers = with_timeout(TIMEOUT, self.update_incidents(pending)).await?;
@@ -122,6 +125,22 @@ impl Monitor {
         if has_subscribers && self.vitals.receiving.is_on() {
             with_timeout(TIMEOUT, self.publish_queued()).await?;
         }
+        Ok(())
+    }
+
+    /// Stores when each source last received an event. Ordinary traffic causes no checks, which would also store it, and
+    /// its gaps would then seem longer than they are.
+    async fn record_activity(&self, pending: &mut Pending) -> sqlx::Result<()> {
+        let activity = self.vitals.receiving.heard();
+        if activity == pending.recorded_activity {
+            return Ok(());
+        }
+
+        let mut conn = single(&self.pools.operator).await?;
+        incidents::record_activity(&mut conn, &activity).await?;
+        conn.done().await?;
+
+        pending.recorded_activity = activity;
         Ok(())
     }
 

@@ -9,6 +9,12 @@ use super::*;
 
 const LEASE: Duration = Duration::from_secs(30);
 
+/// Connects to a new database without JIT, as a gateway does. Compiling the query would take far longer than running it.
+async fn new_pool() -> PgPool {
+    let options = database().await.options().options([("jit", "off")]);
+    PgPool::connect_with(options).await.unwrap()
+}
+
 fn vitals(pool: &PgPool) -> Vitals {
     Vitals {
         pool: pool.clone(),
@@ -22,8 +28,7 @@ fn vitals(pool: &PgPool) -> Vitals {
 
 #[tokio::test]
 async fn the_checks_run_once_after_each_change_but_not_after_a_heartbeat() {
-    let database = database().await;
-    let pool = database.pool().await;
+    let pool = new_pool().await;
     let vitals = vitals(&pool);
     let mut detector = ChangeDetector::new(Purpose::Alerts, LEASE);
     assert!(detector.needs_check(&vitals).await);
@@ -52,8 +57,7 @@ async fn the_checks_run_once_after_each_change_but_not_after_a_heartbeat() {
 
 #[tokio::test]
 async fn the_checks_repeat_after_a_failure_and_while_a_finding_depends_on_time() {
-    let database = database().await;
-    let pool = database.pool().await;
+    let pool = new_pool().await;
     let vitals = vitals(&pool);
     let mut detector = ChangeDetector::new(Purpose::Gauges, LEASE);
 
@@ -69,4 +73,82 @@ async fn the_checks_repeat_after_a_failure_and_while_a_finding_depends_on_time()
 
     pool.close().await;
     assert!(detector.needs_check(&vitals).await, "the query fails");
+}
+
+/// The handler `billing` selects events of the source `shop` by type. The handler `log` takes all events of `custom`.
+const HANDLERS: &str = "
+    insert into hookgate.sources (id, name, provider, release) overriding system value
+    values (1, 'shop', 'stripe', 1), (2, 'custom', 'none', 1);
+    insert into hookgate.handlers (id, name, kind, sources, patterns, ordering, release) overriding system value
+    values (1, 'billing', 'forward', 'shop', '{invoice.*}', 'none', 1), (2, 'log', 'forward', 'custom', '{*}', 'none', 1);
+    insert into hookgate.subscriptions (id, source, handler, patterns, ordering) overriding system value
+    values (1, 1, 1, '{invoice.*}', 'none'), (2, 2, 2, '{*}', 'none')";
+
+/// Runs a statement after a run of the checks, and returns whether they have to run again.
+async fn causes_check(pool: &PgPool, change: &str) -> bool {
+    let vitals = vitals(pool);
+    let mut detector = ChangeDetector::new(Purpose::Gauges, LEASE);
+    for _ in 0..2 {
+        assert!(detector.needs_check(&vitals).await);
+    }
+    detector.record_result(&[]);
+    assert!(!detector.needs_check(&vitals).await, "before {change}");
+
+    pool.execute(AssertSqlSafe(change)).await.unwrap();
+    detector.needs_check(&vitals).await
+}
+
+/// A statement that stores a delivery. `values` are its source, event type, `filtered` and `conflict_with`.
+fn delivery(values: &str) -> String {
+    let id = uuid::Uuid::now_v7();
+    format!(
+        "insert into hookgate.deliveries (retention, id, received_at, method, target, headers, body, secret,
+                                          source, event_type, filtered, conflict_with)
+         values ('standard', '{id}', now(), 'POST', '/', '', '', 0, {values})"
+    )
+}
+
+#[tokio::test]
+async fn only_a_delivery_that_can_cause_an_alert_causes_a_check() {
+    let pool = new_pool().await;
+    pool.execute(HANDLERS).await.unwrap();
+
+    for (values, is_checked) in [
+        ("1, 'invoice.paid', null, null", false),
+        ("2, null, null, null", false),
+        ("1, null, null, null", true),
+        ("1, 'invoice.paid', null, gen_random_uuid()", true),
+    ] {
+        let change = delivery(values);
+        assert_eq!(causes_check(&pool, &change).await, is_checked, "{values}");
+    }
+
+    for number in 1..=22 {
+        let excluded = delivery("1, 'invoice.paid', '{1}', null");
+        let is_checked = causes_check(&pool, &excluded).await;
+        assert_eq!(is_checked, number <= 20, "excluded delivery {number}");
+    }
+}
+
+#[tokio::test]
+async fn only_a_job_with_a_problem_causes_a_check() {
+    let pool = new_pool().await;
+    pool.execute(HANDLERS).await.unwrap();
+    let job = "insert into hookgate.jobs (delivery, event, subscription, run, retention, class)
+               values (gen_random_uuid(), 0, 1, 0, 'standard', 0)";
+
+    for problem in [
+        "update hookgate.jobs set failures = 1",
+        "update hookgate.jobs set failing_since = now()",
+        "update hookgate.jobs set state = 'held'",
+        "update hookgate.jobs set due = now() - interval '2 minutes'",
+    ] {
+        assert!(!causes_check(&pool, job).await);
+        assert!(causes_check(&pool, problem).await, "{problem}");
+        pool.execute("delete from hookgate.jobs").await.unwrap();
+    }
+
+    let worker_is_gone = "update hookgate.handlers set unserved_since = now() - interval '1 hour'";
+    pool.execute(worker_is_gone).await.unwrap();
+    assert!(causes_check(&pool, job).await);
 }
