@@ -1,4 +1,5 @@
-//! Measures the database traffic of an idle gateway that has all roles, alerts, repair and the intake log.
+//! Measures the database traffic of a gateway that has all roles, alerts, repair and the intake log: first while it is
+//! idle, and then with light traffic.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -6,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -28,6 +29,31 @@ use crate::{BoxError, documents};
 const DATABASE: &str = "idle_traffic";
 const PUBLIC_URL: &str = "https://hooks.example.com";
 const MINUTES_PER_MONTH: f64 = 30.0 * 24.0 * 60.0;
+/// The time between webhooks at 10,000 a day.
+const LIGHT_TRAFFIC_GAP: Duration = Duration::from_millis(8640);
+
+/// The names of one phase's figures in the report.
+#[derive(Debug, Clone, Copy)]
+struct FigureNames {
+    statements: &'static str,
+    gigabytes: &'static str,
+    connections: &'static str,
+    new_connections: &'static str,
+}
+
+const IDLE_FIGURES: FigureNames = FigureNames {
+    statements: "statements_per_minute",
+    gigabytes: "gb_per_month",
+    connections: "connections",
+    new_connections: "new_connections_per_minute",
+};
+
+const LIGHT_TRAFFIC_FIGURES: FigureNames = FigureNames {
+    statements: "light_statements_per_minute",
+    gigabytes: "light_gb_per_month",
+    connections: "light_connections",
+    new_connections: "light_new_connections_per_minute",
+};
 
 /// Adds the figures to `side`.
 pub(super) async fn measure(
@@ -65,27 +91,43 @@ pub(super) async fn measure(
     counts.reset();
     tokio::time::sleep(counting).await;
 
-    let per_minute = |count: &AtomicU64| count.load(Relaxed) as f64 * 60.0 / counting.as_secs_f64();
-    side.figure("statements_per_minute", per_minute(&counts.statements));
-    side.figure(
-        "gb_per_month",
-        per_minute(&counts.bytes_from_postgres) * MINUTES_PER_MONTH / 1e9,
-    );
-    side.figure("connections", counts.max_connections.load(Relaxed) as f64);
-    side.figure(
-        "new_connections_per_minute",
-        per_minute(&counts.new_connections),
-    );
+    add_figures(side, IDLE_FIGURES, &counts, counting);
 
+    let first_ack = send_webhook(ingest).await?;
+    side.figure("first_ack_ms", first_ack.as_secs_f64() * 1e3);
+
+    counts.reset();
+    let started = Instant::now();
+    while started.elapsed() < counting {
+        send_webhook(ingest).await?;
+        tokio::time::sleep(LIGHT_TRAFFIC_GAP.min(counting)).await;
+    }
+    add_figures(side, LIGHT_TRAFFIC_FIGURES, &counts, started.elapsed());
+
+    gateway.stop().await?;
+    testbed.remove(DATABASE).await
+}
+
+/// Adds what the relay has counted in `period`.
+fn add_figures(side: &mut Side, names: FigureNames, counts: &Counts, period: Duration) {
+    let per_minute = |count: &AtomicU64| count.load(Relaxed) as f64 * 60.0 / period.as_secs_f64();
+    let bytes_per_month = per_minute(&counts.bytes_from_postgres) * MINUTES_PER_MONTH;
+    let connections = counts.max_connections.load(Relaxed) as f64;
+
+    side.figure(names.statements, per_minute(&counts.statements));
+    side.figure(names.gigabytes, bytes_per_month / 1e9);
+    side.figure(names.connections, connections);
+    side.figure(names.new_connections, per_minute(&counts.new_connections));
+}
+
+/// Returns the time until the webhook was acknowledged.
+async fn send_webhook(ingest: SocketAddr) -> Result<Duration, BoxError> {
     let webhook = Feed {
         connections: 1,
         ..Feed::new(1)
     };
     let microseconds = webhook.timed(ingest).await?;
-    side.figure("first_ack_ms", f64::from(microseconds[0]) / 1e3);
-
-    gateway.stop().await?;
-    testbed.remove(DATABASE).await
+    Ok(Duration::from_micros(microseconds[0].into()))
 }
 
 fn configuration(database_url: &str, mock: SocketAddr, intake_folder: &Path) -> String {
