@@ -48,8 +48,11 @@ def test_nothing_is_written_behind_the_newest(scene):
     scene.script["evt_1"] += [release.wait] * 9
     scene.send("evt_1", "a", created=1)
     eventually("the call", lambda: scene.calls["evt_1"])
+    # The application's timeout starts when it reads the request, so it can end after the gateway's.
+    application_deadline = time.monotonic() + 2
     scene.send("evt_2", "a", created=2)
     assert scene.written() == ["evt_2"]
+    eventually("the application's timeout", lambda: time.monotonic() > application_deadline)
     release.set()
     eventually("the late attempt to end", lambda: "has abandoned it" in scene.log.read_text())
     eventually("the finding", lambda: "lane.unfinished" in str(scene.gateway.api("attention")))
