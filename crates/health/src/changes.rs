@@ -18,9 +18,8 @@ use sqlx::{AssertSqlSafe, FromRow};
 use crate::findings::{self, Finding};
 use crate::readiness::Vitals;
 
-/// The checks run at least this often, for changes that the hash misses, such as a notice that expires or one
-/// about ordinary deliveries. This must be shorter than the 30 minutes after which `incidents::delete_resolved` forgets
-/// a notice.
+/// The checks run at least this often, for changes that the hash misses, such as a notice that expires. This must be
+/// shorter than the 30 minutes after which `incidents::delete_resolved` forgets a notice.
 const MAX_RESULT_AGE: Duration = Duration::from_secs(20 * 60);
 
 /// What a task uses the checks for.
@@ -103,7 +102,8 @@ impl ChangeDetector {
     /// Allows later runs to be skipped, unless a finding needs attention: its alert may be delayed, and it may expire.
     /// Neither applies to dead jobs, which often stay for days.
     ///
-    /// A retry also prevents that. Its job may have failed after the hash was read, and then succeed without changing it.
+    /// A result with retrying jobs is not kept either. If a job failed just after the hash was read, its later success
+    /// would leave the hash unchanged, and the finding would stay.
     pub fn record_result(&mut self, findings: &[Finding]) {
         let depends_on_time = findings
             .iter()

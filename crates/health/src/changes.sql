@@ -65,7 +65,7 @@ select exists (select from hookgate.jobs) as has_jobs, case
                          where u.source = (select coalesce(template, id) from hookgate.sources where id = d.source)
                            and u.active and u.patterns <> '{{*}}')
           order by id desc limit 1),
-        -- The first deliveries that a condition excludes. They are enough to tell whether it excludes everything.
+        -- How many deliveries each condition has excluded. The count stops at 20, so that a working filter causes no checks.
         array(select (subscription, least(count(*), 20))
                 from (select (select coalesce(parent, id) from hookgate.subscriptions where id = f.id) as subscription
                         from recent_deliveries, unnest(filtered) as f(id)) excluded

@@ -65,7 +65,7 @@ struct Sampler {
     shown: HashSet<Series>,
     /// The series that the last run of the health checks has set.
     health: Vec<(Series, f64)>,
-    /// Whether the gauges count unfinished jobs.
+    /// Whether the last sample found unfinished jobs. If so, another is needed to bring their gauges back to zero.
     shows_jobs: bool,
     /// The database session that the last warning about an old snapshot named. It is kept to avoid repeating the
     /// warning.

@@ -128,8 +128,8 @@ impl Monitor {
         Ok(())
     }
 
-    /// Stores when each source last received an event. Ordinary traffic causes no checks, which would also store it, and
-    /// its gaps would then seem longer than they are.
+    /// Stores when each source last received an event. The full checks store this too, but they can be 20 minutes apart,
+    /// and `source.silent` would take that for the source's usual gap.
     async fn record_activity(&self, pending: &mut Pending) -> sqlx::Result<()> {
         let activity = self.vitals.receiving.heard();
         if activity == pending.recorded_activity {
