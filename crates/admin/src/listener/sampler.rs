@@ -31,6 +31,7 @@ const SNAPSHOT_WARNING_AGE: Duration = Duration::from_secs(300);
 /// Updates the gauges until `shutdown`. A failed read is counted, and the gauges keep their values.
 pub async fn sample_forever(operator: Arc<Operator>, shutdown: CancellationToken) {
     let mut sampler = Sampler::default();
+    let mut tables = BackgroundCheck::default();
     let mut changes = ChangeDetector::new(Purpose::Gauges, operator.lease);
     let mut tick = tokio::time::interval(SAMPLE_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -44,6 +45,11 @@ pub async fn sample_forever(operator: Arc<Operator>, shutdown: CancellationToken
             }
         }
         operator.metrics.run_upkeep();
+
+        // This depends on ordinary events, so it can't wait for the next run of the health checks.
+        if sampled.is_ok() {
+            outage::record_result("tables", &tables.run_if_due(&operator).await);
+        }
     }
 }
 
@@ -70,7 +76,6 @@ struct Sampler {
     /// The database session that the last warning about an old snapshot named. It is kept to avoid repeating the
     /// warning.
     warned_holder: Option<String>,
-    tables: BackgroundCheck,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -153,9 +158,6 @@ impl Sampler {
 
         self.health = found;
         self.show_with_health(gauges);
-
-        let checked = self.tables.run_if_due(operator).await;
-        outage::record_result("tables", &checked);
         Ok(())
     }
 
