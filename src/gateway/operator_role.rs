@@ -61,8 +61,11 @@ pub(super) fn start(
             admin::miss_samples(operator, startup)
         });
 
-    let router = admin::router(Arc::clone(&operator)).layer(axum::Extension(reloader));
-    let router = router.layer(axum::Extension(process.startup.clone()));
+    let extensions = (
+        axum::Extension(process.startup.clone()),
+        axum::Extension(reloader),
+    );
+    let router = admin::router(Arc::clone(&operator)).layer(extensions);
     if shares_port {
         return Ok(Some(admin::shared_port::guarded(
             router, operator, &settings,

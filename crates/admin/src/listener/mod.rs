@@ -8,7 +8,7 @@ mod sampler;
 pub mod shared_port;
 
 use std::future::ready;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, MatchedPath, Request};
@@ -45,7 +45,6 @@ pub use sampler::sample_forever;
 /// Builds the router of the operator listener. API routes come from `route_table.rs`; only the browser pages are added
 /// here.
 pub fn router(operator: Arc<Operator>) -> Router {
-    let index = index(&routes::index(&route_table::all()));
     let api = route_table::api()
         .router
         .fallback(unknown_path)
@@ -55,46 +54,45 @@ pub fn router(operator: Arc<Operator>) -> Router {
         .layer(axum::Extension(operator.clone()))
         .merge(route_table::metrics().router)
         .layer(from_fn_with_state(operator.clone(), auth::identify));
+
+    // Use `TraceLayer` only to create the tracing span. Its callbacks are disabled, so it does not log each request.
+    let spans = TraceLayer::new_for_http()
+        .make_span_with(span)
+        .on_request(())
+        .on_response(())
+        .on_eos(())
+        .on_failure(());
+
+    // From the outermost to the innermost. They are added together, because each call of `layer` rebuilds all routes.
+    let middleware = (
+        axum::Extension(Arc::new(hookgate_api::login::Logouts::default())),
+        SetRequestIdLayer::x_request_id(MakeRequestUuid),
+        PropagateRequestIdLayer::x_request_id(),
+        CompressionLayer::new(),
+        spans,
+        map_response(add_security_headers),
+        from_fn_with_state(operator.clone(), auth::refuse_other_sites),
+        // The limit of `tower-http` would answer in plain text, and not as `application/problem+json`.
+        DefaultBodyLimit::max(MAX_BODY_BYTES),
+    );
+
     Router::new()
         .merge(tokens_only)
         .merge(route_table::open().router)
         .route(
             "/",
-            get(move |headers: HeaderMap| {
-                ready(dashboard::page(&headers).unwrap_or_else(|| listed(&index)))
-            }),
+            get(|headers: HeaderMap| ready(dashboard::page(&headers).unwrap_or_else(listed))),
         )
         .route("/dashboard/{*path}", get(dashboard::file))
         .fallback(unknown_path)
         .method_not_allowed_fallback(wrong_method)
-        // The limit of `tower-http` would answer in plain text, and not as `application/problem+json`.
-        .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
-        .layer(from_fn_with_state(
-            operator.clone(),
-            auth::refuse_other_sites,
-        ))
-        .layer(map_response(add_security_headers))
-        .layer(
-            // Use `TraceLayer` only to create the tracing span. Its callbacks are disabled, so it does not log each
-            // request.
-            TraceLayer::new_for_http()
-                .make_span_with(span)
-                .on_request(())
-                .on_response(())
-                .on_eos(())
-                .on_failure(()),
-        )
-        .layer(CompressionLayer::new())
-        .layer(PropagateRequestIdLayer::x_request_id())
-        .layer(SetRequestIdLayer::x_request_id(MakeRequestUuid))
-        .layer(axum::Extension(Arc::new(
-            hookgate_api::login::Logouts::default(),
-        )))
+        .layer(middleware)
         .with_state(operator)
 }
 
 /// The text of `/`, with one line for each route.
-fn index(api: &str) -> String {
+fn index() -> String {
+    let api = routes::index(&route_table::all());
     format!(
         "hookgate operator API
 
@@ -106,8 +104,9 @@ With tokens configured, /api and /metrics need 'Authorization: Bearer <token>'.
 
 /// Responds with the list of API paths. Browsers get the dashboard at the same URL, so `Vary: Accept` tells caches to
 /// keep the two responses apart.
-fn listed(index: &str) -> Response {
-    ([(header::VARY, "accept")], index.to_owned()).into_response()
+fn listed() -> Response {
+    static INDEX: LazyLock<String> = LazyLock::new(index);
+    ([(header::VARY, "accept")], INDEX.as_str()).into_response()
 }
 
 /// Creates a request's tracing span. It records the route pattern instead of the actual path, which may contain
