@@ -1,6 +1,7 @@
 //! Compares the contents of the database's tables after different runs of a handler.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
 
 use hookgate_store::sql::sql;
 use serde_json::{Map, Value};
@@ -89,12 +90,14 @@ impl Tables {
 
 /// Whether `name` is one of hookgate's own tables, rather than a user's table in the same schema.
 fn is_own(name: &str) -> bool {
-    let mut made = OWN.lines().filter_map(|line| {
-        line.strip_prefix("create table hookgate.")?
-            .split(' ')
-            .next()
+    static NAMES: LazyLock<BTreeSet<&str>> = LazyLock::new(|| {
+        OWN.lines()
+            .filter_map(|line| line.strip_prefix("create table hookgate."))
+            .filter_map(|definition| definition.split(' ').next())
+            .collect()
     });
-    name == "migrations" || made.any(|own| own == name)
+
+    name == "migrations" || NAMES.contains(name)
 }
 
 impl Volatile {
