@@ -1,5 +1,7 @@
 //! What `hookgate status` says about a state table.
 
+use std::time::Duration;
+
 use hookgate::Running;
 use serde_json::{Value, json};
 use sqlx::PgPool;
@@ -253,6 +255,25 @@ async fn a_replaced_table_is_noticed_without_a_status_request() {
     fixture.wait_for("caught_up", "last event applied").await;
 
     let fixture = fixture.restart_with("public.objects", "public.other").await;
+
+    let failed = "hookgate.backfills where state = 'failed'";
+    eventually(failed, 1, async || count(&fixture.pool, failed).await).await;
+}
+
+#[tokio::test]
+#[ignore = "slow: .ci/long slow"]
+async fn an_emptied_table_is_noticed_while_the_health_checks_are_skipped() {
+    enable_housekeeping();
+    let fixture = Fixture::new().await;
+    fixture.create_customer("cus_1").await;
+    fixture.create_customer("cus_2").await;
+    fixture.run("backfill mirror").await;
+    fixture.wait_for("caught_up", "last event applied").await;
+
+    // After a few samples without a change, the health checks are skipped. A table is checked at most once a minute.
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    execute(&fixture.pool, "truncate public.objects").await;
+    fixture.create_customer("cus_3").await;
 
     let failed = "hookgate.backfills where state = 'failed'";
     eventually(failed, 1, async || count(&fixture.pool, failed).await).await;
