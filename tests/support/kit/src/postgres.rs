@@ -12,6 +12,7 @@ mod message;
 pub mod reuse;
 mod session;
 mod session_pool;
+mod snapshot;
 
 use std::cell::{Cell, RefCell};
 use std::fs::Permissions;
@@ -344,33 +345,24 @@ async fn start() -> Cluster {
     let folder = volatile_folder();
     let watchdog = Watchdog::over(&folder);
     let embedded = options_for(&folder).without_durability();
-    let server = Embedded::start(&embedded).await.expect("start Postgres");
+    let data_folder = if snapshot::restore(&folder) {
+        folder
+    } else {
+        create_cluster(&embedded).await
+    };
+
     let port = free_port();
-    for setting in SETTINGS
-        .iter()
-        .copied()
-        .chain([format!("port = {port}").as_str()])
-    {
-        execute(
-            &server.connect_options(),
-            &format!("alter system set {setting}"),
-        )
-        .await;
-    }
-    let rules = server.data_folder().join("postgres/pg_hba.conf");
-    std::fs::write(
-        rules,
-        "local all all trust\nhost all all 127.0.0.1/32 trust\n",
-    )
-    .expect("admit loopback");
-    server.stop().await.expect("stop Postgres");
+    let settings = data_folder.join("postgres/postgresql.auto.conf");
+    let text = format!("{}\nport = {port}\n", SETTINGS.join("\n"));
+    std::fs::write(settings, text).expect("write the settings");
+    let rules = data_folder.join("postgres/pg_hba.conf");
+    let text = "local all all trust\nhost all all 127.0.0.1/32 trust\n";
+    std::fs::write(rules, text).expect("admit loopback");
+
     let server = Embedded::start(&embedded)
         .await
         .expect("start Postgres on TCP");
     let options = over_tcp(&server.connect_options(), port);
-    execute(&options, &format!("create database {TEMPLATE}")).await;
-    migrate(&options.clone().database(TEMPLATE)).await;
-    compact_catalog(&options.clone().database(TEMPLATE)).await;
 
     let mut template = options
         .clone()
@@ -392,6 +384,22 @@ async fn start() -> Cluster {
         sockets,
         _watchdogs: watchdogs,
     }
+}
+
+/// Creates a cluster with the migrated template, and stops it. Returns its data folder.
+async fn create_cluster(embedded: &Options) -> PathBuf {
+    let server = Embedded::start(embedded).await.expect("start Postgres");
+    let options = server.connect_options();
+    execute(&options, &format!("create database {TEMPLATE}")).await;
+
+    let template = options.database(TEMPLATE);
+    migrate(&template).await;
+    compact_catalog(&template).await;
+
+    let data_folder = server.data_folder().to_owned();
+    server.stop().await.expect("stop Postgres");
+    snapshot::save(&data_folder);
+    data_folder
 }
 
 /// Removes the dead rows that the migrations have left in the catalog, which every new session would have to skip.

@@ -48,6 +48,9 @@ const SCHEMA_CHANGES: &str = "
            json_extract_path_text($2::json, adrelid || '.' || adnum) original
      where d.oid > $1::oid and pg_get_expr(adbin, adrelid) <> original";
 
+/// Why a database can't be passed to the next test.
+pub(super) type NotReusable = Box<dyn std::error::Error + Send + Sync>;
+
 #[derive(Debug)]
 pub(super) struct Baseline {
     last_object_id: i64,
@@ -128,9 +131,12 @@ impl Baseline {
         Ok(names)
     }
 
-    /// Restores the rows and sequences. Returns `false` if the database differs in more than those, or is too large.
+    /// Restores the rows and sequences. Fails if the database differs in more than those, or is too large.
     /// The connection must have triggers and foreign keys disabled.
-    pub(super) async fn restore_rows(&self, connection: &mut PgConnection) -> sqlx::Result<bool> {
+    pub(super) async fn restore_rows(
+        &self,
+        connection: &mut PgConnection,
+    ) -> Result<(), NotReusable> {
         let checksum: i64 = sqlx::query_scalar(CHECKSUM)
             .fetch_one(&mut *connection)
             .await?;
@@ -139,8 +145,11 @@ impl Baseline {
         let largest: i64 = sqlx::query_scalar(largest)
             .fetch_one(&mut *connection)
             .await?;
-        if checksum != self.checksum || largest > MAX_TABLE_BYTES {
-            return Ok(false);
+        if checksum != self.checksum {
+            return Err("the schema, privileges or statistics have changed".into());
+        }
+        if largest > MAX_TABLE_BYTES {
+            return Err(format!("a table has grown to {largest} bytes").into());
         }
 
         for statement in &self.restore {
@@ -148,6 +157,6 @@ impl Baseline {
                 .execute(&mut *connection)
                 .await?;
         }
-        Ok(true)
+        Ok(())
     }
 }

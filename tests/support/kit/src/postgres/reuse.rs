@@ -1,20 +1,23 @@
 //! Passes a database and its open sessions from one test to the next.
 
 use std::cell::RefCell;
+use std::io::Write;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use sqlx::{ConnectOptions, PgConnection};
 
+use super::baseline::NotReusable;
 use super::session_pool::{Listener, SessionPool};
 use super::{TestDatabase, cluster, copy_template, drop_later};
 
 /// The settings of the session that cleans a database. A replica runs no triggers, and checks no foreign keys.
-const CLEANING: [(&str, &str); 3] = [
+const CLEANING: [(&str, &str); 4] = [
     ("session_replication_role", "replica"),
     ("lock_timeout", "1s"),
     ("jit", "off"),
+    ("plan_cache_mode", "force_generic_plan"),
 ];
 
 /// Some tests use many databases at once. Those above this number are dropped afterwards, because their idle sessions
@@ -48,6 +51,8 @@ struct Lease {
     database: TestDatabase,
     sessions: Arc<SessionPool>,
     listener: Listener,
+    /// The name of the test.
+    test: String,
 }
 
 /// Returns a database with the schema and rows of a newly migrated one.
@@ -106,11 +111,19 @@ fn drop_surplus() {
         returned.sort_by_cached_key(|lease| lease.sessions.prepared_statements());
         let lease = returned.remove(0);
         lease.listener.close();
-        discard(lease.database);
+        discard(lease.database, &lease.test, "there are too many databases");
     }
 }
 
-fn discard(database: TestDatabase) {
+fn discard(database: TestDatabase, test: &str, reason: &str) {
+    if std::env::var_os("HOOKGATE_TEST_SHOW_DISCARDS").is_some() {
+        // The test harness would hide the output of `eprintln!`.
+        let _ = writeln!(
+            std::io::stderr(),
+            "discarded the database of {test}: {reason}"
+        );
+    }
+
     DATABASES.fetch_sub(1, Ordering::Relaxed);
     drop_later(database.name);
 }
@@ -138,21 +151,26 @@ impl Lease {
             database,
             sessions,
             listener,
+            test: std::thread::current().name().unwrap_or_default().to_owned(),
         }
     }
 
     /// Prepares the database for another test. If that is not possible, the database is dropped.
     async fn renew(self) -> Option<Self> {
-        if self.listener.close() {
-            let next = Self::new(&self.database.name, self.sessions);
-            if matches!(next.clean().await, Ok(true)) {
-                return Some(next);
-            }
-            next.listener.close();
+        if !self.listener.close() {
+            discard(self.database, &self.test, "a statement is still running");
+            return None;
         }
 
-        discard(self.database);
-        None
+        let next = Self::new(&self.database.name, self.sessions);
+        match next.clean().await {
+            Ok(()) => Some(next),
+            Err(reason) => {
+                next.listener.close();
+                discard(self.database, &self.test, &reason.to_string());
+                None
+            }
+        }
     }
 
     /// Whether a client has bypassed the pool, and might still write. A closed session takes a moment to disappear.
@@ -170,11 +188,11 @@ impl Lease {
         Ok(true)
     }
 
-    async fn clean(&self) -> sqlx::Result<bool> {
+    async fn clean(&self) -> Result<(), NotReusable> {
         let mut connection = self.database.options().options(CLEANING).connect().await?;
 
         if self.has_other_clients(&mut connection).await? {
-            return Ok(false);
+            return Err("a client has bypassed the session pool".into());
         }
 
         let baseline = &cluster().baseline;
