@@ -45,6 +45,7 @@ pub struct ChangeDetector {
 #[derive(Debug, PartialEq)]
 struct Inputs {
     database_hash: i64,
+    has_failed_or_held_jobs: bool,
     local_findings: Vec<Finding>,
     unquarantined_requests: Vec<(String, &'static str)>,
 }
@@ -53,6 +54,7 @@ struct Inputs {
 #[derive(Debug, FromRow)]
 struct DatabaseState {
     has_jobs: bool,
+    has_failed_or_held_jobs: bool,
     hash: Option<i64>,
 }
 
@@ -100,20 +102,23 @@ impl ChangeDetector {
     }
 
     /// Allows later runs to be skipped, unless a finding needs attention: its alert may be delayed, and it may expire.
-    /// Neither applies to dead jobs, which often stay for days.
-    ///
-    /// A result with retrying jobs is not kept either. If a job failed just after the hash was read, its later success
-    /// would leave the hash unchanged, and the finding would stay.
+    /// Dead, held and retrying jobs are an exception. They often stay for days, so `changes.sql` tracks their timing.
     pub fn record_result(&mut self, findings: &[Finding]) {
-        let depends_on_time = findings
-            .iter()
-            .any(|finding| finding.needs_attention() && !finding.is(&kinds::JOB_DEAD));
-        let has_retries = findings
-            .iter()
-            .any(|finding| finding.is(&kinds::JOB_RETRYING));
+        let Some(inputs) = self.current.take() else {
+            return;
+        };
 
-        if !depends_on_time && !has_retries {
-            self.checked = self.current.take().map(|inputs| (inputs, Instant::now()));
+        let is_tracked = |finding: &Finding| {
+            if finding.is(&kinds::JOB_RETRYING) || finding.is(&kinds::JOB_HELD) {
+                // If a job failed just after the hash was read, its later success would leave the hash unchanged, and
+                // the finding would stay.
+                inputs.has_failed_or_held_jobs
+            } else {
+                finding.is(&kinds::JOB_DEAD) || !finding.needs_attention()
+            }
+        };
+        if findings.iter().all(is_tracked) {
+            self.checked = Some((inputs, Instant::now()));
         }
     }
 
@@ -141,6 +146,7 @@ impl ChangeDetector {
         let an_hour_ago = Utc::now() - TimeDelta::hours(1);
         Some(Inputs {
             database_hash: state.hash?,
+            has_failed_or_held_jobs: state.has_failed_or_held_jobs,
             local_findings: findings::local(receiving),
             unquarantined_requests: receiving.refused_and_not_kept(an_hour_ago),
         })

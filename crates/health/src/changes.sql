@@ -1,23 +1,31 @@
 -- Hashes the state that findings and gauges depend on. The hash is null while they can change with time alone.
--- An ordinary webhook whose jobs succeed does not change it.
+-- An ordinary webhook whose jobs succeed does not change it, and neither does a job while it waits for a retry or an approval.
 --
 -- changes.rs fills in the names in braces. `xmin` changes whenever a row is updated. For tables that an idle gateway
 -- updates too, the relevant columns are listed instead.
 with recent_deliveries as materialized (
     select id, source, event_type, events, conflict_with, filtered
       from hookgate.deliveries order by id desc limit {max_examined_rows}
+), job_summary as materialized (
+    select exists (select from hookgate.jobs) as has_jobs,
+           exists (select from hookgate.jobs where state = 'held' or failures > 0 or failing_since is not null) as has_failed_or_held_jobs
 )
-select exists (select from hookgate.jobs) as has_jobs, case
+select has_jobs, has_failed_or_held_jobs, case
+    -- Six minutes is longer than every threshold in findings/failing_handlers.rs.
     when exists (select from hookgate.jobs
-                  where state = 'held' or failures > 0 or failing_since is not null or due < now() - interval '1 minute')
-      or exists (select from hookgate.jobs) and exists (select from hookgate.handlers where unserved_since is not null)
+                  where failing_since > now() - interval '6 minutes' or state <> 'held' and due < now() - interval '1 minute')
+      or has_jobs and exists (select from hookgate.handlers where unserved_since is not null)
       or exists (select from hookgate.outbox)
       or exists (select from hookgate.dead where died_at > now() - interval '1 minute')
       or exists (select from hookgate.breakers where state <> 'closed')
       or exists (select from hookgate.missing_events where gap is null)
       or exists (select from hookgate.proxy_holds where decision is null)
       or exists (select from hookgate.proxy_holds where decision is not null and decided_at > now() - interval '20 minutes')
-      or exists (select from hookgate.open_incidents where state @? '$.causes[*] ? (@.kind != "job.dead" || @.absent_since != null)')
+      -- These kinds of cause can last for days. Their alerts are due within the first minute.
+      or exists (select from hookgate.open_incidents, jsonb_array_elements(state -> 'causes') as cause
+                  where cause ->> 'kind' not in ('job.dead', 'job.held', 'job.retrying')
+                     or (cause ->> 'since')::timestamptz > now() - interval '1 minute'
+                     or cause ->> 'absent_since' is not null)
     then null
 
     when {for_alerts} and (exists (select from hookgate.alert_queue)
@@ -78,6 +86,9 @@ select exists (select from hookgate.jobs) as has_jobs, case
                  and last_at < now() - greatest(3 * gap, 600) * interval '1 second'),
 
         -- Handlers
+        -- All jobs count here, because findings also report the jobs that a failed one blocks. After 30 minutes, retries are an incident.
+        (select (count(*), sum(xmin::text::bigint), count(*) filter (where failing_since < now() - interval '30 minutes'))
+           from hookgate.jobs where has_failed_or_held_jobs),
         (select (count(*), max(died_at)) from hookgate.dead where redriven_to is null and not erased and dismissed_at is null),
         array(select xmin from hookgate.lanes where state in ('halted', 'paused')),
         (select max(told_at) from hookgate.open_calls),
@@ -108,3 +119,4 @@ select exists (select from hookgate.jobs) as has_jobs, case
                 from hookgate.open_incidents order by id)
     )::text, 0)
 end as hash
+from job_summary

@@ -84,6 +84,10 @@ const HANDLERS: &str = "
     insert into hookgate.subscriptions (id, source, handler, patterns, ordering) overriding system value
     values (1, 1, 1, '{invoice.*}', 'none'), (2, 2, 2, '{*}', 'none')";
 
+const NEW_JOB: &str =
+    "insert into hookgate.jobs (delivery, event, subscription, run, retention, class)
+                       values (gen_random_uuid(), 0, 1, 0, 'standard', 0)";
+
 /// Runs a statement after a run of the checks, and returns whether they have to run again.
 async fn causes_check(pool: &PgPool, change: &str) -> bool {
     let vitals = vitals(pool);
@@ -134,8 +138,6 @@ async fn only_a_delivery_that_can_cause_an_alert_causes_a_check() {
 async fn only_a_job_with_a_problem_causes_a_check() {
     let pool = new_pool().await;
     pool.execute(HANDLERS).await.unwrap();
-    let job = "insert into hookgate.jobs (delivery, event, subscription, run, retention, class)
-               values (gen_random_uuid(), 0, 1, 0, 'standard', 0)";
 
     for problem in [
         "update hookgate.jobs set failures = 1",
@@ -143,12 +145,98 @@ async fn only_a_job_with_a_problem_causes_a_check() {
         "update hookgate.jobs set state = 'held'",
         "update hookgate.jobs set due = now() - interval '2 minutes'",
     ] {
-        assert!(!causes_check(&pool, job).await);
+        assert!(!causes_check(&pool, NEW_JOB).await);
         assert!(causes_check(&pool, problem).await, "{problem}");
         pool.execute("delete from hookgate.jobs").await.unwrap();
     }
 
     let worker_is_gone = "update hookgate.handlers set unserved_since = now() - interval '1 hour'";
     pool.execute(worker_is_gone).await.unwrap();
-    assert!(causes_check(&pool, job).await);
+    assert!(causes_check(&pool, NEW_JOB).await);
+}
+
+/// Runs a statement and the checks, and returns whether they have to run again although nothing else has changed.
+async fn repeats_checks(pool: &PgPool, change: &str, findings: &[Finding]) -> bool {
+    pool.execute(AssertSqlSafe(change)).await.unwrap();
+
+    let vitals = vitals(pool);
+    let mut detector = ChangeDetector::new(Purpose::Alerts, LEASE);
+    for _ in 0..2 {
+        assert!(detector.needs_check(&vitals).await);
+    }
+    detector.record_result(findings);
+    detector.needs_check(&vitals).await
+}
+
+/// A statement that makes every job wait for a retry, having failed for this long.
+fn failing_for(time: &str) -> String {
+    format!(
+        "update hookgate.jobs
+            set failures = 5, failing_since = now() - interval '{time}', due = now() + interval '1 hour'"
+    )
+}
+
+#[tokio::test]
+async fn a_job_that_waits_for_a_retry_or_an_approval_causes_no_checks() {
+    let pool = new_pool().await;
+    pool.execute(HANDLERS).await.unwrap();
+    let retrying = [Finding::new(&kinds::JOB_RETRYING, "billing", "")];
+    let held = [Finding::new(&kinds::JOB_HELD, "billing", "")];
+
+    assert!(
+        repeats_checks(&pool, NEW_JOB, &retrying).await,
+        "the job failed after the hash was read"
+    );
+    assert!(repeats_checks(&pool, &failing_for("330 seconds"), &retrying).await);
+    assert!(!repeats_checks(&pool, &failing_for("10 minutes"), &retrying).await);
+
+    assert!(causes_check(&pool, "update hookgate.jobs set failures = 6").await);
+    assert!(causes_check(&pool, NEW_JOB).await);
+
+    let hold = "update hookgate.jobs set state = 'held', failing_since = null, due = now() - interval '1 day'";
+    assert!(!repeats_checks(&pool, hold, &held).await);
+    assert!(causes_check(&pool, "delete from hookgate.jobs").await);
+}
+
+#[tokio::test]
+async fn the_checks_run_when_a_job_has_been_failing_for_30_minutes() {
+    let pool = new_pool().await;
+    pool.execute(HANDLERS).await.unwrap();
+    pool.execute(NEW_JOB).await.unwrap();
+    let vitals = vitals(&pool);
+    let mut detector = ChangeDetector::new(Purpose::Alerts, LEASE);
+    assert!(detector.needs_check(&vitals).await);
+
+    // The row must not change at the threshold, so the test waits for it.
+    pool.execute(AssertSqlSafe(failing_for("29 minutes 58 seconds")))
+        .await
+        .unwrap();
+    assert!(detector.needs_check(&vitals).await);
+    detector.record_result(&[Finding::new(&kinds::JOB_RETRYING, "billing", "").notice()]);
+
+    tokio::time::sleep(Duration::from_millis(2100)).await;
+    assert!(detector.needs_check(&vitals).await);
+}
+
+#[tokio::test]
+async fn an_incident_about_waiting_jobs_causes_checks_only_while_its_alert_can_be_due() {
+    let pool = new_pool().await;
+
+    for (kind, age, absent_since, is_checked) in [
+        ("job.retrying", "30 seconds", "null", true),
+        ("job.retrying", "2 minutes", "now()", true),
+        ("job.retrying", "2 minutes", "null", false),
+        ("job.held", "2 minutes", "null", false),
+        ("job.dead", "2 minutes", "null", false),
+        ("queue.old", "2 minutes", "null", true),
+    ] {
+        let change = format!(
+            "delete from hookgate.open_incidents;
+             insert into hookgate.open_incidents (id, state)
+             values ('billing', jsonb_build_object('causes', jsonb_build_array(jsonb_build_object(
+                 'kind', '{kind}', 'since', now() - interval '{age}', 'absent_since', {absent_since}))))"
+        );
+        let repeats = repeats_checks(&pool, &change, &[]).await;
+        assert_eq!(repeats, is_checked, "{change}");
+    }
 }
