@@ -41,7 +41,7 @@ pub fn record_result<T>(step: &'static str, outcome: &sqlx::Result<T>) {
     }
 }
 
-/// Records that the operation named `step` failed. Logs an error if this failure begins an outage, or if the outage's
+/// Records that the operation named `step` failed. Logs a line if this failure begins an outage, or if the outage's
 /// periodic summary is due.
 pub fn record_failure(step: &'static str, error: &sqlx::Error) {
     let said = without_rows(error);
@@ -66,6 +66,10 @@ fn count_and_log(cause: OutageCause, step: &'static str, said: &str) {
         outages.failed(cause, Instant::now())
     };
     match news {
+        // A burst can fill a small server until the pools have adapted. That needs an operator only if it lasts.
+        Some(LogEvent::Begins) if cause == OutageCause::Full => {
+            tracing::warn!(step, error = said, "{}", cause.begins());
+        }
         Some(LogEvent::Begins) => tracing::error!(step, error = said, "{}", cause.begins()),
         Some(LogEvent::Lasts(outage)) => {
             tracing::error!(
@@ -156,9 +160,9 @@ impl OutageCause {
                  connections; retrying"
             }
             Self::Full => {
-                "database.full: the database has no free connection: raise its `max_connections` or the role's limit, \
-                 or lower `database.ingest_connections`, `database.operator_connections` and \
-                 `database.worker_connections`; retrying"
+                "database.full: the database has no free connection; retrying. If this lasts, raise its \
+                 `max_connections` or the role's limit, or lower `database.ingest_connections`, \
+                 `database.operator_connections` and `database.worker_connections`"
             }
             Self::Login => {
                 "database.login_refused: the database refuses new connections: check the user, password and database \
