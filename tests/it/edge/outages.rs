@@ -231,6 +231,33 @@ async fn a_server_that_restarts_crashes_hangs_or_is_full_costs_503_in_time_and_n
     drop(disk);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
+async fn a_short_outage_leaves_a_notice_only_if_a_webhook_was_rejected() {
+    let folder = fresh_folder();
+    let _watchdog = Watchdog::over(&folder);
+    let server = Arc::new(Database::start(&folder).await);
+    let mut fixture = OutageFixture::over(&server.as_test_database()).await;
+    let notices = "select count(*) from hookgate.notices where kind = 'database.outage'";
+
+    // A notice would be stored at most nine seconds after the outage.
+    server.read_only(LASTS).await;
+    tokio::time::sleep(SOON).await;
+    assert_eq!(number(&fixture.pool, notices).await, 0);
+
+    let read_only = Arc::clone(&server);
+    fixture
+        .through("read-only", async move { read_only.read_only(LASTS).await })
+        .await;
+    eventually("the outage has a notice", 1, async || {
+        number(&fixture.pool, notices).await
+    })
+    .await;
+
+    fixture.gateway.shutdown().await;
+    server.stop().await;
+}
+
 /// A 1 MiB tmpfs mount for simulating a full disk.
 struct SmallDisk(PathBuf);
 

@@ -10,6 +10,7 @@ import time
 import traceback
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Self
 
@@ -110,6 +111,10 @@ class OnCall(Deployment):
         assert len({received.body for received in self.app.requests}) == delivered
 
 
+def utc_now() -> str:
+    return datetime.now(UTC).strftime("%Y-%m-%d %H:%M:%S.%f")
+
+
 def read_only_database(site: OnCall) -> None:
     def set_read_only(value: str) -> None:
         site.postgres.sql(f"alter system set default_transaction_read_only = {value}")
@@ -119,15 +124,21 @@ def read_only_database(site: OnCall) -> None:
         "insert into hookgate.notices (kind, about, detail) values ('database.outage', 'database', 'An earlier outage')"
     )
     site.start_gateway()  # Two gateways must still cause only one page.
+    began = utc_now()
     set_read_only("on")
     site.send_events(2)
     assert "read-only" in site.expect_incident("storage:database")
     wait_until("both gateways have alerted", lambda: len(site.pager.requests) == 2)
 
+    ended = utc_now()
     set_read_only("off")
     site.expect_resolution(delivered=2)
     earlier, latest = re.findall("Notice: .*", site.run("status"))
     assert "An earlier outage" in earlier and "Database outage from" in latest, (earlier, latest)
+
+    # Users have senders resend the webhooks of this period, so it must include the whole outage.
+    reported_start, reported_end = re.findall("from (.*?) UTC to (.*?) UTC", latest)[0]
+    assert reported_start <= began and ended <= reported_end, (began, ended, latest)
 
 
 def full_disk(site: OnCall) -> None:

@@ -507,7 +507,8 @@ declare! {
         .link("intake");
 
     DATABASE_OUTAGE = FindingKind::info("database.outage")
-        .meaning("In the last day, a gateway could not write to Postgres for at least 30 seconds.")
+        .meaning("In the last day, a gateway could not write to Postgres for at least 30 seconds, or rejected a \
+                  webhook during a shorter outage.")
         .advice("Webhooks that the intake log did not accept failed during that time. If a provider neither retries \
                  nor has reconciliation, have it resend them");
 

@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use chrono::{DateTime, Utc};
+use chrono::{DateTime, TimeDelta, Utc};
 use hookgate_config::builtin_source::SOURCE;
 use hookgate_config::findings::{IncidentKind, kinds};
 use hookgate_store::database::{Pools, begin, single, with_poll_timeout};
@@ -26,19 +26,27 @@ const RECOVERY: Duration = Duration::from_secs(5);
 /// How long a failed write counts if no other write follows it.
 const MAX_FAILURE_AGE: Duration = Duration::from_secs(300);
 const RESEND_INTERVAL: Duration = Duration::from_secs(15);
+/// How long the database can be unavailable before the poller notices, rounded up.
+const MAX_DETECTION_DELAY: TimeDelta = TimeDelta::seconds(2);
 const TIME_FORMAT: &str = "%Y-%m-%d %H:%M:%S UTC";
 
 struct Outage {
     record: Record,
     first_failure: Instant,
     last_failure: Instant,
+    /// When the database was last known to work. Users have senders resend from this time, so it must not be too late.
+    began_after: DateTime<Utc>,
+    /// When the database was first seen to work again.
+    ended_before: Option<DateTime<Utc>>,
+    /// Whether a webhook was neither stored nor buffered.
+    has_rejected_webhooks: bool,
     cause: Finding,
     alert: Option<Alert>,
     /// When to send the alert to the forwards that don't have it. `None` once all have it.
     send_at: Option<Instant>,
 }
 
-/// An outage shorter than this, such as a restart, is not reported.
+/// An outage shorter than this, such as a restart, causes no alert.
 fn min_duration() -> Duration {
     Duration::from_secs(
         kinds::NOT_STORING
@@ -53,27 +61,47 @@ impl Monitor {
     pub(super) async fn watch_database(&self) {
         let mut current: Option<Outage> = None;
         let mut probe_failed_at = None;
+        let mut worked_at = Utc::now();
         loop {
             tokio::time::sleep(INTERVAL).await;
-            if let Some((failed_at, cause)) =
-                self.failure(current.is_some(), &mut probe_failed_at).await
-            {
+            let checked_at = Utc::now();
+            let failure = self.failure(current.is_some(), &mut probe_failed_at).await;
+
+            // A whole outage can fit between two checks.
+            let rejected_at = self.vitals.recording.take_rejection();
+            let failure = failure.or_else(|| Some((rejected_at?, self.write_failure())));
+
+            if let Some((failed_at, cause)) = failure {
                 let outage = current.get_or_insert_with(|| Outage {
                     record: record(&self.pools, Utc::now()),
                     first_failure: failed_at,
                     last_failure: failed_at,
+                    began_after: worked_at,
+                    ended_before: None,
+                    has_rejected_webhooks: false,
                     cause: cause.clone(),
                     alert: None,
                     send_at: Some(failed_at),
                 });
                 outage.last_failure = failed_at;
+                outage.ended_before = None;
+                outage.has_rejected_webhooks |= rejected_at.is_some();
                 if outage.alert.is_none() {
                     outage.cause = cause;
                 }
                 self.alert_if_due(outage).await;
-            } else if let Some(outage) = &current
-                && outage.last_failure.elapsed() >= RECOVERY
-                && with_poll_timeout(self.resolve(outage)).await.is_ok()
+                continue;
+            }
+
+            worked_at = checked_at - MAX_DETECTION_DELAY;
+            let Some(outage) = &mut current else {
+                continue;
+            };
+            let ended_before = *outage.ended_before.get_or_insert_with(Utc::now);
+            if outage.last_failure.elapsed() >= RECOVERY
+                && with_poll_timeout(self.resolve(outage, ended_before))
+                    .await
+                    .is_ok()
             {
                 current = None;
                 self.vitals.recording.set_in_outage(false);
@@ -102,12 +130,11 @@ impl Monitor {
             .filter(|at| at.elapsed() < MAX_FAILURE_AGE)?;
         let is_explained_by_probe =
             probe_failed_at.is_some_and(|probe| failed_at < probe + INTERVAL + RECOVERY);
-        (!is_explained_by_probe).then(|| {
-            (
-                failed_at,
-                Finding::not_storing("recording", &self.vitals.write_failure()),
-            )
-        })
+        (!is_explained_by_probe).then(|| (failed_at, self.write_failure()))
+    }
+
+    fn write_failure(&self) -> Finding {
+        Finding::not_storing("recording", &self.vitals.write_failure())
     }
 
     async fn alert_if_due(&self, outage: &mut Outage) {
@@ -125,19 +152,25 @@ impl Monitor {
         outage.send_at = (!is_delivered).then(|| Instant::now() + RESEND_INTERVAL);
     }
 
-    async fn resolve(&self, outage: &Outage) -> sqlx::Result<()> {
-        let Some(alert) = &outage.alert else {
-            return Ok(());
-        };
-        let began = outage.record.opened_at;
-        let ended = began + (outage.last_failure - outage.first_failure);
-        let summary = format!(
-            "Database outage from {} to {}. The alert was: {}",
-            began.format(TIME_FORMAT),
-            ended.format(TIME_FORMAT),
-            outage.cause.summary
+    async fn resolve(&self, outage: &Outage, ended_before: DateTime<Utc>) -> sqlx::Result<()> {
+        // Formatting drops the fraction of a second, so round up.
+        let ended = ended_before + TimeDelta::seconds(1);
+        let period = format!(
+            "Database outage from {} to {}",
+            outage.began_after.format(TIME_FORMAT),
+            ended.format(TIME_FORMAT)
         );
-        store(&self.pools.operator, &outage.record, Some(alert), &summary).await
+
+        let pool = &self.pools.operator;
+        if let Some(alert) = &outage.alert {
+            let summary = format!("{period}. The alert was: {}", outage.cause.summary);
+            store(pool, &outage.record, Some(alert), &summary).await
+        } else if outage.has_rejected_webhooks {
+            let summary = format!("{period}, during which webhooks got 503");
+            store_notice(pool, &outage.record, &summary).await
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -177,6 +210,14 @@ async fn store(
         )
         .await?;
     }
+    tx.commit().await
+}
+
+/// Transaction: the lock keeps several gateways from reporting the same outage.
+async fn store_notice(pool: &PgPool, record: &Record, summary: &str) -> sqlx::Result<()> {
+    let mut tx = begin(pool).await?;
+    sql::lock(&mut tx).await?;
+    sql::record_outage(&mut tx, record.opened_at, summary).await?;
     tx.commit().await
 }
 

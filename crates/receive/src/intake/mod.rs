@@ -238,6 +238,11 @@ impl Intake {
         self.recorder.record(arrival, memory).await
     }
 
+    /// Notes that a webhook got 503, so that `status` can report the outage.
+    pub(crate) fn record_rejection(&self) {
+        self.recorder.record_rejection();
+    }
+
     /// Records a request, or appends it to the log if the database does not record it.
     pub(crate) async fn record_or_spool(
         &self,

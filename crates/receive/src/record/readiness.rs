@@ -19,6 +19,7 @@ const UNREADY_AFTER_FAILURE: Duration = Duration::from_secs(5);
 pub struct Recording {
     failed_at: Mutex<Option<Instant>>,
     worked_at: Mutex<Option<Instant>>,
+    rejected_at: Mutex<Option<Instant>>,
     is_in_outage: AtomicBool,
     /// Tells whether recording would fail for want of a standby.
     pub replication: Replication,
@@ -39,6 +40,18 @@ impl Recording {
 
     pub(crate) fn record_failure(&self) {
         *locked(&self.failed_at) = Some(Instant::now());
+    }
+
+    /// Notes that a webhook was neither stored nor buffered, if a database problem is the reason.
+    pub(crate) fn record_rejection(&self) {
+        if self.is_failing() {
+            *locked(&self.rejected_at) = Some(Instant::now());
+        }
+    }
+
+    /// Returns the time of the last such rejection since the previous call. A successful write does not clear it.
+    pub fn take_rejection(&self) -> Option<Instant> {
+        locked(&self.rejected_at).take()
     }
 
     /// When the last write failed, unless one has succeeded since.

@@ -63,6 +63,10 @@ impl Recorder {
         arrival.size() >= self.large_from
     }
 
+    pub(crate) fn record_rejection(&self) {
+        self.writer.recording.record_rejection();
+    }
+
     /// Queues an arrival and waits until it is durable or the timeout has passed.
     pub async fn record(
         &self,

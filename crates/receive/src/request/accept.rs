@@ -63,6 +63,7 @@ impl Ingest {
         spans.recorded(&recorded);
 
         let Ok(recorded) = recorded else {
+            self.intake.record_rejection();
             return Handled::new(response::retry_later(), "not_durable");
         };
 
