@@ -265,15 +265,17 @@ async fn a_replaced_table_is_noticed_without_a_status_request() {
 async fn an_emptied_table_is_noticed_while_the_health_checks_are_skipped() {
     enable_housekeeping();
     let fixture = Fixture::new().await;
-    fixture.create_customer("cus_1").await;
-    fixture.create_customer("cus_2").await;
+    // The row of the later event must be less than half of these.
+    for id in ["cus_1", "cus_2", "cus_3"] {
+        fixture.create_customer(id).await;
+    }
     fixture.run("backfill mirror").await;
     fixture.wait_for("caught_up", "last event applied").await;
 
     // After a few samples without a change, the health checks are skipped. A table is checked at most once a minute.
     tokio::time::sleep(Duration::from_secs(60)).await;
     execute(&fixture.pool, "truncate public.objects").await;
-    fixture.create_customer("cus_3").await;
+    fixture.create_customer("cus_4").await;
 
     let failed = "hookgate.backfills where state = 'failed'";
     eventually(failed, 1, async || count(&fixture.pool, failed).await).await;
