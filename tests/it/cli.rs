@@ -22,6 +22,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::support::gateway::{self, GITHUB_SECRET};
+use super::support::ports::free_address;
 use super::support::postgres::{TestDatabase, Watchdog, database, fresh_folder};
 
 /// Builds a command that runs `hookgate` in `folder`. Unsets the developer's environment variables that could change
@@ -150,9 +151,7 @@ fn a_wrong_command_line_ends_with_2_and_nobody_at_home_with_3() {
     let folder = folder();
     assert_eq!(code(&run(folder.path(), "check --sternly")), 2);
     assert_eq!(code(&run(folder.path(), "--help")), 0);
-    let closed = std::net::TcpListener::bind("127.0.0.1:0")
-        .and_then(|l| l.local_addr())
-        .expect("a port");
+    let closed = free_address();
     let nobody = run(
         folder.path(),
         &format!("deliveries list --api http://{closed}"),

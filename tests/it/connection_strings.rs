@@ -4,7 +4,8 @@ mod failover;
 
 use std::os::unix::fs::PermissionsExt;
 
-use crate::support::site::{Site, free_port};
+use crate::support::ports::free_port;
+use crate::support::site::Site;
 use crate::support::skipped::skipped;
 
 /// Each role can log in in one way only, so a connection that works shows how it was made.

@@ -6,13 +6,13 @@ mod one_port;
 mod variables;
 
 use std::collections::BTreeMap;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::process::Command;
-use std::sync::atomic::{AtomicU16, Ordering};
 
 use hookgate::config::{ConfigError, LoadOptions, Mode, Settings};
 
 use crate::support::gateway::client;
+use crate::support::ports::free_address;
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::work::execute;
 
@@ -32,18 +32,6 @@ async fn empty_database() -> TestDatabase {
     let database = database().await;
     execute(&database.pool().await, "drop schema hookgate cascade").await;
     database
-}
-
-/// The port is below the ephemeral range, so the system can't give it to another test before it is used.
-fn free_address() -> SocketAddr {
-    static NEXT_PORT: AtomicU16 = AtomicU16::new(31_700);
-
-    loop {
-        let address = SocketAddr::from(([127, 0, 0, 1], NEXT_PORT.fetch_add(1, Ordering::Relaxed)));
-        if TcpListener::bind(address).is_ok() {
-            return address;
-        }
-    }
 }
 
 async fn status(at: SocketAddr, path: &str) -> u16 {

@@ -33,6 +33,7 @@ mod reload;
 mod repair;
 mod replaced;
 mod replicated;
+mod reserved_ports;
 mod service;
 mod several_gateways;
 mod smoke;

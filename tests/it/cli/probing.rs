@@ -13,6 +13,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 
 use super::{code, err, folder, hookgate, json, out, run};
+use crate::support::ports::free_address;
 
 const ROUTES: &str = "[[route]]\npath = '/payments'\nstatus = 201\nbody = '{\"id\": {id}}'\n
     [[route]]\npath = '/notes'\nkey = 'optional'\n";
@@ -108,9 +109,7 @@ fn a_second_record_ends_with_1_and_says_what_happened() {
 #[test]
 fn a_scenario_that_cannot_be_run_ends_with_2() {
     let folder = folder();
-    let closed = std::net::TcpListener::bind("127.0.0.1:0")
-        .and_then(|l| l.local_addr())
-        .expect("a port");
+    let closed = free_address();
     for (name, text, part) in [
         (
             "elsewhere.toml",

@@ -1,6 +1,5 @@
 //! Kills and freezes gateways that keep their intake log in a bucket. Another gateway must finish their work.
 
-use std::net::{SocketAddr, TcpListener};
 use std::process::Stdio;
 
 use hookgate::on;
@@ -10,6 +9,7 @@ use tokio::process::{Child, Command};
 use super::intake::{Log, SEALING_KEY, Site, assert_spooled, event};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{STRIPE_SECRET, client, start};
+use crate::support::ports::free_address;
 use crate::support::rows::count;
 use crate::support::s3::{Action, Fault, Request};
 use crate::support::witness::witness;
@@ -18,9 +18,7 @@ const EVENTS: i64 = 5;
 
 /// Starts a process that only receives, and has it spool [`EVENTS`] events. Returns it with their ids, sorted.
 async fn spooler(site: &Site) -> (Child, Vec<String>) {
-    let to: SocketAddr = TcpListener::bind("127.0.0.1:0")
-        .and_then(|free| free.local_addr())
-        .expect("a free port");
+    let to = free_address();
     let file = format!(
         "[server]\ningest = '{to}'\noperator = '127.0.0.1:0'\n[database]\nurl = {{ env = 'DATABASE_URL' }}\n\
          [source.stripe]\nprovider = 'stripe'\nsecrets = [{{ env = 'STRIPE' }}]\n\

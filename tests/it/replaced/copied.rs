@@ -6,10 +6,11 @@ use serde_json::json;
 use super::{SEALING, ask, at, finds, has, live, send, server, start, tool};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, toml};
+use crate::support::ports::free_port;
 use crate::support::postgres::TestDatabase;
 use crate::support::proxy::Proxy;
 use crate::support::s3::S3;
-use crate::support::site::{Site, free_port};
+use crate::support::site::Site;
 
 const BOTH: [&str; 2] = ["intake.url error", "archive.url error"];
 

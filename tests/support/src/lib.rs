@@ -47,7 +47,7 @@ pub mod work;
 
 use std::path::Path;
 
-pub use hookgate_testkit::{postgres, s3, skipped, tunnel};
+pub use hookgate_testkit::{ports, postgres, s3, skipped, tunnel};
 
 /// The password or token with which forwards log in. Nothing may show it.
 pub const SECRET: &str = "s3cret-of-ours";

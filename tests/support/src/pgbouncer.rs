@@ -8,7 +8,8 @@ use std::process::{Child, Command, Stdio};
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
-use super::postgres::{TestDatabase, free_port, fresh_folder, owner};
+use super::ports::free_port;
+use super::postgres::{TestDatabase, fresh_folder, owner};
 use super::skipped::skipped;
 
 /// Returns a handle that connects to `database` through PgBouncer. If PgBouncer is not installed, prints a notice and

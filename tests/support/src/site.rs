@@ -6,7 +6,7 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-pub use super::postgres::free_port;
+use super::ports::free_port;
 use super::postgres::{Watchdog, database, owner, volatile_folder};
 
 /// A folder for servers and their files. All of them end with it.

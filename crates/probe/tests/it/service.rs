@@ -289,9 +289,10 @@ async fn secrets_reach_the_service_and_no_report() {
 
 #[tokio::test]
 async fn a_service_that_is_away_or_hangs_is_named() {
-    let closed = std::net::TcpListener::bind("127.0.0.1:0")
-        .and_then(|port| port.local_addr())
-        .expect("a port");
+    // A socket that is bound but not listening refuses connections, and keeps other tests off its port.
+    let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
+    socket.bind(([127, 0, 0, 1], 0).into()).expect("a port");
+    let closed = socket.local_addr().expect("an address");
     let trouble = probe(&format!("http://{closed}"), SCENARIO)
         .await
         .expect_err("nobody")

@@ -20,6 +20,7 @@ use tokio::sync::oneshot;
 use crate::support::built::example;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{SHORT_LEASE, STANDARD_SECRET, Signed, client, toml};
+use crate::support::ports::free_port;
 use crate::support::postgres::{TestDatabase, database, fresh_folder};
 use crate::support::rows::count;
 use crate::support::work::{execute, number};
@@ -122,18 +123,6 @@ async fn tables() -> (TestDatabase, PgPool) {
 
 static PROGRAM: LazyLock<PathBuf> = LazyLock::new(|| example("payments"));
 
-/// Returns a port that is free now. Builds the example program before choosing the port, because another test could
-/// take the port during a later build.
-async fn free_port() -> u16 {
-    LazyLock::force(&PROGRAM);
-    TcpListener::bind("127.0.0.1:0")
-        .await
-        .expect("a port")
-        .local_addr()
-        .expect("an address")
-        .port()
-}
-
 /// Sends an order as soon as the example program accepts requests.
 async fn place(order: &str, port: u16) {
     let body =
@@ -157,7 +146,7 @@ async fn paid_and_shipped(pool: &PgPool) -> (i64, i64) {
 #[ignore = "system: kills processes"]
 async fn an_external_call_ends_and_the_process_dies_before_writing_it_down() {
     let ((database, pool), (bank, mut charges)) = (tables().await, bank().await);
-    let port = free_port().await;
+    let port = free_port();
     let payments = Payments::start(&database, bank, port);
     place("17", port).await;
     let (key, _answer) = next(&mut charges).await;
@@ -180,7 +169,7 @@ async fn an_external_call_ends_and_the_process_dies_before_writing_it_down() {
 #[ignore = "system: kills processes"]
 async fn the_process_dies_right_after_the_commit_and_the_message_is_sent() {
     let ((database, pool), (bank, mut charges)) = (tables().await, bank().await);
-    let port = free_port().await;
+    let port = free_port();
     let payments = Payments::start(&database, bank, port);
     place("17", port).await;
     let (_, answer) = next(&mut charges).await;
@@ -214,7 +203,7 @@ async fn the_process_dies_right_after_the_commit_and_the_message_is_sent() {
 async fn a_compensation_runs_once_though_its_first_attempt_crashed() {
     let ((database, pool), (bank, mut charges)) = (tables().await, bank().await);
     execute(&pool, "update stock set pieces = 0").await;
-    let (port, operator) = (free_port().await, free_port().await);
+    let (port, operator) = (free_port(), free_port());
     let payments = Payments::operated(&database, bank, port, operator);
     place("17", port).await;
     let (charge, answer) = next(&mut charges).await;

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use super::scene::{ADMIN, FullResponse, ProxyFixture, ProxyGateway, SECRET, request};
 use crate::support::eventually::eventually;
 use crate::support::gateway::client;
+use crate::support::ports::free_address;
 use crate::support::postgres::use_fresh_databases;
 use crate::support::rows::count;
 use crate::support::work::{SIMULATE_RESTORE, execute};
@@ -328,10 +329,7 @@ async fn status_names_an_api_that_can_not_be_reached() {
     let scene = ProxyFixture::new().await;
     let file = scene.file(&scene.database, "");
     let to = file.lines().find(|line| line.starts_with("to = ")).unwrap();
-    let closed = std::net::TcpListener::bind("127.0.0.1:0")
-        .unwrap()
-        .local_addr()
-        .unwrap();
+    let closed = free_address();
     let cut_off = ProxyGateway::start(&file.replace(to, &format!("to = 'http://{closed}'"))).await;
     let is_named = async || {
         cut_off

@@ -2,6 +2,7 @@
 
 #![allow(missing_docs, clippy::unwrap_used, reason = "only tests use it")]
 
+pub mod ports;
 pub mod postgres;
 pub mod s3;
 pub mod skipped;

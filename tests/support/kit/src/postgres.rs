@@ -33,6 +33,7 @@ use tokio_util::either::Either;
 
 use self::baseline::Baseline;
 pub use self::reuse::each_case;
+use crate::ports::free_port;
 
 const TEMPLATE: &str = "hookgate_template";
 const OPEN_FILES: u64 = 8192;
@@ -171,14 +172,6 @@ fn over_tcp(options: &PgConnectOptions, port: u16) -> PgConnectOptions {
         .database(options.get_database().expect("a database"))
         .ssl_mode(PgSslMode::Disable)
         .application_name(options.get_application_name().unwrap_or_default())
-}
-
-/// A port of loopback for a server that can't choose its own.
-pub fn free_port() -> u16 {
-    std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
-        .and_then(|port| port.local_addr())
-        .expect("a port")
-        .port()
 }
 
 /// The user and the group that run Postgres, which does not run as root.

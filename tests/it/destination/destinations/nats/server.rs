@@ -8,6 +8,7 @@ use async_nats::{Client, ConnectOptions};
 use serde_json::{Value, json};
 
 use crate::destination::destinations::{Received, SECRET};
+use crate::support::ports::free_port;
 use crate::support::postgres::fresh_folder;
 use crate::support::skipped::skipped;
 
@@ -46,10 +47,8 @@ impl Nats {
             skipped("nats-server is not installed");
             return None;
         }
-        let free = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let (port, folder) = (free.local_addr().unwrap().port(), fresh_folder());
+        let (port, folder) = (free_port(), fresh_folder());
         std::fs::write(folder.join("nats.conf"), settings).unwrap();
-        drop(free);
         let child = Self::run(port, &folder);
         let server = Self {
             child,
