@@ -10,7 +10,7 @@ use hookgate_base::locked;
 use hookgate_config::declared_name;
 use hookgate_store::sql::search::Stamp;
 use hookgate_telemetry as telemetry;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use super::LogStatus;
 use super::log::{Contents, LogEntry, Part};
@@ -18,6 +18,9 @@ use super::log::{Contents, LogEntry, Part};
 /// How long new entries are refused after a failed append. A full disk rarely recovers within seconds. Also, after each
 /// failure the log's file must be reopened, which may scan the whole file.
 const BACKOFF_AFTER_FAILURE: Duration = Duration::from_secs(5);
+/// The longest that a request waits for its source's entries to be recorded. If the oldest entry is older than this, the
+/// drain is too far behind, and requests don't wait at all.
+const MAX_DRAIN_WAIT: Duration = Duration::from_secs(1);
 
 /// Counts the entries in the intake log. An entry is counted from just before it is appended until it is in the
 /// database. While a source's count is above zero, its new requests go through the log too, so they can't overtake the
@@ -28,6 +31,8 @@ pub(super) struct Counts {
     /// Whether the database is known to be unreachable. Always false while the log is empty. hookgate notices that the
     /// database is back only by recording the log's entries, so with an empty log nothing would reset this flag.
     unavailable: watch::Sender<bool>,
+    /// Notified after entries are released.
+    released: Notify,
     limit: u64,
 }
 
@@ -92,6 +97,7 @@ impl Counts {
         Self {
             state,
             unavailable: watch::Sender::new(false),
+            released: Notify::new(),
             limit,
         }
     }
@@ -102,6 +108,37 @@ impl Counts {
         // `unavailable`, so holding both here could deadlock.
         let unavailable = *self.unavailable.borrow();
         unavailable || locked(&self.state).sources.contains_key(source)
+    }
+
+    /// If the drain has almost caught up, waits briefly until the log has no entries of this source.
+    ///
+    /// A waiting request adds no entry. Under steady traffic, new entries would otherwise arrive during each write of
+    /// the drain, and the source would never return to direct writes.
+    pub(super) async fn wait_if_almost_drained(&self, source: &str, now: DateTime<Utc>) {
+        let Some(oldest) = locked(&self.state).oldest else {
+            return;
+        };
+        let oldest_age = (now - oldest).to_std().unwrap_or_default();
+        if oldest_age > MAX_DRAIN_WAIT {
+            return;
+        }
+
+        tokio::select! {
+            () = self.wait_until_drained(source) => {}
+            () = self.wait_until_unreachable() => {}
+            () = tokio::time::sleep(MAX_DRAIN_WAIT) => {}
+        }
+    }
+
+    async fn wait_until_drained(&self, source: &str) {
+        loop {
+            // Subscribe before the check, so that a release in between is not missed.
+            let released = self.released.notified();
+            if !locked(&self.state).sources.contains_key(source) {
+                return;
+            }
+            released.await;
+        }
     }
 
     /// Completes when the database is known to be unreachable.
@@ -148,6 +185,7 @@ impl Counts {
         for entry in entries {
             state.remove(entry);
         }
+        self.released.notify_waiters();
         if state.sources.is_empty() {
             self.set_unreachable(false);
             state.oldest = None;
@@ -276,4 +314,78 @@ fn update_gauges(source: &str, part: Part, bytes: u64) {
     metrics::gauge!(telemetry::INTAKE_DELIVERIES, "source" => source.to_owned())
         .set(part.deliveries as f64);
     metrics::gauge!(telemetry::INTAKE_BYTES).set(bytes as f64);
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use chrono::TimeDelta;
+    use tokio::time::{Instant, sleep};
+
+    use super::*;
+
+    const SOURCE: &str = "github";
+
+    /// Returns the counts of a log with one entry that has just arrived, and that entry.
+    fn log_with_entry(why: SpoolReason) -> (Counts, LogEntry) {
+        let empty = Contents {
+            sources: BTreeMap::new(),
+            oldest: None,
+        };
+        let counts = Counts::new(1_000, empty);
+        let entry = LogEntry {
+            source: SOURCE.into(),
+            received_at: Utc::now(),
+            bytes: Bytes::from_static(b"request"),
+        };
+        assert!(counts.reserve(&entry, why));
+        (counts, entry)
+    }
+
+    async fn time_waited(counts: &Counts, source: &str, now: DateTime<Utc>) -> Duration {
+        let start = Instant::now();
+        counts.wait_if_almost_drained(source, now).await;
+        start.elapsed()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_that_arrives_during_the_last_write_of_the_drain_goes_to_the_database() {
+        let (counts, entry) = log_with_entry(SpoolReason::DatabaseUnavailable);
+        counts.mark_database_available();
+        let write_time = Duration::from_millis(100);
+
+        let request = async {
+            let waited = time_waited(&counts, SOURCE, entry.received_at).await;
+            (waited, counts.must_spool(SOURCE))
+        };
+        let drain = async {
+            sleep(write_time).await;
+            counts.release([&entry]);
+        };
+
+        let (outcome, ()) = tokio::join!(request, drain);
+        assert_eq!(outcome, (write_time, false));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_is_spooled_if_the_drain_stalls() {
+        let (counts, entry) = log_with_entry(SpoolReason::Order);
+
+        let waited = time_waited(&counts, SOURCE, entry.received_at).await;
+        assert_eq!(waited, MAX_DRAIN_WAIT);
+        assert!(counts.must_spool(SOURCE));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn no_request_waits_during_an_outage_behind_a_backlog_or_for_another_source() {
+        let (outage, entry) = log_with_entry(SpoolReason::DatabaseUnavailable);
+        let now = entry.received_at;
+        assert_eq!(time_waited(&outage, SOURCE, now).await, Duration::ZERO);
+
+        let (counts, entry) = log_with_entry(SpoolReason::Order);
+        let now = entry.received_at;
+        let later = now + TimeDelta::seconds(2);
+        assert_eq!(time_waited(&counts, SOURCE, later).await, Duration::ZERO);
+        assert_eq!(time_waited(&counts, "stripe", now).await, Duration::ZERO);
+    }
 }

@@ -23,7 +23,7 @@ mod report;
 mod transfer;
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use hookgate_base::supervisor::Supervisor;
 use hookgate_net::bucket::Bucket;
@@ -268,7 +268,11 @@ impl LocalSpool {
         mut arrival: Box<Arrival>,
         memory: Memory,
     ) -> Result<Recorded, NotDurable> {
-        arrival.set_response_deadline(self.settings.timeout);
+        let start = Instant::now();
+        self.counts
+            .wait_if_almost_drained(&arrival.source, self.writer.clock.now())
+            .await;
+        arrival.set_response_deadline(start.elapsed() + self.settings.timeout);
 
         // If a handler must produce the response, the request can't wait in the log. The sender gets a 503 instead.
         let needs_response = HandlerNeeds::new(&mut arrival, &self.writer).response;
