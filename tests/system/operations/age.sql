@@ -38,7 +38,9 @@ begin
            and a.atttypid in ('uuid'::regtype, 'timestamptz'::regtype) and a.attgenerated = ''
          group by c.relname
     loop
-        execute format('update hookgate.%I set %s', one.relname, one.changes);
+        -- The first migration's row identifies the data, so an update of it would look like a restore.
+        execute format('update hookgate.%I set %s where %s', one.relname, one.changes,
+                       case one.relname when 'migrations' then 'version > 1' else 'true' end);
     end loop;
     -- Places in lanes are times in microseconds.
     for one in

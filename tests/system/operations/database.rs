@@ -233,7 +233,13 @@ impl Database {
 
     /// Moves everything that is stored into the past. No gateway may be running.
     pub(crate) fn age(&mut self, hours: u64) {
+        let identity = "select hookgate.database_files()";
+        let before = self.look(identity).unwrap();
+
         self.execute(&include_str!("age.sql").replace(":hours", &hours.to_string()));
+
+        let after = self.look(identity).unwrap();
+        assert_eq!(before, after, "ageing must not look like a restore");
     }
 
     /// Lets the time pass for which a gateway that has ended may still count as archiving. No gateway may be running.

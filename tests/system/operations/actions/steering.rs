@@ -181,9 +181,10 @@ pub(super) fn approve_one(world: &mut World) -> Checked<bool> {
     let Some(job) = held.items().iter().find(|item| item["request"].is_null()) else {
         return Ok(false);
     };
+    // The reason for an uncertain call can mention a restore too, but begins with "it may have had its effect".
     let is_start = job["why"]
         .as_str()
-        .is_none_or(|why| why.contains("has been restored"));
+        .is_none_or(|why| why.starts_with("the database has been restored"));
     Rule::Uncertain.forbid(
         is_start && job["handler"] != "refund",
         "the approver is not shown the uncertain call",
