@@ -1,4 +1,4 @@
-// Calls the operator API. The browser sends the session cookie itself. This module adds the CSRF token, which the API
+// Calls the admin API. The browser sends the session cookie itself. This module adds the CSRF token, which the API
 // requires for changes.
 
 /** An error response. `detail` says what is wrong, and `action` says what to do. */

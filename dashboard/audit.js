@@ -84,8 +84,8 @@ const SENTENCES = {
   'config.take_back': ({ detail: { parts = [] } }) => `reverted the settings of a stopped process: ${list(parts)}`,
   'config.confirm': ({ detail: { changes = [] } }) =>
     `shortened the retention: ${list(changes.map(({ setting, to }) => `${setting} to ${to}`))}`,
-  'repair.start': ({ object, detail }) => `started repair ${detail.repair} of ${object}`,
-  'repair.cancel': ({ object, detail }) => `cancelled repair ${detail.repair} of ${object}`,
+  'repair.start': ({ object, detail }) => `started reconciliation ${detail.repair} of ${object}`,
+  'repair.cancel': ({ object, detail }) => `cancelled reconciliation ${detail.repair} of ${object}`,
   'repair.dismiss': ({ object, detail: { gaps = [] } }) =>
     `dismissed ${many(gaps.length, 'gap')} of ${object}: ${list(gaps.map(({ since, until }) => `${when(since)} to ${when(until)}`))}`,
   'endpoint.create': ({ object }) => ['created the endpoint ', link('endpoints', object)],

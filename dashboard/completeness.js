@@ -24,7 +24,7 @@ export function completeness({ complete_up_to: time, edited, recovered, missing,
     doubted > 0 && `${count(doubted)} in doubt`,
     missing > 0 && `${count(missing)} missing`,
     problems.some(({ kind }) => kind !== 'remark') && 'the endpoint has a problem',
-    failure && 'repair fails',
+    failure && 'reconciliation fails',
   ];
   return h(
     'span',

@@ -51,7 +51,7 @@ export async function loadRepairs({ name, repair: state }, signal) {
 export function repairSection({ name, repair: state }, { latest, found, missing }) {
   if (!state) return undefined;
   const troubles = [
-    state.failure && item('bad', 'Repair is failing, and will be retried automatically', prose(state.failure)),
+    state.failure && item('bad', 'Reconciliation is failing, and will be retried automatically', prose(state.failure)),
     ...state.problems.map(({ kind, text, advice }) =>
       item(kind === 'remark' ? 'warn' : 'bad', prose(sentence(text)), prose(`${sentence(advice)}.`)),
     ),
@@ -59,8 +59,8 @@ export function repairSection({ name, repair: state }, { latest, found, missing 
   ].filter(Boolean);
   return h(
     'section',
-    { class: 'repair', 'aria-label': 'Repair' },
-    h('h2', null, 'Repair: ', completeness(state)),
+    { class: 'repair', 'aria-label': 'Reconciliation' },
+    h('h2', null, 'Reconciliation: ', completeness(state)),
     facts(
       fact('Last compared', state.compared_at && moment(state.compared_at)),
       fact('Next comparison', state.next_at && moment(state.next_at)),
@@ -138,7 +138,7 @@ function planner(source) {
     { class: 'row', 'data-own': true, 'data-key': 'planner', onsubmit: submit },
     h('label', null, 'Compare', h('select', { name: 'since' }, options)),
     h('button', { name: 'plan' }, 'Preview'),
-    h('button', null, 'Repair now'),
+    h('button', null, 'Reconcile now'),
   );
 }
 
@@ -151,11 +151,11 @@ function result(repair, found) {
   const warning = repair.before_source ? 'Events that were handled before the source existed run again.' : undefined;
   return h(
     'div',
-    { class: 'planner', role: 'group', 'aria-label': 'Latest repair', 'data-key': `repair ${id}` },
+    { class: 'planner', role: 'group', 'aria-label': 'Latest reconciliation', 'data-key': `repair ${id}` },
     h(
       'div',
       { class: 'row' },
-      h('b', null, `${plan ? 'Plan' : 'Repair'} ${id}`),
+      h('b', null, `${plan ? 'Plan' : 'Reconciliation'} ${id}`),
       state === 'done' && repair.still_missing + repair.lost + repair.in_doubt > 0 ? badge('missing', 'incomplete') : badge(state),
       h('span', { class: 'faint' }, moment(at), by && ` by ${by}`),
     ),
@@ -166,14 +166,14 @@ function result(repair, found) {
     h(
       'div',
       { class: 'row' },
-      !repair.ended_at && act('Cancel', { path: `repairs/${id}/cancel`, done: `Repair ${id} is cancelled` }),
+      !repair.ended_at && act('Cancel', { path: `repairs/${id}/cancel`, done: `Reconciliation ${id} is cancelled` }),
       // The plan's own times, so that the repair covers what the plan did.
       isOffered &&
         act(`Recover ${many(missing - repair.in_doubt, 'event')}`, {
           path: `sources/${source}/repair`,
           body: repair.gap ? { gap: repair.gap } : { since, until, before_source: repair.before_source },
           ask: repair.gap ? 'These events run, even if they were handled elsewhere.' : warning,
-          done: 'The repair has started',
+          done: 'The reconciliation has started',
           kind: 'primary',
         }),
     ),

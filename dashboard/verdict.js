@@ -69,7 +69,7 @@ export function verdicts(delivery, { lanes, pauses, breakers }) {
   if (state === 'unhandled' && !jobs.some((job) => job.state === 'unhandled')) {
     found.push({
       tone: 'warn',
-      title: 'Unhandled event',
+      title: 'Unrouted event',
       help: `No handler subscribes to ${type ?? 'events without a type'} from ${source}.`,
     });
   }

@@ -102,7 +102,7 @@ function about({
             ? `for ${duration(card.retry_horizon_seconds)}${card.resends_automatically ? '' : ', only when asked'}`
             : 'never'),
       ),
-      fact('Repair of missed events', card?.repairable && !repair && !template && prose('off: give the source a table `repair`')),
+      fact('Reconciliation', card?.repairable && !repair && !template && prose('off: give the source a table `repair`')),
       fact('The signature protects', protects),
       fact('Secrets', !template && secrets !== null && many(secrets + paired, 'secret')),
       fact('Handlers', handlers.join(', ') || 'none'),

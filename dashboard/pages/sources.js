@@ -36,7 +36,7 @@ export function view({ items, next }, route) {
     undefined,
     filterBar(searchField(search, 'Search by name  ( / )')),
     items.length > 0
-      ? table('Sources', ['Source', 'Provider', 'Address', 'Handlers', ...(hasRepair ? ['Repair'] : [])], items.map(row))
+      ? table('Sources', ['Source', 'Provider', 'Address', 'Handlers', ...(hasRepair ? ['Reconciliation'] : [])], items.map(row))
       : empty('No source matches'),
     pager(route, next),
   );

@@ -27,7 +27,7 @@ export interface Event<Body = any> {
   /** The provider's id of the event. */
   readonly id: string | null;
   readonly deliveryId: string;
-  /** The downstream key, which is the same in every attempt. */
+  /** The idempotency key, which is the same in every attempt. */
   key: string;
   readonly orderingKey: string | null;
   /** Present if the provider defines the object that the event describes. */

@@ -128,7 +128,7 @@ pub(super) async fn restore(
         "What happened after {} is missing:",
         done.taken_at.as_deref().unwrap_or("the backup")
     ));
-    screen.line("  - Have providers resend their events. Unfinished jobs run again, under the same downstream keys.");
+    screen.line("  - Have providers resend their events. Unfinished jobs run again, under the same idempotency keys.");
     screen.line("  - Repeat later erasures, legal holds and pauses. Retention applies as soon as a gateway starts.");
     screen.line("  - Repeat later changes of endpoints. Deleted ones work again, and newer ones need new URLs.");
     screen

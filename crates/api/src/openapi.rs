@@ -128,7 +128,7 @@ pub fn document(routes: &[Route]) -> Value {
         "openapi": "3.1.0",
         "info": {
             // Generators of clients name their package after the title, so it must not change.
-            "title": "hookgate operator API",
+            "title": "hookgate admin API",
             "version": env!("CARGO_PKG_VERSION"),
             "description": "Within /api/v1, fields may be added, but are never renamed or removed. Times are RFC 3339 in UTC. \
                             A gateway without an [[operator.token]] needs no token, and accepts only local requests.",

@@ -79,7 +79,7 @@ pub fn evaluate(captured: &CapturedRequest<'_>) -> RequestOutcome {
     }
     if Coding::of(captured.request.headers).is_none() {
         let sentence = format!(
-            "its content-encoding is none of {}, so it is refused unread: have the sender use one of these, or none",
+            "its content-encoding is none of {}, so it is rejected unread: have the sender use one of these, or none",
             Coding::ACCEPTED
         );
         return refused("unknown_coding", sentence);

@@ -74,7 +74,7 @@ settings! {
         #[option(example = "acme")]
         organization: Option<String>,
         /// For GitHub: the id of an App, instead of `token`. Without `repository` and `organization`, the App's own
-        /// hook is repaired.
+        /// hook is reconciled.
         #[option(example = 123456)]
         app_id: Option<ProviderId>,
         /// For GitHub: the App's private key, as PEM.

@@ -41,7 +41,7 @@ const DEFAULT_KEY_TTL_SECONDS = 86_400;
 
 // Unit tests build their own `cx` from this type, so every new member must be optional.
 export class Context<Tx = never> {
-  /** The downstream key, which is the same in all retries and replays. */
+  /** The idempotency key, which is the same in all retries and replays. */
   readonly key: string;
   readonly type: string;
   readonly source: string;

@@ -5,7 +5,7 @@ import { tagOf } from './results.js';
 export interface Failure {
   /** The id for `hookgate deliveries show`. */
   delivery: string | undefined;
-  /** The job's downstream key. */
+  /** The job's idempotency key. */
   key: string;
   /** The event type. */
   type: string;

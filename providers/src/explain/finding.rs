@@ -14,7 +14,7 @@ const PUBLIC_URL: &str = "set the source's public_url to the part of the sender'
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Finding {
-    /// The request is accepted now: the secrets, provider or clock have changed since it was refused.
+    /// The request is accepted now: the secrets, provider or clock have changed since it was rejected.
     Accepted,
     /// The signature is valid, but its timestamp is too old or too far in the future.
     Clock {
@@ -173,7 +173,7 @@ impl Finding {
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Accepted => f.write_str("the request is accepted now: secrets, provider or clock have changed since it was refused"),
+            Self::Accepted => f.write_str("the request is accepted now: secrets, provider or clock have changed since it was rejected"),
             Self::Clock { age_s } if *age_s >= 0 => write!(
                 f,
                 "the signature is right, but it was made {} ago: check this machine's clock; if it is right, the request is \

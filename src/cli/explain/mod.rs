@@ -205,7 +205,7 @@ fn print_report(
         RequestOutcome::Handshake => {
             "it is a handshake: it would be answered, and is not an event".to_owned()
         }
-        RequestOutcome::Refused(why, _) => format!("it would be refused: {why}"),
+        RequestOutcome::Refused(why, _) => format!("it would be rejected: {why}"),
     };
     print_line("verdict", verdict);
     if !reasons.is_empty() {

@@ -187,7 +187,7 @@ async fn an_erasure_reaches_no_further_back_than_asked() {
 async fn refusals_are_listed_with_what_to_do() {
     let database = database().await;
     let served = Served::start(&database, "").await;
-    assert!(out(&served.run("refusals").await).contains("refused nothing"));
+    assert!(out(&served.run("refusals").await).contains("rejected nothing"));
     let mut forged = Signed::github("1", "push", "{}");
     forged.body = b"{ }".to_vec();
     forged

@@ -483,7 +483,7 @@ async fn the_recipe_in_the_docs_works_as_it_is_written() {
             assert!(said.contains("source shop"), "{said}");
         }
         if line.starts_with("refusals release") {
-            assert!(said.contains("10 released, 0 still refused"), "{said}");
+            assert!(said.contains("10 released, 0 still rejected"), "{said}");
         }
     }
     assert_eq!(said.matches(" shop ").count(), 10, "{said}");

@@ -161,7 +161,7 @@ async fn what_cannot_be_repaired_is_refused_with_its_cause() {
         ("repair shop --since yesterday", 2, "write a duration"),
         ("repair shop --since 1h --until 2h", 1, "swap them"),
         ("repairs missing github", 5, "[source.github.repair]"),
-        ("repairs show 999", 5, "no repair with this number"),
+        ("repairs show 999", 5, "no reconciliation with this number"),
         ("repairs dismiss shop", 0, "Nothing changed"),
         ("repair shop --since 90d --plan", 0, "later than you asked"),
     ] {
@@ -202,7 +202,7 @@ async fn what_cannot_be_repaired_is_refused_with_its_cause() {
         "status",
         0,
         &[
-            "repair fails",
+            "reconciliation fails",
             "Notice: Reconciliation of source shop is failing",
         ],
     )

@@ -122,7 +122,7 @@ class Reader:
         self.settle()
 
     def planned(self, gap: int) -> set[str]:
-        number = re.findall(r"Repair (\d+)", self.enter(PLAN_GAP, gap))[0]
+        number = re.findall(r"Reconciliation (\d+)", self.enter(PLAN_GAP, gap))[0]
         return set(re.findall(r"evt_\d+", self.gateway.run("repairs", "show", number, "--all")))
 
     def settle(self) -> None:

@@ -62,7 +62,7 @@ test('a plan lists the events that never arrived, and its button recovers them',
   await page.getByRole('button', { name: 'Preview' }).click();
   const recover = page.getByRole('button', { name: 'Recover 2 events' });
   await recover.waitFor();
-  const planned = await page.getByRole('group', { name: 'Latest repair' }).innerText();
+  const planned = await page.getByRole('group', { name: 'Latest reconciliation' }).innerText();
   for (const part of [...lost, HOSTILE, '2 events listed, 2 missing.']) assert.ok(planned.includes(part), planned);
   assert.equal(await page.locator('main img').count(), 0);
 
@@ -79,7 +79,7 @@ test('a disabled endpoint, its missing event and its gap are shown, and an opera
   hook.active = false;
   const page = await stage.dashboard('anna', { bypassCSP: true, viewport: { width: 390, height: 844 } });
   await stage.visit(page, 'sources/github', 'github');
-  await page.getByRole('button', { name: 'Repair now' }).click();
+  await page.getByRole('button', { name: 'Reconcile now' }).click();
   await page.getByRole('heading', { name: /except for 1 gap, 2 events recovered, 1 missing, the endpoint has a problem/ }).waitFor();
   await page.getByRole('cell', { name: deliveries[2].guid }).waitFor();
   assert.ok(await page.locator('main').evaluate((main) => main.scrollWidth <= main.clientWidth), 'it fits a phone');
@@ -90,7 +90,7 @@ test('a disabled endpoint, its missing event and its gap are shown, and an opera
   const reader = await stage.dashboard('reader');
   await reader.getByRole('listitem').filter({ hasText: 'has a gap' }).getByRole('link', { name: 'View' }).click();
   await reader.getByRole('heading', { name: /^Events may be lost from/ }).waitFor();
-  assert.equal(await reader.getByRole('region', { name: 'Repair' }).getByRole('button').count(), 0);
+  assert.equal(await reader.getByRole('region', { name: 'Reconciliation' }).getByRole('button').count(), 0);
 
   await page.getByRole('button', { name: 'Dismiss…' }).click();
   await page.getByLabel('Reason').fill('checked');

@@ -93,7 +93,7 @@ def run_one(words: list[str], gateway: Gateway) -> None:
                     raise Failure(log.read_text())
         case ["explain", *_]:
             (folder / "captured.http").write_text("POST /in/stripe HTTP/1.1\r\nContent-Length: 2\r\n\r\n{}")
-            if "would be refused" not in run(command, folder, gateway.env, codes=[1]):
+            if "would be rejected" not in run(command, folder, gateway.env, codes=[1]):
                 raise Failure("`hookgate explain` gave no verdict")
         case ["archive", "restore" | "adopt", *_] | ["intake", "retry" | "discard", *_]:
             # This gateway has no bucket, and refuses. A wrong command line would exit with 2.

@@ -117,7 +117,7 @@ pub struct Repair {
     pub ended_at: Option<Stamp>,
 }
 
-/// A repair, with the types of its missing events.
+/// A reconciliation, with the types of its missing events.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct RepairDetail {
     #[serde(flatten)]

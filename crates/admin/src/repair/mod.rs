@@ -31,7 +31,7 @@ async fn start(
     // Asking has locked the source, so concurrent requests are counted too.
     if sql::unfinished(&mut tx, request.source).await? > MAX_UNFINISHED_REPAIRS {
         return Err(ApiError::Conflict(format!(
-            "{MAX_UNFINISHED_REPAIRS} repairs of this source are unfinished: wait for them, or cancel one (`hookgate repair list`)"
+            "{MAX_UNFINISHED_REPAIRS} reconciliations of this source are unfinished: wait for them, or cancel one (`hookgate repair list`)"
         )));
     }
 

@@ -27,14 +27,14 @@ pub(crate) fn table(routes: Routes) -> Routes {
         .post(Role::Operate, "/sources/{name}/repair", "Reconciles a source with its provider, and recovers missing events or only lists them", start)
         .get("/sources/{name}/missing", "Lists a source's events that are missing or lost, oldest first", &[LIMIT, CURSOR], missing)
         .post(Role::Operate, "/sources/{name}/gaps/dismiss", "Dismisses gaps that reconciliation can't fill", dismiss)
-        .get("/repairs", "Lists repairs (manually started reconciliations), newest first", &[SOURCE, LIMIT, CURSOR], list)
-        .get("/repairs/{id}", "Shows a repair with its progress", &[], show)
-        .get("/repairs/{id}/events", "Lists the events that a repair found missing, oldest first", &[LIMIT, CURSOR], events)
-        .post(Role::Operate, "/repairs/{id}/cancel", "Cancels a repair; missing events that it has already found are still recovered", cancel)
+        .get("/repairs", "Lists manually started reconciliations, newest first", &[SOURCE, LIMIT, CURSOR], list)
+        .get("/repairs/{id}", "Shows a reconciliation with its progress", &[], show)
+        .get("/repairs/{id}/events", "Lists the events that a reconciliation found missing, oldest first", &[LIMIT, CURSOR], events)
+        .post(Role::Operate, "/repairs/{id}/cancel", "Cancels a reconciliation; missing events that it has already found are still recovered", cancel)
 }
 
 const NO_REPAIR: ApiError = ApiError::NotFound(
-    "there is no repair with this number; GET /api/v1/repairs lists those of the last week",
+    "there is no reconciliation with this number; GET /api/v1/repairs lists those of the last week",
 );
 const NO_SOURCE: ApiError =
     ApiError::NotFound("there is no source of this name; GET /api/v1/sources lists them");
@@ -71,14 +71,14 @@ async fn must_have_repair(
     let providers: Vec<&str> = KINDS.iter().map(|kind| kind.rules.provider).collect();
     Err(error(match providers.contains(&provider.as_str()) {
         true if is_endpoint(source) => format!(
-            "the endpoint {source} has no repair: it must be enabled and have `repair`, and so must its template"
+            "the endpoint {source} has no reconciliation: it must be enabled and have `repair`, and so must its template"
         ),
         true => format!(
             "no running gateway has `repair` for the source {source}: put the credentials for its provider's API into \
              [source.{source}.repair], and reload"
         ),
         false => format!(
-            "the events of \"{provider}\" can't be repaired, only those of: {}",
+            "the events of \"{provider}\" can't be reconciled, only those of: {}",
             providers.join(", ")
         ),
     }))
@@ -229,7 +229,7 @@ async fn cancel(
     {
         repair if repair.state == PassState::Cancelled => Ok(Json(repair)),
         repair => Err(ApiError::Conflict(format!(
-            "repair {id} has ended already: it is {}",
+            "reconciliation {id} has ended already: it is {}",
             repair.state
         ))),
     }

@@ -88,7 +88,7 @@ pub(crate) struct StartArgs {
     #[command(flatten)]
     filter: DeliveryArgs,
     /// Which jobs to run: "failed" runs dead jobs; "unfinished" runs dead, retrying and delayed jobs; "unhandled" creates jobs
-    /// for handlers that never received the event
+    /// for handlers that never received the event, and runs those that the application had no handler for
     #[arg(long, value_parser = only(), conflicts_with = "id")]
     only: Option<Only>,
     /// Also run dead jobs that may already have taken effect (--plan lists them); this can repeat side effects

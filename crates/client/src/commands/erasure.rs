@@ -138,7 +138,7 @@ fn result(erasure: &Erasure, unfinished: bool) -> String {
         erasure.id,
         text(&erasure.state),
         counted(erasure.erased, "delivery", "deliveries"),
-        counted(erasure.refusals, "refused request", "refused requests")
+        counted(erasure.refusals, "rejected request", "rejected requests")
     );
     said += &archived(erasure.archived);
     said += &other_counts(erasure.messages, erasure.lanes, erasure.held_refusals);
@@ -231,8 +231,8 @@ fn other_counts(messages: i64, lanes: i64, held_refusals: i64) -> String {
         (lanes, "idle lane loses the key", "idle lanes lose the key"),
         (
             held_refusals,
-            "refused request is under a legal hold",
-            "refused requests are under a legal hold",
+            "rejected request is under a legal hold",
+            "rejected requests are under a legal hold",
         ),
     ];
     let said = parts.into_iter().filter(|(count, ..)| *count > 0);
@@ -274,7 +274,7 @@ pub(crate) fn summary(plan: &ErasurePlan, request: &ErasureRequest) -> String {
     if plan.refusals > 0 {
         erased.push(format!(
             "{} in the quarantine",
-            counted(plan.refusals, "refused request", "refused requests")
+            counted(plan.refusals, "rejected request", "rejected requests")
         ));
     }
 
@@ -431,11 +431,11 @@ mod tests {
             false,
         );
         assert!(
-            said.starts_with("2 refused requests in the quarantine. Run it without --plan"),
+            said.starts_with("2 rejected requests in the quarantine. Run it without --plan"),
             "{said}"
         );
         assert!(
-            said.ends_with("1 refused request is under a legal hold."),
+            said.ends_with("1 rejected request is under a legal hold."),
             "{said}"
         );
         assert!(summary(&ErasurePlan::default(), false).ends_with(NO_MATCH));

@@ -76,7 +76,7 @@ impl Run for Command {
     }
 }
 
-/// Says how many deliveries and refused requests a new hold protects.
+/// Says how many deliveries and rejected requests a new hold protects.
 fn protected(counts: (i64, i64)) -> String {
     match counts {
         (0, 0) => {
@@ -85,7 +85,7 @@ fn protected(counts: (i64, i64)) -> String {
         (deliveries, refusals) => format!(
             "The hold protects {} and {} so far.",
             counted(deliveries, "delivery", "deliveries"),
-            counted(refusals, "refused request", "refused requests")
+            counted(refusals, "rejected request", "rejected requests")
         ),
     }
 }
@@ -127,7 +127,7 @@ mod tests {
     #[test]
     fn a_hold_that_protects_nothing_says_so() {
         assert!(protected((0, 0)).contains("nothing yet"));
-        assert!(protected((0, 1)).contains("1 refused request so far"));
+        assert!(protected((0, 1)).contains("1 rejected request so far"));
     }
 
     #[test]

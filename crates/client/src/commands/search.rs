@@ -1,4 +1,4 @@
-//! `search`: finds deliveries and refused requests by an id, a key, a tenant or any text.
+//! `search`: finds deliveries and rejected requests by an id, a key, a tenant or any text.
 
 use std::time::{Duration, Instant};
 
@@ -59,7 +59,7 @@ impl Run for Args {
         }
         .query();
         let limit = self.limit;
-        // A refused request has no event, no key and no job.
+        // A rejected request has no event, no key and no job.
         let (refusals, more_refusals) = match text
             .iter()
             .all(|(name, _)| ["search", "source", "tenant", "after", "before"].contains(name))
@@ -107,7 +107,7 @@ impl Run for Args {
             screen.line(if is_cut {
                 "Nothing is found so far."
             } else {
-                "No delivery and no stored refused request matches."
+                "No delivery and no stored rejected request matches."
             });
             mention_wrong_urls(screen, client, asked.source.as_deref()).await;
         }
@@ -116,7 +116,7 @@ impl Run for Args {
         }
         if !refusals.is_empty() {
             screen.line(if found.is_empty() {
-                "No delivery matches, but these requests were refused:"
+                "No delivery matches, but these requests were rejected:"
             } else {
                 "\nRefused:"
             });

@@ -119,7 +119,9 @@ async fn pair(screen: Screen, client: &Client, args: &Pair) -> Result<Exit, Fail
             return Err(Failure::no(format!(
                 "no secret came for {name} while the window was open"
             ))
-            .advise("open it again, and look at the refusals: does the provider reach this URL?"));
+            .advise(
+                "open it again, and look at `hookgate refusals`: does the provider reach this URL?",
+            ));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

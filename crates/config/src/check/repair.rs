@@ -15,7 +15,7 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
         let Some(rules) = RepairRules::for_provider(source.provider.name) else {
             let known = crate::repair::providers::ALL.map(|rules| rules.provider);
             found.error(format!(
-                "`{table}` is set, and hookgate can't list the events of the provider \"{}\": remove it; repair works \
+                "`{table}` is set, and hookgate can't list the events of the provider \"{}\": remove it; reconciliation works \
                  for {}",
                 source.provider.name,
                 known.join(", ")

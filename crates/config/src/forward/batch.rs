@@ -23,7 +23,7 @@ settings! {
         /// `"json"` sends an array, and `"ndjson"` sends one line per event.
         #[option(default = "json")]
         format: BatchFormat,
-        /// Whether each event is wrapped in an object with its downstream key, source, type, headers and body.
+        /// Whether each event is wrapped in an object with its idempotency key, source, type, headers and body.
         /// Otherwise only the body is sent, and it must be JSON.
         #[option(default = true)]
         envelope: bool,

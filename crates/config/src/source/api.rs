@@ -47,7 +47,7 @@ settings! {
         /// With `object_url`: credentials as in a forward's `auth`, instead of `token`.
         #[option(example = { basic = { user = "acme", password = { env = "PROVIDER_PASSWORD" } } })]
         auth: Option<StaticHeader>,
-        /// The rate limit that fetches, backfill and repair share. Each process counts separately. The default is the
+        /// The rate limit that fetches, backfills and reconciliation share. Each process counts separately. The default is the
         /// limit of `repair`, or else 20/s.
         #[option(example = "10/s", check = rate_above_zero)]
         rate: Option<Rate>,

@@ -168,7 +168,7 @@ impl ReplaySelection {
             None => None,
         };
 
-        // These states ask for existing jobs, so other handlers get a first job only in an explicit backfill.
+        // These states ask for existing jobs, so other handlers get a first job only with `--only unhandled`.
         let mut replayed = states_to_run(&request, self.only, runs_conflicts);
         if matches!(
             filter.state,

@@ -89,8 +89,8 @@ async fn start(
         ));
     };
     drop(tx);
-    // With `only`, no finished job runs again. Then `force` can only be meant for deliveries without guards, or in a
-    // backfill for events that succeeded under a former name.
+    // With `only`, no finished job runs again. Then `force` can only be meant for deliveries without guards, or for
+    // events that succeeded under a former name.
     if force && matches!(only, Only::Failed | Only::Unfinished) && plan.unguarded == 0 {
         return Err(ApiError::invalid(
             "force also runs finished work, so it requires \"only\": \"all\"",

@@ -14,7 +14,7 @@ use crate::archive::or_archived;
 
 pub(super) const PARAMETERS: &[Parameter] = &[Parameter::text(
     "handler",
-    "The handler whose downstream idempotency key is returned as `key`",
+    "The handler whose idempotency key is returned as `key`",
 )];
 
 /// An event of a delivery.
@@ -27,7 +27,7 @@ pub struct DeliveryEvent {
     pub ordering_key: Option<String>,
     /// The JSON pointer to the event in a batch. Null if the request is not a batch.
     pub pointer: Option<String>,
-    /// The downstream key of `handler` for this individual event. A forward that sends the whole batch in one request
+    /// The idempotency key of `handler` for this individual event. A forward that sends the whole batch in one request
     /// uses a different key.
     pub key: Option<Uuid>,
 }

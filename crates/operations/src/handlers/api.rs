@@ -199,7 +199,7 @@ pub struct Handover {
     /// includes them.
     #[serde(default)]
     pub uncertain: i64,
-    /// The number of other jobs that had been attempted. A moved one gets a new downstream key, so it may repeat an effect.
+    /// The number of other jobs that had been attempted. A moved one gets a new idempotency key, so it may repeat an effect.
     #[serde(default)]
     pub attempted: i64,
     /// The number of the old handler's jobs that are running. These jobs are not moved.

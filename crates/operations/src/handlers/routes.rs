@@ -20,7 +20,7 @@ pub fn table(routes: Routes) -> Routes {
         .post(Role::Operate, "/handlers/{name}/retry", "Tests a failing handler at once, with one of its failed jobs", retry)
         .post(Role::Operate, "/handlers/{name}/retire", "Ends a handler's subscriptions, and cancels its queued jobs", retire)
         .post(Role::Operate, "/handlers/{name}/redrive", "Moves a handler's queued and dead jobs to another handler", redrive)
-        .post(Role::Operate, "/handlers/{name}/catch-up", "Backfills or dismisses the events that a handler missed while a different configuration was active", catch_up)
+        .post(Role::Operate, "/handlers/{name}/catch-up", "Runs or dismisses the events that a handler missed while a different configuration was active", catch_up)
         .get("/workers", "Lists the workers, oldest first", &[], workers)
 }
 

@@ -1,4 +1,4 @@
-//! `/refusals`: lists refused requests, explains why they were refused, and releases them from the quarantine.
+//! `/refusals`: lists rejected requests, explains why they were rejected, and releases them from the quarantine.
 //! `receive/rejected/release.rs` verifies and records them.
 
 use hookgate_api::confirmation::{MAX_UNCONFIRMED_ITEMS, is_confirmed};
@@ -101,7 +101,7 @@ impl From<RequestOutcome> for Explanation {
     }
 }
 
-/// A refused request's id in the path.
+/// A rejected request's id in the path.
 #[derive(Debug)]
 struct RefusalId(Uuid);
 
@@ -113,7 +113,7 @@ impl Segment for RefusalId {
     fn read(text: &str) -> Result<Self, ApiError> {
         Uuid::parse_str(text).map(Self).map_err(|_| {
             ApiError::invalid(
-                "the path needs the id of a refused request, a UUID; GET /api/v1/refusals/kept lists them",
+                "the path needs the id of a rejected request, a UUID; GET /api/v1/refusals/kept lists them",
             )
         })
     }
@@ -147,7 +147,7 @@ async fn show(
     };
     drop(tx);
     let refusal = refusal.ok_or(ApiError::NotFound(
-        "no refused request is kept under this id: it was released, has expired, or was replaced by newer ones",
+        "no rejected request is kept under this id: it was released, has expired, or was replaced by newer ones",
     ))?;
     let explanation = operator
         .receiving
@@ -286,7 +286,7 @@ async fn release(
         .find(|id| cursor.is_none() && !ids.contains(id))
     {
         return Err(ApiError::Unknown(format!(
-            "filter.ids: no refused request is kept under {missing}: it was released, has expired, or \
+            "filter.ids: no rejected request is kept under {missing}: it was released, has expired, or \
              was replaced by newer ones"
         )));
     }

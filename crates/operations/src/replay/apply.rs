@@ -56,7 +56,7 @@ impl Action {
 }
 
 impl Only {
-    /// A replay that is meant for dead jobs, or a backfill, must not end the delays that the configuration asks for.
+    /// A replay that is meant for dead jobs, or for a new handler, must not end the delays that the configuration asks for.
     pub(crate) fn delays(self) -> Delays {
         if self == Self::Unfinished {
             Delays::End

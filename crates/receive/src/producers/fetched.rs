@@ -306,7 +306,7 @@ async fn verify(
             | VerifyError::Starting,
         ) => Err(Skipped::RetryLater(NotDurable::Busy)),
         Err(why) => Err(Skipped::Rejected(format!(
-            "the source refuses it as `{}`",
+            "the source rejects it as `{}`",
             why.as_str()
         ))),
     }

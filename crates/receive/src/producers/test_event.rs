@@ -126,7 +126,7 @@ impl Target {
             }
             Err(why) => {
                 return Err(format!(
-                    "the source refuses this request: {}",
+                    "the source rejects this request: {}",
                     why.as_str().replace('_', " ")
                 ));
             }

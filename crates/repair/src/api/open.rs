@@ -16,7 +16,7 @@ use crate::providers::KINDS;
 pub enum OpenError {
     #[error("the source has no `repair`: add the credentials for its provider's API")]
     NotSet,
-    #[error("the events of `{0}` can't be repaired")]
+    #[error("the events of `{0}` can't be reconciled")]
     Provider(String),
     #[error("`repair.api_url` {0}")]
     Address(#[from] Unexpected),

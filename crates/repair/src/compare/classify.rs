@@ -322,7 +322,7 @@ impl Turn<'_> {
             self.notice(
                 tx,
                 notices::ASSUMED,
-                &format!("Repair of {source} has assumed that {assumption}"),
+                &format!("Reconciliation of {source} has assumed that {assumption}"),
             )
             .await?;
         }

@@ -39,7 +39,7 @@ class Facts:
     def __init__(self, attempt: Attempt) -> None:
         self._attempt, job = attempt, attempt.job
         self.key = job.key
-        """The downstream key, which is the same in all retries and replays."""
+        """The idempotency key, which is the same in all retries and replays."""
         self.type = job.text("event")
         self.source = job.text("source")
         self.tenant = job.text("tenant") or None

@@ -20,7 +20,7 @@ class Failure:
     delivery: str | None
     """The id for `hookgate deliveries show`."""
     key: str
-    """The job's downstream key."""
+    """The job's idempotency key."""
     type: str
     """The event type."""
     step: str | None

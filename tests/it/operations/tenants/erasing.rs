@@ -72,7 +72,7 @@ async fn deleting_a_tenant_erases_all_of_theirs_that_no_hold_keeps() {
     for part in [
         "Deleted 1 endpoint and revoked 1 token",
         ": legacy.",
-        "1 delivery and 1 refused",
+        "1 delivery and 1 rejected",
         "1 are under a legal",
     ] {
         assert!(printed.contains(part), "{printed}");

@@ -88,7 +88,7 @@ async fn commands_keep_to_one_tenant_and_say_what_is_left() {
         ACME,
         "search globex-mark",
         0,
-        "No delivery and no stored refused request matches",
+        "No delivery and no stored rejected request matches",
     )
     .await;
     says(

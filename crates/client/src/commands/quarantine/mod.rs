@@ -48,7 +48,7 @@ enum Command {
     Release(Release),
 }
 
-/// The command-line filters that select refused requests.
+/// The command-line filters that select rejected requests.
 #[derive(Debug, clap::Args)]
 struct FilterArgs {
     /// Only requests to this source
@@ -120,7 +120,7 @@ async fn recent(screen: Screen, client: &Client, limit: u32) -> Result<Exit, Fai
         .get::<RecentRefusals>("refusals", &[("limit", limit.to_string())])
         .await?;
     if recent.items.is_empty() && recent.paths.is_empty() {
-        screen.line("This gateway has refused nothing since it started.");
+        screen.line("This gateway has rejected nothing since it started.");
     }
     if !recent.items.is_empty() {
         screen.table(&table(&recent.items));
@@ -200,7 +200,7 @@ async fn list(screen: Screen, client: &Client, args: &List) -> Result<Exit, Fail
         .await?;
     if items.is_empty() {
         refuse_unknown_source(client, args.filter.source.as_deref()).await?;
-        screen.line("No stored refused request matches.");
+        screen.line("No stored rejected request matches.");
     } else {
         screen.table(&kept_table(&items));
         screen.line("\n`hookgate refusals show ID` says why.");
@@ -261,7 +261,7 @@ async fn show(screen: Screen, client: &Client, id: Uuid) -> Result<Exit, Failure
 fn explained(explanation: Option<&Explanation>, id: Uuid) -> Vec<String> {
     let Some(explanation) = explanation else {
         return vec![
-            "\nThis gateway does not serve the source, so it can't explain the refusal. Unless the source is \
+            "\nThis gateway does not serve the source, so it can't explain the rejection. Unless the source is \
              disabled, removed or deleted, choose another gateway with --api."
                 .to_owned(),
         ];
@@ -274,7 +274,7 @@ fn explained(explanation: Option<&Explanation>, id: Uuid) -> Vec<String> {
 
     let mut lines = vec![
         format!(
-            "now       it would be refused: {}",
+            "now       it would be rejected: {}",
             text(&explanation.verdict)
         ),
         String::new(),
@@ -324,7 +324,7 @@ async fn release(screen: Screen, client: &Client, args: &Release) -> Result<Exit
         .filter(|item| item.status == ReleaseStatus::Refused)
         .collect();
     screen.line(format!(
-        "{} released, {} still refused.",
+        "{} released, {} still rejected.",
         items.len() - refused.len(),
         refused.len()
     ));

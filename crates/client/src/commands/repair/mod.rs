@@ -71,7 +71,7 @@ pub(super) struct Start {
     /// Only list the missing events
     #[arg(long, alias = "dry-run", requires = "source")]
     plan: bool,
-    /// Exit as soon as the repair is queued
+    /// Exit as soon as the reconciliation is queued
     #[arg(long, requires = "source")]
     no_wait: bool,
 }
@@ -81,7 +81,7 @@ fn moment(text: &str) -> Result<String, &'static str> {
     text.parse::<Moment>().map(|_| text.to_owned())
 }
 
-/// List repairs and missing events, cancel a repair, or dismiss a gap
+/// List reconciliations and missing events, cancel a reconciliation, or dismiss a gap
 #[derive(Debug, clap::Parser)]
 #[command(name = "repairs", hide = true)]
 pub(super) struct Plural {
@@ -97,23 +97,23 @@ impl Run for Plural {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// List recent manually started repairs
+    /// List recent manually started reconciliations
     List {
-        /// Only repairs of this source
+        /// Only reconciliations of this source
         #[arg(long)]
         source: Option<String>,
     },
-    /// Show a repair, with the events that it found missing
+    /// Show a reconciliation, with the events that it found missing
     Show {
-        /// The repair's number
+        /// The reconciliation's number
         number: u32,
         /// List all events, not only the oldest 20
         #[arg(long)]
         all: bool,
     },
-    /// Cancel a repair; missing events that it has already found are still recovered
+    /// Cancel a reconciliation; missing events that it has already found are still recovered
     Cancel {
-        /// The repair's number
+        /// The reconciliation's number
         number: u32,
     },
     /// List a source's events that are missing or lost
@@ -181,13 +181,13 @@ impl Run for Start {
         let id = queued.id;
         if no_wait {
             screen.line(format!(
-                "Repair {id} is queued. `hookgate repair show {id}` shows its progress."
+                "Reconciliation {id} is queued. `hookgate repair show {id}` shows its progress."
             ));
             return Ok(screen.done(&queued));
         }
 
         screen.line(format!(
-            "Repair {id} continues in the gateway if this command exits."
+            "Reconciliation {id} continues in the gateway if this command exits."
         ));
         let ended = follow(screen, client, id).await?;
         show(screen, client, &ended, DEFAULT_EVENT_LIMIT).await?;
@@ -221,7 +221,7 @@ impl Run for Start {
         } = &ended.repair;
         match state {
             PassState::Failed => Err(Failure::no(format!(
-                "repair {id} failed: {}",
+                "reconciliation {id} failed: {}",
                 text(failure)
             ))),
             PassState::Done if plan || still_missing + lost + in_doubt == 0 => Ok(Exit::Done),
@@ -240,7 +240,7 @@ impl Command {
                     .await?;
                 screen.table_or(
                     &repairs(&page.items),
-                    "Nobody has asked for a repair in the last week.",
+                    "Nobody has asked for a reconciliation in the last week.",
                 );
                 screen.value(&page);
             }
@@ -325,7 +325,7 @@ async fn overview(screen: Screen, client: &Client) -> Result<Exit, Failure> {
         .await?;
     if items.is_empty() {
         screen
-            .line("No source has repair. To turn it on, put an API key into [source.NAME.repair].");
+            .line("No source has reconciliation. To turn it on, put an API key into [source.NAME.repair].");
     }
     for state in &items {
         screen.line(format!(
@@ -374,7 +374,7 @@ async fn follow(
                 "start a process that has the role `ingest` and the source's `repair`, or run `hookgate repair cancel {id}`"
             );
             return Err(Failure::no(format!(
-                "no gateway works on repair {id}, so it stays queued"
+                "no gateway works on reconciliation {id}, so it stays queued"
             ))
             .advise(advice));
         }

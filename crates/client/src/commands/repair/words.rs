@@ -68,7 +68,7 @@ pub(crate) fn summary(state: &Completeness, now: DateTime<Utc>) -> String {
         said += ", the endpoint has a problem";
     }
     if state.failure.is_some() {
-        said += ", repair fails";
+        said += ", reconciliation fails";
     }
 
     said
@@ -221,9 +221,9 @@ pub(super) fn result(repair: &Repair) -> Vec<String> {
     lines.extend(match state {
         PassState::Done | PassState::Failed => None,
         PassState::Cancelled if !repair.plan && repair.still_missing > 0 => Some(format!(
-            "Repair {id} is cancelled. The events that it has found are still recovered."
+            "Reconciliation {id} is cancelled. The events that it has found are still recovered."
         )),
-        state => Some(format!("Repair {id} is {}.", text(state))),
+        state => Some(format!("Reconciliation {id} is {}.", text(state))),
     });
     lines
 }
@@ -315,7 +315,7 @@ mod tests {
         };
         assert_eq!(
             summary(&ill, now + chrono::Days::new(1)),
-            "complete up to 2026-01-31 12:04 UTC except for 1 gap, 3 recovered, 2 missing, repair fails"
+            "complete up to 2026-01-31 12:04 UTC except for 1 gap, 3 recovered, 2 missing, reconciliation fails"
         );
     }
 }

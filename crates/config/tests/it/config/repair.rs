@@ -88,7 +88,7 @@ fn what_can_not_work_is_refused_with_the_remedy() {
         ),
         (
             with("").replace("\"stripe\"", "\"shopify\""),
-            "repair works for chargebee, github, gitlab",
+            "reconciliation works for chargebee, github, gitlab",
         ),
         (
             format!("{STRIPE}delivery_id = [\"json:/data/object/id\"]\n{TOKEN}"),

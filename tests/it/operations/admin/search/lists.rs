@@ -232,7 +232,7 @@ async fn the_command_finds_deliveries_and_refused_requests_but_no_masked_value()
         assert_eq!(numbers(&gateway, &["hidden"]).await, [0, 0]);
         let text = search(&gateway, &["forged"]).await;
         assert!(
-            text.contains("these requests were refused") && text.contains("signature_mismatch"),
+            text.contains("these requests were rejected") && text.contains("signature_mismatch"),
             "{text}"
         );
         gateway.shutdown().await;
