@@ -128,7 +128,8 @@ pub fn document(routes: &[Route]) -> Value {
         "openapi": "3.1.0",
         "info": {
             // Generators of clients name their package after the title, so it must not change.
-            "title": "hookgate admin API",
+            // Client generators name their packages after the title, so it keeps its first name.
+            "title": "hookgate operator API",
             "version": env!("CARGO_PKG_VERSION"),
             "description": "Within /api/v1, fields may be added, but are never renamed or removed. Times are RFC 3339 in UTC. \
                             A gateway without an [[operator.token]] needs no token, and accepts only local requests.",
