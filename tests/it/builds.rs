@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
+use serde_json::{Value, json};
+
 /// Each crate that this selection builds, with its features.
 fn crates(selection: &str) -> BTreeSet<String> {
     let mut tree = Command::new(env!("CARGO"));
@@ -33,5 +35,39 @@ fn running_the_program_and_testing_compile_no_dependency_twice() {
             twice.is_empty(),
             "`{selection}` lacks features of {twice:#?}: name them in [workspace.dependencies]"
         );
+    }
+}
+
+/// The table `[features]` of a package in this workspace.
+fn features(package: &str) -> Value {
+    let output = Command::new(env!("CARGO"))
+        .args(["metadata", "--offline", "--no-deps", "--format-version=1"])
+        .output()
+        .unwrap();
+    let metadata: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let packages = metadata["packages"].as_array().unwrap();
+    let found = packages.iter().find(|it| it["name"] == package).unwrap();
+    found["features"].clone()
+}
+
+#[test]
+fn every_destination_feature_is_passed_on_and_is_a_default() {
+    let root = features("hookgate");
+    let destination = features("hookgate-destination");
+
+    let names = destination.as_object().unwrap().keys();
+    for name in names.filter(|name| *name != "default") {
+        assert_eq!(
+            root[name],
+            json!([format!("hookgate-destination/{name}")]),
+            "pass the feature `{name}` on in the root's Cargo.toml"
+        );
+        for manifest in [&root, &destination] {
+            let defaults = manifest["default"].as_array().unwrap();
+            assert!(
+                defaults.contains(&json!(name)),
+                "add `{name}` to `default` in both manifests"
+            );
+        }
     }
 }

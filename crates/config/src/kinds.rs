@@ -1,4 +1,4 @@
-//! How a forward's settings are checked, one file for each kind of destination.
+//! The registry of the kinds of destination. Each kind's file has the [`Rules`] by which a forward's settings are checked.
 
 pub mod command;
 pub mod http;
@@ -10,6 +10,41 @@ pub mod sqs;
 pub mod table;
 
 use reqwest::Url;
+
+use crate::Rules;
+
+/// Declares [`KindId`] from one list, so that no kind can be missing from `ALL`.
+macro_rules! registry {
+    ($($kind:ident => $rules:path,)*) => {
+        /// A kind of destination. `hookgate-destination` matches on it, so each kind must have a client there.
+        #[derive(Debug, Clone, Copy)]
+        pub enum KindId {
+            $($kind,)*
+        }
+
+        impl KindId {
+            /// Every kind, in the order in which messages list them.
+            pub const ALL: &[Self] = &[$(Self::$kind,)*];
+
+            pub fn rules(self) -> &'static Rules {
+                match self {
+                    $(Self::$kind => &$rules,)*
+                }
+            }
+        }
+    };
+}
+
+registry! {
+    Http => http::RULES,
+    Nats => nats::RULES,
+    Command => command::RULES,
+    Table => table::RULES,
+    Sqs => sqs::RULES,
+    Kafka => kafka::RULES,
+    RabbitMq => rabbitmq::RULES,
+    Redis => redis::RULES,
+}
 
 /// Parses a server of a broker, and gives it the usual port if it has none. Errors do not quote the text, which may be a
 /// secret. The caller refuses a URL without a host, in its own words.

@@ -1,7 +1,7 @@
 //! Forwards: the built-in handler that sends each event to another program, as received or as a script shapes it.
 //!
-//! A forward's `to` selects a [`Kind`] from [`KINDS`] by its scheme. The kind's module validates its settings,
-//! and opens a [`Destination`], which sends one [`Message`] and reports what became of it. All else is the same for
+//! A forward's `to` selects a [`Kind`] from the registry, [`KindId`], by its scheme. The kind's module opens a
+//! [`Destination`], which sends one [`Message`] and reports what became of it. All else is the same for
 //! every kind: `compose/` has the script, headers and signatures, and `forward.rs` pauses, safe retries and the breaker.
 //!
 //! Guarantees, which `tests/it/destination/` checks for every kind:
@@ -19,14 +19,7 @@
     reason = "most items are public only to the other crates"
 )]
 #![cfg_attr(
-    not(all(
-        feature = "command",
-        feature = "table",
-        feature = "sqs",
-        feature = "rabbitmq",
-        feature = "kafka",
-        feature = "redis"
-    )),
+    not(feature = "default"),
     allow(
         dead_code,
         reason = "some of what the kinds share is used only by those that are not built"
@@ -73,19 +66,20 @@ use async_trait::async_trait;
 use hookgate_base::answers::Answer;
 use hookgate_base::handler_protocol::UnhandledJobs;
 use hookgate_base::state_table::StateTable;
+use hookgate_config::kinds::KindId;
 use hookgate_config::{ForwardSettings, Rules};
 pub(crate) use hookgate_net::Dialer;
 use hookgate_net::{BoxError, Failure};
 use hookgate_store::sql::tables::exposure::Exposed;
-use kinds::KINDS;
 use message::{Message, Route};
 use shared_connection::ConnectionCache;
 use tokio::time::Instant;
 
 /// A kind of destination, such as HTTP.
+#[derive(Clone, Copy)]
 struct Kind {
     /// Its schemes and checks, by which `config` validates a forward.
-    rules: Rules,
+    rules: &'static Rules,
     /// The default of `key_ttl`: how long such destinations usually recognise a repeated key.
     key_ttl: Duration,
     /// The fields of [`Route`] that a script may set.
@@ -98,11 +92,11 @@ struct Kind {
 
 impl Kind {
     /// A forward's kind. A program can change `to` after the configuration was loaded, so there may be none.
-    fn for_forward(forward: &ForwardSettings) -> Result<&'static Self, BoxError> {
-        let kind = KINDS
+    fn for_forward(forward: &ForwardSettings) -> Result<Self, BoxError> {
+        let id = KindId::ALL
             .iter()
-            .find(|kind| kind.rules.schemes.contains(&forward.to.scheme()));
-        kind.copied().ok_or_else(|| {
+            .find(|id| id.rules().schemes.contains(&forward.to.scheme()));
+        id.copied().map(kinds::describe).ok_or_else(|| {
             format!("`to` must begin with one of {}://", schemes().join("://, ")).into()
         })
     }
@@ -112,11 +106,8 @@ impl Kind {
         forward: &Arc<ForwardSettings>,
         dialer: &Arc<Dialer>,
     ) -> Result<Box<dyn Destination>, BoxError> {
-        let Self {
-            rules: Rules { noun, .. },
-            feature,
-            ..
-        } = self;
+        let noun = self.rules.noun;
+        let feature = self.feature;
         let missing = || {
             format!(
                 "this build can't deliver to {noun}: build hookgate with the feature `{feature}`"

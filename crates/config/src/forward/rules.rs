@@ -5,7 +5,7 @@ use reqwest::Url;
 
 use super::{ForwardSettings, schemes};
 use crate::declare::{OptionSpec, Table};
-use crate::kinds::{command, http, kafka, nats, rabbitmq, redis, sqs, table};
+use crate::kinds::{KindId, http};
 
 /// How the settings of a forward to one kind of destination are validated. The functions get the prefix for setting
 /// names in their errors, `forward.NAME`.
@@ -20,6 +20,10 @@ pub struct Rules {
     pub schemes: &'static [&'static str],
     /// The schemes that take the setting `tls`.
     pub(crate) tls_schemes: &'static [&'static str],
+    /// For messages: a scheme, and what people write or copy from other programs when they mean it.
+    pub(crate) aliases: &'static [(&'static str, &'static [&'static str])],
+    /// For messages: a scheme and its usual port, by which an address without a scheme is recognised.
+    pub(crate) ports: &'static [(&'static str, &'static str)],
     pub form: Form,
     /// Parses `to`, or one server of it. The URL is shown to operators, so it has no credentials. Errors never quote it.
     pub address: fn(&str, &str) -> Result<Url, String>,
@@ -40,24 +44,13 @@ pub enum Form {
     Implied(&'static str),
 }
 
-static ALL: [Rules; 8] = [
-    http::RULES,
-    nats::RULES,
-    command::RULES,
-    table::RULES,
-    sqs::RULES,
-    kafka::RULES,
-    rabbitmq::RULES,
-    redis::RULES,
-];
-
 impl Rules {
     /// The rules for HTTP.
     pub(super) const DEFAULT: &'static Self = &http::RULES;
 
     /// The rules of all kinds.
     pub fn all() -> impl Iterator<Item = &'static Self> {
-        ALL.iter()
+        KindId::ALL.iter().map(|kind| kind.rules())
     }
 
     /// The rules for this scheme, or else those for HTTP.

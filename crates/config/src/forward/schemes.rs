@@ -3,65 +3,6 @@
 
 use super::{Form, Rules};
 
-/// What people write, or copy from other programs, with the scheme that they mean.
-const SCHEME_ALIASES: [(&[&str], &str); 11] = [
-    (&["rabbitmq", "rabbit", "pyamqp"], "amqp"),
-    (
-        &[
-            "rabbitmqs",
-            "amqp+ssl",
-            "amqp+tls",
-            "rabbitmq+ssl",
-            "rabbitmq+tls",
-        ],
-        "amqps",
-    ),
-    (&["plaintext", "sasl_plaintext", "redpanda"], "kafka"),
-    (
-        &["kafkas", "kafka+ssl", "kafka+sasl_ssl", "ssl", "sasl_ssl"],
-        "kafka+tls",
-    ),
-    (
-        &[
-            "valkey",
-            "keydb",
-            "dragonfly",
-            "redis+stream",
-            "redis-stream",
-        ],
-        "redis",
-    ),
-    (&["valkeys", "redis+ssl", "redis+tls"], "rediss"),
-    (&["jetstream"], "nats"),
-    (&["natss", "nats+ssl", "nats+tls"], "tls"),
-    (
-        &[
-            "pg",
-            "pgsql",
-            "psql",
-            "jdbc:postgresql",
-            "postgresql+psycopg",
-            "postgresql+psycopg2",
-            "postgresql+asyncpg",
-        ],
-        "postgres",
-    ),
-    (&["aws-sqs", "awssqs", "sqs+https"], "sqs"),
-    (&["htp", "htps", "htttps", "httpss"], "https"),
-];
-
-/// The usual ports of servers, for an address without a scheme.
-const PORTS: [(&str, &str); 8] = [
-    ("4222", "nats"),
-    ("5432", "postgres"),
-    ("5671", "amqps"),
-    ("5672", "amqp"),
-    ("6379", "redis"),
-    ("9092", "kafka"),
-    ("9093", "kafka+tls"),
-    ("443", "https"),
-];
-
 /// Words for a program on this machine, which is no URL.
 const PROGRAMS: [&str; 6] = ["command", "cmd", "exec", "shell", "script", "file"];
 
@@ -85,12 +26,12 @@ pub(super) fn unknown(prefix: &str, to: &str) -> String {
         .map(str::to_ascii_lowercase);
     let (fault, meant) = match &scheme {
         Some(scheme) => {
-            let meant = SCHEME_ALIASES
-                .iter()
-                .find(|(written, _)| written.contains(&scheme.as_str()));
+            let meant = Rules::all()
+                .flat_map(|rules| rules.aliases)
+                .find(|(_, aliases)| aliases.contains(&scheme.as_str()));
             (
                 format!("has the unknown scheme `{scheme}`"),
-                meant.map(|(_, meant)| *meant),
+                meant.map(|(meant, _)| *meant),
             )
         }
         None => ("is not a URL".to_owned(), by_shape(to)),
@@ -126,10 +67,10 @@ fn by_shape(to: &str) -> Option<&'static str> {
         return Some("sqs");
     }
     let (_, port) = to.split([',', '/']).next()?.rsplit_once(':')?;
-    let known = PORTS
-        .iter()
-        .find(|(known, _)| *known == port)
-        .map(|(_, scheme)| *scheme);
+    let known = Rules::all()
+        .flat_map(|rules| rules.ports)
+        .find(|(_, known)| *known == port)
+        .map(|(scheme, _)| *scheme);
     known.or(port.parse::<u16>().ok().map(|_| "http"))
 }
 

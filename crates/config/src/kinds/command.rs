@@ -11,6 +11,8 @@ pub const RULES: Rules = Rules {
     example: "command = [\"./deploy.sh\"]",
     schemes: &["command"],
     tls_schemes: &[],
+    aliases: &[],
+    ports: &[],
     form: Form::Implied("command"),
     address: |_, text| Url::parse(text).map_err(|error| error.to_string()),
     check,

@@ -11,6 +11,8 @@ pub const RULES: Rules = Rules {
     example: "https://host/path",
     schemes: &["http", "https"],
     tls_schemes: &["https"],
+    aliases: &[("https", &["htp", "htps", "htttps", "httpss"])],
+    ports: &[("https", "443")],
     form: Form::Url,
     address: |prefix, text| http_url(&format!("{prefix}.to"), text),
     check,

@@ -10,6 +10,14 @@ pub const RULES: Rules = Rules {
     example: "kafka://host:9092",
     schemes: &["kafka", TLS_SCHEME],
     tls_schemes: &[TLS_SCHEME],
+    aliases: &[
+        ("kafka", &["plaintext", "sasl_plaintext", "redpanda"]),
+        (
+            TLS_SCHEME,
+            &["kafkas", "kafka+ssl", "kafka+sasl_ssl", "ssl", "sasl_ssl"],
+        ),
+    ],
+    ports: &[("kafka", "9092"), (TLS_SCHEME, "9093")],
     form: Form::Servers,
     address: broker,
     check,

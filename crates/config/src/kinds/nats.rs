@@ -10,6 +10,11 @@ pub const RULES: Rules = Rules {
     example: "nats://host:4222",
     schemes: &["nats", "tls"],
     tls_schemes: &["tls"],
+    aliases: &[
+        ("nats", &["jetstream"]),
+        ("tls", &["natss", "nats+ssl", "nats+tls"]),
+    ],
+    ports: &[("nats", "4222")],
     form: Form::Servers,
     address: server,
     check: |prefix, forward| {

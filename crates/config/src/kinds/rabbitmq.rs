@@ -11,6 +11,20 @@ pub const RULES: Rules = Rules {
     example: "amqp://host:5672/vhost",
     schemes: &["amqp", "amqps"],
     tls_schemes: &["amqps"],
+    aliases: &[
+        ("amqp", &["rabbitmq", "rabbit", "pyamqp"]),
+        (
+            "amqps",
+            &[
+                "rabbitmqs",
+                "amqp+ssl",
+                "amqp+tls",
+                "rabbitmq+ssl",
+                "rabbitmq+tls",
+            ],
+        ),
+    ],
+    ports: &[("amqp", "5672"), ("amqps", "5671")],
     form: Form::Servers,
     address: broker,
     check,

@@ -10,6 +10,20 @@ pub const RULES: Rules = Rules {
     example: "redis://host:6379/0",
     schemes: &["redis", "rediss"],
     tls_schemes: &["rediss"],
+    aliases: &[
+        (
+            "redis",
+            &[
+                "valkey",
+                "keydb",
+                "dragonfly",
+                "redis+stream",
+                "redis-stream",
+            ],
+        ),
+        ("rediss", &["valkeys", "redis+ssl", "redis+tls"]),
+    ],
+    ports: &[("redis", "6379")],
     form: Form::Servers,
     address: server,
     check,

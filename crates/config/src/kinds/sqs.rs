@@ -12,6 +12,8 @@ pub const RULES: Rules = Rules {
     example: EXAMPLE,
     schemes: &["sqs", "sqs+http"],
     tls_schemes: &["sqs"],
+    aliases: &[("sqs", &["aws-sqs", "awssqs", "sqs+https"])],
+    ports: &[],
     form: Form::Url,
     address,
     check,

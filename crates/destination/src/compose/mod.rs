@@ -56,7 +56,7 @@ impl OwnSchemes {
 pub struct Composer {
     settings: Arc<ForwardSettings>,
     /// `None` while a script is tried without a destination.
-    kind: Option<&'static Kind>,
+    kind: Option<Kind>,
     script: Option<Script>,
     signer: Signer,
     /// The headers that the settings add to every message.

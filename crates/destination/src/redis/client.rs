@@ -14,7 +14,7 @@ use super::cluster::StreamNodes;
 use super::entry::StreamEntry;
 use super::link::{ErrorReply, Link, TOO_LONG, refuses_size};
 use crate::failover::Failover;
-use crate::kinds::REDIS;
+use crate::kinds::REDIS_KEY_TTL;
 use crate::shared_connection::ConnectionCache;
 use crate::{Accepted, Destination, Message};
 
@@ -241,7 +241,7 @@ impl Redis {
         let repeats = &self.forward.repeats;
         match call(
             link,
-            &entry.add_once(repeats.key_ttl.unwrap_or(REDIS.key_ttl)),
+            &entry.add_once(repeats.key_ttl.unwrap_or(REDIS_KEY_TTL)),
         )
         .await?
         {
