@@ -3,7 +3,7 @@
 use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, FromRequest, Request};
 use axum::response::IntoResponse;
-use http::StatusCode;
+use http::{HeaderMap, StatusCode, header};
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 
@@ -75,6 +75,15 @@ impl<T: RequestBody> DescribeRequest for Body<T> {
         );
         route.reads::<T>(T::EXAMPLE, T::IS_OPTIONAL);
     }
+}
+
+pub(crate) fn is_json(headers: &HeaderMap) -> bool {
+    let value = headers
+        .get(header::CONTENT_TYPE)
+        .and_then(|value| value.to_str().ok());
+    value
+        .and_then(|value| value.split(';').next())
+        .is_some_and(|media| media.trim() == "application/json")
 }
 
 #[cfg(test)]

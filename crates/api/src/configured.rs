@@ -23,7 +23,8 @@ use serde::{Deserialize, Serialize};
 use sqlx::PgPool;
 
 use crate::deployed::DeployedHandlers;
-use crate::login::SignIn;
+use crate::login::sign_in::SignIn;
+use crate::tenant_tokens::configured::ConfiguredTokens;
 
 /// The parts of this process's configuration that the API needs: the sources, the encryption keys, the archive, and each
 /// forward's destination and circuit breaker.
@@ -38,7 +39,7 @@ pub struct Configured {
     /// Changes of endpoints run one at a time. They wait here, so that they leave the pool's connections to heartbeats.
     pub changing_endpoints: tokio::sync::Mutex<()>,
     pub(crate) sign_in: SignIn,
-    pub tenant_tokens: crate::tenant_tokens::ConfiguredTokens,
+    pub tenant_tokens: ConfiguredTokens,
     pub archive: Option<Archive>,
     /// Why the buckets may keep what an erasure deletes.
     pub erasure_caveat: Option<&'static str>,
@@ -278,7 +279,7 @@ impl Configured {
                 .collect(),
             changing_endpoints: tokio::sync::Mutex::default(),
             sign_in: SignIn::from_config(config),
-            tenant_tokens: crate::tenant_tokens::ConfiguredTokens::from_config(config),
+            tenant_tokens: ConfiguredTokens::from_config(config),
             archive,
             erasure_caveat: store.as_ref().and_then(config::S3Settings::keeps_deleted),
             breakers,

@@ -1,5 +1,6 @@
 //! Defines the API's errors, and what a client is told of each. Internal error texts are not shown to clients.
 
+mod problem;
 mod response;
 
 use chrono::{DateTime, SecondsFormat, Utc};
@@ -9,8 +10,8 @@ use hookgate_deliver::PullError;
 use hookgate_store::database::Unreplicated;
 use http::StatusCode;
 
-pub(crate) use response::Problem;
-use response::ProblemType;
+pub(crate) use problem::Problem;
+use problem::ProblemType;
 
 /// Why a request to the API failed.
 #[derive(Debug, thiserror::Error)]

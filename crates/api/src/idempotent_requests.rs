@@ -25,30 +25,24 @@ use sha2::{Digest, Sha256};
 use tracing::Instrument;
 use uuid::Uuid;
 
-use crate::auth::Caller;
-use crate::routes::{API, Route};
+use crate::caller::Caller;
 use crate::{MAX_BODY_BYTES, MAX_BULK_BODY_BYTES, Operator};
 
 /// If a claimed key has no stored response after this many seconds, the gateway that claimed it has probably crashed.
 const MAX_REQUEST_SECONDS: f64 = 60.0;
 
-/// Whether this module handles `Idempotency-Key` for a route. It handles the API's POST routes, with these exceptions:
+/// Whether this module handles `Idempotency-Key` for the route with this `path` below `/api/v1`. It handles the POST
+/// routes, with these exceptions:
 ///
 /// - `/replays` has its own check, and stores the key with the replay.
 /// - `/pull/…` recognizes a repeated request by the id of its claim.
 /// - `/reload` must run on every gateway that receives the request, even if another gateway has seen the key.
 /// - `/tenant-tokens` answers with a token, which must not be stored. A repeated request makes another.
 /// - `/trials` changes nothing, and answers with payloads, which an erasure would not find here.
-pub(crate) fn covers(route: &Route) -> bool {
-    let is_own = |path: &str| {
-        ["/replays", "/reload", "/tenant-tokens", "/trials"].contains(&path)
-            || path.starts_with("/pull/")
-    };
-    route.method == "POST"
-        && route
-            .path
-            .strip_prefix(API)
-            .is_some_and(|path| !is_own(path))
+pub(crate) fn covers(method: &str, path: &str) -> bool {
+    let is_exception = ["/replays", "/reload", "/tenant-tokens", "/trials"].contains(&path)
+        || path.starts_with("/pull/");
+    method == "POST" && !is_exception
 }
 
 /// Runs the route's handler, unless the caller has already used the same `Idempotency-Key` on this route.

@@ -3,12 +3,14 @@
 //!
 //! A login is not stored: its cookie is signed (`cookie.rs`). Only its end by a logout is (`logouts.rs`).
 
-mod cookie;
+pub(crate) mod cookie;
 mod logouts;
 pub mod oidc;
 mod people;
 mod proxy;
+pub(crate) mod sign_in;
 mod sql;
+mod verified;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,19 +25,19 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use subtle::ConstantTimeEq;
 
-use crate::auth::{self, Caller};
-use crate::body::{Body, RequestBody};
+use crate::body::{Body, RequestBody, is_json};
+use crate::caller::{self, Caller};
 use crate::error::ApiError;
 use crate::openapi::{DescribeRequest, DescribeResponse, Description};
 use crate::routes::{JsonResult, OperatorState};
 use crate::{Operator, tenant_tokens};
-use cookie::VerifiedCookie;
+use cookie::COOKIE;
 pub use logouts::Logouts;
-pub(crate) use people::SignIn;
+use sign_in::SignIn;
+use verified::VerifiedCookie;
 
 /// How long a session lasts.
 const SESSION_LIFETIME: Duration = Duration::from_secs(12 * 3600);
-pub(crate) const COOKIE: &str = "hookgate_session";
 /// The header in which a state-changing request sends the session's CSRF token. No other site can read or set it.
 pub(crate) const CSRF: &str = "hookgate-csrf";
 
@@ -157,19 +159,19 @@ pub async fn login(
     }
     // Require JSON, which a cross-site form can't send. Otherwise another site could log the browser in with an
     // attacker's token.
-    if !auth::is_json(&headers) {
+    if !is_json(&headers) {
         return Err(ApiError::invalid(
             "a login must be sent as application/json",
         ));
     }
     let given = asked.token.trim().as_bytes();
     let end = Utc::now().timestamp() + SESSION_LIFETIME.as_secs() as i64;
-    let (signed, value) = if let Some(token) = auth::holder(&settings.tokens, given) {
+    let (signed, value) = if let Some(token) = caller::holder(&settings.tokens, given) {
         cookie::issue(&settings, token, end)
     } else {
         let holder = tenant_tokens::holder(&operator, given)
             .await?
-            .ok_or_else(|| auth::unknown(&headers))?;
+            .ok_or_else(|| unknown(&headers))?;
         let (mut signed, value) =
             cookie::issue_confined(&settings, TokenHash::from_token(given), end);
         signed.caller = Caller {
@@ -259,7 +261,7 @@ pub(crate) async fn caller(
         ..
     } in given
     {
-        match logouts.has(operator, &login).await {
+        match logouts.has(&operator.pool, &login).await {
             Ok(true) => continue,
             Ok(false) => {}
             Err(_) if DURING_OUTAGES.contains(&request.uri.path()) && logouts.was_open(&login) => {}
@@ -281,5 +283,17 @@ pub(crate) async fn caller(
         };
     }
 
-    Err(auth::unknown(&request.headers))
+    Err(unknown(&request.headers))
+}
+
+/// The refusal of a caller who is not known. A browser takes a 401 to mean that the password it sent for a proxy is
+/// wrong (RFC 9110 section 15.5.2), and forgets it. So the dashboard, which marks its requests, gets a 403 instead.
+fn unknown(headers: &HeaderMap) -> ApiError {
+    let is_behind_a_login =
+        headers.contains_key("hookgate-dashboard") && headers.contains_key(header::AUTHORIZATION);
+    if is_behind_a_login {
+        ApiError::NotLoggedIn
+    } else {
+        ApiError::Unauthorized
+    }
 }

@@ -10,7 +10,7 @@ use http::request::Parts;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use crate::auth::Caller;
+use crate::caller::Caller;
 use crate::error::ApiError;
 
 /// The default number of rows in a page. Clients may request up to `MAX_PAGE_SIZE`.

@@ -1,4 +1,4 @@
-//! Gives the API read-only access to the database. Every such query goes through [`Operator::read`].
+//! Gives the API read-only access to the database. Every such query goes through [`Operator::read`](crate::Operator::read).
 
 use std::ops::{Deref, DerefMut};
 use std::time::Duration;
@@ -8,8 +8,6 @@ use hookgate_store::database;
 use hookgate_store::sql::system::session;
 use sqlx::{PgConnection, PgPool, Postgres, Transaction};
 use tokio::sync::{Semaphore, SemaphorePermit};
-
-use crate::Operator;
 
 /// How long a read may wait for a connection. An error is better than a dashboard that hangs.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
@@ -26,6 +24,27 @@ impl ReadLimiter {
     pub fn in_half_of(pool: &PgPool) -> Self {
         let connections = pool.options().get_max_connections() as usize;
         Self(Semaphore::new((connections / 2).max(1)))
+    }
+
+    /// Begins a read-only snapshot with a statement timeout of 5 s. Dropping the snapshot ends its transaction.
+    ///
+    /// The transaction is read-only, so Postgres itself refuses any write. The timeout and read-only mode are set per
+    /// transaction, because a connection pooler may not keep the settings of a session.
+    pub(crate) async fn read(&self, pool: &PgPool) -> sqlx::Result<ReadTransaction<'_>> {
+        let reading = async {
+            let place = self
+                .0
+                .acquire()
+                .await
+                .map_err(|_| sqlx::Error::PoolClosed)?;
+            Ok(ReadTransaction {
+                snapshot: begin(pool).await?,
+                _place: place,
+            })
+        };
+        tokio::time::timeout(CONNECTION_TIMEOUT, reading)
+            .await
+            .unwrap_or(Err(sqlx::Error::PoolTimedOut))
     }
 }
 
@@ -50,43 +69,19 @@ impl DerefMut for ReadTransaction<'_> {
     }
 }
 
-impl Operator {
-    /// Begins a read-only snapshot with a statement timeout of 5 s. Dropping the snapshot ends its transaction.
-    ///
-    /// The transaction is read-only, so Postgres itself refuses any write. The timeout and read-only mode are set per
-    /// transaction, because a connection pooler may not keep the settings of a session.
-    pub async fn read(&self) -> sqlx::Result<ReadTransaction<'_>> {
-        let reading = async {
-            let place = self
-                .searches
-                .0
-                .acquire()
-                .await
-                .map_err(|_| sqlx::Error::PoolClosed)?;
-            Ok(ReadTransaction {
-                snapshot: self.begin().await?,
-                _place: place,
-            })
-        };
-        tokio::time::timeout(CONNECTION_TIMEOUT, reading)
-            .await
-            .unwrap_or(Err(sqlx::Error::PoolTimedOut))
-    }
-
-    /// Begins a snapshot, and retries if the connection is dead. The pool does not test its connections, so after a
-    /// database restart all of them may be dead. A dead connection fails here and is discarded. Retrying on another
-    /// connection is safe, because nothing has been read yet.
-    pub(super) async fn begin(&self) -> sqlx::Result<Transaction<'static, Postgres>> {
-        let mut dead_at_most = self.pool.size();
-        loop {
-            match database::begin_snapshot(&self.pool).await {
-                Ok(mut reading) => {
-                    session::set_statement_timeout(&mut reading, STATEMENT_TIMEOUT).await?;
-                    return Ok(reading);
-                }
-                Err(error) if dead_at_most > 0 && is_connection_error(&error) => dead_at_most -= 1,
-                Err(error) => return Err(error),
+/// Begins a snapshot, and retries if the connection is dead. The pool does not test its connections, so after a
+/// database restart all of them may be dead. A dead connection fails here and is discarded. Retrying on another
+/// connection is safe, because nothing has been read yet.
+pub(crate) async fn begin(pool: &PgPool) -> sqlx::Result<Transaction<'static, Postgres>> {
+    let mut dead_at_most = pool.size();
+    loop {
+        match database::begin_snapshot(pool).await {
+            Ok(mut reading) => {
+                session::set_statement_timeout(&mut reading, STATEMENT_TIMEOUT).await?;
+                return Ok(reading);
             }
+            Err(error) if dead_at_most > 0 && is_connection_error(&error) => dead_at_most -= 1,
+            Err(error) => return Err(error),
         }
     }
 }

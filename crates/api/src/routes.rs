@@ -12,7 +12,7 @@ use axum::{Json, Router};
 use futures_util::future::BoxFuture;
 use hookgate_base::Startup;
 
-use crate::auth::{Caller, Role};
+use crate::caller::{Caller, Role};
 use crate::error::ApiError;
 use crate::openapi::{DescribeHandler, Description};
 use crate::parameters::{Parameter, Parameters};
@@ -72,6 +72,12 @@ impl Route {
             parameters: &[],
             describe,
         }
+    }
+
+    pub(crate) fn takes_idempotency_key(&self) -> bool {
+        self.path
+            .strip_prefix(API)
+            .is_some_and(|path| idempotent_requests::covers(self.method, path))
     }
 }
 
@@ -150,7 +156,7 @@ impl Routes {
     }
 
     fn changing(self, path: &str, route: Route, mut handler: MethodRouter<Arc<Operator>>) -> Self {
-        if idempotent_requests::covers(&route) {
+        if route.takes_idempotency_key() {
             handler = handler.route_layer(from_fn(idempotent_requests::once));
         }
         self.guarded(

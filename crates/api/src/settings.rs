@@ -3,7 +3,7 @@
 use hookgate_config as config;
 use secrecy::SecretString;
 
-use crate::auth::{OperatorToken, Role};
+use crate::caller::{OperatorToken, Role};
 use crate::configured::Configured;
 
 /// The tokens that are accepted, and the sources and forwards that this process is configured with.

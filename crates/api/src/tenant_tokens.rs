@@ -3,15 +3,15 @@
 //! The database is asked about a stored token for each request, so a revocation holds at once on every gateway. Tokens
 //! are looked up by their hashes, so the time that this takes tells nothing about a token.
 
+pub mod configured;
 pub mod sql;
-
-use std::collections::HashMap;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use hookgate_config::{self as config, TokenHash};
+use hookgate_config::TokenHash;
 
 use crate::{Caller, Operator, Role};
+use configured::caller;
 use sql as store;
 
 /// How the tokens begin that are made at run time. No other text causes a query.
@@ -28,43 +28,6 @@ pub fn generate() -> String {
 /// Whether the text has the form of a token that was made at run time.
 pub(super) fn is_generated(given: &[u8]) -> bool {
     given.starts_with(PREFIX.as_bytes())
-}
-
-/// The holders of the file's `[[operator.tenant_token]]`, by their tokens' hashes.
-#[derive(Default)]
-pub struct ConfiguredTokens(HashMap<[u8; 32], Caller>);
-
-impl ConfiguredTokens {
-    pub(super) fn from_config(config: &config::Settings) -> Self {
-        let tokens = config.operator.tenant_token.iter().flatten();
-        let holders = tokens.map(|token| {
-            let holder = caller(&token.tenant, token.name.as_str(), Role::of(token.role));
-            (TokenHash::from_secret(token.secret.0.expose()).0, holder)
-        });
-        Self(holders.collect())
-    }
-
-    pub fn count(&self, tenant: &str) -> usize {
-        self.0
-            .values()
-            .filter(|caller| caller.tenant.as_deref() == Some(tenant))
-            .count()
-    }
-}
-
-/// `Debug` is written by hand, so that its output contains no hash.
-impl std::fmt::Debug for ConfiguredTokens {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("InFile").field(&self.0.len()).finish()
-    }
-}
-
-/// The token appears in the audit trail as `TENANT/NAME`.
-fn caller(tenant: &str, name: &str, role: Role) -> Caller {
-    Caller {
-        tenant: Some(tenant.into()),
-        ..Caller::named(&format!("{tenant}/{name}"), role)
-    }
 }
 
 /// Finds the holder of the token that a request gives.
@@ -95,11 +58,5 @@ pub(super) async fn by_hash(operator: &Operator, hash: TokenHash) -> sqlx::Resul
 }
 
 fn in_file(operator: &Operator, hash: TokenHash) -> Option<Caller> {
-    operator
-        .settings()
-        .configured
-        .tenant_tokens
-        .0
-        .get(&hash.0)
-        .cloned()
+    operator.settings().configured.tenant_tokens.holder(hash)
 }

@@ -20,24 +20,15 @@ use secrecy::ExposeSecret;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
-use super::COOKIE;
+use super::verified::VerifiedCookie;
 use crate::login::sql::Login;
 use crate::settings::Settings;
 use crate::{ApiError, Caller, OperatorToken, Role};
 
+pub(crate) const COOKIE: &str = "hookgate_session";
+
 /// The most cookies of our name that are checked in one request. A browser has one for each path and domain.
 const MAX_COOKIES_CHECKED: usize = 16;
-
-/// What a cookie with a valid MAC stands for.
-#[derive(Debug)]
-pub(super) struct VerifiedCookie {
-    pub(super) login: Login,
-    pub(super) caller: Caller,
-    /// Where a person can log out at their provider too.
-    pub(super) logout_url: Option<String>,
-    /// The hash of a token that is confined to a tenant. Whether that is still valid, and whose it is, must be looked up.
-    pub(super) confined: Option<TokenHash>,
-}
 
 impl VerifiedCookie {
     /// `terms` is the cookie's value without its MAC.
@@ -120,7 +111,7 @@ pub(super) fn set(
 /// The request's session cookies, of tokens and of people, that are genuine and have not expired.
 pub(super) fn given(settings: &Settings, headers: &HeaderMap, now: i64) -> Vec<VerifiedCookie> {
     let sign_in = &settings.configured.sign_in;
-    let of_person = |value: &str| sign_in.oidc.as_ref()?.session(sign_in, value, now);
+    let of_person = |value: &str| sign_in.oidc.as_ref()?.session(&sign_in.roles, value, now);
     values(headers, COOKIE)
         .filter_map(|value| read(settings, value, now).or_else(|| of_person(value)))
         .collect()

@@ -10,8 +10,8 @@ use hookgate_base::locked;
 use hookgate_store::database::{query, with_timeout};
 use sqlx::PgPool;
 
-use crate::Operator;
 use crate::login::sql::{self as logouts, Login};
+use crate::reading;
 
 /// How long a request waits for the database.
 const DATABASE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -44,13 +44,13 @@ impl Logouts {
     }
 
     /// Whether the login has ended, here or on another gateway.
-    pub(super) async fn has(&self, operator: &Operator, login: &Login) -> sqlx::Result<bool> {
+    pub(super) async fn has(&self, pool: &PgPool, login: &Login) -> sqlx::Result<bool> {
         if self.state(login) == Some(State::Ended) {
             return Ok(true);
         }
         // This does not queue behind searches, because a change such as a pause must not wait for them.
         let has_ended = with_timeout(DATABASE_TIMEOUT, async {
-            logouts::has(&mut *operator.begin().await?, login).await
+            logouts::has(&mut *reading::begin(pool).await?, login).await
         })
         .await?;
         self.remember(login, if has_ended { State::Ended } else { State::Open });

@@ -3,10 +3,7 @@
 use std::collections::BTreeMap;
 
 use hookgate_config as config;
-use http::request::Parts;
 
-use super::oidc::Oidc;
-use super::proxy::TrustedProxy;
 use crate::{ApiError, Caller, Role};
 
 /// The most characters of a person's name.
@@ -14,14 +11,9 @@ const MAX_NAME_CHARS: usize = 255;
 /// The most groups that a refusal lists.
 const MAX_LISTED_GROUPS: usize = 30;
 
-/// The configured ways for people to sign in.
+/// The highest role of each group.
 #[derive(Debug, Default)]
-pub(crate) struct SignIn {
-    pub(super) oidc: Option<Oidc>,
-    pub(super) proxy: Option<TrustedProxy>,
-    /// The highest role of each group.
-    roles: BTreeMap<String, Role>,
-}
+pub(super) struct GroupRoles(BTreeMap<String, Role>);
 
 /// Somebody for whom the provider or the proxy vouches.
 #[derive(Debug)]
@@ -47,33 +39,23 @@ impl Person {
     }
 }
 
-impl SignIn {
-    pub(crate) fn from_config(config: &config::Settings) -> Self {
-        let operator = &config.operator;
+impl GroupRoles {
+    pub(super) fn from_config(config: &config::Settings) -> Self {
         // The roles come in ascending order, so the highest stays.
-        let roles = operator.groups.iter().flat_map(|groups| groups.roles());
-        Self {
-            oidc: operator.oidc.as_ref().map(|oidc| Oidc::new(oidc, config)),
-            proxy: operator.proxy.clone().map(TrustedProxy::new),
-            roles: roles
+        let roles = config
+            .operator
+            .groups
+            .iter()
+            .flat_map(|groups| groups.roles());
+        Self(
+            roles
                 .map(|(group, role)| (group.to_owned(), Role::of(role)))
                 .collect(),
-        }
-    }
-
-    pub(crate) fn is_configured(&self) -> bool {
-        self.oidc.is_some() || self.proxy.is_some()
-    }
-
-    /// The person whom a trusted proxy names in this request, if any.
-    pub(crate) fn by_proxy(&self, request: &Parts) -> Result<Option<Caller>, ApiError> {
-        self.proxy
-            .as_ref()
-            .map_or(Ok(None), |proxy| proxy.caller(self, request))
+        )
     }
 
     pub(super) fn role_of(&self, group: &str) -> Option<Role> {
-        self.roles.get(group).copied()
+        self.0.get(group).copied()
     }
 
     /// Gives a person the highest role of their groups. `origin` says where the groups were looked for.

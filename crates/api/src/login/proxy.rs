@@ -10,9 +10,9 @@ use hookgate_config::ProxySettings;
 use http::request::Parts;
 use http::{HeaderMap, Method, header};
 
-use super::people::{Person, SignIn};
-use crate::ApiError;
-use crate::auth::{self, Caller};
+use super::people::{GroupRoles, Person};
+use crate::body::is_json;
+use crate::{ApiError, Caller};
 
 #[derive(Debug)]
 pub(super) struct TrustedProxy {
@@ -32,7 +32,7 @@ impl TrustedProxy {
     /// The person whom the proxy names. `None` if it names nobody, or if the request is not the proxy's.
     pub(super) fn caller(
         &self,
-        sign_in: &SignIn,
+        roles: &GroupRoles,
         request: &Parts,
     ) -> Result<Option<Caller>, ApiError> {
         let ProxySettings {
@@ -80,7 +80,7 @@ impl TrustedProxy {
                 "the header {user_header} has control characters, or more than 255 characters"
             ))
         })?;
-        let caller = sign_in.caller(&person, &format!("the proxy's header {groups_header}"));
+        let caller = roles.caller(&person, &format!("the proxy's header {groups_header}"));
         caller
             .map(Some)
             .map_err(|error| error.with_logout(self.settings.logout_url.as_deref()))
@@ -130,7 +130,7 @@ fn same_origin(request: &Parts) -> Result<(), &'static str> {
     }
 
     // No HTML form can send JSON, nor any other method that changes something.
-    if request.method == Method::POST && !auth::is_json(headers) {
+    if request.method == Method::POST && !is_json(headers) {
         return Err("a change must be sent as application/json");
     }
 

@@ -6,7 +6,6 @@
 use hookgate_config::OidcSettings;
 use serde_json::Value;
 
-use super::refused;
 use crate::ApiError;
 use crate::login::people::Person;
 
@@ -34,7 +33,9 @@ pub(super) fn person(
     let groups = claim(said, &settings.groups_claim)
         .map(|found| groups(found, settings.groups_separator.as_deref()));
     let person = Person::new(name, "oidc", groups.unwrap_or_default()).ok_or_else(|| {
-        refused("the claim `name_claim` has control characters, or more than 255 characters")
+        ApiError::NotSignedIn(
+            "the claim `name_claim` has control characters, or more than 255 characters".to_owned(),
+        )
     })?;
     if settings.groups_claim == "email" && !person.groups.is_empty() && verified != Some(true) {
         return Err(ApiError::no_role(format!(

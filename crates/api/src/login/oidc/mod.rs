@@ -23,8 +23,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::cookie::VerifiedCookie;
-use super::people::{Person, SignIn};
+use super::people::{GroupRoles, Person};
+use super::verified::VerifiedCookie;
 use crate::ApiError;
 use crate::login::sql::Login;
 use id_token::ExpectedClaims;
@@ -123,7 +123,7 @@ impl Oidc {
     /// provider's logout, with the ID token even if the session has no room for that.
     async fn finish(
         &self,
-        sign_in: &SignIn,
+        roles: &GroupRoles,
         begun: &PendingSignIn,
         code: &str,
         iss: Option<&str>,
@@ -173,7 +173,7 @@ impl Oidc {
             .unzip();
         let with_logout = |error: ApiError| error.with_logout(hinted.as_deref());
         let person = claims::person(&said, &subject, self.settings()).map_err(with_logout)?;
-        sign_in
+        roles
             .caller(&person, &format!("the provider's claim `{groups_claim}`"))
             .map_err(with_logout)?;
 
@@ -189,7 +189,7 @@ impl Oidc {
             logout_url,
         };
         // If the cookie has no room for all groups, those with the highest roles stay.
-        groups.sort_by_key(|group| std::cmp::Reverse(sign_in.role_of(group)));
+        groups.sort_by_key(|group| std::cmp::Reverse(roles.role_of(group)));
         let mut size = json_size(&session);
         session
             .groups
@@ -208,7 +208,7 @@ impl Oidc {
     /// The session that a cookie holds, unless it has expired or its person has no role any more.
     pub(super) fn session(
         &self,
-        sign_in: &SignIn,
+        roles: &GroupRoles,
         cookie: &str,
         now: i64,
     ) -> Option<VerifiedCookie> {
@@ -231,9 +231,7 @@ impl Oidc {
             token: format!("oidc {subject}"),
             end,
         };
-        let mut caller = sign_in
-            .caller(&Person { name, groups }, "the session")
-            .ok()?;
+        let mut caller = roles.caller(&Person { name, groups }, "the session").ok()?;
         caller.csrf = Some(csrf);
         Some(VerifiedCookie {
             login,

@@ -15,8 +15,11 @@ use serde_json::json;
 use subtle::ConstantTimeEq;
 
 use super::{Oidc, PendingSignIn, SIGN_IN_TIMEOUT, refused};
-use crate::login::{COOKIE, Logouts, Session, SignIn, cookie};
-use crate::{ApiError, Body, OperatorState, RequestBody, auth};
+use crate::body::is_json;
+use crate::login::cookie::{self, COOKIE};
+use crate::login::sign_in::SignIn;
+use crate::login::{Logouts, Session};
+use crate::{ApiError, Body, OperatorState, RequestBody};
 
 /// The cookie of the sign-ins that have begun, the newest first, with dots between them.
 const PENDING_COOKIE: &str = "hookgate_sign_in";
@@ -50,7 +53,7 @@ fn oidc<'s>(sign_in: &'s SignIn, headers: &HeaderMap) -> Result<&'s Oidc, ApiErr
         .oidc
         .as_ref()
         .ok_or(ApiError::NotFound("this gateway has no [operator.oidc]"))?;
-    auth::is_json(headers)
+    is_json(headers)
         .then_some(oidc)
         .ok_or_else(|| ApiError::invalid("a sign-in must be sent as application/json"))
 }
@@ -115,14 +118,14 @@ pub async fn finish(
         )
     })?;
     let (session, logout_url) = oidc
-        .finish(sign_in, &begun, &back.code, back.iss.as_deref())
+        .finish(&sign_in.roles, &begun, &back.code, back.iss.as_deref())
         .await
         .inspect_err(|error| {
             tracing::warn!(%error, "sign_in.refused");
         })?;
     let value = oidc.seal("session", &session)?;
     let signed = oidc
-        .session(sign_in, &value, session.start)
+        .session(&sign_in.roles, &value, session.start)
         .ok_or_else(|| refused("your name and group do not fit a cookie"))?;
 
     let detail = json!({ "issuer": oidc.settings().issuer, "role": signed.caller.role.as_str() });
