@@ -174,9 +174,8 @@ impl Scheme {
             .into_iter()
             .chain(*schemes)
             .filter(|scheme| scheme.check_resigning(secret).is_ok());
-        let mut signed = fits.map(|scheme| scheme.sign(unsigned, family, secret));
-        let first = signed.next().unwrap_or(Err(SignError::NotSignable));
-        first.or_else(|refused| signed.find(Result::is_ok).unwrap_or(Err(refused)))
+        let results = fits.map(|scheme| scheme.sign(unsigned, family, secret));
+        super::first_success(results).unwrap_or(Err(SignError::NotSignable))
     }
 }
 

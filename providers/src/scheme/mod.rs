@@ -15,6 +15,9 @@
 //! - The time is checked after the signature, so only authentic requests are refused as "too old". However, no key is
 //!   fetched for a request that is too old. If its signature can't be checked without a fetch, it is refused with
 //!   `KeyNotFetched`.
+//!
+//! This file lists the schemes, and passes each operation on to the scheme's own file. If a provider has several
+//! schemes, `select.rs` finds the one that a request *carries*, which means that its signature is present.
 
 mod adyen;
 mod algorithm;
@@ -37,6 +40,7 @@ mod pem;
 mod plivo;
 mod provider_key;
 mod public_key;
+mod select;
 mod signed;
 mod signs_url;
 mod sns;
@@ -64,8 +68,7 @@ pub use token::Token;
 
 use std::borrow::Cow;
 
-use crate::view::family_header;
-use crate::{Headers, Keys, Locate, Reject, Request, Secret, SecretError, SignError, Unsigned};
+use crate::{Headers, Keys, Reject, Request, Secret, SecretError, SignError, Unsigned};
 
 /// The maximum number of signatures in one request. Key rotation needs two or three.
 pub const MAX_SIGNATURES: usize = 20;
@@ -130,105 +133,8 @@ impl Clock {
 }
 
 impl Scheme {
-    /// Returns the header name prefix, out of `families`, that the request's signature header uses.
-    pub(crate) fn family(
-        &self,
-        families: &'static [&'static str],
-        headers: &Headers,
-    ) -> &'static str {
-        let signed_in = |family: &&&str| match self.family_signature() {
-            Some(name) => !matches!(family_header(headers, family, name), Ok(None)),
-            None => false,
-        };
-        families
-            .iter()
-            .find(signed_in)
-            .or(families.last())
-            .copied()
-            .unwrap_or_default()
-    }
-
-    fn family_signature(&self) -> Option<&'static str> {
-        match self {
-            Self::Signed(Signed {
-                signature: Locate::Family(name),
-                ..
-            }) => Some(name),
-            Self::StandardWebhooks(_) => Some("signature"),
-            Self::FirstCarried(schemes) | Self::OnlyCarried(schemes) => {
-                schemes.iter().find_map(Self::family_signature)
-            }
-            _ => None,
-        }
-    }
-
-    /// Whether the request contains a signature for this scheme. The signature need not be valid.
-    fn is_carried(&self, request: &Request<'_>, family: &str) -> bool {
-        let has = |name: &str| request.headers.iter().any(|(header, _)| header == name);
-        match self {
-            Self::Undeclared => false,
-            Self::StandardWebhooks(_) => !matches!(
-                family_header(request.headers, family, "signature"),
-                Ok(None)
-            ),
-            Self::Signed(signed) => {
-                let time = match signed.timestamp.map(|timestamp| timestamp.at) {
-                    Some(Locate::Header(name)) => has(name),
-                    _ => true,
-                };
-                let is = |(name, value): &(&str, &str)| {
-                    request
-                        .headers
-                        .iter()
-                        .any(|header| header == (*name, value.as_bytes()))
-                };
-                time && signed.only_with.iter().all(is)
-                    && match (signed.signature, signed.listing) {
-                        (Locate::Header(name) | Locate::Pair(name, _), Listing::AlsoIn(other)) => {
-                            has(name) || has(other)
-                        }
-                        (Locate::Pair(..), Listing::Plain) => {
-                            !matches!(message::at(&signed.signature, request), Ok(None))
-                        }
-                        (Locate::Header(name) | Locate::Pair(name, _), _) => has(name),
-                        (Locate::Family(name), _) => {
-                            !matches!(family_header(request.headers, family, name), Ok(None))
-                        }
-                        (elsewhere, _) => !matches!(message::at(&elsewhere, request), Ok(None)),
-                    }
-            }
-            Self::Jwt(Jwt {
-                at: jwt::TokenPlace::Header(name, _) | jwt::TokenPlace::HeaderOptional(name, _),
-                ..
-            }) => has(name),
-            Self::Jwt(_) => true,
-            Self::Token(token) => !matches!(message::at(&token.at, request), Ok(None)),
-            Self::Basic => token::carries_basic(request.headers),
-            Self::Twilio => has("x-twilio-signature"),
-            Self::AdyenItems | Self::Sns | Self::AppStore | Self::DropboxSign | Self::VonageSms => {
-                true
-            }
-            Self::PayPal => has("paypal-transmission-sig"),
-            Self::Ebay => has("x-ebay-signature"),
-            Self::FirstCarried(schemes) | Self::OnlyCarried(schemes) => schemes
-                .iter()
-                .any(|scheme| scheme.is_carried(request, family)),
-        }
-    }
-
-    /// Whether this scheme needs a public key, and none of the secrets is one of the right kind.
-    fn lacks_public_key(&self, secrets: &[Secret]) -> bool {
-        let Self::Signed(Signed {
-            algorithm: Algorithm::PublicKey(kind),
-            ..
-        }) = self
-        else {
-            return false;
-        };
-        secrets.iter().all(|secret| kind.check(secret).is_err())
-    }
-
-    /// Verifies the request's signature and timestamp, and returns the index of the matching secret.
+    /// Verifies the request's signature and timestamp, and returns the index of the matching secret. `family` is the
+    /// prefix of the request's header names, as found by [`Scheme::family`].
     pub(crate) fn check(
         &self,
         request: &Request<'_>,
@@ -237,37 +143,31 @@ impl Scheme {
         clock: Clock,
         keys: &Keys,
     ) -> Result<usize, Stop> {
-        Ok(match self {
-            Self::Undeclared => Err(Reject::SecretUnusable),
-            Self::Signed(signed) => signed.check(request, family, secrets, clock),
-            Self::StandardWebhooks(scheme) => scheme.check(request, family, secrets, clock),
-            Self::Jwt(jwt) => return jwt.check_signer(request, secrets, clock, keys),
-            Self::Token(token) => token.check(request, secrets),
-            Self::Basic => token::check_basic(request, secrets),
-            Self::Twilio => twilio::check(request, secrets),
-            Self::AdyenItems => adyen::check(request, secrets),
-            Self::AppStore => app_store::check(request, secrets, clock),
-            Self::Sns => return sns::check(request, secrets, clock, keys),
-            Self::PayPal => return paypal::check(request, secrets, clock, keys),
-            Self::Ebay => return ebay::check(request, secrets, clock, keys),
-            Self::DropboxSign => dropbox_sign::check(request, secrets),
-            Self::VonageSms => vonage_sms::check(request, secrets, clock),
-            Self::FirstCarried(schemes) | Self::OnlyCarried(schemes) => {
-                let mut carried = schemes
-                    .iter()
-                    .filter(|scheme| scheme.is_carried(request, family));
-                let first = carried.next().ok_or(Reject::SignatureMissing)?;
-                if matches!(self, Self::OnlyCarried(_)) && carried.next().is_some() {
-                    return Err(Reject::SignatureMalformed.into());
-                }
-                let chosen = if first.lacks_public_key(secrets) {
-                    carried.next().unwrap_or(first)
-                } else {
-                    first
-                };
-                return chosen.check(request, family, secrets, clock, keys);
+        let index = match self {
+            Self::Undeclared => return Err(Reject::SecretUnusable.into()),
+            Self::Signed(signed) => signed.check(request, family, secrets, clock)?,
+            Self::StandardWebhooks(scheme) => scheme.check(request, family, secrets, clock)?,
+            Self::Jwt(jwt) => jwt.check_signer(request, secrets, clock, keys)?,
+            Self::Token(token) => token.check(request, secrets)?,
+            Self::Basic => token::check_basic(request, secrets)?,
+            Self::Twilio => twilio::check(request, secrets)?,
+            Self::AdyenItems => adyen::check(request, secrets)?,
+            Self::AppStore => app_store::check(request, secrets, clock)?,
+            Self::Sns => sns::check(request, secrets, clock, keys)?,
+            Self::PayPal => paypal::check(request, secrets, clock, keys)?,
+            Self::Ebay => ebay::check(request, secrets, clock, keys)?,
+            Self::DropboxSign => dropbox_sign::check(request, secrets)?,
+            Self::VonageSms => vonage_sms::check(request, secrets, clock)?,
+            Self::FirstCarried(schemes) => {
+                let chosen = select::first_carried(schemes, request, family, secrets)?;
+                chosen.check(request, family, secrets, clock, keys)?
             }
-        }?)
+            Self::OnlyCarried(schemes) => {
+                let chosen = select::only_carried(schemes, request, family)?;
+                chosen.check(request, family, secrets, clock, keys)?
+            }
+        };
+        Ok(index)
     }
 
     /// Signs a request and returns the headers to add to it.
@@ -294,11 +194,10 @@ impl Scheme {
             Self::Basic => token::sign_basic(secret),
             // The schemes take different kinds of secrets, so use the first scheme that can sign with this secret.
             Self::FirstCarried(schemes) | Self::OnlyCarried(schemes) => {
-                let mut signed = schemes
+                let results = schemes
                     .iter()
                     .map(|scheme| scheme.sign(unsigned, family, secret));
-                let first = signed.next().unwrap_or(Err(SignError::NotSignable));
-                first.or_else(|refused| signed.find(Result::is_ok).unwrap_or(Err(refused)))
+                first_success(results).unwrap_or(Err(SignError::NotSignable))
             }
         }
     }
@@ -314,6 +213,7 @@ impl Scheme {
         )
     }
 
+    /// Checks that the secret has a form that this scheme, or one of its alternatives, can use.
     pub(crate) fn check_secret(&self, secret: &Secret) -> Result<(), SecretError> {
         match self {
             Self::Undeclared
@@ -331,13 +231,8 @@ impl Scheme {
             Self::Jwt(jwt) => jwt.check_secret(secret),
             Self::Basic => KeyForm::Named.derive_key(secret).map(|_| ()),
             Self::FirstCarried(schemes) | Self::OnlyCarried(schemes) => {
-                let mut checked = schemes.iter().map(|scheme| scheme.check_secret(secret));
-                let first = checked.next().unwrap_or(Ok(()));
-                if first.is_ok() || checked.any(|other| other.is_ok()) {
-                    Ok(())
-                } else {
-                    first
-                }
+                let results = schemes.iter().map(|scheme| scheme.check_secret(secret));
+                first_success(results).unwrap_or(Ok(()))
             }
         }
     }
@@ -352,4 +247,18 @@ impl Scheme {
             _ => None,
         }
     }
+}
+
+/// Returns the first success, or else the first error. Returns `None` if there are no results.
+fn first_success<T, E>(results: impl Iterator<Item = Result<T, E>>) -> Option<Result<T, E>> {
+    let mut first_error = None;
+    for result in results {
+        if result.is_ok() {
+            return Some(result);
+        }
+        if first_error.is_none() {
+            first_error = Some(result);
+        }
+    }
+    first_error
 }
