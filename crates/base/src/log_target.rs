@@ -57,7 +57,7 @@ const RENAMED: &[(&str, &str)] = &[
     ("receive::serve", "serve"),
     ("receive::sources::", "receive::"),
     ("repair::compare::classify", "repair::sift"),
-    ("repair::webhooks::snapshot", "repair::survey"),
+    ("repair::webhooks::report", "repair::survey"),
     ("store::outage", "telemetry::outage"),
     ("store::poller", "lookout"),
     ("store::sql::admin::", "store::"),
