@@ -64,7 +64,11 @@ function nextTest({ next_test_at: at }) {
 
 /** @param {string} name */
 function retryButton(name) {
-  const done = `Requested a test of ${name}. If it succeeds, the backlog follows.`;
+  /** @param {{retried: number}} response */
+  const done = ({ retried }) =>
+    retried > 0
+      ? `Requested a test of ${name}. If it succeeds, the backlog follows.`
+      : `Nothing changed. A test of ${name} is already due, or none of its failed jobs can run now.`;
   return act('Retry now', { path: `handlers/${encodeURIComponent(name)}/retry`, done, kind: 'primary' });
 }
 

@@ -267,3 +267,21 @@ async fn a_retry_ends_the_wait_of_an_open_breaker() {
     assert_eq!(retry["retried"], 0);
     gateway.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_retry_behind_a_breaker_that_an_operator_opened_changes_nothing() {
+    let database = database().await;
+    let pool = database.pool().await;
+    let application = Scripted::start(|_| async { StatusCode::INTERNAL_SERVER_ERROR }).await;
+    let config = forward("app", &application, "retry = ['1h']");
+    let gateway = start(&database, &config, Vec::new()).await;
+    send(&gateway, 1).await;
+    let delayed = "jobs where state = 'waiting' and attempt = 1 and due > now()";
+    eventually("it has failed", 1, async || count(&pool, delayed).await).await;
+    post(&gateway, "breakers/open", json!({ "name": "app" })).await;
+
+    let (_, retry) = post(&gateway, "handlers/app/retry", json!({})).await;
+    assert_eq!(retry, json!({"handler": "app", "retried": 0}));
+    assert_eq!(count(&pool, delayed).await, 1);
+    gateway.shutdown().await;
+}

@@ -128,6 +128,13 @@ test('a handler that is down shows its cause, its backlog and its next test', as
   await reader.context().close();
 });
 
+test('"Retry now" says so if it changed nothing', async () => {
+  await page.route('**/handlers/crm/retry', (route) => route.fulfill({ json: { handler: 'crm', retried: 0 } }), { times: 1 });
+  await button('Retry now').click();
+  await page.getByText('Nothing changed.').waitFor();
+  assert.equal(await page.getByText('Requested a test of crm').count(), 0);
+});
+
 test('"Retry now" ends the outage, and the page shows the progress until the backlog is gone', async () => {
   // The application responds to ten requests, and then waits for the test.
   let release;

@@ -55,7 +55,8 @@ pub struct HandlerOutage {
 #[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct HandlerRetry {
     pub(super) handler: String,
-    /// The number of jobs that now run early. It is 0 if no failed job was waiting for a retry or a circuit breaker.
+    /// The number of jobs that now run early. It is 0 if no failed job was waiting for a retry or a circuit breaker,
+    /// or if an operator has opened the breaker.
     pub(super) retried: usize,
 }
 

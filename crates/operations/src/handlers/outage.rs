@@ -134,8 +134,8 @@ pub(super) async fn retry_now(
     }
 
     // Behind an open breaker, the jobs are usually due already.
-    if sql::has_waiting_breaker(&mut tx, handler).await? {
-        breakers::probe_now(&mut tx, &[handler]).await?;
+    let probes = breakers::probe_now(&mut tx, &[handler]).await?;
+    if probes > 0 {
         retried = 1;
     }
 

@@ -101,7 +101,8 @@ pub(super) async fn outage_backlog(
 }
 
 /// Chooses a failed job to test the handler with. The jobs take turns by their last attempt. Those that already failed
-/// before the handler's last success come last, because they are likely bad events.
+/// before the handler's last success come last, because they are likely bad events. No job can run behind a breaker that
+/// an operator has opened.
 pub(super) async fn job_to_retry(
     conn: &mut PgConnection,
     handler: &str,
@@ -118,17 +119,8 @@ pub(super) async fn job_to_retry(
           where not (select paused from hookgate.routes where id = j.subscription)
             and hookgate.is_paused(j.tenant_key) is not true
             and (select state in ('halted', 'paused') from hookgate.lanes where lane = j.lane) is not true
+            and not exists (select from hookgate.breakers
+                             where state = 'open' and failures = 0 and open_until > now() and split_part(name, '#', 2) = $1)
           limit 1";
     sql!(query, handler).optional(conn).await
-}
-
-/// Whether failures have opened the handler's circuit breaker, and its next test is not due yet.
-pub(super) async fn has_waiting_breaker(
-    conn: &mut PgConnection,
-    handler: &str,
-) -> sqlx::Result<bool> {
-    let query = "\
-         select exists (select from hookgate.breakers
-                         where state = 'open' and failures > 0 and open_until > now() and split_part(name, '#', 2) = $1)";
-    sql!(query, handler).value(conn).await
 }

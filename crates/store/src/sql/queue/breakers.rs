@@ -175,14 +175,14 @@ pub async fn write(conn: &mut PgConnection, name: &str, breaker: &Breaker) -> sq
 }
 
 /// Makes the probe of these handlers' open breakers due now, unless an operator has opened them. Skips locked rows, so
-/// the caller may hold other locks.
-pub async fn probe_now(conn: &mut PgConnection, handlers: &[&str]) -> sqlx::Result<()> {
+/// the caller may hold other locks. Returns the number of breakers that it changed.
+pub async fn probe_now(conn: &mut PgConnection, handlers: &[&str]) -> sqlx::Result<u64> {
     let query = "\
          update hookgate.breakers set open_until = now() where name in (
              select name from hookgate.breakers
               where state = 'open' and failures > 0 and open_until > now() and split_part(name, '#', 2) = any($1)
                 for no key update skip locked)";
-    sql!(query, handlers).run(conn).await
+    sql!(query, handlers).affected(conn).await
 }
 
 /// Deletes open breakers that no job uses, because they would be reported as open forever. A breaker counts as unused
