@@ -24,11 +24,6 @@ const OVERLAPS = [
   ['0s', 'No longer'],
 ];
 
-/** @param {string} name */
-export function pathOf(name) {
-  return `endpoints/${encodeURIComponent(name)}`;
-}
-
 /** @param {Endpoint[]} endpoints */
 export function endpointTable(endpoints) {
   const rows = endpoints.map(({ name, tenant, state, secrets, created_at: at }) => [
@@ -83,14 +78,16 @@ export function secretButton({ name, secrets }) {
     !isFirst && overlapField('Keep accepting the current secret'),
   ];
   return dialogButton(isFirst ? 'Set the secret' : 'Rotate the secret', name, content, (form) =>
-    post(`${pathOf(name)}/secret`, { secret: form.get('secret'), overlap: form.get('overlap') ?? undefined }),
+    post(`endpoints/${encodeURIComponent(name)}/secret`, { secret: form.get('secret'), overlap: form.get('overlap') ?? undefined }),
   );
 }
 
 /** @param {Endpoint} endpoint */
 export function urlButton({ name }) {
   const content = () => [h('p', null, 'The endpoint gets a new URL, which you must give to the provider.'), overlapField('Keep accepting the current URL')];
-  return dialogButton('Replace the URL', name, content, (form) => post(`${pathOf(name)}/rotate-url`, { overlap: form.get('overlap') }));
+  return dialogButton('Replace the URL', name, content, (form) =>
+    post(`endpoints/${encodeURIComponent(name)}/rotate-url`, { overlap: form.get('overlap') }),
+  );
 }
 
 /** @type {(words: string, name: string, content: () => unknown, send: (form: FormData) => Promise<{result: string}>) => unknown} */

@@ -20,18 +20,18 @@ export function testEventButton(source) {
 async function begin(source) {
   const title = `Send a test event to ${source}`;
   if (!isAdmin()) return inform(title, h('p', null, `${WARNING} So it needs the role admin.`));
-  const [path, { hash }] = [`sources/${encodeURIComponent(source)}`, location];
-  const { items, obstacle } = await get(`${path}/samples`).catch((problem) => {
+  const { hash } = location;
+  const { items, obstacle } = await get(`sources/${encodeURIComponent(source)}/samples`).catch((problem) => {
     if (problem.status !== 409) throw problem;
     return { obstacle: problem.message };
   });
   // The user may have left, or clicked twice.
   if (location.hash !== hash || document.querySelector('dialog')) return undefined;
-  return obstacle ? inform(`${source} can’t get a test event`, h('p', null, prose(obstacle))) : ask(title, path, items);
+  return obstacle ? inform(`${source} can’t get a test event`, h('p', null, prose(obstacle))) : ask(title, source, items);
 }
 
-/** @type {(title: string, path: string, samples: Sample[]) => void} */
-function ask(title, path, samples) {
+/** @type {(title: string, source: string, samples: Sample[]) => void} */
+function ask(title, source, samples) {
   const type = /** @type {HTMLInputElement} */ (h('input', { autocomplete: 'off' }));
   const body = /** @type {HTMLTextAreaElement} */ (h('textarea', { class: 'code', rows: 11, spellcheck: 'false' }));
   let untouched = { event: '', body: '' };
@@ -53,7 +53,7 @@ function ask(title, path, samples) {
       throw new Error(`The body still has the type ${untouched.event}. Change it there too.`);
     }
     const asked = { event: type.value.trim(), body: isSample ? undefined : body.value };
-    const { delivery } = await post(`${path}/test-events`, asked, { 'idempotency-key': key }).catch(explained);
+    const { delivery } = await post(`sources/${encodeURIComponent(source)}/test-events`, asked, { 'idempotency-key': key }).catch(explained);
     location.hash = to('deliveries', delivery);
   };
   const content = [

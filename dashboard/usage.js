@@ -7,21 +7,23 @@ const FRESH_MS = 20_000;
 /**
  * A page is in use if one of its `lists` has a row. It needs attention if a cause of an incident links to it.
  *
- * @type {Record<string, {lists: [string, Record<string, unknown>?][]}>}
+ * @type {Record<string, {lists: {path: string, parameters?: Record<string, unknown>}[]}>}
  */
 const SIGNS = {
   held: {
-    lists: ['waiting', 'approved', 'rejected', 'confirmed', 'expired'].map((state) => ['held', { state, limit: 1 }]),
+    lists: ['waiting', 'approved', 'rejected', 'confirmed', 'expired'].map((state) => ({ path: 'held', parameters: { state, limit: 1 } })),
   },
-  replays: { lists: [['replays', { limit: 1 }]] },
+  replays: { lists: [{ path: 'replays', parameters: { limit: 1 } }] },
   refused: {
-    lists: [['refusals/kept', { limit: 1 }], ['refusals', { limit: 1 }]],
+    lists: [{ path: 'refusals/kept', parameters: { limit: 1 } }, { path: 'refusals', parameters: { limit: 1 } }],
   },
   // Whatever waits in the log is a finding.
   intake: { lists: [] },
-  endpoints: { lists: [['sources', { template: true, limit: 1 }], ['endpoints', { limit: 1 }]] },
-  lanes: { lists: [['lanes', { limit: 1 }]] },
-  breakers: { lists: [['breakers']] },
+  endpoints: {
+    lists: [{ path: 'sources', parameters: { template: true, limit: 1 } }, { path: 'endpoints', parameters: { limit: 1 } }],
+  },
+  lanes: { lists: [{ path: 'lanes', parameters: { limit: 1 } }] },
+  breakers: { lists: [{ path: 'breakers' }] },
 };
 
 /**
@@ -94,7 +96,7 @@ function takeTurn(question) {
 /** @param {string} name */
 async function probe(name) {
   try {
-    for (const [path, parameters] of SIGNS[name].lists) {
+    for (const { path, parameters } of SIGNS[name].lists) {
       // What the gateway only remembers belongs to no tenant.
       if (path === 'refusals' && session.tenant) continue;
       const { items, paths, next } = await get(path, parameters);

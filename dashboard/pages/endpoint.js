@@ -3,7 +3,7 @@ import { link } from '../access.js';
 import { act } from '../act.js';
 import { get, mayOperate, orMissing } from '../api.js';
 import { h } from '../dom.js';
-import { metadataButton, pathOf, secretButton, urlButton } from '../endpoint.js';
+import { metadataButton, secretButton, urlButton } from '../endpoint.js';
 import { moment } from '../format.js';
 import { coloured, lines } from '../json.js';
 import { pairing } from '../pairing.js';
@@ -23,8 +23,9 @@ export const every = 2000;
  * @param {AbortSignal} signal
  */
 export async function load({ id: name }, signal) {
+  const request = get(`endpoints/${encodeURIComponent(name)}`, {}, signal);
   /** @type {Endpoint} */
-  const endpoint = await orMissing(get(pathOf(name), {}, signal), 'No such endpoint', 'The Endpoints page lists all of them.');
+  const endpoint = await orMissing(request, 'No such endpoint', 'The Endpoints page lists all of them.');
   const [source, deliveries] = await Promise.all([
     endpoint.state === 'deleted' ? undefined : get(`sources/${encodeURIComponent(name)}`, {}, signal),
     get('deliveries', { source: name, errors: true, limit: 10 }, signal),
@@ -54,18 +55,18 @@ export function view({ endpoint, source, deliveries, repairs }) {
 
 /** @param {Endpoint} endpoint */
 function switches({ name, state }) {
-  const path = pathOf(name);
+  const id = encodeURIComponent(name);
   return [
     state === 'disabled'
-      ? act('Enable', { path: `${path}/enable`, done: `${name} is enabled`, kind: 'primary' })
+      ? act('Enable', { path: `endpoints/${id}/enable`, done: `${name} is enabled`, kind: 'primary' })
       : act('Disable', {
-          path: `${path}/disable`,
+          path: `endpoints/${id}/disable`,
           done: `${name} is disabled`,
           title: `Disable ${name}?`,
           ask: 'Its requests are rejected until you enable it. To receive events without handling them, pause it instead.',
         }),
     act('Delete', {
-      path: `${path}/delete`,
+      path: `endpoints/${id}/delete`,
       done: `${name} is deleted`,
       title: `Delete ${name}?`,
       ask: 'Its URL and secrets are permanently deleted. Its deliveries stay until they expire or you erase them.',

@@ -61,16 +61,17 @@ export function view({ tenant, endpoints, tokens, deliveries, pause }, route) {
  * @param {boolean} erase
  */
 function deleteButton(tenant, erase) {
-  const path = `tenants/${encodeURIComponent(tenant)}/delete`;
+  /** @param {object} body */
+  const postDeletion = (body) => post(`tenants/${encodeURIComponent(tenant)}/delete`, body);
   const words = erase ? 'Delete and erase' : 'Delete';
   const ask = async () => {
     /** @type {Plan} */
-    const plan = await post(path, { erase, plan: true });
+    const plan = await postDeletion({ erase, plan: true });
     const count = plan.content ? plan.content.deliveries + plan.content.archive_unread : undefined;
     /** @param {FormData} form */
     const run = async (form) => {
       if (form.get('name') !== tenant) throw new Error(`That is not the tenant’s name. Type ${tenant}.`);
-      const { erasure } = await post(path, { erase, count, reason: form.get('reason') || undefined });
+      const { erasure } = await postDeletion({ erase, count, reason: form.get('reason') || undefined });
       notify(`Tenant ${tenant} is deleted${erasure ? `, and erasure ${erasure.id} has started` : ''}`);
       await refresh();
     };

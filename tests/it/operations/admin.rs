@@ -2,6 +2,7 @@
 
 mod access;
 mod dashboard;
+mod dashboard_routes;
 mod deliveries;
 mod export;
 mod health;

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use super::{Api, local, rows, token};
 
-fn operations() -> impl Iterator<Item = (String, &'static str, &'static Value)> {
+pub(super) fn operations() -> impl Iterator<Item = (String, &'static str, &'static Value)> {
     let paths = openapi()["paths"].as_object().expect("paths");
     paths.iter().flat_map(|(path, methods)| {
         let methods = methods.as_object().expect("methods");
