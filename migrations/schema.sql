@@ -555,6 +555,18 @@ begin
 end
 $function$;
 
+-- The size of a delivery's body as it was received, even if it is stored encrypted and compressed.
+CREATE OR REPLACE FUNCTION hookgate.body_size(body bytea, data_key integer)
+ RETURNS integer
+ LANGUAGE sql
+ IMMUTABLE PARALLEL SAFE
+AS $function$
+    select case when data_key is null then octet_length(body)
+                when substring(body for 8) = 'hg-zstd1'
+                then ('x' || encode(substring(body from 9 for 4), 'hex'))::bit(32)::integer
+                else greatest(octet_length(body) - 40, 0) end
+$function$;
+
 -- Reads small payloads during a claim. Returns nothing instead of failing.
 CREATE OR REPLACE FUNCTION hookgate.small_deliveries(ids uuid[], retentions text[], largest integer)
  RETURNS TABLE(id uuid, source text, provider text, received_at timestamp with time zone, target text, headers bytea, body bytea, content_type text, provider_id text, event_type text, ordering_key text, event_version bigint, batch jsonb, data_key integer, method text, tenant text, sender jsonb, origins bytea, reused jsonb, metadata jsonb)
@@ -574,7 +586,7 @@ begin
       from hookgate.deliveries d
       join hookgate.sources s on s.id = d.source
      where d.id = any(ids) and d.retention = any(retentions)
-       and octet_length(d.body) + octet_length(d.headers) + octet_length(d.target)
+       and hookgate.body_size(d.body, d.data_key) + octet_length(d.headers) + octet_length(d.target)
            + coalesce(octet_length(d.batch::text), 0) <= largest;
 exception when others then
     raise log 'hookgate.small_deliveries returned nothing because of error %', sqlstate;
@@ -1889,6 +1901,15 @@ create table hookgate.data_keys (
   made_at timestamptz not null default now(),
   constraint data_keys_pkey PRIMARY KEY (number),
   constraint data_keys_key_id_check CHECK (octet_length(key_id) = 8)
+);
+
+-- One row, which says when gateways start to compress bodies before they encrypt them.
+create table hookgate.compression (
+  one boolean not null default true,
+  waits_until timestamptz,
+  checked_at timestamptz not null default now(),
+  constraint compression_pkey PRIMARY KEY (one),
+  constraint compression_one_check CHECK (one)
 );
 
 -- The period in which a source accepts one secret from a provider's handshake.

@@ -1,5 +1,6 @@
 //! Checks that `migrations/schema.sql` shows the schema that the migrations produce.
 
+mod compression;
 mod config_revisions;
 mod minimum_version;
 mod together;

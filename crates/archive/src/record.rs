@@ -8,7 +8,7 @@ use std::fmt;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use hookgate_base::headers;
-use hookgate_base::sealing::{OVERHEAD, sealed_text};
+use hookgate_base::sealing::{self, sealed_text};
 use hookgate_providers::Headers;
 use hookgate_store::sql::search::Stamp;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -182,9 +182,10 @@ impl Record {
             data_key,
         }: Request,
     ) {
-        self.body_size = body
-            .len()
-            .saturating_sub(if data_key.is_some() { OVERHEAD } else { 0 });
+        self.body_size = match data_key {
+            Some(_) => sealing::body_size(&body),
+            None => body.len(),
+        };
         self.body = Body {
             size: self.body_size,
             content_type: self.content_type.clone(),

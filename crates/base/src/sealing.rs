@@ -5,6 +5,7 @@
 //! secret that is copied to another row or source can't be decrypted. A key's id is the first 8 bytes of its SHA-256
 //! hash. The id is enough to select the right key, but does not help to guess the key's 32 random bytes.
 
+mod compressed_body;
 mod payload_keys;
 mod sealed_payload;
 
@@ -18,6 +19,7 @@ use chacha20poly1305::{XChaCha20Poly1305, XNonce};
 use hookgate_providers::Secret;
 use sha2::{Digest, Sha256};
 
+pub use compressed_body::body_size;
 pub use payload_keys::DataKey;
 pub use payload_keys::DataKeys;
 pub use sealed_payload::{
@@ -26,7 +28,7 @@ pub use sealed_payload::{
 
 const NONCE: usize = 24;
 /// The number of bytes that encryption adds: the nonce and the authentication tag.
-pub const OVERHEAD: usize = NONCE + 16;
+const OVERHEAD: usize = NONCE + 16;
 
 /// Identifies a key.
 pub type KeyId = [u8; 8];

@@ -23,6 +23,7 @@ mod limits;
 mod limits_peers;
 mod outages;
 mod passage;
+mod privacy_compressed;
 mod privacy_leaks;
 pub(crate) mod privacy_sealed;
 mod privacy_text;

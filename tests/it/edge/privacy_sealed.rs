@@ -21,7 +21,7 @@ use crate::support::work::{attempts, execute, job, number, tried, unfinished};
 const MARK: &str = "marker5f1c";
 
 /// Returns settings that encrypt payloads with `keys[0]` and keep the remaining keys for decryption.
-fn sealing(keys: &[&str]) -> String {
+pub(crate) fn sealing(keys: &[&str]) -> String {
     let old: Vec<String> = keys[1..]
         .iter()
         .map(|key| format!("{{ literal = {key:?} }}"))
@@ -33,7 +33,7 @@ fn sealing(keys: &[&str]) -> String {
     )
 }
 
-async fn api(gateway: &Running, path: &str) -> Answer {
+pub(super) async fn api(gateway: &Running, path: &str) -> Answer {
     let url = format!(
         "http://{}/api/v1/{path}",
         gateway.operator_addr().expect("operators are answered")
@@ -58,7 +58,7 @@ async fn send(gateway: &Running, id: &str, body: &str) -> Answer {
     answer
 }
 
-async fn done(pool: &PgPool) {
+pub(super) async fn done(pool: &PgPool) {
     eventually("all jobs ended", 0, async || unfinished(pool).await).await;
 }
 

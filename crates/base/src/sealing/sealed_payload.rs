@@ -5,7 +5,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use uuid::Uuid;
 
-use super::{Cipher, DataKeys, UnsealError};
+use super::{Cipher, DataKeys, UnsealError, compressed_body};
 use crate::answers::AnswerKey;
 
 /// Error texts are cut to this many bytes before encryption. The encrypted text is stored as base64, which is a third
@@ -50,13 +50,41 @@ impl DataKeys {
         headers: &[u8],
         body: &[u8],
     ) -> Result<Option<SealedRequest>, TooLarge> {
+        self.seal_parts(id, target, headers, body, false)
+    }
+
+    /// Like [`Self::seal_request`], but compresses the body first, if compression is on and makes it smaller. The body
+    /// must not hold a lasting secret beside text that others can choose, or the stored lengths could reveal it.
+    pub fn compress_and_seal_request(
+        &self,
+        id: Uuid,
+        target: &str,
+        headers: &[u8],
+        body: &[u8],
+    ) -> Result<Option<SealedRequest>, TooLarge> {
+        self.seal_parts(id, target, headers, body, self.compresses())
+    }
+
+    fn seal_parts(
+        &self,
+        id: Uuid,
+        target: &str,
+        headers: &[u8],
+        body: &[u8],
+        compresses: bool,
+    ) -> Result<Option<SealedRequest>, TooLarge> {
         let Some((data_key, cipher)) = self.current() else {
             return Ok(None);
         };
         let length = u32::try_from(target.len()).map_err(|_| TooLarge)?;
         let head = [&length.to_le_bytes(), target.as_bytes(), headers].concat();
         let head = cipher.seal(&head, &format!("{id}/head")).ok_or(TooLarge)?;
-        let body = cipher.seal(body, &format!("{id}/body")).ok_or(TooLarge)?;
+
+        let compressed = compresses.then(|| compressed_body::seal(&cipher, id, body));
+        let body = match compressed.flatten() {
+            Some(compressed) => compressed,
+            None => cipher.seal(body, &format!("{id}/body")).ok_or(TooLarge)?,
+        };
         Ok(Some(SealedRequest {
             data_key,
             head,
@@ -162,11 +190,12 @@ impl Cipher {
             .split_at_checked(u32::from_le_bytes(*length) as usize)
             .ok_or(UnsealError::Altered)?;
         let target = String::from_utf8_lossy(target).into_owned();
-        Ok((
-            target,
-            headers.to_vec(),
-            self.open(body, &format!("{id}/body"))?,
-        ))
+
+        let body = match compressed_body::open(self, id, body) {
+            Some(decompressed) => decompressed?,
+            None => self.open(body, &format!("{id}/body"))?,
+        };
+        Ok((target, headers.to_vec(), body))
     }
 
     /// Decrypts a handler's stored response, and returns its headers and body.

@@ -113,7 +113,7 @@ fn starts_at_once(job: &NewJob) -> bool {
 /// Whether the payload needs no memory of its own. Each job gets a copy.
 fn is_small(delivery: &NewDelivery<'_>, largest: usize) -> bool {
     delivery.events == 1
-        && delivery.target.len() + delivery.headers.len() + delivery.body.len() <= largest
+        && delivery.target.len() + delivery.headers.len() + delivery.body_size() <= largest
 }
 
 /// A pull handler runs elsewhere, a rate's tokens are in the database, and a batch is better filled by one claim of many jobs.

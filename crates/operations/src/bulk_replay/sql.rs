@@ -525,7 +525,7 @@ fn has_work() -> String {
 #[derive(Debug, FromRow)]
 pub(super) struct Candidate {
     pub(super) id: Uuid,
-    /// The size of the stored body, in bytes.
+    /// The original size of the body, in bytes.
     pub(super) size: i32,
     pub(super) events: i32,
     /// The events that are not duplicates, or `None` for all.
@@ -590,7 +590,7 @@ pub(super) async fn next(
 /// The columns of `deliveries` that the search reads. Headers and bodies are left out.
 const SEARCHED: &str =
     "id, retention, source, received_at, event_type, ordering_key, events, batch, filtered, conflict_with, erased_at,
-     handler_keys, restored_at, own, coalesce(octet_length(body), 0) as size";
+     handler_keys, restored_at, own, coalesce(hookgate.body_size(body, data_key), 0) as size";
 
 /// A row of the result of `count`. It covers either one handler and state, or the total.
 #[derive(Debug, Clone, PartialEq, FromRow)]

@@ -94,8 +94,7 @@ const SEARCHED: &str =
     or exists (select from jsonb_array_elements(d.batch) e
                 where lower($11) = lower(e ->> 'id') or lower(e ->> 'type') like $12))";
 
-/// The SQL columns of a `DeliverySummary`. The body size is cheap to get, because `octet_length` reads it from the TOAST
-/// pointer. An encrypted body is stored with 40 extra bytes, for the nonce and tag.
+/// The SQL columns of a `DeliverySummary`.
 const SUMMARY: &str =
     "d.id, s.name as source, s.provider, s.tenant, v.state, v.retrying, v.held, d.received_at, d.recorded_at, d.event_type,
     d.provider_id, d.ordering_key, d.version, d.events,
@@ -103,7 +102,7 @@ const SUMMARY: &str =
       where c.retention = d.retention and c.delivery = d.id and c.delivery > $1 and c.delivery <= $2) as copies,
     (select min((select l.state from hookgate.lanes l where l.lane = x.lane and l.state in ('halted', 'paused')))
        from hookgate.jobs x where x.delivery = d.id) as stopped,
-    octet_length(d.body) - case when d.data_key is null then 0 else 40 end as body_size, d.content_type, d.retention, d.conflict_with,
+    hookgate.body_size(d.body, d.data_key) as body_size, d.content_type, d.retention, d.conflict_with,
     d.repeats, d.erased_at, d.restored_at, coalesce(d.sender ? 'fetched', false) as fetched,
     coalesce(d.sender ? 'test', false) as test";
 
@@ -141,7 +140,7 @@ pub(super) async fn list(
 #[derive(Debug, Clone, Copy, FromRow)]
 pub(super) struct Candidate {
     pub(super) id: Uuid,
-    /// The bytes of its stored body.
+    /// The original size of its body, in bytes.
     pub(super) size: i32,
     /// Whether the filter has no `search`, or that text is found outside the body.
     pub(super) has_text: bool,
@@ -157,7 +156,7 @@ pub(super) async fn candidates(
         return Ok(Vec::new());
     }
     let query = format!(
-        "select d.id, octet_length(d.body) as size,
+        "select d.id, hookgate.body_size(d.body, d.data_key) as size,
                 ($11::text is null or d.id = any($19) or {} or {SEARCHED}) is true as has_text
            {} order by d.id {}",
         has_key("$11"),

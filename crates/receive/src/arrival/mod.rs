@@ -2,6 +2,7 @@
 
 mod at_endpoint;
 mod command;
+mod encryption;
 mod event;
 mod late;
 mod published;
@@ -266,7 +267,7 @@ impl Arrival {
     pub fn prepare(&mut self, table: &RoutingTable, keys: &DataKeys) -> Result<(), TooLarge> {
         self.find_custom_keys(table);
         self.apply_conditions(table);
-        self.sealed = keys.seal_request(self.id, &self.target, &self.headers, &self.body)?;
+        self.sealed = self.seal(keys)?;
         Ok(())
     }
 

@@ -1,5 +1,5 @@
-//! Measures the archive's size and memory with real payloads, against SeaweedFS. `.ci/long archive` runs it, and
-//! docs/contributing/benchmarks/sizes.md has the figures.
+//! Measures with real payloads what encryption costs on disk, and the archive's size and memory against SeaweedFS.
+//! `.ci/long archive` runs it, and docs/contributing/benchmarks/sizes.md has the figures.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -8,6 +8,7 @@ use serde_json::Value;
 use sqlx::PgPool;
 
 use super::{ARCHIVE, Process, age, empty_day, end_lease};
+use crate::edge::privacy_sealed::sealing;
 use crate::support::days::{day, id, tables};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
@@ -15,7 +16,11 @@ use crate::support::gateway::{Signed, start};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::rows::count;
 use crate::support::s3::Seaweed;
+use crate::support::sealing::KEY;
 use crate::support::work::{execute, number, unfinished};
+
+const BYTES_OF_FIRST_DAY: &str = "select sum(pg_total_relation_size(oid))::bigint from pg_class
+                                   where relkind = 'r' and relname ~ '^(deliveries|attempts)_standard_20250101$'";
 
 /// The event and body of each example in `index.json` of the npm package `@octokit/webhooks-examples`. No body occurs
 /// twice, because a repeat would cost the archive next to nothing.
@@ -43,6 +48,55 @@ fn payloads() -> Vec<(String, String)> {
     // The package sorts them by event, which would put similar bodies side by side.
     all.sort_by_cached_key(|(_, body)| <sha2::Sha256 as sha2::Digest>::digest(body).to_vec());
     all
+}
+
+/// Sends the payloads to a gateway with these settings, which forwards each of them once.
+async fn forward_all(
+    database: &TestDatabase,
+    pool: &PgPool,
+    settings: &str,
+    payloads: &[(String, String)],
+) {
+    let destination = Destination::answering(&[200]).await;
+    let forward = format!(
+        "{settings}[[forward]]\nname = 'app'\nfrom = 'github'\nevents = ['*']\nto = '{}'\nsign = 'none'\n",
+        destination.url()
+    );
+    let gateway = start(database, &forward, Vec::new()).await;
+    for (event, body) in payloads {
+        let request = Signed::github(&uuid::Uuid::new_v4().to_string(), event, body.as_str());
+        assert_eq!(
+            request.send(gateway.ingest_addr().unwrap()).await.status,
+            202
+        );
+    }
+    eventually("all are forwarded", 0, async || unfinished(pool).await).await;
+    gateway.shutdown().await;
+}
+
+/// The bytes that each event takes in Postgres. `waits_until` is the value of that column of `compression`.
+async fn disk_per_event(settings: &str, waits_until: &str) -> i64 {
+    let (database, payloads) = (database().await, payloads());
+    let pool = database.pool().await;
+    let update = format!("update hookgate.compression set waits_until = {waits_until}");
+    execute(&pool, &update).await;
+
+    forward_all(&database, &pool, settings, &payloads).await;
+    age(&pool, day(1)).await;
+    number(&pool, BYTES_OF_FIRST_DAY).await / payloads.len() as i64
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a package from npm"]
+async fn an_encrypted_event_takes_no_more_disk_than_an_unencrypted_one() {
+    let unencrypted = disk_per_event("", "null").await;
+    let encrypted = disk_per_event(&sealing(&[KEY]), "null").await;
+    let uncompressed = disk_per_event(&sealing(&[KEY]), "'infinity'").await;
+
+    println!(
+        "bytes an event: {unencrypted} unencrypted, {encrypted} encrypted, {uncompressed} encrypted without compression"
+    );
+    assert!(encrypted <= unencrypted);
 }
 
 /// Lets a new process archive the day. Returns its peak memory in MB, and the seconds that it took.
@@ -81,21 +135,7 @@ async fn the_archive_takes_half_the_bytes_at_most_in_memory_that_does_not_grow()
         database.pool().await,
         format!("{ARCHIVE}{}", seaweed.section()),
     );
-    let destination = Destination::answering(&[200]).await;
-    let forward = format!(
-        "[[forward]]\nname = 'app'\nfrom = 'github'\nevents = ['*']\nto = '{}'\nsign = 'none'\n",
-        destination.url()
-    );
-    let gateway = start(&database, &forward, Vec::new()).await;
-    for (event, body) in &payloads {
-        let request = Signed::github(&uuid::Uuid::new_v4().to_string(), event, body.as_str());
-        assert_eq!(
-            request.send(gateway.ingest_addr().unwrap()).await.status,
-            202
-        );
-    }
-    eventually("all are forwarded", 0, async || unfinished(&pool).await).await;
-    gateway.shutdown().await;
+    forward_all(&database, &pool, "", &payloads).await;
     execute(
         &pool,
         "create table public.examples as select * from hookgate.deliveries",
@@ -103,9 +143,10 @@ async fn the_archive_takes_half_the_bytes_at_most_in_memory_that_does_not_grow()
     .await;
     age(&pool, day(1)).await;
 
-    let of_day = "select sum(pg_total_relation_size(oid))::bigint from pg_class
-                   where relkind = 'r' and relname ~ '^(deliveries|attempts)_standard_20250101$'";
-    let (events, postgres) = (payloads.len() as i64, number(&pool, of_day).await);
+    let (events, postgres) = (
+        payloads.len() as i64,
+        number(&pool, BYTES_OF_FIRST_DAY).await,
+    );
     let rows = "select (select sum(pg_column_size(body) + pg_column_size(headers)) from hookgate.deliveries)::bigint";
     let (received, rows) = (
         payloads

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::fmt;
 
 use chrono::{DateTime, SubsecRound, Utc};
-use hookgate_base::sealing::{Cipher, DataKeys, SealedRequest};
+use hookgate_base::sealing::{self, Cipher, DataKeys, SealedRequest};
 use hookgate_base::sqlstate::ErrorClass;
 use serde::{Deserialize, Serialize};
 use sqlx::postgres::PgRow;
@@ -87,6 +87,16 @@ impl fmt::Debug for Stored {
         f.debug_struct("Stored")
             .field("id", &self.id)
             .finish_non_exhaustive()
+    }
+}
+
+impl NewDelivery<'_> {
+    /// The size of the body as it was received. An encrypted body may be stored compressed.
+    pub fn body_size(&self) -> usize {
+        match self.data_key {
+            Some(_) => sealing::body_size(self.body),
+            None => self.body.len(),
+        }
     }
 }
 
@@ -266,11 +276,11 @@ pub async fn load_many(
     Ok(loaded)
 }
 
-/// Returns the size of a delivery's body in bytes, or `None` if the delivery was purged.
+/// Returns the original size of a delivery's body in bytes, or `None` if the delivery was purged.
 pub async fn size(conn: &mut PgConnection, id: Uuid, retention: &str) -> sqlx::Result<Option<i32>> {
     let table = partitions::name_for_delivery("deliveries", retention, id);
     let measuring = format!(
-        "select octet_length(body) from hookgate.{} where id = $1",
+        "select hookgate.body_size(body, data_key) from hookgate.{} where id = $1",
         table.as_deref().unwrap_or("deliveries")
     );
     match sql!(AssertSqlSafe(measuring), id)

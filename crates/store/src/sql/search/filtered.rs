@@ -24,7 +24,7 @@ pub async fn recent(conn: &mut PgConnection, largest: i32) -> sqlx::Result<Vec<R
                 array(select (select coalesce(parent, id) from hookgate.subscriptions where id = f.id)
                         from unnest(d.filtered) as f(id)
                        where exists (select from hookgate.subscriptions where id = f.id offset 0)) as filtered
-           from (select id, source, event_type, filtered, erased_at, octet_length(body) as bytes
+           from (select id, source, event_type, filtered, erased_at, hookgate.body_size(body, data_key) as bytes
                    from hookgate.deliveries order by id desc limit $1) d
           where d.erased_at is null and d.bytes <= $2
             and exists (select from hookgate.subscriptions where parent is null and active and routing ? 'when')
