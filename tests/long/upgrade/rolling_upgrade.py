@@ -1,8 +1,11 @@
 """Upgrades two gateways one at a time, rolls them back, and upgrades them again, all under traffic.
 
-During each rollout, the configuration changes while both releases are running.
+During each rollout, the configuration changes while both releases are running. Payloads are encrypted, and
+each release delivers some that the other has stored.
 """
 
+import base64
+import os
 import re
 import sys
 from collections import Counter
@@ -17,6 +20,10 @@ INVOICES = [f"in_{number}" for number in range(6)]
 EVENTS_PER_STAGE = 200
 
 CONFIG = """
+[secrets]
+sealing_key = { env = "SEALING_KEY" }
+seal_payloads = true
+
 [source.stripe]
 provider = "stripe"
 secrets = [{ env = "STRIPE_SECRET" }]
@@ -129,6 +136,10 @@ class Rollouts:
                 assert f"evt_{invoice}_{number}" in audited, f"the added forward missed event {number} of {invoice}"
 
         assert postgres.sql("select count(*) from hookgate.dead") == "0"
+        assert postgres.sql("select count(*) from hookgate.deliveries where data_key is null") == "0"
+        # Retries would hide a body that only one of the releases can read.
+        compressed = "select count(*) from hookgate.deliveries where hookgate.body_size(body, data_key) > length(body)"
+        assert postgres.sql(compressed) == "0", "bodies were compressed, which the previous release can't read"
         assert not self.deployment.held()
         status = self.deployment.cli("status")
         assert status.returncode == 0, status.stdout + status.stderr
@@ -141,7 +152,8 @@ class Rollouts:
 
 def main(previous: Path, current: Path) -> None:
     traffic = Traffic()
-    env = {"STRIPE_SECRET": SECRET, "BILLING_URL": traffic.app.url}
+    sealing_key = base64.b64encode(os.urandom(32)).decode()
+    env = {"STRIPE_SECRET": SECRET, "BILLING_URL": traffic.app.url, "SEALING_KEY": sealing_key}
     deployment = Deployment(previous, CONFIG.replace("BANK_URL", traffic.bank.url), env)
     # A local intake log would let events overtake each other, and would hide any downtime from the senders.
     deployment.config = deployment.config.replace('log = "local"', 'log = "off"')

@@ -13,6 +13,8 @@ from collections.abc import Callable
 from harness import Gateway, Receiver, Request, Response, request, wait_until
 
 SECRET = "whsec_the-secret-of-the-stripe-source"
+# Makes each body worth compressing.
+LINES = [{"object": "line_item", "description": "One seat"}] * 50
 
 
 class Application(Receiver):
@@ -72,7 +74,7 @@ class Traffic:
         return wait_until("a gateway accepts the request", attempt)
 
     def send_event(self, invoice: str, number: int) -> None:
-        data = {"object": {"id": invoice, "object": "invoice"}}
+        data = {"object": {"id": invoice, "object": "invoice", "lines": LINES}}
         event = {"id": f"evt_{invoice}_{number}", "type": "invoice.updated", "created": 1_700_000_000 + number}
         body = json.dumps({**event, "number": number, "data": data})
         now = int(time.time())
