@@ -28,6 +28,7 @@ pub use handlers::shared_event;
 pub use subscriptions::{conditions_of_handler, events_of_handler};
 
 use super::error::Errors;
+use super::secret::BlankSecret;
 use super::{Config, ConfigError, Fault, HandlerPolicy, Name, Settings};
 use hookgate_base::condition::{Condition, Pattern};
 
@@ -38,6 +39,21 @@ pub struct Problem {
     pub severity: Severity,
     /// A sentence that names every setting involved.
     pub sentence: String,
+}
+
+/// A [`Problem`] with its place in the configuration. `Problem` is public API, and can't get another field.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OptionProblem {
+    /// The path of the option or table that the problem is about, such as `source.shop.repair.token`.
+    pub option: String,
+    pub problem: Problem,
+}
+
+impl OptionProblem {
+    /// Whether the problem is about the option or table with this path, or about an option inside that table.
+    pub fn is_within(&self, path: &str) -> bool {
+        self.option == path || self.option.starts_with(&format!("{path}."))
+    }
 }
 
 /// How much a [`Problem`] matters.
@@ -83,6 +99,21 @@ impl Config {
 impl Settings {
     /// Checks for settings that can't work or contradict each other. Returns the problems, most severe first.
     pub fn contradictions(&self) -> Vec<Problem> {
+        let mut problems = Vec::new();
+        for found in self.option_problems() {
+            problems.push(found.problem);
+        }
+        for typo in &self.written.typos {
+            problems.push(Problem {
+                severity: Severity::Note,
+                sentence: typo.sentence.clone(),
+            });
+        }
+        problems
+    }
+
+    /// Like [`Self::contradictions`], but with each problem's option, and without the notes about likely typos.
+    pub fn option_problems(&self) -> Vec<OptionProblem> {
         let mut found = Findings(Vec::new());
         let sections = self
             .sections()
@@ -92,7 +123,7 @@ impl Settings {
             .map(|(kind, name, group)| (format!("{kind}.{name}"), group));
         for (table, group) in sections.chain(entries) {
             for Fault { option, why } in group.faults() {
-                found.error(format!("`{table}.{option}` {why}"));
+                found.error(&format!("{table}.{option}"), why);
             }
         }
         times::check(self, &mut found);
@@ -118,22 +149,19 @@ impl Settings {
         coverage::check(self, &mut found);
         if self.secrets.seal_payloads && self.secrets.sealing_key.is_none() {
             found.error(
-                "`secrets.seal_payloads` is on and `secrets.sealing_key` is not set, so payloads can't be encrypted: \
-                 generate a key with `openssl rand -base64 32` and set that option",
+                "secrets.seal_payloads",
+                "is on and `secrets.sealing_key` is not set, so payloads can't be encrypted: generate a key with \
+                 `openssl rand -base64 32` and set that option",
             );
         }
-        for sentence in &self.blank_secrets {
-            found.warning(format!(
-                "{sentence}; until then, the webhooks that need this secret are rejected"
-            ));
+        for BlankSecret { option, sentence } in &self.blank_secrets {
+            let sentence =
+                format!("{sentence}; until then, the webhooks that need this secret are rejected");
+            found.add(Severity::Warning, option, sentence);
         }
-        self.written
-            .typos
-            .iter()
-            .for_each(|typo| found.note(&typo.sentence));
         found
             .0
-            .sort_by_key(|problem| std::cmp::Reverse(problem.severity));
+            .sort_by_key(|found| std::cmp::Reverse(found.problem.severity));
         found.0
     }
 
@@ -183,27 +211,31 @@ impl Settings {
     }
 }
 
-struct Findings(Vec<Problem>);
+/// Collects the problems. In each method, `option` is the path of an option or table, and `why` is the rest of a
+/// sentence that begins with that path.
+struct Findings(Vec<OptionProblem>);
 
 impl Findings {
-    fn error(&mut self, sentence: impl Into<String>) {
-        self.0.push(Problem {
-            severity: Severity::Error,
-            sentence: sentence.into(),
-        });
+    fn error(&mut self, option: &str, why: impl fmt::Display) {
+        self.add(Severity::Error, option, format!("`{option}` {why}"));
     }
 
-    fn warning(&mut self, sentence: impl Into<String>) {
-        self.0.push(Problem {
-            severity: Severity::Warning,
-            sentence: sentence.into(),
-        });
+    fn warning(&mut self, option: &str, why: impl fmt::Display) {
+        self.add(Severity::Warning, option, format!("`{option}` {why}"));
     }
 
-    fn note(&mut self, sentence: impl Into<String>) {
-        self.0.push(Problem {
-            severity: Severity::Note,
-            sentence: sentence.into(),
+    fn note(&mut self, option: &str, why: impl fmt::Display) {
+        self.add(Severity::Note, option, format!("`{option}` {why}"));
+    }
+
+    /// Adds a problem whose sentence is already complete.
+    fn add(&mut self, severity: Severity, option: &str, sentence: impl Into<String>) {
+        self.0.push(OptionProblem {
+            option: option.to_owned(),
+            problem: Problem {
+                severity,
+                sentence: sentence.into(),
+            },
         });
     }
 }

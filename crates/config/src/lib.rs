@@ -70,7 +70,9 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-pub use check::{Problem, Severity, conditions_of_handler, events_of_handler, shared_event};
+pub use check::{
+    OptionProblem, Problem, Severity, conditions_of_handler, events_of_handler, shared_event,
+};
 pub use declare::{Fault, Group};
 pub use encoding::{is_utf16, read_utf8};
 pub use error::{ConfigError, Invalid};

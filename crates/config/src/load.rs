@@ -161,7 +161,9 @@ impl Config {
     fn read(root: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, ReadError> {
         let settings = Settings::read(root, reader)?;
         // A `Config` can't carry the warnings.
-        reader.errors.0.append(&mut reader.blank_secrets);
+        for blank in reader.blank_secrets.drain(..) {
+            reader.errors.push(blank.sentence);
+        }
         for option in &reader.newer {
             reader.errors.push(format!(
                 "`{option}` is set, and this program loads its configuration as a `Config`, which can't hold that \

@@ -16,6 +16,17 @@ use super::{Mode, Name, encoding, env_file};
 pub use pasted::fault;
 pub(super) use pasted::{has_reference, is_variable};
 
+/// What an error says about a secret that is written as `$NAME`.
+pub(crate) const UNEXPANDED: &str = "is an unexpanded variable reference";
+
+/// A secret of a source that has no value yet.
+#[derive(Debug, Clone)]
+pub(crate) struct BlankSecret {
+    /// The option's path, such as `source.shop.secrets`.
+    pub(crate) option: String,
+    pub(crate) sentence: String,
+}
+
 /// A secret value and where it came from. `Debug`, `Display` and `Serialize` show the reference and the length, but
 /// never the value.
 #[derive(Clone)]
@@ -190,7 +201,7 @@ impl Keyring<'_> {
             && (self.mode != Mode::Dev || fault(text, None).is_some())
         {
             return Err(format!(
-                "`{setting}` is an unexpanded variable reference; hookgate does not replace ${{NAME}} or $NAME: write \
+                "`{setting}` {UNEXPANDED}; hookgate does not replace ${{NAME}} or $NAME: write \
                  {{ env = \"NAME\" }} in place of the string"
             ));
         }

@@ -14,6 +14,7 @@ use serde::Serialize;
 
 use super::layers::Written;
 use super::policy::HandlerDefaults;
+use super::secret::BlankSecret;
 use super::{
     ApiProxySettings, BucketUrl, Config, ForwardSettings, Name, PullSettings, Source,
     SourceSettings, ToolSettings, aws, sections,
@@ -45,7 +46,7 @@ macro_rules! sections {
             pub(super) written: Arc<Written>,
             /// A sentence for each blank secret that a source has left out.
             #[serde(skip)]
-            pub(super) blank_secrets: Vec<String>,
+            pub(super) blank_secrets: Vec<BlankSecret>,
         }
 
         impl Settings {

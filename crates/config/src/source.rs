@@ -12,7 +12,7 @@ use hookgate_providers::{
 };
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::secret::{Secret, WrittenSecret};
+use super::secret::{BlankSecret, Secret, WrittenSecret};
 use super::tenants::TenantFrom;
 use super::validators::{Quantity, base_url, refuse_if};
 use super::values::locations::{Locations, listed};
@@ -254,7 +254,10 @@ fn read_secrets(source: &Table<'_>, reader: &mut Reader<'_>) -> Result<Vec<Secre
         let is_skipped =
             reader.keyring.mode == Mode::Dev && reader.keyring.is_blank(&written.place);
         match reader.keyring.fetch(&setting, written) {
-            Err(sentence) if is_skipped => reader.blank_secrets.push(sentence),
+            Err(sentence) if is_skipped => reader.blank_secrets.push(BlankSecret {
+                option: setting.clone(),
+                sentence,
+            }),
             fetched => secrets.extend(reader.errors.take(fetched)),
         }
     }

@@ -55,14 +55,12 @@ pub(super) fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure>
         .map(|variable| old_secret(invocation, variable))
         .collect::<Result<Vec<_>, _>>()?;
     // Show what `hookgate check` finds wrong with this source's secrets, since that may explain the refusal.
-    let about = format!("`source.{}.secrets`", source.name);
-    let doubts = config
-        .contradictions()
-        .into_iter()
-        .map(|problem| problem.sentence);
-    captured
-        .notes
-        .extend(doubts.filter(|sentence| sentence.starts_with(&about)));
+    let secrets = format!("source.{}.secrets", source.name);
+    for found in config.option_problems() {
+        if found.option == secrets {
+            captured.notes.push(found.problem.sentence);
+        }
+    }
     let (at, at_from) = received_at(args, &captured);
     let base = public_url(&config, source).unwrap_or_else(|| {
         if source.provider.scheme.signs_url() {

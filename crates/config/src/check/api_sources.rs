@@ -17,11 +17,11 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
             ("reply", source.reply.is_some()),
         ] {
             if is_set {
-                found.error(format!(
-                    "`source.{}.{setting}` has no effect with the provider \"api\", whose callers send an \
-                     Idempotency-Key and get a status URL: remove it",
-                    source.name
-                ));
+                found.error(
+                    &format!("source.{}.{setting}", source.name),
+                    "has no effect with the provider \"api\", whose callers send an Idempotency-Key and get a status \
+                     URL: remove it",
+                );
             }
         }
         let ignored = [
@@ -41,10 +41,10 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
         ];
         for (setting, differs, why) in ignored {
             if differs && config.written.is_in_source(source.name.as_str(), setting) {
-                found.warning(format!(
-                    "`source.{}.{setting}` has no effect with the provider \"api\", because {why}: remove it",
-                    source.name
-                ));
+                found.warning(
+                    &format!("source.{}.{setting}", source.name),
+                    format!("has no effect with the provider \"api\", because {why}: remove it"),
+                );
             }
         }
     }
@@ -54,11 +54,14 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
         });
         repeats(forward, commands, found);
         if let Some(source) = commands.filter(|_| forward.policy.order == Order::Latest) {
-            found.warning(format!(
-                "`forward.{}.order` is \"latest\", so a command of `source.{}` is never sent if a newer one has the \
-                 same ordering key: write order = \"lane\" if every command must be carried out",
-                forward.name, source.name
-            ));
+            found.warning(
+                &format!("forward.{}.order", forward.name),
+                format!(
+                    "is \"latest\", so a command of `source.{}` is never sent if a newer one has the same ordering \
+                     key: write order = \"lane\" if every command must be carried out",
+                    source.name
+                ),
+            );
         }
     }
 }
@@ -81,9 +84,10 @@ fn repeats(forward: &Forward, commands: Option<&SourceSettings>, found: &mut Fin
         .map(|(way, _)| way)
         .collect();
     if let [one, another, ..] = chosen[..] {
-        found.error(format!(
-            "`forward.{name}` has `{one}` and `{another}`: choose one way to prevent duplicate requests"
-        ));
+        found.error(
+            &format!("forward.{name}"),
+            format!("has `{one}` and `{another}`: choose one way to prevent duplicate requests"),
+        );
     }
     if let Some(source) = commands.filter(|_| chosen.is_empty()) {
         let ways = if forward.is_http() {
@@ -94,10 +98,13 @@ fn repeats(forward: &Forward, commands: Option<&SourceSettings>, found: &mut Fin
             "`hold = true`, so that an operator approves such retries. If the destination or its consumer deduplicates \
              by `webhook-id`, write `idempotent = true`, and set `key_ttl` to how long it remembers ids"
         };
-        found.error(format!(
-            "`forward.{name}` takes the commands of `source.{}`, and a retry could repeat a command's effect. Choose \
-             how to prevent that: {ways}",
-            source.name
-        ));
+        found.error(
+            &format!("forward.{name}"),
+            format!(
+                "takes the commands of `source.{}`, and a retry could repeat a command's effect. Choose how to prevent \
+                 that: {ways}",
+                source.name
+            ),
+        );
     }
 }

@@ -2,7 +2,7 @@
 
 use hookgate_providers::Warning;
 
-use super::Findings;
+use super::{Findings, Severity};
 use crate::{Settings, SourceSettings};
 
 pub(super) fn check(config: &Settings, found: &mut Findings) {
@@ -19,11 +19,17 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
         let Some(worst) = warnings.first() else {
             continue;
         };
-        found.warning(format!(
-            "`source.{}`: {} does not sign the body (body_not_signed). {worst} `hookgate providers show {}` says what is \
-             protected",
-            source.name, source.provider.title, source.provider.name
-        ));
+        found.add(
+            Severity::Warning,
+            &format!("source.{}", source.name),
+            format!(
+                "`source.{}`: {} does not sign the body (body_not_signed). {worst} `hookgate providers show {}` says \
+                 what is protected",
+                source.name,
+                source.provider.title,
+                source.provider.name
+            ),
+        );
     }
 }
 
@@ -40,7 +46,11 @@ fn open_headers(config: &Settings, found: &mut Findings) {
             .map(|source| format!("`source.{}`", source.name))
             .collect();
         if !open.is_empty() {
-            found.note(format!("{}: {consequence}", open.join(", ")));
+            found.add(
+                Severity::Note,
+                "source",
+                format!("{}: {consequence}", open.join(", ")),
+            );
         }
     };
     note(

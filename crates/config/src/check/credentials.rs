@@ -1,6 +1,6 @@
 //! Checks how forwards get their credentials from AWS or an OAuth2 server. It makes no network requests.
 
-use super::Findings;
+use super::{Findings, Severity};
 use crate::aws::{Credentials, hosts};
 use crate::forward::is_loopback;
 use crate::{ForwardSettings, Order, Settings};
@@ -20,9 +20,10 @@ fn oauth2(forward: &ForwardSettings, config: &Settings, found: &mut Findings) {
     let option = format!("forward.{}.oauth2.token_url", forward.name);
     super::destinations::refuse_forbidden(&option, [url], config, found);
     if url.scheme() == "http" && !is_loopback(url) {
-        found.warning(format!(
-            "`{option}` begins with http://, so the client's secret is sent unencrypted: use https://"
-        ));
+        found.warning(
+            &option,
+            "begins with http://, so the client's secret is sent unencrypted: use https://",
+        );
     }
 }
 
@@ -31,13 +32,20 @@ fn aws(forward: &ForwardSettings, found: &mut Findings) {
         return;
     }
     match forward.aws_access() {
-        Err(why) => found.error(why),
+        Err(why) => found.add(
+            Severity::Error,
+            &format!("forward.{}.aws", forward.name),
+            why,
+        ),
         // What the file does not show.
         Ok((service, access)) if !matches!(access.credentials, Credentials::Options { .. }) => {
-            found.note(format!(
-                "`forward.{}` signs for {service} in the region {}, with credentials from {}",
-                forward.name, access.region, access.credentials
-            ))
+            found.note(
+                &format!("forward.{}", forward.name),
+                format!(
+                    "signs for {service} in the region {}, with credentials from {}",
+                    access.region, access.credentials
+                ),
+            )
         }
         Ok(_) => {}
     }
@@ -51,29 +59,34 @@ fn queue(forward: &ForwardSettings, found: &mut Findings) {
         } else {
             format!("write to = \"{address}\"")
         };
-        found.warning(format!(
-            "`forward.{name}.to` is the URL of an SQS queue, which rejects plain HTTP requests: {remedy}"
-        ));
+        found.warning(
+            &format!("forward.{name}.to"),
+            format!("is the URL of an SQS queue, which rejects plain HTTP requests: {remedy}"),
+        );
     }
     if let Some(advice) =
         hosts::emulator_advice(forward.to.as_str()).filter(|_| !forward.signs_for_aws())
     {
-        found.warning(format!("`forward.{name}.to` {advice}"));
+        found.warning(&format!("forward.{name}.to"), advice);
     }
     if !forward.is_to_sqs() {
         return;
     }
     let is_fifo = forward.to.path().ends_with(".fifo");
     if is_fifo && forward.policy.order == Order::None {
-        found.note(format!(
-            "`forward.{name}.to` is a FIFO queue and `forward.{name}.order` is \"none\", so events with the same \
-             ordering key can reach it in any order: set `order = \"lane\"` to keep them in order"
-        ));
+        found.note(
+            &format!("forward.{name}.to"),
+            format!(
+                "is a FIFO queue and `forward.{name}.order` is \"none\", so events with the same ordering key can \
+                 reach it in any order: set `order = \"lane\"` to keep them in order"
+            ),
+        );
     }
     if !is_fifo && forward.repeats.idempotent && forward.repeats.key_ttl.is_none() {
-        found.warning(format!(
-            "`forward.{name}.idempotent` is on, but a standard queue does not deduplicate messages: use a FIFO queue, \
-             or deduplicate by `webhook-id` in the consumer and set `key_ttl` to how long it remembers ids"
-        ));
+        found.warning(
+            &format!("forward.{name}.idempotent"),
+            "is on, but a standard queue does not deduplicate messages: use a FIFO queue, or deduplicate by \
+             `webhook-id` in the consumer and set `key_ttl` to how long it remembers ids",
+        );
     }
 }

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 use hookgate_base::outbound::{Controller, Network, check_address};
 use reqwest::Url;
 
-use super::Findings;
+use super::{Findings, Severity};
 use crate::internal::*;
 use crate::{Connection, ForwardSettings, Http2, Settings};
 
@@ -17,41 +17,45 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
         .any(Network::contains_all_addresses)
     {
         found.warning(
-            "`outbound.allow` includes every IP address, so anyone who controls a destination's DNS name can point \
-             the forward at any of your machines: list only the networks that your destinations are in",
+            "outbound.allow",
+            "includes every IP address, so anyone who controls a destination's DNS name can point the forward at any \
+             of your machines: list only the networks that your destinations are in",
         );
     }
     let proxy = config.outbound.proxy.as_ref().map(|proxy| &proxy.0);
     refuse_forbidden("outbound.proxy", proxy, config, found);
     if config.outbound.proxy_auth.is_some() && proxy.is_none() {
-        found.error("`outbound.proxy_auth` is set without `outbound.proxy`: set both or neither");
+        found.error(
+            "outbound.proxy_auth",
+            "is set without `outbound.proxy`: set both or neither",
+        );
     }
     refuse_forbidden("traces.otlp", &config.traces.otlp, config, found);
-    config
-        .traces
-        .standard
-        .warnings
-        .iter()
-        .for_each(|sentence| found.warning(sentence));
-    config
-        .traces
-        .standard
-        .notes
-        .iter()
-        .for_each(|sentence| found.note(sentence));
+    for sentence in &config.traces.standard.warnings {
+        found.add(Severity::Warning, "traces", sentence);
+    }
+    for sentence in &config.traces.standard.notes {
+        found.add(Severity::Note, "traces", sentence);
+    }
     for forward in &config.forwards {
         let name = &forward.name;
         if forward.transform.is_none() && forward.transform_env.entries().next().is_some() {
-            found.warning(format!(
-                "`forward.{name}.transform_env` is set and `forward.{name}.transform` is not, so events are sent as \
-                 they were received: set `transform`, or remove `transform_env`"
-            ));
+            found.warning(
+                &format!("forward.{name}.transform_env"),
+                format!(
+                    "is set and `forward.{name}.transform` is not, so events are sent as they were received: set \
+                     `transform`, or remove `transform_env`"
+                ),
+            );
         }
         if forward.keep_query && forward.batch.is_some() {
-            found.error(format!(
-                "`forward.{name}.keep_query` is on and `forward.{name}.batch` is set, but the events of a batch share one \
-                 URL: remove one of the two"
-            ));
+            found.error(
+                &format!("forward.{name}.keep_query"),
+                format!(
+                    "is on and `forward.{name}.batch` is set, but the events of a batch share one URL: remove one of \
+                     the two"
+                ),
+            );
         }
         reachable(
             &format!("forward.{name}"),
@@ -64,16 +68,22 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
             .places()
             .filter(|(_, place)| has_unknown_placeholder(place, forward))
         {
-            found.warning(format!(
-                "`forward.{name}.{option}` is \"{place}\", and only {{event}} and {{source}} are replaced, so the \
-                 other braces are published as they are: check the spelling"
-            ));
+            found.warning(
+                &format!("forward.{name}.{option}"),
+                format!(
+                    "is \"{place}\", and only {{event}} and {{source}} are replaced, so the other braces are published \
+                     as they are: check the spelling"
+                ),
+            );
         }
         if let Some(word) = unreplaced_in_url(forward) {
-            found.warning(format!(
-                "`forward.{name}.to` has {{{word}}}, which is not replaced in a URL, so it is sent as it is: name a \
-                 field of the request, such as {{json:/type}} or {{header:x-github-event}}"
-            ));
+            found.warning(
+                &format!("forward.{name}.to"),
+                format!(
+                    "has {{{word}}}, which is not replaced in a URL, so it is sent as it is: name a field of the \
+                     request, such as {{json:/type}} or {{header:x-github-event}}"
+                ),
+            );
         }
         for setting in own(forward, config) {
             let advice = if forward.is_http() {
@@ -81,9 +91,10 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
             } else {
                 "which speaks only HTTP: use the address of the destination server"
             };
-            found.error(format!(
-                "`forward.{name}.to` is hookgate's own `{setting}`, {advice}"
-            ));
+            found.error(
+                &format!("forward.{name}.to"),
+                format!("is hookgate's own `{setting}`, {advice}"),
+            );
         }
     }
 }
@@ -138,7 +149,7 @@ pub(super) fn refuse_forbidden<'u>(
     let forbidden =
         |url| check_address(Controller::Operator, address(url)?, &config.outbound.allow).err();
     for unexpected in urls.into_iter().filter_map(forbidden) {
-        found.error(format!("`{option}` {unexpected}"));
+        found.error(option, unexpected);
     }
 }
 
@@ -164,19 +175,20 @@ pub(super) fn reachable(
             .iter()
             .any(|url| url.scheme().ends_with("http") && is_proxied(url))
     {
-        found.warning(format!(
-            "`{table}.to` has no TLS and is called through a proxy, which may replace `Host` or send its own \
-             response, so a 403, 404 or 413 is always retried and a lookup's 404 is not trusted: use https://, or \
-             call it without the proxy"
-        ));
+        found.warning(
+            &format!("{table}.to"),
+            "has no TLS and is called through a proxy, which may replace `Host` or send its own response, so a 403, \
+             404 or 413 is always retried and a lookup's 404 is not trusted: use https://, or call it without the proxy",
+        );
     }
     if config.outbound.allow.is_empty()
         && to.iter().filter_map(Url::host_str).any(is_usually_private)
     {
-        found.note(format!(
-            "`{table}.to` has a host name that is not reserved for private use, so it may resolve only to public \
-             addresses: if the host is in your network, add that network to `outbound.allow`"
-        ));
+        found.note(
+            &format!("{table}.to"),
+            "has a host name that is not reserved for private use, so it may resolve only to public addresses: if the \
+             host is in your network, add that network to `outbound.allow`",
+        );
     }
 }
 

@@ -21,10 +21,10 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
         .iter()
         .filter(|pull| pull.hold_for.is_some() && pull.hold_when.is_none())
     {
-        found.error(format!(
-            "`pull.{}.hold_for` is set, but no job needs approval: add `hold_when`, or remove it",
-            pull.name
-        ));
+        found.error(
+            &format!("pull.{}.hold_for", pull.name),
+            "is set, but no job needs approval: add `hold_when`, or remove it",
+        );
     }
 }
 
@@ -35,22 +35,32 @@ fn conflicts(
     found: &mut Findings,
 ) {
     for conflict in policy.conflicts(defaults) {
-        found.error(match conflict {
-            Conflict::BurstWithoutRate => format!(
-                "`{section}.burst` is set and `{section}.rate` is not, but a burst needs a rate limit: add a rate such \
-                 as \"100/s\" or remove the burst"
+        let (option, why) = match conflict {
+            Conflict::BurstWithoutRate => (
+                "burst",
+                format!(
+                    "is set and `{section}.rate` is not, but a burst needs a rate limit: add a rate such as \"100/s\" \
+                     or remove the burst"
+                ),
             ),
-            Conflict::BaseAboveCap => format!(
-                "`{section}.backoff_base` ({}) is longer than `{section}.backoff_cap` ({}): lower the base or raise the cap",
-                show(policy.backoff_base),
-                show(policy.backoff_cap)
+            Conflict::BaseAboveCap => (
+                "backoff_base",
+                format!(
+                    "({}) is longer than `{section}.backoff_cap` ({}): lower the base or raise the cap",
+                    show(policy.backoff_base),
+                    show(policy.backoff_cap)
+                ),
             ),
             Conflict::NoEffect("on_failure") if policy.order == Order::Latest => continue,
-            Conflict::NoEffect(option) => format!(
-                "`{section}.{option}` has no effect while `{section}.order` is \"{}\": choose another order or remove it",
-                policy.order.as_str()
+            Conflict::NoEffect(option) => (
+                option,
+                format!(
+                    "has no effect while `{section}.order` is \"{}\": choose another order or remove it",
+                    policy.order.as_str()
+                ),
             ),
-        });
+        };
+        found.error(&format!("{section}.{option}"), why);
     }
 }
 
@@ -62,11 +72,13 @@ fn on_failure_with_latest(section: &str, policy: &HandlerPolicy, found: &mut Fin
         } else {
             "halt"
         };
-        found.error(format!(
-            "`{section}.on_failure` is \"{said}\" and `{section}.order` is \"latest\", which does not support that: a \
-             failed job waits for its retry unless a newer version replaces it; write on_failure = \"block\" or order \
-             = \"lane\""
-        ));
+        found.error(
+            &format!("{section}.on_failure"),
+            format!(
+                "is \"{said}\" and `{section}.order` is \"latest\", which does not support that: a failed job waits \
+                 for its retry unless a newer version replaces it; write on_failure = \"block\" or order = \"lane\""
+            ),
+        );
     }
 }
 
@@ -86,7 +98,7 @@ fn waits(config: &Settings, found: &mut Findings) {
             written
         };
         if let Some((option, why)) = waiting.fault(handler.policy, responds) {
-            found.error(format!("`{}.{option}` {why}", handler.section));
+            found.error(&format!("{}.{option}", handler.section), why);
         }
         let mut sources = config
             .sources
@@ -98,11 +110,10 @@ fn waits(config: &Settings, found: &mut Findings) {
                 source.template || source.tenant.is_some() || source.tenant_from.is_some()
             })
         {
-            found.warning(format!(
-                "`{}.per_tenant` has no effect, because none of the handler's sources has tenants: set `tenant_from` \
-                 on a source",
-                handler.section
-            ));
+            found.warning(
+                &format!("{}.per_tenant", handler.section),
+                "has no effect, because none of the handler's sources has tenants: set `tenant_from` on a source",
+            );
         }
     }
 }
@@ -121,19 +132,25 @@ fn responders(config: &Settings, found: &mut Findings) {
             )
             .is_some()
             {
-                found.error(format!(
-                    "`forward.{}.respond` and `forward.{}.respond` are both true and their events overlap, but a request \
-                     can have only one response: narrow the events of one of them, or let only one respond",
-                    other.name, forward.name
-                ));
+                found.error(
+                    &format!("forward.{}.respond", other.name),
+                    format!(
+                        "and `forward.{}.respond` are both true and their events overlap, but a request can have only \
+                         one response: narrow the events of one of them, or let only one respond",
+                        forward.name
+                    ),
+                );
             }
         }
         if forward.policy.order != Order::None {
-            found.error(format!(
-                "`forward.{0}.respond` is true and `forward.{0}.order` is not \"none\": a job that waits for other jobs \
-                 would respond too late, so remove one of the two",
-                forward.name
-            ));
+            found.error(
+                &format!("forward.{}.respond", forward.name),
+                format!(
+                    "is true and `forward.{}.order` is not \"none\": a job that waits for other jobs would respond too \
+                     late, so remove one of the two",
+                    forward.name
+                ),
+            );
         }
     }
 }

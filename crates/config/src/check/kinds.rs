@@ -1,6 +1,6 @@
 //! Checks that the program of each local command can be run, and notes what weakens a table or a stream.
 
-use super::Findings;
+use super::{Findings, Severity};
 use crate::secret::has_reference;
 use crate::{ProcessRole, Settings};
 
@@ -13,7 +13,11 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
         if config.server.roles.contains(&ProcessRole::Worker)
             && let Err(why) = program.place(forward).check()
         {
-            found.error(format!("`forward.{name}.command`: {why}"));
+            found.add(
+                Severity::Error,
+                &format!("forward.{name}.command"),
+                format!("`forward.{name}.command`: {why}"),
+            );
         }
         let is_for_a_shell =
             |word: &String| word.starts_with('-') && !word.starts_with("--") && word.ends_with('c');
@@ -23,10 +27,13 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
             .take_while(|word| !is_for_a_shell(word))
             .any(|word| has_reference(word))
         {
-            found.note(format!(
-                "`forward.{name}.command` has a $NAME, which {program} gets as it is, because no shell is involved: \
-                 read the variable in the program"
-            ));
+            found.note(
+                &format!("forward.{name}.command"),
+                format!(
+                    "has a $NAME, which {program} gets as it is, because no shell is involved: read the variable in \
+                     the program"
+                ),
+            );
         }
     }
     for forward in config
@@ -35,11 +42,11 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
         .filter(|it| it.stream.is_some() && it.servers().len() > 1)
     {
         if forward.min_replicas.is_none() {
-            found.note(format!(
-                "`forward.{}` does not wait for replicas, so a failover of Redis can lose events whose jobs are done: set \
+            found.note(
+                &format!("forward.{}", forward.name),
+                "does not wait for replicas, so a failover of Redis can lose events whose jobs are done: set \
                  `min_replicas` to 1, or to 0 to accept that",
-                forward.name
-            ));
+            );
         }
     }
     for forward in config
@@ -52,7 +59,7 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
             .map(|database| database.remarks)
             .unwrap_or_default()
         {
-            found.warning(format!("`forward.{}.to` {remark}", forward.name));
+            found.warning(&format!("forward.{}.to", forward.name), remark);
         }
     }
 }

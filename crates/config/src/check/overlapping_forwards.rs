@@ -4,7 +4,7 @@
 use hookgate_base::condition::Pattern;
 use reqwest::Url;
 
-use super::{Findings, shared_event};
+use super::{Findings, Severity, shared_event};
 use crate::forward::is_loopback;
 use crate::internal::*;
 use crate::{ForwardSettings, Settings};
@@ -32,6 +32,7 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
             continue;
         };
 
+        let option = format!("forward.{}.events", second.name);
         let problem = format!(
             "`forward.{}` and `forward.{}` both send \"{}\" events to the same URL",
             first.name,
@@ -40,11 +41,21 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
         );
         let consequence = "The two requests have different idempotency keys, so the application processes the event twice";
         if is_certain {
-            found.warning(format!(
-                "{problem}. {consequence}: narrow `events` in one forward, or use separate URLs"
-            ));
+            found.add(
+                Severity::Warning,
+                &option,
+                format!(
+                    "{problem}. {consequence}: narrow `events` in one forward, or use separate URLs"
+                ),
+            );
         } else {
-            found.note(format!("{problem}, unless `when` prevents it. Make sure that no event matches both forwards"));
+            found.add(
+                Severity::Note,
+                &option,
+                format!(
+                    "{problem}, unless `when` prevents it. Make sure that no event matches both forwards"
+                ),
+            );
         }
     }
 }

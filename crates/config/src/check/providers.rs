@@ -3,7 +3,7 @@
 use hookgate_providers::Scheme;
 use hookgate_providers::handshake::Answer;
 
-use super::Findings;
+use super::{Findings, Severity};
 use crate::internal::*;
 use crate::{Order, RepairRules, Settings, SourceSettings, show_duration as show, show_size};
 
@@ -22,13 +22,18 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
 fn tenants(source: &SourceSettings, found: &mut Findings) {
     let name = &source.name;
     if let Some(fault) = source.tenant_fault() {
-        found.error(format!("`source.{name}.tenant_from` {fault}"));
+        found.error(&format!("source.{name}.tenant_from"), fault);
     } else if source.has_unsigned_tenant() {
-        found.warning(format!(
-            "`source.{name}.tenant_from`: {} does not sign this value, so anyone who has seen a request can send it again \
-             as another tenant's: before you give out a tenant's token, which shows requests, set `source.{name}.url_key`",
-            source.provider.title
-        ));
+        found.add(
+            Severity::Warning,
+            &format!("source.{name}.tenant_from"),
+            format!(
+                "`source.{name}.tenant_from`: {} does not sign this value, so anyone who has seen a request can send \
+                 it again as another tenant's: before you give out a tenant's token, which shows requests, set \
+                 `source.{name}.url_key`",
+                source.provider.title
+            ),
+        );
     }
 }
 
@@ -46,13 +51,15 @@ fn pasted(source: &SourceSettings, found: &mut Findings) {
         .iter()
         .filter(|secret| secret.expose().starts_with("whsec_"))
     {
-        found.note(format!(
-            "`source.{}.secrets` ({}) begins with `whsec_`, as secrets of Stripe and of Standard Webhooks do: check \
-             that you copied the secret from {}",
-            source.name,
-            secret.reference(),
-            provider.title
-        ));
+        found.note(
+            &format!("source.{}.secrets", source.name),
+            format!(
+                "({}) begins with `whsec_`, as secrets of Stripe and of Standard Webhooks do: check that you copied \
+                 the secret from {}",
+                secret.reference(),
+                provider.title
+            ),
+        );
     }
 }
 
@@ -62,79 +69,103 @@ fn pairing(source: &SourceSettings, config: &Settings, found: &mut Findings) {
     }
     let name = &source.name;
     if config.secrets.sealing_key.is_some() {
-        found.note(format!(
-            "`source.{name}.secrets` is empty: until `hookgate sources pair {name}` takes the secret that {} sends, \
-             its requests are rejected",
-            source.provider.title
-        ));
+        found.note(
+            &format!("source.{name}.secrets"),
+            format!(
+                "is empty: until `hookgate sources pair {name}` takes the secret that {} sends, its requests are \
+                 rejected",
+                source.provider.title
+            ),
+        );
     } else {
-        found.warning(format!(
-            "`source.{name}.secrets` is empty and `secrets.sealing_key` is not set, so the secret that {} sends can't \
-             be stored: generate a key with `openssl rand -base64 32` and set that option",
-            source.provider.title
-        ));
+        found.warning(
+            &format!("source.{name}.secrets"),
+            format!(
+                "is empty and `secrets.sealing_key` is not set, so the secret that {} sends can't be stored: generate \
+                 a key with `openssl rand -base64 32` and set that option",
+                source.provider.title
+            ),
+        );
     }
 }
 
 fn promises(source: &SourceSettings, config: &Settings, found: &mut Findings) {
     let (name, provider) = (&source.name, &source.provider);
     if provider.delivery_id.is_empty() {
-        found.warning(format!(
-            "`source.{name}` has no `delivery_id` and its provider \"{}\" declares none, so a repeated delivery is \
-             handled again: set `delivery_id` to the location of the event's id",
-            provider.name
-        ));
+        found.warning(
+            &format!("source.{name}"),
+            format!(
+                "has no `delivery_id` and its provider \"{}\" declares none, so a repeated delivery is handled again: \
+                 set `delivery_id` to the location of the event's id",
+                provider.name
+            ),
+        );
     }
     if !provider.resends_automatically && source.repair.is_none() {
         if !config.intake.has_log() {
-            found.warning(format!(
-                "`source.{name}`: {} does not retry automatically and `intake.log` is \"off\", so you must manually \
-                 resend webhooks that arrive during a database outage: set `intake.log` to {}",
-                provider.title,
-                if config.server.platform { "\"s3\"" } else { "\"local\" or \"s3\"" }
-            ));
+            found.add(
+                Severity::Warning,
+                &format!("source.{name}"),
+                format!(
+                    "`source.{name}`: {} does not retry automatically and `intake.log` is \"off\", so you must \
+                     manually resend webhooks that arrive during a database outage: set `intake.log` to {}",
+                    provider.title,
+                    if config.server.platform { "\"s3\"" } else { "\"local\" or \"s3\"" }
+                ),
+            );
         } else {
             let remedy = RepairRules::for_provider(provider.name)
                 .map(|_| format!(", unless you set `source.{name}.repair`"));
-            found.note(format!(
-                "`source.{name}`: {} does not retry automatically, so you must manually resend webhooks that arrive \
-                 while hookgate is down{}",
-                provider.title,
-                remedy.unwrap_or_default()
-            ));
+            found.add(
+                Severity::Note,
+                &format!("source.{name}"),
+                format!(
+                    "`source.{name}`: {} does not retry automatically, so you must manually resend webhooks that \
+                     arrive while hookgate is down{}",
+                    provider.title,
+                    remedy.unwrap_or_default()
+                ),
+            );
         }
     }
     let receipts = config.retention.receipts;
     if receipts < provider.retry_horizon {
-        found.error(format!(
-            "`retention.receipts` ({}) is shorter than the retry period of `source.{name}`\'s provider ({}), so a \
-             late duplicate would be handled twice: raise `retention.receipts`",
-            show(receipts),
-            show(provider.retry_horizon)
-        ));
+        found.error(
+            "retention.receipts",
+            format!(
+                "({}) is shorter than the retry period of `source.{name}`\'s provider ({}), so a late duplicate would \
+                 be handled twice: raise `retention.receipts`",
+                show(receipts),
+                show(provider.retry_horizon)
+            ),
+        );
     }
     if config.recorder.timeout >= provider.ack_deadline {
-        found.warning(format!(
-            "`recorder.timeout` ({}) is not below the {} that `source.{name}`\'s provider waits for a response: lower \
-             it",
-            show(config.recorder.timeout),
-            show(provider.ack_deadline)
-        ));
+        found.warning(
+            "recorder.timeout",
+            format!(
+                "({}) is not below the {} that `source.{name}`\'s provider waits for a response: lower it",
+                show(config.recorder.timeout),
+                show(provider.ack_deadline)
+            ),
+        );
     }
     if let Some(within) = source.respond_within {
         if within.is_zero() {
-            found.error(format!(
-                "`source.{name}.respond_within` is 0, so no handler could ever respond: set a duration above zero or \
-                 leave it out"
-            ));
+            found.error(
+                &format!("source.{name}.respond_within"),
+                "is 0, so no handler could ever respond: set a duration above zero or leave it out",
+            );
         }
         if within >= provider.ack_deadline {
-            found.warning(format!(
-                "`source.{name}.respond_within` ({}) is not below the {} that its provider waits for a response: \
-                 lower it",
-                show(within),
-                show(provider.ack_deadline)
-            ));
+            found.warning(
+                &format!("source.{name}.respond_within"),
+                format!(
+                    "({}) is not below the {} that its provider waits for a response: lower it",
+                    show(within),
+                    show(provider.ack_deadline)
+                ),
+            );
         }
     }
     let (setting, max_body) = match source.max_body {
@@ -142,12 +173,15 @@ fn promises(source: &SourceSettings, config: &Settings, found: &mut Findings) {
         None => ("server.max_body".to_owned(), config.server.max_body),
     };
     if let Some(largest) = provider.max_body.filter(|largest| *largest > max_body) {
-        found.warning(format!(
-            "`{setting}` ({}) is smaller than the largest body that `source.{name}`\'s provider may send ({}), so \
-             large requests would be rejected: raise the limit",
-            show_size(max_body),
-            show_size(largest)
-        ));
+        found.warning(
+            &setting,
+            format!(
+                "({}) is smaller than the largest body that `source.{name}`\'s provider may send ({}), so large \
+                 requests would be rejected: raise the limit",
+                show_size(max_body),
+                show_size(largest)
+            ),
+        );
     }
 }
 
@@ -157,11 +191,15 @@ fn coverage(source: &SourceSettings, config: &Settings, found: &mut Findings) {
     let (name, provider) = (&source.name, &source.provider);
     let is_own = provider.takes_commands() || provider.is_plain_token();
     if !provider.covers.body && source.url_key.is_none() && !source.template && !is_own {
-        found.warning(format!(
-            "`source.{name}`: {} does not sign the whole body, so anyone who captures a request can forge \
-             others: set `source.{name}.url_key`, and keep the whole URL secret",
-            provider.title
-        ));
+        found.add(
+            Severity::Warning,
+            &format!("source.{name}"),
+            format!(
+                "`source.{name}`: {} does not sign the whole body, so anyone who captures a request can forge others: \
+                 set `source.{name}.url_key`, and keep the whole URL secret",
+                provider.title
+            ),
+        );
     }
     let url_is_known = source.public_url.is_some() || config.server.public_url.is_some();
     // The public URL is also needed if the response to a handshake contains a hash of that URL, as for eBay.
@@ -173,12 +211,16 @@ fn coverage(source: &SourceSettings, config: &Settings, found: &mut Findings) {
         && !url_is_known
         && config.server.trusted_proxies.is_empty()
     {
-        found.warning(format!(
-            "`source.{name}`: {} uses the request URL for verification. Behind a proxy, hookgate does not know that \
-             URL and rejects every request: set `server.public_url` or `source.{name}.public_url`, or else \
-             `server.trusted_proxies`",
-            provider.title
-        ));
+        found.add(
+            Severity::Warning,
+            &format!("source.{name}"),
+            format!(
+                "`source.{name}`: {} uses the request URL for verification. Behind a proxy, hookgate does not know \
+                 that URL and rejects every request: set `server.public_url` or `source.{name}.public_url`, or else \
+                 `server.trusted_proxies`",
+                provider.title
+            ),
+        );
     }
 }
 
@@ -204,10 +246,13 @@ fn deletions(source: &SourceSettings, config: &Settings, found: &mut Findings) {
             .into_iter()
             .filter(is_taken)
         {
-            found.warning(format!(
-                "`{}` takes {topic}, which lacks its object's key, so a late update can undo it: set `ordering_key` or `events`",
-                handler.section
-            ));
+            found.warning(
+                &handler.section,
+                format!(
+                    "takes {topic}, which lacks its object's key, so a late update can undo it: set `ordering_key` or \
+                     `events`"
+                ),
+            );
         }
     }
 }
@@ -223,11 +268,14 @@ fn lanes(source: &SourceSettings, config: &Settings, found: &mut Findings) {
         for handler in handlers
             .filter(|it| it.policy.order == Order::Latest && it.policy.ordering_key.is_none())
         {
-            found.warning(format!(
-                "`{}.order` is \"latest\", but the provider of `source.{}` defines no objects, so every event runs: set \
-                 `ordering_key` to say which events replace each other",
-                handler.section, source.name
-            ));
+            found.warning(
+                &format!("{}.order", handler.section),
+                format!(
+                    "is \"latest\", but the provider of `source.{}` defines no objects, so every event runs: set \
+                     `ordering_key` to say which events replace each other",
+                    source.name
+                ),
+            );
         }
         return;
     }
@@ -235,13 +283,15 @@ fn lanes(source: &SourceSettings, config: &Settings, found: &mut Findings) {
     for handler in handlers.filter(|handler| {
         handler.policy.order != Order::None && handler.policy.ordering_key.is_none()
     }) {
-        found.warning(format!(
-            "`{}.order` is \"{}\" and `source.{}` has no `ordering_key`, nor does its provider declare one, so all \
-             its events share one lane: set `ordering_key` to the location of the key",
-            handler.section,
-            handler.policy.order.as_str(),
-            source.name
-        ));
+        found.warning(
+            &format!("{}.order", handler.section),
+            format!(
+                "is \"{}\" and `source.{}` has no `ordering_key`, nor does its provider declare one, so all its events \
+                 share one lane: set `ordering_key` to the location of the key",
+                handler.policy.order.as_str(),
+                source.name
+            ),
+        );
     }
 }
 

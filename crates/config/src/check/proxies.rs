@@ -8,9 +8,9 @@ use hookgate_base::fields;
 use hookgate_providers::fields::Field;
 use percent_encoding::percent_decode_str;
 
-use super::Findings;
 use super::destinations::{reachable, reaches};
 use super::wiring::overlap;
+use super::{Findings, Severity};
 use crate::validators::refuse_if;
 use crate::{ApiProxySettings, KeyField, RouteSettings, Settings};
 
@@ -36,23 +36,28 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
             .iter()
             .take_while(|(setting, _)| *setting != listen);
         for (setting, address) in earlier.filter(|(_, address)| overlap(*address, proxy.listen)) {
-            found.error(format!(
-                "`{listen}` ({}) and `{setting}` ({address}) use the same port: give the proxy a port of its own",
-                proxy.listen
-            ));
+            found.error(
+                &listen,
+                format!(
+                    "({}) and `{setting}` ({address}) use the same port: give the proxy a port of its own",
+                    proxy.listen
+                ),
+            );
         }
         for (setting, _) in listeners
             .iter()
             .filter(|(_, address)| reaches(&proxy.to, *address))
         {
-            found.error(format!(
-                "`{table}.to` is hookgate's own `{setting}`: write the address of the API"
-            ));
+            found.error(
+                &format!("{table}.to"),
+                format!("is hookgate's own `{setting}`: write the address of the API"),
+            );
         }
         if proxy.listen_tls && server.tls.is_none() {
-            found.error(format!(
-                "`{table}.listen_tls` is on and `server.tls` is not set: add a certificate in `server.tls`"
-            ));
+            found.error(
+                &format!("{table}.listen_tls"),
+                "is on and `server.tls` is not set: add a certificate in `server.tls`",
+            );
         }
 
         reachable(
@@ -63,22 +68,26 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
             found,
         );
         if proxy.tls.is_some() && proxy.to.scheme() != "https" {
-            found.error(format!(
-                "`{table}.tls` is set and `{table}.to` has no TLS: begin it with https://, or remove `tls`"
-            ));
+            found.error(
+                &format!("{table}.tls"),
+                format!(
+                    "is set and `{table}.to` has no TLS: begin it with https://, or remove `tls`"
+                ),
+            );
         }
 
         if proxy.key_ttl.is_some()
             && !proxy.idempotent
             && proxy.route.iter().all(|it| it.idempotent != Some(true))
         {
-            found.error(format!("`{table}.key_ttl` {KEY_TTL}"));
+            found.error(&format!("{table}.key_ttl"), KEY_TTL);
         }
         if proxy.credentials.as_ref().is_some_and(Vec::is_empty) {
-            found.warning(format!(
-                "`{table}.credentials` is empty, so whoever knows a request and its key gets the stored response: \
-                 list the header that authenticates callers"
-            ));
+            found.warning(
+                &format!("{table}.credentials"),
+                "is empty, so whoever knows a request and its key gets the stored response: list the header that \
+                 authenticates callers",
+            );
         }
 
         if proxy
@@ -88,10 +97,14 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
             .fold(proxy.timeout, Ord::max)
             > server.shutdown_grace
         {
-            found.note(format!(
-                "a `timeout` of `{table}` is longer than `server.shutdown_grace`, so a shutdown can interrupt slow \
-                 requests and leave their outcome unknown: raise `server.shutdown_grace`"
-            ));
+            found.add(
+                Severity::Note,
+                &table,
+                format!(
+                    "a `timeout` of `{table}` is longer than `server.shutdown_grace`, so a shutdown can interrupt slow \
+                     requests and leave their outcome unknown: raise `server.shutdown_grace`"
+                ),
+            );
         }
 
         check_routes(&table, proxy, found);
@@ -103,20 +116,27 @@ fn check_routes(table: &str, proxy: &ApiProxySettings, found: &mut Findings) {
     for (index, route) in proxy.route.iter().enumerate() {
         let key = format!("{table}.route.{}", route.name);
         if !names.insert(&route.name) {
-            found.error(format!(
-                "two routes of `{table}` have the `name` \"{}\": rename one",
-                route.name
-            ));
+            found.add(
+                Severity::Error,
+                &format!("{table}.route"),
+                format!(
+                    "two routes of `{table}` have the `name` \"{}\": rename one",
+                    route.name
+                ),
+            );
         }
 
         let hides = |it: &&RouteSettings| {
             (it.method.is_none() || it.method == route.method) && it.path.covers(&route.path)
         };
         if let Some(earlier) = proxy.route[..index].iter().find(hides) {
-            found.error(format!(
-                    "`{key}` never applies, because the route `{}` comes first and matches all its requests: move it up",
+            found.error(
+                &key,
+                format!(
+                    "never applies, because the route `{}` comes first and matches all its requests: move it up",
                     earlier.name
-                ));
+                ),
+            );
         }
 
         let applied = proxy.applied(Some(route));
@@ -125,14 +145,18 @@ fn check_routes(table: &str, proxy: &ApiProxySettings, found: &mut Findings) {
             && applied.pass_key.is_some()
             && applied.keep_keys.is_some_and(|it| it < remembered)
         {
-            found.warning(format!(
+            found.add(
+                Severity::Warning,
+                &format!("{key}.pass_key"),
+                format!(
                     "after `keep_keys`, the same request to `{key}` has the same `pass_key`, so the API may ignore it \
                      as a duplicate: set `keep_keys` to as long as the API remembers keys"
-                ));
+                ),
+            );
         }
 
         for (option, why) in faults(proxy, route) {
-            found.error(format!("`{key}.{option}` {why}"));
+            found.error(&format!("{key}.{option}"), why);
         }
     }
 }

@@ -37,10 +37,13 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
             _ => None,
         });
         if let Some(path) = path {
-            found.warning(format!(
-                "`{setting}` has {path} in it, and hookgate appends /in/SOURCE again. So it shows wrong URLs, and \
-                 rejects every request of a provider that signs the URL: remove {path} and what follows"
-            ));
+            found.warning(
+                &setting,
+                format!(
+                    "has {path} in it, and hookgate appends /in/SOURCE again. So it shows wrong URLs, and rejects \
+                     every request of a provider that signs the URL: remove {path} and what follows"
+                ),
+            );
         }
     }
 }

@@ -2,8 +2,8 @@
 
 use hookgate_providers::find;
 
-use super::Findings;
 use super::destinations::refuse_forbidden;
+use super::{Findings, Severity};
 use crate::{Group, RepairRules, RepairSettings, Settings, SourceSettings};
 
 pub(super) fn check(config: &Settings, found: &mut Findings) {
@@ -14,12 +14,14 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
         let table = format!("source.{}.repair", source.name);
         let Some(rules) = RepairRules::for_provider(source.provider.name) else {
             let known = crate::repair::providers::ALL.map(|rules| rules.provider);
-            found.error(format!(
-                "`{table}` is set, and hookgate can't list the events of the provider \"{}\": remove it; reconciliation works \
-                 for {}",
-                source.provider.name,
-                known.join(", ")
-            ));
+            found.error(
+                &table,
+                format!(
+                    "is set, and hookgate can't list the events of the provider \"{}\": remove it; reconciliation works for {}",
+                    source.provider.name,
+                    known.join(", ")
+                ),
+            );
             continue;
         };
         options(&table, repair, &rules, found);
@@ -27,12 +29,13 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
         if !source.template
             && let Err(why) = (rules.check)(repair)
         {
-            found.error(format!("`{table}`: {why}"));
+            found.add(Severity::Error, &table, format!("`{table}`: {why}"));
         }
         if source.template && repair.endpoint.is_some() {
-            found.error(format!(
-                "`{table}.endpoint` is set in a template: remove it, and give it to each endpoint"
-            ));
+            found.error(
+                &format!("{table}.endpoint"),
+                "is set in a template: remove it, and give it to each endpoint",
+            );
         }
         identity(&table, source, found);
         connection(&table, repair, config, found);
@@ -48,11 +51,14 @@ fn options(table: &str, repair: &RepairSettings, rules: &RepairRules, found: &mu
     for foreign in
         set.filter(|name| !RepairSettings::COMMON.contains(name) && !rules.options.contains(name))
     {
-        found.error(format!(
-            "`{table}.{foreign}` is not supported for {}, whose options are `{}`: remove it",
-            rules.provider,
-            rules.options.join("`, `")
-        ));
+        found.error(
+            &format!("{table}.{foreign}"),
+            format!(
+                "is not supported for {}, whose options are `{}`: remove it",
+                rules.provider,
+                rules.options.join("`, `")
+            ),
+        );
     }
 }
 
@@ -60,11 +66,15 @@ fn options(table: &str, repair: &RepairSettings, rules: &RepairRules, found: &mu
 fn identity(table: &str, source: &SourceSettings, found: &mut Findings) {
     let usual = find(source.provider.name).map(|provider| provider.delivery_id);
     if usual != Some(source.provider.delivery_id) {
-        found.error(format!(
-            "`source.{}.delivery_id` replaces the provider's event ids, which `{table}` needs to find missing events: \
-             remove one of the two",
-            source.name
-        ));
+        found.add(
+            Severity::Error,
+            table,
+            format!(
+                "`source.{}.delivery_id` replaces the provider's event ids, which `{table}` needs to find missing \
+                 events: remove one of the two",
+                source.name
+            ),
+        );
     }
 }
 
@@ -74,21 +84,26 @@ fn connection(table: &str, repair: &RepairSettings, config: &Settings, found: &m
     refuse_forbidden(&format!("{table}.api_url"), api_url, config, found);
     refuse_forbidden(&format!("{table}.proxy"), proxy, config, found);
     if repair.proxy_auth.is_some() && proxy.is_none() {
-        found.error(format!(
-            "`{table}.proxy_auth` is set without `{table}.proxy`: set both or neither"
-        ));
+        found.error(
+            &format!("{table}.proxy_auth"),
+            format!("is set without `{table}.proxy`: set both or neither"),
+        );
     }
     if api_url.is_some_and(|url| url.scheme() == "http") {
         if repair.tls.is_some() {
-            found.error(format!(
-                "`{table}.tls` needs https:// in `{table}.api_url`: without TLS it does nothing"
-            ));
+            found.error(
+                &format!("{table}.tls"),
+                format!("needs https:// in `{table}.api_url`: without TLS it does nothing"),
+            );
         }
         if proxy.is_some() {
-            found.error(format!(
-                "`{table}.api_url` begins with http://, so `{table}.proxy` would get the credentials unencrypted: \
-                 remove the proxy, or use https://"
-            ));
+            found.error(
+                &format!("{table}.api_url"),
+                format!(
+                    "begins with http://, so `{table}.proxy` would get the credentials unencrypted: remove the proxy, \
+                     or use https://"
+                ),
+            );
         }
     }
 }

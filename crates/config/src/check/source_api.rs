@@ -22,7 +22,7 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
         let table = format!("source.{}.api", source.name);
 
         if let Err(fix) = source.can_fetch() {
-            found.error(format!("`{table}` is incomplete: {fix}"));
+            found.error(&table, format!("is incomplete: {fix}"));
         }
         misplaced_options(&table, source, api, found);
         if source.provider.name == stripe::PROVIDER {
@@ -43,7 +43,7 @@ fn misplaced_options(
     let unset = api.unset();
     let mut reject = |options: &[&'static str], why: &str| {
         for option in options.iter().filter(|option| !unset.contains(*option)) {
-            found.error(format!("`{table}.{option}` {why}"));
+            found.error(&format!("{table}.{option}"), why);
         }
     };
 
@@ -91,21 +91,23 @@ fn stripe_options(
 ) {
     for (option, key) in [("token", &api.token), ("test_token", &api.test_token)] {
         if let Some(Err(why)) = key.as_ref().map(check_stripe_key) {
-            found.error(format!("`{table}.{option}` {why}"));
+            found.error(&format!("{table}.{option}"), why);
         }
     }
 
     if let (Some(key), Some(test_key)) = (source.api_token(), &api.test_token) {
         if stripe::key_livemode(test_key.expose()) == Some(true) {
-            found.error(format!(
-                "`{table}.test_token` is a live key: use a test key (rk_test_… or sk_test_…)"
-            ));
+            found.error(
+                &format!("{table}.test_token"),
+                "is a live key: use a test key (rk_test_… or sk_test_…)",
+            );
         } else if stripe::key_livemode(key.expose()) == Some(false)
             && key.expose() != test_key.expose()
         {
-            found.error(format!(
-                "`{table}.test_token` and `token` are different test keys: remove `test_token`"
-            ));
+            found.error(
+                &format!("{table}.test_token"),
+                "and `token` are different test keys: remove `test_token`",
+            );
         }
     }
 
@@ -114,9 +116,10 @@ fn stripe_options(
         .as_deref()
         .is_some_and(|version| !is_stripe_version(version))
     {
-        found.error(format!(
-            "`{table}.version` is not a Stripe API version: write it as in \"2026-03-25.dahlia\""
-        ));
+        found.error(
+            &format!("{table}.version"),
+            "is not a Stripe API version: write it as in \"2026-03-25.dahlia\"",
+        );
     }
 }
 
@@ -138,18 +141,20 @@ fn template_options(
         .as_ref()
         .is_some_and(|pointer| !pointer.starts_with('/'))
     {
-        found.error(format!(
-            "`{table}.object_pointer` is not a JSON pointer: write it as in \"/data\""
-        ));
+        found.error(
+            &format!("{table}.object_pointer"),
+            "is not a JSON pointer: write it as in \"/data\"",
+        );
     }
     if api
         .token_header
         .as_ref()
         .is_some_and(|name| name.parse::<HeaderName>().is_err())
     {
-        found.error(format!(
-            "`{table}.token_header` is not a header name: write it as in \"x-api-key\""
-        ));
+        found.error(
+            &format!("{table}.token_header"),
+            "is not a header name: write it as in \"x-api-key\"",
+        );
     }
 
     let Some(url) = &api.object_url else {
@@ -158,19 +163,29 @@ fn template_options(
     let name = &source.name;
     let objects = source.provider.objects();
     if objects == Objects::Unknown && url.template.contains("{id}") {
-        found.error(format!("`{table}.object_url` has {{id}}, but hookgate does not know where this source's object ids are: \
-             use a JSON pointer such as {{/id}}, or set `source.{name}.ordering_key`"));
+        found.error(
+            &format!("{table}.object_url"),
+            format!(
+                "has {{id}}, but hookgate does not know where this source's object ids are: use a JSON pointer such as \
+                 {{/id}}, or set `source.{name}.ordering_key`"
+            ),
+        );
     }
     if objects != Objects::Defined && url.template.contains("{type}") {
-        found.error(format!("`{table}.object_url` has {{type}}, but this source's objects have no type: use a JSON pointer"));
+        found.error(
+            &format!("{table}.object_url"),
+            "has {type}, but this source's objects have no type: use a JSON pointer",
+        );
     }
     if !api.has_credentials()
         && repair_url(source).is_some_and(|repair| repair.origin() != url.origin.origin())
     {
-        found.error(format!(
-            "`{table}.object_url` is not on the host that the credentials of `repair` are for: correct the URL, or set \
-             `{table}.token`"
-        ));
+        found.error(
+            &format!("{table}.object_url"),
+            format!(
+                "is not on the host that the credentials of `repair` are for: correct the URL, or set `{table}.token`"
+            ),
+        );
     }
 }
 
@@ -202,6 +217,9 @@ fn connection(
     if url.is_some_and(|url| url.scheme() == "http")
         && (connection.tls.is_some() || connection.proxy.is_some())
     {
-        found.error(format!("`{table}.{option}` begins with http://, which can't be combined with `tls` or `proxy`: use https://"));
+        found.error(
+            &format!("{table}.{option}"),
+            "begins with http://, which can't be combined with `tls` or `proxy`: use https://",
+        );
     }
 }

@@ -14,24 +14,32 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
         let section = format!("forward.{}", forward.name);
         if !forward.is_state_table() {
             if !forward.objects.is_empty() {
-                found.error(format!(
-                    "`{section}.objects` has no effect while `{section}.mode` is \"events\": write mode = \"state\", or \
-                     remove it"
-                ));
+                found.error(
+                    &format!("{section}.objects"),
+                    format!(
+                        "has no effect while `{section}.mode` is \"events\": write mode = \"state\", or remove it"
+                    ),
+                );
             }
             continue;
         }
 
         if forward.transform.is_some() {
-            found.error(format!(
-                "`{section}.transform` can't be used while `{section}.mode` is \"state\", which stores objects as the \
-                 provider sends them: remove it, and select the fields that you need in a view"
-            ));
+            found.error(
+                &format!("{section}.transform"),
+                format!(
+                    "can't be used while `{section}.mode` is \"state\", which stores objects as the provider sends \
+                     them: remove it, and select the fields that you need in a view"
+                ),
+            );
         }
         if [crate::OUTBOX, crate::builtin_source::SOURCE].contains(&forward.from.as_str()) {
-            found.error(format!(
-                "`{section}.mode` is \"state\", but the events of `{section}.from` describe no objects: remove `mode`"
-            ));
+            found.error(
+                &format!("{section}.mode"),
+                format!(
+                    "is \"state\", but the events of `{section}.from` describe no objects: remove `mode`"
+                ),
+            );
         }
 
         let sources = forward.from.among(&config.sources);
@@ -62,21 +70,30 @@ fn check_source(
     let has_objects = source.fetch_by() != FetchBy::OrderingKey;
 
     if !has_objects && !is_identified_by_ordering_key(source) {
-        found.error(format!(
-            "`{section}.mode` is \"state\", but hookgate does not know which objects the events of `source.{name}` \
-             describe: set `source.{name}.ordering_key` to the location of the object's id and \
-             `source.{name}.api.object_url` to a URL whose only placeholder is {{id}}, or remove `mode` to store the events"
-        ));
+        found.error(
+            &format!("{section}.mode"),
+            format!(
+                "is \"state\", but hookgate does not know which objects the events of `source.{name}` describe: set \
+                 `source.{name}.ordering_key` to the location of the object's id and `source.{name}.api.object_url` to \
+                 a URL whose only placeholder is {{id}}, or remove `mode` to store the events"
+            ),
+        );
     } else if !has_objects && forward.objects.len() != 1 {
-        found.error(format!(
-            "`{section}.objects` must have exactly one type, because the events of `source.{name}` do not name the type \
-             of their object: write, for example, objects = [\"payment\"]"
-        ));
+        found.error(
+            &format!("{section}.objects"),
+            format!(
+                "must have exactly one type, because the events of `source.{name}` do not name the type of their \
+                 object: write, for example, objects = [\"payment\"]"
+            ),
+        );
     } else if !source.provider.sends_whole_objects() && !forward.may_fetch_from(source) {
-        found.error(format!(
-            "`{section}.mode` is \"state\", but the events of `source.{name}` do not contain whole objects, so they must \
-             be fetched: set `source.{name}.api`, and do not set `{section}.fetch` to \"never\""
-        ));
+        found.error(
+            &format!("{section}.mode"),
+            format!(
+                "is \"state\", but the events of `source.{name}` do not contain whole objects, so they must be \
+                 fetched: set `source.{name}.api`, and do not set `{section}.fetch` to \"never\""
+            ),
+        );
     }
 
     if matches!(
@@ -84,16 +101,20 @@ fn check_source(
         Some(Fetch::WhenNeeded | Fetch::Always)
     ) && let Err(fix) = source.can_fetch()
     {
-        found.error(format!(
-            "`{section}.fetch` is set, but the objects of `source.{name}` can't be fetched: {fix}"
-        ));
+        found.error(
+            &format!("{section}.fetch"),
+            format!("is set, but the objects of `source.{name}` can't be fetched: {fix}"),
+        );
     }
 
     if forward.policy.order == Order::Latest && forward.has_custom_ordering(source) {
-        found.error(format!(
-            "`{section}.order` is \"latest\", and the forward or `source.{name}` sets `ordering_key` or `version`, so \
-             events that the table needs could be skipped: remove `order`"
-        ));
+        found.error(
+            &format!("{section}.order"),
+            format!(
+                "is \"latest\", and the forward or `source.{name}` sets `ordering_key` or `version`, so events that \
+                 the table needs could be skipped: remove `order`"
+            ),
+        );
     }
 }
 
@@ -119,10 +140,13 @@ fn check_events(
             .iter()
             .all(|source| excludes_object(forward, source, object));
         if is_excluded && !sources.is_empty() {
-            found.warning(format!(
-                "`{section}.events` matches no event of \"{object}\" in `{section}.objects`, so no webhook updates its \
-                 rows: add its events, or remove `events`"
-            ));
+            found.warning(
+                &format!("{section}.events"),
+                format!(
+                    "matches no event of \"{object}\" in `{section}.objects`, so no webhook updates its rows: add its \
+                     events, or remove `events`"
+                ),
+            );
         }
     }
 }
@@ -172,9 +196,12 @@ fn check_object_spelling(
         if !known.contains(object)
             && let Some(meant) = known.iter().find(|name| stem(name) == stem(object))
         {
-            found.error(format!(
-                "`{section}.objects` has \"{object}\", which is not one of the provider's object types: write \"{meant}\""
-            ));
+            found.error(
+                &format!("{section}.objects"),
+                format!(
+                    "has \"{object}\", which is not one of the provider's object types: write \"{meant}\""
+                ),
+            );
         }
     }
 }
@@ -182,14 +209,20 @@ fn check_object_spelling(
 fn check_stripe_objects(section: &str, forward: &ForwardSettings, found: &mut Findings) {
     for object in &forward.objects {
         if let Some(meant) = stripe_objects::correction(object) {
-            found.error(format!(
-                "`{section}.objects` has \"{object}\", which is not a type of Stripe object: write \"{meant}\""
-            ));
+            found.error(
+                &format!("{section}.objects"),
+                format!(
+                    "has \"{object}\", which is not a type of Stripe object: write \"{meant}\""
+                ),
+            );
         } else if !stripe_objects::is_known(object) {
-            found.warning(format!(
-                "`{section}.objects` has \"{object}\", for which hookgate knows no Stripe event: write the value of the \
-                 object's field `object`, such as \"subscription\" or \"checkout.session\""
-            ));
+            found.warning(
+                &format!("{section}.objects"),
+                format!(
+                    "has \"{object}\", for which hookgate knows no Stripe event: write the value of the object's field \
+                     `object`, such as \"subscription\" or \"checkout.session\""
+                ),
+            );
         }
     }
 }

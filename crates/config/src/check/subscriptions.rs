@@ -11,20 +11,17 @@ use crate::events::{self, PatternProblem, pattern_problem};
 pub(super) fn check(config: &Settings, found: &mut Findings) {
     for handler in config.handlers() {
         let patterns = handler.events.iter().map(Pattern::as_str);
-        found.0.extend(check_patterns(
-            config,
-            &format!("`{}.events`", handler.section),
-            handler.from,
-            patterns,
-        ));
+        let option = format!("{}.events", handler.section);
+        for problem in check_patterns(config, &format!("`{option}`"), handler.from, patterns) {
+            found.add(problem.severity, &option, problem.sentence);
+        }
     }
     for handler in config.handlers() {
-        found.0.extend(conditions_of_handler(
-            config,
-            &format!("`{}.when`", handler.section),
-            handler.from,
-            handler.when,
-        ));
+        let option = format!("{}.when", handler.section);
+        let quoted = format!("`{option}`");
+        for problem in conditions_of_handler(config, &quoted, handler.from, handler.when) {
+            found.add(problem.severity, &option, problem.sentence);
+        }
     }
 }
 

@@ -16,23 +16,29 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
 fn lease(config: &Settings, found: &mut Findings) {
     let (lease, heartbeat) = (config.worker.lease, config.worker.heartbeat);
     if lease < heartbeat.saturating_mul(3) {
-        found.error(format!(
-            "`worker.lease` ({}) is shorter than three times `worker.heartbeat` ({}), so a worker that is merely slow \
-             would lose its jobs: raise the lease or shorten the heartbeat",
-            show(lease),
-            show(heartbeat)
-        ));
+        found.error(
+            "worker.lease",
+            format!(
+                "({}) is shorter than three times `worker.heartbeat` ({}), so a worker that is merely slow would lose \
+                 its jobs: raise the lease or shorten the heartbeat",
+                show(lease),
+                show(heartbeat)
+            ),
+        );
     }
 }
 
 fn breaker(config: &Settings, found: &mut Findings) {
     let (open_for, longest) = (config.breaker.open_for, config.breaker.longest);
     if open_for > longest {
-        found.error(format!(
-            "`breaker.open_for` ({}) is longer than `breaker.longest` ({}): lower `open_for` or raise `longest`",
-            show(open_for),
-            show(longest)
-        ));
+        found.error(
+            "breaker.open_for",
+            format!(
+                "({}) is longer than `breaker.longest` ({}): lower `open_for` or raise `longest`",
+                show(open_for),
+                show(longest)
+            ),
+        );
     }
 }
 
@@ -47,28 +53,32 @@ fn policy(section: &str, policy: &HandlerPolicy, config: &Settings, found: &mut 
                 .iter()
                 .any(|it| it.name.as_str() == name && it.command.is_some())
         };
-        let sentence = format!(
-            "`{section}.timeout` ({}) is longer than `server.shutdown_grace` ({}), so a shutdown can interrupt an \
-             attempt and the job will run again: raise the grace period or lower the timeout",
+        let option = format!("{section}.timeout");
+        let why = format!(
+            "({}) is longer than `server.shutdown_grace` ({}), so a shutdown can interrupt an attempt and the job \
+             will run again: raise the grace period or lower the timeout",
             show(policy.timeout),
             show(grace)
         );
         if section.strip_prefix("forward.").is_some_and(is_command) {
-            found.note(sentence);
+            found.note(&option, why);
         } else {
-            found.warning(sentence);
+            found.warning(&option, why);
         }
     }
     if let (Some(horizon), Some(first)) = (policy.give_up_after, policy.retry.first())
         && !horizon.is_zero()
         && horizon < *first
     {
-        found.error(format!(
-            "`{section}.give_up_after` ({}) is shorter than the first wait of `{section}.retry` ({}), so nothing \
-             would be retried: raise `give_up_after` or shorten that wait",
-            show(horizon),
-            show(*first)
-        ));
+        found.error(
+            &format!("{section}.give_up_after"),
+            format!(
+                "({}) is shorter than the first wait of `{section}.retry` ({}), so nothing would be retried: raise \
+                 `give_up_after` or shorten that wait",
+                show(horizon),
+                show(*first)
+            ),
+        );
     }
 }
 
@@ -79,13 +89,16 @@ fn receipts_outlast_payloads(config: &Settings, found: &mut Findings) {
     for class in RetentionClass::ALL {
         let kept = config.retention.of(class);
         if receipts < kept {
-            found.error(format!(
-                "`retention.receipts` ({}) is shorter than `retention.{}` ({}), so a payload could be handled twice \
-                 after its deduplication record (receipt) has expired: keep receipts at least as long as payloads",
-                show(receipts),
-                class.as_str(),
-                show(kept)
-            ));
+            found.error(
+                "retention.receipts",
+                format!(
+                    "({}) is shorter than `retention.{}` ({}), so a payload could be handled twice after its \
+                     deduplication record (receipt) has expired: keep receipts at least as long as payloads",
+                    show(receipts),
+                    class.as_str(),
+                    show(kept)
+                ),
+            );
         }
     }
 }

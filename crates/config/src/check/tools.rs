@@ -3,14 +3,16 @@
 
 use std::collections::BTreeSet;
 
-use super::Findings;
+use super::{Findings, Severity};
 use crate::internal::*;
 use crate::tool::schema::Additional;
 use crate::{Settings, ToolSettings};
 
 pub(super) fn check(config: &Settings, found: &mut Findings) {
     if !config.tools.is_empty() && cfg!(not(feature = "mcp")) {
-        found.error(
+        found.add(
+            Severity::Error,
+            "tool",
             "this binary was built without the cargo feature `mcp`: rebuild it with that feature, or remove `[[tool]]`",
         );
     }
@@ -18,9 +20,11 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
     for tool in &config.tools {
         let name = &tool.name;
         if !names.insert(name) {
-            found.error(format!(
-                "two tools are named `{name}`: give one of them another name"
-            ));
+            found.add(
+                Severity::Error,
+                &format!("tool.{name}"),
+                format!("two tools are named `{name}`: give one of them another name"),
+            );
         }
         target(config, tool, found);
         let rules = &tool.input_schema.rules;
@@ -29,10 +33,13 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
             .iter()
             .filter(|argument| !rules.required.contains(*argument))
         {
-            found.error(format!(
-                "`tool.{name}.key` names {argument:?}, which `input_schema` does not list under `required`, so a call \
-                 might have no key: add it there"
-            ));
+            found.error(
+                &format!("tool.{name}.key"),
+                format!(
+                    "names {argument:?}, which `input_schema` does not list under `required`, so a call might have no \
+                     key: add it there"
+                ),
+            );
         }
         if matches!(
             rules.additional_properties,
@@ -43,10 +50,13 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
                 .iter()
                 .filter(|argument| !rules.properties.contains_key(*argument))
             {
-                found.error(format!(
-                    "`tool.{name}.input_schema` requires {argument:?}, which is not among its `properties`, so every \
-                     call would be rejected: add it there"
-                ));
+                found.error(
+                    &format!("tool.{name}.input_schema"),
+                    format!(
+                        "requires {argument:?}, which is not among its `properties`, so every call would be rejected: \
+                         add it there"
+                    ),
+                );
             }
         }
         holding(tool, found);
@@ -57,11 +67,14 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
             .map(|keyword| format!("{keyword:?}"))
             .collect();
         if !unenforced.is_empty() {
-            found.warning(format!(
-                "`tool.{name}.input_schema` has {}, which models are shown but hookgate does not enforce: check the \
-                 spelling, or let the API check it",
-                unenforced.join(", ")
-            ));
+            found.warning(
+                &format!("tool.{name}.input_schema"),
+                format!(
+                    "has {}, which models are shown but hookgate does not enforce: check the spelling, or let the API \
+                     check it",
+                    unenforced.join(", ")
+                ),
+            );
         }
     }
 }
@@ -70,24 +83,27 @@ fn holding(tool: &ToolSettings, found: &mut Findings) {
     let name = &tool.name;
     let Some(when) = &tool.hold_when else {
         if tool.hold_for.is_some() {
-            found.error(format!(
-                "`tool.{name}.hold_for` has no effect without `hold_when`: add that, or remove it"
-            ));
+            found.error(
+                &format!("tool.{name}.hold_for"),
+                "has no effect without `hold_when`: add that, or remove it",
+            );
         }
         return;
     };
     if when.reads_parameters() {
-        found.error(format!(
-            "`tool.{name}.hold_when` tests a form or a query, and arguments are JSON: write json = \"/NAME\""
-        ));
+        found.error(
+            &format!("tool.{name}.hold_when"),
+            "tests a form or a query, and arguments are JSON: write json = \"/NAME\"",
+        );
     }
     for pointer in when
         .pointers()
         .filter(|pointer| tool.input_schema.rules.rules_out(pointer))
     {
-        found.error(format!(
-            "`tool.{name}.hold_when` tests {pointer:?}, which `input_schema` does not allow: correct one of them"
-        ));
+        found.error(
+            &format!("tool.{name}.hold_when"),
+            format!("tests {pointer:?}, which `input_schema` does not allow: correct one of them"),
+        );
     }
 }
 
@@ -104,11 +120,14 @@ fn refusals(config: &Settings, tool: &ToolSettings, found: &mut Findings) {
             .iter()
             .any(|events| events.matches(tool.operation()));
         if takes_calls && !(400..500).any(|status| forward.permanent.holds(status)) {
-            found.warning(format!(
-                "`forward.{}` takes the calls of `tool.{}` and has no `permanent`, so a rejection such as 402 is \
-                 retried, and the agent is told that the call is in progress: write permanent = \"4xx\"",
-                forward.name, tool.name
-            ));
+            found.warning(
+                &format!("forward.{}", forward.name),
+                format!(
+                    "takes the calls of `tool.{}` and has no `permanent`, so a rejection such as 402 is retried, and \
+                     the agent is told that the call is in progress: write permanent = \"4xx\"",
+                    tool.name
+                ),
+            );
         }
     }
 }
@@ -117,9 +136,10 @@ fn target(config: &Settings, tool: &ToolSettings, found: &mut Findings) {
     let name = &tool.name;
     let misplaced = |options: &[(&str, bool)], with: &str, found: &mut Findings| {
         for (option, _) in options.iter().filter(|(_, is_set)| *is_set) {
-            found.error(format!(
-                "`tool.{name}.{option}` has no effect with {with}: remove it"
-            ));
+            found.error(
+                &format!("tool.{name}.{option}"),
+                format!("has no effect with {with}: remove it"),
+            );
         }
     };
     match (&tool.source, &tool.proxy) {
@@ -134,10 +154,13 @@ fn target(config: &Settings, tool: &ToolSettings, found: &mut Findings) {
                 .get(source)
                 .is_some_and(|source| source.provider.takes_commands())
             {
-                found.error(format!(
-                    "`tool.{name}.source` is \"{source}\", and no source of that name has provider = \"api\": choose \
-                     a source with that provider"
-                ));
+                found.error(
+                    &format!("tool.{name}.source"),
+                    format!(
+                        "is \"{source}\", and no source of that name has provider = \"api\": choose a source with that \
+                         provider"
+                    ),
+                );
             }
         }
         (None, Some(_)) if tool.operation.is_some() => {
@@ -145,17 +168,21 @@ fn target(config: &Settings, tool: &ToolSettings, found: &mut Findings) {
         }
         (None, Some(proxy)) => {
             let Some((_, route)) = config.route_of(tool) else {
-                return found.error(format!(
-                    "`tool.{name}` needs a `[[proxy.{proxy}.route]]` named \"{}\": add it, or correct `proxy` and `route`",
-                    tool.operation()
-                ));
+                return found.error(
+                    &format!("tool.{name}"),
+                    format!(
+                        "needs a `[[proxy.{proxy}.route]]` named \"{}\": add it, or correct `proxy` and `route`",
+                        tool.operation()
+                    ),
+                );
             };
             let has_key = !tool.key.is_empty();
             let section = format!("proxy.{proxy}.route.{}", route.name);
             match &route.method {
-                None => found.error(format!(
-                    "`tool.{name}` can't tell which method to use: set `{section}.method`"
-                )),
+                None => found.error(
+                    &format!("tool.{name}"),
+                    format!("can't tell which method to use: set `{section}.method`"),
+                ),
                 Some(method) if method.0.is_safe() => {
                     let options = [
                         ("key", has_key),
@@ -176,15 +203,19 @@ fn target(config: &Settings, tool: &ToolSettings, found: &mut Findings) {
                     .as_ref()
                     .is_some_and(|when| when.pointers().next().is_some())
             {
-                found.warning(format!(
-                    "`tool.{name}` sends a form, and `{section}.hold_when` tests JSON, so it can't read the calls: write \
-                     form = \"NAME\" there"
-                ));
+                found.warning(
+                    &format!("tool.{name}"),
+                    format!(
+                        "sends a form, and `{section}.hold_when` tests JSON, so it can't read the calls: write form = \
+                         \"NAME\" there"
+                    ),
+                );
             }
             if route.path.as_str().ends_with('*') {
-                found.error(format!(
-                    "`tool.{name}` can't fill the `*` in `{section}.path`: give it a route without one"
-                ));
+                found.error(
+                    &format!("tool.{name}"),
+                    format!("can't fill the `*` in `{section}.path`: give it a route without one"),
+                );
             }
             let required = &tool.input_schema.rules.required;
             for argument in route
@@ -192,14 +223,18 @@ fn target(config: &Settings, tool: &ToolSettings, found: &mut Findings) {
                 .names()
                 .filter(|argument| !required.iter().any(|it| it == argument))
             {
-                found.error(format!(
-                    "`{section}.path` has {{{argument}}}, which `tool.{name}.input_schema` does not list under \
-                     `required`: add it there"
-                ));
+                found.error(
+                    &format!("{section}.path"),
+                    format!(
+                        "has {{{argument}}}, which `tool.{name}.input_schema` does not list under `required`: add it \
+                         there"
+                    ),
+                );
             }
         }
-        _ => found.error(format!(
-            "`tool.{name}` has no destination: set either `source` or `proxy`"
-        )),
+        _ => found.error(
+            &format!("tool.{name}"),
+            "has no destination: set either `source` or `proxy`",
+        ),
     }
 }

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use hookgate_base::condition::Pattern;
 use hookgate_base::outbound::Network;
 
-use super::{ConfiguredHandler, Findings};
+use super::{ConfiguredHandler, Findings, Severity};
 use crate::internal::*;
 use crate::parse_errors::nearest;
 use crate::{IntakeLog, OUTBOX, ProcessRole, ServerTls, Settings, builtin_source, declared_name};
@@ -23,18 +23,22 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
         .keys()
         .any(|name| name.as_str() == builtin_source::SOURCE)
     {
-        found.error(format!(
-            "`source.{0}` has the name of the built-in source for hookgate's own events: rename it",
-            builtin_source::SOURCE
-        ));
+        found.error(
+            &format!("source.{}", builtin_source::SOURCE),
+            "has the name of the built-in source for hookgate's own events: rename it",
+        );
     }
     let mut names = BTreeSet::new();
     for handler in config.handlers() {
         if !names.insert(handler.name) {
-            found.error(format!(
-                "two [[forward]]s or [[pull]]s have the `name` \"{}\", but handler names must be unique: rename one",
-                handler.name
-            ));
+            found.add(
+                Severity::Error,
+                &format!("{}.name", handler.section),
+                format!(
+                    "two [[forward]]s or [[pull]]s have the `name` \"{}\", but handler names must be unique: rename one",
+                    handler.name
+                ),
+            );
         }
         origin(&handler, config, found);
     }
@@ -44,10 +48,13 @@ fn listeners(config: &Settings, found: &mut Findings) {
     let server = &config.server;
     let (ingest, operator) = (server.ingest, server.operator);
     if !server.platform && overlap(ingest, operator) {
-        found.error(format!(
-            "`server.ingest` ({ingest}) and `server.operator` ({operator}) use the same port: choose another port \
-             for the operator listener"
-        ));
+        found.error(
+            "server.ingest",
+            format!(
+                "({ingest}) and `server.operator` ({operator}) use the same port: choose another port for the operator \
+                 listener"
+            ),
+        );
     }
     for (setting, address) in [
         ("ingest", server.public_listener()),
@@ -57,16 +64,19 @@ fn listeners(config: &Settings, found: &mut Findings) {
             .zip(server.health)
             .filter(|(one, other)| overlap(*one, *other))
         {
-            found.error(format!(
-                "`server.{setting}` ({address}) and `server.health` ({health}) use the same port: remove \
-                 `server.health`, because the other listener has the health checks too"
-            ));
+            found.error(
+                &format!("server.{setting}"),
+                format!(
+                    "({address}) and `server.health` ({health}) use the same port: remove `server.health`, because the \
+                     other listener has the health checks too"
+                ),
+            );
         }
     }
     if server.sender_header.is_some() && server.trusted_proxies.is_empty() {
         found.warning(
-            "`server.sender_header` has no effect, because `server.trusted_proxies` is empty: list the networks of \
-             your proxies",
+            "server.sender_header",
+            "has no effect, because `server.trusted_proxies` is empty: list the networks of your proxies",
         );
     }
     let mut names = BTreeSet::new();
@@ -76,11 +86,15 @@ fn listeners(config: &Settings, found: &mut Findings) {
         .iter()
         .filter(|token| !names.insert(&token.name))
     {
-        found.error(format!(
-            "two tokens in `operator.token` have the `name` \"{}\", so the audit trail could not tell them apart: \
-             rename one",
-            token.name
-        ));
+        found.add(
+            Severity::Error,
+            "operator.token",
+            format!(
+                "two tokens in `operator.token` have the `name` \"{}\", so the audit trail could not tell them apart: \
+                 rename one",
+                token.name
+            ),
+        );
     }
     let hash = |secret: &crate::Secret| crate::TokenHash::from_secret(secret.expose()).0;
     let mut hashes: BTreeSet<_> = config
@@ -92,33 +106,46 @@ fn listeners(config: &Settings, found: &mut Findings) {
     for token in config.operator.tenant_token.iter().flatten() {
         let name = format!("{}/{}", token.tenant.escape_debug(), token.name);
         if !config.operator.is_guarded() {
-            found.error(format!(
-                "`operator.tenant_token` has {name}, but `operator.token` is empty, so a caller without a token would \
-                 see every tenant: add an [[operator.token]]"
-            ));
+            found.error(
+                "operator.tenant_token",
+                format!(
+                    "has {name}, but `operator.token` is empty, so a caller without a token would see every tenant: \
+                     add an [[operator.token]]"
+                ),
+            );
         }
         if !hashes.insert(hash(&token.secret.0)) {
-            found.error(format!(
-                "the `secret` of {name} in `operator.tenant_token` is also that of another token, so its holder could \
-                 see more than one tenant: make a new one with `hookgate token`"
-            ));
+            found.add(
+                Severity::Error,
+                "operator.tenant_token",
+                format!(
+                    "the `secret` of {name} in `operator.tenant_token` is also that of another token, so its holder \
+                     could see more than one tenant: make a new one with `hookgate token`"
+                ),
+            );
         }
     }
     if !config.operator.is_guarded() && !server.platform {
         if operator.ip().is_loopback() {
-            found.note(format!(
-                "`operator.token` is empty, so any user of this machine has admin access to the dashboard and API at \
-                 `server.operator` ({operator})"
-            ));
+            found.note(
+                "operator.token",
+                format!(
+                    "is empty, so any user of this machine has admin access to the dashboard and API at \
+                     `server.operator` ({operator})"
+                ),
+            );
         } else {
-            found.error(format!(
-                "`server.operator` ({operator}) can be reached from other machines and `operator.token` is empty, so \
-                 anyone could replay and read payloads: add an [[operator.token]] or listen on 127.0.0.1"
-            ));
+            found.error(
+                "server.operator",
+                format!(
+                    "({operator}) can be reached from other machines and `operator.token` is empty, so anyone could \
+                     replay and read payloads: add an [[operator.token]] or listen on 127.0.0.1"
+                ),
+            );
         }
     }
     if let Some(Err(why)) = server.tls.as_ref().map(ServerTls::read) {
-        found.error(why);
+        found.add(Severity::Error, "server.tls", why);
     }
     if server
         .trusted_proxies
@@ -126,8 +153,9 @@ fn listeners(config: &Settings, found: &mut Findings) {
         .any(Network::contains_all_addresses)
     {
         found.warning(
-            "`server.trusted_proxies` includes every IP address, so any sender can forge its address and the request \
-             URL: list the networks of your proxies",
+            "server.trusted_proxies",
+            "includes every IP address, so any sender can forge its address and the request URL: list the networks of \
+             your proxies",
         );
     }
 }
@@ -143,19 +171,19 @@ fn platform(config: &Settings, found: &mut Findings) {
     let server = &config.server;
     if config.intake.log == IntakeLog::Local {
         found.error(
-            "`intake.log` is \"local\" and `server.platform` is on, but a platform discards its disk on restart, \
-             which would lose acknowledged webhooks: set `intake.log` to \"s3\", which keeps them in a bucket, or to \
-             \"off\"",
+            "intake.log",
+            "is \"local\" and `server.platform` is on, but a platform discards its disk on restart, which would lose \
+             acknowledged webhooks: set `intake.log` to \"s3\", which keeps them in a bucket, or to \"off\"",
         );
     }
     if server.roles.contains(&ProcessRole::Operator) {
-        found.note(if !config.operator.is_guarded() {
-            "`server.platform` is on and `operator.token` is empty, so there is no dashboard, admin API or \
-             /metrics: add an [[operator.token]] to get them"
+        let why = if config.operator.is_guarded() {
+            "is on, so the dashboard and the admin API are at `server.ingest`, and `server.operator` is not used"
         } else {
-            "`server.platform` is on, so the dashboard and the admin API are at `server.ingest`, and \
-             `server.operator` is not used"
-        });
+            "is on and `operator.token` is empty, so there is no dashboard, admin API or /metrics: add an \
+             [[operator.token]] to get them"
+        };
+        found.note("server.platform", why);
     }
     if server.sender_header.is_none()
         && config
@@ -163,7 +191,9 @@ fn platform(config: &Settings, found: &mut Findings) {
             .values()
             .any(|source| !source.allow_from.is_empty())
     {
-        found.note(
+        found.add(
+            Severity::Note,
+            "server.sender_header",
             "`allow_from` is set and `server.sender_header` is not, so the platform's router must put the sender's \
              address last in X-Forwarded-For: if it reports that address in another header, name that header",
         );
@@ -185,29 +215,35 @@ fn addresses(config: &Settings, found: &mut Findings) {
             .iter()
             .any(Network::contains_all_addresses)
         {
-            found.warning(format!(
-                "`{setting}` includes every IP address, so it blocks no sender: list the sender's networks"
-            ));
+            found.warning(
+                &setting,
+                "includes every IP address, so it blocks no sender: list the sender's networks",
+            );
         } else if server
             .trusted_proxies
             .iter()
             .any(Network::contains_all_addresses)
         {
-            found.error(format!(
-                "`{setting}` is set and `server.trusted_proxies` includes every IP address, so any sender could forge \
-                 an allowed address: list the networks of your proxies"
-            ));
+            found.error(
+                &setting,
+                "is set and `server.trusted_proxies` includes every IP address, so any sender could forge an allowed \
+                 address: list the networks of your proxies",
+            );
         } else if server.trusted_proxies.is_empty() && server.ingest.ip().is_loopback() {
-            found.warning(format!(
-                "`{setting}` is set, `server.ingest` ({}) is reached from this machine only and `server.trusted_proxies` is empty, \
-                 so every sender has the proxy's address: add that to `server.trusted_proxies`",
-                server.ingest
-            ));
+            found.warning(
+                &setting,
+                format!(
+                    "is set, `server.ingest` ({}) is reached from this machine only and `server.trusted_proxies` is \
+                     empty, so every sender has the proxy's address: add that to `server.trusted_proxies`",
+                    server.ingest
+                ),
+            );
         } else if server.trusted_proxies.is_empty() {
-            found.note(format!(
-                "`{setting}` is set and `server.trusted_proxies` is empty: behind a proxy every sender would have the proxy's \
-                 address, and get 404"
-            ));
+            found.note(
+                &setting,
+                "is set and `server.trusted_proxies` is empty: behind a proxy every sender would have the proxy's \
+                 address, and get 404",
+            );
         }
     }
 }
@@ -219,11 +255,14 @@ fn roles(config: &Settings, found: &mut Findings) {
         .map(ProcessRole::as_str)
         .collect();
     if config.database.url.is_none() && !missing.is_empty() {
-        found.error(format!(
-            "`server.roles` leaves out {} and `database.url` is not set, but hookgate's own Postgres supports only a \
-             single process with all roles: set `database.url` to a shared Postgres or give this process every role",
-            missing.join(" and ")
-        ));
+        found.error(
+            "server.roles",
+            format!(
+                "leaves out {} and `database.url` is not set, but hookgate's own Postgres supports only a single \
+                 process with all roles: set `database.url` to a shared Postgres or give this process every role",
+                missing.join(" and ")
+            ),
+        );
     }
 }
 
@@ -245,6 +284,7 @@ fn has_source(
     config: &Settings,
     found: &mut Findings,
 ) {
+    let option = format!("{}.from", handler.section);
     let verb = if from == handler.from { "is" } else { "has" };
     if from.as_str() == OUTBOX || !from.among(&config.sources).is_empty() {
         return;
@@ -254,23 +294,24 @@ fn has_source(
         .get(declared_name(from.as_str()))
         .filter(|source| source.template);
     if let Some(template) = template {
-        return found.error(format!(
-            "`{}.from` {verb} \"{from}\", and a handler takes all endpoints of a template: write from = \"{}\"",
-            handler.section, template.name
-        ));
+        return found.error(
+            &option,
+            format!(
+                "{verb} \"{from}\", and a handler takes all endpoints of a template: write from = \"{}\"",
+                template.name
+            ),
+        );
     }
-    let sentence = format!(
-        "`{}.from` {verb} \"{from}\", which matches no [source.NAME]",
-        handler.section
-    );
+    let why = format!("{verb} \"{from}\", which matches no [source.NAME]");
     if !from.is_exact() {
-        return found.warning(format!("{sentence} yet, so it gets no events"));
+        return found.warning(&option, format!("{why} yet, so it gets no events"));
     }
     let sources: Vec<&str> = config.sources.keys().map(|name| name.as_str()).collect();
-    found.error(match nearest(from.as_str(), &sources) {
-        Some(near) => format!("{sentence}; did you mean \"{near}\"?"),
-        None => format!("{sentence}: add [source.{from}] or correct `from`"),
-    });
+    let why = match nearest(from.as_str(), &sources) {
+        Some(near) => format!("{why}; did you mean \"{near}\"?"),
+        None => format!("{why}: add [source.{from}] or correct `from`"),
+    };
+    found.error(&option, why);
 }
 
 /// Checks a handler that subscribes to the events that hookgate itself emits. Each of the handler's patterns must match
@@ -282,10 +323,12 @@ fn own_events(handler: &ConfiguredHandler<'_>, found: &mut Findings) {
         .iter()
         .filter(|pattern| !kinds.iter().any(|kind| pattern.matches(kind)))
     {
-        found.error(format!(
-            "`{}.events` has \"{pattern}\", and hookgate's own events are {}",
-            handler.section,
-            kinds.join(", ")
-        ));
+        found.error(
+            &format!("{}.events", handler.section),
+            format!(
+                "has \"{pattern}\", and hookgate's own events are {}",
+                kinds.join(", ")
+            ),
+        );
     }
 }

@@ -16,7 +16,7 @@ use super::{OptionSpec, Read, Shown, Value};
 use crate::Name;
 use crate::error::{ConfigError, Errors};
 use crate::layers::Written;
-use crate::secret::Keyring;
+use crate::secret::{BlankSecret, Keyring};
 
 /// What reading needs besides the text, and what it collects.
 pub struct Reader<'a> {
@@ -24,8 +24,8 @@ pub struct Reader<'a> {
     pub(crate) errors: Errors,
     /// The options that are set although `Config` has no field for them.
     pub(crate) newer: Vec<String>,
-    /// A sentence for each blank secret of a source. They are not errors in [`Mode::Dev`](crate::Mode::Dev).
-    pub(crate) blank_secrets: Vec<String>,
+    /// The blank secrets of sources. They are not errors in [`Mode::Dev`](crate::Mode::Dev).
+    pub(crate) blank_secrets: Vec<BlankSecret>,
     pub(crate) written: Arc<Written>,
 }
 

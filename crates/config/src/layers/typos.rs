@@ -13,7 +13,7 @@ use super::{LayerOrigin, Layers};
 use crate::Settings;
 use crate::declare::OptionSpec;
 use crate::encoding::{JOINERS, hidden};
-use crate::secret::has_reference;
+use crate::secret::{UNEXPANDED, has_reference};
 
 /// Something that is probably a typo.
 #[derive(Debug)]
@@ -26,7 +26,7 @@ pub(crate) struct Typo {
 impl Typo {
     /// Whether this may be the cause of an error that does not name a cause of this kind itself.
     pub(crate) fn explains(&self, error: &str) -> bool {
-        error.contains(&format!("`{}", self.option)) && !error.contains("does not replace")
+        error.contains(&format!("`{}", self.option)) && !error.contains(UNEXPANDED)
     }
 }
 

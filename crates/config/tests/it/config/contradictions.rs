@@ -694,3 +694,36 @@ fn two_forwards_that_send_one_event_to_one_url_are_reported() {
         assert_eq!(problem.map(|(severity, _)| severity), expected, "{text}");
     }
 }
+
+#[test]
+fn a_problem_has_the_path_of_its_option() {
+    let text = "\
+[handler_defaults]
+concurrency = 0
+
+[source.shop]
+provider = 'stripe'
+secrets = [{ env = 'UNSET' }]
+repair = { token = 'rk_test_key', repository = 'acme/shop' }
+";
+    let settings = super::load_for_dev(text, &[]).unwrap();
+    let problems = settings.option_problems();
+    let options_with = |severity| -> Vec<&str> {
+        let matching = problems.iter().filter(|it| it.problem.severity == severity);
+        matching.map(|it| it.option.as_str()).collect()
+    };
+
+    assert_eq!(
+        options_with(Severity::Error),
+        [
+            "handler_defaults.concurrency",
+            "source.shop.repair.repository"
+        ]
+    );
+    assert!(options_with(Severity::Warning).contains(&"source.shop.secrets"));
+
+    let unsupported = &problems[1];
+    assert!(unsupported.is_within("source.shop.repair"));
+    assert!(unsupported.is_within("source.shop.repair.repository"));
+    assert!(!unsupported.is_within("source.sho"));
+}
