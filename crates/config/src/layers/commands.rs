@@ -47,7 +47,7 @@ impl<'t> Layers<'t> {
             let start = self.add_piece(LayerOrigin::Default, text);
             let value =
                 DeValue::parse(text).map_err(|error| self.explain(error.message(), start))?;
-            let value = super::shift(value, start);
+            let value = super::tables::shift(value, start);
             let Some(DeValue::Array(forwards)) =
                 self.table.get_mut("forward").map(Spanned::get_mut)
             else {
@@ -76,14 +76,14 @@ impl<'t> Layers<'t> {
                     "only the configuration file can say what a local command runs: write `{option}` in the [[forward]] \
                      of a file"
                 );
-                return Err(self.error(Some(at), why));
+                return Err(self.error_at(at, why));
             }
         }
         let Some(permanent) = forward.get("permanent") else {
             return Ok(());
         };
         let why = "`permanent` lists HTTP statuses: for a command, write `permanent_exits`, such as [2, 65]";
-        Err(self.error(Some(permanent.span().start), why.to_owned()))
+        Err(self.error_at(permanent.span().start, why.to_owned()))
     }
 
     /// The offset of the first part of a value that a variable has set.

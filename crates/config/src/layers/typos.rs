@@ -169,7 +169,7 @@ impl<'t> Layers<'t> {
                 let option =
                     path[..declared(path).map_or(path.len(), |(_, length)| length)].join(".");
                 let sentence = self
-                    .error(Some(at), format!("`{}` {description}", path.join(".")))
+                    .error_at(at, format!("`{}` {description}", path.join(".")))
                     .to_string();
                 typos.push(Typo { option, sentence });
             }

@@ -131,6 +131,11 @@ pub trait ProviderApi: Send + Sync {
         None
     }
 
+    /// The event patterns that `register` has left out on purpose. Each has a remark. Makes no request.
+    fn left_out_events(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// What the calls so far have noticed that operators must know. Makes no request.
     fn remarks(&self) -> Vec<Remark> {
         Vec::new()

@@ -300,6 +300,10 @@ impl ProviderApi for Stripe {
         locked(&self.default_version).clone()
     }
 
+    fn left_out_events(&self) -> Vec<String> {
+        locked(&self.left_out).iter().cloned().collect()
+    }
+
     fn remarks(&self) -> Vec<Remark> {
         let mut remarks = Vec::from_iter(locked(&self.left_out).iter().map(|pattern| Remark {
             text: format!("\"{pattern}\" is left out, because one endpoint can't get both thin and snapshot events"),

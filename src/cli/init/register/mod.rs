@@ -13,6 +13,7 @@ mod draft;
 pub(super) mod edit;
 mod events;
 mod flags;
+mod preconditions;
 mod remote;
 mod report;
 pub(super) mod rewrite;

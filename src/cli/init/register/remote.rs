@@ -1,140 +1,146 @@
-//! The provider's side of registering: which endpoints are the source's, and the requests that change them.
+//! Lists, creates, changes and deletes a source's endpoints through the provider's API.
 
-use hookgate_base::outbound::{Resolver, is_public};
+use hookgate_base::outbound::Resolver;
 use hookgate_client::Failure;
 use hookgate_client::format::text;
-use hookgate_config::{OneSource, Reference, Severity, Source, has_credentials};
+use hookgate_config::{OneSource, Reference, Settings, Source, SourceSettings, has_credentials};
 use hookgate_repair::PacedApi;
 use hookgate_repair::api::client::{ApiError, ErrorKind};
 use hookgate_repair::api::{Endpoint, Registered, Wanted};
 use hookgate_repair::webhooks::endpoint::{SourceUrl, lacking};
 use reqwest::Url;
 
+use super::preconditions;
+
+/// The provider's API, as seen by one source. Methods that take `notes` add what the user should know, but what does
+/// not stop the command.
 pub(super) struct Remote<'a> {
-    loaded: &'a OneSource,
+    source: &'a SourceSettings,
+    settings: &'a Settings,
     api: PacedApi,
-    url: SourceUrl,
-    /// With the `url_key`.
-    whole: Url,
+    /// Recognizes the URLs that lead to the source.
+    source_url: SourceUrl,
+    /// The URL to give the provider. It contains the `url_key`, so show only [`Self::shown_url`].
+    webhook_url: Url,
 }
 
 impl<'a> Remote<'a> {
     /// Makes no request. Fails if the provider could not deliver to the source.
     pub(super) fn open(
         loaded: &'a OneSource,
-        tunnels: &str,
+        tunnel_advice: &str,
         notes: &mut Vec<String>,
     ) -> Result<Self, Failure> {
-        let OneSource {
-            source, settings, ..
-        } = loaded;
-        let name = &source.name;
-        let title = source.provider.title;
-        if !source.enabled {
-            return Err(Failure::no(format!(
-                "[source.{name}] is disabled, so {title} would get 404"
-            ))
-            .advise("remove its `enabled = false`"));
-        }
-        // Other problems may come from the sections that were not loaded.
-        let is_own = |sentence: &str| {
-            [".repair", "`"]
-                .iter()
-                .any(|end| sentence.contains(&format!("`source.{name}{end}")))
-        };
-        let mut problems = settings.contradictions().into_iter();
-        if let Some(problem) =
-            problems.find(|it| it.severity == Severity::Error && is_own(&it.sentence))
-        {
-            return Err(Failure::no(problem.sentence));
-        }
-        let url = SourceUrl::new(source, &settings.server);
-        let Some(whole) = url.whole().and_then(|whole| Url::parse(&whole).ok()) else {
-            return Err(Failure::usage(format!(
-                "{title} needs the gateway's public URL, which is not configured"
-            ))
-            .advise(format!(
-                "add --public-url URL, or set `server.public_url`. {tunnels}"
-            )));
-        };
-        let api_url = source
-            .repair
-            .as_ref()
-            .and_then(|repair| repair.api_url.as_deref());
-        let reach = reach(title, &whole, api_url);
-        notes.extend(reach.map_err(|why| {
-            Failure::no(why).advise(format!("give the gateway's public URL. {tunnels}"))
-        })?);
-        let api = hookgate_repair::open(
+        let source = &loaded.source;
+        let settings = &loaded.settings;
+        preconditions::check_source(source, settings)?;
+
+        let source_url = SourceUrl::new(source, &settings.server);
+        let webhook_url = preconditions::public_url(source, &source_url, tunnel_advice, notes)?;
+
+        let resolver = Resolver::for_operator_urls(&settings.outbound.allow, None);
+        let api = hookgate_repair::open(source, settings, resolver)
+            .map_err(|why| Failure::no(format!("`source.{}.repair`: {why}", source.name)))?;
+
+        Ok(Self {
             source,
             settings,
-            Resolver::for_operator_urls(&settings.outbound.allow, None),
-        )
-        .map_err(|why| Failure::no(format!("`source.{name}.repair`: {why}")))?;
-        Ok(Self {
-            loaded,
             api,
-            url,
-            whole,
+            source_url,
+            webhook_url,
         })
     }
 
-    /// The source's endpoints. The first is the one to bring in line.
+    /// The source's endpoints at the provider. The first is the one to update.
     pub(super) async fn own_endpoints(
         &self,
         notes: &mut Vec<String>,
     ) -> Result<Vec<Endpoint>, Failure> {
-        let OneSource {
-            source, settings, ..
-        } = self.loaded;
         let listed = self.api.provider.endpoints().await;
-        let mut all =
-            listed.map_err(|error| self.failure("the endpoints can't be listed", &error))?;
-        let repair = source.repair.as_ref();
-        if let Some(id) = repair.and_then(|repair| repair.endpoint.as_deref()) {
-            all.retain(|endpoint| endpoint.id == id);
-            return Some(all).filter(|named| !named.is_empty()).ok_or_else(|| {
-                Failure::no(format!("{} has no endpoint {id}", source.provider.title))
-                    .advise("correct `repair.endpoint`, or remove it to have a new one created")
-            });
+        let all = listed.map_err(|error| self.failure("the endpoints can't be listed", &error))?;
+
+        if let Some(repair) = &self.source.repair
+            && let Some(id) = &repair.endpoint
+        {
+            return self.endpoints_with_id(all, id);
         }
-        let mut own: Vec<Endpoint> = all
-            .extract_if(.., |endpoint| self.url.matches(&endpoint.url))
-            .collect();
+
+        let mut own = endpoints_at(&self.source_url, &all);
         if own.is_empty() {
             // The `url_key` may have been added, changed or removed.
-            let any_key = SourceUrl::new(
-                &Source {
-                    url_key: None,
-                    subpaths: true,
-                    ..Source::clone(source)
-                },
-                &settings.server,
-            );
-            own.extend(all.extract_if(.., |endpoint| any_key.matches(&endpoint.url)));
+            own = endpoints_at(&self.source_url_with_any_key(), &all);
         }
+        if own.is_empty() {
+            self.check_other_endpoints(&all, notes)?;
+        }
+
+        // Enabled endpoints come first.
         own.sort_by_key(|endpoint| endpoint.disabled.is_some());
-        let has_one_hook = repair.is_some_and(|it| {
-            it.app_id.is_some() && it.repository.is_none() && it.organization.is_none()
-        });
-        for Endpoint { id, url, .. } in all.iter().filter(|_| own.is_empty()) {
-            let Ok(url) = Url::parse(url) else { continue };
-            let id = text(id);
-            let origin = url.origin().ascii_serialization();
-            if has_one_hook {
-                return Err(Failure::no(format!(
-                    "the App has only one hook, and that is in use for {origin}"
-                ))
-                .advise(format!("to move it here, set `repair.endpoint = {id}`")));
-            }
-            if format!("{}/", url.path()).contains(&format!("/in/{}/", source.name)) {
-                notes.push(format!("the endpoint {id} has this source's path at {origin}: delete it if that host is no longer in use"));
-            }
-        }
         Ok(own)
     }
 
-    /// What the first of `own`, or a new endpoint, should be like. The caller adds a secret of its choice.
+    fn endpoints_with_id(
+        &self,
+        mut all: Vec<Endpoint>,
+        id: &str,
+    ) -> Result<Vec<Endpoint>, Failure> {
+        all.retain(|endpoint| endpoint.id == id);
+        if all.is_empty() {
+            let provider = self.source.provider.title;
+            return Err(Failure::no(format!("{provider} has no endpoint {id}"))
+                .advise("correct `repair.endpoint`, or remove it to have a new one created"));
+        }
+        Ok(all)
+    }
+
+    /// Matches the source's path followed by anything, and so by any `url_key`.
+    fn source_url_with_any_key(&self) -> SourceUrl {
+        let source = Source {
+            url_key: None,
+            subpaths: true,
+            ..Source::clone(self.source)
+        };
+        SourceUrl::new(&source, &self.settings.server)
+    }
+
+    /// Looks at the endpoints that lead elsewhere, before a new one is created. Fails if there is no room for it.
+    fn check_other_endpoints(
+        &self,
+        others: &[Endpoint],
+        notes: &mut Vec<String>,
+    ) -> Result<(), Failure> {
+        let source_path = format!("/in/{}/", self.source.name);
+
+        for endpoint in others {
+            let Ok(url) = Url::parse(&endpoint.url) else {
+                continue;
+            };
+            let id = text(&endpoint.id);
+            let origin = url.origin().ascii_serialization();
+
+            if self.uses_github_app_hook() {
+                let why = format!("the App has only one hook, and that is in use for {origin}");
+                let advice = format!("to move it here, set `repair.endpoint = {id}`");
+                return Err(Failure::no(why).advise(advice));
+            }
+            if format!("{}/", url.path()).contains(&source_path) {
+                notes.push(format!(
+                    "the endpoint {id} has this source's path at {origin}: delete it if that host is no longer in use"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the source uses a GitHub App's own hook, and not that of a repository or an organization.
+    fn uses_github_app_hook(&self) -> bool {
+        let Some(repair) = &self.source.repair else {
+            return false;
+        };
+        repair.app_id.is_some() && repair.repository.is_none() && repair.organization.is_none()
+    }
+
+    /// The URL and events that the first of `own`, or a new endpoint, should have. The caller adds the secret.
     pub(super) fn wanted(
         &self,
         own: &[Endpoint],
@@ -142,33 +148,30 @@ impl<'a> Remote<'a> {
         replaces_secret: bool,
         notes: &mut Vec<String>,
     ) -> Result<Wanted, Failure> {
+        if replaces_secret && own.len() > 1 {
+            let ids: Vec<String> = own.iter().map(|endpoint| text(&endpoint.id)).collect();
+            let why = format!(
+                "several endpoints have the source's URL: {}",
+                ids.join(", ")
+            );
+            return Err(Failure::no(why)
+                .advise("delete those that are not needed, or name one in `repair.endpoint`"));
+        }
+
         let events = match own {
             [] if events.is_empty() => {
-                notes.push(
-                    "no handler names its events yet, so the endpoint subscribes to all events"
-                        .to_owned(),
-                );
+                let note =
+                    "no handler names its events yet, so the endpoint subscribes to all events";
+                notes.push(note.to_owned());
                 vec!["*".to_owned()]
             }
             [] | [_] => events.to_vec(),
-            several if replaces_secret => {
-                let ids: Vec<String> = several.iter().map(|endpoint| text(&endpoint.id)).collect();
-                return Err(Failure::no(format!(
-                    "several endpoints have the source's URL: {}",
-                    ids.join(", ")
-                ))
-                .advise("delete those that are not needed, or name one in `repair.endpoint`"));
-            }
             // No event should be sent twice.
-            [first, others @ ..] => self.lacking(events, first, others),
+            [first, others @ ..] => self.missing_events(events, first, others),
         };
-        // Credentials or a query that somebody gave the endpoint are kept, unless the configuration has its own.
-        let kept = own
-            .first()
-            .filter(|endpoint| self.url.matches(&endpoint.url) && !has_credentials(&self.whole));
-        let url = kept.map_or_else(|| self.whole.to_string(), |endpoint| endpoint.url.clone());
+
         Ok(Wanted {
-            url,
+            url: self.wanted_url(own.first()),
             events,
             secret: None,
             api_version: None,
@@ -176,183 +179,156 @@ impl<'a> Remote<'a> {
         })
     }
 
+    /// Credentials or a query that somebody gave the endpoint are kept, unless the configuration has its own.
+    fn wanted_url(&self, existing: Option<&Endpoint>) -> String {
+        if let Some(existing) = existing
+            && self.source_url.matches(&existing.url)
+            && !has_credentials(&self.webhook_url)
+        {
+            return existing.url.clone();
+        }
+        self.webhook_url.to_string()
+    }
+
     /// The account's default API version. It is known after [`Self::own_endpoints`].
     pub(super) fn default_api_version(&self) -> Option<String> {
         self.api.provider.default_api_version()
     }
 
+    /// Updates the `existing` endpoint, or creates one.
     pub(super) async fn register(
         &self,
         wanted: &Wanted,
         existing: Option<&Endpoint>,
     ) -> Result<Registered, Failure> {
-        let Some(answer) = self.api.provider.register(wanted, existing).await else {
+        let Some(result) = self.api.provider.register(wanted, existing).await else {
+            let provider = self.source.provider.title;
             return Err(Failure::no(format!(
-                "hookgate can't create endpoints at {}",
-                self.loaded.source.provider.title
+                "hookgate can't create endpoints at {provider}"
             )));
         };
-        let what = if existing.is_some() {
-            "the endpoint can't be changed"
-        } else {
-            "the endpoint can't be created"
+
+        let what = match existing {
+            Some(_) => "the endpoint can't be changed",
+            None => "the endpoint can't be created",
         };
-        answer.map_err(|error| self.failure(what, &error))
+        result.map_err(|error| self.failure(what, &error))
     }
 
-    /// After a failed request: whether an endpoint may have got a new secret all the same, as when only the answer was
-    /// lost. `before` are the source's endpoints before the request.
+    /// Whether an endpoint may have got a new secret although [`Self::register`] failed, as when only the response was
+    /// lost. `before` are the source's endpoints before that request.
     pub(super) async fn may_have_secret(&self, wanted: &Wanted, before: &[Endpoint]) -> bool {
         if wanted.replaces_secret && wanted.secret.is_some() {
             return true;
         }
-        let is_new = |now: &Endpoint| {
-            self.url.matches(&now.url) && before.iter().all(|before| before.id != now.id)
+        let Ok(all) = self.api.provider.endpoints().await else {
+            return true;
         };
-        self.api
-            .provider
-            .endpoints()
-            .await
-            .map_or(true, |all| all.iter().any(is_new))
-    }
 
-    /// Deletes an endpoint whose place `new` has taken.
-    pub(super) async fn remove(&self, old: &Endpoint, new: &Endpoint) -> Result<(), Failure> {
-        match self.api.provider.remove(old).await {
-            Err(error) if error.kind() != ErrorKind::NotFound => {
-                let what = format!(
-                    "the endpoint {} and its secret are ready, but {} can't be deleted",
-                    new.id, old.id
-                );
-                Err(self
-                    .failure(&what, &error)
-                    .advise("delete it at the provider, and reload the gateway"))
+        for endpoint in endpoints_at(&self.source_url, &all) {
+            let existed_before = before.iter().any(|old| old.id == endpoint.id);
+            if !existed_before {
+                return true;
             }
-            _ => Ok(()),
         }
+        false
     }
 
-    /// Notes on what could not be done, such as events that the endpoint still lacks.
+    /// Deletes the endpoint `old`, which `new` has replaced.
+    pub(super) async fn remove(&self, old: &Endpoint, new: &Endpoint) -> Result<(), Failure> {
+        let Err(error) = self.api.provider.remove(old).await else {
+            return Ok(());
+        };
+        if error.kind() == ErrorKind::NotFound {
+            return Ok(());
+        }
+
+        let what = format!(
+            "the endpoint {} and its secret are ready, but {} can't be deleted",
+            new.id, old.id
+        );
+        let failure = self.failure(&what, &error);
+        Err(failure.advise("delete it at the provider, and reload the gateway"))
+    }
+
+    /// Notes on what could not be done, such as events that the endpoint still does not get.
     pub(super) fn shortfalls(
         &self,
         events: &[String],
         endpoint: &Endpoint,
         others: &[Endpoint],
     ) -> Vec<String> {
-        let remarks = self.api.provider.remarks().into_iter();
-        let mut notes: Vec<String> = remarks
-            .map(|it| self.masked(&format!("{}: {}", it.text, it.advice)))
-            .collect();
-        let mut lacking = self.lacking(events, endpoint, others);
-        lacking.retain(|pattern| {
-            !notes
-                .iter()
-                .any(|note| note.contains(&format!("\"{pattern}\"")))
-        });
-        if !lacking.is_empty() {
-            let title = self.loaded.source.provider.title;
+        let mut notes = Vec::new();
+        for remark in self.api.provider.remarks() {
+            notes.push(self.masked(&format!("{}: {}", remark.text, remark.advice)));
+        }
+
+        // The remarks already explain the events that were left out on purpose.
+        let left_out = self.api.provider.left_out_events();
+        let mut missing = self.missing_events(events, endpoint, others);
+        missing.retain(|pattern| !left_out.contains(pattern));
+
+        if !missing.is_empty() {
             notes.push(format!(
-                "the endpoint does not get {}, which {title}'s API can't add to it",
-                lacking.join(", ")
+                "the endpoint does not get {}, which {}'s API can't add to it",
+                missing.join(", "),
+                self.source.provider.title
             ));
         }
         notes
     }
 
-    fn lacking(&self, events: &[String], first: &Endpoint, others: &[Endpoint]) -> Vec<String> {
-        let working = others
-            .iter()
-            .filter(|endpoint| endpoint.disabled.is_none())
-            .chain([first]);
-        let taken: Vec<String> = working
-            .filter_map(|endpoint| endpoint.events.clone())
-            .flatten()
-            .collect();
-        lacking(events, &taken, &self.loaded.source)
+    /// Those of `events` that neither `first` nor an enabled one of the `others` subscribes to.
+    fn missing_events(
+        &self,
+        events: &[String],
+        first: &Endpoint,
+        others: &[Endpoint],
+    ) -> Vec<String> {
+        let mut subscribed = Vec::new();
+        for other in others {
+            if other.disabled.is_none() {
+                subscribed.extend(other.events.clone().unwrap_or_default());
+            }
+        }
+        subscribed.extend(first.events.clone().unwrap_or_default());
+
+        lacking(events, &subscribed, self.source)
     }
 
-    /// The URL without what is secret in it.
+    /// The webhook URL without credentials, query and `url_key`.
     pub(super) fn shown_url(&self) -> String {
-        self.masked(&format!(
-            "{}{}",
-            self.whole.origin().ascii_serialization(),
-            self.whole.path()
-        ))
+        let origin = self.webhook_url.origin().ascii_serialization();
+        self.masked(&format!("{origin}{}", self.webhook_url.path()))
     }
 
-    /// Makes the provider's words fit for a terminal. They may repeat the URL.
-    pub(super) fn masked(&self, words: &str) -> String {
-        let key = self.loaded.source.url_key.as_ref();
-        text(&key.map_or_else(
-            || words.to_owned(),
-            |key| words.replace(key.expose(), "{url_key}"),
-        ))
+    /// Makes a text from the provider safe to print, and hides the `url_key` in it.
+    pub(super) fn masked(&self, message: &str) -> String {
+        match &self.source.url_key {
+            Some(key) => text(&message.replace(key.expose(), "{url_key}")),
+            None => text(&message),
+        }
     }
 
     fn failure(&self, what: &str, error: &ApiError) -> Failure {
         let failure = Failure::no(self.masked(&format!("{what}: {error}")));
+
         // The error names `repair.token`, which may not be in the file yet.
-        match self
-            .loaded
-            .source
-            .repair
-            .as_ref()
-            .and_then(|repair| Some(repair.token.as_ref()?.reference()))
+        if error.kind() == ErrorKind::Credentials
+            && let Some(repair) = &self.source.repair
+            && let Some(token) = &repair.token
+            && let Reference::Env(variable) = token.reference()
         {
-            Some(Reference::Env(variable)) if error.kind() == ErrorKind::Credentials => {
-                failure.advise(format!("the token was read from {variable}"))
-            }
-            _ => failure,
+            return failure.advise(format!("the token was read from {variable}"));
         }
+        failure
     }
 }
 
-/// Fails if the provider certainly can't deliver to `url`, and returns a note if there is a doubt. The URL is not tried,
-/// because the gateway need not run yet.
-fn reach(title: &str, url: &Url, api_url: Option<&Url>) -> Result<Option<String>, String> {
-    let host = url.host_str().unwrap_or_default();
-    if is_public(host) {
-        return Ok((url.scheme() == "http")
-            .then(|| "the URL begins with http://, so webhooks travel unencrypted".into()));
-    }
-    match api_url.and_then(Url::host_str) {
-        None | Some("api.github.com" | "api.stripe.com") => Err(format!(
-            "{title} can't reach {host}, which is not on the internet"
-        )),
-        Some(_) => Ok(Some(format!(
-            "{host} is not on the internet, so {title} reaches it only from the same network"
-        ))),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_server_of_ones_own_can_reach_a_private_address() {
-        let own: Url = "https://git.example.com/api/v3".parse().unwrap();
-        for private in [
-            "http://localhost:8080",
-            "https://10.0.0.7",
-            "https://[::1]",
-            "https://gateway",
-            "https://a.local",
-        ] {
-            let url = private.parse().unwrap();
-            assert!(reach("GitHub", &url, None).is_err(), "{private}");
-            assert!(
-                reach("GitHub", &url, Some(&own)).unwrap().is_some(),
-                "{private}"
-            );
-        }
-        assert_eq!(
-            reach(
-                "GitHub",
-                &"https://hooks.example.com".parse().unwrap(),
-                None
-            ),
-            Ok(None)
-        );
-    }
+/// The endpoints that deliver to `url`.
+fn endpoints_at(url: &SourceUrl, endpoints: &[Endpoint]) -> Vec<Endpoint> {
+    let matching = endpoints
+        .iter()
+        .filter(|endpoint| url.matches(&endpoint.url));
+    matching.cloned().collect()
 }
