@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+use hookgate_base::InternalError;
 use hookgate_client::{Exit, Failure, Invocation, print_stderr};
 use hookgate_config::{LogFormat, Mode, ProcessRole, Settings};
 
@@ -96,22 +97,14 @@ pub(super) async fn run(
 
 /// Converts a startup error. If a port is unavailable, the failure says how to choose another one.
 pub(super) fn startup_failure(error: crate::Error) -> Failure {
-    let is_listener = error.is_listener();
-    let failure = serve::refused(error);
-    if !is_listener {
-        return failure;
-    }
-
-    // The message of a listener error starts with the name of the setting.
-    if failure.sentence().starts_with("server.ingest") {
-        failure.advise("choose another port for webhooks with `hookgate dev --port PORT`")
-    } else if failure.sentence().starts_with("server.operator") {
-        failure.advise(
-            "choose another port for the dashboard with HOOKGATE__SERVER__OPERATOR=127.0.0.1:PORT",
-        )
-    } else {
-        failure
-    }
+    let advice = match error.listener_option() {
+        Some("server.ingest") => "choose another port for webhooks with `hookgate dev --port PORT`",
+        Some("server.operator") => {
+            "choose another port for the dashboard with HOOKGATE__SERVER__OPERATOR=127.0.0.1:PORT"
+        }
+        _ => return serve::refused(error),
+    };
+    serve::refused(error).advise(advice)
 }
 
 /// Reports each listener on a wildcard address, because its printed URL shows only loopback. Scripts parse those URLs
@@ -157,5 +150,18 @@ mod tests {
         assert!(note("[::]:8080").is_some());
         assert_eq!(note("127.0.0.1:8080"), None);
         assert_eq!(note("192.0.2.1:8080"), None);
+    }
+
+    #[test]
+    fn the_advice_for_a_busy_port_depends_on_the_listener() {
+        let printed = |option: &str| {
+            let address = SocketAddr::from(([127, 0, 0, 1], 8080));
+            let cause = std::io::ErrorKind::AddrInUse.into();
+            startup_failure(crate::Error::listener(option, address, cause)).to_string()
+        };
+
+        assert!(printed("server.ingest").contains("--port PORT"));
+        assert!(printed("server.operator").contains("HOOKGATE__SERVER__OPERATOR"));
+        assert!(!printed("server.health").contains("choose another port"));
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use hookgate_admin::listener as admin;
 use hookgate_admin::listener::{ReloadRequest, Reloaded};
 use hookgate_base::outbound::Resolver;
-use hookgate_config::{Changes, ProcessRole, Settings, builtin_source};
+use hookgate_config::{Changes, EntryKind, ProcessRole, Settings, builtin_source};
 use hookgate_config_history::FileSettings;
 use hookgate_config_history::report::{self, Notice};
 use hookgate_deliver::Worker;
@@ -175,14 +175,9 @@ impl Reload {
                 tracing::warn!(by = actor, "config.consequence: {warning}");
             }
         }
-        warnings.extend(
-            prepared
-                .changes
-                .lines
-                .iter()
-                .map(String::as_str)
-                .filter_map(left_behind),
-        );
+        for (kind, name) in &prepared.changes.removed {
+            warnings.extend(left_behind(*kind, name));
+        }
         // The reload has happened, so a failure from here on must not be reported as its refusal.
         let verdict = with_timeout(TIME_LIMIT, self.process.own.refresh(&mut own))
             .await
@@ -400,10 +395,10 @@ impl Reload {
 
 /// The first half of a file is often a valid file, without its last sources and handlers.
 fn reject_removals(changes: &Changes) -> Result<(), Error> {
-    let removed: Vec<&str> = changes
-        .lines
+    let removed: Vec<String> = changes
+        .removed
         .iter()
-        .filter_map(|line| line.strip_prefix("- "))
+        .map(|(kind, name)| format!("{kind} {name}"))
         .collect();
     if removed.is_empty() {
         return Ok(());
@@ -415,10 +410,10 @@ fn reject_removals(changes: &Changes) -> Result<(), Error> {
 }
 
 /// The warning for a change that removes a handler from the file, which does not retire it.
-fn left_behind(change: &str) -> Option<String> {
-    let name = change
-        .strip_prefix("- forward ")
-        .or_else(|| change.strip_prefix("- pull "))?;
+fn left_behind(kind: EntryKind, name: &str) -> Option<String> {
+    if !matches!(kind, EntryKind::Forward | EntryKind::Pull) {
+        return None;
+    }
     Some(format!(
         "{name} keeps its jobs, and may get new ones: if it is gone for good, run `hookgate handlers retire {name}`, which cancels its jobs; \
              after a rename, first run `hookgate handlers redrive {name} --to NEW`"
@@ -427,16 +422,15 @@ fn left_behind(change: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::left_behind;
+    use super::{EntryKind, left_behind};
 
     #[test]
     fn only_a_removed_handler_is_to_be_retired() {
         assert!(
-            left_behind("- forward app")
+            left_behind(EntryKind::Forward, "app")
                 .unwrap()
                 .contains("`hookgate handlers retire app`")
         );
-        assert_eq!(left_behind("+ forward app"), None);
-        assert_eq!(left_behind("- source app"), None);
+        assert_eq!(left_behind(EntryKind::Source, "app"), None);
     }
 }

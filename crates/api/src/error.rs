@@ -13,6 +13,10 @@ use http::StatusCode;
 pub(crate) use problem::Problem;
 use problem::ProblemType;
 
+/// The `action` of [`ApiError::Confined`]. That error has the same `type` as a role that is too low, so the CLI compares
+/// this value to tell the two apart. It must stay as earlier releases send it.
+pub const TENANT_TOKEN_ACTION: &str = "Use a token without a tenant.";
+
 /// Why a request to the API failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ApiError {
@@ -117,7 +121,7 @@ impl ApiError {
             }
             Self::Confined(what) => {
                 Problem::new(ProblemType::RoleTooLow, format!("The token is confined to one tenant. {what}"))
-                    .advise("Use a token without a tenant.")
+                    .advise(TENANT_TOKEN_ACTION)
             }
             Self::OtherSite(what) => Problem::new(
                 ProblemType::OtherSite,

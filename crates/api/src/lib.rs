@@ -41,7 +41,7 @@ pub use axum::Json;
 pub use body::{Body, RequestBody};
 pub use caller::{Caller, OperatorToken, Role};
 pub use cursor::Page;
-pub use error::ApiError;
+pub use error::{ApiError, TENANT_TOKEN_ACTION};
 pub use operator::{Operator, Reload};
 pub use parameters::{
     AFTER, BEFORE, CURSOR, HANDLER, LIMIT, Parameter, Parameters, SOURCE, TENANT, bound,

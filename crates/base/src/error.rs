@@ -16,14 +16,17 @@ pub struct Error {
     source: Option<Box<dyn StdError + Send + Sync>>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 enum ErrorKind {
     Configuration,
     Database,
     /// The database is away, and may come back by itself.
     Outage,
     Schema,
-    Listener,
+    /// `option` holds the address that can't be bound.
+    Listener {
+        option: String,
+    },
 }
 
 impl Error {
@@ -44,7 +47,7 @@ impl Error {
 
     /// Whether the gateway failed to bind a listening address.
     pub fn is_listener(&self) -> bool {
-        self.kind == ErrorKind::Listener
+        matches!(self.kind, ErrorKind::Listener { .. })
     }
 
     /// Wraps `inner`, keeping its message and its causes.
@@ -76,6 +79,14 @@ where
             .is_some_and(sqlstate::is_at_connection_limit)
     }
 
+    /// The option whose address can't be bound, such as `server.ingest`. `None` for any other error.
+    fn listener_option(&self) -> Option<&str> {
+        match &self.kind {
+            ErrorKind::Listener { option } => Some(option),
+            _ => None,
+        }
+    }
+
     /// The database answers, but can't be used for now.
     fn outage(text: impl Into<String>) -> Self {
         Self {
@@ -87,7 +98,7 @@ where
 
     /// An error that several callers are told of.
     fn shared(error: Arc<Self>) -> Self {
-        Self::transparent(error.kind, error)
+        Self::transparent(error.kind.clone(), error)
     }
 
     /// Shows `cause` instead of the error's own.
@@ -167,7 +178,9 @@ where
 
     fn listener(setting: &str, address: std::net::SocketAddr, source: std::io::Error) -> Self {
         Self {
-            kind: ErrorKind::Listener,
+            kind: ErrorKind::Listener {
+                option: setting.to_owned(),
+            },
             text: format!(
                 "{setting} = \"{address}\" can't be listened on: free the port or set another"
             ),

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use hookgate_api::TENANT_TOKEN_ACTION;
 use hookgate_api::cursor::Page;
 use hookgate_base::with_causes;
 use hookgate_config::{Settings, env_file, fault};
@@ -387,6 +388,7 @@ fn problem_to_failure(status: StatusCode, problem: Value) -> Failure {
         .or_else(|| said("title"))
         .unwrap_or_else(|| format!("the gateway answered {status}"));
     let action = said("action").as_deref().and_then(advice_for_cli);
+    let is_tenant_token = problem["action"] == TENANT_TOKEN_ACTION;
     let (exit, advice) = match status {
         StatusCode::UNAUTHORIZED => {
             let advice = format!(
@@ -395,7 +397,7 @@ fn problem_to_failure(status: StatusCode, problem: Value) -> Failure {
             (Exit::NotAllowed, Some(advice))
         }
         // No role helps a token that is confined to a tenant.
-        StatusCode::FORBIDDEN if sentence.contains("confined") => (Exit::NotAllowed, action),
+        StatusCode::FORBIDDEN if is_tenant_token => (Exit::NotAllowed, action),
         StatusCode::FORBIDDEN => {
             let advice = "use a token with a higher role: read can only view; operate and admin can also make changes";
             (Exit::NotAllowed, Some(advice.to_owned()))
@@ -522,5 +524,20 @@ mod tests {
         let problem = json!({"title": "Not found", "detail": "no delivery has the id x"});
         let failure = problem_to_failure(StatusCode::NOT_FOUND, problem);
         assert_eq!(failure.to_string(), "error: no delivery has the id x");
+    }
+
+    #[test]
+    fn a_tenant_token_is_not_told_to_use_a_higher_role() {
+        let advice = |action: &str| {
+            let problem = json!({"type": "urn:hookgate:problem:role-too-low", "detail": "No.", "action": action});
+            problem_to_failure(StatusCode::FORBIDDEN, problem)
+                .advice
+                .unwrap()
+        };
+
+        // As earlier releases send it.
+        let action = "Use a token without a tenant.";
+        assert_eq!(advice(action), action);
+        assert!(advice("Use a token with at least that role.").contains("higher role"));
     }
 }

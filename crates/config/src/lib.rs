@@ -78,7 +78,7 @@ pub use encoding::{is_utf16, read_utf8};
 pub use error::{ConfigError, Invalid};
 pub use hookgate_base::condition::Pattern;
 pub use hookgate_base::outbound::Network;
-pub use reload::changes::Changes;
+pub use reload::changes::{Changes, EntryKind};
 pub use values::bucket_url::BucketUrl;
 pub use values::source_pattern::sources_of;
 
@@ -103,7 +103,9 @@ pub use load::one_source::{HandlerEvents, OneSource};
 pub use load::{DEFAULT_TOML, LoadOptions};
 pub use parse_errors::{from_other_toml, is_near};
 pub(crate) use policy::UNBOUNDED;
-pub use policy::{Conflict, Fetch, GIVE_UP_AFTER, HandlerPolicy, OnFailure, Order, bounds, listed};
+pub use policy::{
+    Conflict, Fetch, GIVE_UP_AFTER, HandlerPolicy, OnFailure, Order, PolicyFault, bounds, listed,
+};
 pub use print::digest_input;
 pub use provider::endpoint_key;
 pub use proxy::{

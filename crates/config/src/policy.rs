@@ -162,6 +162,21 @@ fn short_window(window: &Duration) -> Result<(), String> {
     )
 }
 
+/// An option of [`HandlerPolicy`] that fails its `check`. A text is the rest of a sentence that begins with the option.
+#[derive(Debug, PartialEq, Eq)]
+pub enum PolicyFault {
+    ZeroAttempts,
+    ZeroTimeout,
+    ZeroConcurrency,
+    ZeroRate,
+    ZeroBurst,
+    ZeroBackoffFactor,
+    ZeroGiveUpAfter,
+    LongReorderWindow,
+    OrderingKey(String),
+    Version(String),
+}
+
 /// Options of one handler that contradict each other.
 pub enum Conflict {
     BurstWithoutRate,
@@ -204,6 +219,21 @@ pub impl HandlerPolicy {
             read.unwrap_or_else(|_| unreachable!("each declared default has its option's type"))
         });
         &DEFAULTS
+    }
+
+    /// Runs the `check` of each option, for a Rust handler, whose errors have a kind. An option that gets a `check`
+    /// needs a line here too.
+    fn validate(&self) -> Result<(), PolicyFault> {
+        at_least_one(&self.attempts).map_err(|_| PolicyFault::ZeroAttempts)?;
+        allows_an_attempt(&self.timeout).map_err(|_| PolicyFault::ZeroTimeout)?;
+        at_least_one(&self.concurrency).map_err(|_| PolicyFault::ZeroConcurrency)?;
+        at_least_one(&self.rate).map_err(|_| PolicyFault::ZeroRate)?;
+        at_least_one(&self.burst).map_err(|_| PolicyFault::ZeroBurst)?;
+        at_least_one(&self.backoff_factor).map_err(|_| PolicyFault::ZeroBackoffFactor)?;
+        allows_a_retry(&self.give_up_after).map_err(|_| PolicyFault::ZeroGiveUpAfter)?;
+        short_window(&self.reorder_window).map_err(|_| PolicyFault::LongReorderWindow)?;
+        readable(&self.ordering_key).map_err(PolicyFault::OrderingKey)?;
+        readable(&self.version).map_err(PolicyFault::Version)
     }
 
     /// Finds options that contradict each other. An option counts as set if it differs from `inherited`.
@@ -322,4 +352,37 @@ pub enum OnFailure {
     Skip,
     /// The lane stops until an operator acts.
     Halt,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rust_handler_and_the_file_reject_the_same_values() {
+        let defaults = serde_json::to_value(HandlerPolicy::defaults()).unwrap();
+        let extreme_values = serde_json::json!([0, "0s", "365d", "0/s", []]);
+        let mut rejected = 0;
+
+        for option in HandlerPolicy::declared() {
+            for value in extreme_values.as_array().unwrap() {
+                let mut options = defaults.clone();
+                options[option.name] = value.clone();
+                // Skip the values of another type.
+                let Ok(policy) = serde_json::from_value::<HandlerPolicy>(options) else {
+                    continue;
+                };
+
+                let is_valid = policy.faults().is_empty();
+                assert_eq!(
+                    policy.validate().is_ok(),
+                    is_valid,
+                    "{} = {value}",
+                    option.name
+                );
+                rejected += usize::from(!is_valid);
+            }
+        }
+        assert!(rejected >= 7, "only {rejected} values were rejected");
+    }
 }

@@ -23,14 +23,50 @@ use database_state::DatabaseState;
 /// time.
 pub const TIME_LIMIT: Duration = Duration::from_secs(1);
 
-pub(crate) const UNRESPONSIVE: &str = "Postgres is unreachable or does not respond in time";
-
 /// A check that readiness depends on.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
-struct Check {
-    name: &'static str,
+pub struct Check {
+    pub name: &'static str,
     ok: bool,
-    detail: String,
+    pub(crate) detail: String,
+    #[serde(skip)]
+    pub(crate) postgres_fault: Option<PostgresFault>,
+}
+
+/// How Postgres itself makes a check fail. The detail of such a check is a whole sentence.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PostgresFault {
+    Unresponsive,
+    LoginRejected,
+    ReadOnly,
+    WritesFail,
+}
+
+impl PostgresFault {
+    /// Whether a lock that another session holds can cause this.
+    pub(crate) fn may_be_lock(self) -> bool {
+        matches!(self, Self::Unresponsive | Self::WritesFail)
+    }
+
+    /// The check that fails.
+    pub(crate) fn check(self) -> Check {
+        let (name, detail) = match self {
+            Self::Unresponsive => (
+                "database",
+                "Postgres is unreachable or does not respond in time",
+            ),
+            Self::LoginRejected => (
+                "database",
+                "Postgres rejects the user, password or database name in `database.url`",
+            ),
+            Self::ReadOnly => ("database", "Postgres is read-only, or is a standby"),
+            Self::WritesFail => ("recording", "Postgres rejects writes or is too slow"),
+        };
+        Check {
+            postgres_fault: Some(self),
+            ..failed(name, detail)
+        }
+    }
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -112,15 +148,18 @@ impl Vitals {
         }
     }
 
-    pub(crate) fn write_failure(&self) -> String {
-        format!(
-            "Postgres rejects writes or is too slow; {}",
-            self.effect_on_senders()
-        )
+    /// Adds to the detail of a failed check what happens to webhooks meanwhile.
+    pub(crate) fn with_effect_on_senders(&self, check: Check) -> Check {
+        let detail = format!("{}; {}", check.detail, self.effect_on_senders());
+        Check { detail, ..check }
     }
 
-    /// The name and detail of a check that finds the database unusable.
-    pub(crate) async fn database_fault(&self) -> Option<(&'static str, String)> {
+    pub(crate) fn write_failure(&self) -> Check {
+        self.with_effect_on_senders(PostgresFault::WritesFail.check())
+    }
+
+    /// The first check that finds the database unusable.
+    pub(crate) async fn database_fault(&self) -> Option<Check> {
         let vitals = Self {
             worker_lease: None,
             ..self.clone()
@@ -129,7 +168,6 @@ impl Vitals {
         checks
             .into_iter()
             .find(|check| !check.ok && check.name != "recording")
-            .map(|check| (check.name, check.detail))
     }
 
     async fn database_checks(&self, timeout: Duration) -> Vec<Check> {
@@ -149,17 +187,12 @@ impl Vitals {
         outage::record_result("readiness", &checked);
         match checked {
             Ok(checks) => checks,
-            Err(error) if is_login_refused(&error) => {
-                vec![failed(
-                    "database",
-                    "Postgres rejects the user, password or database name in `database.url`",
-                )]
-            }
+            Err(error) if is_login_refused(&error) => vec![PostgresFault::LoginRejected.check()],
             // The checks share a pool with the dashboard and maintenance, which may be busy while webhooks are stored.
             Err(_) if self.recording.has_worked_since(began) => {
                 vec![passed("database", "stores webhooks")]
             }
-            Err(_) => vec![failed("database", UNRESPONSIVE)],
+            Err(_) => vec![PostgresFault::Unresponsive.check()],
         }
     }
 
@@ -197,8 +230,8 @@ impl Vitals {
     }
 }
 
-/// Returns the failed checks that keep this process from recording requests, each as its name and its detail.
-pub async fn failed_recording_checks(vitals: Vitals) -> sqlx::Result<Vec<(&'static str, String)>> {
+/// Returns the failed checks that keep this process from recording requests.
+pub async fn failed_recording_checks(vitals: Vitals) -> sqlx::Result<Vec<Check>> {
     let vitals = Vitals {
         worker_lease: None,
         ..vitals
@@ -208,7 +241,7 @@ pub async fn failed_recording_checks(vitals: Vitals) -> sqlx::Result<Vec<(&'stat
     let is_still_failing =
         vitals.recording.is_in_outage() && vitals.recording.failed_at().is_some();
     if is_still_failing && checks.iter().all(|check| check.ok) {
-        checks.push(failed("recording", &vitals.write_failure()));
+        checks.push(vitals.write_failure());
     }
     checks.extend(
         vitals
@@ -217,11 +250,8 @@ pub async fn failed_recording_checks(vitals: Vitals) -> sqlx::Result<Vec<(&'stat
             .map(|occupancy| capacity_check(&occupancy.status())),
     );
     checks.extend(vitals.endpoints_check());
-    Ok(checks
-        .into_iter()
-        .filter(|check| !check.ok)
-        .map(|check| (check.name, check.detail))
-        .collect())
+    checks.retain(|check| !check.ok);
+    Ok(checks)
 }
 
 impl Readiness {
@@ -247,10 +277,7 @@ async fn run_checks(vitals: &Vitals) -> sqlx::Result<Vec<Check>> {
 
     let state = DatabaseState::read(&vitals.pool, vitals.worker_lease).await?;
     if !state.may_write {
-        return Ok(vec![failed(
-            "database",
-            "Postgres is read-only, or is a standby",
-        )]);
+        return Ok(vec![PostgresFault::ReadOnly.check()]);
     }
     replicated?;
     checks.push(passed("database", "answers"));
@@ -274,7 +301,7 @@ async fn run_checks(vitals: &Vitals) -> sqlx::Result<Vec<Check>> {
     });
     checks.push(match vitals.recording.is_failing() {
         false => passed("recording", "works"),
-        true => failed("recording", &vitals.write_failure()),
+        true => vitals.write_failure(),
     });
     if let Some(workers) = state.workers {
         checks.push(match workers {
@@ -312,6 +339,7 @@ fn passed(name: &'static str, detail: &str) -> Check {
         name,
         ok: true,
         detail: detail.to_owned(),
+        postgres_fault: None,
     }
 }
 
@@ -320,5 +348,34 @@ fn failed(name: &'static str, detail: &str) -> Check {
         name,
         ok: false,
         detail: detail.to_owned(),
+        postgres_fault: None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::findings::Finding;
+
+    #[test]
+    fn a_fault_of_postgres_is_its_own_summary() {
+        let read_only = Finding::not_storing(&PostgresFault::ReadOnly.check());
+        assert_eq!(read_only.summary, "Postgres is read-only, or is a standby");
+
+        let other = Finding::not_storing(&failed("migrations", "Postgres lacks 2"));
+        assert_eq!(
+            other.summary,
+            "The migrations check is failing: Postgres lacks 2"
+        );
+    }
+
+    #[test]
+    fn only_slow_or_failing_statements_may_be_caused_by_a_lock() {
+        let may_be_lock = |check: Check| Finding::not_storing(&check).may_be_lock;
+
+        assert!(may_be_lock(PostgresFault::Unresponsive.check()));
+        assert!(may_be_lock(PostgresFault::WritesFail.check()));
+        assert!(!may_be_lock(PostgresFault::ReadOnly.check()));
+        assert!(!may_be_lock(failed("database", "has no standby")));
     }
 }

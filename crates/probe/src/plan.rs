@@ -101,7 +101,7 @@ impl Plan {
             ]));
         };
         let target = match &settings.url {
-            Some(url) => Target::new(url, &surroundings.allowed_hosts)
+            Some(url) => Target::new("url", url, &surroundings.allowed_hosts)
                 .map_err(|trouble| complaints.push(trouble))
                 .ok(),
             None => {

@@ -22,30 +22,33 @@ pub(crate) struct Target {
 
 impl Target {
     /// Parses the URL. Requests create real records, so any host other than this machine must be listed in `allowed`.
-    pub(crate) fn new(url: &str, allowed: &[String]) -> Result<Self, String> {
+    /// Errors name the URL by its `option`.
+    pub(crate) fn new(option: &str, url: &str, allowed: &[String]) -> Result<Self, String> {
         // Errors do not quote the URL, because any part of a malformed URL may be a password.
         let uri: Uri = url
             .parse()
-            .map_err(|error| format!("`url` can't be read: {error}"))?;
+            .map_err(|error| format!("`{option}` can't be read: {error}"))?;
         let tls = match uri.scheme() {
             Some(scheme) if *scheme == Scheme::HTTP => false,
             Some(scheme) if *scheme == Scheme::HTTPS => true,
-            _ => return Err("`url` must begin with http:// or https://".to_owned()),
+            _ => return Err(format!("`{option}` must begin with http:// or https://")),
         };
         let authority = uri.authority().map(ToString::to_string).unwrap_or_default();
         if authority.contains('@') {
-            return Err(
-                "`url` has a user or a password: put them into the header Authorization".to_owned(),
-            );
+            return Err(format!(
+                "`{option}` has a user or a password: put them into the header Authorization"
+            ));
         }
         if uri.query().is_some() {
-            return Err("`url` has a query: put it into the path of the request".to_owned());
+            return Err(format!(
+                "`{option}` has a query: put it into the path of the request"
+            ));
         }
         let host = uri.host().unwrap_or_default();
         let port = match authority[host.len()..].strip_prefix(':') {
-            Some(port) => port
-                .parse()
-                .map_err(|_| format!("`url` has the port `{port}`: write one from 1 to 65535"))?,
+            Some(port) => port.parse().map_err(|_| {
+                format!("`{option}` has the port `{port}`: write one from 1 to 65535")
+            })?,
             None if tls => 443,
             None => 80,
         };
@@ -55,7 +58,7 @@ impl Target {
             .any(|name| name.trim_matches(['[', ']']).eq_ignore_ascii_case(&host));
         if !is_allowed && !is_local_host(&host) {
             return Err(format!(
-                "`url` is on {host}, and each check would have real effects there: to allow them, add --allow-host {host}"
+                "`{option}` is on {host}, and each check would have real effects there: to allow them, add --allow-host {host}"
             ));
         }
         Ok(Self {
@@ -98,7 +101,7 @@ mod tests {
             "https://[::1]:1",
             "http://127.1.2.3",
         ] {
-            assert!(Target::new(here, &[]).unwrap().only_here, "{here}");
+            assert!(Target::new("url", here, &[]).unwrap().only_here, "{here}");
         }
         for elsewhere in [
             "http://shop.example",
@@ -108,13 +111,17 @@ mod tests {
             "http://[::ffff:192.0.2.1]",
             "http://192.0.2.1:4000",
         ] {
-            let refused = Target::new(elsewhere, &["other.example".to_owned()]).unwrap_err();
+            let refused = Target::new("url", elsewhere, &["other.example".to_owned()]).unwrap_err();
             assert!(refused.contains("--allow-host"), "{elsewhere}: {refused}");
         }
         assert!(
-            !Target::new("https://Shop.example/v1/", &["shop.example".to_owned()])
-                .unwrap()
-                .only_here
+            !Target::new(
+                "url",
+                "https://Shop.example/v1/",
+                &["shop.example".to_owned()]
+            )
+            .unwrap()
+            .only_here
         );
     }
 
@@ -129,16 +136,25 @@ mod tests {
             ("http://127.0.0.1:/", "``"),
             ("http://127.0.0.1 /", "can't be read"),
         ] {
-            let refused = Target::new(url, &[]).unwrap_err();
+            let refused = Target::new("url", url, &[]).unwrap_err();
             assert!(
                 refused.contains(part) && !refused.contains("secret"),
                 "{url}: {refused}"
             );
         }
-        let target = Target::new("http://[::1]:4000/v1/", &[]).unwrap();
+        let target = Target::new("url", "http://[::1]:4000/v1/", &[]).unwrap();
         assert_eq!(
             (target.host.as_str(), target.port, target.url()),
             ("::1", 4000, "http://[::1]:4000/v1".to_owned())
+        );
+    }
+
+    #[test]
+    fn an_error_names_the_option_that_holds_the_url() {
+        let refused = Target::new("handler.gateway", "ftp://127.0.0.1", &[]).unwrap_err();
+        assert_eq!(
+            refused,
+            "`handler.gateway` must begin with http:// or https://"
         );
     }
 }

@@ -39,10 +39,7 @@ impl Snapshot {
     ) -> sqlx::Result<Self> {
         let vitals = health::vitals(operator);
         let obstacles = hookgate_health::readiness::failed_recording_checks(vitals.clone()).await?;
-        let mut findings: Vec<Finding> = obstacles
-            .iter()
-            .map(|(name, why)| Finding::not_storing(name, why))
-            .collect();
+        let mut findings: Vec<Finding> = obstacles.iter().map(Finding::not_storing).collect();
         for finding in &mut findings {
             attention::locks::explain(&vitals, finding).await;
         }
@@ -62,7 +59,7 @@ impl Snapshot {
             }
             Err(error) => return Err(error),
         };
-        if obstacles.iter().any(|(name, _)| *name == "database") {
+        if obstacles.iter().any(|check| check.name == "database") {
             findings.retain(|finding| !OF_HEARTBEATS.iter().any(|kind| finding.is(kind)));
         }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use hookgate_operations::deliveries::api::{DeliverySummary, Job};
 use hookgate_operations::replay::api::{ReplayRequest, Replayed};
-use hookgate_operations::replay::{DONE, OTHER_TYPE, QUEUED};
+use hookgate_operations::replay::{DONE, FILTERED, OTHER_TYPE, QUEUED};
 use serde::Serialize;
 use uuid::Uuid;
 
@@ -199,7 +199,10 @@ fn table(done: &Replayed) -> Table {
             DONE => "already finished; use --force to run it again",
             QUEUED => "already queued or running",
             OTHER_TYPE => "not subscribed to this event type",
-            other => other.strip_prefix("filtered: ").unwrap_or(other),
+            FILTERED => {
+                "the event does not match the handler's condition; use --handler to run it anyway"
+            }
+            other => other,
         };
         table.row([
             text(&skipped.handler),

@@ -1,6 +1,7 @@
 //! Compares the running configuration with a newly loaded one, to find what a reload changes and what needs a restart.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 use serde::Serialize;
 use serde_json::Value;
@@ -23,6 +24,32 @@ pub struct Changes {
     pub sources: BTreeSet<String>,
     /// The names of the forwards and pull handlers that are new or affected by a changed setting.
     pub forwards: BTreeSet<String>,
+    /// The kind and name of each entry that the new configuration lacks.
+    pub removed: Vec<(EntryKind, String)>,
+}
+
+/// The parts of a configuration that have names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum EntryKind {
+    Source,
+    Forward,
+    Pull,
+    Tool,
+    Token,
+    Proxy,
+}
+
+impl fmt::Display for EntryKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Source => "source",
+            Self::Forward => "forward",
+            Self::Pull => "pull",
+            Self::Tool => "tool",
+            Self::Token => "operator.token",
+            Self::Proxy => "proxy",
+        })
+    }
 }
 
 impl Settings {
@@ -33,9 +60,9 @@ impl Settings {
         let before = Entries::new(self);
         let after = Entries::new(next);
 
-        changes.sources = changes.compare("source", &before.sources, &after.sources);
-        changes.forwards = changes.compare("forward", &before.forwards, &after.forwards);
-        let pulls = changes.compare("pull", &before.pulls, &after.pulls);
+        changes.sources = changes.compare(EntryKind::Source, &before.sources, &after.sources);
+        changes.forwards = changes.compare(EntryKind::Forward, &before.forwards, &after.forwards);
+        let pulls = changes.compare(EntryKind::Pull, &before.pulls, &after.pulls);
         changes.forwards.extend(pulls);
 
         // A state table depends on the `api` of its sources.
@@ -49,9 +76,9 @@ impl Settings {
             }
         }
 
-        changes.compare("tool", &before.tools, &after.tools);
-        changes.compare("operator.token", &before.tokens, &after.tokens);
-        changes.compare("proxy", &before.proxies, &after.proxies);
+        changes.compare(EntryKind::Tool, &before.tools, &after.tools);
+        changes.compare(EntryKind::Token, &before.tokens, &after.tokens);
+        changes.compare(EntryKind::Proxy, &before.proxies, &after.proxies);
 
         let mut needing_restart = self.proxy_changes_needing_restart(next);
         needing_restart.extend(changes.compare_sections(self, next));
@@ -186,13 +213,17 @@ impl Changes {
     /// Adds a line for each added, removed or changed entry. Returns the names of the added and changed entries.
     fn compare(
         &mut self,
-        kind: &str,
+        kind: EntryKind,
         before: &BTreeMap<String, Snapshot>,
         after: &BTreeMap<String, Snapshot>,
     ) -> BTreeSet<String> {
-        let gone = before.keys().filter(|name| !after.contains_key(*name));
-        self.lines
-            .extend(gone.map(|name| format!("- {kind} {name}")));
+        for name in before.keys() {
+            if !after.contains_key(name) {
+                self.lines.push(format!("- {kind} {name}"));
+                self.removed.push((kind, name.clone()));
+            }
+        }
+
         let mut changed = BTreeSet::new();
         for (name, now) in after {
             let line = match before.get(name) {
@@ -460,5 +491,11 @@ mod tests {
             .to_string();
         assert_eq!(refused.matches("`database.url`").count(), 1, "{refused}");
         assert!(!refused.contains("two"), "{refused}");
+    }
+
+    #[test]
+    fn a_renamed_entry_is_removed_under_its_old_name() {
+        let changes = replaced(&[("name = 'app'", "name = 'mail'")]).unwrap();
+        assert_eq!(changes.removed, [(EntryKind::Forward, "app".to_owned())]);
     }
 }

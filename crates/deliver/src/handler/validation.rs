@@ -6,7 +6,7 @@ use std::time::Duration;
 use hookgate_base::condition::{Filter, Pattern};
 use hookgate_config::internal::*;
 use hookgate_config::{
-    Conflict, Fault, Group, HandlerPolicy, Name, OUTBOX, Order, shared_event, sources_of,
+    Conflict, HandlerPolicy, Name, OUTBOX, Order, PolicyFault, shared_event, sources_of,
 };
 
 use super::Handler;
@@ -17,48 +17,8 @@ impl Handler {
         use DefinitionError as E;
         let handler = self.name.to_string();
         let policy = &self.options;
-        if let Some(Fault { option, why }) = policy.faults().into_iter().next() {
-            return Err(match option.as_str() {
-                "attempts" => E::Zero {
-                    handler,
-                    option: "attempts",
-                },
-                "timeout" => E::Zero {
-                    handler,
-                    option: "timeout",
-                },
-                "concurrency" => E::Zero {
-                    handler,
-                    option: "concurrency",
-                },
-                "rate" => E::Zero {
-                    handler,
-                    option: "the rate",
-                },
-                "burst" => E::Zero {
-                    handler,
-                    option: "the burst",
-                },
-                "backoff_factor" => E::Zero {
-                    handler,
-                    option: "the back-off's factor",
-                },
-                "give_up_after" => E::Zero {
-                    handler,
-                    option: "give_up_after",
-                },
-                "reorder_window" => E::Window(handler),
-                "ordering_key" => E::Place {
-                    handler,
-                    option: "ordering_key",
-                    why,
-                },
-                _ => E::Place {
-                    handler,
-                    option: "version",
-                    why,
-                },
-            });
+        if let Err(fault) = policy.validate() {
+            return Err(policy_error(handler, fault));
         }
 
         if self.per_tenant.allow_nothing() {
@@ -95,6 +55,34 @@ impl Handler {
             }),
         }
     }
+}
+
+fn policy_error(handler: String, fault: PolicyFault) -> DefinitionError {
+    let option = match fault {
+        PolicyFault::ZeroAttempts => "attempts",
+        PolicyFault::ZeroTimeout => "timeout",
+        PolicyFault::ZeroConcurrency => "concurrency",
+        PolicyFault::ZeroRate => "the rate",
+        PolicyFault::ZeroBurst => "the burst",
+        PolicyFault::ZeroBackoffFactor => "the back-off's factor",
+        PolicyFault::ZeroGiveUpAfter => "give_up_after",
+        PolicyFault::LongReorderWindow => return DefinitionError::Window(handler),
+        PolicyFault::OrderingKey(why) => {
+            return DefinitionError::Place {
+                handler,
+                option: "ordering_key",
+                why,
+            };
+        }
+        PolicyFault::Version(why) => {
+            return DefinitionError::Place {
+                handler,
+                option: "version",
+                why,
+            };
+        }
+    };
+    DefinitionError::Zero { handler, option }
 }
 
 #[doc(hidden)]
@@ -459,6 +447,28 @@ mod tests {
         assert_eq!(
             on("stripe-*", &["*"]).name("all").run(nothing).check(),
             Ok(())
+        );
+    }
+
+    #[test]
+    fn an_invalid_option_is_named_in_the_error() {
+        let error =
+            |handler: crate::handler::Named| handler.run(nothing).check().unwrap_err().to_string();
+
+        assert_eq!(
+            error(named("a").attempts(0)),
+            "handler `a`: attempts must not be zero"
+        );
+        assert_eq!(
+            error(named("a").rate(0, Duration::from_secs(1))),
+            "handler `a`: the rate must not be zero"
+        );
+        assert!(
+            error(named("a").ordering_key(&["id"]))
+                .starts_with("handler `a`: ordering_key cannot be read")
+        );
+        assert!(
+            error(named("a").version(&["id"])).starts_with("handler `a`: version cannot be read")
         );
     }
 }

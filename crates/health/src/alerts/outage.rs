@@ -118,10 +118,10 @@ impl Monitor {
         let recording = &self.vitals.recording;
         let needs_probe =
             is_suspect || self.poller.is_degraded() || recording.replication.is_failing();
-        if needs_probe && let Some((check, why)) = self.vitals.database_fault().await {
+        if needs_probe && let Some(check) = self.vitals.database_fault().await {
             *probe_failed_at = Some(Instant::now());
-            let why = format!("{why}; {}", self.vitals.effect_on_senders());
-            return Some((Instant::now(), Finding::not_storing(check, &why)));
+            let check = self.vitals.with_effect_on_senders(check);
+            return Some((Instant::now(), Finding::not_storing(&check)));
         }
 
         // With a full disk or a locked table, the probe passes and only real writes fail.
@@ -134,7 +134,7 @@ impl Monitor {
     }
 
     fn write_failure(&self) -> Finding {
-        Finding::not_storing("recording", &self.vitals.write_failure())
+        Finding::not_storing(&self.vitals.write_failure())
     }
 
     async fn alert_if_due(&self, outage: &mut Outage) {

@@ -6,6 +6,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::readiness::{Check, PostgresFault};
+
 states! {
     /// The severities, the highest first. `notice` and `info` need no action.
     enum Severity {
@@ -49,6 +51,9 @@ pub struct Finding {
     /// Whether the finding only follows from its handler's outage, whose alert has told operators enough.
     #[serde(skip)]
     pub(crate) is_consequence: bool,
+    /// Whether the finding is about a failed readiness check that a lock in Postgres can explain.
+    #[serde(skip)]
+    pub(crate) may_be_lock: bool,
     /// The host that a failing forward sends to. Forwards that fail at the same host share an incident.
     #[serde(skip)]
     pub(crate) destination: Option<String>,
@@ -71,6 +76,7 @@ impl Finding {
             is_event: kind.event_after.is_some(),
             is_recent: true,
             is_consequence: false,
+            may_be_lock: false,
             destination: None,
         };
         finding.fill_placeholder("about", about);
@@ -78,13 +84,16 @@ impl Finding {
     }
 
     /// Creates the finding for a failed readiness check.
-    pub fn not_storing(check: &str, why: &str) -> Self {
-        let summary = if why.starts_with("Postgres ") {
-            why.to_owned()
+    pub fn not_storing(check: &Check) -> Self {
+        let summary = if check.postgres_fault.is_some() {
+            check.detail.clone()
         } else {
-            format!("The {check} check is failing: {why}")
+            format!("The {} check is failing: {}", check.name, check.detail)
         };
-        Self::new(&kinds::NOT_STORING, check, summary)
+        Self {
+            may_be_lock: check.postgres_fault.is_some_and(PostgresFault::may_be_lock),
+            ..Self::new(&kinds::NOT_STORING, check.name, summary)
+        }
     }
 
     fn fill_placeholder(&mut self, name: &str, value: &str) {

@@ -8,7 +8,7 @@ use serde_json::json;
 use sqlx::{FromRow, PgConnection};
 
 use super::Finding;
-use crate::readiness::{UNRESPONSIVE, Vitals};
+use crate::readiness::Vitals;
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// Waiting for a younger transaction is normal.
@@ -35,7 +35,7 @@ struct LockHolder {
 
 /// If a lock explains the failed readiness check that `finding` reports, rewrites the finding to name its holder.
 pub async fn explain(vitals: &Vitals, finding: &mut Finding) {
-    if finding.about != "recording" && !finding.summary.starts_with(UNRESPONSIVE) {
+    if !finding.may_be_lock {
         return;
     }
 

@@ -19,14 +19,12 @@ use crate::cause;
 
 type DynError = dyn Error + 'static;
 
-/// What comes before the bytes that an error quotes.
-pub(super) const QUOTE: &str = ". It sent: ";
-
-/// Builds the error message for an attempt's record. `secrets` are masked in any text quoted from the destination.
+/// Builds the error message for an attempt's record. With `secrets`, it ends with a quote of what the destination sent,
+/// in which they are masked. Without them, it quotes nothing.
 pub(super) fn attempt_error(
     error: &legacy::Error,
     endpoint: &Endpoint,
-    secrets: &MaskedSecrets,
+    secrets: Option<&MaskedSecrets>,
 ) -> String {
     let host = format!(
         "{}{}",
@@ -47,11 +45,13 @@ pub(super) fn attempt_error(
     if let Some(cause) = chain.last() {
         told.push_str(&format!(" ({cause})"));
     }
-    if !heard.is_empty() {
+    if let Some(secrets) = secrets
+        && !heard.is_empty()
+    {
         let mut excerpt = Excerpt::default();
         let _ = excerpt.take(&heard);
         excerpt.end();
-        told.push_str(&format!("{QUOTE}{}", excerpt.without(secrets).text()));
+        told.push_str(&format!(". It sent: {}", excerpt.without(secrets).text()));
     }
     told
 }

@@ -50,6 +50,8 @@ pub struct Endpoint {
     pub(super) connection: Connection,
     pub(super) wording: &'static Wording,
     pub(super) client: Client,
+    /// Whether an error quotes the beginning of a broken response.
+    quotes_responses: bool,
 }
 
 impl Endpoint {
@@ -88,7 +90,16 @@ impl Endpoint {
             connection,
             wording,
             client,
+            quotes_responses: true,
         })
+    }
+
+    /// Keeps broken responses out of errors. Use it for a server whose responses contain secrets, such as new tokens.
+    pub fn without_quotes(self) -> Self {
+        Self {
+            quotes_responses: false,
+            ..self
+        }
     }
 
     /// Sends one request to `url`, which is on this server, and waits for the head of the response.
@@ -106,7 +117,11 @@ impl Endpoint {
             .request(method, uri, headers, body)
             .await
             .map_err(|error| {
-                let why = diagnosis::attempt_error(&error, self, &secrets());
+                let why = if self.quotes_responses {
+                    diagnosis::attempt_error(&error, self, Some(&secrets()))
+                } else {
+                    diagnosis::attempt_error(&error, self, None)
+                };
                 if error.is_connect() {
                     Failure::Unreachable(why)
                 } else {
@@ -122,17 +137,9 @@ impl Endpoint {
         &self,
         request: Request<Body>,
     ) -> Result<Response<Incoming>, NoAnswer> {
-        let response = self.client.pass(request).await.map_err(|error| {
-            let mut why = diagnosis::attempt_error(
-                &error,
-                self,
-                &MaskedSecrets::with_escaped_forms(Vec::new()),
-            );
-            why.truncate(why.find(diagnosis::QUOTE).unwrap_or(why.len()));
-            NoAnswer {
-                why,
-                was_sent: !error.is_connect(),
-            }
+        let response = self.client.pass(request).await.map_err(|error| NoAnswer {
+            why: diagnosis::attempt_error(&error, self, None),
+            was_sent: !error.is_connect(),
         })?;
         self.reject_proxy_auth_error(response)
             .map_err(|why| NoAnswer {
@@ -196,4 +203,62 @@ pub fn quoted(said: &[u8], secrets: &MaskedSecrets) -> String {
     let _ = excerpt.take(said);
     excerpt.end();
     excerpt.without(secrets).text()
+}
+
+#[cfg(test)]
+mod tests {
+    use hookgate_config::Http2;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    /// An endpoint whose server sends one response that is not HTTP.
+    async fn broken_endpoint() -> Endpoint {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/", listener.local_addr().unwrap());
+        tokio::spawn(async move {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            let _ = stream.read(&mut [0; 1024]).await;
+            stream.write_all(b"token=abc123\r\n\r\n").await.unwrap();
+        });
+
+        let connection = Connection {
+            connect_timeout: Duration::from_secs(5),
+            http2: Http2::Never,
+            proxy: None,
+            proxy_auth: None,
+            tls: None,
+        };
+        Endpoint::new(
+            url.parse().unwrap(),
+            connection,
+            &Wording::DESTINATION,
+            &Dialer::direct(),
+        )
+        .unwrap()
+    }
+
+    async fn request_error(endpoint: Endpoint) -> String {
+        let no_secrets = || MaskedSecrets::with_escaped_forms(Vec::new());
+        let url = endpoint.url.as_str();
+        let sent = endpoint.request(Method::GET, url, HeaderMap::new(), Bytes::new(), no_secrets);
+        match sent.await {
+            Err(Failure::Unanswered(why)) => why,
+            _ => panic!("the response should be unreadable"),
+        }
+    }
+
+    #[tokio::test]
+    async fn a_broken_response_is_quoted_unless_that_is_turned_off() {
+        let quoted = request_error(broken_endpoint().await).await;
+        assert!(quoted.contains(". It sent: token=abc123"), "{quoted}");
+
+        let unquoted = request_error(broken_endpoint().await.without_quotes()).await;
+        assert!(
+            unquoted.contains("did not answer in valid HTTP"),
+            "{unquoted}"
+        );
+        assert!(!unquoted.contains("abc123"), "{unquoted}");
+    }
 }

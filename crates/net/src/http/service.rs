@@ -60,6 +60,11 @@ impl Service {
         Endpoint::new(url, connection, wording, dialer).map(Self)
     }
 
+    /// See [`Endpoint::without_quotes`].
+    pub fn without_quotes(self) -> Self {
+        Self(self.0.without_quotes())
+    }
+
     /// Sends one request to `url`, which is on this server, and reads the response within `limit`.
     pub async fn exchange(
         &self,

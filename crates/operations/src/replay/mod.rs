@@ -72,8 +72,8 @@ pub const OTHER_TYPE: &str = "does not take this event type";
 pub const DONE: &str = "done";
 pub const QUEUED: &str = "queued already";
 
-/// The reason shown when the event does not match the handler's current condition.
-const FILTERED: &str =
+/// The reason shown when the event does not match the handler's current condition. Clients compare this value.
+pub const FILTERED: &str =
     "filtered: the event does not match the handler's condition; use --handler to run it anyway";
 
 /// The reason shown when a replay skips a handler because another handler already received the command. The skipped

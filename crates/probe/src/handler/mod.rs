@@ -118,9 +118,8 @@ impl Handler {
         .map_err(refused)?;
         let mut sender = plan.clone();
         if let Some(url) = &own.gateway {
-            let target = Target::new(url, &surroundings.allowed_hosts);
-            sender.target =
-                target.map_err(|why| refused(why.replace("`url`", "`handler.gateway`")))?;
+            let target = Target::new("handler.gateway", url, &surroundings.allowed_hosts);
+            sender.target = target.map_err(refused)?;
         }
         let routes = own
             .mock

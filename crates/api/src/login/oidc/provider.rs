@@ -266,20 +266,14 @@ impl Provider {
                 &self.dialer,
             )
             .map_err(|error| error.to_string())?;
+            // A broken response may hold a token.
+            let service = service.without_quotes();
             let body = form.unwrap_or_default().into();
             let limit = ReadLimit::new(MAX_RESPONSE_BYTES);
-            // A broken answer, which is quoted after these words, may hold a token.
             let answer = service
                 .exchange((method, url), headers, body, &echoes, &limit)
                 .await;
-            answer.map_err(|failure| {
-                failure
-                    .why
-                    .split(". It sent: ")
-                    .next()
-                    .unwrap_or_default()
-                    .to_owned()
-            })
+            answer.map_err(|failure| failure.why)
         };
         let answer = timeout(TIMEOUT, exchange)
             .await

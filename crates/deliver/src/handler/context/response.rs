@@ -33,8 +33,8 @@ impl Context {
                 "cx.respond in a handler that does not respond: add .respond() to the handler's definition",
             ));
         }
-        self.notes.answer =
-            Some(answer(status, content_type, body.into()).map_err(HandlerError::permanently)?);
+        let answer = answer("respond", status, content_type, body.into());
+        self.notes.answer = Some(answer.map_err(HandlerError::permanently)?);
         Ok(())
     }
 
@@ -51,20 +51,20 @@ impl Context {
 /// Serializes a command's result as a JSON response for the caller. Fails if the result is too large.
 pub fn result(value: &impl Serialize) -> Result<Answer, HandlerError> {
     let body = serde_json::to_vec(value).map_err(|error| HandlerError::from(error).permanent())?;
-    let answer = answer(200, "application/json", body.into());
-    answer.map_err(|why| HandlerError::permanently(why.replace("respond", "result")))
+    answer("result", 200, "application/json", body.into()).map_err(HandlerError::permanently)
 }
 
-fn answer(status: u16, content_type: &str, body: Bytes) -> Result<Answer, String> {
+/// `method` is the method of [`Context`] that errors name.
+fn answer(method: &str, status: u16, content_type: &str, body: Bytes) -> Result<Answer, String> {
     let status = StatusCode::from_u16(status)
         .ok()
         .filter(|status| status.is_success() || status.is_client_error())
         .ok_or_else(|| {
-            format!("cx.respond with status {status}: the status must be 200 to 299 or 400 to 499")
+            format!("cx.{method} with status {status}: the status must be 200 to 299 or 400 to 499")
         })?;
     if body.len() > MAX_ANSWER_BYTES {
         return Err(format!(
-            "cx.respond with {} bytes: the body may have at most {} kB",
+            "cx.{method} with {} bytes: the body may have at most {} kB",
             body.len(),
             MAX_ANSWER_BYTES / 1024
         ));
@@ -74,11 +74,23 @@ fn answer(status: u16, content_type: &str, body: Bytes) -> Result<Answer, String
         .ok()
         .filter(|text| text.as_bytes().contains(&b'/'))
         .ok_or_else(|| {
-            "cx.respond with an invalid content type: write one such as application/json".to_owned()
+            format!("cx.{method} with an invalid content type: write one such as application/json")
         })?;
     Ok(Answer {
         status,
         headers: [(CONTENT_TYPE, content_type)].into_iter().collect(),
         body,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_result_that_is_too_large_names_the_method_that_set_it() {
+        let too_large = "x".repeat(MAX_ANSWER_BYTES);
+        let error = result(&too_large).err().unwrap().describe();
+        assert!(error.starts_with("cx.result with "), "{error}");
+    }
 }

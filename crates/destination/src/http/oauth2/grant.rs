@@ -120,7 +120,8 @@ impl Grant {
             .iter()
             .map(|(name, value)| format!("{}={}", form_encoded(name), form_encoded(value)));
         Ok(Self {
-            endpoint: Endpoint::new(url, connection, &WORDING, dialer)?,
+            // A broken response may hold a token.
+            endpoint: Endpoint::new(url, connection, &WORDING, dialer)?.without_quotes(),
             headers,
             form: pairs.collect::<Vec<_>>().join("&").into(),
             client_auth: oauth2.client_auth,
@@ -161,13 +162,8 @@ impl Grant {
         );
 
         let response = sent.await.map_err(|failure| match failure {
-            // The broken answer, which is quoted after these words, may hold a token.
-            Failure::Unanswered(why) => why
-                .split(". It sent: ")
-                .next()
-                .unwrap_or_default()
-                .to_owned(),
-            Failure::Unsendable(why)
+            Failure::Unanswered(why)
+            | Failure::Unsendable(why)
             | Failure::Unreachable(why)
             | Failure::TimedOut(why)
             | Failure::Refused(Refusal { why, .. }) => why,
