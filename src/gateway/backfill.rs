@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use hookgate_base::outbound::Resolver;
+use hookgate_base::state_table::TableError;
 use hookgate_config::internal::*;
 use hookgate_config::table_scope::TableScope;
 use hookgate_config::{ProcessRole, Settings};
@@ -35,7 +36,7 @@ pub(super) fn targets(config: &Settings, resolver: &Resolver) -> Targets {
             scope: TableScope::new(forward, config),
             open_table: Box::new(move |pool| {
                 hookgate_destination::open_state_table(&settings, &dialer, pool)
-                    .map_err(|error| error.to_string())
+                    .map_err(|error| TableError(error.to_string()))
             }),
         };
         targets.insert(forward.name.to_string(), Arc::new(target));

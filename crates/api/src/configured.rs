@@ -8,7 +8,7 @@ use std::time::Duration;
 use hookgate_archive::Archive;
 use hookgate_base::outbound::Resolver;
 use hookgate_base::sealing::SealingKeys;
-use hookgate_base::state_table::Inspection;
+use hookgate_base::state_table::{Inspection, TableError};
 use hookgate_config::internal::*;
 use hookgate_config::table_scope::TableScope;
 use hookgate_config::{self as config, ForwardSettings, Settings};
@@ -65,19 +65,19 @@ pub struct TableAccess {
 
 impl TableAccess {
     /// `pool` is for hookgate's own database.
-    pub async fn inspect(&self, pool: &PgPool) -> Result<Inspection, String> {
+    pub async fn inspect(&self, pool: &PgPool) -> Result<Inspection, TableError> {
         let table = hookgate_destination::open_state_table(&self.forward, &self.dialer, pool)
-            .map_err(|error| error.to_string())?;
+            .map_err(|error| TableError(error.to_string()))?;
         table.inspect().await
     }
 
-    pub async fn exposed_tables(&self) -> Result<Vec<Exposed>, String> {
+    pub async fn exposed_tables(&self) -> Result<Vec<Exposed>, TableError> {
         Box::pin(hookgate_destination::exposed_tables(
             &self.forward,
             &self.dialer,
         ))
         .await
-        .map_err(|error| error.to_string())
+        .map_err(|error| TableError(error.to_string()))
     }
 
     fn by_forward(config: &Settings) -> BTreeMap<String, Self> {
@@ -98,7 +98,7 @@ impl TableAccess {
 pub struct BackfillOptions {
     pub scope: TableScope,
     /// The forward's Stripe sources. If one has no API key, the error says how to set it.
-    pub sources: BTreeMap<String, Result<(), String>>,
+    pub sources: BTreeMap<String, Result<(), config::Invalid>>,
 }
 
 impl BackfillOptions {

@@ -48,7 +48,7 @@ mod text;
 pub mod unpack;
 
 pub use backoff::Backoff;
-pub use error::{Error, InternalError, is_pooler_error, with_causes};
+pub use error::{Error, InternalError, InvalidValue, is_pooler_error, with_causes};
 pub use lock::locked;
 pub use retry_after::retry_after;
 pub use startup::{Stage, Startup};

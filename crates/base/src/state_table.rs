@@ -71,11 +71,16 @@ impl Inspection {
     pub const MAX_ROWS: i64 = 10_000;
 }
 
-/// The error is Postgres' reason for rejecting the row, without its data.
-pub type RowResult = Result<WriteOutcome, String>;
+/// Why a forward's table, or one of its rows, can't be read or written. The text is for the operator, and has no
+/// object's data.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct TableError(pub String);
 
-/// The error is a message for the operator, without any object's data.
-pub type TableFuture<'a, T> = BoxFuture<'a, Result<T, String>>;
+/// The error is Postgres' reason for rejecting the row.
+pub type RowResult = Result<WriteOutcome, TableError>;
+
+pub type TableFuture<'a, T> = BoxFuture<'a, Result<T, TableError>>;
 
 /// The table of a forward with `mode = "state"`. Every method except `inspect` creates the table if it does not
 /// exist, and takes at most the forward's `timeout`.

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::aws::KeyId;
 use super::forward::{Proxy, ProxyLogin, http_url, is_loopback};
 use super::validators::{Quantity, above_zero, refuse_if};
-use super::{Connection, ForwardTls, Http2, Rate, Secret, has_credentials};
+use super::{Connection, ForwardTls, Http2, Invalid, Rate, Secret, has_credentials};
 use crate::declare::{
     Entry, Fault, OptionSpec, ReadError, Reader, Value, checked, settings, shown, values,
 };
@@ -156,11 +156,16 @@ pub struct RepairRules {
     pub provider: &'static str,
     /// The options that it takes besides the common ones. Those of other providers are refused.
     pub options: &'static [&'static str],
-    /// Checks these options, and returns the API's address for when `api_url` is not set.
-    pub check: fn(&RepairSettings) -> Result<String, String>,
+    /// See [`Self::default_api_url`].
+    pub(crate) check: fn(&RepairSettings) -> Result<String, String>,
 }
 
 impl RepairRules {
+    /// Checks the provider's options, and returns the API's address for when `api_url` is not set.
+    pub fn default_api_url(&self, repair: &RepairSettings) -> Result<String, Invalid> {
+        Ok((self.check)(repair)?)
+    }
+
     pub(super) fn for_provider(provider: &str) -> Option<Self> {
         providers::ALL
             .into_iter()

@@ -170,7 +170,7 @@ async fn check_coverage(
             facts.rows = check_rows(&inspection, &parts);
             accounts = inspection.accounts;
         }
-        Err(error) => facts.rows = RowCheck::Failed(error),
+        Err(error) => facts.rows = RowCheck::Failed(error.to_string()),
     }
 
     let stored = record_lost_rows(operator, facts).await;

@@ -74,7 +74,7 @@ async fn send(
             &request.body,
         )
         .await;
-    let arrival = verified.map_err(ApiError::Invalid)?;
+    let arrival = verified.map_err(|why| ApiError::Invalid(why.to_string()))?;
     let detail = json!({"delivery": arrival.id, "own_body": body.is_some()});
     query(&operator.pool, async |conn| {
         audit(conn, &caller.name, "source.test", &name, &detail).await
@@ -96,7 +96,7 @@ async fn target(operator: &Operator, name: &str) -> Result<Target, ApiError> {
         .receiving
         .test_target(name)
         .await
-        .map_err(|why| ApiError::Conflict(why.to_owned()))?;
+        .map_err(|why| ApiError::Conflict(why.to_string()))?;
     let event = target
         .provider()
         .samples

@@ -9,6 +9,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::InvalidValue;
+
 /// Stands between the patterns of a list. No name of a source has it.
 const LIST_SEPARATOR: &str = ", ";
 
@@ -101,14 +103,15 @@ impl Pattern {
 #[easy_ext::ext(InternalPattern)]
 pub impl Pattern {
     /// Reads a handler's `from`: a pattern, or several with commas between them. Their order does not matter.
-    fn parse_sources(text: &str) -> Result<Pattern, String> {
+    fn parse_sources(text: &str) -> Result<Pattern, InvalidValue> {
         let all: BTreeSet<&str> = if text.contains(',') {
             text.split(',').map(str::trim).collect()
         } else {
             [text].into()
         };
-        all.iter()
-            .try_for_each(|one| one.parse::<Pattern>().map(drop))?;
+        for one in &all {
+            one.parse::<Pattern>().map_err(InvalidValue)?;
+        }
         Ok(Pattern {
             is_list: all.len() > 1,
             text: Vec::from_iter(all).join(LIST_SEPARATOR),

@@ -5,6 +5,8 @@ use std::str::FromStr;
 use http::HeaderName;
 use serde::{Deserialize, Serialize};
 
+use crate::InvalidValue;
+
 /// A header's name, or the beginning of names followed by `*`. It is in lower case.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String")]
@@ -22,24 +24,24 @@ impl HeaderPattern {
 }
 
 impl FromStr for HeaderPattern {
-    type Err = String;
+    type Err = InvalidValue;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, InvalidValue> {
         let name = text.strip_suffix('*').unwrap_or(text);
         if text == "*" || !name.contains('*') && name.parse::<HeaderName>().is_ok() {
             return Ok(Self(text.to_ascii_lowercase()));
         }
-        Err(format!(
+        Err(InvalidValue(format!(
             "`{}` is not a header name: use letters, digits and -, and * only at the end",
             text.escape_debug()
-        ))
+        )))
     }
 }
 
 impl TryFrom<String> for HeaderPattern {
-    type Error = String;
+    type Error = InvalidValue;
 
-    fn try_from(text: String) -> Result<Self, String> {
+    fn try_from(text: String) -> Result<Self, InvalidValue> {
         text.parse()
     }
 }

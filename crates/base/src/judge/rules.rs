@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 
 use super::{Extent, Meaning, ObservedResponse, heuristics, results};
 use crate::condition::{Filter, Subject, When};
-use crate::{fields, unpack};
+use crate::{InvalidValue, fields, unpack};
 
 /// The option `answers` as it is written.
 pub type WrittenRules = Vec<WrittenRule>;
@@ -62,12 +62,14 @@ impl AnswerRules {
     pub const NONE: &Self = &Self(Vec::new());
 
     /// Validates the option, whose name for errors is `setting`.
-    pub fn new(setting: &str, written: WrittenRules) -> Result<Self, String> {
+    pub fn new(setting: &str, written: WrittenRules) -> Result<Self, InvalidValue> {
         let each = written
             .into_iter()
             .enumerate()
             .map(|(n, rule)| Rule::new(&format!("{setting}[{n}]"), rule));
-        each.collect::<Result<_, _>>().map(Self)
+        each.collect::<Result<_, _>>()
+            .map(Self)
+            .map_err(InvalidValue)
     }
 
     /// Whether a rule can apply only if the whole body is known.

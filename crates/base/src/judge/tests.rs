@@ -41,6 +41,7 @@ fn rules(written: serde_json::Value) -> Result<AnswerRules, String> {
         "answers",
         serde_json::from_value(written).map_err(|error| error.to_string())?,
     )
+    .map_err(|error| error.to_string())
 }
 
 #[test]

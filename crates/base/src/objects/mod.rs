@@ -220,12 +220,26 @@ fn as_text(value: &str) -> Option<String> {
     }
 }
 
-/// Replaces each `{name}` in a URL template with a percent-encoded value. The error is the name of a placeholder whose
-/// value is missing or could change the structure of the path.
+/// The value for a placeholder in a URL template is missing, or could change the structure of the path.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("no usable value for {{{name}}}")]
+pub struct PlaceholderError {
+    pub name: String,
+}
+
+impl PlaceholderError {
+    fn new(name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+        }
+    }
+}
+
+/// Replaces each `{name}` in a URL template with a percent-encoded value.
 pub fn fill_template(
     template: &str,
     value_of: impl Fn(&str) -> Option<String>,
-) -> Result<String, String> {
+) -> Result<String, PlaceholderError> {
     const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
 
     // URL parsers resolve `..` even if it is percent-encoded, and some servers decode `%2F` before they do so.
@@ -239,8 +253,12 @@ pub fn fill_template(
     let mut url = String::new();
     let mut rest = template;
     while let Some((before, after)) = rest.split_once('{') {
-        let (name, after) = after.split_once('}').ok_or(after)?;
-        let value = value_of(name).filter(is_safe).ok_or(name)?;
+        let (name, after) = after
+            .split_once('}')
+            .ok_or_else(|| PlaceholderError::new(after))?;
+        let value = value_of(name)
+            .filter(is_safe)
+            .ok_or_else(|| PlaceholderError::new(name))?;
         url.push_str(before);
         url.extend(utf8_percent_encode(&value, RESERVED));
         rest = after;

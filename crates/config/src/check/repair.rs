@@ -27,7 +27,7 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
         options(&table, repair, &rules, found);
         // What a template lacks, each endpoint may bring.
         if !source.template
-            && let Err(why) = (rules.check)(repair)
+            && let Err(why) = rules.default_api_url(repair)
         {
             found.add(Severity::Error, &table, format!("`{table}`: {why}"));
         }

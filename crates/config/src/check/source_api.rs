@@ -195,7 +195,7 @@ fn repair_url(source: &SourceSettings) -> Option<Url> {
         return Some(url.0.clone());
     }
     let rules = RepairRules::for_provider(source.provider.name)?;
-    (rules.check)(repair).ok()?.parse().ok()
+    rules.default_api_url(repair).ok()?.parse().ok()
 }
 
 fn connection(

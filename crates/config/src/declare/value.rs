@@ -145,7 +145,9 @@ values!(hidden When => "conditions", WrittenSecret => "secret", BTreeMap<String,
 checked!(HoldWhen => When::KIND, from: |key, written, _| Self::new(key, written).map_err(|error| error.to_string()));
 shown!(HoldWhen);
 
-checked!(AnswerRules => "list of rules", from: |key, written, _| Self::new(key, written));
+checked!(AnswerRules => "list of rules", from: |key, written, _| {
+    Self::new(key, written).map_err(|why| why.to_string())
+});
 shown!(AnswerRules);
 
 checked!(SocketAddr => "address", from: |_, listen_address::Text(it), _| Ok(it));

@@ -41,7 +41,9 @@ impl SourceSettings {
         if own.contains_key("site") && !own.contains_key("token") {
             return Err("`repair.site` needs the endpoint's own `repair.token`".into());
         }
-        (rules.check)(&repair).map_err(|why| format!("repair: {why}"))?;
+        rules
+            .default_api_url(&repair)
+            .map_err(|why| format!("repair: {why}"))?;
         Ok(repair)
     }
 }

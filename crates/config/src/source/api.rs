@@ -11,7 +11,7 @@ use crate::declare::{
 };
 use crate::forward::{Proxy, ProxyLogin, StaticHeader};
 use crate::repair::{ApiUrl, CONNECT_TIMEOUT, rate_above_zero};
-use crate::{Connection, ForwardTls, Http2, Rate, Secret, SourceSettings};
+use crate::{Connection, ForwardTls, Http2, Invalid, Rate, Secret, SourceSettings};
 
 settings! {
     /// The credentials and URLs for reading a provider's objects.
@@ -94,7 +94,7 @@ impl SourceApiSettings {
 
 impl SourceSettings {
     /// Checks that objects can be read from the provider's API. The error says which option to set.
-    pub fn can_fetch(&self) -> Result<(), String> {
+    pub fn can_fetch(&self) -> Result<(), Invalid> {
         let name = &self.name;
         if self.template {
             // A customer can sign any event for their endpoint, and could use shared credentials to read others' objects.
@@ -106,19 +106,19 @@ impl SourceSettings {
             if !uses_endpoint_credentials {
                 return Err(format!(
                     "give the template a `[source.{name}.repair]` table without credentials, and each endpoint its own"
-                ));
+                ).into());
             }
         }
 
         let api = self.api.as_deref();
         if self.provider.name != stripe::PROVIDER {
             if api.is_none_or(|api| api.object_url.is_none()) {
-                return Err(format!(
-                    "set `source.{name}.api.object_url` to the URL of an object"
-                ));
+                return Err(
+                    format!("set `source.{name}.api.object_url` to the URL of an object").into(),
+                );
             }
         } else if self.repair.is_none() && api.is_none_or(|api| api.token.is_none()) {
-            return Err(format!("set `source.{name}.api.token` to a Stripe API key"));
+            return Err(format!("set `source.{name}.api.token` to a Stripe API key").into());
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use hookgate_providers::OneOrMore;
 use crate::declare::checked;
 use crate::validators::refuse_if;
 use crate::values::locations::listed;
-use crate::{OUTBOX, builtin_source};
+use crate::{Invalid, OUTBOX, builtin_source};
 
 /// A name or a pattern, or a list of them.
 pub(crate) struct SourcePattern(pub(crate) Pattern);
@@ -19,13 +19,14 @@ checked!(SourcePattern => "pattern or list of patterns", from: |key, written: On
 });
 
 /// Checks a handler's `from`. Hookgate's own sources stand alone, because their handlers are treated apart, as in alerts.
-pub fn sources_of(from: &str) -> Result<Pattern, String> {
-    let pattern = Pattern::parse_sources(from)?;
+pub fn sources_of(from: &str) -> Result<Pattern, Invalid> {
+    let pattern = Pattern::parse_sources(from).map_err(|why| why.to_string())?;
     let is_own = |one: &Pattern| [OUTBOX, builtin_source::SOURCE].contains(&one.as_str());
     match pattern.listed().into_iter().find(is_own) {
         Some(own) if own != pattern => Err(format!(
             "\"{own}\" can't be listed with other sources: give it its own handler"
-        )),
+        )
+        .into()),
         _ => Ok(pattern),
     }
 }

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use hookgate_base::sqlstate::ErrorClass;
-use hookgate_base::with_causes;
 use hookgate_config::target::Target;
 use hookgate_config::{ForwardSettings, TableName};
 use hookgate_net::{BoxError, Dialer, Failure, left};
@@ -81,12 +80,7 @@ impl TargetTable {
         let dialer = Arc::clone(&self.dialer);
         let allowed: Addresses = Box::new(move |host, port| {
             let dialer = Arc::clone(&dialer);
-            Box::pin(async move {
-                dialer
-                    .addresses(&host, port)
-                    .await
-                    .map_err(|error| with_causes(&*error))
-            })
+            Box::pin(async move { dialer.addresses(&host, port).await })
         });
         Route::to_destination(&self.target, allowed).map_err(|error| {
             Failure::Unreachable(format!(

@@ -21,34 +21,46 @@ pub struct Target {
     source: Arc<Source>,
 }
 
+/// Why a test event can't be sent.
+#[derive(Debug, thiserror::Error)]
+pub enum TestEventError {
+    #[error("this gateway receives no webhooks: use one with the role ingest")]
+    NoIngestRole,
+    #[error("a template receives nothing itself: send the event to one of its endpoints")]
+    Template,
+    #[error("this gateway has no source and no enabled endpoint of this name")]
+    UnknownSource,
+    #[error("the endpoint can't be read from the database now: try again")]
+    DatabaseUnavailable,
+    #[error("this gateway can't unseal the endpoint's secrets: correct `secrets.sealing_key`")]
+    Undecryptable,
+    #[error(
+        "this source takes commands, which run in their caller's name: post one with a caller's token"
+    )]
+    TakesCommands,
+    #[error("the body is larger than the source's `max_body` of {max_body} bytes")]
+    TooLarge { max_body: usize },
+    #[error("this body is a handshake, which no handler gets")]
+    Handshake,
+    #[error("the source rejects this request: {reason}")]
+    Rejected { reason: String },
+}
+
 impl Receiving {
-    /// The error says why this process can't send a test event to the source.
-    pub async fn test_target(&self, name: &str) -> Result<Target, &'static str> {
-        let ingest = self
-            .ingest
-            .upgrade()
-            .ok_or("this gateway receives no webhooks: use one with the role ingest")?;
+    /// Fails if this process can't send a test event to the source.
+    pub async fn test_target(&self, name: &str) -> Result<Target, TestEventError> {
+        let ingest = self.ingest.upgrade().ok_or(TestEventError::NoIngestRole)?;
         if ingest.sources.template(name).is_some() {
-            return Err(
-                "a template receives nothing itself: send the event to one of its endpoints",
-            );
+            return Err(TestEventError::Template);
         }
 
         let source = ingest.directory.find(name).await.map_err(|why| match why {
-            LookupError::Unknown => {
-                "this gateway has no source and no enabled endpoint of this name"
-            }
-            LookupError::Unavailable => {
-                "the endpoint can't be read from the database now: try again"
-            }
-            LookupError::Undecryptable => {
-                "this gateway can't unseal the endpoint's secrets: correct `secrets.sealing_key`"
-            }
+            LookupError::Unknown => TestEventError::UnknownSource,
+            LookupError::Unavailable => TestEventError::DatabaseUnavailable,
+            LookupError::Undecryptable => TestEventError::Undecryptable,
         })?;
         if source.provider.takes_commands() {
-            return Err(
-                "this source takes commands, which run in their caller's name: post one with a caller's token",
-            );
+            return Err(TestEventError::TakesCommands);
         }
         Ok(Target { ingest, source })
     }
@@ -90,20 +102,19 @@ impl Target {
         format!("/in/{}{key}", self.source.name)
     }
 
-    /// Verifies the request like a webhook. `query` is empty or begins with `?`. The error says why it is refused.
+    /// Verifies the request like a webhook. `query` is empty or begins with `?`.
     pub async fn verify(
         &self,
         method: &str,
         query: &str,
         headers: &Headers,
         body: &[u8],
-    ) -> Result<Arrival, String> {
+    ) -> Result<Arrival, TestEventError> {
         let Self { ingest, source } = self;
         if body.len() > source.max_body {
-            return Err(format!(
-                "the body is larger than the source's `max_body` of {} bytes",
-                source.max_body
-            ));
+            return Err(TestEventError::TooLarge {
+                max_body: source.max_body,
+            });
         }
 
         let url = self.url() + query;
@@ -121,14 +132,10 @@ impl Target {
             Ok(Authentic::Delivery {
                 verified, secret, ..
             }) => (verified, secret),
-            Ok(Authentic::Handshake(_)) => {
-                return Err("this body is a handshake, which no handler gets".to_owned());
-            }
+            Ok(Authentic::Handshake(_)) => return Err(TestEventError::Handshake),
             Err(why) => {
-                return Err(format!(
-                    "the source rejects this request: {}",
-                    why.as_str().replace('_', " ")
-                ));
+                let reason = why.as_str().replace('_', " ");
+                return Err(TestEventError::Rejected { reason });
             }
         };
 

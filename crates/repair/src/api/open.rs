@@ -87,7 +87,7 @@ pub(crate) fn open_for(
     let provider = &source.provider.name;
     let kind =
         Kind::for_provider(provider).ok_or_else(|| OpenError::Provider(provider.to_string()))?;
-    let usual = (kind.rules.check)(repair).map_err(BoxError::from)?;
+    let usual = kind.rules.default_api_url(repair).map_err(BoxError::from)?;
     let url = match &repair.api_url {
         Some(url) => Url::clone(url),
         None => usual

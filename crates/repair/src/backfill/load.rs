@@ -102,7 +102,7 @@ async fn write(
         match outcome {
             Ok(WriteOutcome::Conflict(revision)) => conflicts.push((key, revision)),
             Ok(outcome) => progress.record_write(&key, outcome, false),
-            Err(reason) => progress.record_rejected(&key, reason),
+            Err(reason) => progress.record_rejected(&key, reason.to_string()),
         }
     }
 

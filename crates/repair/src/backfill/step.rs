@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hookgate_base::objects::{FetchError, FetchErrorKind, ObjectReader};
-use hookgate_base::state_table::StateTable;
+use hookgate_base::state_table::{StateTable, TableError};
 use hookgate_store::sql::tables::coverage::Loaded;
 use serde::{Deserialize, Serialize};
 
@@ -27,7 +27,7 @@ pub(super) enum StepError {
     Api(#[from] FetchError),
     /// The table could not be read or written. The step is retried.
     #[error("{0}")]
-    Table(String),
+    Table(TableError),
     #[error("{0}")]
     Permanent(String),
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use hookgate_base::Backoff;
 use hookgate_base::objects::ObjectReader;
-use hookgate_base::state_table::StateTable;
+use hookgate_base::state_table::{StateTable, TableError};
 use hookgate_config::table_scope::TableScope;
 use hookgate_store::database::{begin, single, with_poll_timeout};
 use hookgate_store::outage;
@@ -28,7 +28,7 @@ const MAX_LEASE: Duration = Duration::from_secs(8);
 const RETRY_BACKOFF: Backoff =
     Backoff::doubling(Duration::from_millis(500), Duration::from_secs(60));
 
-type OpenTable = Box<dyn Fn(&PgPool) -> Result<Arc<dyn StateTable>, String> + Send + Sync>;
+type OpenTable = Box<dyn Fn(&PgPool) -> Result<Arc<dyn StateTable>, TableError> + Send + Sync>;
 
 /// A forward with a state table, as this process has configured it.
 pub struct Target {
@@ -175,7 +175,7 @@ impl Runner {
         target: &Target,
         source: &str,
         api_version: Option<String>,
-    ) -> Result<Context, String> {
+    ) -> Result<Context, TableError> {
         Ok(Context {
             source: source.to_owned(),
             api_version,
@@ -221,7 +221,7 @@ impl Runner {
         loop {
             let had_plan = plan.is_some();
             let result = match (&context, &plan) {
-                (Err(error), _) => Err(StepError::Permanent(error.clone())),
+                (Err(error), _) => Err(StepError::Permanent(error.to_string())),
                 (Ok(context), Some(plan)) => {
                     step::run(context, plan, &mut checkpoint, &mut progress).await
                 }

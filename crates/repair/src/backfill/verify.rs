@@ -8,7 +8,9 @@
 
 use chrono::TimeDelta;
 use hookgate_base::objects::{FetchErrorKind, Fetched, ObjectRef, Priority, ReadInterval, stripe};
-use hookgate_base::state_table::{ApiState, Revision, RowKey, UnsyncedRow, WriteOutcome};
+use hookgate_base::state_table::{
+    ApiState, Revision, RowKey, TableError, UnsyncedRow, WriteOutcome,
+};
 
 use super::plan::{Account, Plan};
 use super::report::Progress;
@@ -139,10 +141,10 @@ pub(super) async fn resolve_conflict(
             None => return Ok(()),
         }
     }
-    Err(StepError::Table(format!(
+    Err(StepError::Table(TableError(format!(
         "a row of type `{}` changed each time that its object was retrieved",
         key.kind
-    )))
+    ))))
 }
 
 /// Returns the row's new revision if there was a conflict.
@@ -171,7 +173,7 @@ async fn compare_and_set(
         match outcome {
             Ok(WriteOutcome::Conflict(revision)) => return Ok(Some(revision)),
             Ok(outcome) => progress.record_write(key, outcome, is_deletion),
-            Err(reason) => progress.record_rejected(key, reason),
+            Err(reason) => progress.record_rejected(key, reason.to_string()),
         }
     }
     Ok(None)

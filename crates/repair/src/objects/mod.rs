@@ -144,7 +144,9 @@ impl ObjectClients {
             .sources
             .get(declared_name(name))
             .ok_or_else(not_configured)?;
-        declared.can_fetch().map_err(unusable)?;
+        declared
+            .can_fetch()
+            .map_err(|why| unusable(why.to_string()))?;
         let source = if declared.template {
             self.endpoint(&active, declared, name).await?
         } else {

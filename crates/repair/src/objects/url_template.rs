@@ -1,7 +1,7 @@
 //! Reads an object of any provider from the URL in `api.object_url`.
 
 use hookgate_base::objects::{
-    FetchError, FetchErrorKind, Fetched, ObjectRef, fill_template, text_at,
+    FetchError, FetchErrorKind, Fetched, ObjectRef, PlaceholderError, fill_template, text_at,
 };
 use hookgate_config::SourceApiSettings;
 use hookgate_providers::element;
@@ -68,7 +68,7 @@ impl TemplateObjects {
             "type" => Some(object.kind.clone()),
             pointer => text_at(&object.event, pointer),
         };
-        fill_template(&self.template, value_of).map_err(|name| {
+        fill_template(&self.template, value_of).map_err(|PlaceholderError { name }| {
             FetchError::rejected(format!("the event has no usable value for {{{name}}} in `api.object_url`: correct the URL, or exclude this event type"))
         })
     }

@@ -313,7 +313,8 @@ mod tests {
         );
         let settings = Settings::from_toml(&text, &Default::default(), Mode::Dev)
             .map_err(|error| error.to_string())?;
-        (super::KIND.rules.check)(settings.sources["s"].repair.as_ref().unwrap())
+        let repair = settings.sources["s"].repair.as_ref().unwrap();
+        Ok(super::KIND.rules.default_api_url(repair)?)
     }
 
     #[test]

@@ -43,7 +43,7 @@ fn a_minimal_source_can_fetch_and_never_shows_its_key() {
         load("mollie", &[TOKEN, URL]),
     ] {
         let settings = settings.unwrap();
-        assert_eq!(settings.sources["shop"].can_fetch(), Ok(()));
+        settings.sources["shop"].can_fetch().unwrap();
         assert!(!format!("{}{settings:?}", settings.to_toml()).contains(KEY));
     }
 }

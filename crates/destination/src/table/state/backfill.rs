@@ -6,7 +6,7 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use futures_util::future::BoxFuture;
 use hookgate_base::state_table::{
-    ApiState, Inspection, RowKey, RowResult, StateTable, TableFuture, UnsyncedRow,
+    ApiState, Inspection, RowKey, RowResult, StateTable, TableError, TableFuture, UnsyncedRow,
 };
 use hookgate_config::{ForwardSettings, TableName};
 use hookgate_net::{BoxError, Dialer, Failure};
@@ -44,7 +44,7 @@ pub(crate) fn open(
 }
 
 impl BackfillTable {
-    async fn writer(&self) -> Result<MutexGuard<'_, Writer>, String> {
+    async fn writer(&self) -> Result<MutexGuard<'_, Writer>, TableError> {
         let prepare = || async {
             let route = self.place.route()?;
             let writer = Writer::new(Arc::clone(&self.place), route.options());
@@ -54,12 +54,12 @@ impl BackfillTable {
             .connection
             .get_or_try_init(prepare)
             .await
-            .map_err(message)?;
+            .map_err(table_error)?;
         Ok(writer.lock().await)
     }
 
     /// Writes all changes together. If one of them may have made that fail, writes each by itself.
-    async fn write_changes(&self, changes: Vec<Change>) -> Result<Vec<RowResult>, String> {
+    async fn write_changes(&self, changes: Vec<Change>) -> Result<Vec<RowResult>, TableError> {
         let mut writer = self.writer().await?;
         let pool = Some(&self.pool);
         let deadline = || Instant::now() + self.timeout;
@@ -68,7 +68,7 @@ impl BackfillTable {
         match written {
             Ok(outcomes) => return Ok(outcomes.into_iter().map(Ok).collect()),
             Err(error) if error.rejection().is_some() => {}
-            Err(error) => return Err(message(writer.explain(&error))),
+            Err(error) => return Err(table_error(writer.explain(&error))),
         }
 
         let mut results: Vec<RowResult> = Vec::new();
@@ -77,8 +77,8 @@ impl BackfillTable {
             match written {
                 Ok(outcomes) => results.extend(outcomes.into_iter().map(Ok)),
                 Err(error) => match error.rejection() {
-                    Some(reason) => results.push(Err(reason)),
-                    None => return Err(message(writer.explain(&error))),
+                    Some(reason) => results.push(Err(TableError(reason))),
+                    None => return Err(table_error(writer.explain(&error))),
                 },
             }
         }
@@ -100,7 +100,7 @@ impl BackfillTable {
             let result = writer
                 .in_state_table(Instant::now() + self.timeout, work)
                 .await;
-            result.map_err(|error| message(writer.explain(&error)))
+            result.map_err(|error| table_error(writer.explain(&error)))
         })
     }
 }
@@ -152,6 +152,10 @@ impl StateTable for BackfillTable {
             })
         })
     }
+}
+
+fn table_error(failure: Failure) -> TableError {
+    TableError(message(failure))
 }
 
 fn to_change(state: ApiState) -> Change {

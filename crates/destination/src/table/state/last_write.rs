@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hookgate_base::state_table::{Inspection, RowKey, WriteOutcome};
+use hookgate_base::state_table::{Inspection, RowKey, TableError, WriteOutcome};
 use hookgate_config::TableName;
 use hookgate_store::database::with_poll_timeout;
 use hookgate_store::sql::tables::last_write::{self, LastWrite, Stored};
@@ -105,8 +105,12 @@ fn is_written(outcome: &WriteOutcome) -> bool {
 }
 
 /// Checks the table without writing to it, and records a loss.
-pub(super) async fn inspect(place: &Arc<TargetTable>, pool: &PgPool) -> Result<Inspection, String> {
-    let unavailable = |error: sqlx::Error| format!("hookgate's database is unavailable: {error}");
+pub(super) async fn inspect(
+    place: &Arc<TargetTable>,
+    pool: &PgPool,
+) -> Result<Inspection, TableError> {
+    let unavailable =
+        |error: sqlx::Error| TableError(format!("hookgate's database is unavailable: {error}"));
     let forward = place.forward.name.as_str();
     let stored = with_poll_timeout(last_write::read(pool, forward))
         .await
@@ -119,7 +123,7 @@ pub(super) async fn inspect(place: &Arc<TargetTable>, pool: &PgPool) -> Result<I
             inspect_table(conn, table, &place, &stored).await
         })
     });
-    let (inspection, next) = read.await?;
+    let (inspection, next) = read.await.map_err(TableError)?;
 
     let was_lost = inspection.has_lost_writes;
     if was_lost || next.is_some() {

@@ -13,9 +13,11 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use hookgate_base::with_causes;
 use hookgate_config::protection::SslMode;
 use hookgate_config::target::{Host, Target};
 use rand::seq::SliceRandom;
+use sqlx::error::BoxDynError;
 
 use super::failure::Failure;
 use super::login::{self, Session};
@@ -25,8 +27,9 @@ use super::transport::{self, Address, Encryption};
 const HEAD_START: Duration = Duration::from_secs(1);
 
 /// Finds the addresses at which a host name or IP address may be reached, with this port. The error says why none may.
-pub type Addresses =
-    Box<dyn Fn(String, u16) -> BoxFuture<'static, Result<Vec<SocketAddr>, String>> + Send + Sync>;
+pub type Addresses = Box<
+    dyn Fn(String, u16) -> BoxFuture<'static, Result<Vec<SocketAddr>, BoxDynError>> + Send + Sync,
+>;
 
 pub(super) struct Search {
     target: Arc<Target>,
@@ -171,7 +174,7 @@ async fn look_up_allowed(host: &Host, allowed: &Addresses) -> Result<Vec<Address
         .map_or_else(|| host.name.clone(), |ip| ip.to_string());
     Ok(allowed(name, host.port)
         .await
-        .map_err(Failure::network)?
+        .map_err(|error| Failure::network(with_causes(&*error)))?
         .into_iter()
         .map(Address::Tcp)
         .collect())
