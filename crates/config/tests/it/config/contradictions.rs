@@ -703,10 +703,10 @@ concurrency = 0
 
 [source.shop]
 provider = 'stripe'
-secrets = [{ env = 'UNSET' }]
+secrets = [{ env = 'BLANK' }]
 repair = { token = 'rk_test_key', repository = 'acme/shop' }
 ";
-    let settings = super::load_for_dev(text, &[]).unwrap();
+    let settings = super::load_for_dev(text, &[("BLANK", "")]).unwrap();
     let problems = settings.option_problems();
     let options_with = |severity| -> Vec<&str> {
         let matching = problems.iter().filter(|it| it.problem.severity == severity);
