@@ -19,7 +19,6 @@
 --   Erasure and legal holds
 --   Archive
 --   Detecting a restored database
---   Kept for the previous release
 
 -- ====================================================================================================
 -- Receiving webhooks
@@ -287,14 +286,10 @@ create table hookgate.workers (
   stopping boolean not null default false,
   leased_until timestamptz,
   former_keys boolean not null default false,
-  heeds_asking boolean not null default true,
-  marks_tests boolean not null default true,
-  keeps_plans boolean not null default false,
   schema_version bigint,
   constraint workers_pkey PRIMARY KEY (id),
-  constraint gateway_is_too_old_for_this_schema CHECK (COALESCE(schema_version >= 84, keeps_plans) OR leased_until IS NOT NULL) NOT VALID
+  constraint gateway_is_too_old_for_this_schema CHECK (COALESCE(schema_version, 0::bigint) >= 103 OR leased_until IS NOT NULL) NOT VALID
 );
-CREATE INDEX workers_former ON hookgate.workers (id) WHERE former_keys;
 
 -- Whether a worker has claimed any job or lane.
 CREATE OR REPLACE FUNCTION hookgate.has_claims(worker_id uuid)
@@ -756,7 +751,6 @@ create table hookgate.sources (
   tenant_place jsonb,
   reads_tenants boolean not null default false,
   tenants_changed_at timestamptz,
-  held_tenants text[] not null default '{}'::text[],
   constraint sources_pkey PRIMARY KEY (id),
   constraint sources_name_key UNIQUE (name),
   constraint sources_on_conflict_check CHECK (on_conflict = ANY (ARRAY['park'::text, 'process'::text])),
@@ -881,7 +875,7 @@ create table hookgate.processes (
   knows_tenants boolean not null default false,
   schema_version bigint,
   constraint processes_pkey PRIMARY KEY (id),
-  constraint gateway_is_too_old_for_this_schema CHECK (COALESCE(schema_version >= 84, knows_tenants))
+  constraint gateway_is_too_old_for_this_schema CHECK (COALESCE(schema_version, 0::bigint) >= 103)
 );
 
 -- One row, which identifies the file that last set the limits and the file that was last applied.
@@ -1517,18 +1511,6 @@ begin
 end
 $function$;
 
--- Returns the header hashes of a key's first request.
-CREATE OR REPLACE FUNCTION hookgate.first_headers(_key uuid, _owner uuid, _headers text[])
- RETURNS text[]
- LANGUAGE plpgsql
- STRICT
-AS $function$
-begin
-  update hookgate.proxy_keys set headers = _headers where id = _key and owner = _owner and headers is null;
-  return case when found then _headers else (select headers from hookgate.proxy_keys where id = _key) end;
-end
-$function$;
-
 -- Locks the rows that one request has under different credentials.
 CREATE OR REPLACE FUNCTION hookgate.lock_kin(_key uuid)
  RETURNS uuid[]
@@ -2001,7 +1983,6 @@ create table hookgate.bulk_replays (
   unguarded bigint not null default 0,
   uncertain bigint not null default 0,
   last_subscription integer,
-  is_guarded boolean not null default false,
   constraint bulk_replays_pkey PRIMARY KEY (id),
   constraint bulk_replays_key_key UNIQUE (key),
   constraint bulk_replays_rate_check CHECK (rate > 0),
@@ -2249,7 +2230,6 @@ create table hookgate.erasures (
   worker uuid,
   leased_until timestamptz,
   tenant text,
-  reach uuid,
   rescans bigint not null default 0,
   proxied bigint not null default 0,
   held_proxied bigint not null default 0,
@@ -2303,11 +2283,9 @@ create table hookgate.legal_holds (
   released_by text,
   tenant text,
   template integer,
-  copy_of bigint,
   constraint legal_holds_pkey PRIMARY KEY (id),
   constraint legal_holds_check CHECK ((released_at IS NULL) = (released_by IS NULL)),
-  constraint legal_holds_check1 CHECK (source IS NULL OR template IS NULL),
-  constraint legal_holds_copy_of_fkey FOREIGN KEY (copy_of) REFERENCES hookgate.legal_holds(id) ON DELETE CASCADE
+  constraint legal_holds_check1 CHECK (source IS NULL OR template IS NULL)
 );
 
 -- ====================================================================================================
@@ -2555,282 +2533,4 @@ AS $function$
                                                   select delivery, event, subscription from hookgate.dead);
   update hookgate.proxy_holds h set run = (select hookgate.database_run())
   where h.run = _before and exists (select from hookgate.proxy_keys k where k.id = h.key and k.status is null);
-$function$;
-
--- ====================================================================================================
--- Kept for the previous release
--- ====================================================================================================
-
--- Does nothing. d1b99aa8 calls it.
-CREATE OR REPLACE FUNCTION hookgate.copy_holds()
- RETURNS void
- LANGUAGE plpgsql
-AS $function$begin end$function$;
-
--- Does nothing. d1b99aa8 calls it.
-CREATE OR REPLACE FUNCTION hookgate.widen_holds()
- RETURNS void
- LANGUAGE plpgsql
-AS $function$begin end$function$;
-
--- The filters in config_revisions, as d1b99aa8 reads and writes them.
-create view hookgate.former_selections as
- SELECT id,
-    handler,
-    filter AS selection,
-    ended_at,
-    is_reverted AS is_taken_back,
-    kind,
-    is_closed
-   FROM hookgate.config_revisions
-  WHERE kind = 'filter'::text;
-alter view hookgate.former_selections alter kind set default 'filter'::text;
-alter view hookgate.former_selections alter is_closed set default true;
-
--- The extraction rules in config_revisions, as d1b99aa8 reads and writes them.
-create view hookgate.readings as
- SELECT config_hash AS mark,
-    name AS source,
-    provider,
-    keys,
-    versions,
-    began_at,
-    has_conflict AS has_rival,
-    ended_at,
-    cursor,
-    has_own_key,
-    kind
-   FROM hookgate.config_revisions
-  WHERE kind = 'extraction'::text;
-alter view hookgate.readings alter cursor set default '00000000-0000-0000-0000-000000000000'::uuid;
-alter view hookgate.readings alter kind set default 'extraction'::text;
-
--- The skip rules in config_revisions, as d1b99aa8 reads and writes them.
-create view hookgate.treatments as
- SELECT config_hash AS mark,
-    kind AS aspect,
-    name,
-    rule_hash AS setting,
-    script,
-    release,
-    began_at,
-    is_closed AS is_ended,
-    has_conflict AS has_rival,
-    replaced_at AS left_at
-   FROM hookgate.config_revisions
-  WHERE kind = ANY (ARRAY['order'::text, 'script'::text, 'source'::text]);
-
--- Claims a proxy's key for d1b99aa8. The current release makes these decisions in Rust.
-CREATE OR REPLACE FUNCTION hookgate.claim_request(r hookgate.proxied, OUT id uuid, OUT state text, OUT status smallint, OUT answer bytea, OUT location text, OUT downstream uuid, OUT hold bigint, OUT was_owner uuid, OUT was_until timestamp with time zone, OUT ago double precision, OUT is_done boolean, OUT is_former boolean, OUT generation integer)
- RETURNS record
- LANGUAGE plpgsql
-AS $function$
-declare
-  known hookgate.proxy_keys;
-  decided hookgate.proxy_holds;
-  moment timestamptz;
-  is_open boolean;
-  is_own boolean;
-  is_held boolean;
-  is_passed_alike boolean;
-  kindred uuid[];
-  has_live_kin boolean;
-begin
-  -- A gateway that was frozen does not know yet that an approval has been added. It gets the guards and their version.
-  select p.version, convert_to(p.guards::text, 'UTF8') into id, answer
-  from hookgate.proxies p where p.name = r.proxy and p.version is distinct from r.guards_seen;
-  if found then
-    state := 'stale';
-    is_former := false;
-    return;
-  end if;
-  perform pg_advisory_xact_lock(('x' || left(replace(r.name::text, '-', ''), 16))::bit(64)::bigint);
-  moment := clock_timestamp();
-  is_former := false;
-  generation := 0;
-  downstream := r.downstream;
-
-  -- Most requests are new, and skip all of this.
-  if exists (select from hookgate.proxy_keys k where k.name = r.name or k.id = r.id or k.twin = r.twin) then
-    perform hookgate.retire_keys(r.name, array_agg(k.id))
-    from hookgate.proxy_keys k where k.name = r.name and k.lapses_at <= moment having count(*) > 0;
-    -- The API may still know the key of the earlier work.
-    select coalesce(max(k.generation) + 1, 0) into generation from hookgate.proxy_keys k where k.name = r.name and k.caller is null;
-    if generation > 0 then
-      r.downstream := md5(r.downstream || ' ' || generation)::uuid;
-      downstream := r.downstream;
-    end if;
-
-    -- A derived key names the thing itself. Its caller can't choose another, so a refusal must not keep it: not from a corrected
-    -- request, and not for long from the same one, whose cause may pass. In a row of an earlier release, 409 and 410 may mean done.
-    delete from hookgate.proxy_keys k
-    where (k.name = r.name and k.scope = r.scope and k.host is not distinct from r.host
-           or k.name is null and (k.id = r.id or k.twin = r.twin))
-      and (k.expires_at <= moment
-           -- Any 404 may have been a router's.
-           or k.status = 404 and not k.is_done and k.received_at < moment - interval '1 minute'
-           or r.is_derived and coalesce(not k.is_done, k.status between 400 and 499 and k.status not in (409, 410))
-              and (coalesce(k.caller <> r.caller, k.id <> r.id) or k.fingerprint <> r.fingerprint or k.answer is null
-                   or k.due_at <= moment or k.status = 402 or k.received_at < moment - interval '1 minute'));
-
-    -- The caller's own row comes first, and otherwise that of another who may be the same. No two choose one random key.
-    select k.* into known from hookgate.proxy_keys k
-    where k.name is null and (k.id = r.id or k.twin = r.twin)
-       or k.name = r.name and r.scope in (k.scope, k.moved_to)
-          and ((k.caller, k.context) = (r.caller, r.context)
-               or (k.status is not null or k.began_at is not null or k.lease_until > moment)
-                  and (r.is_random or coalesce(k.host = r.host, true))
-                  and (k.caller = r.caller or k.anchor = r.anchor
-                       -- Other credentials may be a refreshed token. But a different request with a different anchor is another caller's.
-                       or r.rotates and (r.is_derived or k.fingerprint = r.fingerprint
-                                         or r.anchor is null and (r.is_random or coalesce(k.account = r.account, true)))))
-    order by coalesce((k.caller, k.context) = (r.caller, r.context), k.id = r.id) desc, k.lease_until is distinct from 'infinity' desc,
-             (k.holder = r.holder) is true desc limit 1;
-
-    -- A decision takes the same lock. A finished or running key is not locked, so that a replay or a rival writes nothing, and a batch
-    -- of responses never waits for a batch of claims.
-    if known.status is null and (known.lease_until <= moment or known.lease_until = 'infinity') then
-      kindred := hookgate.lock_kin(known.id);
-      perform from hookgate.proxy_keys k where k.id = known.id and k.owner is not distinct from known.owner for update;
-      if found and known.lease_until = 'infinity' then
-        perform hookgate.doubt_parked(known.id, known.owner);
-        -- It was approved while the API was still working, and nobody has heard how that ended.
-        update hookgate.proxy_keys k
-        set owner = gen_random_uuid(), began_at = coalesce(k.received_at, h.held_at), lease_until = k.open_until, open_until = null, listener = null,
-            due_at = null, expires_at = null
-        from hookgate.proxy_holds h
-        where k.id = known.id and h.attempt = k.owner and h.decision = 'approved' and k.open_until between h.decided_at and moment;
-      elsif not found then
-        state := 'running';
-        return;
-      end if;
-      select k.* into known from hookgate.proxy_keys k where k.id = known.id;
-      moment := clock_timestamp();
-    end if;
-  end if;
-
-  if known.id is not null then
-    id := known.id;
-    is_former := known.name is null;
-    downstream := known.downstream;
-    is_open := coalesce(known.open_until > moment, false);
-    is_own := coalesce((known.caller, known.context) = (r.caller, r.context), known.id = r.id)
-              -- A renewed JWT gets no stored response, but may go on: the API verifies it.
-              or known.status is null and ((known.holder, known.context) = (r.holder, r.context)) is true;
-    if known.status is null and known.lease_until > moment and known.lease_until <> 'infinity' then
-      state := case when known.fingerprint <> r.fingerprint and is_own then 'reused' else 'running' end;
-    -- A hold belongs to the key, since tokens are renewed while a person decides.
-    elsif not is_own and (known.lease_until is distinct from 'infinity' or is_former
-                          or (known.account, known.context) is distinct from (r.account, r.context)) then
-      state := 'other_caller';
-    elsif known.lease_until = 'infinity' then
-      select h.id, h.decision, h.decided_at, h.why into decided.id, decided.decision, decided.decided_at, decided.why
-      from hookgate.proxy_holds h where h.attempt = known.owner;
-      hold := decided.id;
-      -- One request may have a hold for each of its tokens. They share their doubts, and the result.
-      select coalesce(decided.why, max(h.why)), bool_or(coalesce(h.decision, 'approved') = 'approved') is true
-      into decided.why, has_live_kin
-      from hookgate.proxy_keys k join hookgate.proxy_holds h on h.attempt = k.owner where k.id = any(kindred);
-      if exists (select from hookgate.proxy_keys k where k.id = any(kindred) and k.lease_until is distinct from 'infinity')
-         or is_former and exists (select from hookgate.proxy_keys k
-                                  where k.twin = r.twin and k.id <> known.id and (k.expires_at <= moment) is not true) then
-        state := 'other_caller';
-      elsif known.fingerprint = r.fingerprint then
-        state := case when decided.decision is null and decided.why is null then 'held'
-                      when decided.decision = 'approved' and is_open then 'open'
-                      when decided.decision = 'approved' and is_own then 'approved'
-                      -- Nothing shows that the approval is this caller's, so it gets a hold of its own.
-                      when decided.decision = 'approved' then 'beside'
-                      when decided.why is null and has_live_kin then 'other_caller'
-                      when decided.why is null then 'rejected'
-                      else 'uncertain' end;
-      elsif decided.why is null
-        and decided.decision in ('expired', 'rejected')
-        and not has_live_kin
-        and (not r.is_derived or r.body is not null
-             or not exists (select from hookgate.proxy_holds h
-                            where h.key = any(kindred || known.id) and h.decision = 'rejected' and h.request is not null)
-                and decided.decision = 'expired') then
-        -- Nothing was sent under this key, so a corrected request may use it. A derived key names the very thing that a person has
-        -- rejected, so only a request that is held again may.
-        state := 'new';
-        downstream := r.downstream;
-      else
-        state := case when decided.decision = 'approved' then 'approved_otherwise' else 'reused' end;
-      end if;
-    elsif known.fingerprint <> r.fingerprint then
-      state := 'reused';
-    elsif known.status is not null then
-      state := case when known.answer is not null and known.due_at > moment then 'finished' else 'gone' end;
-      status := known.status;
-      answer := case state when 'finished' then known.answer end;
-      location := known.location;
-      is_done := known.is_done;
-    else
-      -- The API can't recognise, or find, a key that the earlier attempt did not give it.
-      is_passed_alike := is_former or known.passed_as is not distinct from r.passed_as;
-      state := case when is_passed_alike and known.began_at + make_interval(secs => r.memory) > moment then 'again'
-                    -- While the database was away, no gateway could note that it still listens.
-                    when r.looks_up and pg_postmaster_start_time() > greatest(known.received_at, moment - interval '15 seconds')
-                         and not is_former then 'running'
-                    when is_passed_alike and r.looks_up then 'doubt'
-                    when is_open then 'open'
-                    else 'uncertain' end;
-    end if;
-
-    if state in ('approved', 'new') then
-      -- Of the holds that one request has under several tokens, only one is ever used.
-      delete from hookgate.proxy_keys k where k.id = any(kindred);
-    end if;
-    if state in ('approved', 'again', 'doubt') then
-      update hookgate.proxy_keys k
-      set owner = r.owner, lease_until = moment + make_interval(secs => r.lease), began_at = coalesce(k.began_at, moment),
-          due_at = null, expires_at = null, hold_for = make_interval(secs => r.hold_for),
-          passed_as = case when state = 'approved' then r.passed_as else k.passed_as end,
-          caller = case when state = 'approved' and not is_former then r.caller else k.caller end,
-          twin = coalesce(k.twin, (select r.twin where not exists (select from hookgate.proxy_keys t where t.twin = r.twin))),
-          listener = case when state = 'doubt' then k.listener end, open_until = case when state <> 'approved' then k.open_until end
-      where k.id = known.id;
-      was_owner := known.owner;
-      generation := known.generation;
-      was_until := case when state = 'approved' then known.expires_at else known.lease_until end;
-      ago := case when not is_open then extract(epoch from moment - was_until) end;
-    end if;
-    if state = 'new' then
-      delete from hookgate.proxy_keys k where k.id = known.id;
-    elsif state <> 'beside' then
-      return;
-    end if;
-    is_former := false;
-  end if;
-
-  is_held := r.body is not null or state is not distinct from 'beside';
-  -- Earlier releases look for `id` and `twin`. Another host or operation may have taken those, and an earlier release at this moment.
-  foreach id in array array[r.id, r.spare, gen_random_uuid()] loop
-    insert into hookgate.proxy_keys (id, fingerprint, owner, lease_until, began_at, tenant, operation, key, downstream, hold_for, twin,
-                                     name, scope, host, caller, context, account, holder, sealed_as, received_at, keep_for,
-                                     anchor, kin, generation, passed_as)
-    values (id, r.fingerprint, r.owner,
-            case when is_held then 'infinity' else moment + make_interval(secs => r.lease) end,
-            case when not is_held then moment end, r.proxy, r.route, r.request, downstream, make_interval(secs => r.hold_for),
-            case when not exists (select from hookgate.proxy_keys k where k.twin = r.twin and k.name is not null) then r.twin end,
-            r.name, r.scope, r.host, r.caller, r.context, r.account, r.holder, nullif(r.id, id), moment,
-            make_interval(secs => r.keep_for), r.anchor, case when state = 'beside' then coalesce(known.kin, known.id) end,
-            generation, r.passed_as)
-    on conflict do nothing;
-    exit when found;
-    if exists (select from hookgate.proxy_keys k where k.name is null and (k.id = r.id or k.twin = r.twin)) then
-      state := 'running';
-      return;
-    end if;
-  end loop;
-  state := case when not found then 'running' when is_held then 'held' else 'claimed' end;
-  if state = 'held' then
-    insert into hookgate.proxy_holds as h (id, key, attempt, proxy, route, request, body, downstream, expires_at, sealed_as, run, why)
-    values (nextval('hookgate.holds_id_seq'), id, r.owner, r.proxy, r.route, r.request, r.body, downstream,
-            moment + make_interval(secs => r.hold_for), nullif(r.id, id), hookgate.database_run(), decided.why)
-    returning h.id into hold;
-    state := case when decided.why is null then 'held' else 'uncertain' end;
-  end if;
-end
 $function$;

@@ -5,6 +5,7 @@ mod config_revisions;
 mod minimum_version;
 mod together;
 
+use std::ops::Range;
 use std::path::Path;
 
 use sqlx::migrate::Migrator;
@@ -24,13 +25,21 @@ async fn database_before_migration(version: i64) -> PgPool {
     let reset = "drop schema hookgate cascade; create schema hookgate; create table hookgate.migrations (version bigint)";
     execute(&pool, reset).await;
 
-    let folder = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/migrations"));
-    for migration in Migrator::new(folder).await.unwrap().iter() {
-        if migration.version < version {
-            execute(&pool, migration.sql.as_str()).await;
-        }
+    for script in migration_scripts(0..version).await {
+        execute(&pool, &script).await;
     }
     pool
+}
+
+/// Returns the SQL of the migrations with these versions, in order.
+async fn migration_scripts(versions: Range<i64>) -> Vec<String> {
+    let folder = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/migrations"));
+    let migrator = Migrator::new(folder).await.unwrap();
+    migrator
+        .iter()
+        .filter(|migration| versions.contains(&migration.version))
+        .map(|migration| migration.sql.as_str().to_owned())
+        .collect()
 }
 
 /// Runs the same query as `tools/schema/run`.

@@ -249,7 +249,7 @@ async fn a_job_that_a_former_worker_began_keeps_that_workers_key() {
         select retention, delivery, event, subscription, run, 1, 'failed', now(), now(), gen_random_uuid() from hookgate.jobs";
     let crashed =
         "insert into hookgate.workers (schema_version, id, host, release, config_hash, handlers, heartbeat_at, former_keys)
-        values (91, gen_random_uuid(), 'former', 0, '', '{app}', now() - interval '1 hour', true);
+        values (1000, gen_random_uuid(), 'former', 0, '', '{app}', now() - interval '1 hour', true);
         update hookgate.jobs set attempt = 1, state = 'running', claim = 1, started_at = now(),
                                  worker = (select id from hookgate.workers where host = 'former')";
     assert!(has_former_key_after(failed).await);

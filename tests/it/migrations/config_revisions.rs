@@ -24,7 +24,7 @@ const HISTORY: &str = r#"
            (5, 'source', 'shop', 50, null, 3, '2026-01-08', false, false, null)
         on conflict do nothing"#;
 
-/// The history as the previous release reads it.
+/// The history as a gateway from before the migration reads it.
 async fn rows_under_old_names(pool: &PgPool) -> Vec<String> {
     let mut rows = Vec::new();
     for name in ["former_selections", "readings", "treatments"] {
@@ -68,7 +68,7 @@ async fn the_history_migrates_and_the_previous_release_can_still_use_it() {
     assert_eq!(rows_under_old_names(&pool).await, before);
     assert_revisions(&pool).await;
 
-    // The previous release writes through the views, as a role that does not own them.
+    // An older gateway writes through the views, as a role that does not own them.
     let rewrite = format!(
         "set local role {role};
          delete from hookgate.former_selections;
@@ -80,7 +80,7 @@ async fn the_history_migrates_and_the_previous_release_can_still_use_it() {
     assert_eq!(rows_under_old_names(&pool).await, before);
     assert_revisions(&pool).await;
 
-    // The previous release cancels a scan like this when it starts with the rule that is being scanned.
+    // An older gateway cancels a scan like this when it starts with the rule that is being scanned.
     let resume = "update hookgate.readings set ended_at = null, cursor = default where mark = 1";
     execute(&pool, resume).await;
     let resumed = format!(

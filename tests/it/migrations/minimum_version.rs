@@ -1,8 +1,8 @@
-//! Tests migration 0091, which rejects old gateways and removes the data that was written for them.
+//! Tests migrations 0091 and 0110 to 0117, which reject old gateways and remove what was stored for them.
 
 use sqlx::{AssertSqlSafe, PgPool};
 
-use super::database_before_migration;
+use super::{database_before_migration, migration_scripts};
 use crate::support::gateway::start;
 use crate::support::postgres::database;
 use crate::support::rows::count;
@@ -10,7 +10,11 @@ use crate::support::work::execute;
 
 const MIGRATION: &str = include_str!("../../../migrations/0091_minimum_version.sql");
 
-/// The statements with which a binary from before 0091 registers. Only a supported one sets the last column.
+const PULL_LEASE: &str = "
+    insert into hookgate.workers (id, host, release, config_hash, handlers, leased_until)
+    values (gen_random_uuid(), 'lease', 0, '', '{}', now() + interval '1 hour')";
+
+/// The statements with which a binary from before 0091 registers. Only one that 0091 supports sets the last column.
 fn registrations(name: &str, is_supported: bool) -> [String; 2] {
     let flag = if is_supported { "true" } else { "default" };
     let worker = format!(
@@ -41,13 +45,10 @@ async fn old_gateways_block_the_migration_and_cannot_register_afterwards() {
     let pool = database_before_migration(91).await;
     let old = registrations("old", false);
     let supported = registrations("supported", true).join(";");
-    let pull_lease =
-        "insert into hookgate.workers (id, host, release, config_hash, handlers, leased_until)
-                      values (gen_random_uuid(), 'lease', 0, '', '{}', now() + interval '1 hour')";
 
     execute(&pool, &old.join(";")).await;
     execute(&pool, &supported).await;
-    execute(&pool, pull_lease).await;
+    execute(&pool, PULL_LEASE).await;
     assert_fails(
         &pool,
         MIGRATION,
@@ -70,7 +71,7 @@ async fn old_gateways_block_the_migration_and_cannot_register_afterwards() {
         assert_fails(&pool, statement, "gateway_is_too_old_for_this_schema").await;
     }
     execute(&pool, &supported).await;
-    execute(&pool, pull_lease).await;
+    execute(&pool, PULL_LEASE).await;
 }
 
 #[tokio::test]
@@ -107,7 +108,7 @@ async fn the_data_of_the_removed_guards_is_cleaned_up() {
     );
 
     execute(&pool, MIGRATION).await;
-    // The previous release still calls these, which must not bring the data back.
+    // A gateway with schema 0084 calls these, which must not bring the data back.
     execute(
         &pool,
         "select hookgate.copy_holds(), hookgate.widen_holds()",
@@ -134,6 +135,108 @@ async fn the_data_of_the_removed_guards_is_cleaned_up() {
     assert_eq!(strings(&pool, reasons).await, ["mine", "null"]);
 }
 
+/// The statements with which a binary from 0091 onwards registers. The previous release also sets `knows_tenants`.
+fn versioned_registrations(version: i64) -> [String; 2] {
+    let worker = format!(
+        "insert into hookgate.workers (id, host, release, config_hash, handlers, schema_version)
+         values (gen_random_uuid(), 'worker-{version}', 0, '', '{{}}', {version})"
+    );
+    let process = format!(
+        "insert into hookgate.processes
+                (id, host, pid, roles, release, fingerprint, sources, asks_for, differences, step, schema_version, knows_tenants)
+         values (gen_random_uuid(), 'ingest-{version}', 1, '{{ingest}}', 0, '', '{{}}', '{{}}', '{{}}', '', {version}, true)"
+    );
+    [worker, process]
+}
+
+#[tokio::test]
+async fn gateways_before_schema_103_block_the_migration_and_cannot_register_afterwards() {
+    let pool = database_before_migration(110).await;
+    let migrations = migration_scripts(110..118).await.concat();
+    let unversioned = registrations("unversioned", true);
+    let outdated = versioned_registrations(102);
+    let supported = versioned_registrations(103).join(";");
+
+    execute(&pool, &unversioned.join(";")).await;
+    execute(&pool, &outdated.join(";")).await;
+    execute(&pool, &supported).await;
+    execute(&pool, PULL_LEASE).await;
+    let message =
+        "gateways on ingest-102, unversioned-ingest, unversioned-worker, worker-102 are too old";
+    assert_fails(&pool, &migrations, message).await;
+
+    let crash = "update hookgate.workers set heartbeat_at = now() - interval '2 minutes'
+                  where host not in ('worker-103', 'lease');
+                 update hookgate.processes set seen_at = now() - interval '2 minutes' where host <> 'ingest-103'";
+    execute(&pool, crash).await;
+    execute(&pool, &migrations).await;
+    assert_eq!(
+        strings(&pool, "select host from hookgate.processes").await,
+        ["ingest-103"]
+    );
+    assert_eq!(
+        count(&pool, "workers").await,
+        4,
+        "crash recovery needs the rows of the old workers"
+    );
+
+    let heartbeat =
+        "update hookgate.workers set heartbeat_at = now() where host = 'unversioned-worker'";
+    for statement in [heartbeat, &unversioned[1], &outdated[0], &outdated[1]] {
+        assert_fails(&pool, statement, "gateway_is_too_old_for_this_schema").await;
+    }
+    execute(&pool, &supported).await;
+    execute(&pool, PULL_LEASE).await;
+}
+
+#[tokio::test]
+async fn data_that_a_gateway_with_schema_84_wrote_on_a_newer_schema_is_migrated() {
+    let pool = database_before_migration(110).await;
+    let data = r#"
+        insert into hookgate.limits
+        values ('archive.url', 1),
+               ('retention.short', 31536000000000), ('before_archive.retention.short', 10),
+               ('retention.standard', 15), ('before_archive.retention.standard', 20),
+               ('retention.long', 31536000000000);
+
+        insert into hookgate.sources (name, provider, release, former_tenants) values ('shop', 'stripe', 0, '{acme}');
+
+        insert into hookgate.legal_holds (made_by, reason, filter, after, last, tenant)
+        values ('ann', 'audit', '{}', gen_random_uuid(), gen_random_uuid(), 'acme');
+
+        insert into hookgate.erasures (asked_by, request, source, tenant, after, last, unfinished, expected, cursor, reach)
+        select 'ann', '{}', 0, 'acme', id, gen_random_uuid(), false, 1, id, id from gen_random_uuid() as id;
+
+        insert into hookgate.bulk_replays (asked_by, request, rate, expected, cursor, last, is_guarded)
+        values ('ann', '{}', 1, 1, gen_random_uuid(), gen_random_uuid(), true);
+
+        insert into hookgate.former_selections (handler, selection, ended_at, is_taken_back)
+        values (7, '["shop", ["push"], null]', now(), false)"#;
+    execute(&pool, data).await;
+
+    execute(&pool, &migration_scripts(110..118).await.concat()).await;
+
+    let limits = "select setting || '=' || value from hookgate.limits order by 1";
+    assert_eq!(
+        strings(&pool, limits).await,
+        [
+            "archive.url=1",
+            "retention.long=31536000000000",
+            "retention.short=10",
+            "retention.standard=15"
+        ]
+    );
+    for rows in [
+        "sources where former_tenants = '{acme}'",
+        "legal_holds where tenant = 'acme' and released_at is null",
+        "erasures where tenant = 'acme' and state = 'running'",
+        "bulk_replays where state = 'running'",
+        "config_revisions where kind = 'filter' and handler = 7",
+    ] {
+        assert_eq!(count(&pool, rows).await, 1, "{rows}");
+    }
+}
+
 #[tokio::test]
 async fn a_gateway_registers_its_version_and_the_flags_that_the_previous_release_reads() {
     let database = database().await;
@@ -142,14 +245,10 @@ async fn a_gateway_registers_its_version_and_the_flags_that_the_previous_release
 
     let is_current = "schema_version = (select max(version) from hookgate.migrations)";
     for rows in [
-        "workers where heeds_asking and marks_tests and not former_keys",
-        "processes where knows_tenants",
+        format!("workers where {is_current} and not former_keys"),
+        format!("processes where {is_current}"),
     ] {
-        assert_eq!(
-            count(&pool, &format!("{rows} and {is_current}")).await,
-            1,
-            "{rows}"
-        );
+        assert_eq!(count(&pool, &rows).await, 1, "{rows}");
     }
     gateway.shutdown().await;
 }

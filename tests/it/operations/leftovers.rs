@@ -187,7 +187,7 @@ async fn a_source_goes_long_after_the_last_file_had_it_unless_a_process_may_need
     )
     .await;
     let other = "insert into hookgate.processes (schema_version, id, host, pid, roles, release, fingerprint, sources, asks_for, differences, step)
-                 values (91, gen_random_uuid(), 'other', 1, '{ingest}', 0, '', '{elsewhere}', '{}', '{}', '')";
+                 values (1000, gen_random_uuid(), 'other', 1, '{ingest}', 0, '', '{elsewhere}', '{}', '{}', '')";
     execute(&pool, other).await;
     // A process of the previous release says nothing of its intake log.
     for holds_requests in ["null", "true"] {

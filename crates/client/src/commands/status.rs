@@ -33,7 +33,7 @@ impl Run for Args {
             client.all::<Backlog>("backlog"),
             client.all::<Breaker>("breakers"),
             super::repair::first_sources(client),
-            state_tables(client)
+            client.all::<TableStatus>("tables")
         );
         // The intake log is known without the database.
         if attention
@@ -133,14 +133,6 @@ async fn attention(client: &Client) -> Result<ApiResponse<Attention>, Failure> {
         })
 }
 
-/// An older gateway has no state tables, and no route for them.
-async fn state_tables(client: &Client) -> Result<Vec<ApiResponse<TableStatus>>, Failure> {
-    match client.all::<TableStatus>("tables").await {
-        Err(failure) if failure.exit == Exit::NotFound => Ok(Vec::new()),
-        tables => tables,
-    }
-}
-
 fn state_table_line(status: &TableStatus) -> String {
     let state = status.state.as_str().replace('_', " ");
     text(&format!(
@@ -184,7 +176,6 @@ fn lines(
             .iter()
             .any(|incident| incident.findings.contains(&position))
         {
-            // An older gateway reports no incidents, so its problems are listed here too.
             let label = if finding.needs_attention() {
                 ""
             } else {

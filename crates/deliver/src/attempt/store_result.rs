@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hookgate_base::answers::{Answer, AnswerKey};
-use hookgate_base::sealing::sealed_text;
 use hookgate_base::sqlstate::ErrorClass;
 use hookgate_store::database::{begin, query, with_timeout, without_rows};
 use hookgate_store::job::{self, LaneTransition, Outcome, Transition};
@@ -19,9 +18,9 @@ use hookgate_store::sql::job_updates::{
     Applied, AttemptRow, ERROR_LIMIT, JobFailure, JobUpdate, NextJob, Rank,
 };
 use hookgate_store::sql::ordering::superseded;
+use hookgate_store::sql::queue::holds;
 use hookgate_store::sql::queue::jobs::Job;
 use hookgate_store::sql::queue::lanes::{self, Sequence};
-use hookgate_store::sql::queue::{dead, holds};
 use hookgate_store::sql::requests::outbox;
 use hookgate_store::sql::{ClaimTarget, JobKey, storable};
 use hookgate_telemetry as telemetry;
@@ -379,18 +378,10 @@ impl Attempt<'_> {
             started_at,
             ..
         } = *self;
-        let sealed = |text: &str| worker.data_keys.seal_text(job.delivery, text);
         let error = result
             .error
             .as_deref()
-            .map(sealed)
-            .map(|error| match result.exit {
-                // The previous release reads this text in SQL. What the program said is in its output, which is sealed.
-                Some(exit) if sealed_text(&error).is_some() => {
-                    format!("the program {}", dead::describe_exit(exit))
-                }
-                _ => error,
-            });
+            .map(|text| worker.data_keys.seal_text(job.delivery, text));
 
         Some(AttemptRow {
             outcome: result.outcome.as_str(),

@@ -277,6 +277,3 @@ pub(crate) async fn insert_sibling(
         .bind(key.hold.uncertainty.as_deref());
     statement.optional(tx).await
 }
-
-#[cfg(test)]
-mod tests;

@@ -96,7 +96,7 @@ async fn a_forward_is_dead_when_its_fifth_gateway_in_a_row_crashes() {
         open.push(silent.accept().await.unwrap());
         let crashed = format!(
             "with gone as (insert into hookgate.workers (schema_version, id, heartbeat_at, host, release, config_hash, handlers)
-                           values (91, gen_random_uuid(), now() - interval '1 hour', '{crash}', 0, '', '{{}}') returning id)
+                           values (1000, gen_random_uuid(), now() - interval '1 hour', '{crash}', 0, '', '{{}}') returning id)
              update hookgate.jobs set worker = (select id from gone)"
         );
         execute(&pool, &crashed).await;

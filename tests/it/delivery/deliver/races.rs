@@ -133,7 +133,7 @@ async fn a_completion_under_way_wins_over_the_rescue_that_meets_it() {
         for sql in [
             format!(
                 "insert into hookgate.workers (schema_version, id, host, release, config_hash, handlers, heartbeat_at)
-                 values (91, '{STRANGER}', 'here', 1, 'abc', '{{}}', 'infinity')"
+                 values (1000, '{STRANGER}', 'here', 1, 'abc', '{{}}', 'infinity')"
             ),
             format!("update hookgate.lanes set worker = '{STRANGER}' where worker is not null"),
             format!("update hookgate.jobs set worker = '{STRANGER}' where worker is not null"),

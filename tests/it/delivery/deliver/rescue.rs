@@ -164,7 +164,7 @@ async fn a_worker_that_resumes_during_a_rescue_keeps_its_claims() {
         let setup = format!(
             "update {claims} set worker = gen_random_uuid();
              insert into hookgate.workers (schema_version, id, host, release, config_hash, handlers, heartbeat_at)
-                 select 91, worker, 'frozen', 0, '', '{{}}', now() - interval '1 hour' from {claims};
+                 select 1000, worker, 'frozen', 0, '', '{{}}', now() - interval '1 hour' from {claims};
              create function resume() returns trigger language plpgsql as $$ begin
                  update hookgate.workers set heartbeat_at = now() + interval '1 hour' where host = 'frozen';
                  return new;
@@ -177,7 +177,7 @@ async fn a_worker_that_resumes_during_a_rescue_keeps_its_claims() {
         // until it is deleted, which only a later pass will do.
         let expired =
             "insert into hookgate.workers (schema_version, id, host, release, config_hash, handlers, leased_until)
-                       values (91, gen_random_uuid(), 'expired', 0, '', '{}', now())";
+                       values (1000, gen_random_uuid(), 'expired', 0, '', '{}', now())";
         execute(&pool, expired).await;
         let left = "select count(*) from hookgate.workers where host = 'expired'";
         eventually("another round", 0, async || number(&pool, left).await).await;

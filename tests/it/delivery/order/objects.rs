@@ -27,7 +27,6 @@ const UNDO_MIGRATION: &str = "
     alter table hookgate.lanes drop lacks_version, drop assigned_seq;
     update hookgate.config_revisions set has_own_key = false;
     -- Migration 85 alters a table that migration 92 has replaced.
-    drop view hookgate.readings;
     create table hookgate.readings (mark bigint primary key);
     update hookgate.lanes set version = (select version from hookgate.deliveries where id = mark_delivery);
     delete from hookgate.migrations where version = 85";

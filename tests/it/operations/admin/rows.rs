@@ -176,7 +176,7 @@ pub(super) async fn conflict(pool: &PgPool, source: i32, provider_id: &str, deli
 pub(super) async fn worker(pool: &PgPool, handlers: &[&str]) -> Uuid {
     let id = Uuid::now_v7();
     sqlx::query(
-        "insert into hookgate.workers (schema_version, id, host, release, config_hash, handlers) values (91, $1, 'here', 1, 'abc', $2)",
+        "insert into hookgate.workers (schema_version, id, host, release, config_hash, handlers) values (1000, $1, 'here', 1, 'abc', $2)",
     )
     .bind(id)
     .bind(handlers)

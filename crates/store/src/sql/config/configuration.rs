@@ -24,8 +24,6 @@ pub const SIZE: &str = "quarantine.size";
 /// 1 if days go to an archive before they are dropped. So giving the archive up is lowering a limit.
 pub const ARCHIVE: &str = "archive.url";
 pub const KEEP: &str = "archive.keep";
-/// The prefix under which the previous release (d1b99aa8) stores the retention of payloads while there is an archive.
-const BEFORE_ARCHIVE: &str = "before_archive.";
 
 /// The retention while none is active: a thousand years, which is the most that a file may ask for.
 pub const FOR_EVER: Duration = Duration::from_secs(365_000 * 86_400);
@@ -67,20 +65,6 @@ impl Limits {
         self.0
     }
 
-    /// The inverse of [`Self::into_rows`]. Also reads the rows of the previous release, which stores an endless
-    /// retention as a placeholder and the real one under [`BEFORE_ARCHIVE`].
-    fn from_rows(mut rows: BTreeMap<String, i64>) -> Self {
-        for setting in [SHORT, STANDARD, LONG] {
-            let value = rows.remove(&format!("{BEFORE_ARCHIVE}{setting}"));
-            if let Some(value) =
-                value.filter(|_| rows.get(setting) == Some(&(FOR_EVER.as_millis() as i64)))
-            {
-                rows.insert(setting.to_owned(), value);
-            }
-        }
-        Self(rows)
-    }
-
     pub fn retention(&self) -> Retention {
         let of = |setting| {
             self.0
@@ -109,7 +93,7 @@ pub async fn limits(conn: &mut PgConnection) -> sqlx::Result<Limits> {
     let rows: Vec<(String, i64)> = sql!("select setting, value from hookgate.limits")
         .all(conn)
         .await?;
-    Ok(Limits::from_rows(rows.into_iter().collect()))
+    Ok(Limits(rows.into_iter().collect()))
 }
 
 /// Activates limits, and leaves the others. Returns whether anything changed.
@@ -382,21 +366,4 @@ pub async fn announced(conn: &mut PgConnection) -> sqlx::Result<Vec<Announced>> 
           order by a.setting"
     );
     sql!(AssertSqlSafe(query)).all(conn).await
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_previous_releases_placeholder_is_read_but_not_written_back() {
-        let stored = BTreeMap::from([
-            (ARCHIVE.to_owned(), 1),
-            (SHORT.to_owned(), 31_536_000_000_000),
-            ("before_archive.retention.short".to_owned(), 10),
-        ]);
-        let expected = BTreeMap::from([(ARCHIVE.to_owned(), 1), (SHORT.to_owned(), 10)]);
-
-        assert_eq!(Limits::from_rows(stored).into_rows(), expected);
-    }
 }

@@ -66,8 +66,8 @@ pub async fn upsert(
          )
          insert into hookgate.processes as p
                 (id, host, pid, address, roles, release, fingerprint, differences, step, sources, asks_for, intake_log,
-                 holds_requests, secret_marks, marks, schema_version, knows_tenants)
-         values ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, true)
+                 holds_requests, secret_marks, marks, schema_version)
+         values ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16)
              on conflict (id) do update
             set release = excluded.release, fingerprint = excluded.fingerprint, differences = excluded.differences,
                 step = excluded.step, sources = excluded.sources, asks_for = excluded.asks_for,

@@ -39,8 +39,6 @@ pub fn is_uncertain(x: &str) -> String {
 }
 
 /// Describes how a local program ended, for the attempt's error.
-///
-/// Release d1b99aa8 recognises a signal by these words. Keep them, unencrypted, while a rollback to it is supported.
 pub fn describe_exit(exit: ExitStatus) -> String {
     match (exit.code(), exit.signal().unwrap_or_default()) {
         (Some(code), _) => format!("exited with status {code}"),
