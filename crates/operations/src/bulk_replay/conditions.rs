@@ -13,7 +13,7 @@ use sqlx::PgConnection;
 use uuid::Uuid;
 
 use super::ReplaySelection;
-use super::sql::{self, CONTENT_SEARCH_TIME_LIMIT, Candidate, Criteria};
+use super::matching::{CONTENT_SEARCH_TIME_LIMIT, Candidate, Criteria};
 use crate::replay::conditions::excluded_events;
 use crate::replay::{runs_job, subscribes_to_type};
 
@@ -40,7 +40,7 @@ pub(super) async fn check(
     window: &mut Window,
     enough: i64,
 ) -> sqlx::Result<ConditionResults> {
-    let candidates = sql::candidates(conn, window, criteria).await?;
+    let candidates = super::matching::candidates(conn, window, criteria).await?;
     let by_delivery: Vec<&[Candidate]> = candidates.chunk_by(|a, b| a.id == b.id).collect();
     let largest = candidates
         .iter()

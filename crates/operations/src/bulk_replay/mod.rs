@@ -8,6 +8,7 @@
 
 pub mod api;
 mod conditions;
+mod matching;
 mod plan;
 pub mod routes;
 mod sql;
@@ -38,7 +39,8 @@ use crate::filter::DeliveryFilter;
 use crate::replay::api::{Only, ReplayRequest};
 use crate::replay::{Bulk, PartState, ReplayError, replay_in_transaction, states_to_run};
 use api::BulkReplay;
-use sql::{Criteria, DeliveryToReplay, NewBulkReplay, PlanSnapshot, RunningReplay};
+use matching::{Criteria, DeliveryToReplay};
+use sql::{NewBulkReplay, PlanSnapshot, RunningReplay};
 
 /// The pause between two rounds while a replay is running.
 const ROUND_INTERVAL: Duration = Duration::from_millis(100);
@@ -338,7 +340,7 @@ async fn search(
         criteria.conditions =
             conditions::check(&mut tx, keys, selection, criteria, &mut window, limit).await?;
         found = (
-            sql::next(&mut tx, &window, criteria, limit).await?,
+            matching::next(&mut tx, &window, criteria, limit).await?,
             window.end,
         );
         if found.0.len() as i64 == limit || window.end.is_none() {

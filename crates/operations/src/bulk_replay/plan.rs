@@ -9,7 +9,7 @@ use hookgate_store::sql::search::scan::Range;
 use sqlx::PgConnection;
 
 use super::api::{ReplayPart, ReplayPlan};
-use super::{ReplaySelection, conditions, sql};
+use super::{ReplaySelection, conditions, matching};
 use crate::bulk::MAX_SCANNED_DELIVERIES;
 use crate::filter::COUNT_TIMEOUT;
 use crate::replay::PartState;
@@ -44,7 +44,7 @@ pub(super) async fn plan(
             MAX_SCANNED_DELIVERIES,
         )
         .await?;
-        for count in sql::count(&mut *conn, &window, &criteria).await? {
+        for count in matching::count(&mut *conn, &window, &criteria).await? {
             match (count.handler, count.state) {
                 (Some(handler), Some(state)) => {
                     let unguarded = count.is_unguarded.unwrap_or_default();
@@ -73,7 +73,7 @@ pub(super) async fn plan(
                         plan.uncertain += count.uncertain;
                         plan.uncertain_ids
                             .extend(count.uncertain_ids.into_iter().flatten());
-                        plan.uncertain_ids.truncate(sql::MAX_LISTED_UNCERTAIN);
+                        plan.uncertain_ids.truncate(matching::MAX_LISTED_UNCERTAIN);
                     }
                     plan.oldest = plan.oldest.or(count.oldest);
                     plan.newest = count.newest.or(plan.newest);

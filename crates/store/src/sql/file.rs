@@ -14,6 +14,7 @@
 /// is rendered once per process. `capacity` is the expected size of all arguments, in bytes.
 ///
 /// Parameters that only omitted sections use are still bound. Postgres accepts that, because sqlx declares their types.
+#[macro_export]
 macro_rules! sql_file {
     (
         $path:literal,
@@ -35,10 +36,10 @@ macro_rules! sql_file {
             $(.bind_value($value))*
     }};
 }
-pub(super) use sql_file;
+pub use sql_file;
 
 /// Numbers a combination of sections, with one bit for each section.
-pub(super) fn variant_index(sections: &[(&str, bool)]) -> usize {
+pub fn variant_index(sections: &[(&str, bool)]) -> usize {
     let mut index = 0;
     for (_, is_included) in sections {
         index = 2 * index + usize::from(*is_included);
@@ -48,7 +49,7 @@ pub(super) fn variant_index(sections: &[(&str, bool)]) -> usize {
 
 /// Returns the text to send to Postgres. An unknown section or parameter stays in the text, so Postgres rejects the
 /// statement with a syntax error.
-pub(super) fn render(file: &str, sections: &[(&str, bool)], parameters: &[&str]) -> String {
+pub fn render(file: &str, sections: &[(&str, bool)], parameters: &[&str]) -> String {
     let mut text = String::new();
     // For each `\if` around the current line, whether its current branch is included.
     let mut branches: Vec<bool> = Vec::new();
@@ -99,8 +100,9 @@ fn number_parameters(line: &str, parameters: &[&str]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::object::UNKNOWN;
     use crate::sql::config::registry::generation_sql;
-    use crate::sql::ordering::place;
+    use crate::sql::ordering::{debounce, newest, place};
     use crate::sql::queue::{due, lanes};
     use crate::sql::record::STALE_ENDPOINT_IDS;
     use crate::sql::requests::deliveries;
@@ -136,6 +138,9 @@ mod tests {
     fn the_files_agree_with_the_shared_fragments() {
         let record = include_str!("record.sql");
         let claim = include_str!("claim.sql");
+        let select_next = include_str!("ordering/select_next.sql")
+            .replace(":unknown_object", &UNKNOWN.to_string());
+        let competing_jobs = newest::competing_jobs();
         let (seq, out_of_order) = place::position_sql(
             "l.next_seq - count(*) over (partition by j.lane) + row_number() over (partition by j.lane order by j.ord) - 1",
         );
@@ -153,6 +158,8 @@ mod tests {
             (claim, due::TENANT_INDEX_CONDITIONS[0]),
             (claim, due::TENANT_INDEX_CONDITIONS[1]),
             (include_str!("claim_lanes.sql"), lanes::SEQUENCE),
+            (select_next.as_str(), competing_jobs.as_str()),
+            (select_next.as_str(), debounce::IS_DELAYED),
         ] {
             assert!(compact(file).contains(&compact(fragment)), "{fragment}");
         }

@@ -23,7 +23,7 @@ pub mod record;
 pub mod admin;
 pub mod config;
 pub mod effects;
-mod file;
+pub mod file;
 pub mod ordering;
 mod piggyback;
 pub mod queue;

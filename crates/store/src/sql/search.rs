@@ -52,13 +52,6 @@ pub fn like(pattern: &str) -> String {
         .replace('*', "%")
 }
 
-/// Like [`like`], as SQL, for a pattern that is stored.
-pub fn like_stored(pattern: &str) -> String {
-    format!(
-        "replace(replace(replace(replace({pattern}, chr(92), chr(92) || chr(92)), '%', chr(92) || '%'), '_', chr(92) || '_'), '*', '%')"
-    )
-}
-
 /// SQL that computes the state of the delivery `d`; the state is never stored. A parked delivery (stored, but given to
 /// no handler) has the state `conflict` until an operator releases it. From then on, its jobs determine the state.
 ///

@@ -123,7 +123,7 @@ impl Statement {
     }
 
     /// Like [`Self::bind`], for a value that must fill exactly one parameter.
-    pub(super) fn bind_value<'a>(self, value: impl Encode<'a, Postgres> + Type<Postgres>) -> Self {
+    pub fn bind_value<'a>(self, value: impl Encode<'a, Postgres> + Type<Postgres>) -> Self {
         Self(self.0.bind(value))
     }
 

@@ -26,7 +26,7 @@ pub const PAIRS: &str = "\
 
 /// SQL condition: the attempt `fa` completed its job. A stale or superseded event counts, because it must not overwrite
 /// a newer one.
-const IS_COMPLETED: &str = "fa.outcome in ('ok', 'stale', 'superseded')";
+pub const IS_COMPLETED: &str = "fa.outcome in ('ok', 'stale', 'superseded')";
 
 /// Records that `new` takes over the work of `old`, and so of its former names.
 pub async fn record(conn: &mut PgConnection, old: &str, new: &str) -> sqlx::Result<()> {
@@ -36,23 +36,6 @@ pub async fn record(conn: &mut PgConnection, old: &str, new: &str) -> sqlx::Resu
            from hookgate.handlers o
           where o.name = $1 and n.name = $2";
     sql!(query, old, new).run(conn).await
-}
-
-/// SQL condition: a former name of `handler` completed an event of the delivery `d`. With `event`, it must be that one.
-/// Both arguments are SQL expressions.
-pub fn has_completed(handler: &str, event: Option<&str>) -> String {
-    let is_event = event.map_or("true".to_owned(), |event| {
-        format!("{event} = any(coalesce(fa.elements, array[fa.event]))")
-    });
-
-    // `in (..) is true` makes Postgres compute the pairs once, and put them in a hash table.
-    format!(
-        "exists (select from hookgate.attempts fa
-                  where fa.retention = d.retention and fa.delivery = d.id and {IS_COMPLETED} and {is_event}
-                    and (({handler}, (select handler from hookgate.subscriptions where id = fa.subscription))
-                         in ({PAIRS})) is true
-                 offset 0)"
-    )
 }
 
 /// An event that `handler` completed under a former name.

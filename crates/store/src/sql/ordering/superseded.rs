@@ -2,35 +2,11 @@
 //!
 //! With `order = "latest"`, older jobs leave the queue when a newer job of their object starts. Only afterwards can the
 //! application say that it has no handler for the newer event. So each job lists the jobs that it has superseded.
+//! The step `remembered` in `select_next.sql` writes that list.
 
 use sqlx::PgConnection;
 
 use crate::sql::{JobKey, sql};
-
-/// How many superseded jobs a job remembers. These are the newest ones.
-const MAX_REMEMBERED: i64 = 100;
-
-/// A query for the column `jobs.superseded` of each lane's next job. It lists the jobs that the next job supersedes, and
-/// those that they or the next job had superseded before. `compared` is a step of [`super::newest::select_next`].
-pub(crate) fn remembered() -> String {
-    format!(
-        "select lane, jsonb_agg(entry order by position) as entries
-           from (select lane, entry,
-                        row_number() over (partition by lane
-                                           order by (entry ->> 'version')::bigint desc, (entry ->> 'seq')::bigint desc) as position
-                   from compared q
-                  cross join lateral (
-                        select jsonb_array_elements(q.superseded)
-                         union all
-                        select jsonb_build_object('delivery', q.delivery, 'event', q.event, 'retention', q.retention,
-                                                  'attempt', q.attempt, 'failures', q.failures, 'seq', q.seq,
-                                                  'version', q.version)
-                         where not q.is_next) as e(entry)
-                  where q.has_next_object and not q.is_stale) newest
-          where position <= {MAX_REMEMBERED}
-          group by lane"
-    )
-}
 
 /// Returns the jobs that `job` has superseded to its lane, unless they were erased or replayed in the meantime. The caller
 /// must have locked the lane, and must end `job` in the same transaction.

@@ -157,6 +157,11 @@ impl Window {
         (self.ids, self.end) = (Some(ids), end.or(self.end));
     }
 
+    /// Whether only the [listed](Window::listed) deliveries of the range may match.
+    pub fn is_listed(&self) -> bool {
+        self.ids.is_some()
+    }
+
     /// The deliveries that were given to [`Window::keep`].
     pub fn listed(&self) -> &[Uuid] {
         self.ids.as_deref().unwrap_or_default()

@@ -1,6 +1,6 @@
 use hookgate_testkit::postgres::database;
 use serde_json::Value;
-use sqlx::Row;
+use sqlx::{AssertSqlSafe, Row};
 use uuid::Uuid;
 
 use super::*;
@@ -66,9 +66,9 @@ async fn the_jobs_of_a_lane_are_not_compared_with_those_of_other_lanes() {
         .concat();
     let script = format!(
         "{settings}
-         prepare selecting(bytea[], text[], text) as {};
-         explain (analyze, format json) execute selecting('{lanes}', '{{}}', '')",
-        select_next_sql()
+         prepare selecting(bytea[], text[], text, bigint, bigint, text, text, text) as {};
+         explain (analyze, format json) execute selecting('{lanes}', '{{}}', '', {UNKNOWN}, {WHOLE_LANE}, '', '', '')",
+        select_next_statement(&[], &[]).into_text()
     );
     let row = sqlx::raw_sql(AssertSqlSafe(script))
         .fetch_one(&mut *conn)
