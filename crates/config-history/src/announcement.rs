@@ -16,7 +16,7 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 use sqlx::{PgConnection, PgPool, PgTransaction};
 
-use crate::file_settings::{class_of, shown};
+use crate::reductions::{parse_class_setting, show_value};
 
 /// The most changes that a sentence names.
 const MAX_LISTED: usize = 10;
@@ -50,9 +50,9 @@ impl Announcement {
                 limits
                     .0
                     .get(&one.setting)
-                    .map(|value| shown(&one.setting, *value))
+                    .map(|value| show_value(&one.setting, *value))
             }),
-            to: shown(&one.setting, one.value),
+            to: show_value(&one.setting, one.value),
             due_at: one.due_at,
         };
         let changes: Vec<LowerLimit> = announced.iter().map(change).collect();
@@ -179,12 +179,12 @@ async fn apply(
 ) -> sqlx::Result<()> {
     let (sources, classes): (Vec<&str>, Vec<&str>) = lower
         .iter()
-        .filter_map(|one| class_of(&one.setting, one.value))
+        .filter_map(|one| parse_class_setting(&one.setting, one.value))
         .unzip();
     store::set_classes(&mut tx, &sources, &classes).await?;
     let limits = lower
         .iter()
-        .filter(|one| class_of(&one.setting, one.value).is_none());
+        .filter(|one| parse_class_setting(&one.setting, one.value).is_none());
     let limits: BTreeMap<String, i64> =
         limits.map(|one| (one.setting.clone(), one.value)).collect();
     store::set_limits(&mut tx, &Limits(limits)).await?;

@@ -14,7 +14,8 @@ use hookgate_store::sql::config::history::Revision;
 use hookgate_store::sql::config::registry::{HandlerRow, SourceRow};
 use sqlx::PgConnection;
 
-use crate::file_settings::{FileSettings, class_setting, shown};
+use crate::file_settings::FileSettings;
+use crate::reductions::{Reductions, class_setting, show_value};
 use crate::revert::Contested;
 use crate::revisions::active_order;
 
@@ -59,7 +60,7 @@ pub(super) async fn compare(
         .collect();
     let receives = file.runs(ProcessRole::Ingest);
 
-    let mut asks_for = file.lower_than(&limits, &sources);
+    let mut asks_for = Reductions::find(file, &limits, &sources).to_rows();
     asks_for.retain(|setting, value| announced.get(setting) == Some(value));
     let highest_release = sources
         .values()
@@ -239,8 +240,8 @@ impl Comparison {
             let difference = match self.limits.get(setting) {
                 Some(active) if active != *value => format!(
                     "{setting} is {}, not {}",
-                    shown(setting, active),
-                    shown(setting, *value)
+                    show_value(setting, active),
+                    show_value(setting, *value)
                 ),
                 None if file.runs(ProcessRole::Ingest) => {
                     format!("{setting} is not set, so nothing is deleted by it")

@@ -25,6 +25,7 @@ mod file_settings;
 pub mod missed;
 pub mod own_process;
 mod proxies;
+mod reductions;
 pub mod removed_sources;
 pub mod report;
 mod revert;
@@ -45,6 +46,7 @@ use hookgate_store::sql::retention::partitions;
 use sqlx::PgConnection;
 
 pub use file_settings::FileSettings;
+use reductions::{Reductions, class_setting, retention_settings};
 use revert::Part;
 
 /// How long a lower limit is announced before it takes effect by itself. The time covers a weekend.
@@ -195,20 +197,19 @@ async fn activate_limits(
     }
 
     let stored = store::sources(tx).await?;
-    let lower = file.lower_than(&limits, &stored);
+    let reductions = Reductions::find(file, &limits, &stored);
+    let lower = reductions.to_rows();
     let mut announced: BTreeMap<String, i64> = lower.clone();
     announced.retain(|setting, _| leads || !file.limits.0.contains_key(setting));
 
     let mut sources = file.sources.clone();
     for source in &mut sources {
-        let setting = file_settings::class_setting(&source.name);
-        if let Some(active) = stored
-            .get(&source.name)
-            .filter(|_| lower.contains_key(&setting))
+        if reductions.has_source(&source.name)
+            && let Some(active) = stored.get(&source.name)
         {
             source.retention.clone_from(&active.retention);
             if active.release > file.release {
-                announced.remove(&setting);
+                announced.remove(&class_setting(&source.name));
             }
         }
     }
@@ -225,8 +226,7 @@ async fn activate_limits(
     .await?;
 
     // A file of any release takes an announcement back, so that going back to the earlier file saves the data.
-    let content: Vec<String> = file
-        .settings()
+    let content: Vec<String> = retention_settings(file)
         .filter(|setting| !lower.contains_key(setting))
         .collect();
     changed |= store::withdraw(tx, &content).await?;

@@ -1,4 +1,5 @@
-//! Creates the database connection pools and applies migrations.
+//! The database connection pools, one for each purpose. `pool_options.rs` says when their connections are checked, and
+//! `migrations.rs` brings the schema up to date.
 //!
 //! Receiving webhooks uses a separate pool, so that workers and dashboard queries can't delay an acknowledgement.
 //!
@@ -13,6 +14,7 @@ mod handlers_pool;
 mod migrations;
 pub mod ownership;
 pub mod partition_creation;
+mod pool_options;
 mod replication;
 mod route;
 mod sizing;
@@ -22,10 +24,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hookgate_config as config;
-use sqlx::postgres::{PgPool, PgPoolOptions};
+use sqlx::postgres::PgPool;
 use tokio_util::task::TaskTracker;
 
-use crate::sql::system::session::reset;
+use connections::{ENGINE, HANDLERS, INGEST, OPERATOR};
+use pool_options::PoolBuilder;
 
 pub use client_timeouts::{
     breaks_connection, is_connection_usable, with_poll_timeout, with_timeout,
@@ -42,21 +45,12 @@ pub use migrations::{
     is_migrated_sql, migrate, pending, pending_on, require_current_schema, require_writable,
 };
 pub use replication::{Replication, Unreplicated};
-pub use route::Route;
-pub use route::{Addresses, relay_error_text};
+pub use route::{Addresses, Route, relay_error_text};
 pub use sizing::resize_pools;
 pub(crate) use unchecked::PollConnection;
 pub use unchecked::{release_unchecked, without_release_checks};
 
-/// A connection that was idle for longer than this is checked before use.
-const CHECK_AFTER_IDLE: Duration = Duration::from_secs(1);
-/// A connection that does not answer a health check within this time is closed. The limit allows for a connection that
-/// returns to its pool while still running a query, because the query's caller was cancelled.
-const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
-/// The timeout for the health check of an idle connection. It is shorter than `HEALTH_CHECK_TIMEOUT`, because an idle connection has
-/// no query to finish first.
-const IDLE_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long closed connections get to tell their server so.
+/// How long [`Pools::close`] waits for the relay to pass on the last messages of closed connections.
 const CLOSE_GRACE_PERIOD: Duration = Duration::from_millis(100);
 
 /// The size of the `engine` pool, which runs the worker's own queries. Under load, two connections store job results.
@@ -66,21 +60,33 @@ pub const ENGINE_POOL_SIZE: u32 = 3;
 /// The size of the `proxy` pool: two connections claim keys, two store responses, and one does the rest.
 pub const PROXY_POOL_SIZE: u32 = 5;
 
+/// The size of the pool from [`Pools::unguarded`].
+const UNGUARDED_POOL_SIZE: u32 = 2;
+
+// How long a caller waits for a connection from each pool.
+const INGEST_ACQUIRE_TIMEOUT: Duration = Duration::from_secs(2);
+const ENGINE_ACQUIRE_TIMEOUT: Duration = Duration::from_secs(30);
+const OPERATOR_ACQUIRE_TIMEOUT: Duration = Duration::from_secs(3);
+/// A handler's own timeout already limits its wait, but sqlx needs a value.
+const HANDLERS_ACQUIRE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+
 /// A separate pool for each purpose.
 #[derive(Debug, Clone)]
 pub struct Pools {
+    /// For recording webhooks.
     pub ingest: PgPool,
     /// For claiming jobs, storing results and reading payloads. Handlers never use this pool.
     pub engine: PgPool,
     /// For the transactions in which handlers run their own SQL. Its size is `database.worker_connections`.
     pub handlers: PgPool,
+    /// For the admin API and maintenance.
     pub operator: PgPool,
     /// For the keys of proxied requests. Without a proxy, it never connects.
     pub proxy: PgPool,
-    /// The tasks that carry the pools' connections, if a relay does.
+    /// If the connections go through a relay in this process (see [`Route`]), the relay's task for each of them.
     pub sessions: TaskTracker,
     pub replication: Replication,
-    /// Keeps all these pools from a database that was replaced.
+    /// Stops all these pools if the database was replaced, or has lost commits.
     pub continuity: Arc<Continuity>,
     /// See [`Route::addresses`].
     pub addresses: Vec<String>,
@@ -93,50 +99,27 @@ impl Pools {
 
     /// Creates the pools. They connect at their first use.
     pub fn on(route: &Route, settings: &config::DatabaseSettings) -> Self {
-        let to = |limits: &connections::SessionLimits| {
-            limits.connect_options(route.options(), settings.pooler)
-        };
         let continuity = Arc::<Continuity>::default();
-        let pool = |connections, time_limit| {
-            pool(
-                route,
-                &continuity,
-                connections,
-                Duration::from_secs(time_limit),
-            )
+        let builder = PoolBuilder {
+            route,
+            continuity: &continuity,
+            is_behind_pooler: settings.pooler,
         };
-        // Connections for hookgate's own queries have no time limit, because a server at its connection limit might refuse
-        // to open new ones. `resize_pools` closes those that are not needed.
-        let kept = |connections, time_limit| {
-            pool(connections, time_limit)
-                .idle_timeout(None)
-                .max_lifetime(None)
-        };
-        // This is the pool for handlers. A handler's own timeout already limits its wait for a connection. So the pool
-        // needs no real acquire timeout, and that timeout is set to a whole day.
-        let mut lent = pool(settings.worker_connections, 24 * 3600);
-        if !settings.pooler {
-            // Reset each connection when it returns to the pool. Otherwise a handler's SET command would affect the
-            // next handler, and hookgate's own statements on that connection.
-            let continuity = Arc::clone(&continuity);
-            lent = lent.after_release(move |connection, _| {
-                let is_broken = continuity.is_broken();
-                Box::pin(async move {
-                    Ok(!is_broken
-                        && with_timeout(HEALTH_CHECK_TIMEOUT, reset(connection))
-                            .await
-                            .unwrap_or(false))
-                })
-            });
-        }
+
         Self {
-            ingest: kept(settings.ingest_connections, 2)
-                .connect_lazy_with(to(&connections::INGEST)),
-            engine: kept(ENGINE_POOL_SIZE, 30).connect_lazy_with(to(&connections::ENGINE)),
-            handlers: lent.connect_lazy_with(to(&connections::HANDLERS)),
-            operator: kept(settings.operator_connections, 3)
-                .connect_lazy_with(to(&connections::OPERATOR)),
-            proxy: kept(PROXY_POOL_SIZE, 2).connect_lazy_with(to(&connections::INGEST)),
+            ingest: builder.internal(&INGEST, settings.ingest_connections, INGEST_ACQUIRE_TIMEOUT),
+            engine: builder.internal(&ENGINE, ENGINE_POOL_SIZE, ENGINE_ACQUIRE_TIMEOUT),
+            handlers: builder.for_handlers(
+                &HANDLERS,
+                settings.worker_connections,
+                HANDLERS_ACQUIRE_TIMEOUT,
+            ),
+            operator: builder.internal(
+                &OPERATOR,
+                settings.operator_connections,
+                OPERATOR_ACQUIRE_TIMEOUT,
+            ),
+            proxy: builder.internal(&INGEST, PROXY_POOL_SIZE, INGEST_ACQUIRE_TIMEOUT),
             sessions: route.sessions(),
             replication: Replication::new(settings.replicated),
             addresses: route.addresses.clone(),
@@ -144,10 +127,14 @@ impl Pools {
         }
     }
 
-    /// A pool that [`Self::continuity`] does not stop, with which a process puts back what a database has lost.
+    /// A pool that [`Self::continuity`] does not stop. A process uses it to put back what a database has lost.
     pub fn unguarded(route: &Route, settings: &config::DatabaseSettings) -> PgPool {
-        let options = connections::OPERATOR.connect_options(route.options(), settings.pooler);
-        pool(route, &Arc::default(), 2, Duration::from_secs(3)).connect_lazy_with(options)
+        let builder = PoolBuilder {
+            route,
+            continuity: &Arc::default(),
+            is_behind_pooler: settings.pooler,
+        };
+        builder.temporary(&OPERATOR, UNGUARDED_POOL_SIZE, OPERATOR_ACQUIRE_TIMEOUT)
     }
 
     fn all(&self) -> [&PgPool; 5] {
@@ -160,7 +147,7 @@ impl Pools {
         ]
     }
 
-    /// Closes the idle connections. Some callers take one without a check.
+    /// Closes the idle connections, because some callers take one without checking that it still works.
     pub fn close_idle(&self) {
         for pool in self.all() {
             while let Some(idle) = pool.try_acquire() {
@@ -184,64 +171,11 @@ impl Pools {
     }
 }
 
-fn pool(
-    route: &Route,
-    continuity: &Arc<Continuity>,
-    connections: u32,
-    time_limit: Duration,
-) -> PgPoolOptions {
-    let [when_new, when_taken, when_returned] = [(); 3].map(|()| Arc::clone(continuity));
-    // The route must stay open as long as the pool lives. A hook is the only place where a pool holds something of ours.
-    let kept = route.kept_open();
-    PgPoolOptions::new()
-        .after_connect(move |connection, _| {
-            let _kept = &kept;
-            let continuity = Arc::clone(&when_new);
-            Box::pin(async move {
-                continuity.admit(connection).await;
-                Ok(())
-            })
-        })
-        .max_connections(connections)
-        .acquire_timeout(time_limit)
-        // No warnings about slow acquires: a caller that gets no connection in time reports the error itself.
-        .acquire_slow_threshold(time_limit)
-        // A health check on every use would cost a round trip, so a connection is checked only if it was idle for
-        // longer than `CHECK_AFTER_IDLE`. While idle, a connection may have broken, or its server may have become a standby. A
-        // recently used connection may also be broken, so callers that must not fail have their own retries.
-        .test_before_acquire(false)
-        .before_acquire(move |connection, resting| {
-            let continuity = Arc::clone(&when_taken);
-            Box::pin(async move {
-                Ok(
-                    resting.idle_for <= CHECK_AFTER_IDLE && !continuity.is_broken()
-                        || with_timeout(IDLE_CHECK_TIMEOUT, continuity.is_usable(connection))
-                            .await
-                            .unwrap_or(false),
-                )
-            })
-        })
-        // After this hook, sqlx pings the returned connection without a timeout. If the database host vanished, these
-        // pings would hang and exhaust the pool. The hook prevents that: its check has a timeout, and a connection that
-        // fails the check is closed. The hook also closes connections to a server that became a standby, even if they
-        // are never idle long enough for `before_acquire` to check them.
-        .after_release(move |connection, _| {
-            let continuity = Arc::clone(&when_returned);
-            Box::pin(async move {
-                Ok(
-                    unchecked::is_releasing_unchecked() && !continuity.is_broken()
-                        || with_timeout(HEALTH_CHECK_TIMEOUT, continuity.is_usable(connection))
-                            .await
-                            .unwrap_or(false),
-                )
-            })
-        })
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
 
+    use super::pool_options::HEALTH_CHECK_TIMEOUT;
     use super::*;
     use crate::sql::system::session::may_write;
     use hookgate_config::{Mode, Settings};

@@ -22,7 +22,7 @@ use sqlx::{PgConnection, PgPool};
 use crate::database::{begin, single};
 use crate::sql::config::registry::{self as store, HandlerRow, Routing, SourceRow};
 use crate::sql::queue::pauses;
-pub use routing::{Placement, RequestParts};
+pub use routing::{OrderingLocations, RequestParts};
 
 /// A copy of the registry at one generation. The recording transaction uses the copy to decide which jobs to
 /// create. It has no endpoints: their templates stand for them.
@@ -44,7 +44,7 @@ pub struct RoutedSource {
     /// When the source first had `repair`, even if it no longer has.
     pub repaired_since: Option<DateTime<Utc>>,
     /// Where requests name their tenant, if the source has or had `tenant_from`.
-    pub tenants: Option<Arc<Placement>>,
+    pub tenants: Option<Arc<OrderingLocations>>,
 }
 
 /// A handler's subscription to one source.
@@ -60,7 +60,7 @@ pub struct Subscription {
     /// Whether the handler has `order = "latest"`, and so needs only the newest event for each ordering key.
     pub latest: bool,
     /// Where the handler finds the ordering key and version in a request, if it overrides the source's settings.
-    pub placement: Option<Placement>,
+    pub placement: Option<OrderingLocations>,
     pub routing: Routing,
     /// The handler's filter conditions, parsed from `routing.when`. `None` if the handler has no conditions.
     pub filter: Option<Filter>,
@@ -94,7 +94,7 @@ impl RoutingTable {
                     handler: row.handler,
                     ordered: row.ordering != "none",
                     latest: row.ordering == "latest",
-                    placement: row.routing.0.placement(),
+                    placement: row.routing.0.ordering_locations(),
                     whole: row.whole,
                     weight: row.weight.unsigned_abs(),
                     filter: row.routing.0.when.as_ref().map(Filter::stored),
@@ -119,7 +119,7 @@ impl RoutingTable {
         }
         let sources = snapshot.sources.into_iter().map(
             |(name, id, retention, on_conflict, repaired_since, place)| {
-                let tenants = place.map(|place| Arc::new(Placement::parse(&place, &[])));
+                let tenants = place.map(|place| Arc::new(OrderingLocations::parse(&place, &[])));
                 (
                     name,
                     RoutedSource {
@@ -160,8 +160,8 @@ impl RoutingTable {
     }
 
     /// Where a source's handlers find ordering keys and versions in a request. Each location is listed once.
-    pub fn placements(&self, source: i32) -> Vec<&Placement> {
-        let mut distinct: Vec<&Placement> = Vec::new();
+    pub fn placements(&self, source: i32) -> Vec<&OrderingLocations> {
+        let mut distinct: Vec<&OrderingLocations> = Vec::new();
         for placement in self
             .on(source)
             .iter()

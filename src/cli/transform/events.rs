@@ -14,7 +14,7 @@ use hookgate_operations::deliveries::api;
 use hookgate_operations::deliveries::events::DeliveryEvent;
 use hookgate_providers::{ALL, Headers, Provider, Request, find};
 use hookgate_store::envelope::Envelope;
-use hookgate_store::registry::{Placement, RequestParts};
+use hookgate_store::registry::{OrderingLocations, RequestParts};
 use uuid::Uuid;
 
 use super::Args;
@@ -34,7 +34,7 @@ impl Received {
         forward: &ForwardSettings,
     ) -> impl Iterator<Item = (Delivery, String)> + use<> {
         let Self { request, events } = self;
-        let placement = Placement::parse(
+        let placement = OrderingLocations::parse(
             forward.policy.ordering_key.as_deref().unwrap_or_default(),
             &[],
         );
@@ -49,7 +49,7 @@ impl Received {
             body: request.body(),
         };
         let placed = parts
-            .place(request.facts().provider, &pointers, &[&placement])
+            .extract(request.facts().provider, &pointers, &[&placement])
             .into_iter()
             .flatten();
         events.into_iter().zip(placed).map(move |(event, placed)| {

@@ -9,7 +9,7 @@ use hookgate_deliver::placed_delivery;
 use hookgate_destination::compose::{Composer, OwnSchemes, Preview, Shown, Verdict};
 use hookgate_operations::deliveries::api::Body;
 use hookgate_providers::{Headers, Provider, Request};
-use hookgate_store::registry::Placement;
+use hookgate_store::registry::OrderingLocations;
 use hookgate_store::sql::queue::jobs::Job;
 use hookgate_store::sql::requests::deliveries::Stored;
 use hookgate_transform::input::without_token;
@@ -53,7 +53,7 @@ impl MessageBuilder {
         job: &Job,
         provider: &Provider,
     ) -> TrialResult {
-        let placement = Placement::parse(
+        let placement = OrderingLocations::parse(
             self.forward
                 .policy
                 .ordering_key

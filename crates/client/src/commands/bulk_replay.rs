@@ -1,12 +1,12 @@
-//! `replay` with a filter, which starts a bulk replay and shows its progress, and its commands, which list and
-//! control bulk replays.
+//! Bulk replays: `replay` with a filter plans or starts one, and the subcommands of `replay` list and control them.
+
+mod messages;
 
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 
 use chrono::{DateTime, DurationRound, SecondsFormat, TimeDelta, Utc};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use hookgate_api::confirmation::MAX_UNCONFIRMED_ITEMS;
 use hookgate_base::counted;
 use hookgate_operations::bulk::{BulkOperation, BulkState, Control};
 use hookgate_operations::bulk_replay::api::{BulkReplay, BulkReplayRequest, ReplayPlan};
@@ -19,18 +19,20 @@ use crate::commands::filter::DeliveryArgs;
 use crate::commands::filter::replay_command::replay_command;
 use crate::format::{query, text};
 use crate::{
-    Client, Columns, Context, Exit, Failure, Run, Screen, Table, archived_days, print_stderr,
+    ApiResponse, Client, Columns, Context, Exit, Failure, Run, Screen, Table, archived_days,
+    print_stderr,
 };
 
+// The hidden command `replays`, which has the same subcommands as `replay`.
 /// List, pause, resume or cancel bulk replays
 #[derive(Debug, clap::Parser)]
 #[command(name = "replays", hide = true)]
-pub(super) struct Plural {
+pub(super) struct ReplaysAlias {
     #[command(subcommand)]
     command: Command,
 }
 
-impl Run for Plural {
+impl Run for ReplaysAlias {
     async fn run(self, context: Context<'_>) -> Result<Exit, Failure> {
         self.command.run(context).await
     }
@@ -59,13 +61,13 @@ impl Command {
         self,
         Context { screen, client, .. }: Context<'_>,
     ) -> Result<Exit, Failure> {
-        let (one, control) = match self {
+        let (replay, control) = match self {
             Command::List => return super::bulk::list_command(screen, client, table).await,
-            Command::Pause(one) => (one, Control::Pause),
-            Command::Resume(one) => (one, Control::Resume),
-            Command::Cancel(one) => (one, Control::Cancel),
+            Command::Pause(replay) => (replay, Control::Pause),
+            Command::Resume(replay) => (replay, Control::Resume),
+            Command::Cancel(replay) => (replay, Control::Cancel),
         };
-        super::bulk::control_command(screen, client, one.number, control, table).await
+        super::bulk::control_command(screen, client, replay.number, control, table).await
     }
 }
 
@@ -89,7 +91,7 @@ pub(crate) struct StartArgs {
     filter: DeliveryArgs,
     /// Which jobs to run: "failed" runs dead jobs; "unfinished" runs dead, retrying and delayed jobs; "unhandled" creates jobs
     /// for handlers that never received the event, and runs those that the application had no handler for
-    #[arg(long, value_parser = only(), conflicts_with = "id")]
+    #[arg(long, value_parser = only_parser(), conflicts_with = "id")]
     only: Option<Only>,
     /// Also run dead jobs that may already have taken effect (--plan lists them); this can repeat side effects
     #[arg(long, conflicts_with = "id")]
@@ -111,18 +113,19 @@ pub(crate) struct StartArgs {
     count: Option<i64>,
 }
 
-fn only() -> impl TypedValueParser<Value = Only> {
+fn only_parser() -> impl TypedValueParser<Value = Only> {
     PossibleValuesParser::new(["failed", "unfinished", "unhandled", "all"])
         .try_map(|word| serde_json::from_value::<Only>(word.into()))
 }
 
 impl StartArgs {
-    fn request(&self, each: ReplayRequest) -> BulkReplayRequest {
+    /// `shared` has the options that the replay of a single delivery takes too.
+    fn request(&self, shared: ReplayRequest) -> BulkReplayRequest {
         BulkReplayRequest {
             filter: self.filter.filter(|ago| whole_minute(Utc::now(), ago)),
             only: self.only.unwrap_or_default(),
-            handlers: each.handlers,
-            force: each.force,
+            handlers: shared.handlers,
+            force: shared.force,
             run_uncertain: self.run_uncertain,
             run_filtered: self.run_filtered,
             reason: self.reason.clone(),
@@ -132,165 +135,143 @@ impl StartArgs {
         }
     }
 
-    /// Warns of dead jobs that may have had their effect, and lists those deliveries that the plan names.
-    fn uncertain(&self, deliveries: i64, plan: &ReplayPlan) -> String {
-        if deliveries == 0 {
-            return String::new();
-        }
-        let which = counted(deliveries, "delivery has", "deliveries have");
-        let what = if self.run_uncertain {
-            "Running these jobs again can repeat their side effects."
-        } else {
-            "These jobs are skipped. Check each with `hookgate deliveries show ID`, and run it with `hookgate replay \
-             ID`, or all with --run-uncertain."
-        };
-        let ids: String = plan
-            .uncertain_ids
-            .iter()
-            .map(|id| format!("\n  {id}"))
-            .collect();
-        let more = if !ids.is_empty() && deliveries > plan.uncertain_ids.len() as i64 {
-            "\n  and more"
-        } else {
-            ""
-        };
-        format!(
-            "\n{which} a dead job that may have taken effect (its last run was interrupted, ended its own \
-             transaction, or was made by an earlier release that did not record how the program ended). \
-             {what}{ids}{more}"
-        )
-    }
-
     /// Plans a replay, or starts one and shows the progress until it ends or is paused.
     pub(crate) async fn run(
         &self,
         screen: Screen,
         client: &Client,
-        each: ReplayRequest,
+        shared: ReplayRequest,
     ) -> Result<Exit, Failure> {
-        let request = self.request(each);
-        let DeliveryFilter {
-            source,
-            after,
-            before,
-            ..
-        } = request.filter.clone();
-        if let Some(start) = after
-            .as_ref()
-            .filter(|_| self.filter.filter(|_| None).after.is_none() && !screen.json)
+        let request = self.request(shared);
+        if self.filter.has_since()
+            && !screen.json
+            && let Some(start) = &request.filter.after
         {
             print_stderr(format!(
                 "note: --since was rounded down to {start}; use --after for an exact time"
             ));
         }
-
-        archived_days::mention(
-            client,
-            &query([("source", source), ("after", after), ("before", before)]),
-        )
-        .await;
+        mention_archived_days(client, &request.filter).await;
 
         // Check this first, because a dead job that the replay requeues may soon be retrying too.
         let retrying_hint = if screen.json {
             None
         } else {
-            skipped_retries(client, &request).await
+            skipped_retries_hint(client, &request).await
         };
 
         if self.plan {
-            let plan = client
-                .post::<ReplayPlan>(BulkReplay::PATH, &request)
-                .await?;
-            screen.table(&plan_table(&plan));
-            let summary = summary(&plan, request.force || self.run_uncertain);
-            screen.line(
-                summary
-                    + excluded(&plan)
-                    + renamed(&plan)
-                    + &unguarded(plan.unguarded, request.force)
-                    + &self.uncertain(plan.uncertain, &plan),
-            );
-            if let Some(cancelled) = plan.cancelled {
-                screen.line(format!(
-                    "This includes cancelled jobs in {}.",
-                    counted(cancelled, "delivery", "deliveries")
-                ));
-            }
-            if let Some(hint) = retrying_hint {
-                screen.line(hint);
-            }
-            return Ok(screen.done(&plan));
-        }
-
-        let replay = client
-            .post::<BulkReplay>(BulkReplay::PATH, &request)
-            .await?;
-        screen.line(format!(
-            "Replay {} continues in the gateway if this command exits.",
-            replay.id
-        ));
-        let is_backfill = request.only == Only::Unhandled
-            || request.filter.state == Some(DeliveryState::Unhandled);
-        let skips_uncertain = replay.uncertain > 0 && !self.run_uncertain;
-        let named = if replay.expected == 0 || is_backfill || skips_uncertain {
-            // The replay does not change the jobs that it skips, so a new plan still shows them and the reason.
-            let request = BulkReplayRequest {
-                plan: true,
-                count: None,
-                ..request.clone()
-            };
-            client
-                .post::<ReplayPlan>(BulkReplay::PATH, &request)
-                .await
-                .ok()
+            show_plan(screen, client, &request, retrying_hint).await
         } else {
-            None
-        };
-        let uncertain = self.uncertain(
-            replay.uncertain,
-            named.as_deref().unwrap_or(&ReplayPlan::default()),
-        );
-        let excluded = named.as_deref().map_or("", excluded);
-        let renamed = named.as_deref().map_or("", renamed);
-        let draws = !screen.json && io::stderr().is_terminal();
-        let replay = super::bulk::until_stopped(client, replay, |replay| {
-            let is_last = replay.state != BulkState::Running;
-            if draws {
-                let end = if is_last { "\n" } else { "" };
-                let _ = write!(
-                    io::stderr(),
-                    "\r{}{end}",
-                    super::bulk::bar(replay.replayed, replay.expected)
-                );
-            }
-            if is_last {
-                screen.line(
-                    result(replay)
-                        + excluded
-                        + renamed
-                        + &unguarded(replay.unguarded, request.force)
-                        + &uncertain,
-                );
-            }
-        })
-        .await?;
-        if let Some(hint) = retrying_hint {
-            screen.line(hint);
+            start_and_wait(screen, client, &request, retrying_hint).await
         }
-        screen.value(&replay);
-        Ok(exit_code(&*replay))
     }
 }
 
+async fn mention_archived_days(client: &Client, filter: &DeliveryFilter) {
+    let range = query([
+        ("source", filter.source.clone()),
+        ("after", filter.after.clone()),
+        ("before", filter.before.clone()),
+    ]);
+    archived_days::mention(client, &range).await;
+}
+
+async fn show_plan(
+    screen: Screen,
+    client: &Client,
+    request: &BulkReplayRequest,
+    retrying_hint: Option<String>,
+) -> Result<Exit, Failure> {
+    let plan = client.post::<ReplayPlan>(BulkReplay::PATH, request).await?;
+
+    screen.table(&messages::plan_table(&plan));
+    screen.line(messages::plan_summary(request, &plan));
+    if let Some(cancelled) = plan.cancelled {
+        screen.line(format!(
+            "This includes cancelled jobs in {}.",
+            counted(cancelled, "delivery", "deliveries")
+        ));
+    }
+    if let Some(hint) = retrying_hint {
+        screen.line(hint);
+    }
+    Ok(screen.done(&plan))
+}
+
+async fn start_and_wait(
+    screen: Screen,
+    client: &Client,
+    request: &BulkReplayRequest,
+    retrying_hint: Option<String>,
+) -> Result<Exit, Failure> {
+    let replay = client.post::<BulkReplay>(BulkReplay::PATH, request).await?;
+    screen.line(format!(
+        "Replay {} continues in the gateway if this command exits.",
+        replay.id
+    ));
+    let plan = plan_of_skipped_jobs(client, request, &replay).await;
+
+    let shows_progress = !screen.json && io::stderr().is_terminal();
+    let replay = super::bulk::until_stopped(client, replay, |replay| {
+        if shows_progress {
+            draw_progress(replay);
+        }
+    })
+    .await?;
+
+    screen.line(messages::result_summary(request, &replay, plan.as_deref()));
+    if let Some(hint) = retrying_hint {
+        screen.line(hint);
+    }
+    screen.value(&replay);
+    Ok(exit_code(&*replay))
+}
+
+/// If a replay that has started may skip jobs, requests its plan again, which says why. The replay does not change the
+/// jobs that it skips, so the plan still shows them.
+async fn plan_of_skipped_jobs(
+    client: &Client,
+    request: &BulkReplayRequest,
+    replay: &BulkReplay,
+) -> Option<ApiResponse<ReplayPlan>> {
+    let is_backfill =
+        request.only == Only::Unhandled || request.filter.state == Some(DeliveryState::Unhandled);
+    let skips_uncertain = replay.uncertain > 0 && !request.run_uncertain;
+    let may_skip_jobs = replay.expected == 0 || is_backfill || skips_uncertain;
+    if !may_skip_jobs {
+        return None;
+    }
+
+    let plan_request = BulkReplayRequest {
+        plan: true,
+        count: None,
+        ..request.clone()
+    };
+    client.post(BulkReplay::PATH, &plan_request).await.ok()
+}
+
+/// Redraws the progress bar, and ends its line once the replay has stopped.
+fn draw_progress(replay: &BulkReplay) {
+    let bar = super::bulk::bar(replay.replayed, replay.expected);
+    let end = if replay.state == BulkState::Running {
+        ""
+    } else {
+        "\n"
+    };
+    let _ = write!(io::stderr(), "\r{bar}{end}");
+}
+
 /// If a replay of dead jobs leaves out retrying ones that match its other filters, returns how to include them.
-async fn skipped_retries(client: &Client, request: &BulkReplayRequest) -> Option<String> {
+async fn skipped_retries_hint(client: &Client, request: &BulkReplayRequest) -> Option<String> {
+    // The state of the deliveries whose retrying jobs are left out, or `None` for any.
     let state = match (&request.filter.state, request.only) {
         (None | Some(DeliveryState::Dead), Only::Failed) => None,
         // This replay does run the retrying jobs of a delivery that also has a dead one.
         (Some(DeliveryState::Dead), Only::All | Only::Unfinished) => Some(DeliveryState::Pending),
         _ => return None,
     };
-    let failing = DeliveryFilter {
+    let suggested = DeliveryFilter {
         state: None,
         retrying: None,
         failing: Some(true),
@@ -308,7 +289,7 @@ async fn skipped_retries(client: &Client, request: &BulkReplayRequest) -> Option
             state: state.clone(),
             retrying: Some(true),
             failing: None,
-            ..failing.clone()
+            ..suggested.clone()
         };
         // A hint must not make the replay fail.
         let (found, _) = client
@@ -318,7 +299,7 @@ async fn skipped_retries(client: &Client, request: &BulkReplayRequest) -> Option
         if !found.is_empty() {
             return Some(format!(
                 "Jobs that are still retrying are skipped. To include them, run `{}{}`.",
-                replay_command(&failing, handlers),
+                replay_command(&suggested, handlers),
                 if request.plan { " --plan" } else { "" }
             ));
         }
@@ -334,96 +315,6 @@ fn whole_minute(now: DateTime<Utc>, ago: Duration) -> Option<String> {
         .duration_trunc(TimeDelta::minutes(1))
         .ok()?;
     Some(moment.to_rfc3339_opts(SecondsFormat::Secs, true))
-}
-
-fn result(replay: &BulkReplay) -> String {
-    let is_as_counted = replay.state != BulkState::Done || replay.replayed == replay.expected;
-    let drift = match is_as_counted {
-        true => String::new(),
-        false => format!(
-            " The plan had {}, but some jobs have changed state since then.",
-            replay.expected
-        ),
-    };
-    format!(
-        "Replay {} is {}: {}; {} created, {} requeued, {} rescheduled.{drift}",
-        replay.id,
-        text(&replay.state),
-        counted(replay.replayed, "delivery", "deliveries"),
-        counted(replay.queued, "job", "jobs"),
-        counted(replay.redriven, "dead job", "dead jobs"),
-        counted(replay.hastened, "waiting job", "waiting jobs")
-    )
-}
-
-fn excluded(plan: &ReplayPlan) -> &'static str {
-    if plan.handlers.iter().any(|part| part.excluded) {
-        " Events that do not match their handler's condition are skipped; use --run-filtered to include them."
-    } else {
-        ""
-    }
-}
-
-fn renamed(plan: &ReplayPlan) -> &'static str {
-    if plan.has_renamed() {
-        " Events are skipped if they succeeded in a removed handler that may be this one's former name; use --force to \
-         run them again, with new idempotency keys."
-    } else {
-        ""
-    }
-}
-
-/// Warns of restored deliveries whose guards have expired.
-fn unguarded(deliveries: i64, force: bool) -> String {
-    let which = counted(deliveries, "restored delivery", "restored deliveries");
-    match (deliveries, force) {
-        (0, _) => String::new(),
-        (_, true) => format!(
-            " The idempotency guards of {which} have expired, so handlers may repeat side effects."
-        ),
-        (_, false) => format!(
-            " The idempotency guards of {which} have expired, so handlers may repeat side effects. Use --force to replay them. \
-             Add --only failed to skip finished jobs."
-        ),
-    }
-}
-
-fn plan_table(plan: &ReplayPlan) -> Table {
-    let mut table = Table::new(["HANDLER", "STATE", "DELIVERIES", "ACTION"]);
-    for part in &plan.handlers {
-        let what = if part.replayed { "replay" } else { "skip" };
-        let why = if part.excluded {
-            " (condition does not match)"
-        } else if part.unguarded {
-            " (guards expired)"
-        } else {
-            ""
-        };
-        table.row([
-            text(&part.handler),
-            text(&part.state),
-            text(&part.deliveries),
-            format!("{what}{why}"),
-        ]);
-    }
-    table
-}
-
-fn summary(plan: &ReplayPlan, force: bool) -> String {
-    let how = match plan.deliveries {
-        0 => return "There is nothing to replay.".to_owned(),
-        deliveries if force || deliveries > MAX_UNCONFIRMED_ITEMS => {
-            format!("with --count {deliveries} instead of")
-        }
-        _ => "without".to_owned(),
-    };
-    format!(
-        "\n{} from {} to {} would be replayed, in about {} s. To start, run this command {how} --plan.",
-        counted(plan.deliveries, "delivery", "deliveries"),
-        text(&plan.oldest),
-        text(&plan.newest),
-        plan.seconds
-    )
 }
 
 #[cfg(test)]

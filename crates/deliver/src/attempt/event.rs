@@ -6,7 +6,7 @@ use hookgate_base::headers;
 use hookgate_config::Order;
 use hookgate_providers::{Provider, find};
 use hookgate_store::envelope::Envelope;
-use hookgate_store::registry::{Placement, RequestParts};
+use hookgate_store::registry::{OrderingLocations, RequestParts};
 use hookgate_store::sql::queue::jobs::Job;
 use hookgate_store::sql::requests::deliveries::Stored;
 use hookgate_store::sql::requests::receipts::origins;
@@ -45,7 +45,11 @@ pub fn delivery(stored: Stored, job: &Job, handler: &Handler) -> Delivery {
 }
 
 /// Like [`delivery`], for a handler of which only the locations of ordering keys and versions are known.
-pub fn placed_delivery(stored: Stored, job: &Job, placement: Option<&Placement>) -> Delivery {
+pub fn placed_delivery(
+    stored: Stored,
+    job: &Job,
+    placement: Option<&OrderingLocations>,
+) -> Delivery {
     let placement = placement.filter(|_| !stored.is_test());
     let origin = origins::for_job(&stored, job);
     let envelope = Envelope {
@@ -79,7 +83,7 @@ pub fn placed_delivery(stored: Stored, job: &Job, placement: Option<&Placement>)
             headers: &stored.headers,
             body: &stored.body,
         };
-        let placed = received.place_one(&stored.provider, element.as_deref(), placement);
+        let placed = received.extract_one(&stored.provider, element.as_deref(), placement);
         (ordering_key, version) = (
             placed.ordering_key.or(ordering_key),
             placed.version.or(version),

@@ -144,7 +144,7 @@ fn others(stored: &Stored, job: &Job, handler: &Handler) -> Vec<NewJob> {
         .filter(|_| !stored.is_test())
         .collect();
     let mut placed = request
-        .place(provider, &pointers, &placements)
+        .extract(provider, &pointers, &placements)
         .into_iter()
         .flatten();
     let options = JobOptions::per_event(job.subscription, handler.order).of_tenant(job.tenant_key);

@@ -248,10 +248,13 @@ fn states_of(
         .map(|provider| request.read(|request| provider.objects_at(request, &pointers)));
     let mut objects = objects.into_iter().flatten();
 
-    let placement = unread.routing.placement().filter(|_| !stored.is_test());
+    let placement = unread
+        .routing
+        .ordering_locations()
+        .filter(|_| !stored.is_test());
     let placements: Vec<_> = placement.iter().collect();
     let mut placed = request
-        .place(
+        .extract(
             provider.unwrap_or(&Provider::DEFAULT),
             &pointers,
             &placements,

@@ -8,7 +8,7 @@ use hookgate_base::condition::{Condition, HoldWhen};
 use hookgate_config::internal::*;
 use hookgate_config::{Fetch, HandlerPolicy, OnFailure, Order, Rate};
 use hookgate_store::job::Policy;
-use hookgate_store::registry::Placement;
+use hookgate_store::registry::OrderingLocations;
 use hookgate_store::sql::config::registry::{HandlerRow, Routing};
 use uuid::Uuid;
 
@@ -57,7 +57,7 @@ pub struct Handler {
     pub(crate) says_block_for: bool,
     pub(crate) order: Order,
     pub(crate) policy: Policy,
-    pub(crate) placement: Option<Placement>,
+    pub(crate) placement: Option<OrderingLocations>,
     pub(crate) timeout: Duration,
     pub(crate) concurrency: usize,
     pub(crate) waiting: hookgate_config::Waiting,

@@ -358,7 +358,7 @@ where
             batching: None,
             runner,
         };
-        handler.placement = handler.routing().placement();
+        handler.placement = handler.routing().ordering_locations();
         handler
     }
 }

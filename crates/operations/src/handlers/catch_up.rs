@@ -94,7 +94,7 @@ pub(super) async fn queue_missed(
         }
 
         // A handler's own ordering key or version is read from the request.
-        if subscription.routing.placement().is_some()
+        if subscription.routing.ordering_locations().is_some()
             && stored.as_ref().is_none_or(|stored| stored.id != id)
         {
             stored = deliveries::load(tx, keys, id, None).await?;

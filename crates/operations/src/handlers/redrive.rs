@@ -315,7 +315,8 @@ impl RedriveStep<'_> {
         let mut bodies = HashMap::new();
         for locked in deliveries {
             let subscription = new.get(&locked.source);
-            if subscription.is_some_and(|subscription| subscription.routing.placement().is_some())
+            if subscription
+                .is_some_and(|subscription| subscription.routing.ordering_locations().is_some())
                 && let Some(stored) = deliveries::load(&mut *tx, self.keys, locked.id, None).await?
             {
                 bodies.insert(locked.id, stored);

@@ -234,7 +234,7 @@ pub(super) async fn replay_in_transaction(
         // If a handler sets its own `ordering_key` or `version`, the values must be read from the stored request.
         let has_own_ordering = chosen
             .iter()
-            .any(|subscription| subscription.routing.placement().is_some());
+            .any(|subscription| subscription.routing.ordering_locations().is_some());
         let has_conditions = !ignores_conditions
             && chosen
                 .iter()
@@ -494,19 +494,20 @@ pub(super) fn job(
 ) -> NewJob {
     let (_, key, version) = event_attributes(locked, event);
     let stored = stored.filter(|stored| !stored.is_test());
-    let placed = stored
-        .zip(subscription.routing.placement())
-        .map(|(stored, placement)| {
-            let element = request_events::nth(locked.batch.as_ref(), event)
-                .and_then(|event| event.pointer.as_deref());
-            let received = RequestParts {
-                method: &stored.method,
-                target: &stored.target,
-                headers: &stored.headers,
-                body: &stored.body,
-            };
-            received.place_one(&stored.provider, element, &placement)
-        });
+    let placed =
+        stored
+            .zip(subscription.routing.ordering_locations())
+            .map(|(stored, placement)| {
+                let element = request_events::nth(locked.batch.as_ref(), event)
+                    .and_then(|event| event.pointer.as_deref());
+                let received = RequestParts {
+                    method: &stored.method,
+                    target: &stored.target,
+                    headers: &stored.headers,
+                    body: &stored.body,
+                };
+                received.extract_one(&stored.provider, element, &placement)
+            });
     let placed = placed.unwrap_or_default();
     let key = placed.ordering_key.map(|key| storable_key(&key)).or(key);
     let place = (key.as_deref(), placed.version.or(version));

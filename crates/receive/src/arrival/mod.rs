@@ -28,7 +28,7 @@ use hookgate_base::headers;
 use hookgate_base::sealing::{DataKeys, SealedRequest, TooLarge};
 use hookgate_store::envelope::Envelope;
 use hookgate_store::hashes::MAX_READABLE_BYTES;
-use hookgate_store::registry::{Placement, RoutingTable};
+use hookgate_store::registry::{OrderingLocations, RoutingTable};
 use hookgate_store::sql::config::sources::EndpointRowIds;
 use hookgate_store::sql::ordering::place::Place;
 use hookgate_store::sql::requests::deliveries::Sender;
@@ -70,9 +70,9 @@ pub struct Arrival {
     form: Option<[u8; 16]>,
     /// A handler may override where in a request the ordering key and version are found. This list has one entry for
     /// each distinct override, with the key and version that it gives for every event.
-    placed: Vec<(Placement, Vec<Placed>)>,
+    placed: Vec<(OrderingLocations, Vec<Placed>)>,
     /// The events' tenants and where they were read, if the source has or had `tenant_from`.
-    tenants: Option<(Arc<Placement>, Tenants)>,
+    tenants: Option<(Arc<OrderingLocations>, Tenants)>,
     /// The registry generation for which the handlers' filter conditions were last evaluated.
     routed: Option<i64>,
     /// The encrypted request, which is stored instead of the plaintext. The plaintext stays in memory, because a new

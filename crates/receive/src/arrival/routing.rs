@@ -6,7 +6,9 @@ use hookgate_base::unpack::{Packed, run_blocking_if};
 use hookgate_providers::Placed;
 use hookgate_store::hashes::storable_key;
 use hookgate_store::object::ObjectKey;
-use hookgate_store::registry::{Placement, RequestParts, RoutedSource, RoutingTable, Subscription};
+use hookgate_store::registry::{
+    OrderingLocations, RequestParts, RoutedSource, RoutingTable, Subscription,
+};
 use hookgate_store::tenant::Tenants;
 
 use super::Arrival;
@@ -27,7 +29,7 @@ impl Arrival {
 
     fn find_tenants(&mut self, source: &RoutedSource) {
         if self.tenants.as_ref().map(|(place, _)| place) != source.tenants.as_ref() {
-            let read = |place: &Arc<Placement>| {
+            let read = |place: &Arc<OrderingLocations>| {
                 (
                     Arc::clone(place),
                     Tenants::from_events(&self.placed_at(&[place]).concat()),
@@ -46,13 +48,13 @@ impl Arrival {
         }
     }
 
-    fn placed_at(&self, placements: &[&Placement]) -> Vec<Vec<Placed>> {
+    fn placed_at(&self, placements: &[&OrderingLocations]) -> Vec<Vec<Placed>> {
         let pointers: Vec<_> = self
             .events
             .iter()
             .map(|event| event.pointer.as_deref())
             .collect();
-        self.parts().place(&self.provider, &pointers, placements)
+        self.parts().extract(&self.provider, &pointers, placements)
     }
 
     /// The ordering key, object and version of an event for a subscription. The handler's settings override the source's.

@@ -38,16 +38,16 @@ impl Arrival {
             .filter(|(placement, _)| !placement.ordering_key.is_empty());
         let mut members: serde_json::Map<_, _> = keyed
             .map(|(placement, placed)| {
-                stored_keys::member(&placement.written, placed, storable_key)
+                stored_keys::member(&placement.ordering_key_texts, placed, storable_key)
             })
             .collect();
         if let Some((place, tenants)) = self
             .tenants
             .as_ref()
-            .filter(|(place, _)| !place.written.is_empty())
+            .filter(|(place, _)| !place.ordering_key_texts.is_empty())
         {
             members.extend(stored_keys::tenant_members(
-                &place.written,
+                &place.ordering_key_texts,
                 tenants,
                 storable_key,
             ));

@@ -14,7 +14,7 @@ use hookgate_base::sealing::DataKeys;
 use hookgate_providers::{Coding, Event, Placed, Provider, Request, find};
 use hookgate_store::database::{begin, query, single};
 use hookgate_store::hashes::storable_key;
-use hookgate_store::registry::{Placement, RequestParts};
+use hookgate_store::registry::{OrderingLocations, RequestParts};
 use hookgate_store::sql::ordering::ordering_keys::{self as store, Unread};
 use hookgate_store::sql::requests::deliveries::{self, Locked, Stored};
 use hookgate_store::sql::requests::refusals::{self, StoredRefusal};
@@ -214,8 +214,11 @@ fn handler_keys(
     places: &[Vec<String>],
     stored: fn(&str) -> String,
 ) -> Value {
-    let placements: Vec<_> = places.iter().map(|at| Placement::parse(at, &[])).collect();
-    let placed = received.place(provider, pointers, &placements.iter().collect::<Vec<_>>());
+    let placements: Vec<_> = places
+        .iter()
+        .map(|at| OrderingLocations::parse(at, &[]))
+        .collect();
+    let placed = received.extract(provider, pointers, &placements.iter().collect::<Vec<_>>());
     let members = |(at, placed): (&Vec<String>, &Vec<Placed>)| match at.first() {
         Some(first) if first == tenant::MEMBER => {
             tenant_members(at, &Tenants::from_events(placed), stored).to_vec()

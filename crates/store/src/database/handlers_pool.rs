@@ -19,7 +19,8 @@ use sqlx::{PgPool, Postgres, Transaction};
 use tokio::sync::oneshot;
 
 use super::connections::{begin_again, begin_with, is_pooled};
-use super::{HEALTH_CHECK_TIMEOUT, with_timeout};
+use super::pool_options::HEALTH_CHECK_TIMEOUT;
+use super::with_timeout;
 use crate::sql::system::session::{self, Commit};
 
 /// How long a connection is kept for a handler that has not asked yet.

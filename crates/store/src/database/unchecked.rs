@@ -7,8 +7,8 @@
 use sqlx::pool::PoolConnection;
 use sqlx::{AssertSqlSafe, Connection as _, PgPool, Postgres};
 
-use super::HEALTH_CHECK_TIMEOUT;
 use super::connections::{Single, acquire, begin_poll_sql};
+use super::pool_options::HEALTH_CHECK_TIMEOUT;
 
 tokio::task_local! {
     /// Set while a connection returns to its pool unchecked.

@@ -1,6 +1,9 @@
 //! Extracts an event's ordering key and version from a request, for a handler that configures its own locations for
 //! them. This happens when the event is recorded or replayed. The locations are read from the handler's database row,
 //! because the handler may run in another process.
+//!
+//! [`OrderingLocations`] says where to look. The providers' crate does the extraction: it takes the locations as
+//! [`Places`], and returns the key and version that it finds as [`Placed`].
 
 use hookgate_base::headers;
 use hookgate_base::unpack::{Packed, run_blocking_if};
@@ -21,36 +24,47 @@ impl Routing {
 
     /// Returns the handler's own locations for the ordering key and version. They override the source's locations.
     /// Returns `None` if the handler has none. Skips locations that only a newer release can parse.
-    pub fn placement(&self) -> Option<Placement> {
-        let placement = Placement::parse(&self.ordering_key, &self.version);
-        (!placement.ordering_key.is_empty() || !placement.version.is_empty()).then_some(placement)
+    pub fn ordering_locations(&self) -> Option<OrderingLocations> {
+        let locations = OrderingLocations::parse(&self.ordering_key, &self.version);
+        if locations.ordering_key.is_empty() && locations.version.is_empty() {
+            return None;
+        }
+        Some(locations)
     }
 }
 
 /// Where a handler looks for an event's ordering key and version.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Placement {
+pub struct OrderingLocations {
     pub ordering_key: Vec<Locate>,
     pub version: Vec<Locate>,
-    /// The locations of the ordering key as the handler's row has them.
-    pub written: Vec<String>,
+    /// The locations of the ordering key before parsing, such as `json:/id`. A delivery stores its keys under these texts.
+    pub ordering_key_texts: Vec<String>,
 }
 
-impl Placement {
+impl OrderingLocations {
     /// Parses the locations, and skips those that only a newer release can parse.
     pub fn parse(ordering_key: &[String], version: &[String]) -> Self {
-        let read = |texts: &[String]| {
-            texts
-                .iter()
-                .filter_map(|text| Locate::parse(text).ok())
-                .collect()
-        };
         Self {
-            ordering_key: read(ordering_key),
-            version: read(version),
-            written: ordering_key.to_vec(),
+            ordering_key: parse_known(ordering_key),
+            version: parse_known(version),
+            ordering_key_texts: ordering_key.to_vec(),
         }
     }
+
+    fn as_places(&self) -> Places<'_> {
+        Places {
+            ordering_key: &self.ordering_key,
+            version: &self.version,
+        }
+    }
+}
+
+fn parse_known(texts: &[String]) -> Vec<Locate> {
+    texts
+        .iter()
+        .filter_map(|text| Locate::parse(text).ok())
+        .collect()
 }
 
 /// The parts of a stored request from which ordering keys and versions are extracted.
@@ -79,7 +93,8 @@ impl<'a> RequestParts<'a> {
             .pop()?
     }
 
-    /// Calls `read` with the request in the form that providers take.
+    /// Calls `read` with the request in the form that providers take. If the body is expensive to decompress, the call
+    /// counts as blocking.
     pub fn read<T>(&self, read: impl FnOnce(&Request<'_>) -> T) -> T {
         let headers = headers::decode(self.headers);
         let request = Request {
@@ -88,58 +103,47 @@ impl<'a> RequestParts<'a> {
             headers: &headers,
             body: self.body,
         };
-        run_blocking_if(Packed::new(&headers, self.body).is_some(), || {
-            read(&request)
-        })
+        let is_expensive = Packed::new(&headers, self.body).is_some();
+        run_blocking_if(is_expensive, || read(&request))
     }
 
-    /// Extracts each event's ordering key and version, once for each set of locations in `placements`. Values that
-    /// can't be found are left out.
-    pub fn place(
+    /// Extracts the ordering key and version of each event, once for each set of locations. `pointers` has an element for
+    /// each event: its position in a batch, or `None` for the whole body. The result is indexed as `[set][event]`.
+    pub fn extract(
         &self,
         provider: &Provider,
         pointers: &[Option<&str>],
-        placements: &[&Placement],
+        location_sets: &[&OrderingLocations],
     ) -> Vec<Vec<Placed>> {
-        if placements.is_empty() {
+        if location_sets.is_empty() {
             return Vec::new();
         }
-        let headers = headers::decode(self.headers);
-        let request = Request {
-            method: self.method,
-            url: self.target,
-            headers: &headers,
-            body: self.body,
-        };
-        let places: Vec<Places<'_>> = placements
-            .iter()
-            .map(|placement| Places {
-                ordering_key: &placement.ordering_key,
-                version: &placement.version,
-            })
-            .collect();
-        let by_event = run_blocking_if(Packed::new(&headers, self.body).is_some(), || {
-            place(provider, &request, pointers, &places)
-        });
-        (0..placements.len())
-            .map(|n| by_event.iter().map(|placed| placed[n].clone()).collect())
-            .collect()
+
+        let places: Vec<Places<'_>> = location_sets.iter().map(|set| set.as_places()).collect();
+        let by_event = self.read(|request| place(provider, request, pointers, &places));
+
+        let mut by_set = vec![Vec::new(); location_sets.len()];
+        for event in by_event {
+            for (set, found) in by_set.iter_mut().zip(event) {
+                set.push(found);
+            }
+        }
+        by_set
     }
 
-    /// Like [`RequestParts::place`], for one event and one placement. `provider` is a name, and only built-in providers can
-    /// be found by name. For a custom provider, `Provider::DEFAULT` is used instead. The result is the same, because
-    /// custom providers and the default both read JSON values from the plain request body.
-    pub fn place_one(
+    /// Like [`RequestParts::extract`], for one event and one set of locations.
+    ///
+    /// Only built-in providers can be found by name. For a custom provider, `Provider::DEFAULT` is used instead. The result
+    /// is the same, because both read JSON values from the plain request body.
+    pub fn extract_one(
         &self,
-        provider: &str,
+        provider_name: &str,
         pointer: Option<&str>,
-        placement: &Placement,
+        locations: &OrderingLocations,
     ) -> Placed {
-        let provider = find(provider).copied().unwrap_or(Provider::DEFAULT);
-        self.place(&provider, &[pointer], &[placement])
-            .pop()
-            .and_then(|mut placed| placed.pop())
-            .unwrap_or_default()
+        let provider = find(provider_name).copied().unwrap_or(Provider::DEFAULT);
+        let by_set = self.extract(&provider, &[pointer], &[locations]);
+        by_set.into_iter().flatten().next().unwrap_or_default()
     }
 }
 
@@ -161,9 +165,9 @@ mod tests {
         let row = r#"{"ordering_key": ["json:/a", "moon:b"], "reorder_ms": 1500, "phase": "full"}"#;
         let routing: Routing = serde_json::from_str(row).unwrap();
         assert_eq!(routing.reorder_ms, 1500);
-        let placement = routing.placement().unwrap();
+        let locations = routing.ordering_locations().unwrap();
         assert_eq!(
-            (placement.ordering_key, placement.version),
+            (locations.ordering_key, locations.version),
             (vec![Locate::Json("/a")], Vec::new())
         );
     }

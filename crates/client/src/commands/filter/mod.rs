@@ -205,6 +205,11 @@ impl DeliveryArgs {
             .chain(["state", "retrying", "held", "with_id", "operation"])
     }
 
+    /// Whether the start of the range is given by `--since`.
+    pub(crate) fn has_since(&self) -> bool {
+        self.shared.origin.period.since.is_some()
+    }
+
     pub(crate) fn filter(&self, start: fn(Duration) -> Option<String>) -> DeliveryFilter {
         let is = |state| self.state.as_deref() == Some(state);
         let state = match self.state.as_deref() {

@@ -54,7 +54,7 @@ pub(super) async fn explain(
         .copied()
         .or_else(own_scheme)
         .unwrap_or(Provider::DEFAULT);
-    let delivery = placed_delivery(stored, &job, alike.routing.placement().as_ref());
+    let delivery = placed_delivery(stored, &job, alike.routing.ordering_locations().as_ref());
 
     let secrets = definition.secrets().join(", ");
     let output = match run(&definition, &delivery, &alike.handler, &provider).await {

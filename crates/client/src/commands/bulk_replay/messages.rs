@@ -1,0 +1,160 @@
+//! The texts that describe a bulk replay's plan and result. Each note is empty if it does not apply, and otherwise begins
+//! with its separator.
+
+use hookgate_api::confirmation::MAX_UNCONFIRMED_ITEMS;
+use hookgate_base::counted;
+use hookgate_operations::bulk::BulkState;
+use hookgate_operations::bulk_replay::api::{BulkReplay, BulkReplayRequest, ReplayPlan};
+use uuid::Uuid;
+
+use crate::Table;
+use crate::format::text;
+
+pub(super) fn plan_table(plan: &ReplayPlan) -> Table {
+    let mut table = Table::new(["HANDLER", "STATE", "DELIVERIES", "ACTION"]);
+    for part in &plan.handlers {
+        let action = if part.replayed { "replay" } else { "skip" };
+        let reason = if part.excluded {
+            " (condition does not match)"
+        } else if part.unguarded {
+            " (guards expired)"
+        } else {
+            ""
+        };
+        table.row([
+            text(&part.handler),
+            text(&part.state),
+            text(&part.deliveries),
+            format!("{action}{reason}"),
+        ]);
+    }
+    table
+}
+
+/// Says what a replay would do, how to start it, and what it would skip.
+pub(super) fn plan_summary(request: &BulkReplayRequest, plan: &ReplayPlan) -> String {
+    let mut summary = planned_work(request, plan);
+    summary += excluded_note(plan);
+    summary += renamed_note(plan);
+    summary += &unguarded_note(request, plan.unguarded);
+    summary += &uncertain_note(request, plan.uncertain, &plan.uncertain_ids);
+    summary
+}
+
+/// Says what a replay has done, and what it has skipped. The `plan` adds details about the skipped jobs.
+pub(super) fn result_summary(
+    request: &BulkReplayRequest,
+    replay: &BulkReplay,
+    plan: Option<&ReplayPlan>,
+) -> String {
+    let mut summary = completed_work(replay);
+    let mut uncertain_ids: &[Uuid] = &[];
+    if let Some(plan) = plan {
+        summary += excluded_note(plan);
+        summary += renamed_note(plan);
+        uncertain_ids = &plan.uncertain_ids;
+    }
+    summary += &unguarded_note(request, replay.unguarded);
+    summary += &uncertain_note(request, replay.uncertain, uncertain_ids);
+    summary
+}
+
+fn planned_work(request: &BulkReplayRequest, plan: &ReplayPlan) -> String {
+    if plan.deliveries == 0 {
+        return "There is nothing to replay.".to_owned();
+    }
+
+    let needs_count =
+        request.force || request.run_uncertain || plan.deliveries > MAX_UNCONFIRMED_ITEMS;
+    let how_to_start = if needs_count {
+        format!("with --count {} instead of --plan", plan.deliveries)
+    } else {
+        "without --plan".to_owned()
+    };
+    format!(
+        "\n{} from {} to {} would be replayed, in about {} s. To start, run this command {how_to_start}.",
+        counted(plan.deliveries, "delivery", "deliveries"),
+        text(&plan.oldest),
+        text(&plan.newest),
+        plan.seconds
+    )
+}
+
+fn completed_work(replay: &BulkReplay) -> String {
+    let mut sentences = format!(
+        "Replay {} is {}: {}; {} created, {} requeued, {} rescheduled.",
+        replay.id,
+        text(&replay.state),
+        counted(replay.replayed, "delivery", "deliveries"),
+        counted(replay.queued, "job", "jobs"),
+        counted(replay.redriven, "dead job", "dead jobs"),
+        counted(replay.hastened, "waiting job", "waiting jobs")
+    );
+    if replay.state == BulkState::Done && replay.replayed != replay.expected {
+        sentences += &format!(
+            " The plan had {}, but some jobs have changed state since then.",
+            replay.expected
+        );
+    }
+    sentences
+}
+
+fn excluded_note(plan: &ReplayPlan) -> &'static str {
+    if plan.handlers.iter().any(|part| part.excluded) {
+        " Events that do not match their handler's condition are skipped; use --run-filtered to include them."
+    } else {
+        ""
+    }
+}
+
+fn renamed_note(plan: &ReplayPlan) -> &'static str {
+    if plan.has_renamed() {
+        " Events are skipped if they succeeded in a removed handler that may be this one's former name; use --force to \
+         run them again, with new idempotency keys."
+    } else {
+        ""
+    }
+}
+
+/// Warns of restored deliveries whose guards have expired.
+fn unguarded_note(request: &BulkReplayRequest, deliveries: i64) -> String {
+    if deliveries == 0 {
+        return String::new();
+    }
+
+    let mut note = format!(
+        " The idempotency guards of {} have expired, so handlers may repeat side effects.",
+        counted(deliveries, "restored delivery", "restored deliveries")
+    );
+    if !request.force {
+        note += " Use --force to replay them. Add --only failed to skip finished jobs.";
+    }
+    note
+}
+
+/// Warns of deliveries with a dead job that may have taken effect. `ids` lists the first of them.
+fn uncertain_note(request: &BulkReplayRequest, deliveries: i64, ids: &[Uuid]) -> String {
+    if deliveries == 0 {
+        return String::new();
+    }
+
+    let consequence = if request.run_uncertain {
+        "Running these jobs again can repeat their side effects."
+    } else {
+        "These jobs are skipped. Check each with `hookgate deliveries show ID`, and run it with `hookgate replay \
+         ID`, or all with --run-uncertain."
+    };
+    let mut note = format!(
+        "\n{} a dead job that may have taken effect (its last run was interrupted, ended its own transaction, or was \
+         made by an earlier release that did not record how the program ended). {consequence}",
+        counted(deliveries, "delivery has", "deliveries have")
+    );
+
+    for id in ids {
+        note += &format!("\n  {id}");
+    }
+    if !ids.is_empty() && deliveries > ids.len() as i64 {
+        note += "\n  and more";
+    }
+    note
+}
