@@ -38,6 +38,18 @@ fn running_the_program_and_testing_compile_no_dependency_twice() {
     }
 }
 
+#[test]
+fn macros_and_the_program_share_their_dependencies() {
+    let mut packages = BTreeSet::new();
+    for built in crates("-p hookgate") {
+        let (package, _features) = built.split_once(" [").unwrap();
+        assert!(
+            packages.insert(package.to_owned()),
+            "{package} is compiled with two sets of features"
+        );
+    }
+}
+
 /// The table `[features]` of a package in this workspace.
 fn features(package: &str) -> Value {
     let output = Command::new(env!("CARGO"))
