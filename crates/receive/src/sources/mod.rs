@@ -112,7 +112,13 @@ impl SourceTable {
             if settings.template {
                 let template = match self.templates.get(&name) {
                     Some(previous) if !is_changed(&name) => Arc::clone(previous),
-                    _ => Arc::new(SourceConfig::new(settings, config)),
+                    previous => {
+                        let template = SourceConfig::new(settings, config);
+                        if let Some(previous) = previous {
+                            template.inherit_last_event(previous);
+                        }
+                        Arc::new(template)
+                    }
                 };
                 next.templates.insert(name, template);
                 continue;
@@ -122,6 +128,9 @@ impl SourceTable {
                 Some(previous) if !is_changed(&name) => Arc::clone(previous),
                 previous => {
                     let source = Source::new(settings, config);
+                    if let Some(previous) = previous {
+                        source.inherit_last_event(&previous.declared);
+                    }
                     // Paired secrets are not in the configuration, so carry them over.
                     if let Some(previous) = previous
                         && source.provider.offers_secrets()

@@ -3,7 +3,7 @@
 
 use std::ops::Deref;
 use std::sync::Arc;
-use std::sync::atomic::AtomicI64;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use hookgate_base::outbound::Network;
@@ -232,6 +232,12 @@ impl SourceConfig {
             peer_rate: source.peer_rate,
             quarantine_rate: source.quarantine.then_some(config.quarantine.rate),
         }
+    }
+
+    /// Keeps the time of the last event across a reload, because it may not be stored in the database yet.
+    pub(crate) fn inherit_last_event(&self, previous: &Self) {
+        let last_event_ms = previous.last_event_ms.load(Ordering::Relaxed);
+        self.last_event_ms.store(last_event_ms, Ordering::Relaxed);
     }
 
     /// The path prefix in `public_url`. A proxy strips this prefix before the request reaches hookgate.

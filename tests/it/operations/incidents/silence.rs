@@ -16,11 +16,15 @@ use crate::support::postgres::{TestDatabase, database};
 use crate::support::rows::count;
 use crate::support::work::execute;
 
-fn settings(database: &TestDatabase, max_silence: &str, more: &str) -> Settings {
+fn config(database: &TestDatabase, max_silence: &str, more: &str) -> String {
     let source = format!(
         "[source.quiet]\nprovider = 'stripe'\nsecrets = [{{ literal = '{STRIPE_SECRET}' }}]\nmax_silence = '{max_silence}'\n"
     );
-    let text = toml(database, &format!("{source}{more}"));
+    toml(database, &format!("{source}{more}"))
+}
+
+fn settings(database: &TestDatabase, max_silence: &str, more: &str) -> Settings {
+    let text = config(database, max_silence, more);
     Settings::from_toml(&text, &BTreeMap::new(), Mode::Dev).unwrap()
 }
 
@@ -64,6 +68,36 @@ async fn a_webhook_at_any_gateway_ends_the_silence_even_without_alerts() {
     assert_eq!(code, Some(0), "{status}");
     one.shutdown().await;
     other.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_webhook_just_before_a_reload_still_counts() {
+    let database = database().await;
+    let pool = database.pool().await;
+    let stricter = config(&database, "1m", "");
+    let gateway = gateway_builder()
+        .settings(settings(&database, "1h", ""))
+        .reload_settings_with(move || Settings::from_toml(&stricter, &BTreeMap::new(), Mode::Dev))
+        .start()
+        .await
+        .unwrap();
+    stay_silent(&pool, 10).await;
+
+    let event = Signed::stripe_event("evt_1", "a.b", "in_1").to("quiet");
+    let response = event.insist(gateway.ingest_addr().unwrap()).await;
+    assert_eq!(response.status, 202);
+    assert!(!gateway.reload().await.unwrap().is_empty());
+    assert!(!is_reported(&gateway).await);
+
+    eventually("other gateways can know", 1, async || {
+        count(
+            &pool,
+            "arrivals where last_at > now() - interval '1 minute'",
+        )
+        .await
+    })
+    .await;
+    gateway.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
