@@ -164,15 +164,24 @@ fn a_wrong_command_line_ends_with_2_and_nobody_at_home_with_3() {
         "{}",
         err(&nobody)
     );
+}
+
+#[test]
+fn an_export_that_fails_before_its_first_row_leaves_the_file_alone() {
+    let folder = folder();
+    let file = folder.path().join("out.csv");
+    std::fs::write(&file, "an earlier export").unwrap();
+
     let export = run(
         folder.path(),
-        &format!("deliveries export -o out.csv --api http://{closed}"),
+        &format!(
+            "deliveries export -o out.csv --api http://{}",
+            free_address()
+        ),
     );
-    assert!(
-        code(&export) == 3 && err(&export).contains("out.csv is incomplete"),
-        "{}",
-        err(&export)
-    );
+    assert_eq!(code(&export), 3, "{}", err(&export));
+    assert!(!err(&export).contains("incomplete"), "{}", err(&export));
+    assert_eq!(std::fs::read_to_string(&file).unwrap(), "an earlier export");
 }
 
 async fn archive(_: Raw, _: &mut Context) -> Result<(), HandlerError> {

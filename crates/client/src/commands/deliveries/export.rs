@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use hookgate_base::counted;
 use hookgate_operations::deliveries::api::{Body, ExportedDelivery};
 use serde_json::json;
+use tokio::sync::mpsc;
 
 use crate::commands::filter::Filters;
 use crate::{Client, Exit, Failure, archived_days, print_stderr};
@@ -35,6 +36,17 @@ pub(super) async fn run(client: &Client, args: &Export) -> Result<Exit, Failure>
         .output
         .as_deref()
         .map_or(Ok(None), spreadsheet::separator_for)?;
+
+    // Build the filters once, because `--since` is relative to the current time. If they were rebuilt for each page,
+    // the start of the time range would move forward, and the export would miss the oldest deliveries.
+    let filters = args.filters.filter().query();
+
+    let needs_bodies = separator.is_none();
+    let mut pages = pages::read_ahead(client, &filters, needs_bodies);
+
+    // Read before the file is created, so that an export that fails at once leaves an existing file alone.
+    let first_page = pages.recv().await.transpose()?;
+
     let out: Box<dyn Write + Send> = match &args.output {
         Some(file) => Box::new(std::fs::File::create(file).map_err(unwritten)?),
         None => Box::new(std::io::stdout()),
@@ -51,16 +63,12 @@ pub(super) async fn run(client: &Client, args: &Export) -> Result<Exit, Failure>
         writeln!(out, "{}", spreadsheet::header(separator)).map_err(unwritten)?;
     }
 
-    // Build the filters once, because `--since` is relative to the current time. If they were rebuilt for each page,
-    // the start of the time range would move forward, and the export would miss the oldest deliveries.
-    let filters = args.filters.filter().query();
-
     // A progress bar would garble deliveries that are printed to the same terminal.
     let prints_to_terminal = args.output.is_none() && std::io::stdout().is_terminal();
     let shows_progress = std::io::stderr().is_terminal() && !prints_to_terminal;
     let progress = shows_progress.then(|| Progress::start(client, &filters));
 
-    let written = write_records(client, &filters, separator, out, progress).await;
+    let written = write_records(first_page, pages, separator, out, progress).await;
     if let Some(file) = &args.output {
         print_stderr(match &written {
             Ok(count) => format!(
@@ -79,18 +87,16 @@ pub(super) async fn run(client: &Client, args: &Export) -> Result<Exit, Failure>
 
 /// Writes every matching delivery, and returns how many there were.
 async fn write_records(
-    client: &Client,
-    filters: &[(&'static str, String)],
+    first_page: Option<Vec<ExportedDelivery>>,
+    mut later_pages: mpsc::Receiver<Result<Vec<ExportedDelivery>, Failure>>,
     separator: Option<&str>,
     mut out: impl Write,
     progress: Option<Progress>,
 ) -> Result<i64, Failure> {
-    let needs_bodies = separator.is_none();
-    let mut pages = pages::read_ahead(client, filters, needs_bodies);
-
     let mut count = 0;
-    while let Some(page) = pages.recv().await {
-        for exported in page? {
+    let mut next_page = first_page;
+    while let Some(page) = next_page {
+        for exported in page {
             let record = match separator {
                 Some(separator) => spreadsheet::row(&exported.delivery, separator),
                 None => json_line(exported),
@@ -103,6 +109,8 @@ async fn write_records(
         if let Some(progress) = &progress {
             progress.draw(count);
         }
+
+        next_page = later_pages.recv().await.transpose()?;
     }
     Ok(count)
 }
