@@ -4,11 +4,12 @@ import { clock, count, duration, when } from './format.js';
 import { to } from './route.js';
 
 /**
- * `kind` is the class that colours the series. A value is `null` where nothing was measured.
+ * `kind` is the class that colours the series. A value is `null` where nothing was measured. `listFrom` gives the
+ * earliest time of receipt of an interval's deliveries, if that can be before the interval.
  *
  * @typedef {{name: string, kind: string, values: (number | null)[]}} Series
  * @typedef {{title: string, times: number[], step: number, series: Series[], handler?: string, isDuration?: boolean,
- *   minScale?: number}} Chart
+ *   minScale?: number, listFrom?: (n: number) => number}} Chart
  */
 
 const DAY = 86_400;
@@ -28,7 +29,7 @@ let isPressOnChosen = false;
 
 /**
  * Draws counts as stacked bars, and durations as lines. A pointer, a finger or the arrow keys choose an interval, and
- * the legend then has its values. A click, a second tap or Enter opens the deliveries that were received in it.
+ * the legend then has its values. A click, a second tap or Enter opens its deliveries.
  *
  * @param {Chart} data
  * @returns {Element}
@@ -145,8 +146,9 @@ function reading(data, place) {
 }
 
 /** @type {(data: Chart, n: number) => void} */
-function openDeliveries({ title, times, step, handler }, n) {
-  const [after, before] = [times[n], times[n] + step].map((at) => new Date(at * 1000).toISOString().replace('.000', ''));
+function openDeliveries({ title, times, step, handler, listFrom }, n) {
+  const start = listFrom?.(n) ?? times[n];
+  const [after, before] = [start, times[n] + step].map((at) => new Date(at * 1000).toISOString().replace('.000', ''));
   pointed.delete(title);
   location.hash = to('deliveries', '', { handler, after, before });
 }

@@ -27,9 +27,14 @@ export function receivedChart({ times, step }, steps) {
   return chart({ title: 'Deliveries', times, step, series });
 }
 
-/** @type {(traffic: Traffic, steps: Step[], handler?: string) => Element} */
-export function attemptsChart({ times, step }, steps, handler) {
-  return chart({ title: 'Attempts', times, step, handler, series: outcomes(steps) });
+/**
+ * `pendingSince` gives the earliest time of receipt of the jobs that were pending in an interval.
+ *
+ * @type {(traffic: Traffic, steps: Step[], pendingSince: (start: number) => number, handler?: string) => Element}
+ */
+export function attemptsChart({ times, step }, steps, pendingSince, handler) {
+  const listFrom = (/** @type {number} */ n) => (steps[n].bad > 0 ? pendingSince(times[n]) : times[n]);
+  return chart({ title: 'Attempts', times, step, handler, listFrom, series: outcomes(steps) });
 }
 
 /** @type {(traffic: Traffic, steps: Step[], handler: string) => Element} */

@@ -1,4 +1,5 @@
 // The button that pauses or resumes a handler, a source or a tenant, and the scope and end of a pause.
+import { sourceLink } from './access.js';
 import { act, button, confirm, notify } from './act.js';
 import { post } from './api.js';
 import { h } from './dom.js';
@@ -7,6 +8,7 @@ import { moment } from './format.js';
 import { refresh } from './refresh.js';
 
 /** @typedef {{scope: string, source?: string | null, handler?: string | null, tenant?: string | null}} Pause */
+/** @typedef {Pause & {paused_until?: string | null, reason?: string | null}} ActivePause */
 
 const EFFECTS = {
   handler: 'It starts no more jobs. Events are still received and queued.',
@@ -78,4 +80,19 @@ export function scope({ scope: kind, source, handler, tenant }) {
  */
 export function pauseEnd({ paused_until: until }) {
   return until && [', ends ', moment(until)];
+}
+
+/**
+ * A line for each paused source of a handler.
+ *
+ * @param {{paused: string[]}} handler
+ * @param {ActivePause[]} pauses
+ */
+export function sourcePauseNotes(handler, pauses) {
+  /** @param {ActivePause} pause */
+  const note = (pause) => {
+    const reason = pause.reason && `: ${pause.reason}`;
+    return h('div', { class: 'faint' }, 'Its source ', sourceLink(pause.source ?? ''), ' is paused', pauseEnd(pause), reason);
+  };
+  return pauses.filter((pause) => pause.scope === 'source' && handler.paused.includes(pause.source ?? '')).map(note);
 }

@@ -33,10 +33,31 @@ const NAMED = 3;
  * @param {string} [handler]
  * @returns {Promise<Loaded>}
  */
-export async function loadTroubles(signal, handler) {
-  const [{ ok, findings, problems, incidents }, breakers] = await Promise.all([attention(signal), allBreakers(signal)]);
+export function loadTroubles(signal, handler) {
   const concerns = ({ kind, about, detail }) =>
     !handler || (OF_HANDLERS.test(kind) ? (parts(about).forward ?? about) === handler : detail.handler === handler);
+  return loadProblems(signal, concerns);
+}
+
+/**
+ * Loads the problem that reports a source's silence, for the source's own page.
+ *
+ * @param {AbortSignal} signal
+ * @param {string} source
+ * @returns {Promise<Loaded>}
+ */
+export async function loadSilence(signal, source) {
+  const isSilence = ({ kind, about }) => kind === 'source.silent' && about === source;
+  const loaded = await loadProblems(signal, isSilence);
+
+  // Its link leads to the page that shows it.
+  const withoutLink = (finding) => (isSilence(finding) ? { ...finding, link: undefined } : finding);
+  return { ...loaded, problems: loaded.problems.map((findings) => findings.map(withoutLink)) };
+}
+
+/** @type {(signal: AbortSignal, concerns: (finding: Finding) => boolean) => Promise<Loaded>} */
+async function loadProblems(signal, concerns) {
+  const [{ ok, findings, problems, incidents }, breakers] = await Promise.all([attention(signal), allBreakers(signal)]);
   const chosen = problems.map((problem) => problem.findings.map((n) => findings[n])).filter((group) => group.some(concerns));
   const withCauses = async (finding) => ({ ...finding, causes: await loadCauses(finding, signal) });
   const explained = chosen.map((group) => Promise.all(group.map(withCauses)));

@@ -4,10 +4,10 @@ import { byState, dead, obstacles, waiting } from '../backlog.js';
 import { destination, takes } from '../destination.js';
 import { h } from '../dom.js';
 import { count, duration, many, moment } from '../format.js';
-import { historyCharts, loadHistory, responseTimeFigure } from '../handler-history.js';
+import { historyCharts, loadHistory, pendingSince, responseTimeFigure } from '../handler-history.js';
 import { attemptsChart, charts, delayChart, figure, period } from '../history.js';
 import { fact, facts, page, part } from '../parts.js';
-import { pauseButton } from '../pause.js';
+import { pauseButton, sourcePauseNotes } from '../pause.js';
 import { rangePicker, selectedRange } from '../range.js';
 import { recent } from '../recent.js';
 import { to } from '../route.js';
@@ -36,16 +36,17 @@ export async function load({ id: name, query }, signal) {
   const handler = (await items('handlers')).find((one) => one.name === name);
   if (!handler) throw new Problem(404, { detail: 'No such handler', action: 'The Handlers page lists all of them.' });
   const range = selectedRange(query);
-  const [traffic, history, backlog, attention, failures, allTables] = await Promise.all([
+  const [traffic, history, backlog, attention, failures, allTables, pauses] = await Promise.all([
     collect(range, signal),
     loadHistory(range, signal, name),
     items('backlog'),
     loadTroubles(signal, name),
     items('deliveries', { handler: name, failing: true, errors: true, limit: FAILURES }),
     items('tables'),
+    handler.paused.length > 0 ? items('pauses') : [],
   ]);
   const tables = allTables.filter((table) => table.forward === name);
-  return { handler, traffic, history, attention, failures, tables, queue: backlog.find((row) => row.handler === name) };
+  return { handler, traffic, history, attention, failures, tables, pauses, queue: backlog.find((row) => row.handler === name) };
 }
 
 /** @typedef {Awaited<ReturnType<typeof load>>} Data */
@@ -59,9 +60,10 @@ export function isPartial({ traffic }) {
  * @param {Data} data
  * @param {Route} route
  */
-export function view({ handler, traffic, history, attention, failures, tables, queue }, route) {
+export function view({ handler, traffic, history, attention, failures, tables, pauses, queue }, route) {
   const { name, paused_at: pausedAt, retired_at: retiredAt, live_workers: workers } = handler;
   const steps = traffic.handlers.get(name) ?? together(traffic, []);
+  const attempts = attemptsChart(traffic, steps, (start) => pendingSince(history, start), name);
   const allFailing = h('a', { class: 'button', href: to('deliveries', '', { handler: name, state: 'failing' }) }, 'All failing');
   return page(
     [name, ' ', obstacles(handler, attention.breakers)],
@@ -73,10 +75,11 @@ export function view({ handler, traffic, history, attention, failures, tables, q
       !retiredAt && handler.kind !== 'rust' && trialLink({ handler: name }),
       !retiredAt && pauseButton('handler', name, pausedAt),
     ),
+    sourcePauseNotes(handler, pauses),
     troubles({ ...attention, handlers: [handler], backlog: queue && [queue] }),
     syncedTables(tables),
     figures(traffic, steps, history, queue),
-    charts(traffic, [attemptsChart(traffic, steps, name), delayChart(traffic, steps, name)], historyCharts(history)),
+    charts(traffic, [attempts, delayChart(traffic, steps, name)], historyCharts(history)),
     failures.length > 0 && part('Recent failures', allFailing, recent('Recent failures', failures)),
     h(
       'section',

@@ -5,16 +5,18 @@ import { destination, takes } from '../destination.js';
 import { h } from '../dom.js';
 import { count, moment } from '../format.js';
 import { empty, page, snippet, table } from '../parts.js';
-import { pauseButton, pauseEnd } from '../pause.js';
+import { pauseButton, pauseEnd, sourcePauseNotes } from '../pause.js';
 import { to } from '../route.js';
 import { testAlertButton } from '../test-alert.js';
 
 export async function load(_, signal) {
   const [handlers, backlog, breakers] = await Promise.all(['handlers', 'backlog', 'breakers'].map((path) => get(path, {}, signal)));
-  return { handlers: handlers.items, backlog: backlog.items, breakers: breakers.items };
+  const isAnyPaused = handlers.items.some(({ paused }) => paused.length > 0);
+  const pauses = isAnyPaused ? (await get('pauses', {}, signal)).items : [];
+  return { handlers: handlers.items, backlog: backlog.items, breakers: breakers.items, pauses };
 }
 
-export function view({ handlers, backlog, breakers }) {
+export function view({ handlers, backlog, breakers, pauses }) {
   const current = withWork(handlers, backlog);
   if (current.length === 0) {
     return page(
@@ -41,6 +43,7 @@ export function view({ handlers, backlog, breakers }) {
             h('a', { href: to('handlers', name) }, name),
             obstacles(handler, breakers),
             pausedAt && h('div', { class: 'faint' }, `by ${by} `, moment(pausedAt), pauseEnd(handler), why && `: ${why}`),
+            sourcePauseNotes(handler, pauses),
           ],
           takes(handler),
           destination(handler),

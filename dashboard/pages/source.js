@@ -11,13 +11,15 @@ import { loadRepairs, repairSection } from '../repair.js';
 import { to } from '../route.js';
 import { testEventButton } from '../test-event.js';
 import { trialLink } from '../trial.js';
+import { loadSilence, troubles } from '../trouble.js';
 
 export const every = 2000;
 
 export async function load({ id }, signal) {
   const asked = get(`sources/${encodeURIComponent(id)}`, {}, signal);
   const source = await orMissing(asked, 'No such source', 'The Sources page lists all of them.');
-  return { ...source, repairs: await loadRepairs(source, signal) };
+  const silence = await loadSilence(signal, source.name);
+  return { ...source, silence, repairs: await loadRepairs(source, signal) };
 }
 
 export function view(source) {
@@ -39,11 +41,12 @@ export function view(source) {
   if (source.template) {
     const note = h('p', null, 'A template has no address. Each of its endpoints has its own URL, secret and tenant.');
     const all = h('a', { class: 'button', href: to('endpoints', '', { template: name }) }, 'Its endpoints');
-    return page(title, beside, note, h('div', { class: 'row' }, all, createButton([name], {})), about(source));
+    return page(title, beside, troubles(source.silence), note, h('div', { class: 'row' }, all, createButton([name], {})), about(source));
   }
   return page(
     title,
     beside,
+    troubles(source.silence),
     repairSection(source, source.repairs),
     h(
       'section',

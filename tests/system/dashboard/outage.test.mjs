@@ -183,6 +183,84 @@ test('a bar opens its deliveries with a click, with Enter and with a second tap'
   await phone.context().close();
 });
 
+test('an interval that has response times but no backlog sample yet is not drawn as zero', async (t) => {
+  t.after(() => page.unrouteAll({ behavior: 'ignoreErrors' }));
+  await page.route('**/handler-history?*', (route) => {
+    const first = Date.parse(new URL(route.request().url()).searchParams.get('after'));
+    const interval = (n) => new Date(first + n * 15_000).toISOString();
+    const responseTime = { p50_seconds: 1, p95_seconds: 1, p99_seconds: 1 };
+    const items = [
+      { at: interval(58), pending: 428, oldest_pending_seconds: 90, response_time: responseTime },
+      { at: interval(59), pending: 0, oldest_pending_seconds: null, response_time: responseTime },
+    ];
+    return route.fulfill({ json: { items, response_time: responseTime } });
+  });
+
+  await stage.visit(page, 'handlers/crm?range=15m', 'crm');
+  assert.match(await plot('Backlog').getAttribute('aria-valuetext'), /: – pending jobs/);
+  assert.match(await plot('Oldest pending job').getAttribute('aria-valuetext'), /: – age/);
+  assert.match(await plot('Response time').getAttribute('aria-valuetext'), /: 1 s p50/);
+});
+
+test('a bar of the backlog or of failed attempts lists deliveries back to the oldest pending job', async (t) => {
+  t.after(() => page.unrouteAll({ behavior: 'ignoreErrors' }));
+  const listedMinutes = async () => {
+    await page.getByText('deliveries received between these times').waitFor();
+    return (Date.parse(parameter('before')) - Date.parse(parameter('after'))) / 60_000;
+  };
+
+  // The bar is 6 minutes wide, and its oldest job was 10 minutes old.
+  await stage.visit(page, 'handlers/billing?range=6h', 'billing');
+  await findInterval('Backlog', /1,200 pending jobs/);
+  await plot('Backlog').press('Enter');
+  assert.equal(await listedMinutes(), 16);
+  assert.deepEqual(await violations(page), []);
+
+  for (const hash of ['handlers/crm?range=6h', '?range=6h']) {
+    await stage.visit(page, hash);
+    const bar = await findInterval('Attempts', /, [1-9]\d* failed/);
+    await page.route('**/handler-history?*', (route) => {
+      const first = Date.parse(new URL(route.request().url()).searchParams.get('after'));
+      const at = new Date(first + bar * 360_000).toISOString();
+      return route.fulfill({ json: { items: [{ at, pending: 5, oldest_pending_seconds: 1200 }] } });
+    });
+    await stage.refresh(page);
+    await plot('Attempts').press('Enter');
+    assert.equal(await listedMinutes(), 26, hash);
+  }
+});
+
+test('a handler says that its source is paused, why and until when', async () => {
+  await stage.command('pause', { source: 'github', reason: 'new secret', for: '1h' });
+  const note = /^Its source github is paused, ends in (59 min|1 h): new secret$/;
+
+  await stage.visit(page, 'handlers', 'Handlers');
+  await page.getByRole('row', { name: /^crm/ }).getByText(note).waitFor();
+  assert.equal(await page.getByRole('row', { name: /^billing/ }).getByText(note).count(), 0);
+
+  await stage.visit(page, 'handlers/crm', 'crm');
+  assert.deepEqual(await violations(page), []);
+  await page.getByText(note).getByRole('link', { name: 'github' }).click();
+  await page.getByRole('heading', { level: 1, name: 'github' }).waitFor();
+  await stage.command('resume', { source: 'github' });
+});
+
+test('the page of a silent source shows its incident', async () => {
+  stage.configure((toml) => toml.replace('[source.shopify]\n', '[source.shopify]\nmax_silence = "1h"\n'));
+  await stage.command('reload');
+  const makeSilent = `update hookgate.arrivals set last_at = now() - interval '2 hours'
+    where source = (select id from hookgate.sources where name = 'shopify') returning source`;
+  await stage.until('the source is tracked', () => stage.sql(makeSilent));
+
+  const incident = page.getByRole('heading', { name: 'Source shopify has received nothing for 120 minutes' });
+  await stage.visit(page, 'sources/shopify', 'shopify');
+  await refreshUntil('the incident is shown', () => incident.isVisible());
+  assert.deepEqual(await violations(page), []);
+
+  await stage.visit(page, 'sources/stripe', 'stripe');
+  assert.equal(await incident.count(), 0);
+});
+
 test('a pause takes a reason and an end', async () => {
   await stage.visit(page, 'handlers/crm', 'crm');
   await button('Pause').click();
