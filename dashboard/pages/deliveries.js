@@ -45,6 +45,8 @@ let listed;
 let element;
 let loaded;
 let preview;
+/** The row that was selected before the filters changed. It may not be listed now, so only Compare uses it. */
+let keptForComparison;
 const counts = new StateCounts();
 
 window.addEventListener('hashchange', () => isHere() || search?.stop());
@@ -60,6 +62,7 @@ export async function load({ query }, signal) {
   // Moving the preview leaves the list as it is.
   if (isShown && key === listed && key === loaded.key && (query.preview || undefined) !== preview.id) return loaded;
   const isNew = key !== listed || (!isShown && search.problem);
+  if (isNew) keptForComparison = isShown && listed ? (onlySelectedRow() ?? keptForComparison) : undefined;
   listed = key;
   if (!isShown) counts.reset();
   counts.refresh(query, showCounts);
@@ -71,6 +74,10 @@ export async function load({ query }, signal) {
     isShown && !isNew && preview.refresh(),
   ]);
   return { key, sources, refused, handlers: handlers?.items.filter((one) => !one.retired_at).map(({ name }) => name) };
+}
+
+function onlySelectedRow() {
+  return list.selected.size === 1 ? search.rows.find(({ id }) => list.selected.has(id)) : undefined;
 }
 
 function begin(query) {
@@ -260,7 +267,7 @@ function showButtons() {
   ];
   const forSelected = size > 0 && [
     h('button', { type: 'button', onclick: () => list.unselect() }, 'Clear selection'),
-    size === 2 && compareLink(),
+    compareLink(),
     isDeadSelected && button('Dismiss selected…', dismiss),
     button(`Replay ${count(size)} selected…`, replay, 'primary'),
   ];
@@ -269,19 +276,63 @@ function showButtons() {
 }
 
 function compareLink() {
-  const [first, second] = [...list.selected].sort();
+  const ids = new Set(list.selected);
+  if (ids.size === 1 && keptForComparison) ids.add(keptForComparison.id);
+  if (ids.size !== 2) return undefined;
+
+  const [first, second] = [...ids].sort();
   return h('a', { class: 'button', href: to('compare', '', { first, second }) }, 'Compare');
+}
+
+function comparisonNote() {
+  if (!keptForComparison) return undefined;
+
+  const { id, provider_id: eventId } = keptForComparison;
+  const cancel = () => {
+    keptForComparison = undefined;
+    showFound();
+  };
+  return h(
+    'p',
+    null,
+    h('span', null, 'Select a row to compare it with ', h('span', { class: 'mono' }, eventId ?? id), '.'),
+    h('button', { type: 'button', onclick: cancel }, 'Cancel comparison'),
+  );
+}
+
+/** Says what a range of dates selects, because a chart's bar may have counted attempts or pending jobs instead. */
+function rangeNote({ after, before }) {
+  if (!after || !before) return undefined;
+
+  return h('p', null, 'The list has all matching deliveries received between these times. Those that failed or waited then may be done now.');
+}
+
+/** Says what a search has matched. If it found nothing, suggests where else to look. */
+function searchNotes(query) {
+  if (!query.search) return undefined;
+
+  const link = (words, changes) => h('a', { href: to('deliveries', '', { ...query, preview: undefined, ...changes }) }, words);
+  const inBodies = link('Search inside bodies too', { inside: 1 });
+  if (search.rows.length > 0) return search.isExact && h('p', null, 'The list has the deliveries with exactly this id, key or tenant.', inBodies);
+  if (search.isRunning || search.problem) return undefined;
+
+  const inAll = query.state && link('Search in All', { state: undefined });
+  if (search.isExact) return search.isAtEnd && h('p', null, 'The filters exclude the deliveries with this id, key or tenant.', inAll, inBodies);
+
+  const inErrors = link('Filter by this error text', { search: undefined, inside: undefined, error: query.search });
+  return h('p', null, 'The search does not cover errors.', inErrors, inAll);
 }
 
 function matches({ items, next }, query) {
   const { source, tenant } = query;
-  const inside = h('a', { href: to('deliveries', '', { ...query, inside: 1 }) }, 'Search inside bodies too');
   const line = ({ id, reason, source, at }) =>
     h('p', null, badge('dead', 'rejected'), h('a', { href: to('refused', id) }, reasonInWords(reason)), source, moment(at));
   return h(
     'section',
     { class: 'matches', 'aria-label': 'More results' },
-    search.isExact && (search.rows.length > 0 || search.isAtEnd) && h('p', null, 'The list has the deliveries with exactly this id, key or tenant.', inside),
+    comparisonNote(),
+    rangeNote(query),
+    searchNotes(query),
     items.map(line),
     next && h('a', { href: to('refused', '', { search: query.search, source, tenant }) }, 'Search earlier rejected requests'),
   );

@@ -336,6 +336,49 @@ test('a reader compares two deliveries field by field', async () => {
   await reader.context().close();
 });
 
+test('a row of another tab can be compared, but is not replayed', async () => {
+  const select = (name) => page.getByRole('row', { name: `evt-${name}` }).getByRole('checkbox').check();
+  const compare = page.getByRole('link', { name: 'Compare' });
+  await visit('source=partner&state=failing');
+  await select('e');
+  await page.getByRole('link', { name: /^Done/ }).click();
+  await says('Select a row to compare it with evt-e.');
+  assert.equal(await page.getByRole('button', { name: /selected/ }).count(), 0);
+
+  await select('a');
+  assert.deepEqual(await violations(page), []);
+  const planned = page.waitForRequest((request) => request.method() === 'POST');
+  await button('Replay 1 selected…').click();
+  assert.deepEqual((await planned).postDataJSON().filter.ids, [ids.a]);
+  await page.getByRole('dialog').waitFor();
+  await page.keyboard.press('Escape');
+
+  await compare.click();
+  await page.getByRole('heading', { name: 'Compare deliveries' }).waitFor();
+  assert.deepEqual(['first', 'second'].map(parameter), [ids.a, ids.e]);
+
+  await page.goBack();
+  await button('Cancel comparison').click();
+  await compare.waitFor({ state: 'detached' });
+});
+
+test('a search that finds nothing offers the error filter and the other states', async () => {
+  await visit('state=dead&search=no+address');
+  await page.getByRole('link', { name: 'Filter by this error text' }).click();
+  await lists('h', 'e');
+  assert.deepEqual(['search', 'error', 'state'].map(parameter), [null, 'no address', 'dead']);
+
+  for (const text of ['evt-a', 'parcel.sent']) {
+    await visit(`state=dead&search=${text}`);
+    const inAll = page.getByRole('link', { name: 'Search in All' });
+    await inAll.waitFor();
+    assert.equal(await page.getByText('The list has the deliveries').count(), 0);
+    assert.deepEqual(await violations(page), []);
+    await inAll.click();
+    await lists('a');
+  }
+});
+
 test('the first press of / focuses a search box, and no typed key is lost', async () => {
   const search = () => page.locator('#search:focus');
   for (const hash of ['', 'audit', 'handlers/shipping', `deliveries/${ids.a}`]) {
