@@ -5,13 +5,14 @@
 //!
 //! A job is claimed eagerly only if this worker's next search would have claimed it, and the claim is an ordinary one.
 //! Jobs that need fair scheduling, a rate limit token or a delay are left to that search. The record statement checks
-//! the remaining conditions, such as pauses and busy lanes.
+//! the remaining conditions, such as pauses, busy lanes and newer versions.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Instant;
 
 use hookgate_base::locked;
+use hookgate_store::object::UNKNOWN;
 use hookgate_store::offer::{EagerClaimer, MAX_RECORDING_TIME, Reservation};
 use hookgate_store::registry::RoutingTable;
 use hookgate_store::sql::Token;
@@ -105,9 +106,15 @@ impl EagerClaimer for Worker {
     }
 }
 
-/// Whether the job neither waits on purpose, nor is compared with the versions of others. `wait_ms` includes a delay.
+/// Whether the job does not wait on purpose, and needs no comparison that the record statement can't make. `wait_ms`
+/// includes a delay.
 fn starts_at_once(job: &NewJob) -> bool {
-    job.wait_ms == 0 && !job.eager
+    job.wait_ms == 0 && (!job.eager || has_comparable_version(job))
+}
+
+/// Whether the job has the version of one known object.
+fn has_comparable_version(job: &NewJob) -> bool {
+    job.version.is_some() && job.object.is_some_and(|object| object != UNKNOWN)
 }
 
 /// Whether the payload needs no memory of its own. Each job gets a copy.
@@ -141,14 +148,13 @@ impl Worker {
             return None;
         }
 
+        let sequence = if job.eager {
+            Sequence::Newest
+        } else {
+            Sequence::Received
+        };
         let job = job.first_attempt();
-        let mut claim = Claim::new(
-            self,
-            active,
-            (job.target(), &job),
-            token,
-            Sequence::Received,
-        );
+        let mut claim = Claim::new(self, active, (job.target(), &job), token, sequence);
         claim.jobs = [job].into();
         claim.is_eager = true;
         attempt::may_start(self, &claim).then_some(claim)

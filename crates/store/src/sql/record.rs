@@ -111,7 +111,8 @@ pub struct NewJob {
     pub wait_ms: i32,
     /// Whether the job itself is due only after its subscription's `delay_ms`.
     pub is_delayed: bool,
-    /// Whether adding this job lets its lane run immediately, even if the lane is waiting to retry an earlier job.
+    /// Set with `order = "latest"`: adding this job lets its lane run immediately, even if the lane is waiting to retry
+    /// an earlier job.
     pub eager: bool,
 }
 
@@ -223,6 +224,7 @@ struct Sections {
     has_delays: bool,
     has_tenants: bool,
     has_offer: bool,
+    has_latest: bool,
 }
 
 impl Sections {
@@ -238,6 +240,7 @@ impl Sections {
             has_delays: batch.jobs.iter().any(|job| job.is_delayed),
             has_tenants: batch.jobs.iter().any(|job| job.tenant_key.is_some()),
             has_offer: offer.is_some(),
+            has_latest: offer.is_some() && batch.jobs.iter().any(|job| job.eager),
         }
     }
 }
@@ -272,6 +275,7 @@ fn record_statement(
             has_delays = sections.has_delays,
             has_tenants = sections.has_tenants,
             has_offer = sections.has_offer,
+            has_latest = sections.has_latest,
         ],
         parameters = [
             generation = generation,

@@ -199,7 +199,21 @@ wanted as (
                   -- An idle worker does not read its breakers.
                   and (select state <> 'closed' or failures > 0 from hookgate.breakers where name = o.breaker) is not true
                   -- If an event id is reused, the downstream key does not follow from the request alone.
-                  and not exists (select from reused))) as may_start
+                  and not exists (select from reused)))
+           \if :has_latest
+           -- With `order = "latest"`, the job must be newer than all that its lane has handled. A tie, a dead job or a
+           -- watermark without a version needs the full comparison in ordering/select_next.sql. Object 1 is `UNKNOWN`.
+           and (not j.eager or not coalesce(
+                   (select true from hookgate.lanes l
+                     where l.lane = j.lane
+                       and (l.version >= j.version or l.lacks_version or l.mark_seq is distinct from l.assigned_seq)),
+                   (select true from hookgate.object_marks m
+                     where m.lane = j.lane and m.object in (j.object, 1) and (m.version >= j.version or m.lacks_version)
+                     limit 1),
+                   (select true from hookgate.dead d where d.lane = j.lane limit 1),
+                   false))
+           \endif
+           as may_start
            \else
            false as may_start
            \endif
@@ -280,17 +294,21 @@ unordered as (
            -- They also keep up with the clock, so that a late request can be placed by its time (ordering/place.rs).
            next_seq = greatest(l.next_seq + excluded.pending, excluded.next_seq),
            \if :has_offer
-           -- All three columns have the same condition: an existing lane is claimed only if it is idle, and the new job
-           -- can't be out of order in it. Only job_updates.sql can mark a job that starts out of order.
-           state = case when excluded.worker is not null and l.state = 'idle' and l.done_seq < excluded.next_seq
-                             and l.version is null and l.in_order_to is null
-                        then 'claimed' when l.state = 'idle' then 'ready' else l.state end,
-           worker = case when excluded.worker is not null and l.state = 'idle' and l.done_seq < excluded.next_seq
-                              and l.version is null and l.in_order_to is null
-                         then excluded.worker else l.worker end,
-           claim = case when excluded.worker is not null and l.state = 'idle' and l.done_seq < excluded.next_seq
-                             and l.version is null and l.in_order_to is null
-                        then excluded.claim else l.claim end,
+           (state, worker, claim) = (
+               select case when is_taken then 'claimed' when l.state = 'idle' then 'ready' else l.state end,
+                      case when is_taken then excluded.worker else l.worker end,
+                      case when is_taken then excluded.claim else l.claim end
+                 -- An existing lane is claimed only if it is idle, and the new job can't be out of order in it. Only
+                 -- job_updates.sql can mark a job that starts out of order.
+                 from (select excluded.worker is not null
+                              and l.state = 'idle'
+                              and l.done_seq < excluded.next_seq
+                              and l.in_order_to is null
+                              -- `wanted` has compared the versions, but has not seen a job that ended since the snapshot.
+                              and case when excluded.eager
+                                       then l.xmin = (select seen.xmin from hookgate.lanes seen where seen.lane = l.lane)
+                                       else l.version is null end
+                       offset 0) as offer(is_taken)),
            \else
            state = case when l.state = 'idle' then 'ready' else l.state end,
            \endif

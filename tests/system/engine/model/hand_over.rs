@@ -4,6 +4,7 @@
 //! claimed eagerly if, and only if, there is none. Every job must run once and in the order of its lane, although the
 //! worker searches only when it is woken.
 
+mod latest;
 mod reference;
 
 use std::collections::BTreeSet;
@@ -383,13 +384,16 @@ async fn a_job_is_handed_over_exactly_if_nothing_speaks_against_it() {
             wakes,
             ..
         } = &stage;
-        let process = Process::new(
+        let mut process = Process::new(
             pool.clone(),
             engines[0].clone(),
             table.clone(),
             Arc::clone(&wakes[0]),
             vec![handler],
         );
+        if seed % 2 == 1 {
+            process.end_turns_at_once();
+        }
         introduce(&process.worker, pool).await.unwrap();
         wakes[0].set_eager_claimer(&process.worker);
         World {

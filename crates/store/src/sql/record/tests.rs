@@ -23,6 +23,7 @@ async fn one_plan_serves_all_batches_and_does_not_compare_every_event_with_every
             has_delays: whole,
             has_tenants: false,
             has_offer: offer,
+            has_latest: offer && lanes,
         };
         let script = format!(
             "set enable_seqscan = off; set jit = off; prepare recording as {}; {} explain {execute} deallocate recording",
@@ -55,7 +56,7 @@ async fn every_combination_of_sections_runs() {
         .await
         .unwrap();
 
-    for bits in 0..128 {
+    for bits in 0..256 {
         let sections = Sections {
             checks_repeats: bits & 1 != 0,
             has_endpoints: bits & 2 != 0,
@@ -64,6 +65,7 @@ async fn every_combination_of_sections_runs() {
             has_delays: bits & 16 != 0,
             has_tenants: bits & 32 != 0,
             has_offer: bits & 64 != 0,
+            has_latest: bits & 128 != 0,
         };
         let statement = record_statement(generation, &NewRows::default(), None, sections);
         let row = statement.row(&mut conn).await.unwrap();

@@ -235,7 +235,9 @@ impl Reference {
 
         let pausing = self.paused || self.lanes.get(&key).is_some_and(|lane| lane.pausing);
         let next = if transition == Transition::Done && !pausing {
-            work.rest.pop_front()
+            work.rest
+                .pop_front()
+                .or_else(|| self.first_attempt_at_front(key, work))
         } else {
             None
         };
@@ -260,6 +262,20 @@ impl Reference {
         }
         self.end_claim(key, due, halts);
         Ok(Went::Ended)
+    }
+
+    /// The job with which a claim continues after its own jobs: the lane's first, if that has never been started.
+    fn first_attempt_at_front(&mut self, key: Key, work: &Work) -> Option<JobId> {
+        let (&id, job) = self
+            .in_lane(key)
+            .min_by_key(|(id, job)| (job.seq, id.run))?;
+        let is_first_attempt = id.run == 0 && job.attempt == 0;
+        if work.suspect || !is_first_attempt || job.state != State::Ready || job.due != When::Now {
+            return None;
+        }
+
+        self.hit("next in its lane, without having been claimed");
+        Some(id)
     }
 
     /// Whether the job may start without overtaking an earlier job in its lane.
