@@ -9,6 +9,7 @@ mod cost;
 mod disturbance;
 mod documents;
 mod edge;
+mod failover_gateway;
 mod feed;
 mod gateway;
 mod headlines;
@@ -25,7 +26,6 @@ mod runner;
 mod serve;
 mod sink;
 mod tally;
-mod witness;
 
 use std::process::ExitCode;
 
@@ -80,7 +80,7 @@ enum Scenario {
     Sink(tally::Expected),
     /// A gateway of the scenario `failover`, whose handler writes a row for each event.
     #[command(hide = true)]
-    Witness(witness::Options),
+    Witness(failover_gateway::Options),
 }
 
 #[tokio::main]
@@ -99,7 +99,7 @@ async fn main() -> ExitCode {
         Scenario::Feed(options) => feed::run(&options).await.map(drop),
         Scenario::Serve(options) => serve::run(&options).await,
         Scenario::Sink(expected) => sink::run(&expected).await,
-        Scenario::Witness(options) => witness::run(&options).await,
+        Scenario::Witness(options) => failover_gateway::run(&options).await,
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,

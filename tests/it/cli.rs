@@ -1,19 +1,19 @@
 //! Runs the real binary and checks its output and exit codes.
 
-mod committing;
 mod dev;
+mod embedded_database;
 mod explain;
-mod listening;
-mod operating;
-mod own_database;
+mod gitignore;
+mod listen;
+mod operator_commands;
 mod paging;
-mod probing;
-mod proxied;
-mod recipes;
+mod path_prefix;
+mod probe;
 mod results;
 mod setting_up;
 mod signed_urls;
-mod transforming;
+mod transform;
+mod transform_examples;
 
 use std::net::SocketAddr;
 use std::path::Path;

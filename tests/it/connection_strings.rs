@@ -5,7 +5,7 @@ mod failover;
 use std::os::unix::fs::PermissionsExt;
 
 use crate::support::ports::free_port;
-use crate::support::site::Site;
+use crate::support::postgres_clusters::Site;
 use crate::support::skipped::skipped;
 
 /// Each role can log in in one way only, so a connection that works shows how it was made.

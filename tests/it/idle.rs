@@ -9,11 +9,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 
+use crate::support::controlled_handler::puppet;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start_with};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::process::{Ledger, database_with_ledger};
-use crate::support::puppet::puppet;
 use crate::support::work::execute;
 
 /// This many looks span the period of the heartbeats and of crash recovery.

@@ -4,7 +4,6 @@
 // `unwrap` is fine in tests, where a panic just fails the test.
 #![allow(clippy::unwrap_used)]
 
-mod answers;
 mod builds;
 mod cli;
 mod connection_strings;
@@ -27,17 +26,18 @@ mod monitoring;
 mod operations;
 mod pooler;
 mod promises;
+mod proxy_outcomes;
 mod proxying;
 mod public_types;
 mod reload;
 mod repair;
-mod replaced;
+mod replaced_database;
 mod replicated;
 mod reserved_ports;
 mod service;
 mod several_gateways;
 mod smoke;
-mod starting;
+mod start_during_outage;
 mod task_restart;
 mod traces;
 

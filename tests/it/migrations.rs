@@ -1,9 +1,9 @@
 //! Checks that `migrations/schema.sql` shows the schema that the migrations produce.
 
 mod compression;
+mod concurrent;
 mod config_revisions;
 mod minimum_version;
-mod together;
 
 use std::ops::Range;
 use std::path::Path;

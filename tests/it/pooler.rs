@@ -11,11 +11,11 @@ use hookgate::{Gateway, HandlerError, Named, Order, Running, on};
 use serde_json::{Value, json};
 use sqlx::PgPool;
 
+use crate::support::controlled_handler::{Calls, puppet};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, config, pooled, start_with};
 use crate::support::pgbouncer::{PgBouncer, before};
 use crate::support::postgres::TestDatabase;
-use crate::support::puppet::{Calls, puppet};
 use crate::support::work::{
     attempts, database_with_effects, deaths, effects, execute, lanes, number, tried, unfinished,
 };

@@ -16,7 +16,7 @@ use sqlx::{Connection, PgConnection};
 
 use super::outcome::{Outcome, Side};
 use crate::cluster::{Cluster, SECRET};
-use crate::{BoxError, witness};
+use crate::{BoxError, failover_gateway};
 use drill::{Drill, Timeline};
 use ledger::{Sent, Stored};
 use traffic::Traffic;
@@ -122,7 +122,7 @@ async fn measure(cluster: &Cluster, rate: u32, smoke: bool) -> Result<Outcome, B
     let [first, second] = cluster.gateways() else {
         return Err("the cluster does not have two gateways".into());
     };
-    sqlx::query(witness::RUNS)
+    sqlx::query(failover_gateway::RUNS)
         .execute(&mut connect(cluster).await?)
         .await?;
     println!("{:<17}{rate} events a second", "failover");

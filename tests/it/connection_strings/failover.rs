@@ -8,11 +8,11 @@ use hookgate::{Gateway, on};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
+use crate::support::controlled_handler::puppet;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start_with};
 use crate::support::postgres::database;
-use crate::support::puppet::puppet;
-use crate::support::site::Site;
+use crate::support::postgres_clusters::Site;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]

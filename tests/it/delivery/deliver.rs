@@ -1,24 +1,24 @@
 //! Tests job execution: retries, dead jobs, ordering, claims, shutdown and lost commits.
 
 mod claims;
-mod crowded;
-mod cut_off;
+mod crash_recovery;
+mod eager_claims;
 mod forwards;
 mod forwards_resigned;
-mod hand_over;
+mod interrupted_runs;
 mod lanes;
 mod log_lines;
+mod long_transactions;
 mod lost_commits;
 mod orphaned_claims;
 mod payloads;
-pub(crate) mod plans;
+mod pool_exhaustion;
+pub(crate) mod query_plans;
 mod races;
-mod refusals;
-mod rescue;
+mod rejected_results;
 mod retries;
 mod round_trips;
 mod schedules;
 mod shutdown;
-mod silence;
-mod snapshots;
 mod stall;
+mod unresponsive_database;

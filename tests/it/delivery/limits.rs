@@ -4,8 +4,8 @@
 mod backlog;
 mod breakers;
 mod dependencies;
-mod moody;
+mod fair_shares;
+mod mock_destination;
 mod operators;
 mod pauses;
 mod rates;
-mod shares;

@@ -7,10 +7,10 @@ use hookgate::{HandlerError, Order, Running, on};
 use serde_json::json;
 use sqlx::{AssertSqlSafe, Executor, PgPool};
 
+use crate::support::controlled_handler::{Calls, puppet};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, start};
 use crate::support::postgres::TestDatabase;
-use crate::support::puppet::{Calls, puppet};
 use crate::support::work::{database_with_effects, deaths, jobs, number};
 
 /// Starts a gateway with two ordered handlers for the same source.

@@ -1,5 +1,6 @@
 //! The integration tests of handlers and the engine that runs them.
 
+mod batch_handlers;
 mod batches;
 mod deliver;
 mod effects;
@@ -7,6 +8,5 @@ mod fetch;
 mod handler;
 mod limits;
 mod lock_order;
-mod many_at_once;
 mod order;
 mod shutdown;

@@ -1,24 +1,24 @@
 //! Tests the network behaviour of forwards: connecting, resending requests, and handling faulty destinations.
 
-mod answers;
 mod authentication;
 mod aws;
-mod early;
+mod connection_errors;
+mod dns_changes;
+mod early_responses;
+mod failures_with_2xx;
+mod forwarded_headers;
 mod handler_outcomes;
-mod many;
-mod moves;
 mod oauth2;
-mod passed_on;
 mod proxies;
 mod query;
+mod raw_server;
 mod resends;
+mod resource_use;
 mod script_files;
 mod scripts;
 mod slow;
 mod statuses;
 pub(crate) mod tls;
-mod troubles;
-mod wire;
 
 use sqlx::PgPool;
 

@@ -16,7 +16,7 @@ use crate::support::postgres::{TestDatabase, database, each_case, use_fresh_data
 use crate::support::providers::mollie::Mollie;
 use crate::support::providers::stripe::Stripe;
 use crate::support::providers::{Emit, Event, Fake, SOURCE, Served};
-use crate::support::scripted::Scripted;
+use crate::support::scripted_server::Scripted;
 use crate::support::work::{deaths, execute, last_error, let_time_pass, number, unfinished};
 
 const WITH_API: &str = "from = 'shop'";

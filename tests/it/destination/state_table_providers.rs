@@ -12,7 +12,7 @@ use uuid::Uuid;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, gateway_builder, toml};
 use crate::support::postgres::{TestDatabase, database};
-use crate::support::scripted::Scripted;
+use crate::support::scripted_server::Scripted;
 use crate::support::work::{deaths, execute, unfinished};
 
 struct Mirror {

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::passage::{Passage, typed};
+use super::pass_through::{Passage, typed};
 use crate::support::gateway::Signed;
 use crate::support::rows::count;
 

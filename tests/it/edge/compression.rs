@@ -12,13 +12,13 @@ use serde_json::json;
 use tokio::sync::mpsc::unbounded_channel;
 use tokio::task::JoinSet;
 
-use super::passage::Passage;
+use super::pass_through::Passage;
+use crate::support::controlled_handler::puppet;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{STRIPE_SECRET, Signed, config, start, start_receiving, start_with};
 use crate::support::postgres::database;
-use crate::support::puppet::puppet;
+use crate::support::raw_http::exchange;
 use crate::support::rows::{count, every_count};
-use crate::support::wire::exchange;
 
 /// The JSON event `plain` of this file's first test, compressed with Google's Brotli encoder and written in hex.
 const BROTLI: &str = "1b4f00d01c0976ecc87af1c99d112a1d6a73a91fdd5865a0e1cb30c860881573532c3a1e70d12fadd34e9c98950a333c4dd03254e41e14245f3bd0bf92e83663751420c2e101295c0fe0e7dd05";

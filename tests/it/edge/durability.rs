@@ -18,8 +18,8 @@ use tokio_util::sync::CancellationToken;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Answer, Signed, client, config, start, start_with};
 use crate::support::postgres::database;
+use crate::support::raw_http::Connection;
 use crate::support::rows::count;
-use crate::support::wire::Connection;
 use crate::support::work::{execute, number, open_transactions, unfinished};
 
 /// A response that waited for a hanging handler would take the handler's whole timeout.

@@ -2,11 +2,11 @@
 //! sender tries to smuggle through.
 
 mod addresses;
-mod answers;
-mod circles;
 mod headers;
-mod others;
-mod rogue;
+mod hostile_responses;
+mod isolation;
+mod loops;
+mod raw_destination;
 
 use hookgate::config::{Config, Mode};
 use sqlx::PgPool;

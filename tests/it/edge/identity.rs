@@ -7,8 +7,8 @@ use hookgate::on;
 use crate::support::gateway::{Signed, start};
 use crate::support::postgres::database;
 use crate::support::process::{Ledger, database_with_ledger};
+use crate::support::recording_handler::witness;
 use crate::support::rows::{acts, count, every_count};
-use crate::support::witness::witness;
 
 /// A request that Slack marks as a retry is a new event if hookgate never received the original (D02 in docs/CASES.md).
 #[tokio::test]

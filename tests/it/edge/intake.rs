@@ -17,9 +17,9 @@ use crate::support::gateway::{
 use crate::support::operator::get;
 use crate::support::postgres::{TestDatabase, database, fresh_folder};
 use crate::support::proxy::Proxy;
+use crate::support::recording_handler::{Runs, witness};
 use crate::support::rows::{count, recorded};
 use crate::support::s3::S3;
-use crate::support::witness::{Runs, witness};
 
 pub(super) const SEALING_KEY: &str = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=";
 

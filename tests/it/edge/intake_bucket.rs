@@ -13,9 +13,9 @@ use crate::support::gateway::{Answer, gateway_builder};
 use crate::support::metric::{counter, counting};
 use crate::support::operator::get;
 use crate::support::pgbouncer;
+use crate::support::recording_handler::witness;
 use crate::support::rows::count;
 use crate::support::s3::{Action, Fault, Quirk};
-use crate::support::witness::witness;
 
 pub(super) async fn send(gateway: &Running, key: &str, n: i64) -> Answer {
     event(key, n)

@@ -10,9 +10,9 @@ use super::intake::{Log, SEALING_KEY, Site, assert_spooled, event};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{STRIPE_SECRET, client, start};
 use crate::support::ports::free_address;
+use crate::support::recording_handler::witness;
 use crate::support::rows::count;
 use crate::support::s3::{Action, Fault, Request};
-use crate::support::witness::witness;
 
 const EVENTS: i64 = 5;
 

@@ -10,9 +10,9 @@ use hookgate::{Order, Running, on};
 use super::intake::{Log, Site, assert_spooled};
 use super::intake_bucket::send;
 use crate::support::eventually::eventually;
+use crate::support::recording_handler::witness;
 use crate::support::rows::count;
 use crate::support::s3::{Action, Fault};
-use crate::support::witness::witness;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]

@@ -12,8 +12,8 @@ use super::intake::{Log, Site, assert_spooled, event, ran_as_sent};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{GITHUB_SECRET, Signed, client};
 use crate::support::operator::get;
+use crate::support::recording_handler::witness;
 use crate::support::rows::{acts, count, deliveries};
-use crate::support::witness::witness;
 use crate::support::work::execute;
 
 macro_rules! over_both_logs {

@@ -9,8 +9,8 @@ use crate::events::missed::{miss, repaired_since};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start, start_receiving};
 use crate::support::operator::get;
+use crate::support::recording_handler::{Runs, witness};
 use crate::support::rows::count;
-use crate::support::witness::{Runs, witness};
 
 fn handler(name: &str, order: Order) -> (Handler, Runs) {
     witness(on("stripe", &["*"]).name(name).order(order))

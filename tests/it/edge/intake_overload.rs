@@ -8,7 +8,7 @@ use hookgate::{Order, on};
 
 use super::intake::{Site, event, ran_as_sent};
 use crate::support::gateway::{Signed, client, config, start_with};
-use crate::support::witness::witness;
+use crate::support::recording_handler::witness;
 use crate::support::work::execute;
 
 const KEYS: usize = 8;

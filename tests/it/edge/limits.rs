@@ -7,8 +7,8 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::{GITHUB_SECRET, Signed, config, start_with};
 use crate::support::metric;
 use crate::support::postgres::database;
+use crate::support::raw_http::{Connection, exchange};
 use crate::support::rows::deliveries;
-use crate::support::wire::{Connection, exchange};
 
 /// A body of exactly `max_body` bytes is accepted, and one more byte results in 413 (B01 in docs/CASES.md).
 #[tokio::test]

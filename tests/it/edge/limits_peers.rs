@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::support::gateway::{GITHUB_SECRET, Signed, client, config, start_with};
 use crate::support::postgres::database;
-use crate::support::wire::{Connection, exchange};
+use crate::support::raw_http::{Connection, exchange};
 
 const GET: &str = "GET /in/nobody HTTP/1.1\r\nhost: x\r\n\r\n";
 

@@ -18,9 +18,9 @@ use crate::support::gateway::{Signed, client, config, start, start_with};
 use crate::support::postgres::{TestDatabase, Watchdog, database, fresh_folder};
 use crate::support::process::{Ledger, database_with_ledger};
 use crate::support::proxy::Proxy;
+use crate::support::recording_handler::witness;
 use crate::support::rows::recorded;
 use crate::support::server::{Database, Stop};
-use crate::support::witness::witness;
 use crate::support::work::{execute, number};
 
 /// The time limit for a response. The gateway must respond within three seconds, if only with an error that makes the

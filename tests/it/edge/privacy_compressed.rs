@@ -6,7 +6,7 @@ use serde_json::json;
 use sqlx::PgPool;
 use tokio::sync::mpsc::unbounded_channel;
 
-use super::privacy_sealed::{api, done, sealing};
+use super::privacy_encryption::{api, done, sealing};
 use crate::support::gateway::{Signed, start, start_receiving};
 use crate::support::postgres::database;
 use crate::support::sealing::KEY;

@@ -8,7 +8,7 @@ use hookgate_providers::{Headers, Secret, Unsigned, find, sign};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use super::passage::{Passage, typed, without};
+use super::pass_through::{Passage, typed, without};
 use crate::support::gateway::{GITHUB_SECRET, STRIPE_SECRET, Signed, start};
 use crate::support::postgres::database;
 use crate::support::rows::{count, every_count};

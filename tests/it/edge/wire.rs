@@ -10,8 +10,8 @@ use tokio::net::TcpStream;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start_receiving};
 use crate::support::postgres::database;
+use crate::support::raw_http::{Connection, exchange};
 use crate::support::rows::{count, every_count};
-use crate::support::wire::{Connection, exchange};
 use crate::support::work::number;
 
 async fn gateway(more: &str) -> (PgPool, Running, SocketAddr) {

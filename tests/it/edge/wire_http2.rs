@@ -11,8 +11,8 @@ use tokio::task::JoinHandle;
 
 use crate::support::gateway::{Signed, config, start_receiving, start_with};
 use crate::support::postgres::database;
+use crate::support::raw_http::Connection;
 use crate::support::rows::count;
-use crate::support::wire::Connection;
 
 const TIME_LIMIT: Duration = Duration::from_secs(20);
 const SOON: Duration = Duration::from_millis(300);

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use crate::support::gateway::{Signed, client, config, start_with};
 use crate::support::postgres::database;
-use crate::support::wire::Connection;
+use crate::support::raw_http::Connection;
 
 const SOON: Duration = Duration::from_millis(300);
 /// Longer than any test waits.

@@ -16,7 +16,7 @@ use tokio_rustls::client::TlsStream;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start_with};
 use crate::support::postgres::database;
-use crate::support::wire::Connection;
+use crate::support::raw_http::Connection;
 
 /// Writes a new certificate for `hooks.test` with its key.
 fn renew(folder: &Path) -> CertificateDer<'static> {

@@ -14,8 +14,8 @@ use crate::support::operator::{erase, get};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::providers::paddle::Paddle;
 use crate::support::providers::{Emit, Event, Fake, SOURCE, Served};
+use crate::support::recording_handler::{failing_first, witness};
 use crate::support::rows::{acts, count, deliveries};
-use crate::support::witness::{failing_first, witness};
 use crate::support::work::{deaths, execute};
 
 const REPAIR: &str = "method = 'fetch'\nevery = '100ms'\nrate = '1000/s'\n";

@@ -15,8 +15,8 @@ use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, enable_housekeeping, start, start_receiving};
 use crate::support::postgres::{database, each_case, use_fresh_databases};
+use crate::support::recording_handler::witness;
 use crate::support::rows::count;
-use crate::support::witness::witness;
 use crate::support::work::execute;
 
 /// The key of an id's receipt.

@@ -12,7 +12,7 @@ use super::{empty_database, load, run, status};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{GITHUB_SECRET, Signed, client, gateway_builder};
 use crate::support::postgres::{TestDatabase, database, use_fresh_databases};
-use crate::support::wire::{Connection, exchange};
+use crate::support::raw_http::{Connection, exchange};
 
 const SECRET: &str = "the-token-of-this-test";
 const TOKEN: &str =

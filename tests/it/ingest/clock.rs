@@ -5,10 +5,10 @@ use std::time::Duration;
 use hookgate::{HandlerError, Order, on};
 use sqlx::PgPool;
 
+use crate::support::controlled_handler::puppet;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, start, start_receiving};
 use crate::support::postgres::{TestDatabase, database, use_fresh_databases};
-use crate::support::puppet::puppet;
 use crate::support::work::execute;
 
 /// SQL that replaces Postgres' time functions in new sessions, so that a test can shift the database's clock.

@@ -7,11 +7,11 @@ use hookgate::{Order, on};
 use serde_json::json;
 use tokio::task::JoinSet;
 
+use crate::support::controlled_handler::puppet;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start, start_receiving, start_with};
 use crate::support::metric::{counter, counting};
 use crate::support::process::{Ledger, booked, database_with_ledger};
-use crate::support::puppet::puppet;
 use crate::support::skipped::skipped;
 use crate::support::work::{attempts, database_with_effects, effects, execute, number, unfinished};
 

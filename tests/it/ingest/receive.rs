@@ -8,8 +8,8 @@ mod keys;
 mod methods;
 mod proxies;
 mod recurring;
-mod set_up;
-mod strays;
+mod setup_handshakes;
+mod unknown_sources;
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -21,8 +21,8 @@ use tokio::net::TcpStream;
 
 use crate::support::gateway::{GITHUB_SECRET, Signed, config, start_with};
 use crate::support::postgres::database;
+use crate::support::raw_http::{RawAnswer, exchange};
 use crate::support::rows::{count, every_count};
-use crate::support::wire::{RawAnswer, exchange};
 
 const SMALL: &str = "[source.small]\nprovider = \"github\"\nmax_body = \"1kB\"\n";
 

@@ -7,7 +7,7 @@ use sqlx::{AssertSqlSafe, PgPool};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start, start_receiving};
 use crate::support::postgres::{database, server_of_its_own};
-use crate::support::witness::witness;
+use crate::support::recording_handler::witness;
 
 const TUPLES: i64 = 4;
 const INDEX_ENTRIES: i64 = 6;

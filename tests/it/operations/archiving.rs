@@ -2,9 +2,9 @@
 
 mod erasing;
 mod faults;
-mod keeping;
 mod measure;
 pub(crate) mod restoring;
+mod retention;
 
 use std::collections::BTreeMap;
 use std::process::{Child, Command, Stdio};

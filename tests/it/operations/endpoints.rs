@@ -2,10 +2,10 @@
 
 mod attention;
 mod changing;
+mod commands;
+mod credentials;
 mod fairness;
-mod programs;
 mod routing;
 mod routing_archived;
 mod routing_to_handlers;
-mod secrecy;
 mod serving;

@@ -3,7 +3,7 @@
 mod backfills;
 mod keys;
 mod messages;
-mod refused;
+mod quarantined;
 
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use http::StatusCode;
 use serde_json::json;
 
 use crate::operations::quarantine::{WRONG, shop};
+use crate::support::controlled_handler::puppet;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{
     STRIPE_SECRET, Signed, config, enable_housekeeping, start, start_with,
@@ -20,7 +21,6 @@ use crate::support::gateway::{
 use crate::support::operator::{call, erase, get, post};
 use crate::support::postgres::each_case;
 use crate::support::process::{Ledger, database_with_ledger};
-use crate::support::puppet::puppet;
 use crate::support::rows::{count, tables_with};
 use crate::support::work::{database_with_effects, deaths, execute, number, unfinished};
 

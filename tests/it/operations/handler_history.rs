@@ -18,7 +18,7 @@ use crate::support::operator::{call, get, post};
 use crate::support::ports::free_address;
 use crate::support::postgres::database;
 use crate::support::rows::count;
-use crate::support::scripted::Scripted;
+use crate::support::scripted_server::Scripted;
 use crate::support::work::{execute, unfinished};
 
 fn forward(name: &str, application: &Scripted, options: &str) -> String {

@@ -18,15 +18,15 @@ use serde_json::{Value, json};
 use sqlx::PgPool;
 
 use crate::operations::quarantine::{WRONG, order, refuse, shop};
+use crate::support::controlled_handler::puppet;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{
     STRIPE_SECRET, Signed, enable_housekeeping, gateway_builder, start, toml,
 };
 use crate::support::postgres::database;
-use crate::support::puppet::puppet;
+use crate::support::recording_handler::witness;
 use crate::support::rows::count;
-use crate::support::witness::witness;
 use crate::support::work::{deaths, execute};
 
 const TEN: [&str; 10] = ["e0", "e1", "e2", "e3", "e4", "e5", "e6", "e7", "e8", "e9"];

@@ -4,12 +4,12 @@ use hookgate::on;
 use http::StatusCode;
 use serde_json::json;
 
+use crate::support::controlled_handler::puppet;
 use crate::support::days::{day, id, maintained, old_day, tables};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, enable_housekeeping, start};
 use crate::support::operator::{erase, get, post};
 use crate::support::postgres::database;
-use crate::support::puppet::puppet;
 use crate::support::rows::count;
 use crate::support::work::{execute, number, unfinished};
 

@@ -6,14 +6,14 @@ use hookgate::{HandlerError, Order, on};
 use sqlx::{Executor, PgPool};
 use uuid::Uuid;
 
+use crate::support::controlled_handler::puppet;
 use crate::support::days::{PARENTS, day, id, maintained, old_day, table, tables};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, enable_housekeeping, start};
+use crate::support::gateway_with_log::Told;
 use crate::support::metric::{counter, counting};
 use crate::support::postgres::{database, use_fresh_databases};
-use crate::support::puppet::puppet;
 use crate::support::rows::count;
-use crate::support::told::Told;
 use crate::support::work::{execute, let_time_pass, number};
 
 /// Makes an unfinished job for a delivery of an old day.

@@ -1,28 +1,28 @@
 //! The integration tests of what operators see and do.
 
+mod active_config;
 mod admin;
 mod archiving;
 mod audit;
-mod ceilings;
-mod certain_failures;
+mod capacity;
+mod delivery_filters;
 mod endpoints;
 mod erase;
 mod find;
 mod handler_history;
-mod in_force;
 pub(crate) mod incidents;
-mod leftovers;
+mod job_control;
 mod legal_holds;
 mod maintenance;
+mod maintenance_cleanup;
+mod predictable_failures;
 mod pull;
 mod quarantine;
 mod replay;
+mod replay_plans;
 mod replays;
-mod replays_as_counted;
-mod selecting;
-mod sent;
+mod sent_requests;
 mod sign_in;
-mod steering;
 mod tenants;
 mod test_events;
 mod uncertain_jobs;

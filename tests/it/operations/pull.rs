@@ -1,7 +1,7 @@
 //! Tests `[[pull]]` handlers, whose external workers claim jobs and report the results over the API.
 
-mod mishaps;
 mod publishing;
+mod worker_failures;
 
 use hookgate::Running;
 use serde_json::{Value, json};

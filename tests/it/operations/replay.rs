@@ -4,10 +4,10 @@
 use hookgate::{HandlerError, Order, Running, on};
 use serde_json::{Value, json};
 
+use crate::support::controlled_handler::puppet;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, start};
 use crate::support::postgres::each_case;
-use crate::support::puppet::puppet;
 use crate::support::work::{
     attempts, database_with_effects, deaths, jobs, let_time_pass, number, tried, unfinished,
 };

@@ -6,11 +6,11 @@ use hookgate::{Context, HandlerError, Order, Raw, Running, on};
 use http::StatusCode;
 use serde_json::{Value, json};
 
+use crate::support::controlled_handler::{Calls, puppet};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, config, start, start_with};
 use crate::support::postgres::each_case;
 use crate::support::process::{Ledger, database_with_ledger};
-use crate::support::puppet::{Calls, puppet};
 use crate::support::work::{database_with_effects, deaths, number, unfinished};
 
 fn url(gateway: &Running, path: &str) -> String {

@@ -5,10 +5,10 @@ use hookgate::config::{Mode, Settings};
 use hookgate::{HandlerError, Running, on};
 use serde_json::{Value, json};
 
+use crate::support::controlled_handler::puppet;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, gateway_builder, start};
 use crate::support::postgres::each_case;
-use crate::support::puppet::puppet;
 use crate::support::rows::count;
 use crate::support::work::{database_with_effects, deaths, execute, unfinished};
 

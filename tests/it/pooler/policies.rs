@@ -10,14 +10,14 @@ use sqlx::PgPool;
 
 use super::all_done;
 use crate::edge::intake::{event, ran_as_sent};
+use crate::support::controlled_handler::puppet;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{STRIPE_SECRET, Signed, client, pooled, start_with};
 use crate::support::pgbouncer::before;
 use crate::support::postgres::fresh_folder;
 use crate::support::proxy::Proxy;
-use crate::support::puppet::puppet;
-use crate::support::witness::witness;
+use crate::support::recording_handler::witness;
 use crate::support::work::{database_with_effects, execute, let_time_pass, number};
 
 /// Calls a dependency that is down the first time.

@@ -13,8 +13,8 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::{Answer, Signed, config, start, start_with};
 use crate::support::postgres::{TestDatabase, database, use_fresh_databases};
 use crate::support::proxy::Proxy;
+use crate::support::recording_handler::witness;
 use crate::support::rows::{count, deliveries, every_count, recorded};
-use crate::support::witness::witness;
 
 /// The deadline for responding with an error, so that the sender knows to retry.
 const PROMPTLY: Duration = Duration::from_secs(3);

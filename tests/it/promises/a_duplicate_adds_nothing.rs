@@ -11,9 +11,9 @@ use tokio::task::JoinSet;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start, start_with};
 use crate::support::postgres::database;
+use crate::support::raw_http::Connection;
+use crate::support::recording_handler::witness;
 use crate::support::rows::{acts, count, recorded};
-use crate::support::wire::Connection;
-use crate::support::witness::witness;
 use crate::support::work::number;
 
 /// Fifty concurrent duplicates, sent to two gateways, must run the handler only once (D01 in docs/CASES.md).

@@ -7,10 +7,10 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use hookgate::{Context, Handler, HandlerError, Order, Raw, on};
 
+use crate::support::controlled_handler::puppet;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
 use crate::support::postgres::use_fresh_databases;
-use crate::support::puppet::puppet;
 use crate::support::work::{attempts, database_with_effects, execute, number, unfinished};
 
 /// Records the concurrency, order and failures of a test handler's calls.

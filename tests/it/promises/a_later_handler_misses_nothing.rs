@@ -5,8 +5,8 @@ use hookgate::on;
 
 use crate::support::gateway::{Signed, start, start_receiving};
 use crate::support::postgres::database;
+use crate::support::recording_handler::witness;
 use crate::support::rows::{count, deliveries};
-use crate::support::witness::witness;
 
 #[tokio::test]
 async fn an_older_gateway_that_only_receives_makes_jobs_for_a_handler_declared_after_it_started() {

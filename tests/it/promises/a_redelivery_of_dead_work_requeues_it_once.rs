@@ -8,8 +8,8 @@ use hookgate::{HandlerError, Named, Order, on};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start, start_receiving, start_with};
 use crate::support::postgres::database;
+use crate::support::recording_handler::{failing_first, witness};
 use crate::support::rows::{acts, count};
-use crate::support::witness::{failing_first, witness};
 
 /// Declares the handler `build`, which receives all GitHub events.
 fn build() -> Named {

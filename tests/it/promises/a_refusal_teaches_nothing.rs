@@ -6,9 +6,9 @@ use hookgate_providers::Headers;
 use crate::support::gateway::{GITHUB_SECRET, STANDARD_SECRET, STRIPE_SECRET, Signed, start};
 use crate::support::metric;
 use crate::support::postgres::database;
+use crate::support::raw_http::{RawAnswer, exchange};
+use crate::support::recording_handler::witness;
 use crate::support::rows::{count, every_count};
-use crate::support::wire::{RawAnswer, exchange};
-use crate::support::witness::witness;
 
 const BODY: &str = r#"{"id": "evt_1", "type": "invoice.paid"}"#;
 

@@ -6,8 +6,8 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
 use crate::support::metric;
 use crate::support::postgres::database;
+use crate::support::recording_handler::witness;
 use crate::support::rows::{count, deliveries, recorded};
-use crate::support::witness::witness;
 
 fn source(name: &str, more: &str) -> String {
     format!(
@@ -137,10 +137,11 @@ async fn a_source_may_have_conflicts_processed_as_deliveries_of_their_own() {
 async fn it_never_revives_the_dead() {
     let database = database().await;
     let pool = database.pool().await;
-    let (handler, _ran) =
-        crate::support::witness::failing_first(on("github", &["*"]).name("build"), 1, || {
-            hookgate::HandlerError::because("broken for good").permanent()
-        });
+    let (handler, _ran) = crate::support::recording_handler::failing_first(
+        on("github", &["*"]).name("build"),
+        1,
+        || hookgate::HandlerError::because("broken for good").permanent(),
+    );
     let gateway = start(&database, "", vec![handler]).await;
     let to = gateway.ingest_addr().unwrap();
     Signed::github("dead", "push", "{}").send(to).await;

@@ -1,7 +1,7 @@
 //! Tests what a proxy stores, and what operators decide on its requests.
 
 mod approval;
-mod people;
-mod scene;
+mod fixture;
+mod operators;
 mod storage;
 mod uncertain;

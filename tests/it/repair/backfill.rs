@@ -5,7 +5,7 @@ mod fixture;
 use chrono::Utc;
 use serde_json::{Value, json};
 
-use super::scene::count;
+use super::fixture::count;
 use crate::support::eventually::eventually;
 use crate::support::providers::{Emit, Fault};
 use crate::support::work::{execute, unfinished};

@@ -6,7 +6,7 @@ use hookgate::config::{Mode, Settings};
 use hookgate::{Context, HandlerError, Raw};
 use serde_json::{Value, json};
 
-use super::scene::{FAST, RepairFixture, ago, ids};
+use super::fixture::{FAST, RepairFixture, ago, ids};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{gateway_builder, toml};
 use crate::support::providers::chargebee::{Chargebee, ENDPOINT};

@@ -1,7 +1,7 @@
 //! What the repair of every provider must do, shown through a running gateway against the provider's fake.
 
-mod stage;
-mod twisted;
+mod faulty_provider;
+mod fixture;
 
 use serde_json::Value;
 use tracing::Level;
@@ -9,8 +9,8 @@ use tracing::Level;
 use crate::support::log::Log;
 use crate::support::providers::{self, Fake, Served};
 use crate::support::rows::tables_with;
-use stage::{Case, Stage};
-use twisted::credential;
+use faulty_provider::credential;
+use fixture::{Case, Stage};
 
 /// Makes a test for each fake. The pointers name fields of its answers that may be left out or null.
 macro_rules! conformance {

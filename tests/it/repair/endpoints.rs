@@ -3,7 +3,7 @@
 use hookgate::Running;
 use serde_json::{Value, json};
 
-use super::scene::{FAST, RepairFixture, count, handler, ids};
+use super::fixture::{FAST, RepairFixture, count, handler, ids};
 use crate::support::endpoints::start;
 use crate::support::eventually::eventually;
 use crate::support::gateway::client;

@@ -11,7 +11,7 @@ use hookgate::{Context, Delivery, HandlerError, Raw, Running, on};
 use serde_json::{Value, json};
 use sqlx::PgPool;
 
-use super::scene::{FAST, RepairFixture};
+use super::fixture::{FAST, RepairFixture};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{gateway_builder, toml};
 use crate::support::postgres::{TestDatabase, database};

@@ -4,7 +4,7 @@ use chrono::{DateTime, SubsecRound, TimeDelta, Utc};
 use hookgate::config::{Mode, Settings};
 use serde_json::json;
 
-use super::scene::{FAST, RepairFixture, ago, count, handler};
+use super::fixture::{FAST, RepairFixture, ago, count, handler};
 use crate::support::gateway::gateway_builder;
 use crate::support::providers::gitlab::Gitlab;
 use crate::support::providers::{Emit, Fake, Served};

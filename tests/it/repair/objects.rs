@@ -18,7 +18,7 @@ use serde_json::Value;
 use sqlx::PgPool;
 
 use crate::support::providers::SOURCE;
-use crate::support::scripted::Scripted;
+use crate::support::scripted_server::Scripted;
 
 fn settings(toml: &str, variables: &BTreeMap<String, String>) -> Settings {
     Settings::from_toml(toml, variables, Mode::Dev).unwrap()

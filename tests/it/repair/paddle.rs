@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::scene::{FAST, RepairFixture, ago, count};
+use super::fixture::{FAST, RepairFixture, ago, count};
 use crate::support::providers::paddle::{DESTINATION, Paddle};
 use crate::support::providers::{Emit, Fault};
 use crate::support::rows::tables_with;

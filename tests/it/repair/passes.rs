@@ -1,11 +1,11 @@
 //! Comparisons and recoveries, whatever the provider: outages, faults, several gateways and gaps.
 
-mod beginnings;
 mod endpoints;
 mod faults;
 mod history;
 mod order;
 mod outages;
 mod schedule;
+mod start_times;
 
-use super::scene::{FAST, RepairFixture, ago, count, handler, ids};
+use super::fixture::{FAST, RepairFixture, ago, count, handler, ids};

@@ -6,7 +6,7 @@ use chrono::{SubsecRound, TimeDelta};
 use hookgate::{Context, HandlerError, Raw};
 use serde_json::{Value, json};
 
-use super::scene::{FAST, RepairFixture, accept_unwatched, ago};
+use super::fixture::{FAST, RepairFixture, accept_unwatched, ago};
 use crate::support::eventually::eventually;
 use crate::support::providers::paypal::{OTHER_URL, Paypal};
 use crate::support::providers::{Emit, Fake, SOURCE};

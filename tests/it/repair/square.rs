@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use hookgate::{Context, HandlerError, Raw};
 
-use super::scene::{FAST, RepairFixture, count};
+use super::fixture::{FAST, RepairFixture, count};
 use crate::support::eventually::eventually;
 use crate::support::providers::square::{API_VERSION, SUBSCRIPTION, Square};
 use crate::support::providers::{Emit, Fault, SOURCE};

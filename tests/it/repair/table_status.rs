@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use sqlx::PgPool;
 use tokio::process::Command;
 
-use super::scene::count;
+use super::fixture::count;
 use crate::support::endpoints::start;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{client, enable_housekeeping};

@@ -2,7 +2,7 @@
 
 use chrono::{TimeDelta, Utc};
 
-use super::scene::{FAST, RepairFixture, ago, ids};
+use super::fixture::{FAST, RepairFixture, ago, ids};
 use crate::support::providers::workos::Workos;
 use crate::support::providers::{Emit, Fake, Fault};
 use crate::support::rows::tables_with;
@@ -20,7 +20,7 @@ async fn a_disabled_endpoints_events_are_in_doubt_and_the_cursor_is_not_followed
             .miss(Emit::default().at(Utc::now() + TimeDelta::hours(1)));
     }
     let _gateway = scene.started(FAST).await;
-    assert_eq!(scene.in_doubt().await, super::scene::ids(&missed));
+    assert_eq!(scene.in_doubt().await, super::fixture::ids(&missed));
     assert_eq!(scene.requests("GET", "/events"), 2);
     assert_eq!(
         tables_with(&scene.pool, Workos::SECRET).await,

@@ -13,7 +13,7 @@ use sqlx::postgres::PgConnectOptions;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, gateway_builder, toml};
 use crate::support::postgres::TestDatabase;
-use crate::support::site::Site;
+use crate::support::postgres_clusters::Site;
 
 /// A primary and its synchronous standby, which uses a slot. The gateway's role `app` has no special privileges.
 struct Pair {

@@ -8,9 +8,9 @@ use sqlx::PgPool;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{Pair, accepts, builder, get, names, send};
+use crate::support::controlled_handler::puppet;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{STRIPE_SECRET, Signed, client};
-use crate::support::puppet::puppet;
 
 const WAITING: &str = "from pg_stat_activity where wait_event = 'SyncRep'";
 

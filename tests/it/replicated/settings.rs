@@ -4,10 +4,10 @@ use hookgate::config::Severity;
 use hookgate::on;
 
 use super::{Pair, accepts, builder, names, send};
+use crate::support::controlled_handler::puppet;
 use crate::support::eventually::eventually;
 use crate::support::gateway::toml;
 use crate::support::pgbouncer::PgBouncer;
-use crate::support::puppet::puppet;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]

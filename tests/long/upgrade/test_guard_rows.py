@@ -5,7 +5,7 @@ import shutil
 from pathlib import Path
 
 from attempts import Job
-from scene import HERE, Scene
+from stack import HERE, Scene
 
 PREVIOUS = Path(os.environ["HOOKGATE_PREVIOUS_PACKAGES"])
 ORDER, MAIL, SENT, BUG = {"tx": "order"}, {"step": "mail"}, {"tx": "sent"}, {"fail": "a bug"}

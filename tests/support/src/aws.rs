@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
 use super::python::python;
-use super::scripted::Asked;
+use super::scripted_server::Asked;
 use super::skipped::skipped;
 
 fn run(script: &str) -> Option<Child> {

@@ -4,7 +4,7 @@ use sqlx::{AssertSqlSafe, Executor, FromRow, PgPool, Postgres, Transaction};
 
 use super::postgres::{TestDatabase, database};
 
-/// Creates a database with the table `effect`, which [`super::puppet::Call::book`] writes to.
+/// Creates a database with the table `effect`, which [`super::controlled_handler::Call::book`] writes to.
 pub async fn database_with_effects() -> (TestDatabase, PgPool) {
     let database = database().await;
     let pool = database.pool().await;

@@ -9,7 +9,7 @@ import time
 from typing import Any, NamedTuple
 from uuid import uuid4
 
-from scene import SECRET, Scene
+from stack import SECRET, Scene
 
 
 class Reply(NamedTuple):

@@ -12,7 +12,7 @@ import statistics
 import time
 import uuid
 
-from scene import HOOKGATE, SECRET, Scene
+from stack import HOOKGATE, SECRET, Scene
 
 # isort: split
 from gateway import postgres

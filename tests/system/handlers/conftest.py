@@ -4,7 +4,7 @@ import os
 import shutil
 
 import pytest
-from scene import HOOKGATE, Scene
+from stack import HOOKGATE, Scene
 
 # isort: split
 import programs

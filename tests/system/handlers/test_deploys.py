@@ -4,7 +4,7 @@ import shutil
 from pathlib import Path
 
 from attempts import Job
-from scene import HERE, Scene
+from stack import HERE, Scene
 
 OLD, NEW, BUG = {"step": "old"}, {"step": "new"}, {"fail": "a bug"}
 

@@ -2,7 +2,7 @@
 
 import pytest
 from programs import eventually, running
-from scene import CONFIGURATION, HOOKGATE, SECRET
+from stack import CONFIGURATION, HOOKGATE, SECRET
 
 TOKEN = "the-token-of-this-laptop"
 PULL = """

@@ -7,7 +7,7 @@ from uuid import uuid4
 
 import pytest
 from programs import eventually
-from scene import Scene
+from stack import Scene
 from web import Request, Response, serving
 
 ORDER_THEN_MAIL = [{"tx": "order"}, {"step": "mail"}]

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 from programs import environment, run
-from scene import HERE, ROOT, documented
+from stack import HERE, ROOT, documented
 
 BIN = HERE / "node_modules/.bin"
 REQUIRE_ALL = "for (const name of ['', '/pg', '/drizzle', '/prisma']) require(`@hookgate/handler${name}`);"

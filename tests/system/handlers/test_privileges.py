@@ -11,7 +11,7 @@ from alembic.operations import Operations
 from hookgate_handler import Receiver
 from hookgate_handler.sqlalchemy import SQLAlchemyStore, guards_table
 from programs import run
-from scene import ROOT, documented
+from stack import ROOT, documented
 
 DJANGO = """import sys, django
 from django.conf import settings

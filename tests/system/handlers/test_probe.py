@@ -4,7 +4,7 @@ import json
 
 import pytest
 from programs import environment, free_address, run
-from scene import HERE, HOOKGATE, SECRET
+from stack import HERE, HOOKGATE, SECRET
 
 CHECKS = ["repeat", "race", "lost_answer", "late_attempt", "forced_replay", "swapped", "kill"]
 IN_FILE = '[[state]]\nget = "/credits"\n[[state]]\nget = "/{random}"\npointer = "/created"\nkind = "value"'

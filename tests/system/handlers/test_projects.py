@@ -8,7 +8,7 @@ import sys
 import pytest
 from gateway import Gateway
 from programs import environment, eventually, free_address, run, running, wait_until_listening
-from scene import HERE, HOOKGATE, documented, generate_prisma
+from stack import HERE, HOOKGATE, documented, generate_prisma
 
 MODULES = HERE / "node_modules"
 TSC = [MODULES / ".bin/tsc", "--strict", "--noEmit", "--skipLibCheck", "--module", "nodenext", "--types", "node"]

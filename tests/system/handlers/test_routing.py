@@ -7,7 +7,7 @@ from urllib.parse import urlencode
 
 import pytest
 from programs import eventually, request
-from scene import SECRET, Scene
+from stack import SECRET, Scene
 from test_outcomes import pull_job
 from web import Request, Response, serving
 

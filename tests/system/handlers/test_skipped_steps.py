@@ -9,7 +9,7 @@ import pytest
 from attempts import Job
 from hookgate_handler._crypto import step_key
 from programs import environment, run
-from scene import HERE, Scene
+from stack import HERE, Scene
 from test_deploys import BUG, restart
 
 pytestmark = pytest.mark.long

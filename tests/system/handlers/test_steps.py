@@ -11,7 +11,7 @@ import pytest
 from attempts import Job, post
 from hookgate_handler._crypto import derived, step_key
 from programs import eventually
-from scene import Scene
+from stack import Scene
 
 pytestmark = pytest.mark.each_store
 

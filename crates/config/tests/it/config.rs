@@ -2,15 +2,15 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod buckets;
+mod common_mistakes;
 mod contradictions;
 mod credentials;
 mod default_file;
+mod error_messages;
 mod forwards;
 mod providers;
-mod refusals;
 mod repair;
 mod secrets;
-mod slips;
 mod source_api;
 mod state_tables;
 

@@ -2,7 +2,7 @@
 
 mod client;
 mod examples;
+mod invalid_scenarios;
 mod mock;
-mod refusals;
 mod service;
 mod support;

@@ -7,8 +7,8 @@ use sqlx::PgPool;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start, start_receiving};
 use crate::support::postgres::{database, each_case};
+use crate::support::recording_handler::witness;
 use crate::support::rows::{count, recorded};
-use crate::support::witness::witness;
 use crate::support::work::{execute, unfinished};
 
 pub(super) fn source(more: &str) -> String {

@@ -6,8 +6,8 @@ use hookgate_providers::MAX_EVENTS;
 use super::identity::{batch, event, source};
 use crate::support::gateway::{start, start_receiving};
 use crate::support::postgres::database;
+use crate::support::recording_handler::witness;
 use crate::support::rows::{count, recorded};
-use crate::support::witness::witness;
 use crate::support::work::execute;
 
 const EVENTS: usize = 10_000;

@@ -5,11 +5,11 @@ use std::time::Duration;
 use hookgate::config::{Config, ProcessRole};
 use hookgate::{Order, on};
 
+use crate::support::controlled_handler::puppet;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{SHORT_LEASE, Signed, config, start, start_with};
 use crate::support::metric::{counter, counting};
 use crate::support::postgres::each_case;
-use crate::support::puppet::puppet;
 use crate::support::work::{database_with_effects, deaths, execute, number, unfinished};
 
 #[tokio::test]

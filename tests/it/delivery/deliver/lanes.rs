@@ -6,10 +6,10 @@ use std::time::Duration;
 use hookgate::{HandlerError, Named, Order, Running, on};
 use sqlx::PgPool;
 
+use crate::support::controlled_handler::{Call, Calls, puppet};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start, start_with};
 use crate::support::postgres::each_case;
-use crate::support::puppet::{Call, Calls, puppet};
 use crate::support::work::{
     attempts, database_with_effects, deaths, execute, jobs, lanes, let_time_pass, number,
     unfinished,

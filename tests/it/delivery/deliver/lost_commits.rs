@@ -7,11 +7,11 @@ use hookgate::config::Config;
 use hookgate::{HandlerError, Named, Order, Running, on};
 use sqlx::{ConnectOptions, PgPool};
 
+use crate::support::controlled_handler::{Calls, puppet};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start, start_with};
-use crate::support::lost_answer::{COMMIT, DONE, DONE_UNORDERED, FAILED, Line};
+use crate::support::lost_response::{COMMIT, DONE, DONE_UNORDERED, FAILED, Line};
 use crate::support::postgres::{TestDatabase, server_of_its_own};
-use crate::support::puppet::{Calls, puppet};
 use crate::support::work::{
     attempts, database_with_effects, deaths, effects, execute, jobs, lanes, number, tried,
     unfinished, workers,

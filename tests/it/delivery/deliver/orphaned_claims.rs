@@ -11,13 +11,13 @@ use http::{HeaderMap, StatusCode};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
+use crate::support::controlled_handler::{Call, puppet};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{SHORT_LEASE, Signed, config, start, start_with};
 use crate::support::postgres::{
     TestDatabase, Watchdog, each_case, fresh_folder, use_fresh_databases,
 };
 use crate::support::proxy::Proxy;
-use crate::support::puppet::{Call, puppet};
 use crate::support::server::{Database, Stop};
 use crate::support::work::{
     attempts, database_with_effects, execute, job, lanes, number, tried, unfinished,

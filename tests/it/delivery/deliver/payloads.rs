@@ -6,12 +6,12 @@ use std::time::Duration;
 use hookgate::embedded::Embedded;
 use hookgate::{Context, Handler, HandlerError, Order, Raw, on};
 
+use crate::support::controlled_handler::puppet;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{SHORT_LEASE, Signed, config, start, start_with};
 use crate::support::plans::{plans, stage};
 use crate::support::postgres::use_fresh_databases;
 use crate::support::proxy::Proxy;
-use crate::support::puppet::puppet;
 use crate::support::work::{
     attempts, database_with_effects, execute, number, tried, unfinished, withhold_payloads,
 };

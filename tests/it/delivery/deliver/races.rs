@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use hookgate::{Order, Running, on};
 
+use crate::support::controlled_handler::{Calls, puppet};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{SHORT_LEASE, Signed, config, start, start_with};
 use crate::support::postgres::{TestDatabase, each_case};
-use crate::support::puppet::{Calls, puppet};
 use crate::support::work::{
     attempts, database_with_effects, effects, execute, lanes, number, tried, unfinished,
 };

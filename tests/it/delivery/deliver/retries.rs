@@ -5,10 +5,10 @@ use std::time::Duration;
 use hookgate::{Context, HandlerError, Named, Order, Raw, Running, on};
 use sqlx::PgPool;
 
+use crate::support::controlled_handler::{Calls, puppet};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
 use crate::support::postgres::each_case;
-use crate::support::puppet::{Calls, puppet};
 use crate::support::work::{
     attempts, database_with_effects, deaths, job, last_error, let_time_pass, number, tried,
     unfinished,

@@ -7,10 +7,10 @@ use hookgate::{Context, HandlerError, Order, Raw, on};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use crate::support::controlled_handler::puppet;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start, start_with};
 use crate::support::postgres::{TestDatabase, each_case};
-use crate::support::puppet::puppet;
 use crate::support::work::{database_with_effects, effects, number, unfinished};
 
 /// What handlers' sessions have sent. Each item is all that one sent before it got an answer.

@@ -5,10 +5,10 @@ use std::time::Duration;
 use hookgate::{HandlerError, Named, Order, Running, on};
 use sqlx::PgPool;
 
+use crate::support::controlled_handler::{Calls, puppet};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
 use crate::support::postgres::each_case;
-use crate::support::puppet::{Calls, puppet};
 use crate::support::work::{
     attempts, database_with_effects, deaths, execute, job, let_time_pass, number, tried, unfinished,
 };

@@ -7,9 +7,9 @@ use futures_util::FutureExt;
 use hookgate::config::ProcessRole;
 use hookgate::{Order, on};
 
+use crate::support::controlled_handler::puppet;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start, start_receiving, start_with};
-use crate::support::puppet::puppet;
 use crate::support::work::{
     attempts, database_with_effects, effects, job, jobs, lanes, tried, unfinished, workers,
 };

@@ -7,11 +7,11 @@ use hookgate_providers::{Request, Secret, Verdict, find, verify};
 use serde_json::{Value, json};
 
 use super::{deliver, replay_by_force};
+use crate::support::controlled_handler::puppet;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{STANDARD_SECRET, start};
 use crate::support::postgres::database;
-use crate::support::puppet::puppet;
 use crate::support::rows::{count, tables_with};
 use crate::support::work::{
     attempts, database_with_effects, deaths, execute, last_error, let_time_pass, number, tried,

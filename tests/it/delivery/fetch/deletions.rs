@@ -6,7 +6,7 @@ use serde_json::json;
 use super::{Shop, forward, next_body};
 use crate::support::destination::Destination;
 use crate::support::gateway::{GITHUB_SECRET, Signed};
-use crate::support::scripted::Scripted;
+use crate::support::scripted_server::Scripted;
 
 /// Starts a gateway that forwards edited GitHub comments. The API responds to every request with 404.
 async fn start(app: &Destination, order: &str) -> Shop {

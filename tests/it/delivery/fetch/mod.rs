@@ -27,7 +27,7 @@ use crate::support::one_forward::load;
 use crate::support::operator::post;
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::rows::count;
-use crate::support::scripted::Scripted;
+use crate::support::scripted_server::Scripted;
 use crate::support::work::{let_time_pass, unfinished};
 
 const CREATED: i64 = 1_700_000_000;

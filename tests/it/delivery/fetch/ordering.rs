@@ -6,7 +6,7 @@ use super::{CREATED, Shop, forward, invoice, next_body, snapshot};
 use crate::support::destination::Destination;
 use crate::support::gateway::{STANDARD_SECRET, Signed};
 use crate::support::postgres::each_case;
-use crate::support::scripted::Scripted;
+use crate::support::scripted_server::Scripted;
 use crate::support::work::execute;
 
 #[tokio::test]

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::{Shop, forward, next_body};
 use crate::support::destination::Destination;
 use crate::support::gateway::Signed;
-use crate::support::scripted::Scripted;
+use crate::support::scripted_server::Scripted;
 
 /// Sends a Jira event about the issue 7, and returns the path that was fetched for it.
 async fn fetched_path(source_options: &str, path: &str, event_type: &str) -> Value {

@@ -14,7 +14,7 @@ use crate::support::gateway::{STRIPE_SECRET, Signed, gateway_builder, toml};
 use crate::support::one_forward::load;
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::rows::count;
-use crate::support::scripted::Scripted;
+use crate::support::scripted_server::Scripted;
 use crate::support::work::unfinished;
 
 pub(super) struct Synced {

@@ -5,12 +5,12 @@ use hookgate::Running;
 use http::StatusCode;
 use sqlx::PgPool;
 
-use super::moody::{Moody, WELL};
+use super::mock_destination::{Moody, WELL};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
 use crate::support::postgres::{each_case, use_fresh_databases};
-use crate::support::scripted::Scripted;
+use crate::support::scripted_server::Scripted;
 use crate::support::work::{
     database_with_effects, execute, jobs, let_time_pass, number, unfinished, wait_for_no_lock,
     withhold_payloads,

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use sqlx::PgPool;
 
 use super::breakers::state;
-use super::moody::{Moody, WELL};
+use super::mock_destination::{Moody, WELL};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, enable_housekeeping, start};
 use crate::support::work::{database_with_effects, execute, number, unfinished};

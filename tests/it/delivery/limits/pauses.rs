@@ -9,7 +9,7 @@ use http::StatusCode;
 use tokio::net::TcpListener;
 
 use super::breakers::state;
-use super::moody::Moody;
+use super::mock_destination::Moody;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, enable_housekeeping, start};

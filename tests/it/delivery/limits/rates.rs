@@ -6,10 +6,10 @@ use hookgate::{Context, HandlerError, Order, Raw, on};
 use sqlx::PgPool;
 
 use super::backlog::{begun, pause};
+use crate::support::controlled_handler::puppet;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start, start_with};
 use crate::support::postgres::each_case;
-use crate::support::puppet::puppet;
 use crate::support::work::{database_with_effects, execute, number, unfinished};
 
 const SECOND: Duration = Duration::from_secs(1);

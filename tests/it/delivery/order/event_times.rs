@@ -6,9 +6,9 @@ use serde_json::json;
 use uuid::Uuid;
 
 use super::{Scene, outcomes};
+use crate::support::controlled_handler::puppet;
 use crate::support::eventually::eventually;
 use crate::support::gateway::Signed;
-use crate::support::puppet::puppet;
 use crate::support::work::{execute, unfinished};
 
 const SOURCE: &str = "[source.paddle]\nprovider = 'paddle'\nsecrets = ['secret']";

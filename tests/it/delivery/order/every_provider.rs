@@ -26,7 +26,7 @@ use super::embedded_signatures::{self, Signed};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{client, gateway_builder, toml};
 use crate::support::postgres::{database, use_fresh_databases};
-use crate::support::scripted::Scripted;
+use crate::support::scripted_server::Scripted;
 use crate::support::work::{deaths, unfinished};
 
 /// Model-written events for the providers whose samples have a fixed version or id.

@@ -8,9 +8,9 @@ use serde_json::json;
 use uuid::Uuid;
 
 use super::{Scene, outcomes};
+use crate::support::controlled_handler::puppet;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, enable_housekeeping, start};
-use crate::support::puppet::puppet;
 use crate::support::work::{
     database_with_effects, deaths, execute, jobs, let_time_pass, number, unfinished,
 };
@@ -384,7 +384,7 @@ async fn a_settle_that_would_put_something_older_over_something_newer_is_fenced(
 
 #[tokio::test]
 async fn events_without_a_version_are_as_new_as_they_come() {
-    let (handler, calls) = crate::support::puppet::puppet(
+    let (handler, calls) = crate::support::controlled_handler::puppet(
         hookgate::on("standard", &["*"])
             .name("ordered")
             .order(Order::Latest)
@@ -427,7 +427,7 @@ async fn a_mark_outlives_an_idle_lane_by_as_long_as_receipts_are_kept() {
     age("99 days").await;
     scene.gateway.shutdown().await;
     let restart = async || {
-        let (handler, _calls) = crate::support::puppet::puppet(
+        let (handler, _calls) = crate::support::controlled_handler::puppet(
             hookgate::on("stripe", &["*"])
                 .name("ordered")
                 .order(Order::Latest),

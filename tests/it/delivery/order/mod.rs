@@ -1,28 +1,28 @@
 //! The order policies of a handler, and operators' commands for lanes.
 
+mod delay_and_debounce;
 mod embedded_signatures;
 mod event_times;
 mod every_provider;
-mod failing_heads;
 mod keys;
 mod latest;
 mod objects;
+mod on_failure;
 mod operators;
 mod overlaps;
+mod reorder_window;
 mod tenants;
 mod ties;
-mod waiting;
-mod windows;
 
 use hookgate::config::{Mode, Settings};
 use hookgate::{Handler, Named, Running, on};
 use serde_json::{Value, json};
 use sqlx::{AssertSqlSafe, PgPool};
 
+use crate::support::controlled_handler::{Calls, puppet};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, gateway_builder, toml};
 use crate::support::postgres::TestDatabase;
-use crate::support::puppet::{Calls, puppet};
 use crate::support::work::{database_with_effects, lanes, unfinished};
 
 /// A gateway with one handler that the test controls step by step.

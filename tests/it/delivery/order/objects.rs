@@ -8,11 +8,11 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::{Scene, outcomes};
+use crate::support::controlled_handler::puppet;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start};
 use crate::support::postgres::{each_case, use_fresh_databases};
-use crate::support::puppet::puppet;
 use crate::support::work::{execute, unfinished};
 
 /// 2027-01-15T08:00:00Z

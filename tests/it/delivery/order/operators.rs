@@ -347,7 +347,7 @@ async fn cancelling_a_lane_puts_what_is_queued_among_the_dead_and_leaves_what_ru
 
 #[tokio::test]
 async fn an_unknown_lane_state_or_act_is_told_apart_and_readers_may_not_act() {
-    let (handler, calls) = crate::support::puppet::puppet(
+    let (handler, calls) = crate::support::controlled_handler::puppet(
         hookgate::on("stripe", &["*"])
             .name("ordered")
             .order(Order::Lane),

@@ -6,11 +6,11 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::{Scene, outcomes};
+use crate::support::controlled_handler::puppet;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, gateway_builder, toml};
 use crate::support::postgres::each_case;
-use crate::support::puppet::puppet;
 use crate::support::work::{execute, number};
 
 impl Scene {

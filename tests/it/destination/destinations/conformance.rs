@@ -6,8 +6,8 @@ use hookgate_providers::{Headers, Secret, Unsigned, find, sign};
 use serde_json::{Value, json};
 use tracing::Level;
 
-use super::line::Line;
-use super::stage::{Stage, containing, forward};
+use super::faulty_proxy::Line;
+use super::fixture::{Stage, containing, forward};
 use super::{Fault, Received, SECRET, Server};
 use crate::operations::incidents::outages::{QUICK_TESTS, fail_for_twenty_minutes, state};
 use crate::support::eventually::eventually;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 use tokio::net::TcpListener;
 
-use super::line::{Line, Loss};
+use super::faulty_proxy::{Line, Loss};
 use super::{Fault, Received, SECRET, Server};
 
 super::conformance::conformance!(Endpoint);

@@ -11,13 +11,13 @@ use rcgen::ExtendedKeyUsagePurpose;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::stage::{Stage, forward};
+use super::fixture::{Stage, forward};
 use super::{Fault, Received, SECRET, Server};
 use crate::destination::forwards::tls::{Authority, write};
 use crate::support::eventually::eventually;
+use crate::support::fake_dns::MovingName;
 use crate::support::gateway::Signed;
 use crate::support::kafka::{Front, order};
-use crate::support::moving::MovingName;
 use crate::support::postgres::database;
 use crate::support::work::{attempts, deaths, last_error, number, unfinished};
 

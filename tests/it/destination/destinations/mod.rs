@@ -3,15 +3,15 @@
 
 mod command;
 mod conformance;
+mod faulty_proxy;
+mod fixture;
 mod http;
 mod kafka;
-mod line;
 mod nats;
 mod rabbitmq;
 mod redis;
-mod refusals;
+mod rejected_settings;
 mod sqs;
-mod stage;
 mod table;
 
 use std::collections::BTreeMap;
@@ -80,7 +80,7 @@ trait Server: Sized {
     }
 
     /// The lines through which it is reached. A local program has none.
-    fn lines(&self) -> &[line::Line] {
+    fn lines(&self) -> &[faulty_proxy::Line] {
         &[]
     }
 

@@ -7,12 +7,12 @@ use std::time::Duration;
 use hookgate::{Context, Handler, HandlerError, Order, Running, on};
 use serde_json::{Value, json};
 
-use super::line::{Line, Loss};
-use super::stage::Stage;
+use super::faulty_proxy::{Line, Loss};
+use super::fixture::Stage;
 use super::{Fault, Received, SECRET, Server};
 use crate::support::eventually::eventually;
+use crate::support::fake_dns::{MovingName, NEW, on_both};
 use crate::support::gateway::{Signed, client, start};
-use crate::support::moving::{MovingName, NEW, on_both};
 use crate::support::nats_identities::{self, Identity};
 use crate::support::one_forward::OneForward;
 use crate::support::postgres::database;
@@ -523,7 +523,7 @@ async fn a_script_chooses_the_subject_but_none_of_the_servers_own() {
         return;
     };
     let script = "transform = 'e => ({ a: { subject: `hooks.of.${e.id}` }, b: { subject: `$JS.API.INFO` }, c: { path: `/c` } })[e.type]'";
-    let forward = super::stage::forward(&server, "app", "stripe", script);
+    let forward = super::fixture::forward(&server, "app", "stripe", script);
     let stage = Stage::with_forwards(server, database().await, &forward).await;
     assert_eq!(stage.error_of("a").await, "");
     assert_eq!(stage.server.nats.message(1).await.0, "hooks.of.evt_0");

@@ -8,9 +8,9 @@ use redis::{AsyncConnectionConfig, FromRedisValue};
 use tracing::Level;
 
 use super::daemon::{Daemon, installed};
-use super::line::Line;
-use super::refusals::{DELIVERS, results, try_each};
-use super::stage::{Stage, forward};
+use super::faulty_proxy::Line;
+use super::fixture::{Stage, forward};
+use super::rejected_settings::{DELIVERS, results, try_each};
 use super::{Fault, Received, SECRET, Server};
 use crate::support::eventually::eventually;
 use crate::support::gateway::Signed;

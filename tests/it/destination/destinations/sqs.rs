@@ -12,12 +12,12 @@ use http::StatusCode;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use super::line::Line;
+use super::faulty_proxy::Line;
 use super::{Fault, Received, SECRET, Server};
 use crate::support::aws::{assert_signed, moto};
 use crate::support::gateway::{Signed, client};
 use crate::support::one_forward::{OneForward, event};
-use crate::support::scripted::{Asked, Scripted};
+use crate::support::scripted_server::{Asked, Scripted};
 
 super::conformance::conformance!(
     #[ignore = "system: needs a broker"]

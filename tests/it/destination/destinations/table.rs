@@ -12,8 +12,8 @@ use serde_json::json;
 use sqlx::PgPool;
 use sqlx::types::Json;
 
-use super::line::{Line, Loss};
-use super::stage::{Stage, forward};
+use super::faulty_proxy::{Line, Loss};
+use super::fixture::{Stage, forward};
 use super::{Fault, Received, SECRET, Server};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, gateway_builder, toml};

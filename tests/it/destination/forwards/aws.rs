@@ -6,7 +6,7 @@ use serde_json::json;
 
 use crate::support::aws::assert_signed;
 use crate::support::one_forward::{OneForward, event};
-use crate::support::scripted::{Asked, Scripted};
+use crate::support::scripted_server::{Asked, Scripted};
 
 const KEY: (&str, &str) = ("AKIDEXAMPLE", "s3cret/of+the/key");
 const VARIABLES: [(&str, &str); 4] = [

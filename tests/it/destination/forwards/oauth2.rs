@@ -10,7 +10,7 @@ use tokio::sync::watch;
 
 use crate::support::eventually::eventually;
 use crate::support::one_forward::{OneForward, event};
-use crate::support::scripted::{Asked, Scripted};
+use crate::support::scripted_server::{Asked, Scripted};
 use crate::support::work::{attempts, number};
 
 const SECRET: &str = "s3cret:with/all+of it&é";

@@ -8,7 +8,7 @@ use http::request::Parts;
 use http::{Method, StatusCode, Version};
 
 use super::forward;
-use super::wire::{Does, Wire};
+use super::raw_server::{Does, Wire};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
 use crate::support::one_forward::{OneForward, event};

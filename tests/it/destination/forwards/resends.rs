@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::forward;
-use super::wire::{Does, NO_CONTENT, Seen, Wire};
+use super::raw_server::{Does, NO_CONTENT, Seen, Wire};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
 use crate::support::postgres::each_case;

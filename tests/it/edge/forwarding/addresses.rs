@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use hookgate::{Running, testing};
 
-use super::rogue::{Rogue, ScriptedResponse};
+use super::raw_destination::{Rogue, ScriptedResponse};
 use super::{attempts, forward, refusal};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, gateway_builder};

@@ -1,7 +1,7 @@
 //! Tests that values in a forward's headers can't add other headers or replace hookgate's own
 //! (G05, S04 in docs/CASES.md).
 
-use super::rogue::{Rogue, ScriptedResponse};
+use super::raw_destination::{Rogue, ScriptedResponse};
 use super::{attempts, forward, refusal};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};

@@ -9,8 +9,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::process::Command;
 
 use super::{ACME, SOURCE, pays};
+use crate::support::controlled_handler::puppet;
 use crate::support::gateway::start;
-use crate::support::puppet::puppet;
 use crate::support::rows::count;
 use crate::support::skipped::skipped;
 use crate::support::work::{database_with_effects, effects};

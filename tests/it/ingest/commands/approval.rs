@@ -7,7 +7,7 @@ use hookgate::Running;
 use hookgate::config::Settings;
 use serde_json::{Value, json};
 
-use super::repeats::forward;
+use super::retries::forward;
 use super::{ACME, CommandRequest, SOURCE};
 use crate::support::batch::Batching;
 use crate::support::destination::Destination;

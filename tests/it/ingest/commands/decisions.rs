@@ -6,7 +6,7 @@ use std::time::Duration;
 use hookgate::{Context, HandlerError, Raw, Running};
 use serde_json::{Value, json};
 
-use super::repeats::forward;
+use super::retries::forward;
 use super::uncertain::{approve, becomes, charge, hold, operate, replay, until_tried};
 use super::{ACME, CommandRequest, SOURCE, pays};
 use crate::support::destination::Destination;

@@ -4,14 +4,14 @@ use hookgate::{Context, HandlerError, Raw, compensation, on};
 use serde_json::{Value, json};
 use tokio::net::TcpSocket;
 
-use super::repeats::{forward, state};
+use super::retries::{forward, state};
 use super::uncertain::{becomes, charge, operate};
 use super::{ACME, CommandRequest, SOURCE, pays};
+use crate::support::controlled_handler::puppet;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::start;
 use crate::support::postgres::{database, each_case};
-use crate::support::puppet::puppet;
 use crate::support::work::{deaths, execute, unfinished};
 
 #[tokio::test]

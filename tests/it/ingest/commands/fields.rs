@@ -2,14 +2,14 @@
 
 use serde_json::{Value, json};
 
-use super::repeats::forward;
+use super::retries::forward;
 use super::{ACME, CommandRequest};
 use crate::support::batch::Batching;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::start;
 use crate::support::postgres::database;
-use crate::support::scripted::Scripted;
+use crate::support::scripted_server::Scripted;
 use crate::support::work::let_time_pass;
 
 #[tokio::test]

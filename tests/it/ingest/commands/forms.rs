@@ -2,7 +2,7 @@
 
 use hookgate::Running;
 
-use super::repeats::forward;
+use super::retries::forward;
 use super::{ACME, SOURCE};
 use crate::support::destination::Destination;
 use crate::support::gateway::{client, start};

@@ -1,11 +1,11 @@
 //! Tests the scope of idempotency keys and the responses to invalid keys.
 
 use super::{ACME, CommandRequest, GLOBEX, SOURCE, location, order, pays, problem};
+use crate::support::controlled_handler::puppet;
 use crate::support::gateway::{start, start_receiving};
 use crate::support::postgres::database;
-use crate::support::puppet::puppet;
+use crate::support::raw_http::exchange;
 use crate::support::rows::{count, deliveries, recorded};
-use crate::support::wire::exchange;
 
 #[tokio::test]
 async fn the_same_key_and_body_get_the_same_answer_and_another_body_gets_422_and_runs_nothing() {

@@ -7,9 +7,9 @@ use futures_util::future::join_all;
 use tokio::sync::Barrier;
 
 use super::{ACME, CommandRequest, SOURCE, location, order, pays};
+use crate::support::controlled_handler::puppet;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{start, start_receiving};
-use crate::support::puppet::puppet;
 use crate::support::rows::count;
 use crate::support::work::{database_with_effects, effects, unfinished};
 

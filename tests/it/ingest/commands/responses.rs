@@ -3,11 +3,11 @@
 use serde_json::json;
 
 use super::approval::settings;
-use super::repeats::forward;
+use super::retries::forward;
 use super::{ACME, CommandRequest, location};
 use crate::support::gateway::gateway_builder;
 use crate::support::postgres::database;
-use crate::support::scripted::Scripted;
+use crate::support::scripted_server::Scripted;
 
 #[tokio::test]
 async fn the_caller_gets_the_destinations_response_unless_it_prefers_the_state() {

@@ -6,10 +6,10 @@ use hookgate::{Context, HandlerError, Raw};
 use serde_json::json;
 
 use super::{ACME, CommandRequest, SOURCE, order, pays};
+use crate::support::controlled_handler::puppet;
 use crate::support::destination::Destination;
 use crate::support::gateway::{client, start};
 use crate::support::postgres::database;
-use crate::support::puppet::puppet;
 
 async fn charge(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
     cx.result(&json!({"charge": "ch_1", "by": cx.delivery().event_id()}))

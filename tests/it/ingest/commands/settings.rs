@@ -67,7 +67,7 @@ fn a_forward_that_leaves_commands_out_gets_a_warning() {
         let options =
             format!("to = 'https://a.example/charges'\nidempotent = true\norder = '{order}'");
         let config = Config::from_toml(
-            &super::repeats::forward(&options),
+            &super::retries::forward(&options),
             &BTreeMap::new(),
             Mode::Dev,
         )

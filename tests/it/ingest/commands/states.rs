@@ -8,10 +8,10 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
 use super::{ACME, CommandRequest, SOURCE, location, order, pays, problem};
+use crate::support::controlled_handler::puppet;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{client, enable_housekeeping, start};
 use crate::support::postgres::database;
-use crate::support::puppet::puppet;
 use crate::support::rows::count;
 use crate::support::work::execute;
 

@@ -5,13 +5,13 @@ use hookgate::{Context, Handler, HandlerError, Order, Raw, Running, on};
 use serde_json::{Value, json};
 use sqlx::PgPool;
 
-use super::repeats::{forward, state};
+use super::retries::{forward, state};
 use super::{ACME, CommandRequest, SOURCE, order, pays};
+use crate::support::controlled_handler::puppet;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, enable_housekeeping, gateway_builder, start};
 use crate::support::postgres::{database, each_case, use_fresh_databases};
-use crate::support::puppet::puppet;
 use crate::support::work::{
     SIMULATE_RESTORE, attempts, deaths, execute, let_time_pass, number, tried,
 };

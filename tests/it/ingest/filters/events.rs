@@ -7,8 +7,8 @@ use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start, start_receiving};
 use crate::support::postgres::database;
+use crate::support::recording_handler::witness;
 use crate::support::rows::count;
-use crate::support::witness::witness;
 use crate::support::work::unfinished;
 
 /// The event against which the tests below evaluate their conditions.

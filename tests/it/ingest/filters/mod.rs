@@ -2,7 +2,7 @@
 
 mod events;
 mod forms;
+mod invalid_conditions;
 mod names;
 mod reasons;
 mod recorded;
-mod refusals;

@@ -5,7 +5,7 @@ use hookgate::{Condition, on};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
 use crate::support::postgres::database;
-use crate::support::witness::witness;
+use crate::support::recording_handler::witness;
 use crate::support::work::unfinished;
 
 /// GitHub's header `X-GitHub-Event` says `pull_request`, and hookgate appends the body's action to build the event

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::support::gateway::{Signed, client, start};
 use crate::support::postgres::{TestDatabase, database};
-use crate::support::witness::witness;
+use crate::support::recording_handler::witness;
 
 const SEALED: &str = "[secrets]\nseal_payloads = true\nsealing_key = { literal = 'MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIzNDU2Nzg5MDE=' }\n";
 

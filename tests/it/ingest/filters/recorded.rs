@@ -8,7 +8,7 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, start};
 use crate::support::metric::{counter, counting};
 use crate::support::postgres::database;
-use crate::support::witness::witness;
+use crate::support::recording_handler::witness;
 use crate::support::work::{execute, number, unfinished};
 
 async fn ask(gateway: &Running, path: &str) -> Value {

@@ -2,8 +2,8 @@
 //! operator has a pairing window open. It is stored encrypted and shared by all gateways.
 
 mod capture;
-mod sealed;
-mod starting;
+mod encryption;
+mod start_during_outage;
 mod windows;
 
 use std::net::SocketAddr;

@@ -3,7 +3,7 @@
 use super::call::{Call, source, source_with};
 use crate::support::gateway::{GITHUB_SECRET, Signed, start_receiving};
 use crate::support::postgres::database;
-use crate::support::wire::exchange;
+use crate::support::raw_http::exchange;
 
 async fn answers(reply: &str) -> (u16, Option<String>, String) {
     let database = database().await;

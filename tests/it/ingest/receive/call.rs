@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use hookgate_providers::{Headers, Secret, Unsigned, find, sign};
 
-use crate::support::wire::{RawAnswer, exchange};
+use crate::support::raw_http::{RawAnswer, exchange};
 
 /// The secret for every test source that accepts plain text as its secret. Any text of at least 16 characters would do.
 pub(super) const SECRET: &str = "a-secret-of-32-characters-or-more";

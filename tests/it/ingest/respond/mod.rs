@@ -1,9 +1,9 @@
 //! `respond`: the sender gets the handler's answer if it is stored in time, and the usual answer otherwise.
 
-mod copies;
-mod elsewhere;
+mod deadlines;
+mod duplicates;
 mod forwards;
-mod in_time;
+mod other_process;
 mod providers;
 
 use hookgate::{Named, on};

@@ -8,7 +8,7 @@ use serde_json::Value;
 use sqlx::PgPool;
 
 use super::{ARCHIVE, Process, age, empty_day, end_lease};
-use crate::edge::privacy_sealed::sealing;
+use crate::edge::privacy_encryption::sealing;
 use crate::support::days::{day, id, tables};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;

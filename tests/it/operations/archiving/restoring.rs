@@ -14,13 +14,13 @@ use uuid::Uuid;
 use super::{
     ARCHIVE, Process, age, empty_day, gateway, is_asked, is_dropped, lines, numbers, stop, store,
 };
+use crate::support::controlled_handler::puppet;
 use crate::support::days::{day, id, tables};
 use crate::support::eventually::eventually;
 use crate::support::gateway::Signed;
 use crate::support::operator::command;
 use crate::support::operator::{get, post};
 use crate::support::postgres::{TestDatabase, database};
-use crate::support::puppet::puppet;
 use crate::support::rows::count;
 use crate::support::s3::{Action, Fault, S3};
 use crate::support::work::{execute, unfinished};

@@ -7,8 +7,8 @@ use crate::support::endpoints::{Customer, SHOP, start};
 use crate::support::eventually::eventually;
 use crate::support::gateway::client;
 use crate::support::postgres::database;
+use crate::support::recording_handler::witness;
 use crate::support::rows::count;
-use crate::support::witness::witness;
 
 /// Whether all is well, and the severity and the endpoints of each finding about refusals.
 async fn refusals(gateway: &Running) -> Value {

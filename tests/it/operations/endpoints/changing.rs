@@ -6,11 +6,11 @@ use hookgate::{EndpointError, EndpointFilter, EndpointSpec, Running, on};
 use http::StatusCode;
 use serde_json::{Value, json};
 
+use crate::support::controlled_handler::puppet;
 use crate::support::endpoints::{Customer, SHOP, start};
 use crate::support::eventually::eventually;
 use crate::support::operator::{get, post};
 use crate::support::postgres::database;
-use crate::support::puppet::puppet;
 use crate::support::rows::count;
 use crate::support::work::number;
 

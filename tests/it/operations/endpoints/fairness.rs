@@ -5,13 +5,13 @@ use http::StatusCode;
 use serde_json::{Value, json};
 use sqlx::PgPool;
 
+use crate::support::controlled_handler::{Call, Calls, puppet};
 use crate::support::endpoints::{Customer, SHOP, start};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client};
 use crate::support::postgres::database;
-use crate::support::puppet::{Call, Calls, puppet};
 use crate::support::rows::count;
-use crate::support::scripted::{Asked, Scripted};
+use crate::support::scripted_server::{Asked, Scripted};
 use crate::support::work::{execute, unfinished};
 
 /// Creates the endpoint `shop.NAME` and sends it events. Their `Call::object` is the name.

@@ -5,9 +5,9 @@ use serde_json::json;
 
 use super::keys::{hold, plan, with_key};
 use super::{MARK, deliver, erase, undone};
+use crate::support::controlled_handler::puppet;
 use crate::support::eventually::eventually;
 use crate::support::gateway::start;
-use crate::support::puppet::puppet;
 use crate::support::rows::{count, tables_with};
 use crate::support::work::{database_with_effects, unfinished};
 

@@ -10,14 +10,14 @@ use tokio::process::Command;
 
 use super::{incident_types, skip_alert_delays};
 use crate::operations::quarantine::{WRONG, order, shop};
+use crate::support::controlled_handler::puppet;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{
     Signed, client, config, enable_housekeeping, start, start_with, toml,
 };
 use crate::support::postgres::{TestDatabase, database, use_fresh_databases};
-use crate::support::puppet::puppet;
+use crate::support::recording_handler::witness;
 use crate::support::rows::count;
-use crate::support::witness::witness;
 use crate::support::work::execute;
 
 const BILLING: &str = "[[pull]]\nname = \"billing\"\nfrom = \"stripe\"\n";

@@ -5,13 +5,13 @@ use serde_json::Value;
 use sqlx::PgPool;
 
 use super::pager;
+use crate::support::controlled_handler::puppet;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, start};
 use crate::support::postgres::database;
-use crate::support::puppet::puppet;
+use crate::support::recording_handler::failing_first;
 use crate::support::rows::count;
-use crate::support::witness::failing_first;
 use crate::support::work::{execute, let_time_pass};
 
 async fn send(gateway: &Running, id: &str, object: &str) {

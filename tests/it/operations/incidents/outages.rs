@@ -19,7 +19,7 @@ use crate::support::gateway::{Signed, start};
 use crate::support::operator::{get, post};
 use crate::support::postgres::database;
 use crate::support::rows::count;
-use crate::support::scripted::Scripted;
+use crate::support::scripted_server::Scripted;
 use crate::support::work::{execute, let_time_pass, number};
 
 /// The options of `[breaker]` with which a failing handler is tested every two seconds.

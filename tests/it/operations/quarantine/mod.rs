@@ -1,7 +1,7 @@
 //! Tests the quarantine, which stores refused requests so that operators can diagnose and release them.
 
-mod followers;
 mod limits;
+mod listen_and_tail;
 mod release;
 
 use hookgate::Running;

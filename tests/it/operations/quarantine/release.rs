@@ -10,8 +10,8 @@ use super::{WRONG, get, kept, order, refuse, release, shop};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{STRIPE_SECRET, client, start, start_receiving};
 use crate::support::postgres::database;
+use crate::support::recording_handler::witness;
 use crate::support::rows::{count, recorded};
-use crate::support::witness::witness;
 use crate::support::work::execute;
 
 #[tokio::test]

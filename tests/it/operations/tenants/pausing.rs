@@ -8,8 +8,8 @@ use super::{ADMIN, change, command, legacy, post, send, tokens};
 use crate::support::endpoints::{Customer, SHOP, start};
 use crate::support::eventually::eventually;
 use crate::support::postgres::database;
+use crate::support::recording_handler::witness;
 use crate::support::rows::count;
-use crate::support::witness::witness;
 use crate::support::work::{execute, number, unfinished};
 
 /// The sources that have a paused handler, each with that handler.

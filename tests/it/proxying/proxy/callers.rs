@@ -1,6 +1,6 @@
 //! No caller gets another's response, and a renewed token causes no second effect.
 
-use super::rig::Rig;
+use super::fixture::Rig;
 use crate::support::postgres::each_case;
 
 const CREDENTIALS: [&str; 6] = [

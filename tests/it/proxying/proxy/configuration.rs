@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use hookgate::Gateway;
 use hookgate::config::{Config, Mode, Settings, Severity};
 
-use super::rig::Rig;
+use super::fixture::Rig;
 
 const PROXY: &str = "[proxy.pay]\nlisten = '127.0.0.1:8090'\nto = 'http://127.0.0.1:3000'\n";
 const ROUTE: &str = "[[proxy.pay.route]]\nname = 'r'\nmethod = 'POST'\npath = '/orders/{id}'\n";

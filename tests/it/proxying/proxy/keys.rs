@@ -7,8 +7,8 @@ use http::Method;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpSocket, TcpStream};
 
-use super::passing::trickle;
-use super::rig::{Rig, begin, soon};
+use super::fixture::{Rig, begin, soon};
+use super::pass_through::trickle;
 use crate::support::eventually::eventually;
 use crate::support::postgres::database;
 use crate::support::rows::count;

@@ -1,9 +1,9 @@
 //! `[proxy.NAME]` in front of an API whose every response the test writes.
 
-mod answers;
 mod callers;
 mod configuration;
+pub(crate) mod fixture;
 mod keys;
-mod passing;
-pub(crate) mod rig;
+mod pass_through;
+mod responses;
 mod uncertain;

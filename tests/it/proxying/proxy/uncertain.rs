@@ -2,7 +2,7 @@
 
 use http::Method;
 
-use super::rig::{Rig, begin};
+use super::fixture::{Rig, begin};
 
 const ROUTE: &str = "[[proxy.pay.route]]\nname = 'charge'\nmethod = 'POST'\npath = '/charges'\n";
 

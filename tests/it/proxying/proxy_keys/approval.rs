@@ -3,7 +3,7 @@
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 
-use super::scene::{ADMIN, FullResponse, ProxyFixture, TENANT, request};
+use super::fixture::{ADMIN, FullResponse, ProxyFixture, TENANT, request};
 use crate::support::eventually::eventually;
 use crate::support::gateway::client;
 use crate::support::rows::count;

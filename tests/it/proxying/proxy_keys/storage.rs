@@ -3,7 +3,7 @@
 use futures_util::future::join_all;
 use serde_json::json;
 
-use super::scene::{ProxyFixture, ProxyGateway, SECRET};
+use super::fixture::{ProxyFixture, ProxyGateway, SECRET};
 use crate::support::eventually::eventually;
 use crate::support::pgbouncer;
 use crate::support::rows::{count, tables_with};

@@ -5,10 +5,10 @@ use std::process::Stdio;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, BufReader};
 
-use super::scene::{ADMIN, FullResponse, ProxyFixture, ProxyGateway, request};
+use super::fixture::{ADMIN, FullResponse, ProxyFixture, ProxyGateway, request};
 use crate::support::eventually::eventually;
 use crate::support::gateway::enable_housekeeping;
-use crate::support::lost_answer::Line;
+use crate::support::lost_response::Line;
 use crate::support::postgres::fresh_folder;
 use crate::support::rows::count;
 

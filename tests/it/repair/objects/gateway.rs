@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::repair::scene::RepairFixture;
+use crate::repair::fixture::RepairFixture;
 use crate::support::destination::Destination;
 use crate::support::endpoints::start;
 use crate::support::eventually::eventually;

@@ -7,7 +7,7 @@ use hookgate_base::objects::{FetchError, FetchErrorKind};
 use serde_json::json;
 
 use super::{by_id, get, list_all, stripe_reader};
-use crate::support::scripted::Scripted;
+use crate::support::scripted_server::Scripted;
 
 #[track_caller]
 fn assert_rejected(error: &FetchError, expected: &str) {

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{list_all, stripe_reader};
-use crate::support::scripted::Scripted;
+use crate::support::scripted_server::Scripted;
 
 fn page(items: &[Value], has_more: bool) -> Value {
     json!({ "object": "list", "data": items, "has_more": has_more, "url": "/v1/subscription_items" })

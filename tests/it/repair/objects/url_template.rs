@@ -16,7 +16,7 @@ use crate::support::providers::paypal::Paypal;
 use crate::support::providers::square::Square;
 use crate::support::providers::workos::Workos;
 use crate::support::providers::{Fake, SOURCE, Served};
-use crate::support::scripted::Scripted;
+use crate::support::scripted_server::Scripted;
 
 const PAYMENT: &str = "/v2/payments/{id}";
 

@@ -9,7 +9,7 @@ use hookgate::config::{Mode, Settings};
 use serde_json::{Value, json};
 
 use super::{FAST, RepairFixture, ago, count, ids};
-use crate::repair::scene::note;
+use crate::repair::fixture::note;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{client, gateway_builder, toml};
 use crate::support::providers::chargebee::Chargebee;

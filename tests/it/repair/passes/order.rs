@@ -4,7 +4,7 @@ use chrono::{SubsecRound, TimeDelta, Utc};
 use hookgate::Order;
 
 use super::RepairFixture;
-use crate::repair::scene::note;
+use crate::repair::fixture::note;
 use crate::support::eventually::eventually;
 use crate::support::providers::stripe::Stripe;
 use crate::support::providers::{Emit, SOURCE};

@@ -4,7 +4,7 @@ use chrono::Utc;
 use serde_json::json;
 
 use super::{Fixture, run, status};
-use crate::repair::scene::count;
+use crate::repair::fixture::count;
 use crate::support::eventually::eventually;
 use crate::support::postgres::use_fresh_databases;
 use crate::support::providers::stripe::Stripe;

@@ -1,7 +1,7 @@
 //! Tables must not be open to a database's public roles.
 
 use super::{Fixture, status};
-use crate::repair::scene::count;
+use crate::repair::fixture::count;
 use crate::support::eventually::eventually;
 use crate::support::gateway::enable_housekeeping;
 use crate::support::postgres::use_fresh_databases;

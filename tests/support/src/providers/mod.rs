@@ -6,16 +6,16 @@
 
 #![allow(dead_code, reason = "no fake needs every control")]
 
-mod allowance;
 pub mod chargebee;
 mod exchange;
+mod fake_server;
 pub mod github;
 pub mod gitlab;
 pub mod mollie;
 pub mod paddle;
 pub mod paypal;
+mod rate_limit;
 mod sdk;
-mod served;
 pub mod square;
 pub mod stripe;
 pub mod workos;
@@ -26,10 +26,10 @@ use chrono::{DateTime, TimeDelta, Utc};
 use hookgate_providers::{Headers, Secret, Unsigned, find, sign};
 use serde_json::Value;
 
-use allowance::Allowance;
 pub use exchange::{Asked, Fault, Reply};
+pub use fake_server::Served;
+use rate_limit::Allowance;
 pub use sdk::run_sdk;
-pub use served::Served;
 
 /// The name of the source that [`Served::source_toml`] declares.
 pub const SOURCE: &str = "shop";

@@ -24,9 +24,9 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use sqlx::{AssertSqlSafe, Executor};
 
+use super::fixture::{self, Stage};
 use super::operation::{End, Subscribers};
 use super::process::{Command, PLACES, Process, Started};
-use super::stage::{self, Stage};
 use super::{SEED, from_environment};
 use reference::{HANDLERS, Job, OBJECTIONS, Reference, TWISTS};
 
@@ -374,7 +374,7 @@ async fn a_job_is_handed_over_exactly_if_nothing_speaks_against_it() {
             .unwrap_or(("", seed % 3 > 0));
         let reference = Reference::new(option, has_lanes);
         let handler = reference.handler();
-        registry::declare(&stage.pool, &[stage::source()], &[handler.row()], 1)
+        registry::declare(&stage.pool, &[fixture::source()], &[handler.row()], 1)
             .await
             .unwrap();
         let Stage {

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use sqlx::postgres::PgConnectOptions;
 
 use super::count::Ledger;
+use super::fixture::Stage;
 use super::operation::{Operation, Random};
 use super::reference::{Policy, Violation};
-use super::stage::Stage;
 use super::world::World;
 
 /// The minimum number of operations in a random test case. Operations that could not be executed do not count.

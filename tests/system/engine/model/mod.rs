@@ -10,7 +10,7 @@
 //! unless `HOOKGATE_MODEL_FAILURES` allows more.
 
 mod count;
-mod found;
+mod fixture;
 #[cfg(test)]
 mod hand_over;
 mod history;
@@ -20,8 +20,8 @@ mod operation;
 mod process;
 mod races;
 mod reference;
+mod regressions;
 mod rows;
-mod stage;
 #[cfg(test)]
 mod unstarted;
 #[cfg(test)]
@@ -35,8 +35,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use count::Ledger;
+use fixture::Stage;
 use history::Failure;
-use stage::Stage;
 
 /// The first random seed, unless `HOOKGATE_MODEL_SEED` is set. It is fixed, so that runs are reproducible.
 const SEED: u64 = 1;

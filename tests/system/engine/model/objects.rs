@@ -21,10 +21,10 @@ use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
+use super::fixture::{self, Stage};
 use super::operation::End;
 use super::process::{self, Command, LEASE, PLACES, Process, Started};
 use super::reference::Violation;
-use super::stage::{self, Stage};
 use super::{SEED, from_environment};
 
 const STEPS: i64 = 40;
@@ -254,7 +254,7 @@ async fn histories(
     let mut stage = Stage::set(hookgate_testkit::postgres::database().await.options())
         .await
         .unwrap();
-    registry::declare(&stage.pool, &[stage::source()], &[handler().row()], 1)
+    registry::declare(&stage.pool, &[fixture::source()], &[handler().row()], 1)
         .await
         .unwrap();
 

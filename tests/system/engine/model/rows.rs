@@ -7,10 +7,10 @@ use serde::Deserialize;
 use sqlx::{FromRow, PgConnection};
 use uuid::Uuid;
 
+use super::fixture::Names;
 use super::reference::{
     Attempt, Dead, Handler, Job, JobId, Key, Lane, LaneState, Reference, State, Violation, When,
 };
-use super::stage::Names;
 use hookgate_store::sql::Token;
 
 /// All unfinished and dead jobs and all lanes, in one snapshot.

@@ -7,9 +7,9 @@ use hookgate_test_support::work::execute;
 use hookgate_testkit::postgres::database;
 use sqlx::Executor;
 
+use super::fixture::Stage;
 use super::operation::Subscribers;
 use super::process::Process;
-use super::stage::Stage;
 
 async fn with_one_job(subscribers: Subscribers) -> (Stage, Process) {
     let stage = Stage::set(database().await.options()).await.unwrap();

@@ -21,9 +21,9 @@ use tokio::sync::mpsc::UnboundedSender;
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
+use super::fixture::{self, Stage};
 use super::operation::{End, Subscribers};
 use super::process::{self, Command, LEASE, PLACES, Process, Started};
-use super::stage::{self, Stage};
 use super::{SEED, from_environment};
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -461,7 +461,7 @@ async fn jobs_start_when_waits_and_tenants_limits_allow_it() {
         let options = Options::from_seed(seed);
         let source = SourceRow {
             tenant_from: vec!["json:/body".to_owned()],
-            ..stage::source()
+            ..fixture::source()
         };
         registry::declare(&stage.pool, &[source], &[options.handler().row()], 1)
             .await

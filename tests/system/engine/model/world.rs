@@ -16,6 +16,7 @@ use futures_util::FutureExt;
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
+use super::fixture::Stage;
 use super::operation::{End, Operation, Sending, Subscribers};
 use super::process::{Command, LEASE, PLACES, Polled, Process, Slot, Started};
 use super::reference::{
@@ -23,7 +24,6 @@ use super::reference::{
     Went, Work,
 };
 use super::rows::{self, Rows};
-use super::stage::Stage;
 use hookgate_deliver::introduce;
 use hookgate_operations::lanes::{self, LaneError};
 use hookgate_operations::replay::ReplayError;

@@ -6,13 +6,13 @@ mod buckets;
 mod customers;
 mod deploying;
 mod erasing;
+mod job_control;
 mod proxying;
 mod publishing;
 mod queueing;
 mod repairing;
 mod replacing;
 mod sending;
-mod steering;
 
 use crate::fault::{Checked, Rule, eventually};
 use crate::ledger::Place;
@@ -186,14 +186,14 @@ pub(crate) static ACTIONS: &[Action] = &[
         "replay",
         4,
         &[WHICH, &["unfinished", "force"]],
-        steering::replay,
+        job_control::replay,
     ),
-    action("replay-dead", 2, &[], steering::replay_dead),
+    action("replay-dead", 2, &[], job_control::replay_dead),
     action(
         "replay-found",
         1,
         &[&["error", "search"]],
-        steering::replay_found,
+        job_control::replay_found,
     ),
     action(
         "pause",
@@ -208,11 +208,11 @@ pub(crate) static ACTIONS: &[Action] = &[
             "tenant:a",
             "tenant:cus_1",
         ]],
-        steering::pause,
+        job_control::pause,
     ),
-    action("resume", 2, &[], steering::resume),
-    action("resume-lanes", 2, &[], steering::resume_lanes),
-    action("approve", 2, &[], steering::approve),
+    action("resume", 2, &[], job_control::resume),
+    action("resume-lanes", 2, &[], job_control::resume_lanes),
+    action("approve", 2, &[], job_control::approve),
     action(
         "proxied",
         3,
@@ -297,7 +297,7 @@ pub(crate) fn mend(world: &mut World, _: Values) -> Checked {
     }
     repairing::mend(world)?;
     proxying::mend(world)?;
-    steering::resume(world, &[])?;
+    job_control::resume(world, &[])?;
     retry_all(world)?;
     // A handler that no longer takes an event's type does not get it by a replay, so the operator first brings back the
     // wider file.
@@ -369,11 +369,11 @@ pub(crate) fn mend(world: &mut World, _: Values) -> Checked {
 
 fn retry_all(world: &mut World) -> Checked {
     world.settle()?;
-    steering::resume_lanes(world, &[])?;
-    steering::replay_missing(world)?;
+    job_control::resume_lanes(world, &[])?;
+    job_control::replay_missing(world)?;
     sending::release(world, &[])?;
-    steering::replay_dead(world, &[])?;
-    while steering::approve_one(world)? {}
+    job_control::replay_dead(world, &[])?;
+    while job_control::approve_one(world)? {}
     Ok(())
 }
 

@@ -7,9 +7,9 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use serde_json::{Value, json};
 
 use super::{NOT_ENOUGH_REPLICAS, PATIENT, Record, errors};
-use crate::destination::destinations::line::Line;
-use crate::destination::destinations::refusals::{DELIVERS, try_each};
-use crate::destination::destinations::stage::{Stage, forward};
+use crate::destination::destinations::faulty_proxy::Line;
+use crate::destination::destinations::fixture::{Stage, forward};
+use crate::destination::destinations::rejected_settings::{DELIVERS, try_each};
 use crate::destination::destinations::{Fault, Received, SECRET, Server};
 use crate::support::eventually::eventually;
 use crate::support::gateway::Signed;

@@ -13,9 +13,9 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Mutex, oneshot};
 
-use super::line::Line;
-use super::refusals::{DELIVERS, results, try_each};
-use super::stage::Stage;
+use super::faulty_proxy::Line;
+use super::fixture::Stage;
+use super::rejected_settings::{DELIVERS, results, try_each};
 use super::{Fault, Received, SECRET, Server};
 use crate::support::eventually::eventually;
 use crate::support::gateway::Signed;
@@ -149,7 +149,8 @@ impl Queue {
     }
 
     async fn stage(self, more: &str) -> Stage<Self> {
-        let forward = super::stage::forward(&self, "app", "*", &format!("retry = ['1h']\n{more}"));
+        let forward =
+            super::fixture::forward(&self, "app", "*", &format!("retry = ['1h']\n{more}"));
         Stage::with_forwards(self, database().await, &forward).await
     }
 }

@@ -7,9 +7,9 @@ use crate::support::endpoints::{Customer, SHOP, start};
 use crate::support::eventually::eventually;
 use crate::support::postgres::{database, use_fresh_databases};
 use crate::support::proxy::Proxy;
+use crate::support::recording_handler::witness;
 use crate::support::rows::count;
 use crate::support::s3::S3;
-use crate::support::witness::witness;
 use crate::support::work::execute;
 
 fn sealing_key(letter: char) -> String {

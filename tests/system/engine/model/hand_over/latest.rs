@@ -14,8 +14,8 @@ use sqlx::{AssertSqlSafe, Executor, PgConnection};
 use uuid::Uuid;
 
 use super::reference::Reference;
+use crate::model::fixture::{self, Stage};
 use crate::model::operation::Subscribers;
-use crate::model::stage::{self, Stage};
 
 const VERSION: i64 = 5;
 const INVOICE: ObjectKey = -7;
@@ -67,7 +67,7 @@ impl Fixture {
         let database = hookgate_testkit::postgres::database().await;
         let stage = Stage::set(database.options()).await.unwrap();
         let handler = Reference::new("latest", true).handler();
-        registry::declare(&stage.pool, &[stage::source()], &[handler.row()], 1)
+        registry::declare(&stage.pool, &[fixture::source()], &[handler.row()], 1)
             .await
             .unwrap();
 
