@@ -1,5 +1,5 @@
-//! `witness`: the gateway of the scenario `failover`. Its ordered handler writes one row for each event through
-//! `cx.tx()`. Those rows outlive killed gateways and primaries, and show what ran and in which order.
+//! `failover-gateway`: the gateway of the scenario `failover`. Its ordered handler writes one row for each event
+//! through `cx.tx()`. Those rows outlive killed gateways and primaries, and show what ran and in which order.
 
 use std::path::PathBuf;
 
@@ -13,7 +13,7 @@ use crate::tally::KEY;
 pub(crate) const RUNS: &str =
     "create table public.bench_runs (position bigserial primary key, event text)";
 
-/// The arguments of the `witness` process, which are those that the cluster gives to `hookgate`.
+/// The arguments of the `failover-gateway` process, which are those that the cluster gives to `hookgate`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
     #[arg(value_enum)]
@@ -28,7 +28,7 @@ enum Task {
     Serve,
 }
 
-/// The entry point of the `witness` subprocess. It serves until it is killed.
+/// The entry point of the `failover-gateway` subprocess. It serves until it is killed.
 pub(crate) async fn run(options: &Options) -> Result<(), BoxError> {
     let settings = Settings::load(&LoadOptions::of_process(
         Some(options.config.clone()),
@@ -36,7 +36,7 @@ pub(crate) async fn run(options: &Options) -> Result<(), BoxError> {
     ))?;
     telemetry::init(telemetry::Format::Text, "info")?;
     let ordered = on("github", &["*"])
-        .name("witness")
+        .name("record-runs")
         .order(Order::Lane)
         .ordering_key(&[format!("header:{KEY}")]);
     let gateway = Gateway::builder()

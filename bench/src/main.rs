@@ -80,7 +80,7 @@ enum Scenario {
     Sink(tally::Expected),
     /// A gateway of the scenario `failover`, whose handler writes a row for each event.
     #[command(hide = true)]
-    Witness(failover_gateway::Options),
+    FailoverGateway(failover_gateway::Options),
 }
 
 #[tokio::main]
@@ -99,7 +99,7 @@ async fn main() -> ExitCode {
         Scenario::Feed(options) => feed::run(&options).await.map(drop),
         Scenario::Serve(options) => serve::run(&options).await,
         Scenario::Sink(expected) => sink::run(&expected).await,
-        Scenario::Witness(options) => failover_gateway::run(&options).await,
+        Scenario::FailoverGateway(options) => failover_gateway::run(&options).await,
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,

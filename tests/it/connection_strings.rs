@@ -5,7 +5,7 @@ mod failover;
 use std::os::unix::fs::PermissionsExt;
 
 use crate::support::ports::free_port;
-use crate::support::postgres_clusters::Site;
+use crate::support::postgres_clusters::PostgresClusters;
 use crate::support::skipped::skipped;
 
 /// Each role can log in in one way only, so a connection that works shows how it was made.
@@ -237,7 +237,7 @@ const CHECKS: &[(&str, &[Case])] = &[
 ];
 
 struct ConnectionFixture {
-    site: Site,
+    site: PostgresClusters,
     port: u16,
     /// Accepts connections and never answers.
     silent: std::net::TcpListener,
@@ -246,7 +246,7 @@ struct ConnectionFixture {
 
 impl ConnectionFixture {
     async fn new() -> Option<Self> {
-        let site = Site::new().await;
+        let site = PostgresClusters::new().await;
         if site
             .run("command -v psql >/dev/null && command -v openssl || true")
             .is_empty()
@@ -361,7 +361,7 @@ impl ConnectionFixture {
 #[tokio::test]
 #[ignore = "slow: .ci/long slow"]
 async fn hookgate_connects_where_psql_does_and_otherwise_says_why() {
-    let Some(scene) = ConnectionFixture::new().await else {
+    let Some(fixture) = ConnectionFixture::new().await else {
         return;
     };
     let has_ipv6 = std::net::TcpListener::bind("[::1]:0").is_ok();
@@ -371,20 +371,20 @@ async fn hookgate_connects_where_psql_does_and_otherwise_says_why() {
         .chain(LOGINS)
         .copied()
         .chain(ipv6)
-        .filter_map(|case| scene.fault(case))
+        .filter_map(|case| fixture.fault(case))
         .collect();
     for (certificate, cases) in CHECKS {
-        scene.present(certificate);
+        fixture.present(certificate);
         faults.extend(
             cases
                 .iter()
-                .filter_map(|case| scene.fault(*case))
+                .filter_map(|case| fixture.fault(*case))
                 .map(|fault| format!("{certificate}: {fault}")),
         );
     }
     assert!(faults.is_empty(), "{}", faults.join("\n"));
 
-    let (_, said) = scene.migrate(&scene.filled("{at} user=open dbname=latin"), &[]);
+    let (_, said) = fixture.migrate(&fixture.filled("{at} user=open dbname=latin"), &[]);
     assert!(
         said.contains("encoding is LATIN1") && said.contains("createdb -E UTF8"),
         "{said}"
@@ -396,7 +396,7 @@ async fn hookgate_connects_where_psql_does_and_otherwise_says_why() {
             "`schema`, which has no effect",
         ),
     ] {
-        let (works, said) = scene.migrate(&scene.filled(url), &[]);
+        let (works, said) = fixture.migrate(&fixture.filled(url), &[]);
         assert!(works && said.contains(warning), "{url}: {said}");
     }
 }

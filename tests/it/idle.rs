@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start_with};
 use crate::support::postgres::{TestDatabase, database};
@@ -134,7 +134,7 @@ async fn rests_and_finds_work_that_nobody_announces(pooler: bool) {
         .unwrap()
         .worker;
     (resting.database.pooler, resting.database.listen) = (pooler, !pooler);
-    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("rested"));
+    let (handler, mut calls) = controlled_handler(on("stripe", &["*"]).name("rested"));
     let gateway = start_with(resting, vec![handler]).await;
 
     let looks = counter.until_only_looks().await;

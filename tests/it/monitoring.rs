@@ -14,7 +14,7 @@ use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, config, enable_housekeeping, start, start_with};
 use crate::support::postgres::{database, fresh_folder, use_fresh_databases};
-use crate::support::providers::Served;
+use crate::support::providers::FakeServer;
 use crate::support::providers::stripe::Stripe;
 use crate::support::proxy::Proxy;
 use crate::support::s3::S3;
@@ -197,7 +197,7 @@ async fn metrics_after_trouble() -> String {
         "{}[secrets]\nsealing_key = {key:?}\n[intake]\nlog = 's3'\nurl = 's3://hooks/intake'",
         s3.section()
     );
-    let provider = Served::<Stripe>::start().await;
+    let provider = FakeServer::<Stripe>::start().await;
     let gateway = provider.gateway(&database, &log, Vec::new()).await;
     metrics_with("hookgate_repair_gaps", gateway.operator_addr().unwrap()).await;
     metrics_with(

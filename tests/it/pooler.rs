@@ -11,20 +11,21 @@ use hookgate::{Gateway, HandlerError, Named, Order, Running, on};
 use serde_json::{Value, json};
 use sqlx::PgPool;
 
-use crate::support::controlled_handler::{Calls, puppet};
+use crate::support::controlled_handler::{Calls, controlled_handler};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, config, pooled, start_with};
 use crate::support::pgbouncer::{PgBouncer, before};
 use crate::support::postgres::TestDatabase;
 use crate::support::work::{
-    attempts, database_with_effects, deaths, effects, execute, lanes, number, tried, unfinished,
+    attempts, database_with_effects, dead_reasons, effects, execute, lanes, number,
+    numbered_attempts, unfinished,
 };
 
 /// A gateway behind the pooler, and a direct connection to the database.
-async fn scene(handler: Named) -> Option<(Running, Calls, TestDatabase, PgPool)> {
+async fn start_fixture(handler: Named) -> Option<(Running, Calls, TestDatabase, PgPool)> {
     let (database, pool) = database_with_effects().await;
     let through = before(&database)?;
-    let (handler, calls) = puppet(handler);
+    let (handler, calls) = controlled_handler(handler);
     Some((
         start_with(pooled(&through, ""), vec![handler]).await,
         calls,
@@ -95,7 +96,7 @@ async fn a_pooler_that_drops_the_limits_must_be_declared_and_then_they_hold() {
             "{refused}"
         );
 
-        let (handler, mut calls) = puppet(on("stripe", &["*"]).name("book"));
+        let (handler, mut calls) = controlled_handler(on("stripe", &["*"]).name("book"));
         let gateway = start_with(pooled(&through, ""), vec![handler]).await;
         Signed::stripe_event(mode, "a.b", "in_1")
             .send(gateway.ingest_addr().unwrap())
@@ -116,7 +117,7 @@ async fn a_pooler_that_drops_the_limits_must_be_declared_and_then_they_hold() {
 async fn an_event_is_recorded_once_and_its_effect_commits_with_it() {
     for order in [Order::None, Order::Lane] {
         let Some((gateway, mut calls, _, pool)) =
-            scene(on("stripe", &["*"]).name("book").order(order)).await
+            start_fixture(on("stripe", &["*"]).name("book").order(order)).await
         else {
             return;
         };
@@ -129,7 +130,7 @@ async fn an_event_is_recorded_once_and_its_effect_commits_with_it() {
             answer.text
         );
         let call = calls.next().await;
-        call.book().await;
+        call.write_effect().await;
         assert_eq!(effects(&pool, "in_1").await, 0, "before it is done");
         call.succeed();
         all_done(&pool).await;
@@ -142,7 +143,7 @@ async fn an_event_is_recorded_once_and_its_effect_commits_with_it() {
         );
         assert_eq!(
             (effects(&pool, "in_1").await, attempts(&pool).await),
-            (1, tried(&["ok"]))
+            (1, numbered_attempts(&["ok"]))
         );
         gateway.shutdown().await;
     }
@@ -151,7 +152,7 @@ async fn an_event_is_recorded_once_and_its_effect_commits_with_it() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: needs PgBouncer"]
 async fn two_gateways_run_each_key_in_order_while_many_sessions_are_shared() {
-    let Some((first, mut calls, through, pool)) = scene(
+    let Some((first, mut calls, through, pool)) = start_fixture(
         on("stripe", &["*"])
             .name("book")
             .order(Order::Lane)
@@ -215,7 +216,7 @@ async fn what_fails_is_tried_again_and_what_is_dead_comes_back_by_redelivery_and
     for order in [Order::None, Order::Lane] {
         let handler = on("stripe", &["*"]).name("book").order(order).attempts(2);
         let Some((gateway, mut calls, _, pool)) =
-            scene(handler.backoff(Duration::ZERO, 1, Duration::from_secs(1))).await
+            start_fixture(handler.backoff(Duration::ZERO, 1, Duration::from_secs(1))).await
         else {
             return;
         };
@@ -227,11 +228,11 @@ async fn what_fails_is_tried_again_and_what_is_dead_comes_back_by_redelivery_and
             .to_owned();
         for _ in 0..2 {
             let call = calls.next().await;
-            call.book().await;
+            call.write_effect().await;
             call.fail();
         }
         eventually("it is dead", vec!["exhausted".to_owned()], async || {
-            deaths(&pool).await
+            dead_reasons(&pool).await
         })
         .await;
         let again = event.send(gateway.ingest_addr().unwrap()).await;
@@ -248,7 +249,7 @@ async fn what_fails_is_tried_again_and_what_is_dead_comes_back_by_redelivery_and
         eventually(
             "it is dead again",
             vec!["permanent".to_owned()],
-            async || deaths(&pool).await,
+            async || dead_reasons(&pool).await,
         )
         .await;
         let url = format!(
@@ -264,7 +265,7 @@ async fn what_fails_is_tried_again_and_what_is_dead_comes_back_by_redelivery_and
         let answer: Value = response.json().await.expect("JSON");
         assert_eq!(answer["redriven"], json!(["book"]), "{answer}");
         let call = calls.next().await;
-        call.book().await;
+        call.write_effect().await;
         call.succeed();
         all_done(&pool).await;
         assert_eq!(
@@ -274,7 +275,7 @@ async fn what_fails_is_tried_again_and_what_is_dead_comes_back_by_redelivery_and
         );
         assert_eq!(
             attempts(&pool).await,
-            tried(&["failed", "failed", "permanent", "ok"])
+            numbered_attempts(&["failed", "failed", "permanent", "ok"])
         );
         gateway.shutdown().await;
     }
@@ -285,7 +286,7 @@ async fn what_fails_is_tried_again_and_what_is_dead_comes_back_by_redelivery_and
 async fn the_work_of_a_worker_that_vanished_is_rescued_and_its_result_refused() {
     for order in [Order::None, Order::Lane] {
         let Some((gateway, mut calls, _, pool)) =
-            scene(on("stripe", &["*"]).name("book").order(order)).await
+            start_fixture(on("stripe", &["*"]).name("book").order(order)).await
         else {
             return;
         };
@@ -293,7 +294,7 @@ async fn the_work_of_a_worker_that_vanished_is_rescued_and_its_result_refused() 
             .send(gateway.ingest_addr().unwrap())
             .await;
         let held = calls.next().await;
-        held.book().await;
+        held.write_effect().await;
         // Assign the claims to a nonexistent worker, so that crash recovery requeues the job while it is still running.
         let stranger = "worker = '00000000-0000-4000-8000-000000000001'";
         execute(
@@ -308,7 +309,7 @@ async fn the_work_of_a_worker_that_vanished_is_rescued_and_its_result_refused() 
         .await;
         let again = calls.next().await;
         assert_eq!(again.attempt, 2);
-        again.book().await;
+        again.write_effect().await;
         again.succeed();
         all_done(&pool).await;
         held.succeed();
@@ -316,7 +317,7 @@ async fn the_work_of_a_worker_that_vanished_is_rescued_and_its_result_refused() 
         assert_eq!(effects(&pool, "in_1").await, 1);
         let mut outcomes = attempts(&pool).await;
         outcomes.sort();
-        assert_eq!(outcomes, tried(&["lost", "ok"]));
+        assert_eq!(outcomes, numbered_attempts(&["lost", "ok"]));
     }
 }
 
@@ -340,7 +341,7 @@ async fn operators_are_answered_and_maintenance_keeps_the_days() {
         .await
         .unwrap();
     execute(&pool, &format!("drop table hookgate.{missing}")).await;
-    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("book"));
+    let (handler, mut calls) = controlled_handler(on("stripe", &["*"]).name("book"));
     let gateway = start_with(pooled(&through, ""), vec![handler]).await;
     let there = |table: &str| format!("select count(*) from pg_class where relname = '{table}'");
     eventually("the old day goes", 0, async || {
@@ -390,7 +391,7 @@ async fn operators_are_answered_and_maintenance_keeps_the_days() {
 async fn a_burst_through_two_gateways_is_handled_once_each_and_no_statement_meets_another_clients()
 {
     let Some((first, mut calls, through, pool)) =
-        scene(on("stripe", &["*"]).name("book").concurrency(8)).await
+        start_fixture(on("stripe", &["*"]).name("book").concurrency(8)).await
     else {
         return;
     };
@@ -417,7 +418,7 @@ async fn a_burst_through_two_gateways_is_handled_once_each_and_no_statement_meet
     }
     for _ in 0..100 {
         let call = calls.next().await;
-        call.book().await;
+        call.write_effect().await;
         call.succeed();
     }
     let answers = sending.join_all().await;

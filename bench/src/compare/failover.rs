@@ -108,7 +108,7 @@ async fn start(options: &Options, folder: &Path, smoke: bool) -> Result<Cluster,
     arguments.extend([
         "--hookgate".as_ref(),
         program.as_os_str(),
-        "witness".as_ref(),
+        "failover-gateway".as_ref(),
     ]);
     let mut sources =
         format!("[source.github]\nprovider = \"github\"\nsecrets = [{{ env = \"{SECRET}\" }}]\n");

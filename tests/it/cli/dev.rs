@@ -23,7 +23,7 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, toml};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::rows::count;
-use crate::support::work::{attempts, tried};
+use crate::support::work::{attempts, numbered_attempts};
 
 const TIME_LIMIT: Duration = Duration::from_secs(30);
 
@@ -314,7 +314,7 @@ async fn a_closed_terminal_ends_it_as_ctrl_c_does_and_what_runs_may_finish() {
     assert_eq!(gateway.end(), Some(0));
     assert_eq!(
         (attempts(&pool).await, count(&pool, "jobs").await),
-        (tried(&["ok"]), 0)
+        (numbered_attempts(&["ok"]), 0)
     );
 }
 

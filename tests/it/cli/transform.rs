@@ -116,7 +116,7 @@ async fn a_stored_delivery_gives_what_the_forward_sent() {
     let batch = json!({"events": [{"id": "EV1", "group": "g"}, {"id": "EV2", "group": "g"}]});
     Signed::gocardless(batch.to_string())
         .with("x-a", "1")
-        .insist(running.ingest_addr().unwrap())
+        .send_with_retries(running.ingest_addr().unwrap())
         .await;
     let sent = [to.next().await, to.next().await];
 

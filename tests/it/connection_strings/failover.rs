@@ -8,16 +8,16 @@ use hookgate::{Gateway, on};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start_with};
 use crate::support::postgres::database;
-use crate::support::postgres_clusters::Site;
+use crate::support::postgres_clusters::PostgresClusters;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
 async fn every_pool_and_the_listener_follow_the_primary_past_a_silent_host_and_a_standby() {
-    let site = Site::new().await;
+    let site = PostgresClusters::new().await;
     site.create("first");
     let first = site.start("first", "");
     let second = site.follow(first, "second", "");
@@ -36,7 +36,7 @@ async fn every_pool_and_the_listener_follow_the_primary_past_a_silent_host_and_a
         .await
         .unwrap();
     site.sql(first, "create table booked (round int)");
-    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("book"));
+    let (handler, mut calls) = controlled_handler(on("stripe", &["*"]).name("book"));
     let gateway = start_with(config, vec![handler]).await;
 
     for (round, primary) in [first, second].into_iter().enumerate() {
@@ -98,7 +98,7 @@ async fn address_in_front(target: watch::Receiver<u16>) -> u16 {
 }
 
 async fn follows_a_freeze_and_a_kill(has_one_address: bool) {
-    let site = Site::new().await;
+    let site = PostgresClusters::new().await;
     site.create("first");
     let first = site.start("first", "");
     let url = |ports: &[u16]| {
@@ -131,7 +131,7 @@ async fn follows_a_freeze_and_a_kill(has_one_address: bool) {
     } else {
         url(&[third, first, second])
     };
-    let (handler, mut calls) = puppet(
+    let (handler, mut calls) = controlled_handler(
         on("stripe", &["*"])
             .name("book")
             .timeout(Duration::from_secs(300)),

@@ -7,15 +7,15 @@ use hookgate::{HandlerError, Order, Running, on};
 use serde_json::json;
 use sqlx::{AssertSqlSafe, Executor, PgPool};
 
-use crate::support::controlled_handler::{Calls, puppet};
+use crate::support::controlled_handler::{Calls, controlled_handler};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, start};
 use crate::support::postgres::TestDatabase;
-use crate::support::work::{database_with_effects, deaths, jobs, number};
+use crate::support::work::{database_with_effects, dead_reasons, jobs, number};
 
 /// Starts a gateway with two ordered handlers for the same source.
 async fn two_handlers(database: &TestDatabase) -> (Running, Calls, Calls) {
-    let named = |name: &str| puppet(on("stripe", &["*"]).name(name).order(Order::Lane));
+    let named = |name: &str| controlled_handler(on("stripe", &["*"]).name(name).order(Order::Lane));
     let ((one, one_calls), (other, other_calls)) = (named("one"), named("other"));
     (
         start(database, "", vec![one, other]).await,
@@ -118,7 +118,7 @@ async fn a_redelivery_of_waiting_and_dead_work_locks_their_lanes_in_order() {
             .end(HandlerError::because("hopeless").permanent());
         other.next().await.end(much_later());
         eventually("one is dead and one waits", (n, n), async || {
-            (deaths(&pool).await.len(), waiting(&pool).await)
+            (dead_reasons(&pool).await.len(), waiting(&pool).await)
         })
         .await;
         let of = format!("where delivery = '{}'", answer.id());

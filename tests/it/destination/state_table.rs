@@ -15,16 +15,16 @@ use crate::support::gateway::{GITHUB_SECRET, Signed, client, gateway_builder, to
 use crate::support::postgres::{TestDatabase, database, each_case, use_fresh_databases};
 use crate::support::providers::mollie::Mollie;
 use crate::support::providers::stripe::Stripe;
-use crate::support::providers::{Emit, Event, Fake, SOURCE, Served};
-use crate::support::scripted_server::Scripted;
-use crate::support::work::{deaths, execute, last_error, let_time_pass, number, unfinished};
+use crate::support::providers::{Emit, Event, Fake, FakeServer, SOURCE};
+use crate::support::scripted_server::ScriptedServer;
+use crate::support::work::{dead_reasons, execute, last_error, make_jobs_due, number, unfinished};
 
 const WITH_API: &str = "from = 'shop'";
 const WITHOUT_API: &str = "from = 'shop'\nfetch = 'never'";
 
 /// A gateway that keeps the table `objects` in its own database.
 struct Mirror {
-    stripe: Served<Stripe>,
+    stripe: FakeServer<Stripe>,
     gateway: Running,
     pool: PgPool,
     database: TestDatabase,
@@ -33,7 +33,7 @@ struct Mirror {
 }
 
 async fn start_gateway(
-    stripe: &Served<Stripe>,
+    stripe: &FakeServer<Stripe>,
     own: &TestDatabase,
     target: &TestDatabase,
     options: &str,
@@ -58,7 +58,7 @@ impl Mirror {
     async fn start(options: &str) -> Self {
         use_fresh_databases();
         let database = database().await;
-        let stripe = Served::<Stripe>::start().await;
+        let stripe = FakeServer::<Stripe>::start().await;
         Self {
             gateway: start_gateway(&stripe, &database, &database, options).await,
             pool: database.pool().await,
@@ -303,7 +303,7 @@ async fn without_an_api_a_thin_event_fails_and_leaves_the_row_alone() {
         .await;
 
     assert_eq!(mirror.row("in_1").await, (open, false));
-    assert_eq!(deaths(&mirror.pool).await.len(), 1);
+    assert_eq!(dead_reasons(&mirror.pool).await.len(), 1);
     let error = last_error(&mirror.pool).await;
     assert!(error.contains("set `source.shop.api`"), "{error}");
     mirror.gateway.shutdown().await;
@@ -319,14 +319,14 @@ async fn a_table_with_other_columns_gets_an_error_with_the_right_definition() {
     .await;
     let body = r#"{"action":"opened","issue":{"id":7,"title":"a\u0000","updated_at":"2026-01-01T00:00:00Z"}}"#;
     Signed::github("1", "issues", body)
-        .insist(mirror.gateway.ingest_addr().unwrap())
+        .send_with_retries(mirror.gateway.ingest_addr().unwrap())
         .await;
     mirror.wait_for_attempts(1).await;
 
     let error = last_error(&mirror.pool).await;
     let (_, definition) = error.split_once("to match: ").expect(&error);
     execute(&mirror.pool, &format!("drop table objects; {definition}")).await;
-    let_time_pass(&mirror.pool).await;
+    make_jobs_due(&mirror.pool).await;
     wait_for_jobs(&mirror.pool).await;
 
     assert_eq!(mirror.row("7").await.0["title"], "a\u{fffd}");
@@ -365,7 +365,7 @@ async fn thin_events_that_leave_no_row_outdated_are_skipped() {
             let body = event.to_string().into_bytes();
             Signed::new(SOURCE, "stripe", Stripe::SECRET, Headers::new(), "", body)
                 .with("content-type", "application/json")
-                .insist(mirror.gateway.ingest_addr().unwrap())
+                .send_with_retries(mirror.gateway.ingest_addr().unwrap())
                 .await;
             mirror.wait_for_attempts(count).await;
 
@@ -378,7 +378,7 @@ async fn thin_events_that_leave_no_row_outdated_are_skipped() {
 
 #[tokio::test]
 async fn each_classic_mollie_webhook_updates_the_row_of_its_payment() {
-    let mollie = Served::<Mollie>::start().await;
+    let mollie = FakeServer::<Mollie>::start().await;
     let source = mollie
         .api_source_toml("/v2/payments/{id}")
         .replace(SOURCE, "classic")
@@ -409,7 +409,7 @@ async fn each_classic_mollie_webhook_updates_the_row_of_its_payment() {
 
 #[tokio::test]
 async fn an_event_of_a_deleted_object_does_not_block_the_deletion_in_its_lane() {
-    let api = Scripted::start(|_| async { http::StatusCode::NOT_FOUND }).await;
+    let api = ScriptedServer::start(|_| async { http::StatusCode::NOT_FOUND }).await;
     let options = format!(
         "from = 'code'\nfetch = 'always'\norder = 'lane'\n\
          [source.code]\nprovider = 'github'\nsecrets = [\"{GITHUB_SECRET}\"]\n\
@@ -423,16 +423,16 @@ async fn an_event_of_a_deleted_object_does_not_block_the_deletion_in_its_lane() 
         let body = json!({ "action": action, "repository": { "id": 1 }, "issue": issue });
         Signed::github(action, "issues", body.to_string())
             .to("code")
-            .insist(mirror.gateway.ingest_addr().unwrap())
+            .send_with_retries(mirror.gateway.ingest_addr().unwrap())
             .await;
 
         // The first event fails, and the second waits behind it.
         mirror.wait_for_attempts(1).await;
     }
-    let_time_pass(&mirror.pool).await;
+    make_jobs_due(&mirror.pool).await;
     wait_for_jobs(&mirror.pool).await;
 
-    assert!(deaths(&mirror.pool).await.is_empty());
+    assert!(dead_reasons(&mirror.pool).await.is_empty());
     assert_eq!(mirror.row("7").await, (Value::Null, true));
     mirror.gateway.shutdown().await;
 }

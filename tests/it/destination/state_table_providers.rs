@@ -12,8 +12,8 @@ use uuid::Uuid;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, gateway_builder, toml};
 use crate::support::postgres::{TestDatabase, database};
-use crate::support::scripted_server::Scripted;
-use crate::support::work::{deaths, execute, unfinished};
+use crate::support::scripted_server::ScriptedServer;
+use crate::support::work::{dead_reasons, execute, unfinished};
 
 struct Mirror {
     provider: &'static str,
@@ -45,14 +45,16 @@ impl Mirror {
         let id = Uuid::new_v4().to_string();
         let body = body.to_string().into_bytes();
         let webhook = Signed::new("sender", self.provider, "secret", headers, &id, body);
-        let response = webhook.insist(self.gateway.ingest_addr().unwrap()).await;
+        let response = webhook
+            .send_with_retries(self.gateway.ingest_addr().unwrap())
+            .await;
         assert_eq!(response.outcome(), "accepted");
 
         eventually("all jobs are done", 0, async || {
             unfinished(&self.pool).await
         })
         .await;
-        assert!(deaths(&self.pool).await.is_empty());
+        assert!(dead_reasons(&self.pool).await.is_empty());
     }
 
     /// The type, the id and one field of each object that is not deleted.
@@ -136,8 +138,10 @@ async fn neither_a_pull_request_nor_a_shortened_issue_is_stored_as_an_issue() {
 #[tokio::test]
 async fn a_table_that_names_its_own_objects_keeps_them_once_the_providers_are_defined() {
     let api =
-        Scripted::start(|request| async move { json!({ "path": request.target }).to_string() })
-            .await;
+        ScriptedServer::start(
+            |request| async move { json!({ "path": request.target }).to_string() },
+        )
+        .await;
     let source = format!(
         "ordering_key = 'json:/issue/key'\napi = {{ token = 'token', object_url = 'http://{}/{{id}}' }}",
         api.addr

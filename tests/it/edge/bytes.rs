@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::pass_through::{Passage, typed};
+use super::pass_through::{PassThroughFixture, typed};
 use crate::support::gateway::Signed;
 use crate::support::rows::count;
 
@@ -15,15 +15,19 @@ fn shop(body: impl Into<Vec<u8>>) -> Signed {
 }
 
 /// Sends the body. Returns the id, type and ordering key that the API shows for it.
-async fn found(passage: &mut Passage, what: &str, body: impl Into<Vec<u8>>) -> [Value; 3] {
-    let shown = passage.pass(what, &shop(body)).await;
+async fn found(
+    fixture: &mut PassThroughFixture,
+    what: &str,
+    body: impl Into<Vec<u8>>,
+) -> [Value; 3] {
+    let shown = fixture.pass(what, &shop(body)).await;
     ["provider_id", "event_type", "ordering_key"].map(|name| shown[name].clone())
 }
 
 /// An event that contains NUL characters is still stored and searchable (B11 in docs/CASES.md).
 #[tokio::test]
 async fn a_nul_anywhere_loses_neither_the_event_nor_a_search_for_it() {
-    let mut passage = Passage::open(SHOP).await;
+    let mut fixture = PassThroughFixture::open(SHOP).await;
     let bodies = [
         r#"{"id":"1\u0000","type":"a\u0000b","key":"x\u0000y","text":"\u0000"}"#,
         r#"{"id":"2","\u0000":1,"type":"a","key":"\u0000"}"#,
@@ -32,13 +36,13 @@ async fn a_nul_anywhere_loses_neither_the_event_nor_a_search_for_it() {
         "\0",
     ];
     for body in bodies {
-        let [_, event_type, _] = found(&mut passage, body, body).await;
+        let [_, event_type, _] = found(&mut fixture, body, body).await;
         assert!(
             !event_type.as_str().unwrap_or_default().contains('\0'),
             "{event_type}"
         );
     }
-    let pool = passage.database.pool().await;
+    let pool = fixture.database.pool().await;
     assert_eq!(
         count(&pool, r"deliveries where event_type = 'a\u0000b'").await,
         1,
@@ -51,16 +55,16 @@ async fn a_nul_anywhere_loses_neither_the_event_nor_a_search_for_it() {
         "lanes?key=x%00y",
         "sources/%00",
     ] {
-        let status = passage.asked(question).await;
+        let status = fixture.asked(question).await;
         assert!((400..500).contains(&status), "{question}: {status}");
     }
-    passage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 /// Bodies that are not valid UTF-8 pass through unchanged (B13 in docs/CASES.md).
 #[tokio::test]
 async fn bytes_that_are_no_text_come_out_as_they_went_in() {
-    let mut passage = Passage::open(SHOP).await;
+    let mut fixture = PassThroughFixture::open(SHOP).await;
     let utf16 = |bom: &str| {
         format!("{bom}{{\"id\":\"a\"}}")
             .encode_utf16()
@@ -97,7 +101,7 @@ async fn bytes_that_are_no_text_come_out_as_they_went_in() {
         ),
     ];
     for (what, content_type, body) in bodies {
-        let shown = passage
+        let shown = fixture
             .pass(what, &typed(shop(body), Some(content_type)))
             .await;
         assert!(
@@ -106,19 +110,19 @@ async fn bytes_that_are_no_text_come_out_as_they_went_in() {
         );
         assert_eq!(shown["body"]["parsed"], false, "{what}");
     }
-    passage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 /// JSON numbers keep every digit. If an object has a duplicate key, the last value wins, including for event ids
 /// (B14 in docs/CASES.md).
 #[tokio::test]
 async fn json_keeps_every_digit_and_a_repeated_key_has_one_meaning_everywhere() {
-    let mut passage = Passage::open(&format!(
+    let mut fixture = PassThroughFixture::open(&format!(
         "when = [{{ json = \"/go\", equals = 1 }}]\n{SHOP}"
     ))
     .await;
     let numbers = r#"{"id":9007199254740993,"type":1.10,"key":1e400,"go":1.0,"zero":-0}"#;
-    let shown = passage.pass("numbers", &shop(numbers)).await;
+    let shown = fixture.pass("numbers", &shop(numbers)).await;
     assert_eq!(shown["body"]["preview"], numbers);
     assert_eq!(shown["provider_id"], "9007199254740993");
     assert_eq!(
@@ -129,30 +133,30 @@ async fn json_keeps_every_digit_and_a_repeated_key_has_one_meaning_everywhere() 
     let repeated =
         r#"{"id":"no","id":"b","type":"no","key":"no","go":2,"go":1,"type":"t","\u006bey":"k"}"#;
     assert_eq!(
-        found(&mut passage, "repeated keys", repeated).await,
+        found(&mut fixture, "repeated keys", repeated).await,
         ["b", "t", "k"].map(Value::from)
     );
     let copy = r#"{"id":"b","go":1}"#;
     assert_eq!(
-        passage.send(&shop(copy)).await.outcome(),
+        fixture.send(&shop(copy)).await.outcome(),
         "conflict",
         "another body under the id that counts"
     );
     assert_eq!(
-        passage
+        fixture
             .send(&shop(r#"{"id":"c","go":1,"go":2}"#))
             .await
             .outcome(),
         "filtered"
     );
-    passage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 /// Very deeply nested JSON must not crash the gateway (B15 in docs/CASES.md).
 #[tokio::test]
 #[ignore = "system: puts the gateway under load"]
 async fn a_hundred_thousand_brackets_harm_nobody() {
-    let mut passage = Passage::open(&format!(
+    let mut fixture = PassThroughFixture::open(&format!(
         "when = [{{ json = \"/id\", exists = false }}]\n{SHOP}"
     ))
     .await;
@@ -174,7 +178,7 @@ async fn a_hundred_thousand_brackets_harm_nobody() {
         ),
     ];
     for (what, body, is_json) in bodies {
-        let parsed = passage.pass(what, &shop(body.clone())).await["body"]["parsed"].clone();
+        let parsed = fixture.pass(what, &shop(body.clone())).await["body"]["parsed"].clone();
         let known = body.len() <= 1 << 20;
         assert_eq!(
             parsed,
@@ -184,15 +188,15 @@ async fn a_hundred_thousand_brackets_harm_nobody() {
     }
     // A deeply nested sibling field must not prevent reading the event type.
     let deep = format!("{{\"x\":{},\"type\":\"t\"}}", nested("[", "]", 100_000));
-    assert_eq!(found(&mut passage, "beside the type", deep).await[1], "t");
-    passage.gateway.shutdown().await;
+    assert_eq!(found(&mut fixture, "beside the type", deep).await[1], "t");
+    fixture.gateway.shutdown().await;
 }
 
 /// A correctly signed request is accepted even if its body is empty, not JSON, or missing fields
 /// (B16 in docs/CASES.md).
 #[tokio::test]
 async fn odd_bodies_are_events_too() {
-    let mut passage = Passage::open("order = \"lane\"\n").await;
+    let mut fixture = PassThroughFixture::open("order = \"lane\"\n").await;
     let bodies = [
         "",
         "null",
@@ -209,7 +213,7 @@ async fn odd_bodies_are_events_too() {
         "x",
     ];
     for (n, body) in bodies.into_iter().enumerate() {
-        passage
+        fixture
             .pass(
                 &format!("{body:?}"),
                 &Signed::standard(&format!("msg_{n}"), body),
@@ -226,7 +230,7 @@ async fn odd_bodies_are_events_too() {
     .enumerate()
     {
         let push = format!("{{\"ref\":\"refs/heads/main\"{repository}}}");
-        let shown = passage
+        let shown = fixture
             .pass(
                 &push,
                 &Signed::github(&format!("id-{n}"), "push", push.as_str()),
@@ -234,24 +238,24 @@ async fn odd_bodies_are_events_too() {
             .await;
         assert_eq!(shown["event_type"], "push", "{push}");
     }
-    let pool = passage.database.pool().await;
+    let pool = fixture.database.pool().await;
     assert!(
         count(&pool, "lanes where label = '(no key)'").await > 0,
         "events without a key share a lane"
     );
-    passage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 /// Fields are still extracted from JSON that starts with a byte order mark (B16 in docs/CASES.md).
 #[tokio::test]
 async fn a_byte_order_mark_is_kept_and_read_over() {
-    let mut passage = Passage::open(SHOP).await;
+    let mut fixture = PassThroughFixture::open(SHOP).await;
     let marked = "\u{feff}{\"id\":\"a\",\"type\":\"t\",\"key\":\"k\"}";
     assert_eq!(
-        found(&mut passage, "a mark", marked).await,
+        found(&mut fixture, "a mark", marked).await,
         ["a", "t", "k"].map(Value::from)
     );
-    passage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 /// An event with no matching handler still gets a 2xx response, because providers disable endpoints that keep returning
@@ -260,12 +264,12 @@ async fn a_byte_order_mark_is_kept_and_read_over() {
 async fn an_event_that_nobody_wants_is_taken_all_the_same() {
     let woo =
         "[source.woo]\nprovider = \"woocommerce\"\nsecrets = [{ literal = \"woo-secret\" }]\n";
-    let mut passage = Passage::open(&format!(
+    let mut fixture = PassThroughFixture::open(&format!(
         "events = [\"push\"]\nwhen = [{{ json = \"/go\", equals = true }}]\n{woo}"
     ))
     .await;
-    let pool = passage.database.pool().await;
-    let ping = passage
+    let pool = fixture.database.pool().await;
+    let ping = fixture
         .send(&Signed::github(
             "ping",
             "ping",
@@ -273,18 +277,18 @@ async fn an_event_that_nobody_wants_is_taken_all_the_same() {
         ))
         .await;
     assert_eq!((ping.status, count(&pool, "deliveries").await), (200, 0));
-    let never_seen = passage
+    let never_seen = fixture
         .send(&Signed::github("new", "quantum_leap", "{}"))
         .await;
     assert_eq!(
         (never_seen.status, never_seen.outcome()),
         (202, "unhandled")
     );
-    let filtered = passage
+    let filtered = fixture
         .send(&Signed::github("kept", "push", r#"{"go":false}"#))
         .await;
     assert_eq!((filtered.status, filtered.outcome()), (202, "filtered"));
-    passage
+    fixture
         .pass(
             "a wanted one",
             &Signed::github("go", "push", r#"{"go":true}"#),
@@ -300,7 +304,7 @@ async fn an_event_that_nobody_wants_is_taken_all_the_same() {
         headers: Default::default(),
         body: b"webhook_id=1".to_vec(),
     };
-    let saved = passage
+    let saved = fixture
         .send(&typed(saved, Some("application/x-www-form-urlencoded")))
         .await;
     assert_eq!(
@@ -308,5 +312,5 @@ async fn an_event_that_nobody_wants_is_taken_all_the_same() {
         (200, 3),
         "WooCommerce asks whether anybody is there"
     );
-    passage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }

@@ -12,8 +12,8 @@ use serde_json::json;
 use tokio::sync::mpsc::unbounded_channel;
 use tokio::task::JoinSet;
 
-use super::pass_through::Passage;
-use crate::support::controlled_handler::puppet;
+use super::pass_through::PassThroughFixture;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{STRIPE_SECRET, Signed, config, start, start_receiving, start_with};
 use crate::support::postgres::database;
@@ -64,11 +64,12 @@ fn encoded(coding: &str, body: Vec<u8>) -> Signed {
 /// from the decompressed body (B05 in docs/CASES.md).
 #[tokio::test]
 async fn a_compressed_body_is_passed_on_as_it_came_and_its_type_id_and_key_are_found() {
-    let mut passage =
-        Passage::open("when = [{ json = \"/data/object/paid\", equals = true }]\n").await;
+    let mut fixture =
+        PassThroughFixture::open("when = [{ json = \"/data/object/paid\", equals = true }]\n")
+            .await;
     let plain =
         r#"{"id":"evt_1","type":"invoice.paid","data":{"object":{"id":"in_7","paid":true}}}"#;
-    let shown = passage.pass("gzip", &encoded("gzip", gzip(plain))).await;
+    let shown = fixture.pass("gzip", &encoded("gzip", gzip(plain))).await;
     assert_eq!(
         (&shown["provider_id"], &shown["event_type"]),
         (&json!("evt_1"), &json!("invoice.paid"))
@@ -94,7 +95,7 @@ async fn a_compressed_body_is_passed_on_as_it_came_and_its_type_id_and_key_are_f
         ("gzip", plain.into()),
     ];
     for (coding, body) in again {
-        let answer = passage.send(&encoded(coding, body)).await;
+        let answer = fixture.send(&encoded(coding, body)).await;
         assert_eq!(
             answer.outcome(),
             "duplicate",
@@ -103,11 +104,11 @@ async fn a_compressed_body_is_passed_on_as_it_came_and_its_type_id_and_key_are_f
     }
     let unpaid = gzip(&plain.replace("evt_1", "evt_2").replace("true", "false"));
     assert_eq!(
-        passage.send(&encoded("gzip", unpaid)).await.outcome(),
+        fixture.send(&encoded("gzip", unpaid)).await.outcome(),
         "filtered",
         "its condition was not read"
     );
-    passage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 #[derive(serde::Deserialize)]
@@ -171,20 +172,20 @@ async fn a_source_may_sign_what_it_compresses_afterwards() {
     let source = format!(
         "[source.before]\nprovider = \"stripe\"\nsigned = \"decoded\"\nsecrets = [{{ literal = {STRIPE_SECRET:?} }}]\n"
     );
-    let mut passage = Passage::open(&source).await;
+    let mut fixture = PassThroughFixture::open(&source).await;
     let plain = r#"{"id":"evt_1","type":"a.b"}"#;
-    let shown = passage
+    let shown = fixture
         .pass("gzip", &signed_before("before", plain, "gzip", gzip(plain)))
         .await;
     assert_eq!(shown["provider_id"], "evt_1");
-    passage
+    fixture
         .pass(
             "not compressed",
             &Signed::stripe(plain.replace('1', "2")).to("before"),
         )
         .await;
 
-    let pool = passage.database.pool().await;
+    let pool = fixture.database.pool().await;
     let before = every_count(&pool).await;
     let blanks = " ".repeat(1 << 20);
     let refused = [
@@ -207,7 +208,7 @@ async fn a_source_may_sign_what_it_compresses_afterwards() {
         ("a bomb", signed_before("before", &blanks, "zstd", bomb())),
     ];
     for (what, sent) in refused {
-        let answer = passage.send(&sent).await;
+        let answer = fixture.send(&sent).await;
         assert_eq!(
             (answer.status, answer.text.as_str()),
             (401, "unauthorized"),
@@ -215,7 +216,7 @@ async fn a_source_may_sign_what_it_compresses_afterwards() {
         );
     }
     assert_eq!(every_count(&pool).await, before, "a refusal left a row");
-    passage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 /// With `signed = "decoded"`, hookgate must decompress a body before authenticating it. Decompression bombs must not
@@ -262,21 +263,21 @@ async fn whoever_has_bombs_opened_keeps_nobody_else_waiting() {
 /// If the compressed bytes are signed, a body that can't be decompressed is still authentic (B05 in docs/CASES.md).
 #[tokio::test]
 async fn a_damaged_body_and_a_bomb_are_kept_and_noted_as_not_parsed() {
-    let mut passage = Passage::open("").await;
+    let mut fixture = PassThroughFixture::open("").await;
     let damaged = gzip(r#"{"id":"evt_1","type":"a.b"}"#)[..20].to_vec();
     for (what, coding, body) in [
         ("damaged", "gzip", damaged),
         ("no gzip", "gzip", b"\0\xff".to_vec()),
         ("a bomb", "zstd", bomb()),
     ] {
-        let shown = passage.pass(what, &encoded(coding, body)).await;
+        let shown = fixture.pass(what, &encoded(coding, body)).await;
         assert_eq!(
             (&shown["event_type"], &shown["body"]["parsed"]),
             (&json!(null), &json!(false)),
             "{what}"
         );
     }
-    passage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 /// A request with an unsupported `Content-Encoding` is refused before its body arrives. The response lists the
@@ -341,7 +342,7 @@ async fn limits_on_memory_count_a_body_as_large_as_it_is_unpacked() {
     let mut config = config(&database, "");
     // Running jobs get a quarter.
     (config.server.bytes_in_flight, config.server.max_body) = (6 << 20, 1 << 20);
-    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("book"));
+    let (handler, mut calls) = controlled_handler(on("stripe", &["*"]).name("book"));
     let gateway = start_with(config, vec![handler]).await;
     let to = gateway.ingest_addr().unwrap();
     assert_eq!(padded("evt_huge", 4).send(to).await.status, 503);

@@ -8,7 +8,7 @@ use sqlx::PgPool;
 use crate::support::gateway::{GITHUB_SECRET, Signed, client, start};
 use crate::support::postgres::database;
 use crate::support::process::{Ledger, database_with_ledger};
-use crate::support::recording_handler::witness;
+use crate::support::recording_handler::recording_handler;
 use crate::support::rows::{count, deliveries};
 
 /// Returns the id of the earlier delivery whose signed content `delivery` repeats, if any.
@@ -29,7 +29,7 @@ async fn another_body_under_the_id_of_an_object_is_another_event_and_runs() {
     let zendesk = format!(
         "[source.zendesk]\nprovider = \"zendesk\"\nsecrets = [{{ literal = {GITHUB_SECRET:?} }}]\n"
     );
-    let (handler, mut ran) = witness(on("zendesk", &["*"]).name("tickets"));
+    let (handler, mut ran) = recording_handler(on("zendesk", &["*"]).name("tickets"));
     let gateway = start(&database, &zendesk, vec![handler]).await;
     let to = gateway.ingest_addr().unwrap();
     let send = async |body: &str| {
@@ -61,7 +61,7 @@ async fn another_body_under_the_id_of_an_object_is_another_event_and_runs() {
         0
     );
     gateway.shutdown().await;
-    assert_eq!(ran.another(), None);
+    assert_eq!(ran.try_next(), None);
 }
 
 #[tokio::test]
@@ -119,7 +119,7 @@ async fn a_receipt_from_before_schema_0012_still_recognises_its_event() {
 #[tokio::test]
 async fn each_press_of_a_test_button_reaches_the_handler() {
     let database = database().await;
-    let (handler, mut ran) = witness(on("stripe", &["*"]).name("billing"));
+    let (handler, mut ran) = recording_handler(on("stripe", &["*"]).name("billing"));
     let gateway = start(&database, "", vec![handler]).await;
     for _ in 0..3 {
         let press = Signed::stripe_event("evt_00000000000000", "invoice.paid", "in_00000000000000");
@@ -135,7 +135,7 @@ async fn each_press_of_a_test_button_reaches_the_handler() {
 #[tokio::test]
 async fn a_retry_that_counts_fewer_pending_webhooks_is_a_copy() {
     let database = database().await;
-    let (handler, mut ran) = witness(on("stripe", &["*"]).name("billing"));
+    let (handler, mut ran) = recording_handler(on("stripe", &["*"]).name("billing"));
     let gateway = start(&database, "", vec![handler]).await;
     let send = async |pending: u8| {
         let body =
@@ -147,7 +147,7 @@ async fn a_retry_that_counts_fewer_pending_webhooks_is_a_copy() {
     assert_eq!(send(2).await.id(), ran.next().await);
     assert_eq!(send(1).await.outcome(), "duplicate");
     gateway.shutdown().await;
-    assert_eq!(ran.another(), None);
+    assert_eq!(ran.try_next(), None);
 }
 
 fn sources() -> String {
@@ -163,7 +163,7 @@ fn sources() -> String {
 async fn signed_content_under_a_fresh_id_is_linked_to_the_first_and_runs() {
     let database = database().await;
     let pool = database.pool().await;
-    let (handler, mut ran) = witness(on("github", &["*"]).name("build"));
+    let (handler, mut ran) = recording_handler(on("github", &["*"]).name("build"));
     let gateway = start(&database, "", vec![handler]).await;
     let to = gateway.ingest_addr().unwrap();
     let send = async |id: &str, body: &str| Signed::github(id, "push", body).send(to).await;
@@ -207,7 +207,7 @@ async fn signed_content_under_a_fresh_id_is_linked_to_the_first_and_runs() {
 async fn a_guarded_source_keeps_it_from_the_handlers_until_it_is_released() {
     let database = database().await;
     let pool = database.pool().await;
-    let (handler, mut ran) = witness(on("*", &["*"]).name("build"));
+    let (handler, mut ran) = recording_handler(on("*", &["*"]).name("build"));
     let gateway = start(&database, &sources(), vec![handler]).await;
     let to = gateway.ingest_addr().unwrap();
     let own = |id: &str| {
@@ -257,7 +257,7 @@ async fn a_guarded_source_keeps_it_from_the_handlers_until_it_is_released() {
             [first.send(to).await, again.send(to).await].map(|copy| copy.outcome().to_owned()),
             ["duplicate"; 2]
         );
-        assert_eq!(ran.another(), None);
+        assert_eq!(ran.try_next(), None);
         let operator = gateway.operator_addr().unwrap();
         let url = format!("http://{operator}/api/v1/deliveries/{}/replay", repeat.id());
         assert_eq!(
@@ -273,7 +273,7 @@ async fn a_guarded_source_keeps_it_from_the_handlers_until_it_is_released() {
         assert_eq!(ran.next().await, repeat.id());
     }
     gateway.shutdown().await;
-    assert_eq!(ran.another(), None);
+    assert_eq!(ran.try_next(), None);
 }
 
 /// GitHub does not sign the event type header, so an attacker could resend a captured review event as a push.
@@ -281,7 +281,7 @@ async fn a_guarded_source_keeps_it_from_the_handlers_until_it_is_released() {
 async fn a_type_that_the_signed_body_can_t_have_reaches_no_handler() {
     let database = database().await;
     let pool = database.pool().await;
-    let (handler, mut ran) = witness(on("github", &["*"]).name("build"));
+    let (handler, mut ran) = recording_handler(on("github", &["*"]).name("build"));
     let gateway = start(&database, "", vec![handler]).await;
     let to = gateway.ingest_addr().unwrap();
     let body = r#"{"pull_request":{"id":1}}"#;
@@ -299,7 +299,7 @@ async fn a_type_that_the_signed_body_can_t_have_reaches_no_handler() {
         ("accepted", honest.id())
     );
     gateway.shutdown().await;
-    assert_eq!(ran.another(), None);
+    assert_eq!(ran.try_next(), None);
 }
 
 #[tokio::test(flavor = "multi_thread")]

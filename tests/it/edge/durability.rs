@@ -16,7 +16,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Answer, Signed, client, config, start, start_with};
+use crate::support::gateway::{GatewayResponse, Signed, client, config, start, start_with};
 use crate::support::postgres::database;
 use crate::support::raw_http::Connection;
 use crate::support::rows::count;
@@ -32,7 +32,7 @@ fn event(n: usize) -> Signed {
 /// How often the destination got each event.
 type Got = Arc<Mutex<BTreeMap<String, u32>>>;
 
-/// Starts a destination that leaves the first request for a delivery unanswered if it has the header `x-moody: yes`.
+/// Starts a destination that leaves the first request for a delivery unanswered if it has `x-hang-first: yes`.
 async fn flaky_destination() -> (String, Got) {
     let got = Got::default();
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
@@ -52,7 +52,7 @@ async fn flaky_destination() -> (String, Got) {
             *times += 1;
             *times
         };
-        if times == 1 && headers["x-moody"] == "yes" {
+        if times == 1 && headers["x-hang-first"] == "yes" {
             pending::<()>().await;
         }
         StatusCode::NO_CONTENT
@@ -97,7 +97,10 @@ async fn an_acknowledgement_waits_neither_for_handlers_nor_for_destinations() {
         pace.tick().await;
         sending.push(tokio::spawn(async move {
             let asked = Instant::now();
-            let answer = event(n).with("x-moody", "yes").insist(to).await;
+            let answer = event(n)
+                .with("x-hang-first", "yes")
+                .send_with_retries(to)
+                .await;
             (answer.status, asked.elapsed())
         }));
     }
@@ -127,7 +130,7 @@ async fn an_acknowledgement_waits_neither_for_handlers_nor_for_destinations() {
 
 /// Sends these events at once. Returns each answer and how long it took. A connection that a busy machine did not serve
 /// in time has no answer, which a sender takes as a refusal.
-async fn at_once(to: SocketAddr, events: Range<usize>) -> Vec<(Answer, Duration)> {
+async fn at_once(to: SocketAddr, events: Range<usize>) -> Vec<(GatewayResponse, Duration)> {
     let sending = events.map(|n| {
         tokio::spawn(async move {
             let event = event(n);
@@ -203,7 +206,7 @@ async fn each_of_a_burst_is_recorded_or_refused_whatever_workers_and_dashboards_
         acknowledged.len()
     );
     // How many get in at once depends on the machine. One that tries again does, whatever holds the other connections.
-    let again = event(BURST + FEWER).insist(to).await;
+    let again = event(BURST + FEWER).send_with_retries(to).await;
     assert!(matches!(again.status, 200 | 202), "{}", again.status);
     acknowledged.insert(again.id().to_owned());
     assert_eq!(
@@ -244,7 +247,7 @@ async fn a_stop_amid_requests_and_forwards_loses_none_and_repeats_only_what_it_c
     for n in 0..10 {
         cut.insert(
             event(n)
-                .with("x-moody", "yes")
+                .with("x-hang-first", "yes")
                 .send(to)
                 .await
                 .id()
@@ -256,7 +259,9 @@ async fn a_stop_amid_requests_and_forwards_loses_none_and_repeats_only_what_it_c
     })
     .await;
     let sending: Vec<_> = (10..110)
-        .map(|n| tokio::spawn(async move { event(n).with("x-moody", "no").try_send(to).await }))
+        .map(|n| {
+            tokio::spawn(async move { event(n).with("x-hang-first", "no").try_send(to).await })
+        })
         .collect();
     eventually("some are under way", true, async || {
         got.lock().unwrap().len() > 10
@@ -308,7 +313,7 @@ async fn a_log_that_can_not_be_written_does_not_have_a_delivery_sent_again() {
     )
     .await;
     let sent = event(1)
-        .with("x-moody", "no")
+        .with("x-hang-first", "no")
         .send(gateway.ingest_addr().unwrap())
         .await;
     eventually("it is sent", 1, async || got.lock().unwrap().len()).await;
@@ -332,11 +337,11 @@ async fn a_stop_answers_those_whose_bodies_are_still_on_their_way() {
         let head = Signed::github(&format!("id-{n}"), "push", "{}").head();
         let mut sender = Connection::open(to).await;
         sender
-            .say(format!(
+            .send(format!(
                 "{head}expect: 100-continue\r\ncontent-length: 2\r\n\r\n"
             ))
             .await;
-        assert_eq!(sender.hear().await.status, 100);
+        assert_eq!(sender.read_response().await.status, 100);
         senders.push(sender);
     }
     let stopping = tokio::spawn(gateway.shutdown());
@@ -345,8 +350,8 @@ async fn a_stop_answers_those_whose_bodies_are_still_on_their_way() {
     })
     .await;
     for sender in &mut senders {
-        sender.say("{}").await;
-        assert_eq!(sender.hear().await.status, 202);
+        sender.send("{}").await;
+        assert_eq!(sender.read_response().await.status, 202);
     }
     stopping.await.expect("no panic");
     assert_eq!(count(&pool, "deliveries").await, 10);

@@ -7,8 +7,8 @@ use hookgate::on;
 use crate::support::gateway::{Signed, start};
 use crate::support::postgres::database;
 use crate::support::process::{Ledger, database_with_ledger};
-use crate::support::recording_handler::witness;
-use crate::support::rows::{acts, count, every_count};
+use crate::support::recording_handler::recording_handler;
+use crate::support::rows::{count, duplicate_actions, every_count};
 
 /// A request that Slack marks as a retry is a new event if hookgate never received the original (D02 in docs/CASES.md).
 #[tokio::test]
@@ -16,7 +16,7 @@ async fn a_retry_whose_first_try_never_came_is_new() {
     let database = database().await;
     let slack =
         "[source.slack]\nprovider = \"slack\"\nsecrets = [{ literal = \"slack-secret\" }]\n";
-    let (handler, mut ran) = witness(on("*", &["*"]).name("all"));
+    let (handler, mut ran) = recording_handler(on("*", &["*"]).name("all"));
     let gateway = start(&database, slack, vec![handler]).await;
     let retry = Signed::stripe_event("evt_1", "a.b", "o_1").with("x-slack-retry-num", "1");
     let retry = retry
@@ -132,7 +132,7 @@ async fn a_forged_an_oversize_and_a_cut_request_reserve_no_id() {
     let database = database().await;
     let pool = database.pool().await;
     let small = "[source.small]\nprovider = \"github\"\nmax_body = \"1kB\"\nsecrets = [{ literal = \"It's a Secret to Everybody\" }]\n";
-    let (handler, mut ran) = witness(on("*", &["*"]).name("all"));
+    let (handler, mut ran) = recording_handler(on("*", &["*"]).name("all"));
     let gateway = start(&database, small, vec![handler]).await;
     let to = gateway.ingest_addr().unwrap();
     let before = every_count(&pool).await;
@@ -175,6 +175,6 @@ async fn a_copy_after_a_kill_and_at_another_gateway_is_a_copy() {
     for copy in copies {
         assert_eq!((copy.outcome(), copy.id()), ("duplicate", original.id()));
     }
-    assert_eq!(acts(&pool).await, vec!["noted"; 2]);
+    assert_eq!(duplicate_actions(&pool).await, vec!["noted"; 2]);
     assert_eq!(count(&pool, "deliveries").await, 1);
 }

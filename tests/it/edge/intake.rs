@@ -12,12 +12,12 @@ use uuid::Uuid;
 
 use crate::support::eventually::eventually;
 use crate::support::gateway::{
-    Answer, Signed, config, gateway_builder, start, start_receiving, toml,
+    GatewayResponse, Signed, config, gateway_builder, start, start_receiving, toml,
 };
 use crate::support::operator::get;
 use crate::support::postgres::{TestDatabase, database, fresh_folder};
 use crate::support::proxy::Proxy;
-use crate::support::recording_handler::{Runs, witness};
+use crate::support::recording_handler::{Runs, recording_handler};
 use crate::support::rows::{count, recorded};
 use crate::support::s3::S3;
 
@@ -179,7 +179,7 @@ pub(crate) fn event(key: &str, n: i64) -> Signed {
     Signed::stripe(body.to_string())
 }
 
-pub(super) fn assert_spooled(answer: &Answer) {
+pub(super) fn assert_spooled(answer: &GatewayResponse) {
     assert_eq!(
         (answer.status, answer.outcome()),
         (202, "spooled"),
@@ -192,7 +192,7 @@ pub(super) fn assert_spooled(answer: &Answer) {
 /// Checks that each key's events ran once and in order, and that only some went through the intake log. For each key,
 /// `sent` lists the delivery ids and whether the response said `spooled`.
 pub(crate) fn ran_as_sent(runs: &mut Runs, sent: &[Vec<(String, bool)>]) {
-    let ran: Vec<String> = std::iter::from_fn(|| runs.another()).collect();
+    let ran: Vec<String> = std::iter::from_fn(|| runs.try_next()).collect();
     assert_eq!(
         ran.len(),
         sent.iter().map(Vec::len).sum::<usize>(),
@@ -341,7 +341,8 @@ async fn a_source_whose_provider_never_sends_again_is_a_reason_for_the_log() {
 async fn what_comes_late_from_a_gateway_that_was_cut_off_is_told_by_its_time_and_is_not_the_latest()
 {
     let site = Site::new().await;
-    let (handler, mut runs) = witness(on("stripe", &["*"]).name("newest").order(Order::Latest));
+    let (handler, mut runs) =
+        recording_handler(on("stripe", &["*"]).name("newest").order(Order::Latest));
     let near = start(&site.database, "", vec![handler]).await;
     let cut_off = start_receiving(&site.through, &site.settings("")).await;
     site.proxy.cut();
@@ -357,7 +358,7 @@ async fn what_comes_late_from_a_gateway_that_was_cut_off_is_told_by_its_time_and
     site.proxy.open();
     site.all_done(2).await;
     assert_eq!(
-        runs.another(),
+        runs.try_next(),
         None,
         "the older version came later and is not handled"
     );

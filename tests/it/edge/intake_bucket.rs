@@ -9,15 +9,15 @@ use tokio_util::sync::CancellationToken;
 
 use super::intake::{Log, Site, assert_spooled, event, ran_as_sent};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Answer, gateway_builder};
+use crate::support::gateway::{GatewayResponse, gateway_builder};
 use crate::support::metric::{counter, counting};
 use crate::support::operator::get;
 use crate::support::pgbouncer;
-use crate::support::recording_handler::witness;
+use crate::support::recording_handler::recording_handler;
 use crate::support::rows::count;
 use crate::support::s3::{Action, Fault, Quirk};
 
-pub(super) async fn send(gateway: &Running, key: &str, n: i64) -> Answer {
+pub(super) async fn send(gateway: &Running, key: &str, n: i64) -> GatewayResponse {
     event(key, n)
         .send(gateway.ingest_addr().expect("an address"))
         .await
@@ -28,7 +28,8 @@ pub(super) async fn send(gateway: &Running, key: &str, n: i64) -> Answer {
 async fn gateways_that_take_a_keys_events_in_turn_keep_their_order_until_direct_writes_resume() {
     const KEYS: usize = 4;
     let site = Site::with(Log::Bucket).await;
-    let (handler, mut runs) = witness(on("stripe", &["*"]).name("all").order(Order::Lane));
+    let (handler, mut runs) =
+        recording_handler(on("stripe", &["*"]).name("all").order(Order::Lane));
     let gateways = [
         site.start("", vec![handler]).await,
         site.start("", Vec::new()).await,
@@ -72,7 +73,8 @@ async fn gateways_that_take_a_keys_events_in_turn_keep_their_order_until_direct_
 #[ignore = "system: waits through an outage"]
 async fn a_gateway_that_is_cut_off_from_the_database_keeps_its_place_in_the_order() {
     let site = Site::with(Log::Bucket).await;
-    let (handler, mut runs) = witness(on("stripe", &["*"]).name("all").order(Order::Lane));
+    let (handler, mut runs) =
+        recording_handler(on("stripe", &["*"]).name("all").order(Order::Lane));
     let near = site.start_on(&site.database, "", &[], vec![handler]).await;
     let cut_off = site.start("", Vec::new()).await;
     site.proxy.cut();
@@ -90,7 +92,7 @@ async fn a_gateway_that_is_cut_off_from_the_database_keeps_its_place_in_the_orde
     site.all_done(5).await;
 
     assert!(sent[1].1 && sent[3].1, "{sent:?}");
-    let ran: Vec<_> = std::iter::from_fn(|| runs.another()).collect();
+    let ran: Vec<_> = std::iter::from_fn(|| runs.try_next()).collect();
     assert_eq!(ran, sent.into_iter().map(|(id, _)| id).collect::<Vec<_>>());
     site.proxy.open();
     join_all([near, cut_off].map(Running::shutdown)).await;
@@ -100,7 +102,8 @@ async fn a_gateway_that_is_cut_off_from_the_database_keeps_its_place_in_the_orde
 #[ignore = "system: waits through an outage"]
 async fn a_bucket_that_is_slow_to_store_is_not_passed_by() {
     let site = Site::with(Log::Bucket).await;
-    let (handler, mut runs) = witness(on("stripe", &["*"]).name("all").order(Order::Lane));
+    let (handler, mut runs) =
+        recording_handler(on("stripe", &["*"]).name("all").order(Order::Lane));
     let gateway = site
         .start_on(
             &site.through,
@@ -138,7 +141,7 @@ async fn a_request_is_refused_only_if_the_bucket_and_the_database_are_both_away(
     const UNCHECKED: &str = "hookgate_intake_order_unchecked_total";
     counting();
     let site = Site::with(Log::Bucket).await;
-    let (handler, _runs) = witness(on("stripe", &["*"]).name("all").order(Order::Lane));
+    let (handler, _runs) = recording_handler(on("stripe", &["*"]).name("all").order(Order::Lane));
     let gateway = site.start("", vec![handler]).await;
     let next = Cell::new(0);
     let send_next = async || send(&gateway, "in_1", next.replace(next.get() + 1)).await;

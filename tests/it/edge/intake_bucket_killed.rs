@@ -10,7 +10,7 @@ use super::intake::{Log, SEALING_KEY, Site, assert_spooled, event};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{STRIPE_SECRET, client, start};
 use crate::support::ports::free_address;
-use crate::support::recording_handler::witness;
+use crate::support::recording_handler::recording_handler;
 use crate::support::rows::count;
 use crate::support::s3::{Action, Fault, Request};
 
@@ -67,7 +67,7 @@ enum End {
 
 async fn another_gateway_runs_each_event_once(end: End) {
     let site = Site::with(Log::Bucket).await;
-    let (handler, mut runs) = witness(on("stripe", &["*"]).name("all"));
+    let (handler, mut runs) = recording_handler(on("stripe", &["*"]).name("all"));
     let without_log = start(&site.database, "", vec![handler]).await;
     let (mut process, ids) = spooler(&site).await;
     let mut holding = site.pool.begin().await.expect("a transaction");
@@ -122,7 +122,7 @@ async fn another_gateway_runs_each_event_once(end: End) {
     let other = site.start_on(&site.database, "", &[], Vec::new()).await;
     site.bucket_empties().await;
     site.all_done(EVENTS).await;
-    let mut ran: Vec<_> = std::iter::from_fn(|| runs.another()).collect();
+    let mut ran: Vec<_> = std::iter::from_fn(|| runs.try_next()).collect();
     ran.sort();
     assert_eq!(ran, ids);
     assert_eq!(count(&site.pool, "copies").await, 0);

@@ -10,7 +10,7 @@ use hookgate::{Order, Running, on};
 use super::intake::{Log, Site, assert_spooled};
 use super::intake_bucket::send;
 use crate::support::eventually::eventually;
-use crate::support::recording_handler::witness;
+use crate::support::recording_handler::recording_handler;
 use crate::support::rows::count;
 use crate::support::s3::{Action, Fault};
 
@@ -18,7 +18,7 @@ use crate::support::s3::{Action, Fault};
 #[ignore = "system: waits through an outage"]
 async fn direct_writes_resume_everywhere_before_anything_is_deleted_and_without_reading_twice() {
     let site = Site::with(Log::Bucket).await;
-    let (handler, _runs) = witness(on("stripe", &["*"]).name("all").order(Order::Lane));
+    let (handler, _runs) = recording_handler(on("stripe", &["*"]).name("all").order(Order::Lane));
     let reader = site.start("", vec![handler]).await;
     let blind = site
         .start_on(
@@ -59,7 +59,7 @@ async fn direct_writes_resume_everywhere_before_anything_is_deleted_and_without_
 #[tokio::test(flavor = "multi_thread")]
 async fn one_ordered_request_causes_one_listing() {
     let site = Site::with(Log::Bucket).await;
-    let (handler, _runs) = witness(on("stripe", &["*"]).name("all").order(Order::Lane));
+    let (handler, _runs) = recording_handler(on("stripe", &["*"]).name("all").order(Order::Lane));
     let gateway = site.start("", vec![handler]).await;
     let listings = || {
         site.s3()

@@ -12,8 +12,8 @@ use super::intake::{Log, Site, assert_spooled, event, ran_as_sent};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{GITHUB_SECRET, Signed, client};
 use crate::support::operator::get;
-use crate::support::recording_handler::witness;
-use crate::support::rows::{acts, count, deliveries};
+use crate::support::recording_handler::recording_handler;
+use crate::support::rows::{count, deliveries, duplicate_actions};
 use crate::support::work::execute;
 
 macro_rules! over_both_logs {
@@ -53,7 +53,8 @@ over_both_logs! {
 async fn an_outage_costs_no_event_and_no_order(log: Log) {
     const KEYS: usize = 4;
     let site = Site::with(log).await;
-    let (handler, mut runs) = witness(on("stripe", &["*"]).name("all").order(Order::Lane));
+    let (handler, mut runs) =
+        recording_handler(on("stripe", &["*"]).name("all").order(Order::Lane));
     let gateway = site.start("", vec![handler]).await;
     let to = gateway.ingest_addr().expect("an address");
 
@@ -136,7 +137,7 @@ async fn an_object_that_returns_to_an_earlier_state_during_an_outage_loses_no_ev
     }
     site.proxy.open();
     eventually("both retries are noted", true, async || {
-        acts(&site.pool).await.len() >= 2
+        duplicate_actions(&site.pool).await.len() >= 2
     })
     .await;
     assert_eq!(count(&site.pool, "deliveries").await, 3);
@@ -145,7 +146,7 @@ async fn an_object_that_returns_to_an_earlier_state_during_an_outage_loses_no_ev
 
 async fn what_comes_again_while_it_waits_is_a_copy_all_the_same(log: Log) {
     let site = Site::with(log).await;
-    let (handler, mut runs) = witness(on("stripe", &["*"]).name("all"));
+    let (handler, mut runs) = recording_handler(on("stripe", &["*"]).name("all"));
     let gateway = site.start("", vec![handler]).await;
     let to = gateway.ingest_addr().expect("an address");
     assert_eq!(event("in_0", 0).send(to).await.outcome(), "accepted");
@@ -166,14 +167,14 @@ async fn what_comes_again_while_it_waits_is_a_copy_all_the_same(log: Log) {
     site.proxy.open();
     site.all_done(3).await;
     eventually("both copies are noted", 2, async || {
-        acts(&site.pool).await.len()
+        duplicate_actions(&site.pool).await.len()
     })
     .await;
     eventually("the other body is a conflict", 1, async || {
         count(&site.pool, "deliveries where conflict_with is not null").await
     })
     .await;
-    assert_eq!(std::iter::from_fn(|| runs.another()).count(), 2);
+    assert_eq!(std::iter::from_fn(|| runs.try_next()).count(), 2);
     gateway.shutdown().await;
 }
 
@@ -260,7 +261,7 @@ async fn a_full_log_is_503_and_keeps_what_it_has(log: Log) {
 
 async fn who_asks_for_an_answer_is_told_to_ask_again(log: Log) {
     let site = Site::with(log).await;
-    let (answering, _) = witness(on("standard", &["*"]).name("answers").respond());
+    let (answering, _) = recording_handler(on("standard", &["*"]).name("answers").respond());
     let gateway = site.start("", vec![answering]).await;
     let to = gateway.ingest_addr().expect("an address");
     site.proxy.cut();
@@ -295,7 +296,7 @@ async fn a_database_that_is_too_slow_for_many_at_once_gets_a_few(log: Log) {
 
 async fn a_write_that_was_given_up_and_commits_after_all_doubles_nothing(log: Log) {
     let site = Site::with(log).await;
-    let (handler, mut runs) = witness(on("stripe", &["*"]).name("all"));
+    let (handler, mut runs) = recording_handler(on("stripe", &["*"]).name("all"));
     let gateway = site.start("", vec![handler]).await;
     let to = gateway.ingest_addr().expect("an address");
     // After this, the next write finds a connection that needs no check.
@@ -312,7 +313,7 @@ async fn a_write_that_was_given_up_and_commits_after_all_doubles_nothing(log: Lo
     .await;
     site.all_done(2).await;
     assert_eq!(
-        (runs.another(), count(&site.pool, "copies").await),
+        (runs.try_next(), count(&site.pool, "copies").await),
         (None, 0)
     );
     gateway.shutdown().await;
@@ -347,7 +348,7 @@ async fn a_batch_of_events_and_an_event_by_get_come_out_whole(log: Log) {
             "[source.{name}]\nprovider = '{provider}'\nsecrets = [{{ literal = {GITHUB_SECRET:?} }}]\n"
         )
     };
-    let (handler, mut runs) = witness(on("gocardless", &["*"]).name("each"));
+    let (handler, mut runs) = recording_handler(on("gocardless", &["*"]).name("each"));
     let gateway = site
         .start(
             &(source("gocardless", "gocardless") + &source("gitea", "gitea")),
@@ -380,7 +381,7 @@ async fn a_batch_of_events_and_an_event_by_get_come_out_whole(log: Log) {
 
     site.proxy.open();
     site.all_done(2).await;
-    assert_eq!(std::iter::from_fn(|| runs.another()).count(), 3);
+    assert_eq!(std::iter::from_fn(|| runs.try_next()).count(), 3);
     assert_eq!(
         count(
             &site.pool,

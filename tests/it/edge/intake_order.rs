@@ -9,11 +9,11 @@ use crate::events::missed::{miss, repaired_since};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start, start_receiving};
 use crate::support::operator::get;
-use crate::support::recording_handler::{Runs, witness};
+use crate::support::recording_handler::{Runs, recording_handler};
 use crate::support::rows::count;
 
 fn handler(name: &str, order: Order) -> (Handler, Runs) {
-    witness(on("stripe", &["*"]).name(name).order(order))
+    recording_handler(on("stripe", &["*"]).name(name).order(order))
 }
 
 /// An event of the one object that these tests have. All have the same version, so only their order counts.
@@ -31,7 +31,7 @@ async fn spool(gateway: &Running, n: usize) -> String {
 }
 
 fn ran(runs: &mut Runs) -> Vec<String> {
-    std::iter::from_fn(|| runs.another()).collect()
+    std::iter::from_fn(|| runs.try_next()).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -110,7 +110,7 @@ async fn an_overtaken_event_is_marked_or_stale_whether_it_comes_from_the_log_or_
         // The gateways' estimates of the database's clock differ, the more the busier the machine is.
         tokio::time::sleep(std::time::Duration::from_millis(300)).await;
         let new = event(2)
-            .insist(near.ingest_addr().expect("an address"))
+            .send_with_retries(near.ingest_addr().expect("an address"))
             .await
             .id()
             .to_owned();
@@ -146,7 +146,7 @@ async fn an_event_that_repair_asked_for_is_late_although_it_waited_in_the_log() 
     )
     .await;
     let new = event(2)
-        .insist(near.ingest_addr().expect("an address"))
+        .send_with_retries(near.ingest_addr().expect("an address"))
         .await
         .id()
         .to_owned();

@@ -8,7 +8,7 @@ use hookgate::{Order, on};
 
 use super::intake::{Site, event, ran_as_sent};
 use crate::support::gateway::{Signed, client, config, start_with};
-use crate::support::recording_handler::witness;
+use crate::support::recording_handler::recording_handler;
 use crate::support::work::execute;
 
 const KEYS: usize = 8;
@@ -28,7 +28,8 @@ async fn what_the_recorder_has_no_place_for_waits_on_disk_where_that_is_wanted_a
              create trigger slow after insert on hookgate.deliveries for each statement execute function hookgate.slow();",
         )
         .await;
-        let (handler, mut runs) = witness(on("stripe", &["*"]).name("all").order(Order::Lane));
+        let (handler, mut runs) =
+            recording_handler(on("stripe", &["*"]).name("all").order(Order::Lane));
         let mut config = config(
             &site.database,
             &site.settings(&format!("overload = {overload}")),

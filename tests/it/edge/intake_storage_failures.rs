@@ -11,7 +11,7 @@ use super::intake_operators::{OPERATOR, finding, is_ready};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{enable_housekeeping, gateway_builder};
 use crate::support::operator::get;
-use crate::support::recording_handler::witness;
+use crate::support::recording_handler::recording_handler;
 use crate::support::rows::count;
 use crate::support::s3::{Action, Fault};
 
@@ -32,7 +32,8 @@ async fn names(gateway: &Running, kind: &str, words: &str) {
 
 async fn a_bucket_refuses(action: Action, code: &'static str, words: &str) {
     let site = Site::with(Log::Bucket).await;
-    let (alerts, mut alerted) = witness(on("hookgate", &["intake.bucket_away"]).name("alerts"));
+    let (alerts, mut alerted) =
+        recording_handler(on("hookgate", &["intake.bucket_away"]).name("alerts"));
     let gateway = site
         .start("[archive]\nurl = 's3://hooks/archive'", vec![alerts])
         .await;

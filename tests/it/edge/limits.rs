@@ -34,7 +34,7 @@ async fn bodies_are_taken_up_to_the_limit_and_a_byte_more_is_413() {
     for size in [99_000, 101_000, 1_900_000, 2_100_000, 25 << 20] {
         let event = Signed::github(&format!("size-{size}"), "push", body(size));
         // On a busy machine, the largest insert can exceed the statement timeout.
-        assert_eq!(event.insist(to).await.status, 202, "{size}");
+        assert_eq!(event.send_with_retries(to).await.status, 202, "{size}");
         sent.push(event.sha256());
     }
     let limit = Signed::github("limit", "push", body(100 << 10)).to("limited");
@@ -44,11 +44,11 @@ async fn bodies_are_taken_up_to_the_limit_and_a_byte_more_is_413() {
         let mut sender = Connection::open(to).await;
         let chunk = format!("{:x}\r\n{}\r\n", limit + 1, body(limit + 1));
         sender
-            .say(format!(
+            .send(format!(
                 "POST /in/{source} HTTP/1.1\r\nhost: x\r\ntransfer-encoding: chunked\r\n\r\n{chunk}"
             ))
             .await;
-        assert_eq!(sender.hear().await.status, 413, "{source}");
+        assert_eq!(sender.read_response().await.status, 413, "{source}");
     }
     let kept: Vec<_> = deliveries(&database.pool().await)
         .await
@@ -78,7 +78,7 @@ async fn a_body_that_the_memory_for_all_has_no_room_for_is_503_until_there_is() 
         )
     };
     let mut holds = Connection::open(to).await;
-    holds.say(forged(30 << 10)).await;
+    holds.send(forged(30 << 10)).await;
     let whole = forged(32 << 10);
     let status = async || exchange(to, whole.as_bytes()).await.status;
     eventually("there is no room for another", 503, status).await;
@@ -117,7 +117,9 @@ async fn the_largest_body_reaches_its_destination_intact() {
         format!("\"{}\"", "x".repeat((25 << 20) - 2)),
     );
     assert_eq!(
-        sent.insist(gateway.ingest_addr().unwrap()).await.status,
+        sent.send_with_retries(gateway.ingest_addr().unwrap())
+            .await
+            .status,
         202
     );
     assert_eq!(destination.next().await.sha256(), sent.sha256());

@@ -62,8 +62,8 @@ async fn idle_connections_of_a_peer_give_way_and_its_requests_do_not() {
     let mut silent = Vec::new();
     for _ in 0..3 {
         let mut connection = Connection::open(to).await;
-        connection.say(GET).await;
-        assert_eq!(connection.hear().await.status, 404);
+        connection.send(GET).await;
+        assert_eq!(connection.read_response().await.status, 404);
         silent.push(connection);
     }
     assert_eq!(exchange(to, GET.as_bytes()).await.status, 404);
@@ -73,9 +73,9 @@ async fn idle_connections_of_a_peer_give_way_and_its_requests_do_not() {
     for _ in 0..3 {
         let mut connection = Connection::open(to).await;
         connection
-            .say("POST /in/github HTTP/1.1\r\nhost: x\r\nexpect: 100-continue\r\ncontent-length: 2\r\n\r\n")
+            .send("POST /in/github HTTP/1.1\r\nhost: x\r\nexpect: 100-continue\r\ncontent-length: 2\r\n\r\n")
             .await;
-        assert_eq!(connection.hear().await.status, 100);
+        assert_eq!(connection.read_response().await.status, 100);
         busy.push(connection);
     }
     assert_eq!(
@@ -84,8 +84,8 @@ async fn idle_connections_of_a_peer_give_way_and_its_requests_do_not() {
         "three requests are all that a peer may have"
     );
     for mut connection in busy {
-        connection.say("{}").await;
-        assert_eq!(connection.hear().await.status, 401);
+        connection.send("{}").await;
+        assert_eq!(connection.read_response().await.status, 401);
     }
     gateway.shutdown().await;
 }

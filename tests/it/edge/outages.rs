@@ -18,7 +18,7 @@ use crate::support::gateway::{Signed, client, config, start, start_with};
 use crate::support::postgres::{TestDatabase, Watchdog, database, fresh_folder};
 use crate::support::process::{Ledger, database_with_ledger};
 use crate::support::proxy::Proxy;
-use crate::support::recording_handler::witness;
+use crate::support::recording_handler::recording_handler;
 use crate::support::rows::recorded;
 use crate::support::server::{Database, Stop};
 use crate::support::work::{execute, number};
@@ -51,7 +51,7 @@ impl OutageFixture {
         start(
             database,
             "",
-            vec![witness(on("stripe", &["*"]).name("all")).0],
+            vec![recording_handler(on("stripe", &["*"]).name("all")).0],
         )
         .await
         .shutdown()
@@ -167,10 +167,10 @@ async fn a_server_that_restarts_crashes_hangs_or_is_full_costs_503_in_time_and_n
     let folder = fresh_folder();
     let _watchdog = Watchdog::over(&folder);
     let server = Arc::new(Database::start(&folder).await);
-    let mut scene = OutageFixture::over(&server.as_test_database()).await;
+    let mut fixture = OutageFixture::over(&server.as_test_database()).await;
     for (name, how) in [("a restart", Stop::Fast), ("SIGKILL", Stop::Kill)] {
         let server = Arc::clone(&server);
-        scene
+        fixture
             .through(name, async move { server.restart(how, LASTS).await })
             .await;
     }
@@ -179,20 +179,20 @@ async fn a_server_that_restarts_crashes_hangs_or_is_full_costs_503_in_time_and_n
         Arc::clone(&server),
         Arc::clone(&server),
     );
-    scene
+    fixture
         .through("SIGSTOP", async move { frozen.freeze(LASTS).await })
         .await;
     // This outage may cause no refusal, because the gateway may get a connection before the test has taken them all. So
     // call `refused_in`, which unlike `through` does not require a refusal.
-    scene
+    fixture
         .refused_in("no connection is free", async move {
             full.fill_slots(LASTS).await
         })
         .await;
-    scene
+    fixture
         .through("read-only", async move { read_only.read_only(LASTS).await })
         .await;
-    let pool = scene.pool.clone();
+    let pool = fixture.pool.clone();
     let no_standby = async move {
         execute(
             &pool,
@@ -204,28 +204,28 @@ async fn a_server_that_restarts_crashes_hangs_or_is_full_costs_503_in_time_and_n
         execute(&pool, "alter system reset synchronous_standby_names").await;
         execute(&pool, "select pg_reload_conf()").await;
     };
-    scene
+    fixture
         .through("no standby confirms a commit", no_standby)
         .await;
     let disk = SmallDisk::of_the_owner_of(&folder).map(Arc::new);
     if let Some(disk) = disk.clone() {
         let today = chrono::Utc::now().format("%Y%m%d");
         execute(
-            &scene.pool,
+            &fixture.pool,
             &format!("create tablespace small location '{}'", disk.0.display()),
         )
         .await;
         let moved =
             format!("alter table hookgate.deliveries_standard_{today} set tablespace small");
-        execute(&scene.pool, &moved).await;
+        execute(&fixture.pool, &moved).await;
         let full = async move {
             disk.fill();
             tokio::time::sleep(LASTS).await;
             disk.clear();
         };
-        scene.through("the disk is full", full).await;
+        fixture.through("the disk is full", full).await;
     }
-    scene.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
     server.stop().await;
     // The disk stays mounted until the server has stopped.
     drop(disk);
@@ -299,8 +299,8 @@ impl Drop for SmallDisk {
 #[ignore = "slow: .ci/long slow"]
 async fn a_locked_table_a_slow_disk_and_one_that_refuses_cost_503_in_time_and_nothing_else() {
     let database = database().await;
-    let mut scene = OutageFixture::over(&database).await;
-    let pool = scene.pool.clone();
+    let mut fixture = OutageFixture::over(&database).await;
+    let pool = fixture.pool.clone();
     let locked = async move {
         let mut lock = pool.begin().await.expect("begin");
         sqlx::query("lock table hookgate.lanes, hookgate.receipts")
@@ -310,9 +310,9 @@ async fn a_locked_table_a_slow_disk_and_one_that_refuses_cost_503_in_time_and_no
         tokio::time::sleep(LASTS).await;
         lock.rollback().await.expect("unlock");
     };
-    scene.through("a table is locked", locked).await;
+    fixture.through("a table is locked", locked).await;
     execute(
-        &scene.pool,
+        &fixture.pool,
         "create table trouble (sql text);
          create function trouble() returns trigger language plpgsql as $$
             declare trouble text;
@@ -331,7 +331,7 @@ async fn a_locked_table_a_slow_disk_and_one_that_refuses_cost_503_in_time_and_no
         ("a refusing disk", raise("disk_full")),
         ("no memory", raise("out_of_memory")),
     ] {
-        let pool = scene.pool.clone();
+        let pool = fixture.pool.clone();
         let trouble = async move {
             sqlx::query("insert into trouble values ($1)")
                 .bind(sql)
@@ -341,9 +341,9 @@ async fn a_locked_table_a_slow_disk_and_one_that_refuses_cost_503_in_time_and_no
             tokio::time::sleep(LASTS).await;
             execute(&pool, "truncate trouble").await;
         };
-        scene.through(name, trouble).await;
+        fixture.through(name, trouble).await;
     }
-    scene.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 /// After a failover, pooled connections may still lead to the old primary, which is now a read-only standby. The
@@ -354,7 +354,7 @@ async fn connections_that_lead_to_a_standby_are_given_up_for_the_new_primary() {
     for order in [Order::None, Order::Lane] {
         let database = database().await;
         let pool = database.pool().await;
-        let (handler, mut runs) = witness(on("stripe", &["*"]).name("all").order(order));
+        let (handler, mut runs) = recording_handler(on("stripe", &["*"]).name("all").order(order));
         let gateway = start(&database, "", vec![handler]).await;
         let to = gateway.ingest_addr().unwrap();
         assert_eq!(event(1).send(to).await.status, 202);

@@ -4,17 +4,17 @@ use hookgate::Running;
 use serde_json::Value;
 
 use crate::support::destination::Destination;
-use crate::support::gateway::{Answer, Signed, client, start};
+use crate::support::gateway::{GatewayResponse, Signed, client, start};
 use crate::support::postgres::{TestDatabase, database};
 
 /// A gateway that forwards everything to one destination.
-pub(super) struct Passage {
+pub(super) struct PassThroughFixture {
     pub(super) gateway: Running,
     pub(super) destination: Destination,
     pub(super) database: TestDatabase,
 }
 
-impl Passage {
+impl PassThroughFixture {
     /// Starts the gateway. `more` is appended to the `[[forward]]` table, so it may set options of the forward before
     /// adding other tables.
     pub(super) async fn open(more: &str) -> Self {
@@ -32,7 +32,7 @@ impl Passage {
         }
     }
 
-    pub(super) async fn send(&self, sent: &Signed) -> Answer {
+    pub(super) async fn send(&self, sent: &Signed) -> GatewayResponse {
         sent.send(self.gateway.ingest_addr().expect("it receives"))
             .await
     }

@@ -9,13 +9,14 @@ use sqlx::PgPool;
 use super::intake::Site;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{
-    Answer, Signed, client, config, gateway_builder, pooled, start, start_receiving, start_with,
+    GatewayResponse, Signed, client, config, gateway_builder, pooled, start, start_receiving,
+    start_with,
 };
 use crate::support::postgres::{TestDatabase, database};
-use crate::support::recording_handler::witness;
+use crate::support::recording_handler::recording_handler;
 use crate::support::rows::{count, tables_with};
 use crate::support::sealing::{KEY, NEXT_KEY, rewrap};
-use crate::support::work::{attempts, execute, job, number, tried, unfinished};
+use crate::support::work::{attempts, execute, job, number, numbered_attempts, unfinished};
 
 /// A marker for detecting plaintext leaks. Tests put it in bodies, headers, a query string, a response and an error.
 const MARK: &str = "marker5f1c";
@@ -33,7 +34,7 @@ pub(crate) fn sealing(keys: &[&str]) -> String {
     )
 }
 
-pub(super) async fn api(gateway: &Running, path: &str) -> Answer {
+pub(super) async fn api(gateway: &Running, path: &str) -> GatewayResponse {
     let url = format!(
         "http://{}/api/v1/{path}",
         gateway.operator_addr().expect("operators are answered")
@@ -41,7 +42,7 @@ pub(super) async fn api(gateway: &Running, path: &str) -> Answer {
     let response = client().get(url).send().await.expect("an answer");
     let (status, headers) = (response.status().as_u16(), response.headers().clone());
     let text = response.text().await.expect("a body");
-    Answer {
+    GatewayResponse {
         status,
         headers,
         json: serde_json::from_str(&text).unwrap_or(Value::Null),
@@ -49,7 +50,7 @@ pub(super) async fn api(gateway: &Running, path: &str) -> Answer {
     }
 }
 
-async fn send(gateway: &Running, id: &str, body: &str) -> Answer {
+async fn send(gateway: &Running, id: &str, body: &str) -> GatewayResponse {
     let answer = Signed::github(id, "push", body)
         .with("x-note", MARK)
         .send(gateway.ingest_addr().unwrap())
@@ -215,7 +216,7 @@ async fn what_was_stored_before_sealing_began_or_ended_is_read_all_the_same() {
     }
     let sealed = "select count(*) from hookgate.deliveries where data_key is not null";
     assert_eq!(number(&pool, sealed).await, 1, "the one in the middle");
-    let (handler, mut runs) = witness(on("github", &["*"]).name("late"));
+    let (handler, mut runs) = recording_handler(on("github", &["*"]).name("late"));
     let gateway = start(&database, &off, vec![handler]).await;
     for id in &ids {
         assert_eq!(
@@ -273,8 +274,8 @@ async fn a_gateway_without_the_key_of_stored_payloads_does_not_start_and_names_i
 async fn a_job_whose_payload_needs_another_key_waits_and_uses_up_no_attempt() {
     let database = database().await;
     let pool = database.pool().await;
-    let witness = || witness(on("github", &["*"]).name("keyless"));
-    let (handler, mut runs) = witness();
+    let keyless_handler = || recording_handler(on("github", &["*"]).name("keyless"));
+    let (handler, mut runs) = keyless_handler();
     let before = start(&database, &sealing(&[KEY]), vec![handler]).await;
     // Backdate the data key (the key that encrypts payloads), so that the second gateway creates a new one. That
     // gateway encrypts the new data key with `NEXT_KEY`, which the first gateway lacks.
@@ -294,7 +295,7 @@ async fn a_job_whose_payload_needs_another_key_waits_and_uses_up_no_attempt() {
         (
             job(&pool).await.failures,
             attempts(&pool).await,
-            runs.another()
+            runs.try_next()
         ),
         (0, vec![], None)
     );
@@ -311,12 +312,12 @@ async fn a_job_whose_payload_needs_another_key_waits_and_uses_up_no_attempt() {
     before.shutdown().await;
     after.shutdown().await;
 
-    let (handler, mut runs) = witness();
+    let (handler, mut runs) = keyless_handler();
     let both = start(&database, &sealing(&[NEXT_KEY, KEY]), vec![handler]).await;
     execute(&pool, "update hookgate.jobs set due = now()").await;
     assert_eq!(runs.next().await, id);
     done(&pool).await;
-    assert_eq!(attempts(&pool).await, tried(&["ok"]));
+    assert_eq!(attempts(&pool).await, numbered_attempts(&["ok"]));
     both.shutdown().await;
 }
 

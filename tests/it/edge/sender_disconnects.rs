@@ -11,11 +11,11 @@ use sqlx::PgPool;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, config, start, start_receiving, start_with};
 use crate::support::postgres::database;
-use crate::support::recording_handler::witness;
+use crate::support::recording_handler::recording_handler;
 use crate::support::rows::recorded;
 use crate::support::work::{database_with_effects, number, open_transactions, unfinished};
 
@@ -108,7 +108,7 @@ async fn a_sender_that_hangs_up_leaves_a_whole_delivery_or_nothing() {
         start(
             &database,
             "",
-            vec![witness(on("stripe", &["*"]).name("all").order(order)).0],
+            vec![recording_handler(on("stripe", &["*"]).name("all").order(order)).0],
         )
         .await
         .shutdown()
@@ -161,7 +161,7 @@ async fn senders_that_leave_while_they_are_recorded_are_recorded() {
     start(
         &database,
         "",
-        vec![witness(on("stripe", &["*"]).name("all")).0],
+        vec![recording_handler(on("stripe", &["*"]).name("all")).0],
     )
     .await
     .shutdown()
@@ -199,7 +199,7 @@ async fn an_operator_that_hangs_up_leaves_a_whole_replay_or_none_and_no_connecti
     let gateway = start(
         &database,
         "",
-        vec![witness(on("stripe", &["*"]).name("all")).0],
+        vec![recording_handler(on("stripe", &["*"]).name("all")).0],
     )
     .await;
     let (to, operator) = (
@@ -258,7 +258,7 @@ async fn an_operator_that_hangs_up_leaves_a_whole_replay_or_none_and_no_connecti
 #[tokio::test]
 async fn what_a_handler_sets_and_locks_for_its_session_ends_with_its_run() {
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("sets"));
+    let (handler, mut calls) = controlled_handler(on("stripe", &["*"]).name("sets"));
     let mut config = config(&database, "");
     // Allow only two connections, so that a handler soon reuses a database session whose settings an earlier run
     // changed.

@@ -8,7 +8,7 @@ use hookgate_providers::{Headers, Secret, Unsigned, find, sign};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use super::pass_through::{Passage, typed, without};
+use super::pass_through::{PassThroughFixture, typed, without};
 use crate::support::gateway::{GITHUB_SECRET, STRIPE_SECRET, Signed, start};
 use crate::support::postgres::database;
 use crate::support::rows::{count, every_count};
@@ -29,7 +29,7 @@ fn github_with(signature: impl Into<Vec<u8>>) -> Signed {
 /// The signature is verified over the raw body, without parsing or normalising the JSON (A01 in docs/CASES.md).
 #[tokio::test]
 async fn a_body_is_judged_and_passed_on_by_its_own_bytes_however_its_json_is_written() {
-    let mut passage = Passage::open("").await;
+    let mut fixture = PassThroughFixture::open("").await;
     let bodies = [
         "{\n  \"type\": \"a\",\n  \"id\": \"1\"\n}",
         "{\"type\":\"a\\/b\",\"id\":\"2\",\"url\":\"https:\\/\\/x\"}",
@@ -43,17 +43,17 @@ async fn a_body_is_judged_and_passed_on_by_its_own_bytes_however_its_json_is_wri
             Signed::github(&format!("id-{n}"), "push", body),
             Signed::stripe(body),
         ] {
-            passage.pass(body, &sent).await;
+            fixture.pass(body, &sent).await;
         }
     }
-    passage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 /// The same non-ASCII text can be encoded in several ways. A signature is valid only for the encoding that was signed
 /// (A02 in docs/CASES.md).
 #[tokio::test]
 async fn a_text_beyond_ascii_is_authentic_in_the_spelling_that_was_signed_and_in_no_other() {
-    let mut passage = Passage::open("").await;
+    let mut fixture = PassThroughFixture::open("").await;
     let spellings = [
         "{\"text\":\"😊 \u{2028}é @ < /\"}",
         r#"{"text":"\ud83d\ude0a \u2028\u00e9 @ < /"}"#,
@@ -61,27 +61,27 @@ async fn a_text_beyond_ascii_is_authentic_in_the_spelling_that_was_signed_and_in
     ];
     for (n, spelling) in spellings.into_iter().enumerate() {
         let sent = Signed::github(&format!("id-{n}"), "push", spelling);
-        passage.pass(spelling, &sent).await;
+        fixture.pass(spelling, &sent).await;
         for other in spellings.into_iter().filter(|other| *other != spelling) {
             let crossed = Signed {
                 body: other.into(),
                 ..sent.clone()
             };
             assert_eq!(
-                passage.send(&crossed).await.status,
+                fixture.send(&crossed).await.status,
                 401,
                 "{spelling} for {other}"
             );
         }
     }
-    passage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 /// Forms and unusual content types are verified over the raw body, and their event type and ordering key are still
 /// extracted (A03 in docs/CASES.md).
 #[tokio::test]
 async fn a_form_and_an_odd_content_type_hide_neither_type_nor_ordering_key() {
-    let mut passage = Passage::open("").await;
+    let mut fixture = PassThroughFixture::open("").await;
     let json = r#"{"ref":"refs/heads/™ a+b","repository":{"id":7,"full_name":"o/r"}}"#;
     let form = "payload=%7B%22ref%22%3A%22refs%2Fheads%2F%E2%84%A2+a%2Bb%22%2C%22repository%22%3A%7B%22id%22%3A7%2C%22full_name%22%3A%22o%2Fr%22%7D%7D";
     let cases = [
@@ -101,13 +101,13 @@ async fn a_form_and_an_odd_content_type_hide_neither_type_nor_ordering_key() {
             Signed::github(&format!("id-{n}"), "push", body),
             content_type,
         );
-        let shown = passage.pass(&format!("{content_type:?}"), &sent).await;
+        let shown = fixture.pass(&format!("{content_type:?}"), &sent).await;
         assert_eq!(shown["event_type"], "push", "{content_type:?}");
         let key = shown["ordering_key"].as_str().unwrap_or_default();
         assert!(key.ends_with("refs/heads/™ a+b"), "{content_type:?}: {key}");
         assert_eq!(shown["body"]["parsed"], true, "{content_type:?}");
     }
-    passage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 /// Every malformed signature gets the same answer, and the gateway continues (A05, S02 in docs/CASES.md).
@@ -446,7 +446,7 @@ async fn a_token_fits_its_own_body_only_and_does_not_choose_its_algorithm() {
 /// second event with the same token therefore must not run (A12 in docs/CASES.md).
 #[tokio::test]
 async fn another_event_under_a_used_token_does_not_run() {
-    let mut passage = Passage::open(
+    let mut fixture = PassThroughFixture::open(
         "[source.mail]\nprovider = \"mailgun\"\nsecrets = [{ literal = \"mailgun-key\" }]\n",
     )
     .await;
@@ -464,16 +464,16 @@ async fn another_event_under_a_used_token_does_not_run() {
             body: body.to_string().into(),
         }
     };
-    passage.pass("the first", &event("delivered")).await;
-    assert_eq!(passage.send(&event("unsubscribed")).await.status, 200);
-    let pool = passage.database.pool().await;
+    fixture.pass("the first", &event("delivered")).await;
+    assert_eq!(fixture.send(&event("unsubscribed")).await.status, 200);
+    let pool = fixture.database.pool().await;
     assert_eq!(
         count(&pool, "deliveries where conflict_with is not null").await,
         1,
         "it is kept for an operator"
     );
-    passage.gateway.shutdown().await;
-    assert!(!passage.destination.has_more(), "it was handled");
+    fixture.gateway.shutdown().await;
+    assert!(!fixture.destination.has_more(), "it was handled");
 }
 
 /// Adyen joins its fields without escaping them, though its documentation once said that colons and backslashes are
@@ -483,7 +483,7 @@ async fn a_reference_with_a_colon_and_a_backslash_is_signed_unescaped() {
     let secret = "44782DEF547AAA06C910C43932B1EB0C71FC68D9D0C057550C48EC2ACF6BA056";
     let source =
         format!("[source.pay]\nprovider = \"adyen\"\nsecrets = [{{ literal = {secret:?} }}]\n");
-    let mut passage = Passage::open(&source).await;
+    let mut fixture = PassThroughFixture::open(&source).await;
     let item = |reference: &str, signed: &str| {
         let message = format!("7914073381342284::Account:{signed}:1130:EUR:AUTHORISATION:true");
         let signature = STANDARD.encode(hmac(&hex::decode(secret).unwrap(), message));
@@ -502,11 +502,11 @@ async fn a_reference_with_a_colon_and_a_backslash_is_signed_unescaped() {
         }
     };
     let escaped = item(r"order:7\8", r"order\:7\\8");
-    assert_eq!(passage.send(&escaped).await.status, 401);
-    passage
+    assert_eq!(fixture.send(&escaped).await.status, 401);
+    fixture
         .pass("as it is", &item(r"order:7\8", r"order:7\8"))
         .await;
-    passage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 /// With each signature scheme, a binary body is verified and forwarded unchanged. This generalises A01 to A03 in
@@ -523,8 +523,8 @@ async fn every_scheme_takes_bytes_that_are_no_text() {
             )
         })
         .collect();
-    let mut passage = Passage::open(&sources).await;
-    let ingest = passage.gateway.ingest_addr().unwrap();
+    let mut fixture = PassThroughFixture::open(&sources).await;
+    let ingest = fixture.gateway.ingest_addr().unwrap();
     for source in providers {
         let body: Vec<u8> = (0..=255).cycle().take(5_000).collect();
         let (url, secret) = (
@@ -545,7 +545,7 @@ async fn every_scheme_takes_bytes_that_are_no_text() {
         };
         let added = sign(find(source).unwrap(), &unsigned, &secret).unwrap();
         headers.extend(added.iter());
-        passage
+        fixture
             .pass(
                 source,
                 &Signed {
@@ -556,5 +556,5 @@ async fn every_scheme_takes_bytes_that_are_no_text() {
             )
             .await;
     }
-    passage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }

@@ -28,14 +28,14 @@ async fn a_sender_that_waits_for_100_gets_it_or_the_final_answer() {
     let event = Signed::github("waits", "push", "{}");
     let mut sender = Connection::open(to).await;
     sender
-        .say(format!(
+        .send(format!(
             "{}expect: 100-continue\r\ncontent-length: 2\r\n\r\n",
             event.head()
         ))
         .await;
-    assert_eq!(sender.hear().await.status, 100);
-    sender.say("{}").await;
-    assert_eq!(sender.hear().await.status, 202);
+    assert_eq!(sender.read_response().await.status, 100);
+    sender.send("{}").await;
+    assert_eq!(sender.read_response().await.status, 202);
     let refused = [
         ("POST /in/nobody", "content-length: 2", 404),
         ("PUT /in/github", "content-length: 2", 405),
@@ -83,7 +83,7 @@ async fn a_body_with_two_lengths_is_refused_and_ends_the_connection() {
     for framing in framings {
         let mut sender = Connection::open(to).await;
         sender
-            .say(format!(
+            .send(format!(
                 "{}{framing}\r\n\r\n2\r\n{{}}\r\n0\r\n\r\n",
                 event.head()
             ))
@@ -101,16 +101,16 @@ async fn a_body_with_two_lengths_is_refused_and_ends_the_connection() {
     let mut sender = Connection::open(to).await;
     let first = Signed::github("first", "push", "{}").head();
     sender
-        .say(format!(
+        .send(format!(
             "{first}content-length: 2\r\n\r\n{{}}{}content-length: 2\r\n",
             event.head()
         ))
         .await;
-    assert_eq!(sender.hear().await.status, 202);
+    assert_eq!(sender.read_response().await.status, 202);
     sender
-        .say("transfer-encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n")
+        .send("transfer-encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n")
         .await;
-    assert_eq!(sender.hear().await.status, 400);
+    assert_eq!(sender.read_response().await.status, 400);
     assert_eq!(count(&pool, "deliveries").await, 1);
     gateway.shutdown().await;
 }
@@ -124,13 +124,13 @@ async fn a_chunked_body_may_have_extensions_and_trailers() {
         "3;name=\"a;b\"\r\n{\"a\r\n4 ; x\r\n\":1}\r\n000;last\r\nx-checksum: 1\r\nhost: y\r\n\r\n";
     for _ in 0..2 {
         sender
-            .say(format!(
+            .send(format!(
                 "{}transfer-encoding: chunked\r\n\r\n{chunks}",
                 event.head()
             ))
             .await;
         assert_eq!(
-            sender.hear().await.status,
+            sender.read_response().await.status,
             202,
             "the connection goes on after the trailers"
         );
@@ -189,7 +189,7 @@ async fn http_1_0_is_answered_and_closed() {
     let mut sender = Connection::open(to).await;
     let head = event.head().replace("HTTP/1.1\r\nhost: x", "HTTP/1.0");
     sender
-        .say(format!("{head}content-length: 2\r\n\r\n{{}}"))
+        .send(format!("{head}content-length: 2\r\n\r\n{{}}"))
         .await;
     let said = sender.end().await;
     assert!(said.starts_with("HTTP/1.0 202 "), "{said}");

@@ -212,7 +212,7 @@ async fn a_head_in_endless_parts_is_cut_off() {
     let settings = [0, 0, 0, 4, 0, 0, 0, 0, 0];
     let headers_without_end = [0, 0, 1, 1, 0, 0, 0, 0, 1, 0x82];
     sender
-        .say(
+        .send(
             [
                 &b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..],
                 &settings,

@@ -51,7 +51,7 @@ async fn a_head_that_does_not_come_ends_the_connection_and_nobody_elses() {
     .repeat(40)
     {
         let mut sender = Connection::open(to).await;
-        sender.say(begun).await;
+        sender.send(begun).await;
         slow.push(sender);
     }
     assert_eq!(
@@ -74,9 +74,9 @@ async fn a_head_that_comes_byte_by_byte_is_cut_off_all_the_same() {
     let (gateway, to) = gateway(|server| server.header_timeout = SOON).await;
     let mut sender = Connection::open(to).await;
     sender
-        .say("POST /in/github HTTP/1.1\r\nhost: x\r\nx-slow: ")
+        .send("POST /in/github HTTP/1.1\r\nhost: x\r\nx-slow: ")
         .await;
-    while sender.try_say("x").await.is_ok() {
+    while sender.try_send("x").await.is_ok() {
         tokio::time::sleep(SOON / 10).await;
     }
     gateway.shutdown().await;
@@ -87,13 +87,13 @@ async fn a_second_head_has_its_own_deadline_and_an_idle_connection_another() {
     let (gateway, to) = gateway(|server| server.header_timeout = SOON).await;
     let get = "GET /in/nobody HTTP/1.1\r\nhost: x\r\n\r\n";
     let mut sender = Connection::open(to).await;
-    sender.say(get).await;
-    assert_eq!(sender.hear().await.status, 404);
+    sender.send(get).await;
+    assert_eq!(sender.read_response().await.status, 404);
     // Stay idle for longer than `header_timeout`, which must not apply between requests.
     tokio::time::sleep(SOON * 2).await;
-    sender.say(get).await;
-    assert_eq!(sender.hear().await.status, 404);
-    sender.say("GET").await;
+    sender.send(get).await;
+    assert_eq!(sender.read_response().await.status, 404);
+    sender.send("GET").await;
     sender.end().await;
     gateway.shutdown().await;
 }
@@ -103,9 +103,9 @@ async fn an_idle_connection_is_closed_in_the_end() {
     let (gateway, to) = gateway(|server| server.keep_alive = SOON).await;
     let mut sender = Connection::open(to).await;
     sender
-        .say("GET /in/nobody HTTP/1.1\r\nhost: x\r\n\r\n")
+        .send("GET /in/nobody HTTP/1.1\r\nhost: x\r\n\r\n")
         .await;
-    assert_eq!(sender.hear().await.status, 404);
+    assert_eq!(sender.read_response().await.status, 404);
     assert_eq!(sender.end().await, "");
     gateway.shutdown().await;
 }
@@ -120,9 +120,9 @@ async fn a_body_that_stands_still_or_never_ends_is_408() {
         let (gateway, to) = gateway(hurry).await;
         let mut sender = Connection::open(to).await;
         sender
-            .say("POST /in/github HTTP/1.1\r\nhost: x\r\ncontent-length: 100000\r\n\r\n{")
+            .send("POST /in/github HTTP/1.1\r\nhost: x\r\ncontent-length: 100000\r\n\r\n{")
             .await;
-        let answer = sender.hear().await;
+        let answer = sender.read_response().await;
         assert_eq!(
             (answer.status, answer.header("connection")),
             (408, Some("close"))
@@ -138,7 +138,7 @@ async fn a_client_that_never_reads_is_cut_off() {
     let mut sender = Connection::open(to).await;
     // When the answers fill the network's buffers, the gateway stops reading and then closes the connection.
     let requests = "GET /in/nobody HTTP/1.1\r\nhost: x\r\n\r\n".repeat(1000);
-    while sender.try_say(&requests).await.is_ok() {}
+    while sender.try_send(&requests).await.is_ok() {}
     gateway.shutdown().await;
 }
 
@@ -151,15 +151,15 @@ async fn an_early_answer_reaches_a_sender_that_sends_its_whole_body_first() {
         let mut sender = Connection::open(to).await;
         let size = 40 << 20;
         sender
-            .say(format!(
+            .send(format!(
                 "POST /in/{source} HTTP/1.1\r\nhost: x\r\ncontent-length: {size}\r\n\r\n"
             ))
             .await;
         let part = vec![b'x'; 1 << 20];
         for _ in 0..size / part.len() {
-            sender.say(&part).await;
+            sender.send(&part).await;
         }
-        assert_eq!(sender.hear().await.status, status);
+        assert_eq!(sender.read_response().await.status, status);
     }
     gateway.shutdown().await;
 }
@@ -169,7 +169,7 @@ async fn a_long_answer_may_take_longer_than_an_idle_connection_is_kept() {
     const LENGTH: usize = 20 << 20;
     let (gateway, to) = gateway(|server| server.keep_alive = SOON).await;
     let id = Signed::github("long", "push", vec![b'x'; LENGTH])
-        .insist(to)
+        .send_with_retries(to)
         .await
         .id()
         .to_owned();
@@ -199,10 +199,10 @@ async fn a_body_that_comes_byte_by_byte_is_cut_off_all_the_same() {
         gateway(|server| (server.body_timeout, server.stall_timeout) = (SOON * 2, SOON)).await;
     let mut sender = Connection::open(to).await;
     sender
-        .say("POST /in/github HTTP/1.1\r\nhost: x\r\ncontent-length: 100000\r\n\r\n")
+        .send("POST /in/github HTTP/1.1\r\nhost: x\r\ncontent-length: 100000\r\n\r\n")
         .await;
     let began = Instant::now();
-    while sender.try_say("x").await.is_ok() {
+    while sender.try_send("x").await.is_ok() {
         assert!(
             began.elapsed() < Duration::from_secs(20),
             "each byte gave it more time"

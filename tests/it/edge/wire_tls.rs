@@ -73,8 +73,8 @@ fn event(id: &str) -> String {
 async fn events_come_over_tls_in_both_versions_of_http() {
     let (_folder, trusted, gateway, to) = gateway().await;
     let mut sender = Connection::over(connect(to, &trusted, "http/1.1").await.unwrap());
-    sender.say(event("one")).await;
-    assert_eq!(sender.hear().await.status, 202);
+    sender.send(event("one")).await;
+    assert_eq!(sender.read_response().await.status, 202);
     let stream = connect(to, &trusted, "h2").await.unwrap();
     assert_eq!(stream.get_ref().1.alpn_protocol(), Some(&b"h2"[..]));
     let (mut client, connection) = h2::client::handshake(stream).await.unwrap();
@@ -99,16 +99,16 @@ async fn events_come_over_tls_in_both_versions_of_http() {
 async fn a_renewed_certificate_is_shown_and_no_connection_dropped() {
     let (folder, old, gateway, to) = gateway().await;
     let mut sender = Connection::over(connect(to, &old, "http/1.1").await.unwrap());
-    sender.say(event("before")).await;
-    assert_eq!(sender.hear().await.status, 202);
+    sender.send(event("before")).await;
+    assert_eq!(sender.read_response().await.status, 202);
     let new = renew(folder.path());
     eventually("the new certificate", true, async || {
         connect(to, &new, "http/1.1").await.is_ok()
     })
     .await;
     assert!(connect(to, &old, "http/1.1").await.is_err());
-    sender.say(event("after")).await;
-    assert_eq!(sender.hear().await.status, 202);
+    sender.send(event("after")).await;
+    assert_eq!(sender.read_response().await.status, 202);
     gateway.shutdown().await;
 }
 
@@ -121,7 +121,7 @@ async fn who_speaks_no_tls_or_does_not_finish_is_closed() {
         "",
     ] {
         let mut sender = Connection::open(to).await;
-        sender.say(begun).await;
+        sender.send(begun).await;
         assert!(!sender.end().await.contains("HTTP"), "{begun:?}");
     }
     gateway.shutdown().await;

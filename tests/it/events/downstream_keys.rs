@@ -19,7 +19,7 @@ use crate::support::gateway::{
 };
 use crate::support::postgres::database;
 use crate::support::rows::count;
-use crate::support::work::{execute, let_time_pass, number};
+use crate::support::work::{execute, make_jobs_due, number};
 
 async fn key(app: &mut Destination) -> String {
     app.next().await.header("idempotency-key").expect("a key")
@@ -214,7 +214,7 @@ async fn a_delivery_without_origins_keeps_the_key_from_its_id() {
         count(&pool, "jobs where state = 'waiting'").await
     })
     .await;
-    let_time_pass(&pool).await;
+    make_jobs_due(&pool).await;
     assert_eq!(key(&mut app).await, former, "the retry");
     replay_first(&gateway, &pool).await;
     assert_eq!(key(&mut app).await, former, "the replay");

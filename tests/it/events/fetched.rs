@@ -9,19 +9,19 @@ use sqlx::PgPool;
 use super::{all_done, forward, replay_first};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Answer, Signed, start};
+use crate::support::gateway::{GatewayResponse, Signed, start};
 use crate::support::operator::{erase, get};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::providers::paddle::Paddle;
-use crate::support::providers::{Emit, Event, Fake, SOURCE, Served};
-use crate::support::recording_handler::{failing_first, witness};
-use crate::support::rows::{acts, count, deliveries};
-use crate::support::work::{deaths, execute};
+use crate::support::providers::{Emit, Event, Fake, FakeServer, SOURCE};
+use crate::support::recording_handler::{failing_first, recording_handler};
+use crate::support::rows::{count, deliveries, duplicate_actions};
+use crate::support::work::{dead_reasons, execute};
 
 const REPAIR: &str = "method = 'fetch'\nevery = '100ms'\nrate = '1000/s'\n";
 
 struct FetchFixture {
-    paddle: Served<Paddle>,
+    paddle: FakeServer<Paddle>,
     gateway: Running,
     pool: PgPool,
     database: TestDatabase,
@@ -29,7 +29,7 @@ struct FetchFixture {
 
 impl FetchFixture {
     async fn start(more: &str, handlers: Vec<Handler>) -> Self {
-        let (paddle, database) = (Served::<Paddle>::start().await, database().await);
+        let (paddle, database) = (FakeServer::<Paddle>::start().await, database().await);
         let gateway = paddle
             .gateway(&database, &format!("{REPAIR}{more}"), handlers)
             .await;
@@ -41,9 +41,9 @@ impl FetchFixture {
         }
     }
 
-    async fn send(&self, webhook: Signed) -> Answer {
+    async fn send(&self, webhook: Signed) -> GatewayResponse {
         webhook
-            .insist(self.gateway.ingest_addr().expect("an address"))
+            .send_with_retries(self.gateway.ingest_addr().expect("an address"))
             .await
     }
 
@@ -112,14 +112,14 @@ async fn a_fetched_event_is_signed_and_has_a_mark_that_no_sender_can_forge() {
         + &forward(SOURCE, &scripted).replace("'app'", "'scripted'")
         + "transform = 'event => ({ body: [event.fetched === true] })'\n"
         + &forward("@outbox", &messages).replace("'app'", "'messages'");
-    let scene =
+    let fixture =
         FetchFixture::start(&more, vec![on(SOURCE, &["*"]).name("rust").run(tell_mark)]).await;
     for is_fetched in [true, false] {
         let id = if is_fetched {
-            scene.fetched(&scene.paddle.miss(Emit::default())).await
+            fixture.fetched(&fixture.paddle.miss(Emit::default())).await
         } else {
-            let event = scene.paddle.miss(Emit::default().unlisted());
-            scene
+            let event = fixture.paddle.miss(Emit::default().unlisted());
+            fixture
                 .send(webhook(&event).with("hookgate-fetched", "true"))
                 .await
                 .id()
@@ -149,40 +149,40 @@ async fn a_fetched_event_is_signed_and_has_a_mark_that_no_sender_can_forge() {
         assert_eq!(parsed(&scripted.next().await.body), json!([is_fetched]));
         assert_eq!(parsed(&messages.next().await.body), is_fetched);
         assert_eq!(
-            get(&scene.gateway, &format!("deliveries/{id}")).await["fetched"],
+            get(&fixture.gateway, &format!("deliveries/{id}")).await["fetched"],
             is_fetched
         );
         assert_eq!(
-            get(&scene.gateway, &format!("deliveries?source={SOURCE}")).await["items"][0]["fetched"],
+            get(&fixture.gateway, &format!("deliveries?source={SOURCE}")).await["items"][0]["fetched"],
             is_fetched
         );
     }
-    scene.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test]
 async fn the_webhook_after_a_fetched_event_is_a_duplicate_even_once_repair_is_removed() {
-    let (handler, mut runs) = witness(on(SOURCE, &["*"]).name("all"));
+    let (handler, mut runs) = recording_handler(on(SOURCE, &["*"]).name("all"));
     let conflicts_run = "[source_defaults]\non_conflict = 'process'\n";
-    let scene = FetchFixture::start(conflicts_run, vec![handler]).await;
-    let event = scene.paddle.miss(Emit::default());
-    let id = scene.fetched(&event).await;
-    let answer = scene.send(webhook(&event)).await;
+    let fixture = FetchFixture::start(conflicts_run, vec![handler]).await;
+    let event = fixture.paddle.miss(Emit::default());
+    let id = fixture.fetched(&event).await;
+    let answer = fixture.send(webhook(&event)).await;
     assert_eq!((answer.outcome(), answer.id()), ("duplicate", &*id));
-    all_done(&scene.pool).await;
-    assert_eq!((runs.another(), runs.another()), (Some(id), None));
-    scene.gateway.shutdown().await;
+    all_done(&fixture.pool).await;
+    assert_eq!((runs.try_next(), runs.try_next()), (Some(id), None));
+    fixture.gateway.shutdown().await;
 
-    let gateway = start(&scene.database, &without_repair(), vec![]).await;
+    let gateway = start(&fixture.database, &without_repair(), vec![]).await;
     assert_eq!(
         webhook(&event)
-            .insist(gateway.ingest_addr().unwrap())
+            .send_with_retries(gateway.ingest_addr().unwrap())
             .await
             .outcome(),
         "duplicate"
     );
     assert_eq!(
-        count(&scene.pool, "sources where repaired_since is not null").await,
+        count(&fixture.pool, "sources where repaired_since is not null").await,
         1
     );
     gateway.shutdown().await;
@@ -193,73 +193,81 @@ async fn a_fetched_event_that_loses_the_race_with_its_webhook_changes_nothing() 
     let (handler, _runs) = failing_first(on(SOURCE, &["*"]).name("all"), 1, || {
         HandlerError::because("no").permanent()
     });
-    let scene = FetchFixture::start("", vec![handler]).await;
-    let event = scene.paddle.miss(Emit::default().unlisted());
-    let id = scene.send(webhook(&event)).await.id().to_owned();
+    let fixture = FetchFixture::start("", vec![handler]).await;
+    let event = fixture.paddle.miss(Emit::default().unlisted());
+    let id = fixture.send(webhook(&event)).await.id().to_owned();
     eventually("its job is dead", 1, async || {
-        deaths(&scene.pool).await.len()
+        dead_reasons(&fixture.pool).await.len()
     })
     .await;
 
     // The receipt is out of sight until the fetched event is about to be recorded, as if it were not committed yet.
     execute(
-        &scene.pool,
+        &fixture.pool,
         "create table hidden as select * from hookgate.receipts; delete from hookgate.receipts",
     )
     .await;
-    let mut racing = scene.pool.begin().await.unwrap();
+    let mut racing = fixture.pool.begin().await.unwrap();
     sqlx::query("insert into hookgate.receipts select * from hidden")
         .execute(&mut *racing)
         .await
         .unwrap();
-    scene.paddle.list(&event);
+    fixture.paddle.list(&event);
     let waiting = "select exists (select from pg_stat_activity where datname = current_database()
                                      and wait_event = 'transactionid' and query like '%hookgate.receipts%')";
     let is_waiting = async || {
         sqlx::query_scalar::<_, bool>(waiting)
-            .fetch_one(&scene.pool)
+            .fetch_one(&fixture.pool)
             .await
             .unwrap()
     };
     eventually("the fetched event waits for the receipt", true, is_waiting).await;
     racing.commit().await.unwrap();
 
-    scene.settled().await;
-    let stored: Vec<_> = deliveries(&scene.pool)
+    fixture.settled().await;
+    let stored: Vec<_> = deliveries(&fixture.pool)
         .await
         .iter()
         .map(|one| one.id.to_string())
         .collect();
-    assert_eq!((stored, acts(&scene.pool).await), (vec![id], vec![]));
     assert_eq!(
-        count(&scene.pool, "dead where redriven_to is null").await,
+        (stored, duplicate_actions(&fixture.pool).await),
+        (vec![id], vec![])
+    );
+    assert_eq!(
+        count(&fixture.pool, "dead where redriven_to is null").await,
         1
     );
-    scene.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_fetched_event_takes_the_place_of_its_time() {
-    let (all, mut runs) = witness(on(SOURCE, &["*"]).name("all").order(Order::Lane));
-    let (newest, mut newest_runs) = witness(on(SOURCE, &["*"]).name("newest").order(Order::Latest));
-    let scene = FetchFixture::start("", vec![all, newest]).await;
-    let [old, new] = [(); 2].map(|()| scene.paddle.miss(Emit::default().about("txn_1").unlisted()));
-    let new = scene.send(webhook(&new)).await.id().to_owned();
-    all_done(&scene.pool).await;
-    scene.paddle.list(&old);
-    let old = scene.fetched(&old).await;
-    all_done(&scene.pool).await;
+    let (all, mut runs) = recording_handler(on(SOURCE, &["*"]).name("all").order(Order::Lane));
+    let (newest, mut newest_runs) =
+        recording_handler(on(SOURCE, &["*"]).name("newest").order(Order::Latest));
+    let fixture = FetchFixture::start("", vec![all, newest]).await;
+    let [old, new] = [(); 2].map(|()| {
+        fixture
+            .paddle
+            .miss(Emit::default().about("txn_1").unlisted())
+    });
+    let new = fixture.send(webhook(&new)).await.id().to_owned();
+    all_done(&fixture.pool).await;
+    fixture.paddle.list(&old);
+    let old = fixture.fetched(&old).await;
+    all_done(&fixture.pool).await;
     assert_eq!(
-        [runs.another(), runs.another()],
+        [runs.try_next(), runs.try_next()],
         [Some(new.clone()), Some(old.clone())]
     );
     assert_eq!(
-        [newest_runs.another(), newest_runs.another()],
+        [newest_runs.try_next(), newest_runs.try_next()],
         [Some(new), None]
     );
     let told = format!("attempts where delivery = '{old}' and (out_of_order or outcome = 'stale')");
-    assert_eq!(count(&scene.pool, &told).await, 2);
-    scene.gateway.shutdown().await;
+    assert_eq!(count(&fixture.pool, &told).await, 2);
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test]
@@ -268,12 +276,14 @@ async fn a_fetched_event_has_the_key_that_its_webhook_had_in_a_lost_database_at_
     let (mut app, lost, paddle) = (
         Destination::answering(&[]).await,
         database().await,
-        Served::<Paddle>::start().await,
+        FakeServer::<Paddle>::start().await,
     );
     let more = forward(SOURCE, &app);
     let older = start(&lost, &(without_repair() + &more), vec![]).await;
     let [before, after] = [(); 2].map(|()| paddle.miss(Emit::default().unlisted()));
-    webhook(&before).insist(older.ingest_addr().unwrap()).await;
+    webhook(&before)
+        .send_with_retries(older.ingest_addr().unwrap())
+        .await;
     let key = app.next().await.header("idempotency-key");
     let newer = paddle
         .gateway(&lost, &format!("{REPAIR}{more}"), vec![])
@@ -284,42 +294,44 @@ async fn a_fetched_event_has_the_key_that_its_webhook_had_in_a_lost_database_at_
         key,
         "adding repair changes no event's key"
     );
-    webhook(&after).insist(older.ingest_addr().unwrap()).await;
+    webhook(&after)
+        .send_with_retries(older.ingest_addr().unwrap())
+        .await;
     let key = app.next().await.header("idempotency-key");
     tokio::join!(older.shutdown(), newer.shutdown());
 
-    let scene = FetchFixture::start(&more, vec![]).await;
-    let [_, again] = [(); 2].map(|()| scene.paddle.miss(Emit::default().unlisted()));
+    let fixture = FetchFixture::start(&more, vec![]).await;
+    let [_, again] = [(); 2].map(|()| fixture.paddle.miss(Emit::default().unlisted()));
     assert_eq!(again.id, after.id);
-    scene.paddle.list(&again);
+    fixture.paddle.list(&again);
     let fetched = app.next().await;
-    replay_first(&scene.gateway, &scene.pool).await;
+    replay_first(&fixture.gateway, &fixture.pool).await;
     for arrived in [fetched, app.next().await] {
         assert_eq!(arrived.header("hookgate-fetched").as_deref(), Some("true"));
         assert_eq!(arrived.header("idempotency-key"), key);
     }
-    scene.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test]
 async fn an_event_with_a_placeholder_id_is_never_missing() {
-    let scene = FetchFixture::start("", vec![]).await;
-    let [placeholder, real] = [(); 2].map(|()| scene.paddle.miss(Emit::default().unlisted()));
-    scene
+    let fixture = FetchFixture::start("", vec![]).await;
+    let [placeholder, real] = [(); 2].map(|()| fixture.paddle.miss(Emit::default().unlisted()));
+    fixture
         .paddle
         .with(|_, world| world.events[placeholder.number].id = "evt_00000000000000".to_owned());
     [&placeholder, &real]
         .into_iter()
-        .for_each(|event| scene.paddle.list(event));
-    scene.fetched(&real).await;
+        .for_each(|event| fixture.paddle.list(event));
+    fixture.fetched(&real).await;
     assert_eq!(
         (
-            count(&scene.pool, "deliveries").await,
-            count(&scene.pool, "repair_gaps").await
+            count(&fixture.pool, "deliveries").await,
+            count(&fixture.pool, "repair_gaps").await
         ),
         (1, 0)
     );
-    scene.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test]
@@ -328,18 +340,18 @@ async fn what_was_erased_or_has_expired_is_not_brought_back_and_what_was_only_re
         "[secrets]\nseal_payloads = true\nsealing_key = {{ literal = '{}=' }}\n",
         "A".repeat(43)
     );
-    let scene = FetchFixture::start(&sealing, vec![]).await;
+    let fixture = FetchFixture::start(&sealing, vec![]).await;
     let events =
         ["expired", "erased", "erased", "refused"].map(|key| Emit::default().about(key).unlisted());
-    let [expired, recorded, quarantined, refused] = events.map(|emit| scene.paddle.miss(emit));
-    scene.send(webhook(&expired)).await;
+    let [expired, recorded, quarantined, refused] = events.map(|emit| fixture.paddle.miss(emit));
+    fixture.send(webhook(&expired)).await;
     let expire = "with gone as (delete from hookgate.receipts returning source, key, delivery)
                   insert into hookgate.expired_receipts select *, now() + interval '1 day' from gone";
-    execute(&scene.pool, expire).await;
-    scene.send(webhook(&recorded)).await;
+    execute(&fixture.pool, expire).await;
+    fixture.send(webhook(&recorded)).await;
     for event in [&quarantined, &refused] {
         assert_eq!(
-            scene
+            fixture
                 .send(signed(event, "pdl_ntfset_another_key"))
                 .await
                 .status,
@@ -347,11 +359,11 @@ async fn what_was_erased_or_has_expired_is_not_brought_back_and_what_was_only_re
         );
     }
     eventually("they are kept", 2, async || {
-        count(&scene.pool, "refusals").await
+        count(&fixture.pool, "refusals").await
     })
     .await;
     let erasure = erase(
-        &scene.gateway,
+        &fixture.gateway,
         json!({ "filter": { "ordering_key": "erased" } }),
     )
     .await;
@@ -360,13 +372,13 @@ async fn what_was_erased_or_has_expired_is_not_brought_back_and_what_was_only_re
     // The last to be listed shows that a comparison has seen them all.
     [&expired, &recorded, &quarantined, &refused]
         .into_iter()
-        .for_each(|event| scene.paddle.list(event));
-    scene.fetched(&refused).await;
-    let stored: Vec<_> = deliveries(&scene.pool)
+        .for_each(|event| fixture.paddle.list(event));
+    fixture.fetched(&refused).await;
+    let stored: Vec<_> = deliveries(&fixture.pool)
         .await
         .into_iter()
         .filter_map(|one| one.provider_id)
         .collect();
     assert_eq!(stored, [expired.id, recorded.id, refused.id]);
-    scene.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }

@@ -15,7 +15,7 @@ use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, enable_housekeeping, start, start_receiving};
 use crate::support::postgres::{database, each_case, use_fresh_databases};
-use crate::support::recording_handler::witness;
+use crate::support::recording_handler::recording_handler;
 use crate::support::rows::count;
 use crate::support::work::execute;
 
@@ -60,7 +60,7 @@ fn push(id: &str, branch: &str, text: &str) -> Signed {
 
 async fn send(gateway: &Running, event: Signed) -> (String, String) {
     let answer = event
-        .insist(gateway.ingest_addr().expect("an address"))
+        .send_with_retries(gateway.ingest_addr().expect("an address"))
         .await;
     (answer.outcome().to_owned(), answer.id().to_owned())
 }
@@ -68,9 +68,9 @@ async fn send(gateway: &Running, event: Signed) -> (String, String) {
 #[tokio::test]
 async fn a_resent_event_never_overrides_a_newer_one_and_does_override_an_older_one() {
     let database = database().await;
-    let (all, mut runs) = witness(on("github", &["*"]).name("all").order(Order::Lane));
+    let (all, mut runs) = recording_handler(on("github", &["*"]).name("all").order(Order::Lane));
     let (newest, mut newest_runs) =
-        witness(on("github", &["*"]).name("newest").order(Order::Latest));
+        recording_handler(on("github", &["*"]).name("newest").order(Order::Latest));
     let (gateway, pool) = (
         start(&database, "", vec![all, newest]).await,
         database.pool().await,
@@ -85,11 +85,11 @@ async fn a_resent_event_never_overrides_a_newer_one_and_does_override_an_older_o
         all_done(&pool).await;
     }
     assert_eq!(
-        std::iter::from_fn(|| runs.another()).collect::<Vec<_>>(),
+        std::iter::from_fn(|| runs.try_next()).collect::<Vec<_>>(),
         sent
     );
     assert_eq!(
-        std::iter::from_fn(|| newest_runs.another()).collect::<Vec<_>>(),
+        std::iter::from_fn(|| newest_runs.try_next()).collect::<Vec<_>>(),
         [0, 2, 3].map(|n| sent[n].clone())
     );
     let marked = "select delivery::text from hookgate.attempts where out_of_order and outcome = 'ok' order by ended_at";
@@ -115,7 +115,7 @@ async fn a_resent_event_is_marked_if_a_newer_delivery_has_expired() {
             Uuid::nil()
         );
         execute(&pool, &rows).await;
-        let (all, _runs) = witness(on("github", &["*"]).name("all").order(Order::Lane));
+        let (all, _runs) = recording_handler(on("github", &["*"]).name("all").order(Order::Lane));
         let gateway = start(&database, "", vec![all]).await;
         eventually("the day has expired", i64::from(has_hold), async || {
             count(&pool, "deliveries").await
@@ -146,7 +146,7 @@ async fn a_resent_event_is_marked_if_a_newer_delivery_has_expired() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_webhook_that_shares_a_commit_with_a_resent_one_keeps_the_place_of_its_own_time() {
     let database = database().await;
-    let handler = witness(on("github", &["*"]).name("all").order(Order::Lane)).0;
+    let handler = recording_handler(on("github", &["*"]).name("all").order(Order::Lane)).0;
     start(&database, "", vec![handler]).await.shutdown().await;
     let (gateway, pool) = (start_receiving(&database, "").await, database.pool().await);
     repaired_since(&pool, "'epoch'").await;

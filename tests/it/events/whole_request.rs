@@ -10,7 +10,7 @@ use sha2::Sha256;
 use tokio::sync::mpsc::unbounded_channel;
 
 use super::{TOKEN, all_done, command, forward, operate, replay_first, send, source, url};
-use crate::support::destination::{Arrived, Destination};
+use crate::support::destination::{Destination, ForwardedRequest};
 use crate::support::gateway::{client, start};
 use crate::support::operator::get;
 use crate::support::postgres::{database, fresh_folder};
@@ -36,7 +36,7 @@ async fn sms(gateway: &Running, text: &str, nonce: &str) -> String {
 }
 
 /// The headers `hookgate-method`, `-path`, `-query`, `-caller` and `-tenant`. A missing one is empty.
-fn told(arrived: &Arrived) -> [String; 5] {
+fn told(arrived: &ForwardedRequest) -> [String; 5] {
     ["method", "path", "query", "caller", "tenant"].map(|name| {
         arrived
             .header(&format!("hookgate-{name}"))

@@ -74,7 +74,7 @@ async fn a_gateway_that_buffers_stays_ready_in_an_outage() {
     proxy.silence();
     assert_eq!(
         Signed::github("one", "push", "{}")
-            .insist(at)
+            .send_with_retries(at)
             .await
             .outcome(),
         "spooled"

@@ -84,7 +84,7 @@ async fn several_gateways_migrate_an_empty_database_at_once_and_receive() {
         .enumerate()
     {
         let answer = Signed::github(&format!("id-{n}"), "push", format!("{{\"n\":{n}}}"))
-            .insist(at)
+            .send_with_retries(at)
             .await;
         assert_eq!(answer.outcome(), "unhandled");
         assert!(
@@ -206,9 +206,9 @@ async fn an_unfinished_login_is_cut_off() {
     .await;
     let mut connection = Connection::open(at).await;
     connection
-        .say("POST /login HTTP/1.1\r\nhost: x\r\ncontent-type: application/json\r\ncontent-length: 9\r\n\r\n{")
+        .send("POST /login HTTP/1.1\r\nhost: x\r\ncontent-type: application/json\r\ncontent-length: 9\r\n\r\n{")
         .await;
-    assert_eq!(connection.hear().await.status, 400);
+    assert_eq!(connection.read_response().await.status, 400);
     connection.end().await;
     running.shutdown().await;
 }
@@ -230,7 +230,10 @@ async fn a_long_poll_outlasts_the_deadlines_gets_its_job_and_ends_with_the_gatew
     };
     assert_eq!(claim("a", 1).await, Some(0));
     let event = Signed::github("one", "push", "{}");
-    assert_eq!(tokio::join!(claim("b", 60), event.insist(at)).0, Some(1));
+    assert_eq!(
+        tokio::join!(claim("b", 60), event.send_with_retries(at)).0,
+        Some(1)
+    );
     // The shorter poll gives the longer one time to arrive. That gets no answer if it outlives the grace period.
     let stop = async {
         claim("c", 1).await;
@@ -254,7 +257,7 @@ async fn the_sender_is_the_one_that_the_router_reports() {
             event()
                 .with(header, "192.0.2.7")
                 .with(other, "198.51.100.1")
-                .insist(at)
+                .send_with_retries(at)
                 .await
                 .status
                 < 300,

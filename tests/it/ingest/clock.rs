@@ -5,7 +5,7 @@ use std::time::Duration;
 use hookgate::{HandlerError, Order, on};
 use sqlx::PgPool;
 
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, start, start_receiving};
 use crate::support::postgres::{TestDatabase, database, use_fresh_databases};
@@ -80,7 +80,7 @@ async fn a_clock_that_was_wrong_and_is_set_right_keeps_no_work_waiting_and_no_ga
         execute(&pool, &format!("update shadow.clock set ahead = '{ahead}'")).await;
         let second = Duration::from_secs(1);
         let named = |name: &str, order| {
-            puppet(
+            controlled_handler(
                 on("stripe", &["*"])
                     .name(name)
                     .order(order)
@@ -89,7 +89,8 @@ async fn a_clock_that_was_wrong_and_is_set_right_keeps_no_work_waiting_and_no_ga
         };
         let ((alone, mut alone_calls), (lane, mut lane_calls)) =
             (named("alone", Order::None), named("lane", Order::Lane));
-        let (paced, mut paced_calls) = puppet(on("stripe", &["*"]).name("paced").rate(1, second));
+        let (paced, mut paced_calls) =
+            controlled_handler(on("stripe", &["*"]).name("paced").rate(1, second));
         let gateway = start(&database, "", vec![alone, lane, paced]).await;
         let to = gateway.ingest_addr().unwrap();
         let send = async |id: &str| {

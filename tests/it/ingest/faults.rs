@@ -7,7 +7,7 @@ use hookgate::{Order, on};
 use serde_json::json;
 use tokio::task::JoinSet;
 
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start, start_receiving, start_with};
 use crate::support::metric::{counter, counting};
@@ -30,7 +30,8 @@ async fn nothing_is_recorded(pool: &sqlx::PgPool) -> sqlx::Transaction<'static, 
 #[ignore = "system: puts the gateway under load"]
 async fn batches_of_the_same_events_and_keys_in_opposite_order_never_deadlock() {
     let (database, pool) = database_with_effects().await;
-    let (handler, _calls) = puppet(on("stripe", &["*"]).name("book").order(Order::Lane));
+    let (handler, _calls) =
+        controlled_handler(on("stripe", &["*"]).name("book").order(Order::Lane));
     let paused = "update hookgate.subscriptions set paused = true";
     let first = start(&database, "", vec![handler]).await;
     execute(&pool, paused).await;
@@ -92,12 +93,13 @@ async fn batches_of_the_same_events_and_keys_in_opposite_order_never_deadlock() 
 async fn a_database_that_refuses_writes_costs_503_and_when_it_takes_them_again_all_goes_on() {
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;
-        let (handler, mut calls) = puppet(on("stripe", &["*"]).name("book").order(order));
+        let (handler, mut calls) =
+            controlled_handler(on("stripe", &["*"]).name("book").order(order));
         let gateway = start(&database, "", vec![handler]).await;
         let to = gateway.ingest_addr().unwrap();
         Signed::stripe_event("evt_1", "a.b", "in_1").send(to).await;
         let running = calls.next().await;
-        running.book().await;
+        running.write_effect().await;
         // Simulates a server that became a standby: its sessions end, and new ones can only read.
         let name = database.name();
         execute(
@@ -126,7 +128,7 @@ async fn a_database_that_refuses_writes_costs_503_and_when_it_takes_them_again_a
 
         eventually("it is taken", 202, async || second.send(to).await.status).await;
         while unfinished(&pool).await > 0 {
-            if let Some(call) = calls.taken() {
+            if let Some(call) = calls.try_next() {
                 let _ = call
                     .try_execute(&format!("insert into effect values ('{}', 0)", call.object))
                     .await;
@@ -251,7 +253,7 @@ async fn what_was_refused_before_its_turn_came_leaves_no_trace() {
 async fn a_look_that_fails_is_not_repeated_at_once() {
     counting();
     let (database, pool) = database_with_effects().await;
-    let (handler, _calls) = puppet(on("stripe", &["*"]).name("book"));
+    let (handler, _calls) = controlled_handler(on("stripe", &["*"]).name("book"));
     let gateway = start(&database, "", vec![handler]).await;
     let failures = || counter("hookgate_claim_failures_total");
     let spoke =

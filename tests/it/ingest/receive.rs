@@ -21,7 +21,7 @@ use tokio::net::TcpStream;
 
 use crate::support::gateway::{GITHUB_SECRET, Signed, config, start_with};
 use crate::support::postgres::database;
-use crate::support::raw_http::{RawAnswer, exchange};
+use crate::support::raw_http::{RawResponse, exchange};
 use crate::support::rows::{count, every_count};
 
 const SMALL: &str = "[source.small]\nprovider = \"github\"\nmax_body = \"1kB\"\n";
@@ -42,7 +42,7 @@ async fn gateway_waiting(body_timeout: Duration) -> (PgPool, Running, SocketAddr
     (database.pool().await, gateway, to)
 }
 
-async fn post(to: SocketAddr, path: &str, more: &str) -> RawAnswer {
+async fn post(to: SocketAddr, path: &str, more: &str) -> RawResponse {
     exchange(
         to,
         format!("POST {path} HTTP/1.1\r\nhost: x\r\n{more}").as_bytes(),

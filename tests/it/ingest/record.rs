@@ -7,7 +7,7 @@ use sqlx::{AssertSqlSafe, PgPool};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start, start_receiving};
 use crate::support::postgres::{database, server_of_its_own};
-use crate::support::recording_handler::witness;
+use crate::support::recording_handler::recording_handler;
 
 const TUPLES: i64 = 4;
 const INDEX_ENTRIES: i64 = 6;
@@ -147,7 +147,7 @@ async fn cost(order: Order, known: bool) -> (Written, i64) {
     let (server, watchdog, database) = server_of_its_own().await;
     let pool = database.pool().await;
     // Register the handler but run no worker, so that only the writes for storing webhooks are measured.
-    let (handler, _) = witness(on("stripe", &["*"]).name("bill").order(order));
+    let (handler, _) = recording_handler(on("stripe", &["*"]).name("bill").order(order));
     start(&database, "", vec![handler]).await.shutdown().await;
     let gateway = start_receiving(&database, "").await;
     for n in 0..SENT {

@@ -164,7 +164,7 @@ impl GatewayProcess {
         source: &'static str,
         id: &str,
         event: &str,
-    ) -> crate::support::gateway::Answer {
+    ) -> crate::support::gateway::GatewayResponse {
         Signed::github(id, event, format!("{{\"n\": \"{id}\"}}"))
             .to(source)
             .send(self.ingest())

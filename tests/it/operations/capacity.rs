@@ -7,7 +7,7 @@ use crate::support::days::{day, id, maintained};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start, start_receiving};
 use crate::support::postgres::{database, server_of_its_own};
-use crate::support::recording_handler::witness;
+use crate::support::recording_handler::recording_handler;
 use crate::support::rows::count;
 use crate::support::work::{execute, number};
 
@@ -18,7 +18,8 @@ async fn gateways_record_and_run_events_without_multixacts_of_shared_locks() {
     let pool = database.pool().await;
     let mut gateways = Vec::new();
     for _ in 0..3 {
-        let (handler, seen) = witness(on("stripe", &["*"]).name("bill").order(Order::Lane));
+        let (handler, seen) =
+            recording_handler(on("stripe", &["*"]).name("bill").order(Order::Lane));
         gateways.push((start(&database, "", vec![handler]).await, seen));
     }
     // A gateway of the previous release records like this. Any other shared lock on the row would make a multixact.
@@ -34,7 +35,10 @@ async fn gateways_record_and_run_events_without_multixacts_of_shared_locks() {
         for n in 0..30 {
             let event = Signed::stripe_event(&format!("evt_{n}"), "a.b", &format!("in_{}", n % 3));
             assert_eq!(
-                event.insist(gateway.ingest_addr().unwrap()).await.status,
+                event
+                    .send_with_retries(gateway.ingest_addr().unwrap())
+                    .await
+                    .status,
                 202
             );
         }
@@ -61,12 +65,12 @@ async fn gateways_record_and_run_events_without_multixacts_of_shared_locks() {
 async fn recording_holds_off_a_change_of_the_registry_and_sees_one_that_it_waited_for() {
     let database = database().await;
     let pool = database.pool().await;
-    let (handler, _) = witness(on("stripe", &["*"]).name("bill"));
+    let (handler, _) = recording_handler(on("stripe", &["*"]).name("bill"));
     start(&database, "", vec![handler]).await.shutdown().await;
     let gateway = start_receiving(&database, "").await;
     let send = async |n| {
         let answer = Signed::stripe_event(&format!("evt_{n}"), "a.b", "in_1")
-            .insist(gateway.ingest_addr().unwrap())
+            .send_with_retries(gateway.ingest_addr().unwrap())
             .await;
         assert_eq!(answer.status, 202);
     };

@@ -209,7 +209,7 @@ async fn a_job_is_selected_by_its_own_event_and_not_by_another_of_its_request() 
     let source = "[source.gocardless]\nprovider = 'gocardless'\nsecrets = [\"It's a Secret to Everybody\"]\n";
     let handler = hookgate::on("gocardless", &["*"]).name("app");
     let database = database().await;
-    let (handler, _calls) = crate::support::controlled_handler::puppet(handler);
+    let (handler, _calls) = crate::support::controlled_handler::controlled_handler(handler);
     let gateway = start(&database, source, vec![handler]).await;
     run(&gateway, "pause --all").await;
     let event = |id, action| json!({"id": id, "resource_type": "payments", "action": action, "links": {"payment": id}});
@@ -255,7 +255,7 @@ async fn a_job_is_selected_by_its_own_event_and_not_by_another_of_its_request() 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_jobs_of_a_lane_are_cancelled_together_so_that_none_starts_in_between() {
     let source = "[source.gocardless]\nprovider = 'gocardless'\nsecrets = [\"It's a Secret to Everybody\"]\n";
-    let (handler, _calls) = crate::support::controlled_handler::puppet(
+    let (handler, _calls) = crate::support::controlled_handler::controlled_handler(
         hookgate::on("gocardless", &["*"])
             .name("app")
             .order(hookgate::Order::Lane),

@@ -13,7 +13,7 @@ use http::StatusCode;
 use serde_json::json;
 
 use crate::operations::quarantine::{WRONG, shop};
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{
     STRIPE_SECRET, Signed, config, enable_housekeeping, start, start_with,
@@ -22,7 +22,7 @@ use crate::support::operator::{call, erase, get, post};
 use crate::support::postgres::each_case;
 use crate::support::process::{Ledger, database_with_ledger};
 use crate::support::rows::{count, tables_with};
-use crate::support::work::{database_with_effects, deaths, execute, number, unfinished};
+use crate::support::work::{database_with_effects, dead_reasons, execute, number, unfinished};
 
 /// A marker placed in every part of a request that may contain personal data.
 const MARK: &str = "alice-liddell";
@@ -97,7 +97,7 @@ async fn nothing_of_an_erased_request_is_left_in_any_table() {
         let sent = request("evt_1").send(to).await;
         assert!([200, 202].contains(&sent.status), "{}", sent.text);
         let ended = vec!["permanent".to_owned(); 2];
-        eventually("both dead jobs", ended, async || deaths(&pool).await).await;
+        eventually("both dead jobs", ended, async || dead_reasons(&pool).await).await;
         eventually("all is done", 0, async || unfinished(&pool).await).await;
         assert_eq!(
             Signed::stripe_event("evt_2", "a.b", MARK)
@@ -240,7 +240,7 @@ async fn unsure(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
 #[tokio::test]
 async fn nothing_of_it_is_left_in_compensations_and_holds() {
     let (database, pool) = database_with_effects().await;
-    let (undo, mut compensations) = puppet(compensation("undo"));
+    let (undo, mut compensations) = controlled_handler(compensation("undo"));
     let handlers = vec![
         on("stripe", &["*"]).name("undone").run(undone),
         on("stripe", &["*"])
@@ -286,7 +286,7 @@ async fn nothing_of_it_is_left_in_compensations_and_holds() {
 #[tokio::test]
 async fn a_skipped_compensation_counts_once_even_if_it_is_in_a_later_batch() {
     let (database, pool) = database_with_effects().await;
-    let (undo, mut compensations) = puppet(compensation("undo"));
+    let (undo, mut compensations) = controlled_handler(compensation("undo"));
     let gateway = start(
         &database,
         "",
@@ -319,7 +319,7 @@ async fn a_skipped_compensation_counts_once_even_if_it_is_in_a_later_batch() {
 #[tokio::test]
 async fn unfinished_work_is_left_alone_unless_it_is_asked_for() {
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(
+    let (handler, mut calls) = controlled_handler(
         on("stripe", &["*"])
             .name("billing")
             .retry(&[Duration::from_secs(3600)]),
@@ -353,7 +353,7 @@ async fn unfinished_work_is_left_alone_unless_it_is_asked_for() {
         (&json!(1), &json!(1)),
         "{erasure}"
     );
-    assert_eq!(deaths(&pool).await, ["cancelled"]);
+    assert_eq!(dead_reasons(&pool).await, ["cancelled"]);
     running.succeed();
     eventually("the last one is done", 0, async || unfinished(&pool).await).await;
     assert_eq!(erase(&gateway, asked).await["erased"], 1);
@@ -377,7 +377,7 @@ async fn messages_that_wait_are_unfinished_work_too() {
     let gateway = start(
         &database,
         "",
-        vec![puppet(on("@outbox", &["*"]).name("reads")).0],
+        vec![controlled_handler(on("@outbox", &["*"]).name("reads")).0],
     )
     .await;
     // Keep the messages in the outbox. This trigger makes every insert into `deliveries` fail, so they can't move
@@ -481,7 +481,7 @@ async fn a_webhook_recorded_right_after_an_erasure_is_erased_too() {
 async fn the_recheck_of_an_erasure_counts_a_skipped_delivery_once() {
     enable_housekeeping();
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(
+    let (handler, mut calls) = controlled_handler(
         on("stripe", &["*"])
             .name("billing")
             .retry(&[Duration::from_secs(3600)]),
@@ -510,7 +510,7 @@ async fn the_recheck_of_an_erasure_counts_a_skipped_delivery_once() {
     let gateway = start(
         &database,
         "",
-        vec![puppet(on("stripe", &["*"]).name("billing")).0],
+        vec![controlled_handler(on("stripe", &["*"]).name("billing")).0],
     )
     .await;
     let rechecked = "erasures where state = 'done' and ended_at > asked_at + interval '1 minute'";
@@ -522,7 +522,8 @@ async fn the_recheck_of_an_erasure_counts_a_skipped_delivery_once() {
 #[tokio::test]
 async fn the_lanes_of_a_retired_handler_lose_their_names() {
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("old").order(Order::Lane));
+    let (handler, mut calls) =
+        controlled_handler(on("stripe", &["*"]).name("old").order(Order::Lane));
     let gateway = start(&database, "", vec![handler]).await;
     deliver(&gateway, "evt_1", MARK).await;
     calls.next().await.succeed();

@@ -18,10 +18,10 @@ use crate::support::operator::{call, get, post};
 use crate::support::ports::free_address;
 use crate::support::postgres::database;
 use crate::support::rows::count;
-use crate::support::scripted_server::Scripted;
+use crate::support::scripted_server::ScriptedServer;
 use crate::support::work::{execute, unfinished};
 
-fn forward(name: &str, application: &Scripted, options: &str) -> String {
+fn forward(name: &str, application: &ScriptedServer, options: &str) -> String {
     format!(
         "[[forward]]\nname = '{name}'\nfrom = 'stripe'\nto = 'http://{}/'\nsign = 'none'\n{options}\n",
         application.addr
@@ -30,7 +30,9 @@ fn forward(name: &str, application: &Scripted, options: &str) -> String {
 
 async fn send(gateway: &Running, number: usize) {
     let event = Signed::stripe_event(&format!("evt_{number}"), "a.b", &format!("in_{number}"));
-    let response = event.insist(gateway.ingest_addr().unwrap()).await;
+    let response = event
+        .send_with_retries(gateway.ingest_addr().unwrap())
+        .await;
     assert_eq!(response.status, 202);
 }
 
@@ -45,7 +47,7 @@ fn peak(history: &Value, field: &str) -> f64 {
 async fn the_history_covers_all_gateways_and_survives_a_restart() {
     enable_housekeeping();
     let database = database().await;
-    let application = Scripted::start(|_| async {
+    let application = ScriptedServer::start(|_| async {
         tokio::time::sleep(Duration::from_millis(50)).await;
         StatusCode::OK
     })
@@ -164,7 +166,7 @@ async fn a_handler_that_is_down_is_retried_at_once_and_shows_its_progress() {
     let database = database().await;
     let pool = database.pool().await;
     let is_fixed = Arc::new(AtomicBool::new(false));
-    let application = Scripted::start({
+    let application = ScriptedServer::start({
         let is_fixed = Arc::clone(&is_fixed);
         move |_| {
             let is_fixed = is_fixed.load(Ordering::SeqCst);
@@ -272,7 +274,7 @@ async fn a_retry_ends_the_wait_of_an_open_breaker() {
 async fn a_retry_behind_a_breaker_that_an_operator_opened_changes_nothing() {
     let database = database().await;
     let pool = database.pool().await;
-    let application = Scripted::start(|_| async { StatusCode::INTERNAL_SERVER_ERROR }).await;
+    let application = ScriptedServer::start(|_| async { StatusCode::INTERNAL_SERVER_ERROR }).await;
     let config = forward("app", &application, "retry = ['1h']");
     let gateway = start(&database, &config, Vec::new()).await;
     send(&gateway, 1).await;

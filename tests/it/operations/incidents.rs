@@ -18,16 +18,16 @@ use serde_json::{Value, json};
 use sqlx::PgPool;
 
 use crate::operations::quarantine::{WRONG, order, refuse, shop};
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{
     STRIPE_SECRET, Signed, enable_housekeeping, gateway_builder, start, toml,
 };
 use crate::support::postgres::database;
-use crate::support::recording_handler::witness;
+use crate::support::recording_handler::recording_handler;
 use crate::support::rows::count;
-use crate::support::work::{deaths, execute};
+use crate::support::work::{dead_reasons, execute};
 
 const TEN: [&str; 10] = ["e0", "e1", "e2", "e3", "e4", "e5", "e6", "e7", "e8", "e9"];
 
@@ -127,7 +127,7 @@ async fn ten_refusals_are_one_event_however_many_gateways_see_them() {
 async fn a_wrong_secret_is_alerted_at_a_source_with_little_traffic() {
     let database = database().await;
     let pool = database.pool().await;
-    let (reader, _runs) = witness(on("hookgate", &["*"]).name("reader"));
+    let (reader, _runs) = recording_handler(on("hookgate", &["*"]).name("reader"));
     let gateway = start(&database, &shop(WRONG, ""), vec![reader]).await;
     refuse(&gateway, &pool, &TEN[..3]).await;
     eventually(
@@ -150,14 +150,14 @@ async fn a_handler_that_does_not_name_the_source_gets_none_and_then_nothing_is_w
     let gateway = start(
         &database,
         &shop(WRONG, ""),
-        vec![witness(on("*", &["*"]).name("all")).0],
+        vec![recording_handler(on("*", &["*"]).name("all")).0],
     )
     .await;
     refuse(&gateway, &pool, &TEN).await;
     gateway.shutdown().await;
     // Once a handler subscribes to alert events, the same problem is reported.
-    let (all, mut runs) = witness(on("*", &["*"]).name("all"));
-    let (named, mut told) = witness(on("hookgate", &["refusals.*"]).name("named"));
+    let (all, mut runs) = recording_handler(on("*", &["*"]).name("all"));
+    let (named, mut told) = recording_handler(on("hookgate", &["refusals.*"]).name("named"));
     assert_eq!(
         (
             count(&pool, "open_incidents").await,
@@ -168,7 +168,7 @@ async fn a_handler_that_does_not_name_the_source_gets_none_and_then_nothing_is_w
     let gateway = start(&database, &shop(WRONG, ""), vec![all, named]).await;
     told.next().await;
     looked_again(&pool).await;
-    assert!(runs.another().is_none() && told.another().is_none());
+    assert!(runs.try_next().is_none() && told.try_next().is_none());
     gateway.shutdown().await;
 }
 
@@ -177,8 +177,8 @@ async fn a_handler_that_does_not_name_the_source_gets_none_and_then_nothing_is_w
 async fn a_reader_that_dies_starts_no_chain() {
     let database = database().await;
     let pool = database.pool().await;
-    let (billing, mut calls) = puppet(on("stripe", &["*"]).name("billing"));
-    let (reader, mut reads) = puppet(on("hookgate", &["*"]).name("reader"));
+    let (billing, mut calls) = controlled_handler(on("stripe", &["*"]).name("billing"));
+    let (reader, mut reads) = controlled_handler(on("hookgate", &["*"]).name("reader"));
     let gateway = start(&database, "", vec![billing, reader]).await;
     let to = gateway.ingest_addr().expect("listens");
     assert_eq!(
@@ -196,7 +196,7 @@ async fn a_reader_that_dies_starts_no_chain() {
         .next()
         .await
         .end(HandlerError::because("hopeless too").permanent());
-    eventually("both are dead", 2, async || deaths(&pool).await.len()).await;
+    eventually("both are dead", 2, async || dead_reasons(&pool).await.len()).await;
     looked_again(&pool).await;
     assert_eq!(
         count(&pool, "open_incidents where state -> 'is_firing' = 'true'").await,
@@ -213,7 +213,7 @@ async fn each_problem_is_found() {
     let database = database().await;
     let pool = database.pool().await;
     // Set up a queued job whose handler has no running worker.
-    let (billing, _calls) = puppet(on("stripe", &["*"]).name("billing"));
+    let (billing, _calls) = controlled_handler(on("stripe", &["*"]).name("billing"));
     let gateway = start(&database, "", vec![billing]).await;
     let to = gateway.ingest_addr().expect("listens");
     for body in [
@@ -240,7 +240,7 @@ async fn each_problem_is_found() {
          update hookgate.secret_uses set used_at = now() - interval '9 days' where mark <> 1",
     )
     .await;
-    let (reader, _runs) = witness(on("hookgate", &["*"]).name("reader"));
+    let (reader, _runs) = recording_handler(on("hookgate", &["*"]).name("reader"));
     let gateway = start(&database, "", vec![reader]).await;
     let all = [
         "delivery.conflict",
@@ -417,7 +417,7 @@ async fn the_recipe_in_the_docs_works_as_it_is_written() {
         let file = Arc::clone(&file);
         move || Config::from_toml(&file.lock().expect("no panic"), &BTreeMap::new(), Mode::Dev)
     };
-    let (handler, mut runs) = witness(on("shop", &["*"]).name("orders"));
+    let (handler, mut runs) = recording_handler(on("shop", &["*"]).name("orders"));
     let config = read().expect("a configuration");
     let gateway = gateway_builder()
         .config(config)

@@ -4,7 +4,7 @@ use hookgate::on;
 use http::StatusCode;
 use serde_json::json;
 
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::days::{day, id, maintained, old_day, tables};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, enable_housekeeping, start};
@@ -18,7 +18,7 @@ async fn an_erasure_leaves_held_deliveries_alone_until_the_hold_is_released() {
     enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
-    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("billing"));
+    let (handler, mut calls) = controlled_handler(on("stripe", &["*"]).name("billing"));
     let gateway = start(&database, "", vec![handler]).await;
     for (id, key) in [("evt_1", "cus_1"), ("evt_2", "cus_2"), ("evt_3", "cus_1")] {
         let to = gateway.ingest_addr().expect("listens");

@@ -6,15 +6,15 @@ use hookgate::{HandlerError, Order, on};
 use sqlx::{Executor, PgPool};
 use uuid::Uuid;
 
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::days::{PARENTS, day, id, maintained, old_day, table, tables};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, enable_housekeeping, start};
-use crate::support::gateway_with_log::Told;
+use crate::support::gateway_with_log::GatewayWithLog;
 use crate::support::metric::{counter, counting};
 use crate::support::postgres::{database, use_fresh_databases};
 use crate::support::rows::count;
-use crate::support::work::{execute, let_time_pass, number};
+use crate::support::work::{execute, make_jobs_due, number};
 
 /// Makes an unfinished job for a delivery of an old day.
 async fn unfinished(pool: &PgPool, class: &str, delivery: Uuid) {
@@ -91,7 +91,7 @@ async fn days_that_a_handler_keeps_are_one_warning_that_names_it() {
     start(
         &database,
         "",
-        vec![puppet(on("github", &["*"]).name("taken-out")).0],
+        vec![controlled_handler(on("github", &["*"]).name("taken-out")).0],
     )
     .await
     .shutdown()
@@ -105,7 +105,7 @@ async fn days_that_a_handler_keeps_are_one_warning_that_names_it() {
         "update hookgate.jobs set subscription = (select id from hookgate.subscriptions limit 1)",
     )
     .await;
-    let gateway = Told::start(&database);
+    let gateway = GatewayWithLog::start(&database);
     eventually("it is told", 1, async || {
         gateway
             .log()
@@ -281,7 +281,7 @@ async fn a_lane_that_lost_count_of_its_jobs_is_found_told_of_and_runs_again() {
     let before = repaired();
     let database = database().await;
     let pool = database.pool().await;
-    let ordered = || puppet(on("stripe", &["*"]).name("bill").order(Order::Lane));
+    let ordered = || controlled_handler(on("stripe", &["*"]).name("bill").order(Order::Lane));
     let (handler, mut calls) = ordered();
     let gateway = start(&database, "", vec![handler]).await;
     let to = gateway.ingest_addr().unwrap();
@@ -301,7 +301,7 @@ async fn a_lane_that_lost_count_of_its_jobs_is_found_told_of_and_runs_again() {
     })
     .await;
     gateway.shutdown().await;
-    let_time_pass(&pool).await;
+    make_jobs_due(&pool).await;
     execute(
         &pool,
         "update hookgate.lanes set pending = 0, state = 'idle'",

@@ -7,7 +7,7 @@ use sqlx::PgPool;
 use crate::support::days::{day, id, maintained, old_day, tables};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, enable_housekeeping, start};
-use crate::support::gateway_with_log::Told;
+use crate::support::gateway_with_log::GatewayWithLog;
 use crate::support::postgres::{TestDatabase, database, use_fresh_databases};
 use crate::support::rows::count;
 use crate::support::work::{execute, number};
@@ -164,7 +164,7 @@ async fn a_day_that_can_not_be_dropped_is_reported_with_its_cause_and_the_other_
         "create view report as select id from hookgate.deliveries_short_20250101",
     )
     .await;
-    let gateway = Told::start(&database);
+    let gateway = GatewayWithLog::start(&database);
     eventually("the other day is gone", 0, async || {
         tables(&pool, "short", day(2)).await
     })

@@ -13,7 +13,7 @@ use crate::support::operator::get;
 use crate::support::postgres::{TestDatabase, database, fresh_folder};
 use crate::support::skipped::skipped;
 use crate::support::work::{
-    attempts, deaths, execute, job, let_time_pass, number, tried, unfinished,
+    attempts, dead_reasons, execute, job, make_jobs_due, number, numbered_attempts, unfinished,
 };
 
 const AGENT: &str = r#"
@@ -278,7 +278,7 @@ async fn a_lease_is_outlived() {
         report(&gateway, "ack", "quick", &quick, json!({})).await,
         200
     );
-    assert_eq!(attempts(&pool).await, tried(&["lost", "ok"]));
+    assert_eq!(attempts(&pool).await, numbered_attempts(&["lost", "ok"]));
     gateway.shutdown().await;
 }
 
@@ -300,7 +300,7 @@ async fn a_worker_keeps_its_job_if_the_lease_ended_while_no_gateway_ran() {
     // gateway was running to accept its result. So the check must not take the job from the worker yet.
     let other = start(&database, AGENT, Vec::new()).await;
     assert_eq!(report(&gateway, "ack", "one", &job, json!({})).await, 200);
-    assert_eq!(attempts(&pool).await, tried(&["ok"]));
+    assert_eq!(attempts(&pool).await, numbered_attempts(&["ok"]));
     other.shutdown().await;
     gateway.shutdown().await;
 }
@@ -337,7 +337,7 @@ async fn pulled_jobs_keep_their_order_and_are_retried() {
         .await,
         200
     );
-    assert_eq!(deaths(&pool).await, ["permanent"]);
+    assert_eq!(dead_reasons(&pool).await, ["permanent"]);
     let more = json!({ "delay": "10m", "reason": "come back later" });
     assert_eq!(report(&gateway, "nack", "heads", first, more).await, 200);
     assert_eq!(job_states(&pool).await, ["waiting", "ready"]);
@@ -345,7 +345,7 @@ async fn pulled_jobs_keep_their_order_and_are_retried() {
         claim(&gateway, "none", 10).await.is_empty(),
         "the second waits for the first"
     );
-    let_time_pass(&pool).await;
+    make_jobs_due(&pool).await;
     for (id, attempt) in [("evt_1", 2), ("evt_2", 1)] {
         let job = next(&gateway, id).await;
         assert_eq!(
@@ -470,7 +470,7 @@ async fn the_example_worker_is_killed_and_another_one_does_its_job() {
     let mut second = worker("cat > event; echo $IDEMPOTENCY_KEY >> done");
     eventually(
         "the next worker does it",
-        tried(&["lost", "ok"]),
+        numbered_attempts(&["lost", "ok"]),
         async || attempts(&pool).await,
     )
     .await;

@@ -4,12 +4,13 @@
 use hookgate::{HandlerError, Order, Running, on};
 use serde_json::{Value, json};
 
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, start};
 use crate::support::postgres::each_case;
 use crate::support::work::{
-    attempts, database_with_effects, deaths, jobs, let_time_pass, number, tried, unfinished,
+    attempts, database_with_effects, dead_reasons, jobs, make_jobs_due, number, numbered_attempts,
+    unfinished,
 };
 
 /// Requests a replay. Returns the result without the handlers that were skipped.
@@ -43,7 +44,7 @@ async fn deliver(gateway: &Running, id: &str, key: &str) -> String {
 async fn by_default_only_what_is_not_done_runs() {
     for order in each_case([Order::None, Order::Lane]) {
         let (database, pool) = database_with_effects().await;
-        let named = |name: &str| puppet(on("stripe", &["*"]).name(name).order(order));
+        let named = |name: &str| controlled_handler(on("stripe", &["*"]).name(name).order(order));
         let ((done, mut done_calls), (dead, mut dead_calls)) = (named("done"), named("dead"));
         let (waiting, mut waiting_calls) = named("waiting");
         let gateway = start(&database, "", vec![done, dead, waiting]).await;
@@ -57,7 +58,7 @@ async fn by_default_only_what_is_not_done_runs() {
         waiting_calls.next().await.end(later);
         eventually("one waits", true, async || {
             let jobs = jobs(&pool).await;
-            jobs.len() == 1 && jobs[0].state == "waiting" && deaths(&pool).await.len() == 1
+            jobs.len() == 1 && jobs[0].state == "waiting" && dead_reasons(&pool).await.len() == 1
         })
         .await;
 
@@ -88,7 +89,8 @@ async fn by_force_a_finished_job_runs_again_as_a_replay_with_the_same_downstream
 {
     for order in each_case([Order::None, Order::Lane]) {
         let (database, pool) = database_with_effects().await;
-        let (handler, mut calls) = puppet(on("stripe", &["*"]).name("again").order(order));
+        let (handler, mut calls) =
+            controlled_handler(on("stripe", &["*"]).name("again").order(order));
         let gateway = start(&database, "", vec![handler]).await;
         let delivery = deliver(&gateway, "evt_1", "in_1").await;
         let first = calls.next().await;
@@ -143,7 +145,8 @@ async fn by_force_a_finished_job_runs_again_as_a_replay_with_the_same_downstream
 async fn two_clicks_make_one() {
     for order in each_case([Order::None, Order::Lane]) {
         let (database, pool) = database_with_effects().await;
-        let (handler, mut calls) = puppet(on("stripe", &["*"]).name("twice").order(order));
+        let (handler, mut calls) =
+            controlled_handler(on("stripe", &["*"]).name("twice").order(order));
         let gateway = start(&database, "", vec![handler]).await;
         let delivery = deliver(&gateway, "evt_1", "in_1").await;
         calls
@@ -151,7 +154,7 @@ async fn two_clicks_make_one() {
             .await
             .end(HandlerError::because("hopeless").permanent());
         eventually("a dead job", vec!["permanent".to_owned()], async || {
-            deaths(&pool).await
+            dead_reasons(&pool).await
         })
         .await;
 
@@ -176,7 +179,7 @@ async fn two_clicks_make_one() {
         eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
         assert_eq!(
             (attempts(&pool).await, calls.has_more()),
-            (tried(&["permanent", "ok"]), false)
+            (numbered_attempts(&["permanent", "ok"]), false)
         );
 
         // Concurrent replay requests for a finished job must queue only one run.
@@ -200,7 +203,8 @@ async fn a_handler_that_was_added_later_is_back_filled_by_replay_once() {
         let before = start(&database, "", vec![]).await;
         let delivery = deliver(&before, "evt_1", "in_1").await;
         before.shutdown().await;
-        let (handler, mut calls) = puppet(on("stripe", &["*"]).name("late").order(order));
+        let (handler, mut calls) =
+            controlled_handler(on("stripe", &["*"]).name("late").order(order));
         let gateway = start(&database, "", vec![handler]).await;
         assert_eq!(unfinished(&pool).await, 0);
         let answer = replay(&gateway, &delivery, json!({"handlers": ["late"]})).await;
@@ -224,7 +228,7 @@ async fn a_handler_that_was_added_later_is_back_filled_by_replay_once() {
 async fn a_replay_for_one_handler_leaves_the_others_waiting() {
     for order in each_case([Order::None, Order::Lane]) {
         let (database, pool) = database_with_effects().await;
-        let named = |name: &str| puppet(on("stripe", &["*"]).name(name).order(order));
+        let named = |name: &str| controlled_handler(on("stripe", &["*"]).name(name).order(order));
         let ((asked, mut asked_calls), (other, mut other_calls)) = (named("asked"), named("other"));
         let gateway = start(&database, "", vec![asked, other]).await;
         let delivery = deliver(&gateway, "evt_1", "in_1").await;
@@ -240,7 +244,7 @@ async fn a_replay_for_one_handler_leaves_the_others_waiting() {
         asked_calls.next().await.succeed();
         eventually("the other waits", 1, async || unfinished(&pool).await).await;
         assert!(jobs(&pool).await[0].due_in > 500.0 && !other_calls.has_more());
-        let_time_pass(&pool).await;
+        make_jobs_due(&pool).await;
         other_calls.next().await.succeed();
         eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
         gateway.shutdown().await;
@@ -250,7 +254,8 @@ async fn a_replay_for_one_handler_leaves_the_others_waiting() {
 #[tokio::test]
 async fn a_conflict_runs_when_an_operator_releases_it() {
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("all").order(Order::Lane));
+    let (handler, mut calls) =
+        controlled_handler(on("stripe", &["*"]).name("all").order(Order::Lane));
     let gateway = start(&database, "", vec![handler]).await;
     deliver(&gateway, "evt_1", "in_1").await;
     calls.next().await.succeed();
@@ -279,7 +284,7 @@ async fn a_replay_by_hand_uses_up_no_automatic_retry() {
             .name("tries")
             .order(order)
             .retry(&[hour, hour]);
-        let (handler, mut calls) = puppet(if order == Order::Lane {
+        let (handler, mut calls) = controlled_handler(if order == Order::Lane {
             tries.block_for(9 * hour)
         } else {
             tries
@@ -309,11 +314,11 @@ async fn a_replay_by_hand_uses_up_no_automatic_retry() {
                 jobs(&pool).await.iter().any(|job| job.due_in > 3000.0)
             })
             .await;
-            assert_eq!(deaths(&pool).await, Vec::<String>::new());
-            let_time_pass(&pool).await;
+            assert_eq!(dead_reasons(&pool).await, Vec::<String>::new());
+            make_jobs_due(&pool).await;
             calls.next().await.end(HandlerError::because("still down"));
         }
-        eventually("it is dead", 1, async || deaths(&pool).await.len()).await;
+        eventually("it is dead", 1, async || dead_reasons(&pool).await.len()).await;
         gateway.shutdown().await;
     }
 }

@@ -6,12 +6,12 @@ use hookgate::{Context, HandlerError, Order, Raw, Running, on};
 use http::StatusCode;
 use serde_json::{Value, json};
 
-use crate::support::controlled_handler::{Calls, puppet};
+use crate::support::controlled_handler::{Calls, controlled_handler};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, config, start, start_with};
 use crate::support::postgres::each_case;
 use crate::support::process::{Ledger, database_with_ledger};
-use crate::support::work::{database_with_effects, deaths, number, unfinished};
+use crate::support::work::{database_with_effects, dead_reasons, number, unfinished};
 
 fn url(gateway: &Running, path: &str) -> String {
     format!(
@@ -90,12 +90,16 @@ async fn deliver_dead(
 async fn a_plan_counts_and_the_replay_runs_what_failed_in_its_order_below_live_work() {
     for order in each_case([Order::None, Order::Lane]) {
         let (database, pool) = database_with_effects().await;
-        let (handler, mut calls) = puppet(on("stripe", &["*"]).name("billing").order(order));
+        let (handler, mut calls) =
+            controlled_handler(on("stripe", &["*"]).name("billing").order(order));
         let gateway = start(&database, "", vec![handler]).await;
         deliver(&gateway, "evt_0", "in_1").await;
         calls.next().await.succeed();
         let dead = deliver_dead(&gateway, &mut calls, &["evt_1", "evt_2", "evt_3"], "in_1").await;
-        eventually("three dead jobs", 3, async || deaths(&pool).await.len()).await;
+        eventually("three dead jobs", 3, async || {
+            dead_reasons(&pool).await.len()
+        })
+        .await;
 
         let mut asked =
             json!({"filter": {"source": "stripe", "event": "a.*"}, "plan": true, "rate": 100});
@@ -157,10 +161,10 @@ async fn a_plan_counts_and_the_replay_runs_what_failed_in_its_order_below_live_w
 #[tokio::test]
 async fn two_operators_at_once_start_one_replay_and_a_key_starts_one_for_good() {
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("billing"));
+    let (handler, mut calls) = controlled_handler(on("stripe", &["*"]).name("billing"));
     let gateway = start(&database, "", vec![handler]).await;
     deliver_dead(&gateway, &mut calls, &["evt_1", "evt_2"], "in_1").await;
-    eventually("two dead jobs", 2, async || deaths(&pool).await.len()).await;
+    eventually("two dead jobs", 2, async || dead_reasons(&pool).await.len()).await;
 
     let asked = json!({"filter": {"state": "dead"}, "rate": 1});
     let ((one, first), (other, second)) = tokio::join!(
@@ -217,7 +221,7 @@ async fn two_operators_at_once_start_one_replay_and_a_key_starts_one_for_good() 
 #[tokio::test]
 async fn a_replay_is_paused_resumed_and_cancelled() {
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("billing"));
+    let (handler, mut calls) = controlled_handler(on("stripe", &["*"]).name("billing"));
     let other = on("github", &["*"])
         .name("other")
         .run(async |_: Raw, _: &mut Context| Ok::<_, HandlerError>(()));
@@ -245,7 +249,10 @@ async fn a_replay_is_paused_resumed_and_cancelled() {
         "in_1",
     )
     .await;
-    eventually("seven dead jobs", 7, async || deaths(&pool).await.len()).await;
+    eventually("seven dead jobs", 7, async || {
+        dead_reasons(&pool).await.len()
+    })
+    .await;
 
     let id = started(&gateway, json!({"filter": {"state": "dead"}, "rate": 1})).await;
     let act = async |act: &str| post(&gateway, &format!("/{id}/{act}"), &json!({}), None).await;
@@ -281,7 +288,7 @@ async fn a_replay_is_paused_resumed_and_cancelled() {
 #[tokio::test]
 async fn a_new_handler_is_back_filled_and_the_others_are_left_alone() {
     let (database, pool) = database_with_effects().await;
-    let (old, mut old_calls) = puppet(on("stripe", &["*"]).name("old"));
+    let (old, mut old_calls) = controlled_handler(on("stripe", &["*"]).name("old"));
     let before = start(&database, "", vec![old]).await;
     let mut deliveries = Vec::new();
     for id in ["evt_1", "evt_2"] {
@@ -291,8 +298,9 @@ async fn a_new_handler_is_back_filled_and_the_others_are_left_alone() {
     eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
     before.shutdown().await;
 
-    let (old, mut old_calls) = puppet(on("stripe", &["*"]).name("old"));
-    let (new, mut new_calls) = puppet(on("stripe", &["a.*"]).name("new").order(Order::Lane));
+    let (old, mut old_calls) = controlled_handler(on("stripe", &["*"]).name("old"));
+    let (new, mut new_calls) =
+        controlled_handler(on("stripe", &["a.*"]).name("new").order(Order::Lane));
     let gateway = start(&database, "", vec![old, new]).await;
     let id = started(
         &gateway,
@@ -344,7 +352,8 @@ async fn batches_share_a_transaction_and_keep_the_order_of_each_key() {
     }
     before.shutdown().await;
 
-    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("new").order(Order::Lane));
+    let (handler, mut calls) =
+        controlled_handler(on("stripe", &["*"]).name("new").order(Order::Lane));
     let gateway = start(&database, "", vec![handler]).await;
     for force in [false, true] {
         let asked =
@@ -392,7 +401,7 @@ async fn batches_share_a_transaction_and_keep_the_order_of_each_key() {
 #[tokio::test]
 async fn conflicts_are_released_only_when_they_are_asked_for() {
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("billing"));
+    let (handler, mut calls) = controlled_handler(on("stripe", &["*"]).name("billing"));
     let gateway = start(&database, "", vec![handler]).await;
     deliver(&gateway, "evt_1", "in_1").await;
     calls.next().await.succeed();
@@ -423,7 +432,7 @@ async fn conflicts_are_released_only_when_they_are_asked_for() {
 #[tokio::test]
 async fn bad_requests_are_refused_by_the_field_and_force_wants_its_count() {
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("billing"));
+    let (handler, mut calls) = controlled_handler(on("stripe", &["*"]).name("billing"));
     let gateway = start(&database, "", vec![handler]).await;
     deliver(&gateway, "evt_1", "in_1").await;
     calls.next().await.succeed();

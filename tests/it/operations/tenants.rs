@@ -128,7 +128,7 @@ async fn send(gateway: &Running, customer: &Customer, mark: &str) -> u16 {
 /// Two tenants. `acme` has the endpoint `shop.first` and the file's source `legacy`, and `globex` has `shop.globex`. Each
 /// source has a delivery and a refused request, both marked with its tenant's name. Each endpoint's delivery has a dead
 /// job, and a held job in a lane.
-struct Scene {
+struct TenantFixture {
     _database: TestDatabase,
     pool: PgPool,
     gateway: Running,
@@ -136,7 +136,7 @@ struct Scene {
     globex: Customer,
 }
 
-impl Scene {
+impl TenantFixture {
     async fn new() -> Self {
         let database = database().await;
         let pool = database.pool().await;
@@ -195,9 +195,9 @@ impl Scene {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_list_and_a_replay_select_by_tenant_template_and_endpoint() {
-    let Scene {
+    let TenantFixture {
         gateway, _database, ..
-    } = Scene::new().await;
+    } = TenantFixture::new().await;
     let sources = async |path: String| {
         let listed = items(&gateway, ADMIN, &path).await;
         let mut names: Vec<_> = listed

@@ -5,12 +5,12 @@ use hookgate::config::{Mode, Settings};
 use hookgate::{HandlerError, Running, on};
 use serde_json::{Value, json};
 
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, gateway_builder, start};
 use crate::support::postgres::each_case;
 use crate::support::rows::count;
-use crate::support::work::{database_with_effects, deaths, execute, unfinished};
+use crate::support::work::{database_with_effects, dead_reasons, execute, unfinished};
 
 async fn post(gateway: &Running, path: &str, body: Value) -> (u16, Value) {
     let url = format!("http://{}/api/v1/{path}", gateway.operator_addr().unwrap());
@@ -21,7 +21,7 @@ async fn post(gateway: &Running, path: &str, body: Value) -> (u16, Value) {
 #[tokio::test]
 async fn no_resend_handover_or_bulk_replay_repeats_them_unasked() {
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("book"));
+    let (handler, mut calls) = controlled_handler(on("stripe", &["*"]).name("book"));
     let gateway = start(&database, "", vec![handler.clone()]).await;
     let to = gateway.ingest_addr().unwrap();
     let events =
@@ -40,7 +40,7 @@ async fn no_resend_handover_or_bulk_replay_repeats_them_unasked() {
             assert_eq!(status, 200, "{said}");
         }
         call.end(HandlerError::because("no").permanent());
-        eventually("its death", n + 1, async || deaths(&pool).await.len()).await;
+        eventually("its death", n + 1, async || dead_reasons(&pool).await.len()).await;
     }
     for (id, reason) in [(&ids[1], "transaction_escaped"), (&ids[2], "poison")] {
         execute(
@@ -88,7 +88,7 @@ async fn no_resend_handover_or_bulk_replay_repeats_them_unasked() {
     eventually("the job's end", 0, async || unfinished(&pool).await).await;
     gateway.shutdown().await;
 
-    let (other, _never) = puppet(on("stripe", &["*"]).name("other"));
+    let (other, _never) = controlled_handler(on("stripe", &["*"]).name("other"));
     let gateway = start(&database, "", vec![handler, other]).await;
     for dry_run in [true, false] {
         let (_, done) = post(
@@ -103,7 +103,10 @@ async fn no_resend_handover_or_bulk_replay_repeats_them_unasked() {
             "{done}"
         );
     }
-    assert_eq!((deaths(&pool).await.len(), calls.has_more()), (3, false));
+    assert_eq!(
+        (dead_reasons(&pool).await.len(), calls.has_more()),
+        (3, false)
+    );
 
     let (_, one) = post(
         &gateway,
@@ -128,7 +131,7 @@ async fn no_resend_handover_or_bulk_replay_repeats_them_unasked() {
     for _ in 0..2 {
         calls.next().await.succeed();
     }
-    assert!(deaths(&pool).await.is_empty());
+    assert!(dead_reasons(&pool).await.is_empty());
     gateway.shutdown().await;
 }
 
@@ -138,7 +141,7 @@ async fn nor_a_program_that_timed_out_or_a_job_that_was_cancelled_after_a_lost_r
     let deploy = "[[forward]]\nname = 'deploy'\nfrom = 'github'\ncommand = ['/bin/sleep', '60']\nattempts = 1\ntimeout = '1s'\n";
     let text = crate::support::gateway::toml(&database, deploy);
     let settings = Settings::from_toml(&text, &Default::default(), Mode::Dev).unwrap();
-    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("book"));
+    let (handler, mut calls) = controlled_handler(on("stripe", &["*"]).name("book"));
     let gateway = gateway_builder()
         .settings(settings)
         .handler(handler)
@@ -150,7 +153,7 @@ async fn nor_a_program_that_timed_out_or_a_job_that_was_cancelled_after_a_lost_r
         Signed::github("1", "push", "{}"),
     );
     push.send(to).await;
-    eventually("its death", 1, async || deaths(&pool).await.len()).await;
+    eventually("its death", 1, async || dead_reasons(&pool).await.len()).await;
     assert_eq!(push.send(to).await.outcome(), "duplicate");
 
     Signed::stripe_event("cut off", "a.b", "one").send(to).await;
@@ -213,7 +216,7 @@ async fn a_program_that_a_signal_ended_is_uncertain_and_one_that_failed_is_not()
             Signed::github("1", "push", "{}"),
         );
         push.send(to).await;
-        eventually("its death", 1, async || deaths(&pool).await.len()).await;
+        eventually("its death", 1, async || dead_reasons(&pool).await.len()).await;
         if script.contains("earlier release") {
             // It sealed the error too.
             sqlx::query("update hookgate.attempts set error = output, ended_by_signal = null")

@@ -10,15 +10,15 @@ use sqlx::PgPool;
 
 use super::all_done;
 use crate::edge::intake::{event, ran_as_sent};
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{STRIPE_SECRET, Signed, client, pooled, start_with};
 use crate::support::pgbouncer::before;
 use crate::support::postgres::fresh_folder;
 use crate::support::proxy::Proxy;
-use crate::support::recording_handler::witness;
-use crate::support::work::{database_with_effects, execute, let_time_pass, number};
+use crate::support::recording_handler::recording_handler;
+use crate::support::work::{database_with_effects, execute, make_jobs_due, number};
 
 /// Calls a dependency that is down the first time.
 async fn book(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
@@ -49,7 +49,7 @@ async fn opens_and_closes(pool: &PgPool, name: &str) {
     eventually("it closes", 1, async || {
         // Make the job due on every check. Until the worker notices that the cooldown has ended, it postpones the job
         // again.
-        let_time_pass(pool).await;
+        make_jobs_due(pool).await;
         number(pool, &is("closed")).await
     })
     .await;
@@ -75,13 +75,14 @@ async fn forwards_breakers_rates_versions_answers_and_pauses_are_as_they_are_wit
         .backoff(Duration::ZERO, 1, Duration::ZERO)
         .run(book);
     let (rated, mut rated_calls) =
-        puppet(on("github", &["*"]).name("rated").rate(4, second).burst(1));
-    let (newest, mut newest_calls) = puppet(
+        controlled_handler(on("github", &["*"]).name("rated").rate(4, second).burst(1));
+    let (newest, mut newest_calls) = controlled_handler(
         on("stripe", &["changed"])
             .name("newest")
             .order(Order::Latest),
     );
-    let (answering, mut questions) = puppet(on("asks", &["*"]).name("answering").respond());
+    let (answering, mut questions) =
+        controlled_handler(on("asks", &["*"]).name("answering").respond());
     let gateway = start_with(
         pooled(&through, &settings),
         vec![booking, rated, newest, answering],
@@ -177,7 +178,8 @@ async fn what_waited_in_the_intake_log_while_it_was_away_is_recorded_in_order() 
     };
     let (proxy, through) = Proxy::before(&pooler).await;
     let folder = fresh_folder();
-    let (handler, mut runs) = witness(on("stripe", &["*"]).name("all").order(Order::Lane));
+    let (handler, mut runs) =
+        recording_handler(on("stripe", &["*"]).name("all").order(Order::Lane));
     let settings = format!("[intake]\nlog = \"local\"\nfolder = {folder:?}\n");
     let gateway = start_with(pooled(&through, &settings), vec![handler]).await;
     let mut sent = Vec::new();

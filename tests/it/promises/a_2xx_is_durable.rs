@@ -10,10 +10,10 @@ use hookgate::{Order, Running, on};
 use sqlx::{AssertSqlSafe, PgPool};
 
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Answer, Signed, config, start, start_with};
+use crate::support::gateway::{GatewayResponse, Signed, config, start, start_with};
 use crate::support::postgres::{TestDatabase, database, use_fresh_databases};
 use crate::support::proxy::Proxy;
-use crate::support::recording_handler::witness;
+use crate::support::recording_handler::recording_handler;
 use crate::support::rows::{count, deliveries, every_count, recorded};
 
 /// The deadline for responding with an error, so that the sender knows to retry.
@@ -41,7 +41,7 @@ async fn impatient(database: &TestDatabase, seen_through: &TestDatabase) -> Runn
 }
 
 async fn receiving_with(database: &TestDatabase, mut config: Config, order: Order) -> Running {
-    let (handler, _) = witness(on("*", &["*"]).name("all").order(order));
+    let (handler, _) = recording_handler(on("*", &["*"]).name("all").order(order));
     start(database, "", vec![handler]).await.shutdown().await;
     config.server.roles = [ProcessRole::Ingest].into();
     start_with(config, Vec::new()).await
@@ -76,7 +76,7 @@ fn event(n: i64) -> Signed {
     Signed::stripe(body.to_string())
 }
 
-fn assert_come_again(answer: &Answer) {
+fn assert_come_again(answer: &GatewayResponse) {
     assert_eq!(answer.status, 503, "{}", answer.text);
     assert!(
         answer.headers["retry-after"]
@@ -166,7 +166,7 @@ async fn send_until_acknowledged(to: SocketAddr, n: i64) {
     .await;
 }
 
-async fn asked_promptly(to: SocketAddr, n: i64) -> Answer {
+async fn asked_promptly(to: SocketAddr, n: i64) -> GatewayResponse {
     let asked = Instant::now();
     let answer = event(n).send(to).await;
     assert!(

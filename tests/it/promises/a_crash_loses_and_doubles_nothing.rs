@@ -7,7 +7,9 @@ use sqlx::{PgPool, Postgres, Transaction};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{SHORT_LEASE, Signed};
 use crate::support::process::{Ledger, booked, database_with_ledger, open_gate, reached};
-use crate::support::work::{attempts, deaths, execute, job, lanes, number, tried, unfinished};
+use crate::support::work::{
+    attempts, dead_reasons, execute, job, lanes, number, numbered_attempts, unfinished,
+};
 
 /// Two event types. The first has an ordered handler, and the second has an unordered handler.
 const KINDS: [&str; 2] = ["payment_intent.succeeded", "charge.succeeded"];
@@ -110,7 +112,7 @@ async fn killed_before_it_committed_it_acknowledged_nothing_and_the_next_try_is_
         all_done(&pool).await;
         assert_eq!(
             (booked(&pool, "p1").await, attempts(&pool).await),
-            (1, tried(&["ok"]))
+            (1, numbered_attempts(&["ok"]))
         );
     }
 }
@@ -136,7 +138,7 @@ async fn killed_after_it_acknowledged_and_before_the_handler_ran_another_runs_it
         all_done(&pool).await;
         assert_eq!(
             (booked(&pool, "p1").await, attempts(&pool).await),
-            (1, tried(&["ok"]))
+            (1, numbered_attempts(&["ok"]))
         );
         let again = payment(kind, "p1", json!({})).send(next.ingest()).await;
         assert_eq!((again.status, again.outcome()), (202, "duplicate"));
@@ -167,7 +169,7 @@ async fn killed_in_the_handler_before_or_after_its_write_another_books_it_once()
             all_done(&pool).await;
             assert_eq!(
                 (booked(&pool, "p1").await, attempts(&pool).await),
-                (1, tried(&["lost", "ok"])),
+                (1, numbered_attempts(&["lost", "ok"])),
                 "{kind} {step}"
             );
             eventually("the dead worker's row is gone", 2, async || {
@@ -212,7 +214,7 @@ async fn killed_in_the_middle_of_settling_another_books_it_once() {
         all_done(&pool).await;
         assert_eq!(
             (booked(&pool, "p1").await, attempts(&pool).await),
-            (1, tried(&["lost", "ok"]))
+            (1, numbered_attempts(&["lost", "ok"]))
         );
     }
 }
@@ -241,7 +243,7 @@ async fn stopped_in_the_middle_of_settling_it_holds_up_neither_ingest_nor_rescue
             answer.text
         );
         all_done(&pool).await;
-        stopped.go_on();
+        stopped.resume();
         // Wait until the resumed worker logs that its job's result was refused or could not be stored. Until then, the
         // closure returns the whole log, so that `eventually` prints it on failure.
         eventually("the stopped worker is told", String::new(), async || {
@@ -289,10 +291,10 @@ async fn the_result_of_a_worker_that_was_taken_for_dead_is_refused() {
             let expected = i64::from(drill.get("writes_nothing").is_none());
             assert_eq!(
                 (booked(&pool, "p1").await, attempts(&pool).await),
-                (expected, tried(&["lost", "ok"]))
+                (expected, numbered_attempts(&["lost", "ok"]))
             );
 
-            stopped.go_on();
+            stopped.resume();
             eventually("it is told", true, async || {
                 stopped.log().contains("attempt.fenced")
             })
@@ -303,9 +305,12 @@ async fn the_result_of_a_worker_that_was_taken_for_dead_is_refused() {
             .await;
             assert_eq!(
                 (booked(&pool, "p1").await, attempts(&pool).await),
-                (expected, tried(&["lost", "ok"]))
+                (expected, numbered_attempts(&["lost", "ok"]))
             );
-            assert_eq!((unfinished(&pool).await, deaths(&pool).await.len()), (0, 0));
+            assert_eq!(
+                (unfinished(&pool).await, dead_reasons(&pool).await.len()),
+                (0, 0)
+            );
             // The resumed worker must process new events normally.
             deliver(&stopped, kind, "p2", json!({})).await;
             all_done(&pool).await;
@@ -333,7 +338,7 @@ async fn a_gateway_that_stood_still_alone_goes_on_with_its_jobs_after_its_lease(
         // Block heartbeats, so that the resumed worker runs crash recovery while its own heartbeat is still stale. It
         // must not requeue its own jobs.
         let silenced = locked(&pool, "workers", "share").await;
-        alone.go_on();
+        alone.resume();
         blocked(&pool, "update hookgate.workers").await;
         tokio::time::sleep(SHORT_LEASE / 2).await;
         silenced.rollback().await.expect("its end");
@@ -342,7 +347,7 @@ async fn a_gateway_that_stood_still_alone_goes_on_with_its_jobs_after_its_lease(
         all_done(&pool).await;
         assert_eq!(
             (booked(&pool, "p1").await, attempts(&pool).await),
-            (1, tried(&["ok"]))
+            (1, numbered_attempts(&["ok"]))
         );
     }
 }
@@ -369,14 +374,14 @@ async fn the_result_is_refused_too_while_the_other_worker_still_runs_the_job() {
 
         // Suspend the second process while the first resumes and tries to finish the job.
         other.stop();
-        stopped.go_on();
+        stopped.resume();
         open_gate(&pool, "p1", "booked").await;
         eventually("it is told", true, async || {
             stopped.log().contains("attempt.fenced")
         })
         .await;
         assert_eq!(booked(&pool, "p1").await, 0);
-        other.go_on();
+        other.resume();
         all_done(&pool).await;
         assert_eq!(booked(&pool, "p1").await, 1);
         let attempts = attempts(&pool).await;
@@ -414,7 +419,7 @@ async fn a_job_that_kills_its_process_three_times_is_dead_and_its_lane_goes_on()
         }
         let fourth = Ledger::start(&database);
         eventually("poison", vec!["poison".to_owned()], async || {
-            deaths(&pool).await
+            dead_reasons(&pool).await
         })
         .await;
         deliver_behind(&fourth, kind, "evt_later").await;

@@ -12,8 +12,8 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start, start_with};
 use crate::support::postgres::database;
 use crate::support::raw_http::Connection;
-use crate::support::recording_handler::witness;
-use crate::support::rows::{acts, count, recorded};
+use crate::support::recording_handler::recording_handler;
+use crate::support::rows::{count, duplicate_actions, recorded};
 use crate::support::work::number;
 
 /// Fifty concurrent duplicates, sent to two gateways, must run the handler only once (D01 in docs/CASES.md).
@@ -21,8 +21,8 @@ use crate::support::work::number;
 async fn fifty_copies_at_once_through_two_gateways_are_one_set_of_jobs_and_one_run() {
     let database = database().await;
     let pool = database.pool().await;
-    let (first, mut ran_here) = witness(on("github", &["*"]).name("build"));
-    let (second, mut ran_there) = witness(on("github", &["*"]).name("build"));
+    let (first, mut ran_here) = recording_handler(on("github", &["*"]).name("build"));
+    let (second, mut ran_there) = recording_handler(on("github", &["*"]).name("build"));
     let gateways = [
         start(&database, "", vec![first]).await,
         start(&database, "", vec![second]).await,
@@ -46,13 +46,13 @@ async fn fifty_copies_at_once_through_two_gateways_are_one_set_of_jobs_and_one_r
         outcomes,
         [("accepted".to_owned(), 1), ("duplicate".to_owned(), 49)].into()
     );
-    assert_eq!(acts(&pool).await, vec!["noted"; 49]);
+    assert_eq!(duplicate_actions(&pool).await, vec!["noted"; 49]);
     eventually("the job is done", (1, 1, 0), async || recorded(&pool).await).await;
     for gateway in gateways {
         gateway.shutdown().await;
     }
     // Both workers have stopped, so no further job will run.
-    let runs = std::iter::from_fn(|| ran_here.another().or_else(|| ran_there.another()));
+    let runs = std::iter::from_fn(|| ran_here.try_next().or_else(|| ran_there.try_next()));
     assert_eq!(runs.collect::<Vec<_>>(), [answers[0].id()]);
     assert_eq!(count(&pool, "attempts").await, 1);
 }
@@ -80,9 +80,9 @@ async fn thousands_of_copies_at_once_are_all_acknowledged_and_noted() {
                 for n in 0..EACH {
                     let event = Signed::github(&format!("{sender}-{n}"), "push", "{}");
                     connection
-                        .say(format!("{}content-length: 2\r\n\r\n{{}}", event.head()))
+                        .send(format!("{}content-length: 2\r\n\r\n{{}}", event.head()))
                         .await;
-                    let answer = connection.hear().await;
+                    let answer = connection.read_response().await;
                     assert_eq!(answer.status, 202, "{}", answer.body);
                     assert!(answer.body.contains(expected), "{}", answer.body);
                 }
@@ -93,7 +93,7 @@ async fn thousands_of_copies_at_once_are_all_acknowledged_and_noted() {
     send_all("unhandled").await;
     send_all("duplicate").await;
     assert_eq!(count(&pool, "deliveries").await, ALL);
-    assert_eq!(acts(&pool).await, vec!["noted"; ALL as usize]);
+    assert_eq!(duplicate_actions(&pool).await, vec!["noted"; ALL as usize]);
     assert_eq!(
         number(
             &pool,
@@ -183,7 +183,7 @@ async fn copies_whose_senders_gave_up_keep_no_later_one_waiting() {
 async fn a_copy_of_finished_work_is_visible_and_does_not_run_again() {
     let database = database().await;
     let pool = database.pool().await;
-    let (handler, mut ran) = witness(on("github", &["*"]).name("build"));
+    let (handler, mut ran) = recording_handler(on("github", &["*"]).name("build"));
     let gateway = start(&database, "", vec![handler]).await;
     let to = gateway.ingest_addr().unwrap();
     let sent = Signed::github("again", "push", "{}");
@@ -193,10 +193,10 @@ async fn a_copy_of_finished_work_is_visible_and_does_not_run_again() {
 
     assert_eq!(sent.send(to).await.outcome(), "duplicate");
 
-    assert_eq!(acts(&pool).await, ["noted"]);
+    assert_eq!(duplicate_actions(&pool).await, ["noted"]);
     assert_eq!(recorded(&pool).await, (1, 1, 0));
     gateway.shutdown().await;
-    assert_eq!(ran.another(), None, "ran again");
+    assert_eq!(ran.try_next(), None, "ran again");
 }
 
 /// Two requests are not duplicates if they have the same event id but different sources, or if they only share a trace
@@ -209,7 +209,7 @@ async fn only_source_and_delivery_id_make_a_duplicate() {
     let gateway = start(
         &database,
         more,
-        vec![witness(on("*", &["*"]).name("all")).0],
+        vec![recording_handler(on("*", &["*"]).name("all")).0],
     )
     .await;
     let to = gateway.ingest_addr().unwrap();
@@ -245,7 +245,7 @@ async fn requests_without_an_id_are_events_of_their_own() {
     let gateway = start(
         &database,
         "",
-        vec![witness(on("stripe", &["*"]).name("all")).0],
+        vec![recording_handler(on("stripe", &["*"]).name("all")).0],
     )
     .await;
     for _ in 0..2 {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use hookgate::{Context, Handler, HandlerError, Order, Raw, on};
 
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
 use crate::support::postgres::use_fresh_databases;
@@ -152,7 +152,8 @@ async fn events_that_come_at_the_same_moment_are_run_in_the_order_in_which_they_
 async fn a_recording_that_began_earlier_and_commits_later_stands_later_in_its_lane() {
     use_fresh_databases();
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("lane").order(Order::Lane));
+    let (handler, mut calls) =
+        controlled_handler(on("stripe", &["*"]).name("lane").order(Order::Lane));
     let first = start(&database, "", vec![handler.clone()]).await;
     let second = start(&database, "", vec![handler]).await;
     // This trigger blocks the insert of `evt_slow`. It turns off ingest's lock timeout, which could otherwise end the
@@ -212,7 +213,7 @@ async fn a_recording_that_began_earlier_and_commits_later_stands_later_in_its_la
 #[tokio::test]
 async fn a_lane_whose_head_takes_long_holds_up_no_other() {
     let (database, _pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(
+    let (handler, mut calls) = controlled_handler(
         on("stripe", &["*"])
             .name("slow")
             .order(Order::Lane)
@@ -252,7 +253,8 @@ async fn a_lane_whose_head_takes_long_holds_up_no_other() {
 async fn a_failing_head_lets_nothing_of_its_lane_overtake_it() {
     let (database, pool) = database_with_effects().await;
     let named = on("stripe", &["*"]).name("stubborn").order(Order::Lane);
-    let (handler, mut calls) = puppet(named.backoff(Duration::ZERO, 1, Duration::from_secs(1)));
+    let (handler, mut calls) =
+        controlled_handler(named.backoff(Duration::ZERO, 1, Duration::from_secs(1)));
     let gateway = start(&database, "", vec![handler]).await;
     let ingest = gateway.ingest_addr().unwrap();
     for n in 0..3 {

@@ -5,7 +5,7 @@ use hookgate::on;
 
 use crate::support::gateway::{Signed, start, start_receiving};
 use crate::support::postgres::database;
-use crate::support::recording_handler::witness;
+use crate::support::recording_handler::recording_handler;
 use crate::support::rows::{count, deliveries};
 
 #[tokio::test]
@@ -17,7 +17,7 @@ async fn an_older_gateway_that_only_receives_makes_jobs_for_a_handler_declared_a
     let early = Signed::github("early", "push", "{}").send(to).await;
     assert_eq!((early.status, early.outcome()), (202, "unhandled"));
 
-    let (handler, mut ran) = witness(on("github", &["push"]).name("build"));
+    let (handler, mut ran) = recording_handler(on("github", &["push"]).name("build"));
     let newer = start(&database, "[registry]\nrelease = 7\n", vec![handler]).await;
     for n in 0..20 {
         let answer = Signed::github(&format!("later-{n}"), "push", "{}")
@@ -33,7 +33,7 @@ async fn an_older_gateway_that_only_receives_makes_jobs_for_a_handler_declared_a
     );
     newer.shutdown().await;
     receiving.shutdown().await;
-    assert_eq!(ran.another(), None);
+    assert_eq!(ran.try_next(), None);
 }
 
 #[tokio::test]
@@ -43,7 +43,7 @@ async fn what_nobody_handles_is_stored_and_acknowledged() {
     let gateway = start(
         &database,
         "",
-        vec![witness(on("github", &["push"]).name("build")).0],
+        vec![recording_handler(on("github", &["push"]).name("build")).0],
     )
     .await;
     let to = gateway.ingest_addr().unwrap();

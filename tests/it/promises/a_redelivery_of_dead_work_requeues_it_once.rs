@@ -8,8 +8,8 @@ use hookgate::{HandlerError, Named, Order, on};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start, start_receiving, start_with};
 use crate::support::postgres::database;
-use crate::support::recording_handler::{failing_first, witness};
-use crate::support::rows::{acts, count};
+use crate::support::recording_handler::{failing_first, recording_handler};
+use crate::support::rows::{count, duplicate_actions};
 
 /// Declares the handler `build`, which receives all GitHub events.
 fn build() -> Named {
@@ -24,7 +24,10 @@ async fn dead_work_comes_back_once(handler: fn() -> Named) {
     let gateway = start(
         &database,
         "",
-        vec![breaks, witness(on("github", &["*"]).name("other")).0],
+        vec![
+            breaks,
+            recording_handler(on("github", &["*"]).name("other")).0,
+        ],
     )
     .await;
     let sent = Signed::github("dead", "push", "{}");
@@ -66,12 +69,12 @@ async fn dead_work_comes_back_once(handler: fn() -> Named) {
         gateway.shutdown().await;
     }
 
-    let (mends, mut ran) = witness(handler());
+    let (mends, mut ran) = recording_handler(handler());
     let gateway = start(&database, "", vec![mends]).await;
     assert_eq!(ran.next().await, id);
     eventually("done at last", 0, async || count(&pool, "jobs").await).await;
     gateway.shutdown().await;
-    assert_eq!(ran.another(), None, "ran twice");
+    assert_eq!(ran.try_next(), None, "ran twice");
     assert_eq!(
         count(&pool, "attempts where outcome = 'permanent'").await,
         1,
@@ -109,11 +112,11 @@ async fn waiting_work_becomes_due(handler: Named) {
 
     let answer = sent.send(to).await;
     assert_eq!((answer.outcome(), answer.id()), ("duplicate", id.as_str()));
-    assert_eq!(acts(&pool).await, ["hastened"]);
+    assert_eq!(duplicate_actions(&pool).await, ["hastened"]);
     assert_eq!(ran.next().await, id);
     eventually("it is done", 0, async || count(&pool, "jobs").await).await;
     gateway.shutdown().await;
-    assert_eq!(ran.another(), None, "ran twice");
+    assert_eq!(ran.try_next(), None, "ran twice");
 }
 
 #[tokio::test]
@@ -157,7 +160,7 @@ async fn a_crowd_of_copies_does_to_each_event_what_one_copy_would() {
     let database = database().await;
     let pool = database.pool().await;
     let named = |event: &'static str| on("github", &[event]).name(event);
-    let (done, _runs) = witness(named("done"));
+    let (done, _runs) = recording_handler(named("done"));
     let (dies, _deaths) = failing_first(named("dies"), 100, || {
         HandlerError::because("hopeless").permanent()
     });

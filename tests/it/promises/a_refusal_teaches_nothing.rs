@@ -6,8 +6,8 @@ use hookgate_providers::Headers;
 use crate::support::gateway::{GITHUB_SECRET, STANDARD_SECRET, STRIPE_SECRET, Signed, start};
 use crate::support::metric;
 use crate::support::postgres::database;
-use crate::support::raw_http::{RawAnswer, exchange};
-use crate::support::recording_handler::witness;
+use crate::support::raw_http::{RawResponse, exchange};
+use crate::support::recording_handler::recording_handler;
 use crate::support::rows::{count, every_count};
 
 const BODY: &str = r#"{"id": "evt_1", "type": "invoice.paid"}"#;
@@ -159,7 +159,7 @@ async fn missing_malformed_wrong_stale_and_repeated_signatures_are_answered_alik
     let gateway = start(
         &database,
         &sources(),
-        vec![witness(on("*", &["*"]).name("all")).0],
+        vec![recording_handler(on("*", &["*"]).name("all")).0],
     )
     .await;
     let to = gateway.ingest_addr().unwrap();
@@ -169,7 +169,7 @@ async fn missing_malformed_wrong_stale_and_repeated_signatures_are_answered_alik
     for (good, signature) in &good() {
         refused.extend(spoiled(good, signature));
     }
-    let mut first: Option<RawAnswer> = None;
+    let mut first: Option<RawResponse> = None;
     for (how, request) in &refused {
         let answer = exchange(to, &raw(request)).await;
         assert_eq!(answer.status, 401, "{how} at {}", request.source);

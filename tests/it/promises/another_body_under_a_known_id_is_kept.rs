@@ -6,7 +6,7 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
 use crate::support::metric;
 use crate::support::postgres::database;
-use crate::support::recording_handler::witness;
+use crate::support::recording_handler::recording_handler;
 use crate::support::rows::{count, deliveries, recorded};
 
 fn source(name: &str, more: &str) -> String {
@@ -22,7 +22,7 @@ async fn it_is_parked_as_a_delivery_of_its_own_with_an_alert() {
     metric::counting();
     let database = database().await;
     let pool = database.pool().await;
-    let (handler, mut ran) = witness(on("parked", &["*"]).name("build"));
+    let (handler, mut ran) = recording_handler(on("parked", &["*"]).name("build"));
     let gateway = start(&database, &source("parked", ""), vec![handler]).await;
     let to = gateway.ingest_addr().unwrap();
     let send = async |body: &'static str| {
@@ -54,8 +54,8 @@ async fn it_is_parked_as_a_delivery_of_its_own_with_an_alert() {
     })
     .await;
     gateway.shutdown().await;
-    assert_eq!(ran.another().as_deref(), Some(original.id()));
-    assert_eq!(ran.another(), None, "the conflict ran");
+    assert_eq!(ran.try_next().as_deref(), Some(original.id()));
+    assert_eq!(ran.try_next(), None, "the conflict ran");
     let [kept, parked] = &deliveries(&pool).await[..] else {
         panic!("two deliveries")
     };
@@ -115,7 +115,7 @@ async fn an_answer_names_a_stored_delivery_however_many_bodies_come() {
 #[tokio::test]
 async fn a_source_may_have_conflicts_processed_as_deliveries_of_their_own() {
     let database = database().await;
-    let (handler, mut ran) = witness(on("eager", &["*"]).name("build"));
+    let (handler, mut ran) = recording_handler(on("eager", &["*"]).name("build"));
     let gateway = start(
         &database,
         &source("eager", "on_conflict = \"process\""),

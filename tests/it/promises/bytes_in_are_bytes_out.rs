@@ -2,7 +2,7 @@
 
 use hookgate_providers::{Request, Secret, Verdict, find, verify};
 
-use crate::support::destination::{Arrived, Destination};
+use crate::support::destination::{Destination, ForwardedRequest};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
 use crate::support::postgres::database;
@@ -98,7 +98,7 @@ async fn whatever_the_bytes_they_are_stored_and_forwarded_as_received() {
 }
 
 /// The id that the signature of a Standard Webhooks request covers.
-fn verified_id(arrived: &Arrived, secret: &str) -> Option<String> {
+fn verified_id(arrived: &ForwardedRequest, secret: &str) -> Option<String> {
     let request = Request {
         method: "POST",
         url: "http://app/hooks",

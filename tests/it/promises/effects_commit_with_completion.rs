@@ -5,12 +5,13 @@ use std::time::Duration;
 use hookgate::{HandlerError, Named, Order, Running, on};
 use sqlx::PgPool;
 
-use crate::support::controlled_handler::{Calls, puppet};
+use crate::support::controlled_handler::{Calls, controlled_handler};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
 use crate::support::postgres::each_case;
 use crate::support::work::{
-    attempts, database_with_effects, deaths, effects, job, lanes, last_error, tried, unfinished,
+    attempts, database_with_effects, dead_reasons, effects, job, lanes, last_error,
+    numbered_attempts, unfinished,
 };
 
 const ORDERS: [Order; 2] = [Order::None, Order::Lane];
@@ -22,9 +23,10 @@ struct CommitFixture {
 }
 
 /// Starts a gateway with one handler and sends it an event for the invoice `in_1`.
-async fn scene(order: Order, options: impl FnOnce(Named) -> Named) -> CommitFixture {
+async fn start_fixture(order: Order, options: impl FnOnce(Named) -> Named) -> CommitFixture {
     let (database, pool) = database_with_effects().await;
-    let (handler, calls) = puppet(options(on("stripe", &["*"]).name("book").order(order)));
+    let (handler, calls) =
+        controlled_handler(options(on("stripe", &["*"]).name("book").order(order)));
     let gateway = start(&database, "", vec![handler]).await;
     let answer = Signed::stripe_event("evt_1", "invoice.paid", "in_1")
         .send(gateway.ingest_addr().unwrap())
@@ -49,9 +51,9 @@ async fn an_effect_is_seen_by_nobody_until_its_job_is_done_and_then_by_all() {
             gateway,
             pool,
             mut calls,
-        } = scene(order, |handler| handler).await;
+        } = start_fixture(order, |handler| handler).await;
         let call = calls.next().await;
-        call.book().await;
+        call.write_effect().await;
         assert_eq!(
             (
                 effects(&pool, "in_1").await,
@@ -71,7 +73,7 @@ async fn an_effect_is_seen_by_nobody_until_its_job_is_done_and_then_by_all() {
             seen
         })
         .await;
-        assert_eq!(attempts(&pool).await, tried(&["ok"]));
+        assert_eq!(attempts(&pool).await, numbered_attempts(&["ok"]));
         gateway.shutdown().await;
     }
 }
@@ -136,12 +138,12 @@ async fn whatever_a_failed_run_wrote_is_rolled_back() {
             gateway,
             pool,
             mut calls,
-        } = scene(order, no_wait).await;
+        } = start_fixture(order, no_wait).await;
         for outcome in ["failed", "panic", "timeout", "permanent"] {
             write_and_end(&pool, &mut calls, outcome).await;
         }
         eventually("a dead job", vec!["permanent".to_owned()], async || {
-            deaths(&pool).await
+            dead_reasons(&pool).await
         })
         .await;
         assert_eq!(
@@ -160,18 +162,18 @@ async fn a_handler_that_commits_by_itself_is_dead_and_not_run_again() {
                 gateway,
                 pool,
                 mut calls,
-            } = scene(order, |handler| handler).await;
+            } = start_fixture(order, |handler| handler).await;
             let call = calls.next().await;
-            call.book().await;
+            call.write_effect().await;
             call.execute(sql).await.expect("end the transaction");
             call.succeed();
             eventually(sql, vec!["transaction_escaped".to_owned()], async || {
-                deaths(&pool).await
+                dead_reasons(&pool).await
             })
             .await;
             assert_eq!(
                 (effects(&pool, "in_1").await, attempts(&pool).await),
-                (kept, tried(&["permanent"])),
+                (kept, numbered_attempts(&["permanent"])),
                 "{sql}"
             );
             assert!(!calls.has_more(), "{sql}");
@@ -188,9 +190,9 @@ async fn a_handler_that_commits_by_itself_and_then_fails_is_not_run_again_either
                 gateway,
                 pool,
                 mut calls,
-            } = scene(order, |handler| handler).await;
+            } = start_fixture(order, |handler| handler).await;
             let call = calls.next().await;
-            call.book().await;
+            call.write_effect().await;
             call.execute("commit").await.expect("commit");
             if panics {
                 call.panic()
@@ -200,7 +202,7 @@ async fn a_handler_that_commits_by_itself_and_then_fails_is_not_run_again_either
             eventually(
                 "a dead job",
                 vec!["transaction_escaped".to_owned()],
-                async || deaths(&pool).await,
+                async || dead_reasons(&pool).await,
             )
             .await;
             assert_eq!((effects(&pool, "in_1").await, calls.has_more()), (1, false));
@@ -216,20 +218,20 @@ async fn a_failed_statement_that_the_handler_swallowed_fails_the_run() {
             gateway,
             pool,
             mut calls,
-        } = scene(order, |handler| handler.attempts(1)).await;
+        } = start_fixture(order, |handler| handler.attempts(1)).await;
         let call = calls.next().await;
-        call.book().await;
+        call.write_effect().await;
         call.execute("select 1 / 0")
             .await
             .expect_err("a broken transaction");
         call.succeed();
         eventually("a dead job", vec!["exhausted".to_owned()], async || {
-            deaths(&pool).await
+            dead_reasons(&pool).await
         })
         .await;
         assert_eq!(
             (effects(&pool, "in_1").await, attempts(&pool).await),
-            (0, tried(&["failed"]))
+            (0, numbered_attempts(&["failed"]))
         );
         gateway.shutdown().await;
     }
@@ -247,7 +249,7 @@ async fn an_effect_that_the_database_refuses_at_commit_uses_up_the_retry_budget_
             gateway,
             pool,
             mut calls,
-        } = scene(order, options).await;
+        } = start_fixture(order, options).await;
         crate::support::work::execute(
             &pool,
             "alter table effect add unique (object) deferrable initially deferred",
@@ -255,17 +257,17 @@ async fn an_effect_that_the_database_refuses_at_commit_uses_up_the_retry_budget_
         .await;
         for _ in 0..2 {
             let call = calls.next().await;
-            call.book().await;
-            call.book().await;
+            call.write_effect().await;
+            call.write_effect().await;
             call.succeed();
         }
         eventually("a dead job", vec!["exhausted".to_owned()], async || {
-            deaths(&pool).await
+            dead_reasons(&pool).await
         })
         .await;
         assert_eq!(
             (effects(&pool, "in_1").await, attempts(&pool).await),
-            (0, tried(&["failed", "failed"]))
+            (0, numbered_attempts(&["failed", "failed"]))
         );
         assert!(
             last_error(&pool).await.contains("did not commit"),
@@ -297,10 +299,10 @@ async fn an_attempt_row_that_cannot_be_written_neither_undoes_nor_repeats_a_succ
             gateway,
             pool,
             mut calls,
-        } = scene(order, |handler| handler).await;
+        } = start_fixture(order, |handler| handler).await;
         crate::support::work::execute(&pool, trouble).await;
         let call = calls.next().await;
-        call.book().await;
+        call.write_effect().await;
         call.succeed();
         eventually("the job's end", 0, async || unfinished(&pool).await).await;
         crate::support::work::execute(&pool, end).await;
@@ -308,7 +310,7 @@ async fn an_attempt_row_that_cannot_be_written_neither_undoes_nor_repeats_a_succ
             (effects(&pool, "in_1").await, attempts(&pool).await),
             (1, vec![])
         );
-        assert!(deaths(&pool).await.is_empty() && !calls.has_more());
+        assert!(dead_reasons(&pool).await.is_empty() && !calls.has_more());
         gateway.shutdown().await;
     }
 }
@@ -319,9 +321,9 @@ async fn a_handlers_open_transaction_makes_no_later_event_of_its_key_wait() {
         gateway,
         pool,
         mut calls,
-    } = scene(Order::Lane, |handler| handler).await;
+    } = start_fixture(Order::Lane, |handler| handler).await;
     let call = calls.next().await;
-    call.book().await;
+    call.write_effect().await;
     let ingest = gateway.ingest_addr().unwrap();
     for n in 2..=21 {
         let event = Signed::stripe_event(&format!("evt_{n}"), "invoice.paid", "in_1");

@@ -115,7 +115,7 @@ impl Process {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Told {
+enum Reported {
     Done,
     Failed,
     /// Its token was renewed, and the result belongs to the earlier one.
@@ -130,7 +130,7 @@ async fn caller(
     gateways: [SocketAddr; 2],
     seed: u64,
     order: Order,
-) -> Told {
+) -> Reported {
     let route = ["charges", "charges", "refunds", "payouts"][draw((seed, &order, "route"), 4)];
     let is_agent = draw((seed, &order, "agent"), 2) == 0;
     let renewed_at = draw((seed, &order, "token"), 12);
@@ -159,33 +159,33 @@ async fn caller(
         };
         if let Some((status, text)) = answer.await {
             let json: Value = serde_json::from_str(&text).unwrap_or_default();
-            let told = &json["result"]["structuredContent"];
-            let result = if is_agent { &told["result"] } else { &json };
+            let reported = &json["result"]["structuredContent"];
+            let result = if is_agent { &reported["result"] } else { &json };
             assert!(
                 result["shop"].is_null() || result["shop"] == *order.0,
                 "{order:?} got another shop's {text}"
             );
             let entry = bank.entry(&order);
-            match (told["state"].as_str(), status) {
+            match (reported["state"].as_str(), status) {
                 (Some("completed"), _) | (None, 200..300) if is_agent || json["id"].is_string() => {
                     assert_eq!(
                         entry.effects, 1,
                         "{order:?} is called done: {text} {entry:?}"
                     );
-                    return Told::Done;
+                    return Reported::Done;
                 }
-                (Some("failed"), _) | (None, 402) => return Told::Failed,
+                (Some("failed"), _) | (None, 402) => return Reported::Failed,
                 _ if text.contains("other credentials")
                     && (entry.effects > 0 || bank.declines(&order)) =>
                 {
-                    return Told::OtherCaller;
+                    return Reported::OtherCaller;
                 }
                 _ => {}
             }
         }
         sleep(Duration::from_millis(400)).await;
     }
-    Told::Nothing
+    Reported::Nothing
 }
 
 async fn held(operator: SocketAddr, state: &str, wait: Duration) -> Option<Vec<(Order, Value)>> {
@@ -317,9 +317,9 @@ async fn no_order_is_made_twice_and_nobody_is_told_what_is_not_so() {
         }
     };
     let (callers, ()) = tokio::join!(ordering, breaking);
-    let mut told = Vec::new();
+    let mut reported = Vec::new();
     for (order, caller) in callers {
-        told.push((order, caller.await.unwrap()));
+        reported.push((order, caller.await.unwrap()));
     }
     let mut waiting = held(operators[0], "waiting", RETRY_PERIOD).await.unwrap();
     waiting.extend(
@@ -329,32 +329,32 @@ async fn no_order_is_made_twice_and_nobody_is_told_what_is_not_so() {
             .into_iter()
             .filter(|it| it.1["request"]["unsent"] == true),
     );
-    let mut counts = BTreeMap::<Told, usize>::new();
-    for (order, mut told) in told {
+    let mut counts = BTreeMap::<Reported, usize>::new();
+    for (order, mut reported) in reported {
         let waits = waiting.iter().any(|(held, _)| *held == order);
         // A person may have settled it after its caller gave up.
-        if told == Told::Nothing && !waits {
+        if reported == Reported::Nothing && !waits {
             println!("{order:?} is asked for again: {:?}", bank.entry(&order));
-            told = caller(http.clone(), bank.clone(), gateways, seed, order.clone()).await;
+            reported = caller(http.clone(), bank.clone(), gateways, seed, order.clone()).await;
         }
         let entry = bank.entry(&order);
-        let is_right = match told {
-            Told::Done => entry.effects == 1,
-            Told::Failed => entry.effects == 0 && bank.declines(&order),
-            Told::OtherCaller => entry.effects <= 1,
-            Told::Nothing => entry.effects <= 1 && waits,
+        let is_right = match reported {
+            Reported::Done => entry.effects == 1,
+            Reported::Failed => entry.effects == 0 && bank.declines(&order),
+            Reported::OtherCaller => entry.effects <= 1,
+            Reported::Nothing => entry.effects <= 1 && waits,
         };
         assert!(
             is_right,
-            "with the seed {seed}, {order:?} was told {told:?}, and the ledger has {entry:?}"
+            "with the seed {seed}, {order:?} was told {reported:?}, and the ledger has {entry:?}"
         );
-        *counts.entry(told).or_default() += 1;
+        *counts.entry(reported).or_default() += 1;
     }
     assert!(!deciding.is_finished(), "the person has found a fault");
     deciding.abort();
     println!("{counts:?}");
     assert!(
-        counts[&Told::Done] * 2 > counts.values().sum(),
+        counts[&Reported::Done] * 2 > counts.values().sum(),
         "most orders must be made: {counts:?}"
     );
 }

@@ -8,7 +8,7 @@ use crate::support::endpoints::start;
 use crate::support::eventually::eventually;
 use crate::support::postgres::database;
 use crate::support::providers::stripe::Stripe;
-use crate::support::providers::{Emit, Served};
+use crate::support::providers::{Emit, FakeServer};
 use crate::support::rows::count;
 
 const OLD: &str = "2024-06-20";
@@ -16,7 +16,7 @@ const NEW: &str = "2025-03-31.basil";
 
 /// An event about an invoice that has these optional fields.
 fn invoice_event(
-    stripe: &Served<Stripe>,
+    stripe: &FakeServer<Stripe>,
     event_type: &str,
     version: &str,
     fields: &[&str],
@@ -46,7 +46,7 @@ async fn wait_for_notice(gateway: &Running, fields: &str) {
 async fn a_new_version_is_a_notice_with_the_removed_fields_also_across_a_restart() {
     let database = database().await;
     let pool = database.pool().await;
-    let stripe = Served::<Stripe>::start().await;
+    let stripe = FakeServer::<Stripe>::start().await;
     let gateway = start(&database, &stripe.api_source_toml(), Vec::new()).await;
     stripe.deliver_to(gateway.ingest_addr());
 

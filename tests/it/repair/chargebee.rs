@@ -10,13 +10,13 @@ use super::fixture::{FAST, RepairFixture, ago, ids};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{gateway_builder, toml};
 use crate::support::providers::chargebee::{Chargebee, ENDPOINT};
-use crate::support::providers::{Emit, Fake, Fault, SOURCE, Served};
+use crate::support::providers::{Emit, Fake, FakeServer, Fault, SOURCE};
 
 #[tokio::test]
 async fn a_call_that_failed_is_recovered_and_one_that_was_never_meant_is_left_alone() {
-    let scene = RepairFixture::<Chargebee>::new().await;
+    let fixture = RepairFixture::<Chargebee>::new().await;
     let miss = |status: &str| {
-        scene.fake.miss(
+        fixture.fake.miss(
             Emit::default()
                 .at(ago(60))
                 .with(json!({ "webhook_status": status })),
@@ -26,18 +26,18 @@ async fn a_call_that_failed_is_recovered_and_one_that_was_never_meant_is_left_al
     for status in ["skipped", "not_applicable", "not_configured"] {
         miss(status);
     }
-    let _gateway = scene.started(FAST).await;
-    scene.has_handled(&meant[..1]).await;
-    assert_eq!(scene.in_doubt().await, ids(&meant[1..]));
+    let _gateway = fixture.started(FAST).await;
+    fixture.has_handled(&meant[..1]).await;
+    assert_eq!(fixture.in_doubt().await, ids(&meant[1..]));
 }
 
 #[tokio::test]
 async fn an_event_has_the_endpoints_version_and_no_card_whichever_version_the_address_has() {
-    let scene = RepairFixture::<Chargebee>::new().await;
-    scene
+    let fixture = RepairFixture::<Chargebee>::new().await;
+    fixture
         .fake
         .with(|chargebee, _| (chargebee.version, chargebee.sends_cards) = ("v1", false));
-    let event = scene.fake.miss(Emit::default().at(ago(60)));
+    let event = fixture.fake.miss(Emit::default().at(ago(60)));
     let got = Arc::new(Mutex::new(Vec::new()));
     let told = Arc::clone(&got);
     let shape = |body: &[u8]| {
@@ -51,22 +51,22 @@ async fn an_event_has_the_endpoints_version_and_no_card_whichever_version_the_ad
                 told.lock().unwrap().push(shape(&body));
                 async { Ok::<(), HandlerError>(()) }
             });
-    let url = scene.fake.api_url();
+    let url = fixture.fake.api_url();
     let text = toml(
-        &scene.database,
-        &scene
+        &fixture.database,
+        &fixture
             .fake
             .source_toml()
             .replace(&url, &format!("{url}/api/v2/")),
     );
-    let settings = Settings::from_toml(&text, &scene.fake.variables(), Mode::Dev).unwrap();
+    let settings = Settings::from_toml(&text, &fixture.fake.variables(), Mode::Dev).unwrap();
     let _gateway = gateway_builder()
         .settings(settings)
         .handler(handler)
         .start()
         .await
         .unwrap();
-    let webhook = shape(&scene.fake.with(|it, world| it.webhook(world, &event).1));
+    let webhook = shape(&fixture.fake.with(|it, world| it.webhook(world, &event).1));
     eventually("the event is handled", vec![webhook], async || {
         got.lock().unwrap().clone()
     })
@@ -75,28 +75,28 @@ async fn an_event_has_the_endpoints_version_and_no_card_whichever_version_the_ad
 
 #[tokio::test]
 async fn a_key_that_may_not_list_endpoints_needs_the_endpoint_and_its_events_named() {
-    let scene = RepairFixture::<Chargebee>::new().await;
-    scene
+    let fixture = RepairFixture::<Chargebee>::new().await;
+    fixture
         .fake
         .fail(Fault::status(403).on("/webhook_endpoints").lasting());
-    let missed = scene.miss(2);
+    let missed = fixture.miss(2);
     let named = format!("{FAST}endpoint = \"{ENDPOINT}\"\n");
-    let gateway = scene.gateway(&named).await;
-    scene
+    let gateway = fixture.gateway(&named).await;
+    fixture
         .until(
             "hookgate.repair_sources where failure like '%403%or set%`repair.events`'",
             1,
         )
         .await;
     gateway.shutdown().await;
-    let _gateway = scene.gateway(&format!("{named}events = [\"*\"]")).await;
-    scene.accept(&missed).await;
-    scene.has_handled(&missed).await;
+    let _gateway = fixture.gateway(&format!("{named}events = [\"*\"]")).await;
+    fixture.accept(&missed).await;
+    fixture.has_handled(&missed).await;
 }
 
 #[tokio::test]
 async fn a_site_is_a_name_and_cannot_choose_the_host() {
-    let fake = Served::<Chargebee>::start().await;
+    let fake = FakeServer::<Chargebee>::start().await;
     for site in ["acme.chargebee.com", "example.test/"] {
         let text = format!("{}site = \"{site}\"", fake.source_toml());
         let settings = Settings::from_toml(&text, &fake.variables(), Mode::Dev).unwrap();

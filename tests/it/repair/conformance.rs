@@ -7,10 +7,10 @@ use serde_json::Value;
 use tracing::Level;
 
 use crate::support::log::Log;
-use crate::support::providers::{self, Fake, Served};
+use crate::support::providers::{self, Fake, FakeServer};
 use crate::support::rows::tables_with;
 use faulty_provider::credential;
-use fixture::{Case, Stage};
+use fixture::{Case, ConformanceFixture};
 
 /// Makes a test for each fake. The pointers name fields of its answers that may be left out or null.
 macro_rules! conformance {
@@ -59,8 +59,8 @@ async fn conforms<F: Fake>(optional: &'static [&'static str]) {
         .map(|(way, _)| (way, way))
         .chain(others.map(|name| (name, "auto")))
         .collect();
-    let stage = Stage::<F>::start(&sources).await;
-    let cases = &stage.cases;
+    let fixture = ConformanceFixture::<F>::start(&sources).await;
+    let cases = &fixture.cases;
     tokio::join!(
         Box::pin(events_come_back_whole_and_their_webhooks_are_duplicates(
             cases.get("resend")
@@ -94,8 +94,8 @@ async fn conforms<F: Fake>(optional: &'static [&'static str]) {
     for secret in secrets {
         assert!(!log.contains(secret), "the log has {secret}");
     }
-    assert_eq!(tables_with(&stage.pool, F::TOKEN).await, [""; 0]);
-    stage.gateway.shutdown().await;
+    assert_eq!(tables_with(&fixture.pool, F::TOKEN).await, [""; 0]);
+    fixture.gateway.shutdown().await;
 }
 
 async fn events_come_back_whole_and_their_webhooks_are_duplicates<F: Fake>(case: Option<&Case<F>>) {
@@ -187,13 +187,13 @@ async fn refused_credentials_are_reported_until_they_work<F: Fake>(case: &Case<F
     let missed = case.miss(&[F::TYPES[0]]);
     case.until("failure ~ 'answered with 40[13].*`repair' and compared_to is null")
         .await;
-    case.fake.mend();
+    case.fake.clear_faults();
     case.has_recovered(&missed).await;
 }
 
 /// Links, tokens and a redirect all name a second fake.
 async fn nothing_leads_to_another_host<F: Fake>(case: &Case<F>) {
-    let other = Served::<F>::start().await;
+    let other = FakeServer::<F>::start().await;
     let origin = other.with(|_, world| world.origin.clone());
     case.fake.with(|fake, world| {
         fake.pages = [

@@ -12,19 +12,19 @@ use crate::support::providers::stripe::Stripe;
 use crate::support::providers::{Emit, Fake, PUBLIC_URL, SOURCE};
 use crate::support::work::execute;
 
-async fn gateway<F: Fake>(scene: &RepairFixture<F>, options: &str) -> Running {
-    paced(scene, &format!("{FAST}{options}")).await
+async fn gateway<F: Fake>(fixture: &RepairFixture<F>, options: &str) -> Running {
+    paced(fixture, &format!("{FAST}{options}")).await
 }
 
-async fn paced<F: Fake>(scene: &RepairFixture<F>, options: &str) -> Running {
+async fn paced<F: Fake>(fixture: &RepairFixture<F>, options: &str) -> Running {
     let template = format!(
         "[source.{SOURCE}]\ntemplate = true\nprovider = '{}'\npublic_url = '{PUBLIC_URL}'\n\
          [source.{SOURCE}.repair]\napi_url = '{}'\n{options}",
         F::PROVIDER,
-        scene.fake.api_url()
+        fixture.fake.api_url()
     );
-    let gateway = start(&scene.database, &template, vec![handler(&["*"])]).await;
-    scene.fake.deliver_to(gateway.ingest_addr());
+    let gateway = start(&fixture.database, &template, vec![handler(&["*"])]).await;
+    fixture.fake.deliver_to(gateway.ingest_addr());
     gateway
 }
 
@@ -49,23 +49,23 @@ async fn post(gateway: &Running, path: &str, body: Value) -> Value {
 }
 
 /// Creates `shop.acme` without repair, and gives its URL to the provider.
-async fn sign_up<F: Fake>(scene: &RepairFixture<F>, gateway: &Running) {
+async fn sign_up<F: Fake>(fixture: &RepairFixture<F>, gateway: &Running) {
     let made = post(
         gateway,
         "endpoints",
         json!({"name": "shop.acme", "secret": F::SECRET}),
     )
     .await;
-    scene
+    fixture
         .fake
         .with(|_, world| world.hook.url = made["url"].as_str().unwrap().to_owned());
 }
 
 #[tokio::test]
 async fn an_endpoint_fetches_what_it_missed_with_its_own_key_also_while_its_url_is_replaced() {
-    let scene = RepairFixture::<Stripe>::new().await;
-    let gateway = gateway(&scene, "method = 'fetch'").await;
-    sign_up(&scene, &gateway).await;
+    let fixture = RepairFixture::<Stripe>::new().await;
+    let gateway = gateway(&fixture, "method = 'fetch'").await;
+    sign_up(&fixture, &gateway).await;
     post(
         &gateway,
         "endpoints",
@@ -73,16 +73,16 @@ async fn an_endpoint_fetches_what_it_missed_with_its_own_key_also_while_its_url_
     )
     .await;
     post(&gateway, "endpoints/shop.acme/rotate-url", json!({})).await;
-    let missed = scene.miss(3);
+    let missed = fixture.miss(3);
     post(
         &gateway,
         "endpoints",
         json!({"name": "shop.acme", "repair": {"token": Stripe::TOKEN}}),
     )
     .await;
-    scene.has_handled(&missed).await;
+    fixture.has_handled(&missed).await;
     let sources = "select distinct s.name from hookgate.deliveries d join hookgate.sources s on s.id = d.source";
-    assert_eq!(scene.texts(sources).await, ["shop.acme"]);
+    assert_eq!(fixture.texts(sources).await, ["shop.acme"]);
     let listed = ask(&gateway, "completeness", None).await.1;
     let [acme] = &listed["items"].as_array().unwrap()[..] else {
         panic!("{listed}")
@@ -99,15 +99,15 @@ async fn an_endpoint_fetches_what_it_missed_with_its_own_key_also_while_its_url_
             .0,
         409
     );
-    let meanwhile = [scene.fake.miss(Emit::default())];
+    let meanwhile = [fixture.fake.miss(Emit::default())];
     post(&gateway, "endpoints/shop.acme/enable", json!({})).await;
     eventually(
         "the time between is in doubt",
         ids(&meanwhile),
-        async || scene.in_doubt().await,
+        async || fixture.in_doubt().await,
     )
     .await;
-    scene.has_handled(&missed).await;
+    fixture.has_handled(&missed).await;
 
     post(&gateway, "endpoints/shop.acme/delete", json!({})).await;
     for table in [
@@ -117,15 +117,15 @@ async fn an_endpoint_fetches_what_it_missed_with_its_own_key_also_while_its_url_
         "repair_sources where history is not null",
     ] {
         assert_eq!(
-            count(&scene.pool, &format!("hookgate.{table}")).await,
+            count(&fixture.pool, &format!("hookgate.{table}")).await,
             0,
             "{table}"
         );
     }
-    sign_up(&scene, &gateway).await;
+    sign_up(&fixture, &gateway).await;
     assert_eq!(
         count(
-            &scene.pool,
+            &fixture.pool,
             "hookgate.repair_gaps where reason like '%deleted in hookgate%'"
         )
         .await,
@@ -135,11 +135,11 @@ async fn an_endpoint_fetches_what_it_missed_with_its_own_key_also_while_its_url_
 
 #[tokio::test]
 async fn an_endpoint_has_its_own_method_and_events_and_keeps_the_rate_between_turns() {
-    let scene = RepairFixture::<GitHub>::new().await;
-    let gateway = paced(&scene, "").await;
-    sign_up(&scene, &gateway).await;
-    scene.fake.miss(Emit::of(GitHub::TYPES[1]));
-    scene.miss(83);
+    let fixture = RepairFixture::<GitHub>::new().await;
+    let gateway = paced(&fixture, "").await;
+    sign_up(&fixture, &gateway).await;
+    fixture.fake.miss(Emit::of(GitHub::TYPES[1]));
+    fixture.miss(83);
     let repair = json!({"token": GitHub::TOKEN, "repository": "acme/shop", "method": "resend", "events": [GitHub::TYPES[0]]});
     post(
         &gateway,
@@ -149,43 +149,43 @@ async fn an_endpoint_has_its_own_method_and_events_and_keeps_the_rate_between_tu
     .await;
     let idle = "hookgate.repair_sources where compared_to is not null and holder is null and due_at > now()";
     for _ in 0..2 {
-        scene.until(idle, 1).await;
-        assert_eq!(scene.requests("POST", "/attempts"), 80);
-        scene.make_due().await;
+        fixture.until(idle, 1).await;
+        assert_eq!(fixture.requests("POST", "/attempts"), 80);
+        fixture.make_due().await;
     }
     assert_eq!(
-        count(&scene.pool, "hookgate.missing_events where resends = 0").await,
+        count(&fixture.pool, "hookgate.missing_events where resends = 0").await,
         3
     );
 }
 
 #[tokio::test]
 async fn an_endpoint_has_events_sent_again_with_the_credentials_of_its_template() {
-    let scene = RepairFixture::<GitHub>::new().await;
+    let fixture = RepairFixture::<GitHub>::new().await;
     let gateway = gateway(
-        &scene,
+        &fixture,
         &format!("method = 'resend'\ntoken = '{}'", GitHub::TOKEN),
     )
     .await;
-    sign_up(&scene, &gateway).await;
-    let missed = scene.miss(2);
+    sign_up(&fixture, &gateway).await;
+    let missed = fixture.miss(2);
     post(
         &gateway,
         "endpoints",
         json!({"name": "shop.acme", "repair": {"repository": "acme/shop"}}),
     )
     .await;
-    scene.has_handled(&missed).await;
-    assert_eq!(scene.fetched().await, 0);
+    fixture.has_handled(&missed).await;
+    assert_eq!(fixture.fetched().await, 0);
 }
 
 #[tokio::test]
 async fn an_endpoint_can_neither_redirect_requests_nor_read_the_gateways_secrets() {
-    let scene = RepairFixture::<Stripe>::new().await;
-    let gateway = gateway(&scene, "").await;
+    let fixture = RepairFixture::<Stripe>::new().await;
+    let gateway = gateway(&fixture, "").await;
     for (repair, part) in [
         (
-            json!({"token": "sk_test_1", "api_url": scene.fake.api_url()}),
+            json!({"token": "sk_test_1", "api_url": fixture.fake.api_url()}),
             "can't set `api_url`",
         ),
         (
@@ -206,14 +206,14 @@ async fn an_endpoint_can_neither_redirect_requests_nor_read_the_gateways_secrets
             "{status} {answer}"
         );
     }
-    assert_eq!(count(&scene.pool, "hookgate.endpoints").await, 0);
+    assert_eq!(count(&fixture.pool, "hookgate.endpoints").await, 0);
 }
 
 #[tokio::test]
 #[ignore = "system: puts the gateway under load"]
 async fn many_failing_endpoints_are_one_finding_and_keep_no_other_from_its_turn() {
-    let scene = RepairFixture::<Stripe>::new().await;
-    let gateway = gateway(&scene, "method = 'fetch'").await;
+    let fixture = RepairFixture::<Stripe>::new().await;
+    let gateway = gateway(&fixture, "method = 'fetch'").await;
     let revoked = |n| json!({"name": format!("shop.{n}"), "repair": {"token": "sk_test_revoked"}});
     post(
         &gateway,
@@ -221,15 +221,15 @@ async fn many_failing_endpoints_are_one_finding_and_keep_no_other_from_its_turn(
         json!({"endpoints": (0..20).map(revoked).collect::<Vec<_>>()}),
     )
     .await;
-    sign_up(&scene, &gateway).await;
-    let missed = scene.miss(1);
+    sign_up(&fixture, &gateway).await;
+    let missed = fixture.miss(1);
     post(
         &gateway,
         "endpoints",
         json!({"name": "shop.acme", "repair": {"token": Stripe::TOKEN}}),
     )
     .await;
-    scene.has_handled(&missed).await;
+    fixture.has_handled(&missed).await;
     let failing = async || -> Vec<Value> {
         let findings = ask(&gateway, "attention", None).await.1["findings"]
             .as_array()
@@ -266,7 +266,7 @@ async fn many_failing_endpoints_are_one_finding_and_keep_no_other_from_its_turn(
 
     // As when the template loses its `repair`.
     execute(
-        &scene.pool,
+        &fixture.pool,
         "update hookgate.repair_sources set is_on = false where due_at > now() + interval '1 year'",
     )
     .await;
@@ -275,8 +275,8 @@ async fn many_failing_endpoints_are_one_finding_and_keep_no_other_from_its_turn(
 
 #[tokio::test]
 async fn the_endpoints_of_a_template_that_nobody_repairs_leave_the_front_of_the_schedule() {
-    let scene = RepairFixture::<Stripe>::new().await;
-    gateway(&scene, "").await.shutdown().await;
+    let fixture = RepairFixture::<Stripe>::new().await;
+    gateway(&fixture, "").await.shutdown().await;
     // `shop.acme` is in another gateway's turn.
     let rows = "\
          insert into hookgate.sources (name, provider, release, is_template) values ('gone', 'stripe', 0, true);
@@ -285,15 +285,15 @@ async fn the_endpoints_of_a_template_that_nobody_repairs_leave_the_front_of_the_
          insert into hookgate.repair_sources (source, due_at, failure, leased_until, holder)
          select id, now() - interval '1 hour', 'revoked', now() + interval '1 hour', gen_random_uuid()
            from hookgate.sources where template is not null";
-    execute(&scene.pool, rows).await;
-    let gateway = gateway(&scene, "").await;
+    execute(&fixture.pool, rows).await;
+    let gateway = gateway(&fixture, "").await;
     let waiting =
         "select s.name from hookgate.repair_sources r join hookgate.sources s on s.id = r.source
                     where s.template is not null and (r.due_at < now() or r.failure is not null)";
     eventually(
         "only one is left",
         vec!["shop.acme".to_owned()],
-        async || scene.texts(waiting).await,
+        async || fixture.texts(waiting).await,
     )
     .await;
     gateway.shutdown().await;

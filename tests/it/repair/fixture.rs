@@ -8,7 +8,7 @@ use sqlx::{AssertSqlSafe, PgPool};
 
 use crate::support::eventually::eventually;
 use crate::support::postgres::{TestDatabase, database};
-use crate::support::providers::{Emit, Event, Fake, SOURCE, Served};
+use crate::support::providers::{Emit, Event, Fake, FakeServer, SOURCE};
 use crate::support::work::{execute, number, unfinished};
 
 /// Lifts the providers' rates.
@@ -16,7 +16,7 @@ pub(super) const FAST: &str = "rate = \"10000/s\"\n";
 
 /// A fake, and a database whose source is a month old. Only starts and [`RepairFixture::compare`] cause comparisons.
 pub(super) struct RepairFixture<F> {
-    pub(super) fake: Served<F>,
+    pub(super) fake: FakeServer<F>,
     pub(super) database: TestDatabase,
     pub(super) pool: PgPool,
 }
@@ -70,7 +70,7 @@ impl<F: Fake> RepairFixture<F> {
              alter table hookgate.sources alter column created_at set default now() - interval '30 days'";
         execute(&pool, set_up).await;
         Self {
-            fake: Served::start().await,
+            fake: FakeServer::start().await,
             database,
             pool,
         }

@@ -16,7 +16,9 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::{gateway_builder, toml};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::providers::github::{APP_ID, APP_KEY, GitHub, Owner, payload, pkcs8};
-use crate::support::providers::{Emit, Event, Fake, Fault, PUBLIC_URL, SOURCE, Served, run_sdk};
+use crate::support::providers::{
+    Emit, Event, Fake, FakeServer, Fault, PUBLIC_URL, SOURCE, run_sdk,
+};
 use crate::support::rows::count;
 use crate::support::work::execute;
 
@@ -35,7 +37,7 @@ struct Repairing {
 }
 
 impl Repairing {
-    async fn start(fake: &Served<GitHub>, options: &str) -> Self {
+    async fn start(fake: &FakeServer<GitHub>, options: &str) -> Self {
         let database = database().await;
         let pool = database.pool().await;
         let older =
@@ -120,7 +122,7 @@ impl Repairing {
     }
 }
 
-fn asked(fake: &Served<GitHub>, end: &str) -> usize {
+fn asked(fake: &FakeServer<GitHub>, end: &str) -> usize {
     fake.requests()
         .iter()
         .filter(|asked| asked.path.ends_with(end))
@@ -166,7 +168,7 @@ async fn each_kind_of_hook_is_repaired_with_each_kind_of_credentials() {
             ..GitHub::default()
         },
     ] {
-        let fake = Served::start_with(github).await;
+        let fake = FakeServer::start_with(github).await;
         fake.with(|_, world| world.longest_page = 2);
         let missed = [9, 8, 7].map(|minutes| fake.miss(minutes_ago(minutes)));
         let gateway = Repairing::start(&fake, "").await;
@@ -187,7 +189,7 @@ async fn each_kind_of_hook_is_repaired_with_each_kind_of_credentials() {
 
 #[tokio::test]
 async fn an_enterprise_server_reaches_back_a_week() {
-    let fake = Served::start_with(GitHub {
+    let fake = FakeServer::start_with(GitHub {
         is_server: true,
         owner: Owner::Organization,
         ..GitHub::default()
@@ -201,7 +203,7 @@ async fn an_enterprise_server_reaches_back_a_week() {
 
 #[tokio::test]
 async fn a_token_that_only_reads_gets_the_event_in_the_form_that_the_hook_sends() {
-    let fake = Served::start_with(GitHub {
+    let fake = FakeServer::start_with(GitHub {
         sends_forms: true,
         is_read_only: true,
         ..GitHub::default()
@@ -231,34 +233,34 @@ async fn a_token_that_only_reads_gets_the_event_in_the_form_that_the_hook_sends(
 #[tokio::test]
 #[ignore = "system: waits through an outage"]
 async fn events_are_fetched_while_only_redelivery_is_down() {
-    let scene = RepairFixture::<GitHub>::new().await;
-    let missed = scene.miss(3);
-    scene
+    let fixture = RepairFixture::<GitHub>::new().await;
+    let missed = fixture.miss(3);
+    fixture
         .fake
         .fail(Fault::status(500).on("/attempts").lasting());
-    let gateway = scene.gateway(FAST).await;
-    scene
+    let gateway = fixture.gateway(FAST).await;
+    fixture
         .until(
             "hookgate.repair_sources where failure like '%/attempts%' or recovered > 0",
             1,
         )
         .await;
-    scene.has_handled(&missed).await;
-    assert_eq!(scene.fetched().await, 3);
+    fixture.has_handled(&missed).await;
+    assert_eq!(fixture.fetched().await, 3);
     gateway.shutdown().await;
 }
 
 #[tokio::test]
 async fn an_event_that_is_sent_again_in_vain_says_why_it_is_not_fetched() {
-    let scene = RepairFixture::<GitHub>::new().await;
-    scene.miss(1);
-    let small = scene
+    let fixture = RepairFixture::<GitHub>::new().await;
+    fixture.miss(1);
+    let small = fixture
         .fake
         .source_toml()
         .replace("public_url", "max_body = \"10B\"\npublic_url");
     let settings = Settings::from_toml(
-        &toml(&scene.database, &small),
-        &scene.fake.variables(),
+        &toml(&fixture.database, &small),
+        &fixture.fake.variables(),
         Mode::Dev,
     );
     let gateway = gateway_builder()
@@ -266,16 +268,16 @@ async fn an_event_that_is_sent_again_in_vain_says_why_it_is_not_fetched() {
         .start()
         .await
         .unwrap();
-    scene
+    fixture
         .until("hookgate.missing_events where resends > 0", 1)
         .await;
     execute(
-        &scene.pool,
+        &fixture.pool,
         "update hookgate.missing_events set due_at = now()",
     )
     .await;
-    scene.make_due().await;
-    scene
+    fixture.make_due().await;
+    fixture
         .until(
             "hookgate.missing_events where problem like '%max_body%did not arrive%'",
             1,
@@ -286,7 +288,7 @@ async fn an_event_that_is_sent_again_in_vain_says_why_it_is_not_fetched() {
 
 #[tokio::test]
 async fn a_hook_with_another_url_is_repaired_as_the_failure_advises() {
-    let fake = Served::<GitHub>::start().await;
+    let fake = FakeServer::<GitHub>::start().await;
     let missed = fake.miss(minutes_ago(5));
     fake.move_endpoint();
     let gateway = Repairing::start(&fake, "").await;
@@ -304,7 +306,7 @@ async fn a_hook_with_another_url_is_repaired_as_the_failure_advises() {
 
 #[tokio::test]
 async fn only_first_attempts_within_the_window_are_events() {
-    let fake = Served::<GitHub>::start().await;
+    let fake = FakeServer::<GitHub>::start().await;
     fake.with(|_, world| world.longest_page = 2);
     let old: Vec<_> = (0..10)
         .map(|minutes| fake.miss(minutes_ago(48 * 60 + minutes)))
@@ -359,7 +361,7 @@ async fn nothing_is_asked_beyond_either_rate_limit() {
             2,
         ),
     ] {
-        let fake = Served::start_with(github).await;
+        let fake = FakeServer::start_with(github).await;
         let gateway = Repairing::start(&fake, "").await;
         let (failure, quiet) = gateway.failure().await;
         assert!(failure.contains("can be asked again in"), "{failure}");
@@ -370,7 +372,7 @@ async fn nothing_is_asked_beyond_either_rate_limit() {
 
 #[tokio::test]
 async fn a_revoked_installation_token_is_replaced() {
-    let fake = Served::start_with(GitHub {
+    let fake = FakeServer::start_with(GitHub {
         is_installed: true,
         ..GitHub::default()
     })
@@ -385,7 +387,7 @@ async fn a_revoked_installation_token_is_replaced() {
 
 #[tokio::test]
 async fn lost_access_is_not_taken_for_a_lost_event() {
-    let fake = Served::<GitHub>::start().await;
+    let fake = FakeServer::<GitHub>::start().await;
     fake.miss(minutes_ago(5));
     fake.fail(Fault::status(404).on("/deliveries").after(1).lasting());
     let gateway = Repairing::start(&fake, FETCH).await;
@@ -462,7 +464,7 @@ fn options_that_cannot_work_are_refused_and_a_key_is_read_however_it_was_pasted(
 #[tokio::test]
 #[ignore = "system: needs npm packages"]
 async fn octokit_reads_the_fake() {
-    let repository = Served::start_with(GitHub {
+    let repository = FakeServer::start_with(GitHub {
         other_hooks: 3,
         ..GitHub::default()
     })
@@ -472,8 +474,8 @@ async fn octokit_reads_the_fake() {
         is_installed: true,
         ..GitHub::default()
     };
-    let organization = Served::start_with(installed).await;
-    let app = Served::start_with(GitHub {
+    let organization = FakeServer::start_with(installed).await;
+    let app = FakeServer::start_with(GitHub {
         owner: Owner::App,
         ..GitHub::default()
     })

@@ -7,101 +7,101 @@ use serde_json::json;
 use super::fixture::{FAST, RepairFixture, ago, count, handler};
 use crate::support::gateway::gateway_builder;
 use crate::support::providers::gitlab::Gitlab;
-use crate::support::providers::{Emit, Fake, Served};
+use crate::support::providers::{Emit, Fake, FakeServer};
 
 const FAILURE: &str = "select failure from hookgate.repair_sources";
 
-async fn scene(gitlab: Gitlab) -> RepairFixture<Gitlab> {
-    let scene = RepairFixture::new().await;
-    scene.fake.with(|fake, _| *fake = gitlab);
-    scene
+async fn start_fixture(gitlab: Gitlab) -> RepairFixture<Gitlab> {
+    let fixture = RepairFixture::new().await;
+    fixture.fake.with(|fake, _| *fake = gitlab);
+    fixture
 }
 
 #[tokio::test]
 async fn the_log_is_read_only_as_far_as_the_window_and_a_redacted_resend_is_the_same_event() {
-    let scene = scene(Gitlab::default()).await;
+    let fixture = start_fixture(Gitlab::default()).await;
     // The first comparison looks back a day.
     for _ in 0..60 {
-        scene.fake.miss(Emit::default().at(ago(3 * 86_400)));
+        fixture.fake.miss(Emit::default().at(ago(3 * 86_400)));
     }
-    let missed = scene.miss(25);
-    let _gateway = scene.started(FAST).await;
-    scene.has_handled(&missed).await;
+    let missed = fixture.miss(25);
+    let _gateway = fixture.started(FAST).await;
+    fixture.has_handled(&missed).await;
     assert_eq!(
-        (scene.requests("GET", "/events"), scene.fetched().await),
+        (fixture.requests("GET", "/events"), fixture.fetched().await),
         (2, 0)
     );
 
-    scene.fake.with(|gitlab, _| gitlab.sends_originals = true);
-    let (status, answer) = scene.fake.deliver(&missed[0]).await.unwrap();
+    fixture.fake.with(|gitlab, _| gitlab.sends_originals = true);
+    let (status, answer) = fixture.fake.deliver(&missed[0]).await.unwrap();
     assert!(
         status < 300 && answer.contains("duplicate"),
         "{status} {answer}"
     );
-    scene.has_handled(&missed).await;
+    fixture.has_handled(&missed).await;
 }
 
 #[tokio::test]
 async fn a_groups_hook_with_a_secret_token_is_found_on_a_later_page_of_an_instance_named_by_its_root()
  {
-    let scene = scene(Gitlab {
+    let fixture = start_fixture(Gitlab {
         of_group: true,
         unsigned: true,
         other_hooks: 120,
         ..Gitlab::default()
     })
     .await;
-    let missed = scene.miss(2);
-    let source = scene.fake.source_toml().replace(Gitlab::API_PATH, "");
-    let text = crate::support::gateway::toml(&scene.database, &source);
-    let settings = Settings::from_toml(&text, &scene.fake.variables(), Mode::Dev).unwrap();
-    scene.fake.expect_gateway();
+    let missed = fixture.miss(2);
+    let source = fixture.fake.source_toml().replace(Gitlab::API_PATH, "");
+    let text = crate::support::gateway::toml(&fixture.database, &source);
+    let settings = Settings::from_toml(&text, &fixture.fake.variables(), Mode::Dev).unwrap();
+    fixture.fake.expect_gateway();
     let gateway = gateway_builder()
         .settings(settings)
         .handler(handler(&["*"]))
         .start()
         .await
         .unwrap();
-    scene.fake.deliver_to(gateway.ingest_addr());
-    scene.has_handled(&missed).await;
+    fixture.fake.deliver_to(gateway.ingest_addr());
+    fixture.has_handled(&missed).await;
 }
 
 #[tokio::test]
 async fn a_log_that_is_oldest_first_and_lacks_times_is_read_to_its_end() {
-    let scene = scene(Gitlab {
+    let fixture = start_fixture(Gitlab {
         as_documented: true,
         ..Gitlab::default()
     })
     .await;
     for _ in 0..25 {
-        let old = scene.fake.miss(Emit::default().at(ago(3 * 86_400)));
+        let old = fixture.fake.miss(Emit::default().at(ago(3 * 86_400)));
         // Only an answer has a date.
-        scene
+        fixture
             .fake
             .with(|_, world| world.events[old.number].attempts[0].1 = Some(502));
     }
-    let missed = scene.miss(3);
-    let _gateway = scene.started(FAST).await;
-    scene.has_handled(&missed).await;
+    let missed = fixture.miss(3);
+    let _gateway = fixture.started(FAST).await;
+    fixture.has_handled(&missed).await;
 }
 
 #[tokio::test]
 async fn what_gitlab_cannot_send_again_is_a_gap_and_holds_up_nothing() {
-    let scene = scene(Gitlab::default()).await;
-    scene.fake.miss(
+    let fixture = start_fixture(Gitlab::default()).await;
+    fixture.fake.miss(
         Emit::default()
             .at(ago(90))
             .with(json!({ "oversize": true })),
     );
-    scene.fake.miss(
+    fixture.fake.miss(
         Emit::default()
             .at(ago(80))
             .with(json!({ "url": "https://hooks.example.test/in/typo" })),
     );
-    let missed = scene.miss(1);
-    let _gateway = scene.started(FAST).await;
-    scene.has_handled(&missed).await;
-    let reasons = scene
+    let missed = fixture.miss(1);
+    let _gateway = fixture.started(FAST).await;
+    fixture.has_handled(&missed).await;
+    let reasons = fixture
         .texts("select reason from hookgate.repair_gaps order by since")
         .await;
     assert!(
@@ -109,7 +109,7 @@ async fn what_gitlab_cannot_send_again_is_a_gap_and_holds_up_nothing() {
         "{reasons:?}"
     );
     assert_eq!(
-        scene.requests("POST", "/resend"),
+        fixture.requests("POST", "/resend"),
         1,
         "neither of the two is asked for"
     );
@@ -117,61 +117,61 @@ async fn what_gitlab_cannot_send_again_is_a_gap_and_holds_up_nothing() {
 
 #[tokio::test]
 async fn one_failed_resend_ends_the_turn_and_its_row_does_not_make_the_event_newer() {
-    let scene = scene(Gitlab {
+    let fixture = start_fixture(Gitlab {
         unreachable: true,
         ..Gitlab::default()
     })
     .await;
-    let missed = scene.miss(4);
-    let _gateway = scene.gateway(FAST).await;
-    scene
+    let missed = fixture.miss(4);
+    let _gateway = fixture.gateway(FAST).await;
+    fixture
         .until(
             "hookgate.repair_sources where failure is not null and holder is null",
             1,
         )
         .await;
-    assert!(scene.texts(FAILURE).await[0].contains("GitLab can reach its URL"));
-    assert_eq!(scene.requests("POST", "/resend"), 1);
+    assert!(fixture.texts(FAILURE).await[0].contains("GitLab can reach its URL"));
+    assert_eq!(fixture.requests("POST", "/resend"), 1);
 
-    assert_eq!(scene.command(true).await, "done");
+    assert_eq!(fixture.command(true).await, "done");
     let newer = format!(
         "hookgate.repair_found where happened_at > '{}'",
         missed[3].at + TimeDelta::seconds(1)
     );
     assert_eq!(
         (
-            count(&scene.pool, "hookgate.repair_found").await,
-            count(&scene.pool, &newer).await
+            count(&fixture.pool, "hookgate.repair_found").await,
+            count(&fixture.pool, &newer).await
         ),
         (4, 0)
     );
-    scene.fake.with(|gitlab, _| gitlab.unreachable = false);
-    assert_eq!(scene.command(false).await, "done");
-    scene.has_handled(&missed).await;
+    fixture.fake.with(|gitlab, _| gitlab.unreachable = false);
+    assert_eq!(fixture.command(false).await, "done");
+    fixture.has_handled(&missed).await;
 }
 
 #[tokio::test]
 async fn five_resends_a_minute_go_to_the_types_that_handlers_take() {
     let [taken, other] = Gitlab::TYPES;
-    let scene = scene(Gitlab {
+    let fixture = start_fixture(Gitlab {
         limits_resends: true,
         ..Gitlab::default()
     })
     .await;
     for seconds in 0..9 {
-        scene
+        fixture
             .fake
             .miss(Emit::of(if seconds < 5 { taken } else { other }).at(ago(60 + seconds)));
     }
-    let _gateway = scene
+    let _gateway = fixture
         .fake
-        .gateway(&scene.database, "", vec![handler(&[taken])])
+        .gateway(&fixture.database, "", vec![handler(&[taken])])
         .await;
-    scene.until("handled", 5).await;
-    scene.rested().await;
+    fixture.until("handled", 5).await;
+    fixture.rested().await;
     assert_eq!(
-        scene.requests("POST", "/resend"),
-        scene.fake.with(|_, world| world.resends.len()),
+        fixture.requests("POST", "/resend"),
+        fixture.fake.with(|_, world| world.resends.len()),
         "none was refused"
     );
 }
@@ -181,30 +181,30 @@ async fn the_time_in_which_gitlab_had_disabled_the_hook_is_a_gap() {
     let start = ago(3_600).trunc_subsecs(0);
     let minute = |minutes| start + TimeDelta::minutes(minutes);
     // The fourth failure disables it for a minute, and the fifth for two.
-    let scene = scene(Gitlab {
+    let fixture = start_fixture(Gitlab {
         disabled_until: Some(minute(7)),
         ..Gitlab::default()
     })
     .await;
     let missed =
-        [0, 1, 2, 3, 5].map(|minutes| scene.fake.miss(Emit::default().at(minute(minutes))));
-    let _gateway = scene.started(FAST).await;
-    scene.has_handled(&missed).await;
+        [0, 1, 2, 3, 5].map(|minutes| fixture.fake.miss(Emit::default().at(minute(minutes))));
+    let _gateway = fixture.started(FAST).await;
+    fixture.has_handled(&missed).await;
     let gaps = sqlx::query_as("select since, until from hookgate.repair_gaps");
-    let gaps: Vec<(DateTime<Utc>, DateTime<Utc>)> = gaps.fetch_all(&scene.pool).await.unwrap();
+    let gaps: Vec<(DateTime<Utc>, DateTime<Utc>)> = gaps.fetch_all(&fixture.pool).await.unwrap();
     assert_eq!(gaps, [(minute(3), minute(7))]);
 }
 
 #[tokio::test]
 async fn a_log_without_keys_is_a_failure_and_not_a_complete_source() {
-    let scene = scene(Gitlab {
+    let fixture = start_fixture(Gitlab {
         keyless: true,
         ..Gitlab::default()
     })
     .await;
-    scene.miss(1);
-    let _gateway = scene.gateway(FAST).await;
-    scene
+    fixture.miss(1);
+    let _gateway = fixture.gateway(FAST).await;
+    fixture
         .until(
             "hookgate.repair_sources where failure like '%17.4%' and compared_to is null",
             1,
@@ -214,7 +214,7 @@ async fn a_log_without_keys_is_a_failure_and_not_a_complete_source() {
 
 #[tokio::test]
 async fn options_that_cannot_work_are_refused() {
-    let fake = Served::<Gitlab>::start().await;
+    let fake = FakeServer::<Gitlab>::start().await;
     for (options, words) in [
         ("", "set `project` or `group`"),
         ("project = 15\ngroup = 9", "both set"),

@@ -18,7 +18,7 @@ use serde_json::Value;
 use sqlx::PgPool;
 
 use crate::support::providers::SOURCE;
-use crate::support::scripted_server::Scripted;
+use crate::support::scripted_server::ScriptedServer;
 
 fn settings(toml: &str, variables: &BTreeMap<String, String>) -> Settings {
     Settings::from_toml(toml, variables, Mode::Dev).unwrap()
@@ -41,7 +41,7 @@ fn reader(toml: &str) -> ObjectClients {
 }
 
 /// A reader for a Stripe source whose API is `api`.
-fn stripe_reader(api: &Scripted, options: &str) -> ObjectClients {
+fn stripe_reader(api: &ScriptedServer, options: &str) -> ObjectClients {
     reader(&format!(
         "[source.{SOURCE}]\nprovider = 'stripe'\nsecrets = ['whsec_example']\n\
          [source.{SOURCE}.api]\ntoken = 'sk_test_1'\nurl = 'http://{}'\nrate = '10000/s'\n{options}",

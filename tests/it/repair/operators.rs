@@ -94,10 +94,10 @@ async fn ask(gateway: &Running, token: &str, path: &str, body: Option<Value>) ->
 
 #[tokio::test]
 async fn a_plan_lists_what_the_command_then_recovers() {
-    let scene = RepairFixture::<GitHub>::new().await;
-    let gateway = scene.started(&with_tokens("")).await;
-    let arrived = scene.fake.emit(Emit::default().at(ago(600))).await;
-    let mut events = scene.miss(3);
+    let fixture = RepairFixture::<GitHub>::new().await;
+    let gateway = fixture.started(&with_tokens("")).await;
+    let arrived = fixture.fake.emit(Emit::default().at(ago(600))).await;
+    let mut events = fixture.miss(3);
     let ids: Vec<&str> = events.iter().map(|event| event.id.as_str()).collect();
 
     let plan = "repair shop --since 1d --plan";
@@ -114,8 +114,8 @@ async fn a_plan_lists_what_the_command_then_recovers() {
     .await;
     assert_eq!(
         (
-            scene.requests("POST", ""),
-            count(&scene.pool, "missing_events").await
+            fixture.requests("POST", ""),
+            count(&fixture.pool, "missing_events").await
         ),
         (0, 0)
     );
@@ -133,7 +133,7 @@ async fn a_plan_lists_what_the_command_then_recovers() {
         .collect();
     assert_eq!(shown, ids.into_iter().collect());
     events.push(arrived);
-    scene.has_handled(&events).await;
+    fixture.has_handled(&events).await;
 
     for line in ["status", "repair", "sources list", "sources show shop"] {
         says(&gateway, line, 0, &["complete up to ", " UTC, 3 recovered"]).await;
@@ -144,7 +144,7 @@ async fn a_plan_lists_what_the_command_then_recovers() {
     );
     says(&gateway, "repair list", 0, &["(plan)", "anna"]).await;
     assert_eq!(
-        scene.texts(AUDITED).await,
+        fixture.texts(AUDITED).await,
         ["anna repair.start shop"],
         "a plan changes nothing"
     );
@@ -152,8 +152,8 @@ async fn a_plan_lists_what_the_command_then_recovers() {
 
 #[tokio::test]
 async fn what_cannot_be_repaired_is_refused_with_its_cause() {
-    let scene = RepairFixture::<Stripe>::new().await;
-    let gateway = scene.started(&with_tokens("")).await;
+    let fixture = RepairFixture::<Stripe>::new().await;
+    let gateway = fixture.started(&with_tokens("")).await;
     for (line, code, part) in [
         ("repair nothing", 5, "no source of this name"),
         ("repair github", 1, "[source.github.repair]"),
@@ -186,15 +186,15 @@ async fn what_cannot_be_repaired_is_refused_with_its_cause() {
             400
         );
     }
-    assert_eq!(scene.texts(AUDITED).await, [""; 0]);
+    assert_eq!(fixture.texts(AUDITED).await, [""; 0]);
 
-    scene.fake.expire_token();
+    fixture.fake.expire_token();
     let failed = said(&gateway, "repair shop", 1).await;
     assert!(
         failed.contains("401") && !failed.contains(Stripe::TOKEN),
         "{failed}"
     );
-    scene
+    fixture
         .until("hookgate.repair_sources where failure is not null", 1)
         .await;
     says(
@@ -211,9 +211,9 @@ async fn what_cannot_be_repaired_is_refused_with_its_cause() {
 
 #[tokio::test]
 async fn only_ten_repairs_wait_and_one_can_be_cancelled() {
-    let scene = RepairFixture::<Stripe>::new().await;
-    let gateway = scene.started(&with_tokens("")).await;
-    scene.fake.hold("/v1/events");
+    let fixture = RepairFixture::<Stripe>::new().await;
+    let gateway = fixture.started(&with_tokens("")).await;
+    fixture.fake.hold("/v1/events");
     let start = async || {
         ask(
             &gateway,
@@ -239,11 +239,11 @@ async fn only_ten_repairs_wait_and_one_can_be_cancelled() {
     .await;
     says(&gateway, "repair shop --no-wait", 0, &["is queued"]).await;
     assert_eq!(
-        scene.texts(AUDITED).await,
+        fixture.texts(AUDITED).await,
         ["anna repair.cancel shop", "anna repair.start shop"]
     );
-    scene.fake.release();
-    scene
+    fixture.fake.release();
+    fixture
         .until("hookgate.repair_passes where state = 'done'", 10)
         .await;
     says(
@@ -257,7 +257,7 @@ async fn only_ten_repairs_wait_and_one_can_be_cancelled() {
 
 #[tokio::test]
 async fn missing_events_gaps_and_failures_are_shown_and_raise_alerts() {
-    let (scene, mut pager) = (
+    let (fixture, mut pager) = (
         RepairFixture::<GitHub>::new().await,
         Destination::answering(&[]).await,
     );
@@ -266,9 +266,9 @@ async fn missing_events_gaps_and_failures_are_shown_and_raise_alerts() {
         pager.url()
     );
     let options = with_tokens(&format!("method = 'resend'\n{forward}"));
-    let gateway = scene.started(&options).await;
-    let missed = scene.miss(3);
-    scene.fake.disable_endpoint();
+    let gateway = fixture.started(&options).await;
+    let missed = fixture.miss(3);
+    fixture.fake.disable_endpoint();
     says(
         &gateway,
         "repair shop",
@@ -314,15 +314,15 @@ async fn missing_events_gaps_and_failures_are_shown_and_raise_alerts() {
         .unwrap();
     assert!(complete < missed[0].at, "{source}");
 
-    scene.fake.expire_token();
+    fixture.fake.expire_token();
     said(&gateway, "repair shop", 1).await;
     execute(
-        &scene.pool,
+        &fixture.pool,
         "update hookgate.repair_sources set failing_since = now() - interval '5 minutes'",
     )
     .await;
     // A gateway looks for problems when it starts.
-    let _second = scene.gateway(&options).await;
+    let _second = fixture.gateway(&options).await;
     let mut awaited = BTreeSet::from([
         "endpoint.disabled",
         "repair.failing",
@@ -337,11 +337,11 @@ async fn missing_events_gaps_and_failures_are_shown_and_raise_alerts() {
         );
     }
 
-    scene.fake.mend();
-    scene.fake.with(|_, world| world.hook.enabled = true);
+    fixture.fake.clear_faults();
+    fixture.fake.with(|_, world| world.hook.enabled = true);
     said(&gateway, "repair shop", 0).await;
-    scene.has_handled(&missed).await;
-    scene.rested().await;
+    fixture.has_handled(&missed).await;
+    fixture.rested().await;
     says(&gateway, "status", 1, &["except for 1 gap, 3 recovered"]).await;
     says(
         &gateway,
@@ -360,23 +360,23 @@ async fn missing_events_gaps_and_failures_are_shown_and_raise_alerts() {
     says(&gateway, "status", 0, &[" UTC, 3 recovered\n"]).await;
     let noted = "audit where action = 'repair.dismiss' and detail ->> 'reason' = 'checked'
                     and detail #>> '{gaps,0,since}' is not null";
-    assert_eq!(count(&scene.pool, noted).await, 1);
+    assert_eq!(count(&fixture.pool, noted).await, 1);
 }
 
 #[tokio::test]
 async fn metrics_say_up_to_when_a_source_is_complete() {
     enable_housekeeping();
-    let scene = RepairFixture::<Stripe>::new().await;
+    let fixture = RepairFixture::<Stripe>::new().await;
     // All tests share the metrics, so this source has a name of its own.
-    scene.fake.with(|_, world| world.hook.url += "-measured");
-    let source = scene
+    fixture.fake.with(|_, world| world.hook.url += "-measured");
+    let source = fixture
         .fake
         .source_toml()
         .replace("[source.shop", "[source.shop-measured")
         + FAST;
     let settings = Settings::from_toml(
-        &toml(&scene.database, &source),
-        &scene.fake.variables(),
+        &toml(&fixture.database, &source),
+        &fixture.fake.variables(),
         Mode::Dev,
     )
     .unwrap();
@@ -387,9 +387,9 @@ async fn metrics_say_up_to_when_a_source_is_complete() {
             .await
             .unwrap()
     };
-    let missed = scene.miss(2);
+    let missed = fixture.miss(2);
     let first = start().await;
-    scene
+    fixture
         .until("hookgate.repair_sources where recovered = 2", 1)
         .await;
     first.shutdown().await;

@@ -14,20 +14,20 @@ use crate::support::built::example;
 use crate::support::eventually::eventually;
 use crate::support::providers::github::{APP_KEY, GitHub, Owner};
 use crate::support::providers::stripe::{Stripe, VERSION};
-use crate::support::providers::{Fake, Fault, PUBLIC_URL, Served};
+use crate::support::providers::{Fake, FakeServer, Fault, PUBLIC_URL};
 
 const KEY: &str = "0123456789abcdef-of-the-url";
 
 /// A folder, and a provider that has no endpoint yet.
 struct RegisterFixture<F> {
     folder: TempDir,
-    served: Served<F>,
+    served: FakeServer<F>,
     program: PathBuf,
 }
 
 impl<F: Fake> RegisterFixture<F> {
     async fn new(fake: F) -> Self {
-        let served = Served::start_with(fake).await;
+        let served = FakeServer::start_with(fake).await;
         served.with(|_, world| world.hook.exists = false);
         Self {
             folder: tempfile::tempdir().expect("a folder"),

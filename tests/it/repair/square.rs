@@ -10,20 +10,20 @@ use crate::support::providers::square::{API_VERSION, SUBSCRIPTION, Square};
 use crate::support::providers::{Emit, Fault, SOURCE};
 
 async fn disabled_events_are_enabled(refuses_while_disabled: bool) {
-    let scene = RepairFixture::<Square>::new().await;
-    scene.fake.with(|square, _| {
+    let fixture = RepairFixture::<Square>::new().await;
+    fixture.fake.with(|square, _| {
         (square.enabled, square.refuses_while_disabled) = (None, refuses_while_disabled)
     });
-    let _gateway = scene.started(FAST).await;
-    assert_eq!(scene.command(true).await, "done");
+    let _gateway = fixture.started(FAST).await;
+    assert_eq!(fixture.command(true).await, "done");
     assert_eq!(
-        scene.requests("PUT", "/enable"),
+        fixture.requests("PUT", "/enable"),
         1,
         "a quiet source does not ask each time"
     );
-    let missed = [scene.fake.miss(Emit::default())];
-    assert_eq!(scene.command(false).await, "done");
-    scene.has_handled(&missed).await;
+    let missed = [fixture.fake.miss(Emit::default())];
+    assert_eq!(fixture.command(false).await, "done");
+    fixture.has_handled(&missed).await;
 }
 
 #[tokio::test]
@@ -38,28 +38,30 @@ async fn events_are_enabled_once_whether_a_search_is_refused_or_finds_nothing() 
 async fn a_refusal_to_enable_events_is_remarked_on_until_one_is_listed() {
     const REMARKED: &str =
         "hookgate.repair_sources where problems::text like '%could not be enabled%403%'";
-    let scene = RepairFixture::<Square>::new().await;
-    scene.fake.fail(Fault::status(403).on("/enable").lasting());
-    let _gateway = scene.started(FAST).await;
-    assert_eq!(count(&scene.pool, REMARKED).await, 1);
-    let missed = scene.miss(1);
-    assert_eq!(scene.command(false).await, "done");
-    scene.has_handled(&missed).await;
-    assert_eq!(count(&scene.pool, REMARKED).await, 0);
+    let fixture = RepairFixture::<Square>::new().await;
+    fixture
+        .fake
+        .fail(Fault::status(403).on("/enable").lasting());
+    let _gateway = fixture.started(FAST).await;
+    assert_eq!(count(&fixture.pool, REMARKED).await, 1);
+    let missed = fixture.miss(1);
+    assert_eq!(fixture.command(false).await, "done");
+    fixture.has_handled(&missed).await;
+    assert_eq!(count(&fixture.pool, REMARKED).await, 0);
 }
 
 #[tokio::test]
 async fn errors_with_the_status_200_and_an_expired_cursor_lose_nothing_and_events_have_squares_headers()
  {
-    let scene = RepairFixture::<Square>::new().await;
-    scene.fake.with(|square, world| {
+    let fixture = RepairFixture::<Square>::new().await;
+    fixture.fake.with(|square, world| {
         (
             square.errors_as_success,
             square.stale_cursors,
             world.longest_page,
         ) = (1, 1, 1)
     });
-    scene.miss(3);
+    fixture.miss(3);
     let got = Arc::new(Mutex::new(Vec::new()));
     let told = Arc::clone(&got);
     let handler = hookgate::on(SOURCE, &["*"])
@@ -76,9 +78,9 @@ async fn errors_with_the_status_200_and_an_expired_cursor_lose_nothing_and_event
             );
             async { Ok::<(), HandlerError>(()) }
         });
-    let _gateway = scene
+    let _gateway = fixture
         .fake
-        .gateway(&scene.database, FAST, vec![handler])
+        .gateway(&fixture.database, FAST, vec![handler])
         .await;
     let headers = ["Production", SUBSCRIPTION, API_VERSION].map(str::to_owned);
     eventually("the events are handled", vec![headers; 3], async || {
@@ -86,7 +88,7 @@ async fn errors_with_the_status_200_and_an_expired_cursor_lose_nothing_and_event
     })
     .await;
     assert_eq!(
-        scene
+        fixture
             .fake
             .with(|square, _| (square.errors_as_success, square.stale_cursors)),
         (0, 0)

@@ -11,7 +11,7 @@ use sqlx::PgPool;
 use crate::support::eventually::eventually;
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::providers::stripe::{Shape, Stripe, VERSION};
-use crate::support::providers::{Emit, Event, Fake, Fault, SOURCE, Served};
+use crate::support::providers::{Emit, Event, Fake, FakeServer, Fault, SOURCE};
 use crate::support::work::{execute, number, unfinished};
 
 const THIN: &str = "v1.invoice.paid";
@@ -19,7 +19,7 @@ const PINNED: &str = "2020-08-27";
 
 /// A gateway that compares often, and whose handler notes what it gets.
 struct Shop {
-    stripe: Served<Stripe>,
+    stripe: FakeServer<Stripe>,
     gateway: Running,
     pool: PgPool,
     _database: TestDatabase,
@@ -50,7 +50,7 @@ async fn note(
 }
 
 impl Shop {
-    async fn start(stripe: Served<Stripe>, options: &str) -> Self {
+    async fn start(stripe: FakeServer<Stripe>, options: &str) -> Self {
         let database = database().await;
         let pool = database.pool().await;
         execute(&pool, "create table handled (id text not null, is_fetched boolean not null, body bytea not null)")
@@ -148,12 +148,12 @@ fn of(account: &str, event_type: &str) -> Emit {
     Emit::of(event_type).with(json!({ "account": account }))
 }
 
-async fn stripe(shape: Shape, accounts: &[&str]) -> Served<Stripe> {
+async fn stripe(shape: Shape, accounts: &[&str]) -> FakeServer<Stripe> {
     let accounts = accounts
         .iter()
         .map(|&id| (id.to_owned(), Utc::now() - TimeDelta::days(9)))
         .collect();
-    let served = Served::start_with(Stripe {
+    let served = FakeServer::start_with(Stripe {
         shape,
         accounts,
         ..Stripe::default()

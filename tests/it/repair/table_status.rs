@@ -16,7 +16,7 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::{client, enable_housekeeping};
 use crate::support::postgres::{TestDatabase, database, use_fresh_databases};
 use crate::support::providers::stripe::Stripe;
-use crate::support::providers::{Fault, Served};
+use crate::support::providers::{FakeServer, Fault};
 use crate::support::work::execute;
 
 /// Runs an operator command, and returns whether it succeeded and its output.
@@ -39,7 +39,7 @@ pub(super) async fn status(gateway: &Running) -> (bool, String) {
 
 struct Fixture {
     gateway: Running,
-    stripe: Served<Stripe>,
+    stripe: FakeServer<Stripe>,
     pool: PgPool,
     database: TestDatabase,
     toml: String,
@@ -48,7 +48,7 @@ struct Fixture {
 impl Fixture {
     async fn new() -> Self {
         let database = database().await;
-        let stripe = Served::<Stripe>::start().await;
+        let stripe = FakeServer::<Stripe>::start().await;
         let toml = format!(
             "{}[[forward]]\nname = 'mirror'\nfrom = 'shop'\nto = '{}'\ntable = 'public.objects'\nmode = 'state'\n\
              objects = ['customer', 'invoice']\nretry = ['1h']\n",
@@ -284,7 +284,7 @@ async fn a_failed_backfill_is_an_incident_until_its_types_are_loaded_dismissed_o
             .stripe
             .fail(Fault::status(403).on("invoices").lasting());
         fixture.assert_fails("backfill mirror", "failed").await;
-        fixture.stripe.mend();
+        fixture.stripe.clear_faults();
 
         // These would push the failure out of the history.
         let partial_backfills = "\

@@ -7,7 +7,7 @@ use super::{ask, finds, live, send, server, settings, start, tool};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{client, gateway_builder, toml};
-use crate::support::postgres_clusters::Site;
+use crate::support::postgres_clusters::PostgresClusters;
 
 /// Like a disk's snapshot, this keeps the files' names and the timeline.
 const SNAPSHOT: &str = "pg_basebackup -D night -c fast --no-sync";
@@ -55,7 +55,7 @@ async fn warns_the_approver(gateway: &Running) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: starts or restores a Postgres of its own"]
 async fn a_snapshot_revives_no_approval_although_no_gateway_saw_the_restore() {
-    let site = Site::new().await;
+    let site = PostgresClusters::new().await;
     let port = server(&site, "main");
     let mut bank = Destination::answering(&[]).await;
     let text = toml(&live(&site, port).await, &payouts(&bank));
@@ -90,7 +90,7 @@ async fn a_snapshot_revives_no_approval_although_no_gateway_saw_the_restore() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
 async fn a_gateway_that_sees_a_snapshot_come_back_tells_of_holds_and_keys() {
-    let site = Site::new().await;
+    let site = PostgresClusters::new().await;
     let port = server(&site, "main");
     let mut bank = Destination::answering(&[]).await;
     let gateway = start(&toml(&live(&site, port).await, &payouts(&bank)), Vec::new()).await;
@@ -117,7 +117,7 @@ async fn a_gateway_that_sees_a_snapshot_come_back_tells_of_holds_and_keys() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: starts or restores a Postgres of its own"]
 async fn a_proxy_that_starts_on_a_dump_says_that_it_may_lack_keys() {
-    let site = Site::new().await;
+    let site = PostgresClusters::new().await;
     let port = server(&site, "main");
     let text = toml(&live(&site, port).await, PROXY);
     start(&text, Vec::new()).await.shutdown().await;
@@ -137,7 +137,7 @@ async fn a_proxy_that_starts_on_a_dump_says_that_it_may_lack_keys() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: starts or restores a Postgres of its own"]
 async fn a_snapshot_from_a_moment_ago_revives_no_approval_although_one_gateway_lost_nothing() {
-    let site = Site::new().await;
+    let site = PostgresClusters::new().await;
     let port = server(&site, "main");
     let mut bank = Destination::answering(&[]).await;
     let text = toml(&live(&site, port).await, &payouts(&bank));
@@ -169,7 +169,7 @@ async fn a_snapshot_from_a_moment_ago_revives_no_approval_although_one_gateway_l
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: starts or restores a Postgres of its own"]
 async fn a_proxy_notices_the_loss_of_its_newest_key() {
-    let site = Site::new().await;
+    let site = PostgresClusters::new().await;
     let port = server(&site, "main");
     let bank = Destination::answering(&[]).await;
     let text = toml(

@@ -8,7 +8,7 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, toml};
 use crate::support::ports::free_port;
 use crate::support::postgres::TestDatabase;
-use crate::support::postgres_clusters::Site;
+use crate::support::postgres_clusters::PostgresClusters;
 use crate::support::proxy::Proxy;
 use crate::support::s3::S3;
 
@@ -21,7 +21,7 @@ fn with_buckets(s3: &S3, database: &TestDatabase) -> String {
 }
 
 /// Starts a gateway, and waits until the intake log and the archive name its database.
-async fn owner(site: &Site, port: u16, s3: &S3, database: &TestDatabase) -> Running {
+async fn owner(site: &PostgresClusters, port: u16, s3: &S3, database: &TestDatabase) -> Running {
     let gateway = start(&with_buckets(s3, database), Vec::new()).await;
     let deployment = || {
         tool(
@@ -56,7 +56,7 @@ async fn take_over(gateway: &Running, plan: bool) -> String {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: starts or restores a Postgres of its own"]
 async fn a_drill_takes_nothing_until_a_person_says_that_it_is_none() {
-    let (site, s3) = (Site::new().await, S3::start().await);
+    let (site, s3) = (PostgresClusters::new().await, S3::start().await);
     let port = server(&site, "main");
     let (proxy, through) = Proxy::before(&live(&site, port).await).await;
     let real = owner(&site, port, &s3, &through).await;
@@ -103,7 +103,7 @@ async fn a_drill_takes_nothing_until_a_person_says_that_it_is_none() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
 async fn a_promoted_standby_is_a_copy_while_the_primary_goes_on() {
-    let (site, s3) = (Site::new().await, S3::start().await);
+    let (site, s3) = (PostgresClusters::new().await, S3::start().await);
     let port = server(&site, "main");
     let real = owner(&site, port, &s3, &live(&site, port).await).await;
     let other = site.follow(port, "clone", "");
@@ -116,7 +116,7 @@ async fn a_promoted_standby_is_a_copy_while_the_primary_goes_on() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
 async fn a_restore_at_the_same_address_gets_the_log_once_the_former_gateways_are_gone() {
-    let (site, s3) = (Site::new().await, S3::start().await);
+    let (site, s3) = (PostgresClusters::new().await, S3::start().await);
     let port = server(&site, "main");
     let database = live(&site, port).await;
     let former = owner(&site, port, &s3, &database).await;
@@ -149,7 +149,7 @@ async fn a_restore_at_the_same_address_gets_the_log_once_the_former_gateways_are
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
 async fn a_gateway_that_starts_during_an_outage_keeps_the_log_from_a_snapshot() {
-    let (site, s3) = (Site::new().await, S3::start().await);
+    let (site, s3) = (PostgresClusters::new().await, S3::start().await);
     let port = server(&site, "main");
     let database = live(&site, port).await;
     owner(&site, port, &s3, &database).await.shutdown().await;
@@ -199,7 +199,7 @@ async fn a_gateway_that_starts_during_an_outage_keeps_the_log_from_a_snapshot() 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
 async fn a_gateway_with_a_new_url_is_not_ready_beside_the_former_ones_and_spools_after_them() {
-    let (site, s3) = (Site::new().await, S3::start().await);
+    let (site, s3) = (PostgresClusters::new().await, S3::start().await);
     let port = server(&site, "main");
     let former = owner(&site, port, &s3, &live(&site, port).await).await;
     site.run("pg_ctl -D main -m fast stop");
@@ -219,7 +219,7 @@ async fn a_gateway_with_a_new_url_is_not_ready_beside_the_former_ones_and_spools
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
 async fn a_snapshot_at_the_same_address_takes_nothing_while_a_real_gateway_runs() {
-    let (site, s3) = (Site::new().await, S3::start().await);
+    let (site, s3) = (PostgresClusters::new().await, S3::start().await);
     let port = server(&site, "main");
     let database = live(&site, port).await;
     let real = owner(&site, port, &s3, &database).await;
@@ -261,7 +261,7 @@ async fn a_snapshot_at_the_same_address_takes_nothing_while_a_real_gateway_runs(
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
 async fn a_local_log_waits_for_its_own_database_unless_it_is_empty() {
-    let site = Site::new().await;
+    let site = PostgresClusters::new().await;
     let port = server(&site, "main");
     let (proxy, real) = Proxy::before(&live(&site, port).await).await;
     let log = format!(

@@ -12,21 +12,21 @@ use serde_json::Value;
 use sqlx::postgres::PgConnectOptions;
 
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Answer, Signed, client, toml};
+use crate::support::gateway::{GatewayResponse, Signed, client, toml};
 use crate::support::postgres::TestDatabase;
-use crate::support::postgres_clusters::Site;
+use crate::support::postgres_clusters::PostgresClusters;
 
 const SEALING: &str = "[secrets]\nsealing_key = 'AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA='\nseal_payloads = true\n";
 
 /// Starts the cluster `name`, and makes it first unless it is there. Returns its port.
-fn server(site: &Site, name: &str) -> u16 {
+fn server(site: &PostgresClusters, name: &str) -> u16 {
     if !site.folder.join(name).exists() {
         site.create(name);
     }
     site.start(name, "")
 }
 
-fn at(site: &Site, port: u16, name: &str) -> TestDatabase {
+fn at(site: &PostgresClusters, port: u16, name: &str) -> TestDatabase {
     let options = PgConnectOptions::new_without_pgpass()
         .socket(&site.folder)
         .port(port)
@@ -35,14 +35,14 @@ fn at(site: &Site, port: u16, name: &str) -> TestDatabase {
 }
 
 /// Runs a client program of Postgres.
-fn tool(site: &Site, port: u16, command: &str) -> String {
+fn tool(site: &PostgresClusters, port: u16, command: &str) -> String {
     site.run(&format!(
         "export PGHOST=\"$PWD\" PGPORT={port} PGUSER=postgres PGDATABASE=live; {command}"
     ))
 }
 
 /// Makes the database `live`, and migrates it.
-async fn live(site: &Site, port: u16) -> TestDatabase {
+async fn live(site: &PostgresClusters, port: u16) -> TestDatabase {
     tool(site, port, "createdb live");
     let database = at(site, port, "live");
     Gateway::builder()
@@ -66,9 +66,9 @@ async fn start(text: &str, handlers: Vec<Handler>) -> Running {
     builder.start().await.unwrap()
 }
 
-async fn send(gateway: &Running, id: &str) -> Answer {
+async fn send(gateway: &Running, id: &str) -> GatewayResponse {
     let answer = Signed::github(id, "push", format!(r#"{{"is": "{id}"}}"#))
-        .insist(gateway.ingest_addr().unwrap())
+        .send_with_retries(gateway.ingest_addr().unwrap())
         .await;
     assert_eq!(answer.status, 202, "{answer:?}");
     answer
@@ -119,7 +119,7 @@ async fn finds(gateway: &Running, kind: &str, expected: &[&str]) {
 }
 
 /// Waits until the gateway can show the content of this delivery.
-async fn has(gateway: &Running, answer: &Answer, id: &str) {
+async fn has(gateway: &Running, answer: &GatewayResponse, id: &str) {
     let path = format!("deliveries/{}", answer.id());
     eventually(id, true, async || {
         ask(gateway, &path, None)

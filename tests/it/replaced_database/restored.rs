@@ -8,11 +8,11 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::toml;
 use crate::support::pgbouncer::PgBouncer;
 use crate::support::postgres::TestDatabase;
-use crate::support::postgres_clusters::Site;
+use crate::support::postgres_clusters::PostgresClusters;
 
 /// A database whose backups lack the gateway's handler, its data key, and one delivery.
 struct RestoreFixture {
-    site: Site,
+    site: PostgresClusters,
     port: u16,
     text: String,
     gateway: Running,
@@ -34,7 +34,7 @@ impl RestoreFixture {
         back_up: &str,
         reach: impl FnOnce(&TestDatabase) -> Option<String>,
     ) -> Option<Self> {
-        let site = Site::new().await;
+        let site = PostgresClusters::new().await;
         let port = server(&site, "main");
         let database = live(&site, port).await;
         start(&toml(&database, SEALING), Vec::new())
@@ -53,15 +53,15 @@ impl RestoreFixture {
             reach(&database)?
         );
         let gateway = start(&text, vec![handler()]).await;
-        let scene = Self {
+        let fixture = Self {
             site,
             port,
             text,
             gateway,
         };
-        send(&scene.gateway, "lost").await;
-        scene.has_booked(1).await;
-        Some(scene)
+        send(&fixture.gateway, "lost").await;
+        fixture.has_booked(1).await;
+        Some(fixture)
     }
 
     async fn direct(back_up: &str) -> Self {
@@ -98,24 +98,29 @@ const SWAP: &str = "createdb new; pg_restore -d new night; dropdb --force live; 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: starts or restores a Postgres of its own"]
 async fn a_new_database_gets_the_key_and_the_file_before_its_first_delivery() {
-    let scene = RestoreFixture::direct(DUMP).await;
-    scene.run(SWAP);
+    let fixture = RestoreFixture::direct(DUMP).await;
+    fixture.run(SWAP);
     // The loss is still known after a second try.
-    finds(&scene.gateway, "database.went_back", &["database critical"]).await;
-    scene.run(SWAP);
-    scene.goes_on(0).await;
+    finds(
+        &fixture.gateway,
+        "database.went_back",
+        &["database critical"],
+    )
+    .await;
+    fixture.run(SWAP);
+    fixture.goes_on(0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
 async fn so_does_one_that_is_restored_in_place_with_all_connections_open() {
-    let scene = RestoreFixture::direct(DUMP).await;
+    let fixture = RestoreFixture::direct(DUMP).await;
     // A deadlock with the gateway's statements may end a try.
-    scene.run(
+    fixture.run(
         "pg_restore -f night.sql night; for try in 1 2 3 4 5; do psql -Xq1 -v ON_ERROR_STOP=1 \
          -c 'drop schema hookgate cascade; drop table booked' -f night.sql && break; done",
     );
-    scene.goes_on(0).await;
+    fixture.goes_on(0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -127,33 +132,33 @@ async fn so_does_one_behind_a_pooler() {
         let pooler = kept.insert(PgBouncer::start(database, "server_login_retry = 1")?);
         Some(toml(&database.through(pooler.port), SEALING) + "pooler = true\nlisten = false\n")
     };
-    let Some(scene) = RestoreFixture::new(DUMP, reach).await else {
+    let Some(fixture) = RestoreFixture::new(DUMP, reach).await else {
         return;
     };
-    scene.run(SWAP);
-    scene.goes_on(0).await;
+    fixture.run(SWAP);
+    fixture.goes_on(0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
 async fn so_does_a_base_backup_with_the_same_ids() {
-    let scene = RestoreFixture::direct("pg_basebackup -D night -c fast --no-sync").await;
-    scene.run("pg_ctl -D main -m immediate stop; pg_ctl -D night -l night.log -w start");
-    scene.goes_on(0).await;
+    let fixture = RestoreFixture::direct("pg_basebackup -D night -c fast --no-sync").await;
+    fixture.run("pg_ctl -D main -m immediate stop; pg_ctl -D night -l night.log -w start");
+    fixture.goes_on(0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
 async fn nothing_is_written_until_the_restore_is_complete() {
-    let scene = RestoreFixture::direct(DUMP).await;
-    scene.run("dropdb --force live; createdb live; pg_restore -d live --section=pre-data --section=data night");
-    let during = send(&scene.gateway, "during").await;
+    let fixture = RestoreFixture::direct(DUMP).await;
+    fixture.run("dropdb --force live; createdb live; pg_restore -d live --section=pre-data --section=data night");
+    let during = send(&fixture.gateway, "during").await;
     assert_eq!(during.outcome(), "spooled");
     let rows = "psql -XAtc 'select (select count(*) from hookgate.data_keys), (select count(*) from hookgate.handlers), \
                 (select count(*) from hookgate.workers), (select count(*) from hookgate.deliveries)'";
     // Each try of the gateway is a session.
     let sessions = || {
-        scene.run(
+        fixture.run(
             "psql -XAtc \"select sessions from pg_stat_database where datname = 'live'\" postgres",
         )
     };
@@ -161,60 +166,60 @@ async fn nothing_is_written_until_the_restore_is_complete() {
         sessions().parse::<u32>().unwrap() > 25
     })
     .await;
-    assert_eq!(scene.run(rows), "1|0|0|0");
-    assert_eq!(ask(&scene.gateway, "handlers", None).await, None);
+    assert_eq!(fixture.run(rows), "1|0|0|0");
+    assert_eq!(ask(&fixture.gateway, "handlers", None).await, None);
 
-    scene.run("pg_restore -d live --exit-on-error --section=post-data night");
-    has(&scene.gateway, &during, "during").await;
-    scene.goes_on(1).await;
+    fixture.run("pg_restore -d live --exit-on-error --section=post-data night");
+    has(&fixture.gateway, &during, "during").await;
+    fixture.goes_on(1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: starts or restores a Postgres of its own"]
 async fn a_restart_of_the_server_is_no_restore() {
-    let scene = RestoreFixture::direct("true").await;
+    let fixture = RestoreFixture::direct("true").await;
     let declared = "psql -XAtc 'select generation from hookgate.registry'";
-    let before = scene.run(declared);
-    scene.run("pg_ctl -D main -m fast -l main.log -w restart");
-    send(&scene.gateway, "next").await;
-    scene.has_booked(2).await;
-    finds(&scene.gateway, "database.went_back", &[]).await;
-    assert_eq!(scene.run(declared), before);
+    let before = fixture.run(declared);
+    fixture.run("pg_ctl -D main -m fast -l main.log -w restart");
+    send(&fixture.gateway, "next").await;
+    fixture.has_booked(2).await;
+    finds(&fixture.gateway, "database.went_back", &[]).await;
+    assert_eq!(fixture.run(declared), before);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
 async fn a_gateway_that_starts_first_on_the_backup_takes_no_number_of_another_key() {
-    let scene = RestoreFixture::direct(DUMP).await;
-    scene.run("createdb new; pg_restore -d new night");
+    let fixture = RestoreFixture::direct(DUMP).await;
+    fixture.run("createdb new; pg_restore -d new night");
     let first = start(
-        &toml(&at(&scene.site, scene.port, "new"), SEALING),
+        &toml(&at(&fixture.site, fixture.port, "new"), SEALING),
         Vec::new(),
     )
     .await;
     let its_own = send(&first, "first").await;
     first.shutdown().await;
-    scene.run("dropdb --force live; psql -Xqd postgres -c 'alter database new rename to live'");
-    has(&scene.gateway, &its_own, "first").await;
-    scene.goes_on(0).await;
+    fixture.run("dropdb --force live; psql -Xqd postgres -c 'alter database new rename to live'");
+    has(&fixture.gateway, &its_own, "first").await;
+    fixture.goes_on(0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
 async fn a_worker_that_returns_late_gets_what_was_recorded_by_the_backups_handlers() {
-    let scene = RestoreFixture::direct(DUMP).await;
+    let fixture = RestoreFixture::direct(DUMP).await;
     let forward = "[[forward]]\nname = 'app'\nfrom = 'github'\nsign = 'none'\nto = ";
     let mut destination = Destination::answering(&[]).await;
-    let text = format!("{}{forward}'{}'\n", scene.text, destination.url());
+    let text = format!("{}{forward}'{}'\n", fixture.text, destination.url());
     let with = |role: &str| {
         text.replace(
             "[server]\n",
             &format!("[server]\nroles = ['{role}', 'operator']\n"),
         )
     };
-    scene.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
     let ingest = start(&with("ingest"), Vec::new()).await;
-    tool(&scene.site, scene.port, SWAP);
+    tool(&fixture.site, fixture.port, SWAP);
     let early = send(&ingest, "early").await;
     has(&ingest, &early, "early").await;
     ingest.shutdown().await;
@@ -233,7 +238,7 @@ async fn a_worker_that_returns_late_gets_what_was_recorded_by_the_backups_handle
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: starts or restores a Postgres of its own"]
 async fn a_new_gateway_waits_for_a_parallel_restore_but_not_for_one_of_other_tables() {
-    let site = Site::new().await;
+    let site = PostgresClusters::new().await;
     let port = server(&site, "main");
     let database = live(&site, port).await;
     let _session =

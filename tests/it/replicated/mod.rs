@@ -13,18 +13,18 @@ use sqlx::postgres::PgConnectOptions;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, gateway_builder, toml};
 use crate::support::postgres::TestDatabase;
-use crate::support::postgres_clusters::Site;
+use crate::support::postgres_clusters::PostgresClusters;
 
 /// A primary and its synchronous standby, which uses a slot. The gateway's role `app` has no special privileges.
 struct Pair {
-    site: Site,
+    site: PostgresClusters,
     primary: u16,
     standby: u16,
 }
 
 impl Pair {
     async fn new() -> Self {
-        let site = Site::new().await;
+        let site = PostgresClusters::new().await;
         site.create("primary");
         let primary = site.start("primary", "wal_retrieve_retry_interval = 100ms");
         site.sql(

@@ -8,7 +8,7 @@ use sqlx::PgPool;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{Pair, accepts, builder, get, names, send};
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{STRIPE_SECRET, Signed, client};
 
@@ -127,7 +127,7 @@ async fn duplicates_conflicts_commands_secrets_answers_and_the_drain_all_need_th
          [source.asks]\nprovider = 'stripe'\nsecrets = [{{ literal = '{STRIPE_SECRET}' }}]\nrespond_within = '2s'",
         "A".repeat(43)
     );
-    let (handler, mut calls) = puppet(on("asks", &["*"]).name("answer").respond());
+    let (handler, mut calls) = controlled_handler(on("asks", &["*"]).name("answer").respond());
     let gateway = builder(&pair.toml(&sources))
         .handler(handler)
         .start()
@@ -304,7 +304,7 @@ async fn a_proxy_sends_nothing_under_a_key_that_only_the_primary_has() {
 #[ignore = "slow: .ci/long slow"]
 async fn an_operators_change_says_that_it_waits_for_a_standby_and_status_misses_no_process() {
     let pair = Pair::new().await;
-    let (handler, _calls) = puppet(on("stripe", &["*"]).name("all"));
+    let (handler, _calls) = controlled_handler(on("stripe", &["*"]).name("all"));
     let gateway = builder(&pair.toml(""))
         .handler(handler)
         .start()

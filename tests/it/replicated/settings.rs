@@ -4,7 +4,7 @@ use hookgate::config::Severity;
 use hookgate::on;
 
 use super::{Pair, accepts, builder, names, send};
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::toml;
 use crate::support::pgbouncer::PgBouncer;
@@ -13,7 +13,7 @@ use crate::support::pgbouncer::PgBouncer;
 #[ignore = "slow: .ci/long slow"]
 async fn a_setting_that_skips_the_standby_is_named_and_refused_until_it_is_mended() {
     let pair = Pair::new().await;
-    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("book"));
+    let (handler, mut calls) = controlled_handler(on("stripe", &["*"]).name("book"));
     let gateway = builder(&pair.toml(""))
         .handler(handler)
         .start()

@@ -18,7 +18,7 @@ use crate::support::gateway::{
 use crate::support::operator::{get, post};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::proxy::Proxy;
-use crate::support::recording_handler::witness;
+use crate::support::recording_handler::recording_handler;
 use crate::support::rows::{count, tables_with};
 use crate::support::s3::S3;
 use crate::support::work::execute;
@@ -82,12 +82,12 @@ async fn what_is_buffered_stays_sealed_and_reaches_every_handler_in_order() {
         "[secrets]\nseal_payloads = true\nsealing_key = {{ literal = '{}=' }}",
         "A".repeat(43)
     );
-    let (all, mut all_runs) = witness(
+    let (all, mut all_runs) = recording_handler(
         on("stripe", &["*"])
             .name("all")
             .order(hookgate::Order::Lane),
     );
-    let (paid, mut paid_runs) = witness(on("stripe", &["invoice.paid"]).name("paid"));
+    let (paid, mut paid_runs) = recording_handler(on("stripe", &["invoice.paid"]).name("paid"));
     let gateway = start_with(outage.with_log(&sealing), vec![all, paid]).await;
     let (ingest, operator) = (
         gateway.ingest_addr().unwrap(),
@@ -153,7 +153,7 @@ async fn a_platforms_first_gateway_buffers_in_a_bucket_and_then_makes_the_schema
     );
     let file = toml(&outage.through, &more).replace("[server]\n", "[server]\nplatform = true\n");
     let settings = Settings::from_toml(&file, &BTreeMap::new(), Mode::Dev).unwrap();
-    let (handler, mut runs) = witness(
+    let (handler, mut runs) = recording_handler(
         on("stripe", &["*"])
             .name("book")
             .order(hookgate::Order::Lane),
@@ -188,7 +188,8 @@ async fn what_only_the_database_can_answer_gets_503() {
         "[source.payments]\nprovider = 'api'\nsecrets = [{{ name = 'acme', literal = 'token-of-acme-01' }}]\n\
          [source.elsewhere]\nprovider = 'github'\nsecrets = [{{ literal = {GITHUB_SECRET:?} }}]\nrespond_within = '2s'"
     );
-    let (responder, _runs) = witness(on("github", &["issues"]).name("responder").respond());
+    let (responder, _runs) =
+        recording_handler(on("github", &["issues"]).name("responder").respond());
     let gateway = start_with(outage.with_log(&sources), vec![responder]).await;
     let at = gateway.ingest_addr().unwrap();
 
@@ -251,7 +252,7 @@ async fn without_a_log_a_program_gets_an_error_unless_it_asks_to_wait() {
 
     outage.proxy.open();
     gateway.started().await.unwrap();
-    assert_eq!(event.insist(at).await.outcome(), "unhandled");
+    assert_eq!(event.send_with_retries(at).await.outcome(), "unhandled");
     eventually("it is ready", 200, async || {
         status(gateway.operator_addr().unwrap(), "/readyz").await
     })
@@ -293,7 +294,7 @@ async fn a_lasting_fault_ends_the_start_and_the_next_start_records_what_was_buff
         "update hookgate.migrations set version = abs(version)",
     )
     .await;
-    let (handler, mut runs) = witness(on("stripe", &["*"]).name("book"));
+    let (handler, mut runs) = recording_handler(on("stripe", &["*"]).name("book"));
     let gateway = start_with(outage.with_log(""), vec![handler]).await;
     assert_eq!(runs.next().await, id);
     gateway.shutdown().await;
@@ -312,7 +313,7 @@ async fn a_gateway_without_a_worker_lets_workers_register_before_it_records() {
     })
     .await;
 
-    let (handler, mut runs) = witness(on("stripe", &["*"]).name("book"));
+    let (handler, mut runs) = recording_handler(on("stripe", &["*"]).name("book"));
     let worker = start(&outage.database, "", vec![handler]).await;
     assert_eq!(runs.next().await, id);
     tokio::join!(gateway.shutdown(), worker.shutdown());

@@ -5,7 +5,7 @@ import shutil
 from pathlib import Path
 
 from attempts import Job
-from stack import HERE, Scene
+from stack import HERE, Stack
 
 PREVIOUS = Path(os.environ["HOOKGATE_PREVIOUS_PACKAGES"])
 ORDER, MAIL, SENT, BUG = {"tx": "order"}, {"step": "mail"}, {"tx": "sent"}, {"fail": "a bug"}
@@ -14,37 +14,37 @@ ORDER, MAIL, SENT, BUG = {"tx": "order"}, {"step": "mail"}, {"tx": "sent"}, {"fa
 class Application:
     """Runs the previous release's handlers, from the same folder, with the package of either release."""
 
-    def __init__(self, scene: Scene) -> None:
-        self.scene = scene
-        apps = shutil.copytree(PREVIOUS.parent / "tests/system/handlers/apps", scene.folder / "apps")
-        (scene.folder / "node_modules").symlink_to(HERE / "node_modules")
-        scene.command[1] = str(apps / Path(scene.command[1]).name)
+    def __init__(self, stack: Stack) -> None:
+        self.stack = stack
+        apps = shutil.copytree(PREVIOUS.parent / "tests/system/handlers/apps", stack.folder / "apps")
+        (stack.folder / "node_modules").symlink_to(HERE / "node_modules")
+        stack.command[1] = str(apps / Path(stack.command[1]).name)
         # Node looks here first.
         self.package = apps / "node_modules/@hookgate/handler"
 
     def start_previous(self) -> None:
         shutil.copytree(PREVIOUS / "typescript", self.package, ignore=shutil.ignore_patterns("node_modules"))
-        self.scene.env["PYTHONPATH"] = str(PREVIOUS / "python/src")
+        self.stack.env["PYTHONPATH"] = str(PREVIOUS / "python/src")
         self._restart()
 
     def start_current(self) -> None:
         shutil.rmtree(self.package)
-        del self.scene.env["PYTHONPATH"]
+        del self.stack.env["PYTHONPATH"]
         self._restart()
 
     def _restart(self) -> None:
-        if hasattr(self.scene, "app"):
-            self.scene.app.kill()
-            self.scene.app.wait()
-        self.scene.start_app()
+        if hasattr(self.stack, "app"):
+            self.stack.app.kill()
+            self.stack.app.wait()
+        self.stack.start_app()
 
 
-def test_each_release_continues_the_jobs_of_the_other(scene: Scene) -> None:
-    application = Application(scene)
+def test_each_release_continues_the_jobs_of_the_other(stack: Stack) -> None:
+    application = Application(stack)
     application.start_previous()
 
     for switch_release in (application.start_current, application.start_previous):
-        continued, reordered, skipping, renamed = (Job(scene) for _ in range(4))
+        continued, reordered, skipping, renamed = (Job(stack) for _ in range(4))
         for job in (continued, reordered, skipping, renamed):
             assert job.attempt(ORDER, MAIL, BUG).outcome == "failed"
         switch_release()

@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
 use super::python::python;
-use super::scripted_server::Asked;
+use super::scripted_server::ReceivedRequest;
 use super::skipped::skipped;
 
 fn run(script: &str) -> Option<Child> {
@@ -41,7 +41,11 @@ pub fn moto() -> Option<SocketAddr> {
 }
 
 /// Checks that each request has the signature that botocore computes for its service, in this region and with this key.
-pub fn assert_signed(requests: &[(Asked, &str)], region: &str, (id, secret): (&str, &str)) {
+pub fn assert_signed(
+    requests: &[(ReceivedRequest, &str)],
+    region: &str,
+    (id, secret): (&str, &str),
+) {
     let (mut input, mut signatures) = (Vec::new(), Vec::new());
     for (asked, service) in requests {
         let day = &asked.header("x-amz-date")[..8];

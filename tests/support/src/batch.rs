@@ -7,7 +7,7 @@ use hookgate_providers::{Headers, Secret, Unsigned, find, sign};
 use serde_json::Value;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
-use super::gateway::{Answer, client};
+use super::gateway::{GatewayResponse, client};
 
 /// The timeout for a handler call to start. Calls normally start much sooner.
 const TIME_LIMIT: Duration = Duration::from_secs(20);
@@ -39,7 +39,7 @@ impl Batching {
     }
 
     /// Posts a batch with one event for each of `elements`, signed with the current time.
-    pub async fn send(&self, gateway: &hookgate::Running, elements: &[String]) -> Answer {
+    pub async fn send(&self, gateway: &hookgate::Running, elements: &[String]) -> GatewayResponse {
         let body = self.body(elements);
         // Use port 0 in the signed URL. To verify the signature, the gateway rebuilds the URL with its configured port,
         // which is 0 in tests.
@@ -74,7 +74,7 @@ impl Batching {
         let response = request.send().await.expect("an answer");
         let (status, headers) = (response.status().as_u16(), response.headers().clone());
         let text = response.text().await.expect("a body");
-        Answer {
+        GatewayResponse {
             status,
             headers,
             json: serde_json::from_str(&text).unwrap_or(Value::Null),

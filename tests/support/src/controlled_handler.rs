@@ -14,7 +14,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(20);
 
 /// Builds a handler that the test controls. Each call appears in the returned `Calls` and waits for the test's
 /// instructions.
-pub fn puppet(handler: Named) -> (Handler, Calls) {
+pub fn controlled_handler(handler: Named) -> (Handler, Calls) {
     let (called, calls) = unbounded_channel();
     let handler = handler.run(lending(move |raw, cx| {
         let called = called.clone();
@@ -101,7 +101,7 @@ impl Calls {
     }
 
     /// The next run, if it has begun already.
-    pub fn taken(&mut self) -> Option<Call> {
+    pub fn try_next(&mut self) -> Option<Call> {
         self.0.try_recv().ok()
     }
 }
@@ -132,7 +132,7 @@ impl Call {
     }
 
     /// Inserts a row into the table `effect`, whose rows [`super::work::effects`] counts.
-    pub async fn book(&self) {
+    pub async fn write_effect(&self) {
         let sql = format!(
             "insert into effect (object, attempt) values ('{}', {})",
             self.object, self.attempt

@@ -18,7 +18,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(20);
 
 /// One request as it arrived.
 #[derive(Debug, Clone)]
-pub struct Arrived {
+pub struct ForwardedRequest {
     pub method: String,
     pub path: String,
     /// Empty if there is none.
@@ -27,7 +27,7 @@ pub struct Arrived {
     pub body: Bytes,
 }
 
-impl Arrived {
+impl ForwardedRequest {
     /// The value of a header as text, if it is there. Fails if the header is repeated.
     pub fn header(&self, name: &str) -> Option<String> {
         let value = self
@@ -46,13 +46,13 @@ impl Arrived {
 #[derive(Debug)]
 pub struct Destination {
     addr: SocketAddr,
-    arrivals: UnboundedReceiver<Arrived>,
+    arrivals: UnboundedReceiver<ForwardedRequest>,
 }
 
 #[derive(Debug)]
 struct Script {
     statuses: Mutex<VecDeque<StatusCode>>,
-    arrived: UnboundedSender<Arrived>,
+    arrived: UnboundedSender<ForwardedRequest>,
 }
 
 impl Destination {
@@ -82,7 +82,7 @@ impl Destination {
     }
 
     /// Waits for the next request.
-    pub async fn next(&mut self) -> Arrived {
+    pub async fn next(&mut self) -> ForwardedRequest {
         let arrived = tokio::time::timeout(TIME_LIMIT, self.arrivals.recv()).await;
         arrived.expect("no request came").expect("the server runs")
     }
@@ -108,7 +108,7 @@ async fn answer(
         uri.path().to_owned(),
         uri.query().unwrap_or_default().to_owned(),
     );
-    let arrived = Arrived {
+    let arrived = ForwardedRequest {
         method: method.to_string(),
         path,
         query,

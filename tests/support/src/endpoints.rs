@@ -6,7 +6,7 @@ use hookgate::config::{Mode, Settings};
 use hookgate::{EndpointSpec, Handler, Running};
 use hookgate_providers::Headers;
 
-use crate::gateway::{Answer, Signed, gateway_builder, toml};
+use crate::gateway::{GatewayResponse, Signed, gateway_builder, toml};
 use crate::postgres::TestDatabase;
 
 /// A template whose provider is GitHub. Options that follow it belong to it.
@@ -76,7 +76,7 @@ impl Customer {
     }
 
     /// Sends a `push` whose id and body follow from `id`.
-    pub async fn send(&self, gateway: &Running, id: &str) -> Answer {
+    pub async fn send(&self, gateway: &Running, id: &str) -> GatewayResponse {
         let body = serde_json::json!({ "after": id }).to_string();
         self.event(id, "push", body)
             .send(gateway.ingest_addr().expect("an ingest listener"))

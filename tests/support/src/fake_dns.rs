@@ -22,7 +22,7 @@ pub const NEW: IpAddr = if cfg!(target_os = "linux") {
 };
 
 /// Listens on the same port of [`OLD`] and [`NEW`].
-pub async fn on_both() -> [TcpListener; 2] {
+pub async fn listen_on_both() -> [TcpListener; 2] {
     let old = TcpListener::bind((OLD, 0)).await.expect("a port");
     let new = TcpListener::bind((NEW, old.local_addr().expect("an address").port()))
         .await
@@ -32,16 +32,16 @@ pub async fn on_both() -> [TcpListener; 2] {
 
 /// Where every name leads, and how often one was looked up.
 #[derive(Debug)]
-pub struct MovingName(Arc<Mutex<(Vec<IpAddr>, usize)>>);
+pub struct FakeDns(Arc<Mutex<(Vec<IpAddr>, usize)>>);
 
-impl MovingName {
+impl FakeDns {
     /// Leads to [`OLD`] at first.
     pub fn new() -> Self {
         Self(Arc::new(Mutex::new((vec![OLD], 0))))
     }
 
     /// Without addresses, lookups fail.
-    pub fn lead_to(&self, addresses: &[IpAddr]) {
+    pub fn resolve_to(&self, addresses: &[IpAddr]) {
         self.0.lock().expect("no panic").0 = addresses.to_vec();
     }
 

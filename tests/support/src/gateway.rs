@@ -280,12 +280,12 @@ impl Signed {
     }
 
     /// Posts the request.
-    pub async fn send(&self, to: SocketAddr) -> Answer {
+    pub async fn send(&self, to: SocketAddr) -> GatewayResponse {
         self.try_send(to).await.expect("an answer")
     }
 
     /// Posts the request again after 503 or no answer, as a provider does. A busy machine can cause both.
-    pub async fn insist(&self, to: SocketAddr) -> Answer {
+    pub async fn send_with_retries(&self, to: SocketAddr) -> GatewayResponse {
         for _ in 0..20 {
             if let Some(answer) = self
                 .try_send(to)
@@ -299,7 +299,7 @@ impl Signed {
     }
 
     /// Posts the request. Returns `None` if the connection ended without an answer.
-    pub async fn try_send(&self, to: SocketAddr) -> Option<Answer> {
+    pub async fn try_send(&self, to: SocketAddr) -> Option<GatewayResponse> {
         let mut request = client()
             .post(format!("http://{to}/in/{}", self.source))
             .body(self.body.clone());
@@ -311,7 +311,7 @@ impl Signed {
         let headers = response.headers().clone();
         let text = response.text().await.ok()?;
         let json = serde_json::from_str(&text).unwrap_or_default();
-        Some(Answer {
+        Some(GatewayResponse {
             status,
             headers,
             text,
@@ -322,14 +322,14 @@ impl Signed {
 
 /// The gateway's response.
 #[derive(Debug, Clone)]
-pub struct Answer {
+pub struct GatewayResponse {
     pub status: u16,
     pub headers: http::HeaderMap,
     pub text: String,
     pub json: serde_json::Value,
 }
 
-impl Answer {
+impl GatewayResponse {
     /// The outcome in the response, such as `accepted` or `duplicate`.
     pub fn outcome(&self) -> &str {
         self.json["status"].as_str().unwrap_or(&self.text)

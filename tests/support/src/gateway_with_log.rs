@@ -6,9 +6,9 @@ use super::gateway::toml;
 use super::postgres::{TestDatabase, fresh_folder};
 
 /// A gateway in a process of its own, so that its log has no lines of other tests.
-pub struct Told(std::process::Child, std::path::PathBuf);
+pub struct GatewayWithLog(std::process::Child, std::path::PathBuf);
 
-impl Told {
+impl GatewayWithLog {
     pub fn start(database: &TestDatabase) -> Self {
         let folder = fresh_folder();
         std::fs::write(folder.join("hookgate.toml"), toml(database, ""))
@@ -32,7 +32,7 @@ impl Told {
     }
 }
 
-impl Drop for Told {
+impl Drop for GatewayWithLog {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();

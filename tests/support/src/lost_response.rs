@@ -33,11 +33,11 @@ impl Loses {
 
 /// A proxy to a test's database. Ends with the test.
 #[derive(Debug)]
-pub struct Line {
+pub struct LossyProxy {
     next: Arc<Mutex<Option<Loses>>>,
 }
 
-impl Line {
+impl LossyProxy {
     /// Starts a proxy. Returns the proxy, and a handle that connects to the database through it.
     pub async fn to(database: &TestDatabase) -> (Self, TestDatabase) {
         let next = Arc::new(Mutex::new(None));
@@ -49,17 +49,17 @@ impl Line {
     }
 
     /// Forwards the next message that contains the bytes `sign`, then drops the response and closes the connection.
-    pub fn lose_the_answer_to(&self, sign: &'static [u8]) {
+    pub fn drop_response_to(&self, sign: &'static [u8]) {
         *self.next.lock().unwrap() = Some(Loses::AnswerTo(sign));
     }
 
     /// Drops the next message that contains the bytes `sign`, and closes the connection.
-    pub fn lose(&self, sign: &'static [u8]) {
+    pub fn drop_message(&self, sign: &'static [u8]) {
         *self.next.lock().unwrap() = Some(Loses::Message(sign));
     }
 
     /// Whether the proxy has already dropped the message or response that it was set to drop.
-    pub fn has_lost_it(&self) -> bool {
+    pub fn has_dropped(&self) -> bool {
         self.next.lock().unwrap().is_none()
     }
 }

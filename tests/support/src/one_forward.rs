@@ -10,7 +10,7 @@ use sqlx::PgPool;
 use super::eventually::eventually;
 use super::gateway::{Signed, gateway_builder, toml};
 use super::postgres::database;
-use super::work::{attempts, let_time_pass, unfinished};
+use super::work::{attempts, make_jobs_due, unfinished};
 
 type Variables = BTreeMap<String, String>;
 
@@ -59,7 +59,7 @@ impl OneForward {
     pub async fn send(&self, event: Signed) {
         assert_eq!(
             event
-                .insist(self.running.ingest_addr().expect("it receives"))
+                .send_with_retries(self.running.ingest_addr().expect("it receives"))
                 .await
                 .outcome(),
             "accepted"
@@ -85,7 +85,7 @@ impl OneForward {
     /// Retries until no job is left.
     pub async fn finish(&self) {
         eventually("all is done", 0, async || {
-            let_time_pass(&self.pool).await;
+            make_jobs_due(&self.pool).await;
             unfinished(&self.pool).await
         })
         .await;

@@ -10,14 +10,14 @@ use super::ports::free_port;
 use super::postgres::{Watchdog, database, owner, volatile_folder};
 
 /// A folder for servers and their files. All of them end with it.
-pub struct Site {
+pub struct PostgresClusters {
     pub folder: PathBuf,
     pub programs: PathBuf,
     owner: (u32, u32),
     _watchdog: Watchdog,
 }
 
-impl Site {
+impl PostgresClusters {
     pub async fn new() -> Self {
         let shared = database().await;
         let query =

@@ -134,7 +134,7 @@ impl Ledger {
     }
 
     /// Resumes the process with SIGCONT.
-    pub fn go_on(&self) {
+    pub fn resume(&self) {
         self.signal(Signal::CONT);
     }
 

@@ -12,10 +12,10 @@ const TIME_LIMIT: Duration = Duration::from_secs(10);
 
 /// Sends exactly these bytes and reads one complete response, keeping the connection open meanwhile. The `date` header
 /// is removed from the response.
-pub async fn exchange(to: SocketAddr, request: &[u8]) -> RawAnswer {
+pub async fn exchange(to: SocketAddr, request: &[u8]) -> RawResponse {
     let mut connection = Connection::open(to).await;
-    connection.say(request).await;
-    connection.hear().await
+    connection.send(request).await;
+    connection.read_response().await
 }
 
 /// A raw connection that lets a test send a request in several pieces.
@@ -39,25 +39,25 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
     }
 
-    pub async fn say(&mut self, bytes: impl AsRef<[u8]>) {
-        self.try_say(bytes).await.expect("send");
+    pub async fn send(&mut self, bytes: impl AsRef<[u8]>) {
+        self.try_send(bytes).await.expect("send");
     }
 
-    pub async fn try_say(&mut self, bytes: impl AsRef<[u8]>) -> std::io::Result<()> {
+    pub async fn try_send(&mut self, bytes: impl AsRef<[u8]>) -> std::io::Result<()> {
         self.stream.write_all(bytes.as_ref()).await?;
         self.stream.flush().await
     }
 
     /// Waits for the next whole answer.
-    pub async fn hear(&mut self) -> RawAnswer {
+    pub async fn read_response(&mut self) -> RawResponse {
         tokio::time::timeout(TIME_LIMIT, self.read())
             .await
             .expect("an answer in time")
     }
 
-    async fn read(&mut self) -> RawAnswer {
+    async fn read(&mut self) -> RawResponse {
         loop {
-            if let Some((answer, length)) = RawAnswer::first(&self.heard) {
+            if let Some((answer, length)) = RawResponse::first(&self.heard) {
                 self.heard.drain(..length);
                 return answer;
             }
@@ -83,13 +83,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
 /// A raw HTTP response, without the `Date` header.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RawAnswer {
+pub struct RawResponse {
     pub status: u16,
     pub headers: Vec<String>,
     pub body: String,
 }
 
-impl RawAnswer {
+impl RawResponse {
     /// The first whole answer in these bytes, and where it ends.
     fn first(bytes: &[u8]) -> Option<(Self, usize)> {
         let end = bytes.windows(4).position(|four| four == b"\r\n\r\n")?;

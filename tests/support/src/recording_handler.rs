@@ -11,7 +11,7 @@ use uuid::Uuid;
 /// The timeout for a handler call to start. Calls normally start much sooner.
 const TIME_LIMIT: Duration = Duration::from_secs(20);
 
-/// Receives the delivery id of each call to a `witness` handler.
+/// Receives the delivery id of each call to a `recording_handler`.
 pub struct Runs(UnboundedReceiver<Uuid>);
 
 impl Runs {
@@ -24,26 +24,26 @@ impl Runs {
     }
 
     /// Returns the delivery id of the next unread handler call, if any, without waiting.
-    pub fn another(&mut self) -> Option<String> {
+    pub fn try_next(&mut self) -> Option<String> {
         self.0.try_recv().ok().map(|id| id.to_string())
     }
 }
 
 /// A handler that succeeds. Also returns its runs, each with the id of its delivery.
-pub fn witness(handler: Named) -> (Handler, Runs) {
+pub fn recording_handler(handler: Named) -> (Handler, Runs) {
     failing_first(handler, 0, || HandlerError::because("never"))
 }
 
-/// Like `witness`, but the handler's first `failures` calls return `error()`.
+/// Like `recording_handler`, but the handler's first `failures` calls return `error()`.
 pub fn failing_first(
     handler: Named,
     failures: u32,
     error: fn() -> HandlerError,
 ) -> (Handler, Runs) {
-    let (told, runs) = unbounded_channel();
+    let (sender, runs) = unbounded_channel();
     let left = Arc::new(AtomicU32::new(failures));
     let handler = handler.run(move |_: Raw, cx: &mut Context| {
-        let _ = told.send(cx.delivery().id());
+        let _ = sender.send(cx.delivery().id());
         let fails = left
             .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| {
                 left.checked_sub(1)

@@ -71,7 +71,7 @@ pub async fn tables_with(pool: &PgPool, text: &str) -> Vec<String> {
 }
 
 /// Returns the action that the gateway recorded for each duplicate request (`copies.act`), sorted alphabetically.
-pub async fn acts(pool: &PgPool) -> Vec<String> {
+pub async fn duplicate_actions(pool: &PgPool) -> Vec<String> {
     sqlx::query_scalar("select act from hookgate.copies order by act")
         .fetch_all(pool)
         .await

@@ -10,7 +10,7 @@ use http::HeaderMap;
 use tokio::net::TcpListener;
 
 #[derive(Debug, Clone)]
-pub struct Asked {
+pub struct ReceivedRequest {
     /// How many requests came before this one.
     pub index: usize,
     pub method: String,
@@ -20,7 +20,7 @@ pub struct Asked {
     pub body: Bytes,
 }
 
-impl Asked {
+impl ReceivedRequest {
     /// Empty if there is no such header.
     pub fn header(&self, name: &str) -> &str {
         self.headers
@@ -29,13 +29,15 @@ impl Asked {
     }
 }
 
-pub struct Scripted {
+pub struct ScriptedServer {
     pub addr: SocketAddr,
-    asked: Arc<Mutex<Vec<Asked>>>,
+    asked: Arc<Mutex<Vec<ReceivedRequest>>>,
 }
 
-impl Scripted {
-    pub async fn start<F>(answer: impl Fn(Asked) -> F + Clone + Send + Sync + 'static) -> Self
+impl ScriptedServer {
+    pub async fn start<F>(
+        answer: impl Fn(ReceivedRequest) -> F + Clone + Send + Sync + 'static,
+    ) -> Self
     where
         F: Future<Output: IntoResponse> + Send + 'static,
     {
@@ -53,7 +55,7 @@ impl Scripted {
             let asked = {
                 let mut all = all.lock().expect("no panic");
                 let (method, target) = (head.method.to_string(), head.uri.to_string());
-                let asked = Asked {
+                let asked = ReceivedRequest {
                     index: all.len(),
                     method,
                     target,
@@ -71,7 +73,7 @@ impl Scripted {
         server
     }
 
-    pub fn asked(&self) -> Vec<Asked> {
+    pub fn asked(&self) -> Vec<ReceivedRequest> {
         self.asked.lock().expect("no panic").clone()
     }
 

@@ -4,7 +4,7 @@ use sqlx::{AssertSqlSafe, Executor, FromRow, PgPool, Postgres, Transaction};
 
 use super::postgres::{TestDatabase, database};
 
-/// Creates a database with the table `effect`, which [`super::controlled_handler::Call::book`] writes to.
+/// Creates a database with the table `effect`, which [`super::controlled_handler::Call::write_effect`] writes to.
 pub async fn database_with_effects() -> (TestDatabase, PgPool) {
     let database = database().await;
     let pool = database.pool().await;
@@ -87,7 +87,7 @@ pub async fn last_error(pool: &PgPool) -> String {
 }
 
 /// Attempts with these outcomes, numbered from 1, as [`attempts`] returns them.
-pub fn tried(outcomes: &[&str]) -> Vec<(i32, String)> {
+pub fn numbered_attempts(outcomes: &[&str]) -> Vec<(i32, String)> {
     (1..)
         .zip(outcomes.iter().map(|outcome| (*outcome).to_owned()))
         .collect()
@@ -133,7 +133,7 @@ pub async fn unfinished(pool: &PgPool) -> i64 {
 }
 
 /// The reasons of dead jobs, oldest first.
-pub async fn deaths(pool: &PgPool) -> Vec<String> {
+pub async fn dead_reasons(pool: &PgPool) -> Vec<String> {
     sqlx::query_scalar("select reason from hookgate.dead order by died_at")
         .fetch_all(pool)
         .await
@@ -149,7 +149,7 @@ pub async fn lanes(pool: &PgPool) -> Vec<(String, String, i32)> {
 }
 
 /// Makes every waiting job due.
-pub async fn let_time_pass(pool: &PgPool) {
+pub async fn make_jobs_due(pool: &PgPool) {
     // Lock lanes before jobs, as the gateway does, to avoid a deadlock with its claims. Both statements are sent in one
     // query, so they share a transaction.
     execute(

@@ -12,7 +12,7 @@ import statistics
 import time
 import uuid
 
-from stack import HOOKGATE, SECRET, Scene
+from stack import HOOKGATE, SECRET, Stack
 
 # isort: split
 from gateway import postgres
@@ -31,11 +31,11 @@ def signed(kind):
     return f"POST /hooks HTTP/1.1\nhost:app\ncontent-length:{len(body)}\n{lines}\n{body}".replace("\n", "\r\n").encode()
 
 
-def rate(scene, kind):
+def rate(stack, kind):
     requests = [signed(kind) for _ in range(EVENTS)]
 
     async def send():
-        reader, writer = await asyncio.open_connection(*scene.address.split(":"))
+        reader, writer = await asyncio.open_connection(*stack.address.split(":"))
         while requests:
             writer.write(requests.pop())
             head = await reader.readuntil(b"\r\n\r\n")
@@ -47,19 +47,19 @@ def rate(scene, kind):
     async def send_all():
         await asyncio.gather(*(send() for _ in range(AT_ONCE)))
 
-    scene.sql("truncate credits")
+    stack.sql("truncate credits")
     began = time.monotonic()
     asyncio.run(send_all())
     took = time.monotonic() - began
-    assert scene.sql("select count(*) from credits") == [EVENTS]
+    assert stack.sql("select count(*) from credits") == [EVENTS]
     return EVENTS / took
 
 
 with postgres(HOOKGATE) as server:
     for variant in ["pg-postgresql-express", "async_psycopg-postgresql-fastapi"]:
-        with Scene(server, variant) as scene:
-            scene.start_app()
+        with Stack(server, variant) as stack:
+            stack.start_app()
             # The first round warms up.
-            rounds = [[rate(scene, kind) for kind in ("guarded", "unguarded")] for _ in range(ROUNDS + 1)][1:]
+            rounds = [[rate(stack, kind) for kind in ("guarded", "unguarded")] for _ in range(ROUNDS + 1)][1:]
         guarded, unguarded = map(statistics.median, zip(*rounds, strict=True))
         print(f"{variant}: {guarded:.0f}/s beside {unguarded:.0f}/s, a ratio of {guarded / unguarded:.2f}")

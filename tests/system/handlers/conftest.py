@@ -4,7 +4,7 @@ import os
 import shutil
 
 import pytest
-from stack import HOOKGATE, Scene
+from stack import HOOKGATE, Stack
 
 # isort: split
 import programs
@@ -62,7 +62,7 @@ def mariadb(tmp_path_factory):
 
 
 @pytest.fixture
-def scene(server, variant, request):
-    with Scene(server, variant, request.getfixturevalue("mariadb") if "mariadb" in variant else None) as scene:
-        yield scene
-        print(scene.log.read_text()[-3000:] if scene.log.exists() else "")
+def stack(server, variant, request):
+    with Stack(server, variant, request.getfixturevalue("mariadb") if "mariadb" in variant else None) as stack:
+        yield stack
+        print(stack.log.read_text()[-3000:] if stack.log.exists() else "")

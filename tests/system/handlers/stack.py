@@ -54,7 +54,7 @@ def generate_prisma(folder, dialect):
     run([HERE / "node_modules/.bin/prisma", "generate"], folder, env)
 
 
-class Scene(contextlib.ExitStack):
+class Stack(contextlib.ExitStack):
     def __init__(self, server, variant, mariadb=None):
         super().__init__()
         self.store, self.dialect, self.mount = variant.split("-")

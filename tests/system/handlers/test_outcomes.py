@@ -7,19 +7,19 @@ from uuid import uuid4
 
 import pytest
 from programs import eventually
-from stack import Scene
+from stack import Stack
 from web import Request, Response, serving
 
 ORDER_THEN_MAIL = [{"tx": "order"}, {"step": "mail"}]
 
 
 @pytest.mark.parametrize("way", ["forward", "pull", pytest.param("json", marks=pytest.mark.long)])
-def test_an_operator_sees_each_outcome_and_can_discard_a_step(scene: Scene, way: str) -> None:
-    scene.start("attempts = 2", way)
-    gateway = scene.gateway
-    scene.send("evt_unhandled", type="other")
+def test_an_operator_sees_each_outcome_and_can_discard_a_step(stack: Stack, way: str) -> None:
+    stack.start("attempts = 2", way)
+    gateway = stack.gateway
+    stack.send("evt_unhandled", type="other")
     gateway.drain()
-    scene.send("evt_bug", type="plan", plan=[*ORDER_THEN_MAIL, {"tx": "receipt", "inside": [{"fail": "no customer"}]}])
+    stack.send("evt_bug", type="plan", plan=[*ORDER_THEN_MAIL, {"tx": "receipt", "inside": [{"fail": "no customer"}]}])
     gateway.drain()
 
     unhandled = gateway.api("deliveries?state=unhandled")["items"]
@@ -31,11 +31,11 @@ def test_an_operator_sees_each_outcome_and_can_discard_a_step(scene: Scene, way:
     assert "apps/plans." in attempt["output"]
 
     # The second replay uses the result that the first one has stored.
-    [key] = scene.calls["evt_bug"]
+    [key] = stack.calls["evt_bug"]
     for options in (["--discard-step", "mail"], []):
         gateway.run("replay", "evt_bug", *options)
-        assert scene.written() == ["evt_bug"]
-        assert scene.calls["evt_bug"] == [key, key]
+        assert stack.written() == ["evt_bug"]
+        assert stack.calls["evt_bug"] == [key, key]
 
 
 def pull_job(event_type: str) -> dict[str, object]:
@@ -51,7 +51,7 @@ def pull_job(event_type: str) -> dict[str, object]:
     }
 
 
-def test_a_worker_sends_no_field_that_an_older_gateway_rejects(scene: Scene) -> None:
+def test_a_worker_sends_no_field_that_an_older_gateway_rejects(stack: Stack) -> None:
     claims = iter([{"until": "2100-01-01T00:00:00Z", "jobs": [pull_job("other"), pull_job("plan")]}])
     reports: dict[str, dict[str, Any]] = {}
 
@@ -63,8 +63,8 @@ def test_a_worker_sends_no_field_that_an_older_gateway_rejects(scene: Scene) -> 
         reports[action] = json.loads(request.body)
         return Response({})
 
-    scene.env |= {"MOUNT": "pull", "OPERATOR": f"http://{scene.enter_context(serving(older_gateway))}"}
-    scene.start_app()
+    stack.env |= {"MOUNT": "pull", "OPERATOR": f"http://{stack.enter_context(serving(older_gateway))}"}
+    stack.start_app()
     eventually("both reports", lambda: "nack" in reports)
 
     assert reports["ack"].keys() == {"claim", "job"}

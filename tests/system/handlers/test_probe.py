@@ -38,8 +38,8 @@ def probe(folder, env, command, states, top="", more="", **fields):
     return {check["check"]: check["outcome"] for check in report["checks"][1:]}
 
 
-def in_database(scene):
-    psql = f"command = ['psql', '{scene.env['DATABASE_URL']}', '-XtAc',"
+def in_database(stack):
+    psql = f"command = ['psql', '{stack.env['DATABASE_URL']}', '-XtAc',"
     return f"""
         [[state]]
         {psql} "select count(*) from credits"]
@@ -58,26 +58,26 @@ def test_a_classic_fault_fails_its_own_check(tmp_path, fault):
     assert outcomes == {check: "failed" if check in failing.get(fault, [fault]) else "passed" for check in CHECKS}
 
 
-def test_the_packages_pass(scene):
-    assert probe(scene.folder, scene.env, scene.command, in_database(scene)) == dict.fromkeys(CHECKS, "passed")
+def test_the_packages_pass(stack):
+    assert probe(stack.folder, stack.env, stack.command, in_database(stack)) == dict.fromkeys(CHECKS, "passed")
 
 
-def test_a_write_that_survives_a_rollback_is_found(scene, capsys):
+def test_a_write_that_survives_a_rollback_is_found(stack, capsys):
     # Like a write through another connection, a change to a sequence is not rolled back.
-    scene.sql("create sequence writes; select nextval('writes')")
-    state = f"[[state]]\ncommand = ['psql', '{scene.env['DATABASE_URL']}', '-XtAc', 'select last_value from writes']"
+    stack.sql("create sequence writes; select nextval('writes')")
+    state = f"[[state]]\ncommand = ['psql', '{stack.env['DATABASE_URL']}', '-XtAc', 'select last_value from writes']"
     plan = [{"tx": "order"}, {"step": "mail"}, {"tx": "receipt", "sql": "select nextval($$writes$$)"}]
 
-    outcomes = probe(scene.folder, scene.env, scene.command, state, 'checks = ["repeat"]', type="plan", plan=plan)
+    outcomes = probe(stack.folder, stack.env, stack.command, state, 'checks = ["repeat"]', type="plan", plan=plan)
 
     assert outcomes == {"repeat": "failed"}
     assert "after transaction 2 was rolled back" in capsys.readouterr().out
 
 
 @pytest.mark.long
-def test_it_signs_as_a_provider_for_a_gateway(scene):
-    scene.start('order = "latest"')
-    scene.app.kill()
-    more = f'path = "/in/stripe"\ngateway = "http://{scene.gateway.ingest}"\nprovider = "stripe"'
+def test_it_signs_as_a_provider_for_a_gateway(stack):
+    stack.start('order = "latest"')
+    stack.app.kill()
+    more = f'path = "/in/stripe"\ngateway = "http://{stack.gateway.ingest}"\nprovider = "stripe"'
     top = 'wait = "2s"\nchecks = ["swapped"]'
-    assert probe(scene.folder, scene.env, scene.command, in_database(scene), top, more) == {"swapped": "passed"}
+    assert probe(stack.folder, stack.env, stack.command, in_database(stack), top, more) == {"swapped": "passed"}

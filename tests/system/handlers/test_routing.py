@@ -7,20 +7,20 @@ from urllib.parse import urlencode
 
 import pytest
 from programs import eventually, request
-from stack import SECRET, Scene
+from stack import SECRET, Stack
 from test_outcomes import pull_job
 from web import Request, Response, serving
 
 
 @pytest.mark.parametrize("way", ["forward", "pull", pytest.param("json", marks=pytest.mark.long)])
-def test_a_name_in_events_selects_the_same_handler(scene: Scene, way: str) -> None:
-    scene.start('events = ["pull_request"]', way, provider="github")
-    scene.gateway.run("send", "stripe", "pull_request.opened")
-    eventually("the handler's line", lambda: "reviewed pull_request.opened" in scene.log.read_text())
+def test_a_name_in_events_selects_the_same_handler(stack: Stack, way: str) -> None:
+    stack.start('events = ["pull_request"]', way, provider="github")
+    stack.gateway.run("send", "stripe", "pull_request.opened")
+    eventually("the handler's line", lambda: "reviewed pull_request.opened" in stack.log.read_text())
 
 
-def test_slack_receives_a_reply_that_a_transaction_returned(scene: Scene) -> None:
-    scene.start("respond = true", provider="slack")
+def test_slack_receives_a_reply_that_a_transaction_returned(stack: Stack) -> None:
+    stack.start("respond = true", provider="slack")
     body = urlencode({"command": "/deploy", "text": "prod", "trigger_id": "1.1.a", "team_id": "T1"})
 
     def send_command() -> object:
@@ -31,13 +31,13 @@ def test_slack_receives_a_reply_that_a_transaction_returned(scene: Scene) -> Non
             "x-slack-request-timestamp": str(now),
             "x-slack-signature": f"v0={signature}",
         }
-        return json.loads(request(scene.gateway.ingest, "/in/stripe", headers, body))
+        return json.loads(request(stack.gateway.ingest, "/in/stripe", headers, body))
 
     # On a busy machine, the first request is acknowledged without the reply. A resent one gets it.
     eventually("the reply", lambda: send_command() == {"text": "Deploying prod"})
 
 
-def test_a_pull_worker_reports_a_reply_as_the_result(scene: Scene) -> None:
+def test_a_pull_worker_reports_a_reply_as_the_result(stack: Stack) -> None:
     job = pull_job("/deploy") | {"body": json.dumps({"text": "prod"})}
     claims = iter([{"until": "2100-01-01T00:00:00Z", "jobs": [job]}])
     reports = []
@@ -50,7 +50,7 @@ def test_a_pull_worker_reports_a_reply_as_the_result(scene: Scene) -> None:
             reports.append(json.loads(call.body))
         return Response({})
 
-    scene.env |= {"MOUNT": "pull", "OPERATOR": f"http://{scene.enter_context(serving(gateway))}"}
-    scene.start_app()
+    stack.env |= {"MOUNT": "pull", "OPERATOR": f"http://{stack.enter_context(serving(gateway))}"}
+    stack.start_app()
     [report] = eventually("the report", lambda: reports)
     assert report["result"] == {"text": "Deploying prod"}

@@ -11,7 +11,7 @@ import pytest
 from attempts import Job, post
 from hookgate_handler._crypto import derived, step_key
 from programs import eventually
-from stack import Scene
+from stack import Stack
 
 pytestmark = pytest.mark.each_store
 
@@ -20,14 +20,14 @@ DEPLOYED = "plan.deployed"
 
 
 @pytest.fixture(scope="module")
-def app(server: Path, variant: str, request: pytest.FixtureRequest) -> Iterator[Scene]:
-    with Scene(server, variant, request.getfixturevalue("mariadb") if "mariadb" in variant else None) as scene:
-        scene.start_app()
-        yield scene
+def app(server: Path, variant: str, request: pytest.FixtureRequest) -> Iterator[Stack]:
+    with Stack(server, variant, request.getfixturevalue("mariadb") if "mariadb" in variant else None) as stack:
+        stack.start_app()
+        yield stack
 
 
 @pytest.fixture
-def job(app: Scene) -> Job:
+def job(app: Stack) -> Job:
     return Job(app)
 
 
@@ -43,7 +43,7 @@ def test_a_retry_gets_each_result_and_continues(job: Job) -> None:
         assert (len(job.rows()), len(job.calls)) == (6, 1)
 
 
-def test_branches_run_together_but_no_step_runs_inside_a_transaction(app: Scene, job: Job) -> None:
+def test_branches_run_together_but_no_step_runs_inside_a_transaction(app: Stack, job: Job) -> None:
     slow, quick = [ORDER | {"sleep": 0.2}], [MAIL, {"step": "crm"}, SENT]
     assert job.attempt({"together": [slow, quick]}).outcome == "done"
     assert (len(job.rows()), len(job.calls)) == (2, 2)
@@ -95,7 +95,7 @@ def test_an_unchanged_handler_is_held_if_it_skips_a_call_without_a_result(job: J
     assert job.attempt({"step": "pay-b"}).outcome == "done"
 
 
-def test_harmless_changes_of_path_need_no_review(app: Scene) -> None:
+def test_harmless_changes_of_path_need_no_review(app: Stack) -> None:
     a, b, c = ({"step": f"pay-{seller}"} for seller in "abc")
     outer = b | {"inside": [a]}
     for first, second, event in [([a], [b, c, a], "plan"), ([a, b, c], [], DEPLOYED), ([outer], [outer, c], DEPLOYED)]:
@@ -109,7 +109,7 @@ def test_equal_names_get_the_advice_to_use_ids(job: Job) -> None:
 
 
 @pytest.mark.parametrize(("order", "rows", "calls"), [("latest", 1, 0), ("lane", 2, 1)])
-def test_a_newer_event_overtakes_a_half_finished_one(app: Scene, order: str, rows: int, calls: int) -> None:
+def test_a_newer_event_overtakes_a_half_finished_one(app: Stack, order: str, rows: int, calls: int) -> None:
     lane = uuid4()
     older, newer = (Job(app, order=order, lane_id=lane, sequence=n, version=n) for n in (1, 2))
     older.attempt(ORDER, BUG)
@@ -118,7 +118,7 @@ def test_a_newer_event_overtakes_a_half_finished_one(app: Scene, order: str, row
     assert (len(older.rows()), len(older.calls), len(newer.rows())) == (rows, calls, 2)
 
 
-def test_an_overtaken_event_is_held_if_its_call_has_no_result(app: Scene) -> None:
+def test_an_overtaken_event_is_held_if_its_call_has_no_result(app: Stack) -> None:
     lane = uuid4()
     older, newer = (Job(app, order="latest", lane_id=lane, sequence=n, version=n) for n in (1, 2))
     older.script.append(500)
@@ -128,7 +128,7 @@ def test_an_overtaken_event_is_held_if_its_call_has_no_result(app: Scene) -> Non
     assert (older.attempt(ORDER, MAIL, out_of_order="true").outcome, len(older.calls)) == ("done", 1)
 
 
-def test_a_replay_that_ties_with_the_written_event_is_held(app: Scene) -> None:
+def test_a_replay_that_ties_with_the_written_event_is_held(app: Stack) -> None:
     facts = {"order": "latest", "lane_id": uuid4(), "version": 5}
     Job(app, sequence=1, **facts).attempt(ORDER)
     replay = Job(app, sequence=2, run=7, **facts)
@@ -143,7 +143,7 @@ def test_each_discard_repeats_a_call_once_and_no_transaction(job: Job) -> None:
         assert (job.calls, len(job.rows())) == ([step_key(job.key, "mail")] * calls, 1)
 
 
-def test_a_returned_error_is_retried_if_the_handler_throws(app: Scene, job: Job) -> None:
+def test_a_returned_error_is_retried_if_the_handler_throws(app: Stack, job: Job) -> None:
     if app.mount != "express":
         pytest.skip("Python's SDKs raise their errors")
     job.script.append(500)
@@ -151,7 +151,7 @@ def test_a_returned_error_is_retried_if_the_handler_throws(app: Scene, job: Job)
     assert job.calls == [step_key(job.key, "mail")] * 2
 
 
-def test_later_clears_only_its_own_call(app: Scene, job: Job) -> None:
+def test_later_clears_only_its_own_call(app: Stack, job: Job) -> None:
     job.script.append(429)
     assert [job.attempt(MAIL | {"ttl": 0}).outcome for _ in range(2)] == ["later", "done"]
 
@@ -160,7 +160,7 @@ def test_later_clears_only_its_own_call(app: Scene, job: Job) -> None:
     assert [job.attempt(MAIL | {"ttl": ttl}).outcome for ttl in (99, 99, 0)] == ["failed", "later", "uncertain"]
 
 
-def test_a_failure_names_its_cause_steps_and_line(app: Scene, job: Job) -> None:
+def test_a_failure_names_its_cause_steps_and_line(app: Stack, job: Job) -> None:
     reply = job.attempt(ORDER, MAIL, SENT | {"inside": [BUG]}, delivery_id="dlv_17")
     assert reply.headers["hookgate-failure"] == "handler"
     assert reply.text.splitlines()[:3] == ["TypeError: a bug", "Failed step: sent", "Finished steps: order, mail"]
@@ -173,7 +173,7 @@ def test_a_failure_names_its_cause_steps_and_line(app: Scene, job: Job) -> None:
     assert "follow (" in from_library
 
 
-def test_unhandled_jobs_are_reported_unless_they_are_half_finished(app: Scene, job: Job) -> None:
+def test_unhandled_jobs_are_reported_unless_they_are_half_finished(app: Stack, job: Job) -> None:
     assert job.attempt(event="other").headers["hookgate-unhandled"] == "1"
     job.attempt(ORDER, BUG)
     assert job.attempt(event="other").outcome == "failed"
@@ -183,7 +183,7 @@ def test_unhandled_jobs_are_reported_unless_they_are_half_finished(app: Scene, j
     assert post(app, job.key, items, batch=5, envelope="true").headers["hookgate-unhandled"] == "12"
 
 
-def test_a_caught_statement_error_is_explained(app: Scene, job: Job) -> None:
+def test_a_caught_statement_error_is_explained(app: Stack, job: Job) -> None:
     if app.dialect != "postgresql":
         pytest.skip("only Postgres aborts the transaction")
     reply = job.attempt(ORDER | {"catch": "select 1 / 0"})
@@ -198,7 +198,7 @@ def test_a_transaction_does_not_commit_after_the_deadline(job: Job) -> None:
     assert (job.attempt(ORDER, timeout_ms=20_000).outcome, len(job.rows())) == ("done", 1)
 
 
-def test_a_blocked_transaction_ends_at_the_deadline(app: Scene, job: Job) -> None:
+def test_a_blocked_transaction_ends_at_the_deadline(app: Stack, job: Job) -> None:
     if app.dialect != "postgresql":
         pytest.skip("only Postgres has timeouts per transaction")
     assert job.attempt(ORDER | {"sql": "select pg_sleep(60)"}, timeout_ms=300).outcome == "failed"
@@ -211,7 +211,7 @@ def test_a_blocked_transaction_ends_at_the_deadline(app: Scene, job: Job) -> Non
     assert (job.attempt(ORDER).outcome, len(job.rows())) == ("done", 1)
 
 
-def test_rows_of_the_previous_release_keep_their_meaning(app: Scene) -> None:
+def test_rows_of_the_previous_release_keep_their_meaning(app: Stack) -> None:
     def job_with(step: object, transaction: object = None) -> Job:
         job = Job(app, event="invoice.paid", attempt=2)
         rows = {derived("hookgate steps 1", job.key): ["charge"], step_key(job.key, "charge"): step}

@@ -13,52 +13,52 @@ PLAN = [{"tx": "order"}, {"step": "charge"}, {"tx": "paid"}]
 
 
 @pytest.mark.parametrize(("count", "kills"), [(100, 4), pytest.param(500, 12, marks=pytest.mark.long)])
-def test_kills_lose_and_repeat_nothing(scene, count, kills):
+def test_kills_lose_and_repeat_nothing(stack, count, kills):
     events = [f"evt_{n}" for n in range(count)]
     # The others go to a handler with an unnamed transaction.
     planned = [event for n, event in enumerate(events) if n % 5 < 3]
-    scene.start(f"attempts = 1000\n{QUICK_RESCUE}")
+    stack.start(f"attempts = 1000\n{QUICK_RESCUE}")
     for turn in range(kills):
         some = events[turn::kills]
-        victim = scene.gateway.process if turn in GATEWAY_TURNS else scene.app
+        victim = stack.gateway.process if turn in GATEWAY_TURNS else stack.app
         # The bank kills in the middle of one call, while other jobs are anywhere.
-        scene.script[some[len(some) // 2]].append(victim.kill)
-        scene.gateway.api("pause", {"all": True})
+        stack.script[some[len(some) // 2]].append(victim.kill)
+        stack.gateway.api("pause", {"all": True})
         for event in some:
-            scene.send(event, **({"type": "plan", "plan": PLAN} if event in planned else {}))
-        scene.gateway.api("resume", {"all": True})
+            stack.send(event, **({"type": "plan", "plan": PLAN} if event in planned else {}))
+        stack.gateway.api("resume", {"all": True})
         victim.wait(60)
-        scene.start_app() if victim is scene.app else scene.gateway.start()
-    assert Counter(scene.written()) == Counter(events + planned)
-    calls = [key for keys in scene.calls.values() for key in keys]
+        stack.start_app() if victim is stack.app else stack.gateway.start()
+    assert Counter(stack.written()) == Counter(events + planned)
+    calls = [key for keys in stack.calls.values() for key in keys]
     # Each kill of the application interrupts a call.
     assert len(calls) >= count + len(set(range(kills)) - GATEWAY_TURNS)
-    assert sorted(set(calls)) == sorted(scene.sql("select charge from credits where charge <> ''"))
+    assert sorted(set(calls)) == sorted(stack.sql("select charge from credits where charge <> ''"))
 
 
-def test_a_job_is_done_only_if_its_writes_are(scene):
-    scene.start("attempts = 2")
-    scene.sql(f"insert into hookgate_guards values ('old', '1', 5), ('young', '1', {int(time.time()) + 999})")
-    scene.script["evt_swallow"] += [500, 500]
+def test_a_job_is_done_only_if_its_writes_are(stack):
+    stack.start("attempts = 2")
+    stack.sql(f"insert into hookgate_guards values ('old', '1', 5), ('young', '1', {int(time.time()) + 999})")
+    stack.script["evt_swallow"] += [500, 500]
     # Only in Postgres does a failed statement end the transaction.
-    faults = ["throw", "swallow", "branch", "unawaited"] + ["catch", "rollback"] * (scene.dialect == "postgresql")
-    faults += ["lazy"] * (scene.mount == "express" or "async" in scene.store)
+    faults = ["throw", "swallow", "branch", "unawaited"] + ["catch", "rollback"] * (stack.dialect == "postgresql")
+    faults += ["lazy"] * (stack.mount == "express" or "async" in stack.store)
     for fault in faults:
-        scene.send(f"evt_{fault}", do=fault)
-    assert scene.written() == []
-    assert len(scene.gateway.items("dead")) == len(faults)
+        stack.send(f"evt_{fault}", do=fault)
+    assert stack.written() == []
+    assert len(stack.gateway.items("dead")) == len(faults)
 
-    scene.gateway.api("pause", {"all": True})
+    stack.gateway.api("pause", {"all": True})
     for n in range(4):
-        scene.send(f"evt_{n}", "one order", do="once")
-    scene.gateway.api("resume", {"all": True})
-    assert len(scene.written()) == 1
-    assert len(scene.gateway.items("dead")) == len(faults)
+        stack.send(f"evt_{n}", "one order", do="once")
+    stack.gateway.api("resume", {"all": True})
+    assert len(stack.written()) == 1
+    assert len(stack.gateway.items("dead")) == len(faults)
     left = "select id from hookgate_guards where id in ('old', 'young')"
-    eventually("old rows to go", lambda: scene.sql(left) == ["young"])
+    eventually("old rows to go", lambda: stack.sql(left) == ["young"])
 
     # The store for pg refuses a commit.
-    if scene.dialect == "postgresql" and scene.store != "pg":
-        scene.send("evt_commit", do="commit")
-        scene.decide("confirm", "committed or rolled back")
-        assert scene.written()[1:] == ["evt_commit"]
+    if stack.dialect == "postgresql" and stack.store != "pg":
+        stack.send("evt_commit", do="commit")
+        stack.decide("confirm", "committed or rolled back")
+        assert stack.written()[1:] == ["evt_commit"]

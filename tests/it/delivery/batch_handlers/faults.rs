@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use hookgate::{Batch, Order};
 
-use super::fixture::{Scene, when_full};
+use super::fixture::{BatchFixture, when_full};
 use super::has_history;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{config, pooled};
-use crate::support::lost_response::{COMMIT, Line};
+use crate::support::lost_response::{COMMIT, LossyProxy};
 use crate::support::pgbouncer;
 use crate::support::postgres::each_case;
 use crate::support::rows::count;
-use crate::support::work::{database_with_effects, execute, let_time_pass, number, unfinished};
+use crate::support::work::{database_with_effects, execute, make_jobs_due, number, unfinished};
 
 const EVENTS: [&str; 3] = ["a1", "a2", "a3"];
 
@@ -24,15 +24,15 @@ fn both_kinds() -> [(Order, Batch); 2] {
     ]
 }
 
-async fn has_each_effect_once(scene: &Scene, order: Order) {
+async fn has_each_effect_once(fixture: &BatchFixture, order: Order) {
     eventually("all is done", 0, async || {
-        let_time_pass(&scene.pool).await;
-        unfinished(&scene.pool).await
+        make_jobs_due(&fixture.pool).await;
+        unfinished(&fixture.pool).await
     })
     .await;
-    assert_eq!(scene.effects().await, EVENTS, "{order:?}");
-    assert_eq!(count(&scene.pool, "lanes where pending <> 0").await, 0);
-    assert_eq!(count(&scene.pool, "attempts where out_of_order").await, 0);
+    assert_eq!(fixture.effects().await, EVENTS, "{order:?}");
+    assert_eq!(count(&fixture.pool, "lanes where pending <> 0").await, 0);
+    assert_eq!(count(&fixture.pool, "attempts where out_of_order").await, 0);
 }
 
 #[tokio::test]
@@ -51,9 +51,10 @@ async fn after_a_crash_in_a_batch_each_event_takes_effect_once() {
             .enable_all()
             .build()
             .unwrap();
-        let starting = Scene::with(config(&database, ""), pool.clone(), limits, move |named| {
-            named.order(order)
-        });
+        let starting =
+            BatchFixture::with(config(&database, ""), pool.clone(), limits, move |named| {
+                named.order(order)
+            });
         let crashing = doomed.spawn(starting).await.unwrap();
         crashing.backlog(&EVENTS).await;
         let has_written = "select count(*) from pg_locks l join pg_database d on d.oid = l.database
@@ -74,14 +75,14 @@ async fn after_a_crash_in_a_batch_each_event_takes_effect_once() {
         )
         .await;
 
-        let scene = Scene::with(config(&database, ""), pool, limits, |named| {
+        let fixture = BatchFixture::with(config(&database, ""), pool, limits, |named| {
             named.order(order)
         })
         .await;
-        has_history(&scene.pool, "a1:lost a1:ok a2:lost a2:ok a3:lost a3:ok").await;
-        has_each_effect_once(&scene, order).await;
+        has_history(&fixture.pool, "a1:lost a1:ok a2:lost a2:ok a3:lost a3:ok").await;
+        has_each_effect_once(&fixture, order).await;
         assert_eq!(
-            scene.sequences().len(),
+            fixture.sequences().len(),
             3,
             "each may have caused the crash, and runs alone"
         );
@@ -94,24 +95,24 @@ async fn a_commit_or_its_answer_that_is_lost_doubles_no_effect() {
     for (order, limits) in both_kinds() {
         for has_committed in [true, false] {
             let (database, pool) = database_with_effects().await;
-            let (line, through) = Line::to(&database).await;
-            let scene = Scene::with(config(&through, ""), pool, limits, |named| {
+            let (proxy, through) = LossyProxy::to(&database).await;
+            let fixture = BatchFixture::with(config(&through, ""), pool, limits, |named| {
                 named.order(order)
             })
             .await;
             if has_committed {
-                line.lose_the_answer_to(COMMIT);
+                proxy.drop_response_to(COMMIT);
             } else {
-                line.lose(COMMIT);
+                proxy.drop_message(COMMIT);
             }
-            scene.backlog(&EVENTS).await;
-            has_each_effect_once(&scene, order).await;
-            eventually("it was lost", true, async || line.has_lost_it()).await;
-            let Scene {
+            fixture.backlog(&EVENTS).await;
+            has_each_effect_once(&fixture, order).await;
+            eventually("it was lost", true, async || proxy.has_dropped()).await;
+            let BatchFixture {
                 gateway,
                 pool,
                 calls,
-            } = scene;
+            } = fixture;
             gateway.shutdown().await;
             let (calls, attempts) = (
                 calls.lock().unwrap().len(),
@@ -129,17 +130,17 @@ async fn a_commit_or_its_answer_that_is_lost_doubles_no_effect() {
 #[tokio::test]
 async fn a_job_that_is_taken_over_before_or_while_its_batch_commits_leaves_no_write() {
     for is_before in each_case([true, false]) {
-        let scene = Scene::new(when_full(2), |named| named).await;
+        let fixture = BatchFixture::new(when_full(2), |named| named).await;
         let (mut blocking, mut taking) = (
-            scene.pool.begin().await.unwrap(),
-            scene.pool.begin().await.unwrap(),
+            fixture.pool.begin().await.unwrap(),
+            fixture.pool.begin().await.unwrap(),
         );
         sqlx::raw_sql("lock table effect")
             .execute(&mut *blocking)
             .await
             .unwrap();
-        let ids = scene.send(&["a", "b"]).await;
-        eventually("the call", 1, async || scene.batches().len()).await;
+        let ids = fixture.send(&["a", "b"]).await;
+        eventually("the call", 1, async || fixture.batches().len()).await;
         let take =
             "update hookgate.jobs set state = 'waiting', due = now() + interval '1 day', worker = null, claim = null
                  where delivery = $1::uuid";
@@ -155,13 +156,13 @@ async fn a_job_that_is_taken_over_before_or_while_its_batch_commits_leaves_no_wr
             blocking.rollback().await.unwrap();
             let waits = "select count(*) from pg_stat_activity where datname = current_database() and wait_event = 'transactionid'";
             eventually("the commit waits", 1, async || {
-                number(&scene.pool, waits).await
+                number(&fixture.pool, waits).await
             })
             .await;
             taking.commit().await.unwrap();
         }
-        has_history(&scene.pool, "b:ok").await;
-        assert_eq!(scene.effects().await, ["b"]);
+        has_history(&fixture.pool, "b:ok").await;
+        assert_eq!(fixture.effects().await, ["b"]);
     }
 }
 
@@ -173,12 +174,12 @@ async fn batches_commit_behind_a_pooler() {
         let Some(through) = pgbouncer::before(&database) else {
             return;
         };
-        let scene = Scene::with(pooled(&through, ""), pool, limits, |named| {
+        let fixture = BatchFixture::with(pooled(&through, ""), pool, limits, |named| {
             named.order(order)
         })
         .await;
-        scene.backlog(&EVENTS).await;
-        has_each_effect_once(&scene, order).await;
-        assert_eq!(scene.batches(), ["a1 a2 a3"]);
+        fixture.backlog(&EVENTS).await;
+        has_each_effect_once(&fixture, order).await;
+        assert_eq!(fixture.batches(), ["a1 a2 a3"]);
     }
 }

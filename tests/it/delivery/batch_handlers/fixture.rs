@@ -66,13 +66,13 @@ pub(super) fn when_full(events: usize) -> Batch {
     Batch::new().events(events).wait(Duration::from_secs(60))
 }
 
-pub(super) struct Scene {
+pub(super) struct BatchFixture {
     pub(super) gateway: Running,
     pub(super) pool: PgPool,
     pub(super) calls: Calls,
 }
 
-impl Scene {
+impl BatchFixture {
     pub(super) async fn new(limits: Batch, options: impl FnOnce(Named) -> Named) -> Self {
         let (database, pool) = database_with_effects().await;
         Self::with(config(&database, ""), pool, limits, options).await
@@ -121,7 +121,7 @@ impl Scene {
         for name in names {
             ids.push(
                 event(name)
-                    .insist(self.gateway.ingest_addr().unwrap())
+                    .send_with_retries(self.gateway.ingest_addr().unwrap())
                     .await
                     .id()
                     .to_owned(),

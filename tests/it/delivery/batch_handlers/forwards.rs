@@ -10,12 +10,12 @@ use super::{event, has_history};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{STANDARD_SECRET, Signed};
 use crate::support::one_forward::{OneForward, load};
-use crate::support::scripted_server::{Asked, Scripted};
-use crate::support::work::{deaths, let_time_pass, unfinished};
+use crate::support::scripted_server::{ReceivedRequest, ScriptedServer};
+use crate::support::work::{dead_reasons, make_jobs_due, unfinished};
 
 /// Starts a forward whose destination answers `status` to a request with an event that is named `…-wrong`.
-async fn start(status: u16, lines: &str) -> (OneForward, Scripted) {
-    let to = Scripted::start(move |asked: Asked| async move {
+async fn start(status: u16, lines: &str) -> (OneForward, ScriptedServer) {
+    let to = ScriptedServer::start(move |asked: ReceivedRequest| async move {
         // The body also has UUIDs, so the marker must not be hexadecimal.
         let is_bad = String::from_utf8_lossy(&asked.body).contains("-wrong");
         StatusCode::from_u16(if is_bad { status } else { 200 }).unwrap()
@@ -28,7 +28,7 @@ async fn start(status: u16, lines: &str) -> (OneForward, Scripted) {
     )
 }
 
-pub(super) fn items(asked: &Asked) -> Vec<Value> {
+pub(super) fn items(asked: &ReceivedRequest) -> Vec<Value> {
     serde_json::from_slice(&asked.body).unwrap()
 }
 
@@ -111,11 +111,11 @@ async fn after_an_unclear_answer_the_last_attempt_is_alone_and_has_the_same_key(
     forward.send(event("a")).await;
     forward.send(event("b-wrong")).await;
     has_history(&forward.pool, "a:failed b-wrong:failed").await;
-    let_time_pass(&forward.pool).await;
+    make_jobs_due(&forward.pool).await;
     has_history(&forward.pool, "a:failed a:ok b-wrong:failed b-wrong:failed").await;
-    assert_eq!(deaths(&forward.pool).await, ["exhausted"]);
+    assert_eq!(dead_reasons(&forward.pool).await, ["exhausted"]);
     let asked = to.asked();
-    let keys = |asked: &[Asked]| -> BTreeMap<String, Value> {
+    let keys = |asked: &[ReceivedRequest]| -> BTreeMap<String, Value> {
         asked
             .iter()
             .flat_map(items)
@@ -141,7 +141,7 @@ async fn an_event_that_always_fails_its_batch_is_alone_after_half_of_its_attempt
             .await;
     }
     eventually("all is done", 0, async || {
-        let_time_pass(&forward.pool).await;
+        make_jobs_due(&forward.pool).await;
         unfinished(&forward.pool).await
     })
     .await;
@@ -152,7 +152,7 @@ async fn an_event_that_always_fails_its_batch_is_alone_after_half_of_its_attempt
         (1, 4, 9, 14),
         "{sizes:?}"
     );
-    assert_eq!(deaths(&forward.pool).await, ["exhausted"]);
+    assert_eq!(dead_reasons(&forward.pool).await, ["exhausted"]);
 }
 
 #[tokio::test]

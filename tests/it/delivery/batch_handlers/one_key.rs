@@ -5,58 +5,62 @@ use std::time::Duration;
 use hookgate::{Batch, OnFailure, Order};
 use serde_json::json;
 
-use super::fixture::Scene;
+use super::fixture::BatchFixture;
 use super::has_history;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config};
 use crate::support::log::Log;
 use crate::support::operator::post;
 use crate::support::rows::count;
-use crate::support::work::{database_with_effects, deaths, lanes, let_time_pass, number};
+use crate::support::work::{database_with_effects, dead_reasons, lanes, make_jobs_due, number};
 
-async fn scene(limits: Batch, on_failure: OnFailure) -> Scene {
-    Scene::new(limits.wait(Duration::ZERO), |named| {
+async fn start_fixture(limits: Batch, on_failure: OnFailure) -> BatchFixture {
+    BatchFixture::new(limits.wait(Duration::ZERO), |named| {
         named.order(Order::Lane).on_failure(on_failure)
     })
     .await
 }
 
-async fn has_lane(scene: &Scene, state: &str, pending: i32) {
+async fn has_lane(fixture: &BatchFixture, state: &str, pending: i32) {
     eventually(
         "the lane",
         vec![("a".to_owned(), state.to_owned(), pending)],
-        async || lanes(&scene.pool).await,
+        async || lanes(&fixture.pool).await,
     )
     .await;
 }
 
 #[tokio::test]
 async fn a_busy_key_fills_batches_in_its_order() {
-    let scene = scene(Batch::new().events(3), OnFailure::Block).await;
-    scene
+    let fixture = start_fixture(Batch::new().events(3), OnFailure::Block).await;
+    fixture
         .backlog(&["a1", "a2", "a3", "a4", "a5", "a6", "a7"])
         .await;
-    has_history(&scene.pool, "a1:ok a2:ok a3:ok a4:ok a5:ok a6:ok a7:ok").await;
-    assert_eq!(scene.sequences(), ["a1 a2 a3", "a4 a5 a6", "a7"]);
+    has_history(&fixture.pool, "a1:ok a2:ok a3:ok a4:ok a5:ok a6:ok a7:ok").await;
+    assert_eq!(fixture.sequences(), ["a1 a2 a3", "a4 a5 a6", "a7"]);
     assert_eq!(
-        number(&scene.pool, "select count(distinct xmin::text) from effect").await,
+        number(
+            &fixture.pool,
+            "select count(distinct xmin::text) from effect"
+        )
+        .await,
         3
     );
     assert_eq!(
         count(
-            &scene.pool,
+            &fixture.pool,
             "attempts where attempt = 1 and not out_of_order"
         )
         .await,
         7
     );
-    has_lane(&scene, "idle", 0).await;
+    has_lane(&fixture, "idle", 0).await;
 }
 
 #[tokio::test]
 async fn a_bad_event_lets_those_before_it_end_and_stops_those_behind_it() {
-    let scene = scene(Batch::new(), OnFailure::Halt).await;
-    scene
+    let fixture = start_fixture(Batch::new(), OnFailure::Halt).await;
+    fixture
         .backlog(&[
             "a1-local",
             "a2-local",
@@ -65,16 +69,16 @@ async fn a_bad_event_lets_those_before_it_end_and_stops_those_behind_it() {
             "a5-local",
         ])
         .await;
-    has_lane(&scene, "halted", 2).await;
+    has_lane(&fixture, "halted", 2).await;
     has_history(
-        &scene.pool,
+        &fixture.pool,
         "a1-local:ok a2-local:ok a3-local-bad:permanent",
     )
     .await;
-    assert_eq!(scene.effects().await, ["a1-local", "a2-local"]);
+    assert_eq!(fixture.effects().await, ["a1-local", "a2-local"]);
     assert_eq!(
         count(
-            &scene.pool,
+            &fixture.pool,
             "jobs where state = 'ready' and attempt = 0 and worker is null"
         )
         .await,
@@ -84,29 +88,29 @@ async fn a_bad_event_lets_those_before_it_end_and_stops_those_behind_it() {
 
 #[tokio::test]
 async fn after_a_shared_failure_only_the_first_counts_it_and_none_overtakes() {
-    let scene = scene(Batch::new(), OnFailure::Block).await;
-    scene.backlog(&["a1", "a2", "a3-later"]).await;
-    has_history(&scene.pool, "a1:failed a2:failed a3-later:failed").await;
+    let fixture = start_fixture(Batch::new(), OnFailure::Block).await;
+    fixture.backlog(&["a1", "a2", "a3-later"]).await;
+    has_history(&fixture.pool, "a1:failed a2:failed a3-later:failed").await;
     assert_eq!(
-        number(&scene.pool, "select sum(failures) from hookgate.jobs").await,
+        number(&fixture.pool, "select sum(failures) from hookgate.jobs").await,
         1
     );
-    let_time_pass(&scene.pool).await;
+    make_jobs_due(&fixture.pool).await;
     has_history(
-        &scene.pool,
+        &fixture.pool,
         "a1:failed a1:ok a2:failed a2:ok a3-later:failed a3-later:failed",
     )
     .await;
     assert_eq!(
-        scene.sequences(),
+        fixture.sequences(),
         ["a1 a2 a3-later", "a1", "a2", "a3-later"]
     );
 }
 
 #[tokio::test]
 async fn a_batch_ends_before_an_event_that_is_too_large_or_cannot_be_decoded() {
-    let scene = scene(Batch::new().bytes(2000), OnFailure::Block).await;
-    post(&scene.gateway, "pause", json!({ "handler": "book" })).await;
+    let fixture = start_fixture(Batch::new().bytes(2000), OnFailure::Block).await;
+    post(&fixture.gateway, "pause", json!({ "handler": "book" })).await;
     for (name, created, more) in [
         ("a1", json!(1), 0),
         ("a2", json!(1), 0),
@@ -117,47 +121,53 @@ async fn a_batch_ends_before_an_event_that_is_too_large_or_cannot_be_decoded() {
         let data = json!({ "object": { "id": "a" }, "more": "x".repeat(more) });
         let body = json!({ "id": name, "type": "x", "created": created, "data": data });
         Signed::stripe(body.to_string())
-            .insist(scene.gateway.ingest_addr().unwrap())
+            .send_with_retries(fixture.gateway.ingest_addr().unwrap())
             .await;
     }
-    scene.backlog(&["a6"]).await;
-    has_history(&scene.pool, "a1:ok a2:ok a3:permanent a4:ok a5:ok a6:ok").await;
-    assert_eq!(scene.sequences(), ["a1 a2", "a4", "a5", "a6"]);
+    fixture.backlog(&["a6"]).await;
+    has_history(&fixture.pool, "a1:ok a2:ok a3:permanent a4:ok a5:ok a6:ok").await;
+    assert_eq!(fixture.sequences(), ["a1 a2", "a4", "a5", "a6"]);
 }
 
 #[tokio::test]
 async fn every_job_of_the_batch_is_running_and_cancelling_one_rolls_all_back() {
-    let scene = scene(Batch::new(), OnFailure::Block).await;
-    let mut blocking = scene.pool.begin().await.unwrap();
+    let fixture = start_fixture(Batch::new(), OnFailure::Block).await;
+    let mut blocking = fixture.pool.begin().await.unwrap();
     sqlx::raw_sql("lock table effect")
         .execute(&mut *blocking)
         .await
         .unwrap();
-    let ids = scene.backlog(&["a1", "a2", "a3"]).await;
-    eventually("the call", 1, async || scene.sequences().len()).await;
-    assert_eq!(count(&scene.pool, "jobs where state = 'running'").await, 3);
+    let ids = fixture.backlog(&["a1", "a2", "a3"]).await;
+    eventually("the call", 1, async || fixture.sequences().len()).await;
+    assert_eq!(
+        count(&fixture.pool, "jobs where state = 'running'").await,
+        3
+    );
     let (status, said) = post(
-        &scene.gateway,
+        &fixture.gateway,
         "jobs/cancel",
         json!({ "delivery": ids[1], "running": true }),
     )
     .await;
     assert!(status.is_success(), "{said}");
     blocking.rollback().await.unwrap();
-    has_history(&scene.pool, "a1:lost a1:ok a2:cancelled a3:lost a3:ok").await;
-    assert_eq!(scene.sequences(), ["a1 a2 a3", "a1", "a3"]);
-    assert_eq!(scene.effects().await, ["a1", "a3"]);
-    has_lane(&scene, "idle", 0).await;
+    has_history(&fixture.pool, "a1:lost a1:ok a2:cancelled a3:lost a3:ok").await;
+    assert_eq!(fixture.sequences(), ["a1 a2 a3", "a1", "a3"]);
+    assert_eq!(fixture.effects().await, ["a1", "a3"]);
+    has_lane(&fixture, "idle", 0).await;
 }
 
 #[tokio::test]
 async fn if_the_handler_commits_all_its_jobs_die_in_their_lane() {
-    let scene = scene(Batch::new(), OnFailure::Block).await;
-    scene.backlog(&["a1", "a2-commits", "a3"]).await;
-    has_lane(&scene, "idle", 0).await;
-    assert_eq!(deaths(&scene.pool).await, ["transaction_escaped"; 3]);
-    assert_eq!(count(&scene.pool, "dead where lane_label = 'a'").await, 3);
-    assert_eq!(scene.effects().await, ["a1", "a2-commits", "a3"]);
+    let fixture = start_fixture(Batch::new(), OnFailure::Block).await;
+    fixture.backlog(&["a1", "a2-commits", "a3"]).await;
+    has_lane(&fixture, "idle", 0).await;
+    assert_eq!(
+        dead_reasons(&fixture.pool).await,
+        ["transaction_escaped"; 3]
+    );
+    assert_eq!(count(&fixture.pool, "dead where lane_label = 'a'").await, 3);
+    assert_eq!(fixture.effects().await, ["a1", "a2-commits", "a3"]);
 }
 
 #[tokio::test]
@@ -167,7 +177,7 @@ async fn a_shutdown_hands_back_the_whole_batch_and_reports_no_stray_claim() {
     let (database, pool) = database_with_effects().await;
     let mut config = config(&database, "");
     config.server.shutdown_grace = Duration::from_millis(50);
-    let scene = Scene::with(config, pool.clone(), Batch::new(), |named| {
+    let fixture = BatchFixture::with(config, pool.clone(), Batch::new(), |named| {
         named.order(Order::Lane)
     })
     .await;
@@ -176,9 +186,9 @@ async fn a_shutdown_hands_back_the_whole_batch_and_reports_no_stray_claim() {
         .execute(&mut *blocking)
         .await
         .unwrap();
-    scene.backlog(&["a1", "a2", "a3"]).await;
-    eventually("the call", 1, async || scene.sequences().len()).await;
-    scene.gateway.shutdown().await;
+    fixture.backlog(&["a1", "a2", "a3"]).await;
+    eventually("the call", 1, async || fixture.sequences().len()).await;
+    fixture.gateway.shutdown().await;
     blocking.rollback().await.unwrap();
     assert_eq!(
         count(
@@ -206,15 +216,15 @@ async fn a_batch_that_every_gateway_cuts_off_ends_its_first_job_and_loses_none()
             .execute(&mut *blocking)
             .await
             .unwrap();
-        let scene = Scene::with(config, pool.clone(), Batch::new(), |named| {
+        let fixture = BatchFixture::with(config, pool.clone(), Batch::new(), |named| {
             named.order(Order::Lane).attempts(2)
         })
         .await;
         if run == 1 {
-            scene.backlog(&["a1", "a2", "a3"]).await;
+            fixture.backlog(&["a1", "a2", "a3"]).await;
         }
-        eventually("the call", 1, async || scene.sequences().len()).await;
-        scene.gateway.shutdown().await;
+        eventually("the call", 1, async || fixture.sequences().len()).await;
+        fixture.gateway.shutdown().await;
         blocking.rollback().await.unwrap();
     }
     // Later runs may have had smaller batches.

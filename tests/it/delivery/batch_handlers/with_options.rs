@@ -16,19 +16,19 @@ use crate::support::one_forward::load;
 use crate::support::operator::post;
 use crate::support::postgres::{database, each_case};
 use crate::support::rows::count;
-use crate::support::scripted_server::{Asked, Scripted};
-use crate::support::work::{let_time_pass, number, unfinished};
+use crate::support::scripted_server::{ReceivedRequest, ScriptedServer};
+use crate::support::work::{make_jobs_due, number, unfinished};
 
 struct Forward {
     gateway: Running,
     pool: PgPool,
-    to: Scripted,
+    to: ScriptedServer,
 }
 
 impl Forward {
     /// The destination answers with these statuses in turn, and then with 200.
     async fn start(statuses: &'static [u16], lines: &str) -> Self {
-        let to = Scripted::start(move |asked: Asked| async move {
+        let to = ScriptedServer::start(move |asked: ReceivedRequest| async move {
             (
                 StatusCode::from_u16(statuses.get(asked.index).copied().unwrap_or(200)).unwrap(),
                 [("retry-after", "1")],
@@ -61,7 +61,7 @@ impl Forward {
         for event in events {
             ids.push(
                 event
-                    .insist(self.gateway.ingest_addr().unwrap())
+                    .send_with_retries(self.gateway.ingest_addr().unwrap())
                     .await
                     .id()
                     .to_owned(),
@@ -149,13 +149,13 @@ async fn a_failed_batch_comes_due_together_and_regroups_apart_from_new_events_wh
               from hookgate.jobs j join hookgate.attempts a using (delivery)) d where longer > interval '30 seconds'";
         assert_eq!(number(&forward.pool, delays).await, 0);
         event("new")
-            .insist(forward.gateway.ingest_addr().unwrap())
+            .send_with_retries(forward.gateway.ingest_addr().unwrap())
             .await;
         eventually("it waits for others", 1, async || {
             count(&forward.pool, "jobs where state = 'running'").await
         })
         .await;
-        let_time_pass(&forward.pool).await;
+        make_jobs_due(&forward.pool).await;
         eventually("only the new one is left", 1, async || {
             unfinished(&forward.pool).await
         })
@@ -178,7 +178,7 @@ async fn the_events_of_a_key_regroup_in_their_order() {
             count(&forward.pool, "jobs where state = 'waiting'").await
         })
         .await;
-        let_time_pass(&forward.pool).await;
+        make_jobs_due(&forward.pool).await;
     }
     eventually("all is done", 0, async || unfinished(&forward.pool).await).await;
     let requests: Vec<String> = forward
@@ -270,7 +270,7 @@ async fn the_events_of_a_key_keep_their_order_and_keys_through_failures_and_a_re
     .await;
     let ids = forward.backlog(["a1", "a2", "a3", "a4"].map(event)).await;
     has_history(&forward.pool, "a1:ok a2:ok a3:failed a4:failed").await;
-    let_time_pass(&forward.pool).await;
+    make_jobs_due(&forward.pool).await;
     has_history(&forward.pool, "a1:ok a2:ok a3:failed a3:ok a4:failed a4:ok").await;
     post(
         &forward.gateway,
@@ -363,7 +363,9 @@ async fn a_batch_has_the_events_of_one_endpoint() {
             name,
             event(name).body,
         );
-        signed.insist(forward.gateway.ingest_addr().unwrap()).await;
+        signed
+            .send_with_retries(forward.gateway.ingest_addr().unwrap())
+            .await;
     }
     has_history(&forward.pool, "x1:ok x2:ok y1:ok y2:ok").await;
     assert_eq!(forward.sizes(), [2, 2]);
@@ -389,7 +391,7 @@ async fn a_retry_and_a_replay_have_the_same_body_under_the_same_key() {
     .await;
     let ids = forward.backlog([event("a")]).await;
     has_history(&forward.pool, "a:failed").await;
-    let_time_pass(&forward.pool).await;
+    make_jobs_due(&forward.pool).await;
     has_history(&forward.pool, "a:failed a:ok").await;
     post(
         &forward.gateway,

@@ -10,7 +10,7 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::start;
 use crate::support::postgres::{database, each_case};
 use crate::support::rows::count;
-use crate::support::work::{attempts, database_with_effects, deaths, number, unfinished};
+use crate::support::work::{attempts, database_with_effects, dead_reasons, number, unfinished};
 
 /// JSON that changes if it is parsed and written again: a long number, a repeated key, spaces.
 const EXACT: &str =
@@ -406,7 +406,7 @@ async fn one_bad_element_spoils_only_its_own_job() {
         "accepted"
     );
     eventually("all ended", 0, async || unfinished(&pool).await).await;
-    assert_eq!(deaths(&pool).await, ["undecodable"]);
+    assert_eq!(dead_reasons(&pool).await, ["undecodable"]);
     assert_eq!(
         number(
             &pool,

@@ -5,12 +5,12 @@ use serde_json::{Value, json};
 use sqlx::PgPool;
 
 use crate::support::batch::Batching;
-use crate::support::destination::{Arrived, Destination};
+use crate::support::destination::{Destination, ForwardedRequest};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{client, start};
 use crate::support::postgres::{TestDatabase, database, each_case};
-use crate::support::rows::{acts, count};
-use crate::support::work::{deaths, lanes, number, unfinished};
+use crate::support::rows::{count, duplicate_actions};
+use crate::support::work::{dead_reasons, lanes, number, unfinished};
 
 const GOCARDLESS: Batching = Batching {
     provider: "gocardless",
@@ -37,7 +37,7 @@ async fn forwarding(database: &TestDatabase, to: &Destination, more: &str) -> Ru
     start(database, &GOCARDLESS.source(&forward), vec![]).await
 }
 
-fn indexes(arrived: &Arrived) -> Option<String> {
+fn indexes(arrived: &ForwardedRequest) -> Option<String> {
     arrived.header("hookgate-event-indexes")
 }
 
@@ -178,7 +178,7 @@ async fn a_redelivery_of_any_of_its_events_revives_a_dead_one_once() {
             .await;
         let live = to.next().await;
         eventually("it is dead", true, async || {
-            deaths(&pool).await == ["exhausted"]
+            dead_reasons(&pool).await == ["exhausted"]
         })
         .await;
 
@@ -198,7 +198,7 @@ async fn a_redelivery_of_any_of_its_events_revives_a_dead_one_once() {
         all_done(&pool).await;
         assert!(!to.has_more(), "{order}");
         assert_eq!(
-            acts(&pool)
+            duplicate_actions(&pool)
                 .await
                 .iter()
                 .filter(|act| *act == "requeued")

@@ -7,7 +7,7 @@ use sqlx::PgPool;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start, start_receiving};
 use crate::support::postgres::{database, each_case};
-use crate::support::recording_handler::witness;
+use crate::support::recording_handler::recording_handler;
 use crate::support::rows::{count, recorded};
 use crate::support::work::{execute, unfinished};
 
@@ -54,7 +54,7 @@ async fn two_elements_with_one_id_and_different_bodies_are_a_conflict_and_not_lo
     for (policy, jobs) in each_case([("park", vec![0]), ("process", vec![0, 1])]) {
         let database = database().await;
         let pool = database.pool().await;
-        let (handler, _runs) = witness(on("payments", &["*"]).name("book"));
+        let (handler, _runs) = recording_handler(on("payments", &["*"]).name("book"));
         let gateway = start(
             &database,
             &source(&format!("on_conflict = {policy:?}")),
@@ -77,7 +77,7 @@ async fn two_elements_with_one_id_and_different_bodies_are_a_conflict_and_not_lo
 async fn of_a_conflict_that_is_processed_only_the_conflicting_element_runs() {
     let database = database().await;
     let pool = database.pool().await;
-    let (handler, _runs) = witness(on("payments", &["*"]).name("book"));
+    let (handler, _runs) = recording_handler(on("payments", &["*"]).name("book"));
     let gateway = start(
         &database,
         &source("on_conflict = \"process\""),

@@ -6,7 +6,7 @@ use hookgate_providers::MAX_EVENTS;
 use super::identity::{batch, event, source};
 use crate::support::gateway::{start, start_receiving};
 use crate::support::postgres::database;
-use crate::support::recording_handler::witness;
+use crate::support::recording_handler::recording_handler;
 use crate::support::rows::{count, recorded};
 use crate::support::work::execute;
 
@@ -25,7 +25,7 @@ async fn ten_thousand_events_are_answered_in_time_whenever_they_come_and_each_co
         start(
             &database,
             &source(""),
-            vec![witness(on("payments", &["*"]).name("all").order(order)).0],
+            vec![recording_handler(on("payments", &["*"]).name("all").order(order)).0],
         )
         .await
         .shutdown()

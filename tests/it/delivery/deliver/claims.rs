@@ -5,24 +5,24 @@ use std::time::Duration;
 use hookgate::config::{Config, ProcessRole};
 use hookgate::{Order, on};
 
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{SHORT_LEASE, Signed, config, start, start_with};
 use crate::support::metric::{counter, counting};
 use crate::support::postgres::each_case;
-use crate::support::work::{database_with_effects, deaths, execute, number, unfinished};
+use crate::support::work::{database_with_effects, dead_reasons, execute, number, unfinished};
 
 #[tokio::test]
 async fn a_handler_runs_no_more_at_once_than_its_concurrency_in_lanes_and_outside() {
     for order in each_case([Order::None, Order::Lane]) {
         let (database, pool) = database_with_effects().await;
-        let (narrow, mut narrow_calls) = puppet(
+        let (narrow, mut narrow_calls) = controlled_handler(
             on("stripe", &["*"])
                 .name("narrow")
                 .order(order)
                 .concurrency(2),
         );
-        let (wide, mut wide_calls) = puppet(
+        let (wide, mut wide_calls) = controlled_handler(
             on("stripe", &["*"])
                 .name("wide")
                 .order(order)
@@ -60,7 +60,7 @@ async fn a_handler_runs_no_more_at_once_than_its_concurrency_in_lanes_and_outsid
 #[tokio::test]
 async fn a_source_that_appears_later_has_the_handlers_that_match_it() {
     let (database, _pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(on("*", &["*"]).name("all"));
+    let (handler, mut calls) = controlled_handler(on("*", &["*"]).name("all"));
     let first = start(&database, "", vec![handler]).await;
     // Start another gateway that has the new source `late`, but not the handler `all`.
     let late = "[source.late]\nprovider = 'stripe'\nsecrets = [{ literal = 'whsec_test_secret_of_stripe' }]\n";
@@ -89,8 +89,10 @@ async fn a_source_that_appears_later_has_the_handlers_that_match_it() {
 async fn a_paused_subscription_is_recorded_for_and_not_run() {
     for order in each_case([Order::None, Order::Lane]) {
         let (database, pool) = database_with_effects().await;
-        let (paused, mut calls) = puppet(on("stripe", &["*"]).name("paused").order(order));
-        let (other, mut other_calls) = puppet(on("stripe", &["*"]).name("other").order(order));
+        let (paused, mut calls) =
+            controlled_handler(on("stripe", &["*"]).name("paused").order(order));
+        let (other, mut other_calls) =
+            controlled_handler(on("stripe", &["*"]).name("other").order(order));
         let gateway = start(&database, "", vec![paused, other]).await;
         let set = "update hookgate.subscriptions set paused = $ where handler = (select id from hookgate.handlers where name = 'paused')";
         execute(&pool, &set.replace('$', "true")).await;
@@ -110,7 +112,8 @@ async fn a_paused_subscription_is_recorded_for_and_not_run() {
 #[tokio::test]
 async fn handlers_that_sit_on_every_connection_do_not_make_their_worker_look_dead() {
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("greedy").concurrency(8));
+    let (handler, mut calls) =
+        controlled_handler(on("stripe", &["*"]).name("greedy").concurrency(8));
     let mut config = config(&database, "");
     config.worker.lease = SHORT_LEASE;
     // One connection is used for `LISTEN`, which leaves three for handlers.
@@ -122,7 +125,7 @@ async fn handlers_that_sit_on_every_connection_do_not_make_their_worker_look_dea
             .send(gateway.ingest_addr().unwrap())
             .await;
         let call = calls.next().await;
-        call.book().await;
+        call.write_effect().await;
         held.push(call);
     }
     let spoke =
@@ -151,7 +154,8 @@ async fn handlers_that_sit_on_every_connection_do_not_make_their_worker_look_dea
 async fn a_claim_whose_worker_is_not_registered_is_taken_back() {
     for order in each_case([Order::None, Order::Lane]) {
         let (database, pool) = database_with_effects().await;
-        let (handler, mut calls) = puppet(on("stripe", &["*"]).name("lost").order(order));
+        let (handler, mut calls) =
+            controlled_handler(on("stripe", &["*"]).name("lost").order(order));
         let mut config = config(&database, "");
         config.worker.lease = SHORT_LEASE;
         let gateway = start_with(config, vec![handler]).await;
@@ -187,7 +191,7 @@ async fn a_claim_whose_worker_is_not_registered_is_taken_back() {
 #[tokio::test]
 async fn two_sources_of_one_handler_take_turns() {
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(on("*", &["*"]).name("both").concurrency(1));
+    let (handler, mut calls) = controlled_handler(on("*", &["*"]).name("both").concurrency(1));
     let gateway = start(&database, "", vec![handler]).await;
     let ingest = gateway.ingest_addr().unwrap();
     Signed::stripe_event("evt_0", "a.b", "stripe's")
@@ -228,7 +232,7 @@ async fn a_statement_ends_with_its_job_and_gives_its_connection_back() {
         .attempts(8)
         .timeout(brief)
         .backoff(Duration::ZERO, 1, brief);
-    let (handler, mut calls) = puppet(named);
+    let (handler, mut calls) = controlled_handler(named);
     let config = config(&database, "");
     let settings = hookgate::config::Database {
         worker_connections: 4,
@@ -251,7 +255,7 @@ async fn a_statement_ends_with_its_job_and_gives_its_connection_back() {
         let _ = call.try_execute("select pg_sleep(40)").await;
     }
     eventually("its death", vec!["exhausted".to_owned()], async || {
-        deaths(&pool).await
+        dead_reasons(&pool).await
     })
     .await;
     let sleeping = "select count(*) from pg_stat_activity
@@ -267,7 +271,7 @@ async fn a_statement_ends_with_its_job_and_gives_its_connection_back() {
 async fn a_rescue_and_a_refused_result_are_counted() {
     counting();
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("counted"));
+    let (handler, mut calls) = controlled_handler(on("stripe", &["*"]).name("counted"));
     let mut config = config(&database, "");
     config.worker.lease = SHORT_LEASE;
     let gateway = start_with(config, vec![handler]).await;

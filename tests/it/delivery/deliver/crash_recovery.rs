@@ -2,7 +2,7 @@
 
 use hookgate::{Order, on};
 
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{SHORT_LEASE, Signed, config, start, start_with};
 use crate::support::work::{attempts, database_with_effects, execute, number, unfinished};
@@ -12,7 +12,8 @@ use crate::support::work::{attempts, database_with_effects, execute, number, unf
 async fn a_row_that_cannot_be_moved_keeps_only_itself_from_being_rescued() {
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;
-        let (handler, mut calls) = puppet(on("stripe", &["*"]).name("lost").order(order));
+        let (handler, mut calls) =
+            controlled_handler(on("stripe", &["*"]).name("lost").order(order));
         let gateway = start(&database, "", vec![handler]).await;
         let mut held = Vec::new();
         for n in 1..=3 {
@@ -71,7 +72,8 @@ async fn a_row_that_cannot_be_moved_keeps_only_itself_from_being_rescued() {
 async fn an_attempt_row_that_cannot_be_written_keeps_nothing_from_being_rescued() {
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;
-        let (handler, mut calls) = puppet(on("stripe", &["*"]).name("lost").order(order));
+        let (handler, mut calls) =
+            controlled_handler(on("stripe", &["*"]).name("lost").order(order));
         let gateway = start(&database, "", vec![handler]).await;
         Signed::stripe_event("evt_1", "a.b", "in_1")
             .send(gateway.ingest_addr().unwrap())
@@ -108,7 +110,7 @@ async fn an_attempt_row_that_cannot_be_written_keeps_nothing_from_being_rescued(
 #[tokio::test]
 async fn a_rescued_lane_runs_before_lanes_that_became_due_after_it() {
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(
+    let (handler, mut calls) = controlled_handler(
         on("stripe", &["*"])
             .name("lost")
             .order(Order::Lane)
@@ -150,7 +152,8 @@ async fn a_worker_that_resumes_during_a_rescue_keeps_its_claims() {
         (Order::Lane, "hookgate.lanes"),
     ] {
         let (database, pool) = database_with_effects().await;
-        let (handler, mut calls) = puppet(on("stripe", &["*"]).name("lost").order(order));
+        let (handler, mut calls) =
+            controlled_handler(on("stripe", &["*"]).name("lost").order(order));
         let gateway = start(&database, "", vec![handler]).await;
         let mut held = Vec::new();
         for id in ["1", "2"] {
@@ -197,7 +200,7 @@ async fn a_worker_that_resumes_during_a_rescue_keeps_its_claims() {
 #[tokio::test]
 async fn a_job_that_was_rescued_while_it_waited_for_memory_does_not_start_under_its_old_claim() {
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("large"));
+    let (handler, mut calls) = controlled_handler(on("stripe", &["*"]).name("large"));
     let mut config = config(&database, "");
     config.worker.lease = SHORT_LEASE;
     // Running jobs may use a quarter of `bytes_in_flight`, which is enough for only one of the two payloads.

@@ -5,10 +5,10 @@ use std::time::Duration;
 use hookgate::{Context, Handler, HandlerError, Order, Raw, Running, on};
 use sqlx::PgPool;
 
-use crate::support::controlled_handler::{Calls, puppet};
+use crate::support::controlled_handler::{Calls, controlled_handler};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start, start_with};
-use crate::support::lost_response::Line;
+use crate::support::lost_response::LossyProxy;
 use crate::support::postgres::{TestDatabase, database, each_case};
 use crate::support::work::{execute, number, unfinished};
 
@@ -120,15 +120,16 @@ async fn a_job_whose_recording_was_not_confirmed_runs_before_the_next_heartbeat_
     for order in each_case([Order::None, Order::Lane]) {
         let database = database().await;
         let pool = database.pool().await;
-        let (line, through) = Line::to(&database).await;
-        let (handler, mut calls) = puppet(on("stripe", &["*"]).name("book").order(order));
+        let (proxy, through) = LossyProxy::to(&database).await;
+        let (handler, mut calls) =
+            controlled_handler(on("stripe", &["*"]).name("book").order(order));
         let gateway = start_without_timers(&through, handler).await;
         until_handed_over(&gateway, &pool, &mut calls).await;
 
-        line.lose_the_answer_to(b"evt_unheard");
+        proxy.drop_response_to(b"evt_unheard");
         assert_eq!(send(&gateway, "evt_unheard").await, 202);
         let call = calls.next().await;
-        assert!(line.has_lost_it() && call.attempt == 1);
+        assert!(proxy.has_dropped() && call.attempt == 1);
         call.succeed();
         eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
         assert_eq!(
@@ -185,7 +186,8 @@ async fn new_events_do_not_keep_passing_a_retry_that_is_due() {
 async fn a_pause_holds_for_a_job_whose_recording_was_waiting_for_a_lock() {
     let database = database().await;
     let pool = database.pool().await;
-    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("book").order(Order::Lane));
+    let (handler, mut calls) =
+        controlled_handler(on("stripe", &["*"]).name("book").order(Order::Lane));
     let gateway = start_without_timers(&database, handler).await;
     until_handed_over(&gateway, &pool, &mut calls).await;
     let mut slow = pool.begin().await.unwrap();
@@ -210,8 +212,8 @@ async fn a_pause_holds_for_a_job_whose_recording_was_waiting_for_a_lock() {
 #[tokio::test]
 async fn a_job_that_an_unconfirmed_recording_has_queued_does_not_wait_for_the_poll() {
     let database = database().await;
-    let (line, through) = Line::to(&database).await;
-    let (handler, mut calls) = puppet(
+    let (proxy, through) = LossyProxy::to(&database).await;
+    let (handler, mut calls) = controlled_handler(
         on("stripe", &["*"])
             .name("book")
             .rate(100, Duration::from_secs(1)),
@@ -219,9 +221,9 @@ async fn a_job_that_an_unconfirmed_recording_has_queued_does_not_wait_for_the_po
     let gateway = start_without_timers(&through, handler).await;
     // Let the worker's first search pass, which would find the job too.
     tokio::time::sleep(Duration::from_millis(500)).await;
-    line.lose_the_answer_to(b"evt_unheard");
+    proxy.drop_response_to(b"evt_unheard");
     assert_eq!(send(&gateway, "evt_unheard").await, 202);
     calls.next().await.succeed();
-    assert!(line.has_lost_it());
+    assert!(proxy.has_dropped());
     gateway.shutdown().await;
 }

@@ -8,11 +8,11 @@ use hookgate_providers::{
 };
 use serde_json::json;
 
-use crate::support::destination::{Arrived, Destination};
+use crate::support::destination::{Destination, ForwardedRequest};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Answer, Signed, client, config, start_with};
+use crate::support::gateway::{GatewayResponse, Signed, client, config, start_with};
 use crate::support::postgres::{TestDatabase, database, each_case};
-use crate::support::work::{database_with_effects, last_error, let_time_pass, number};
+use crate::support::work::{database_with_effects, last_error, make_jobs_due, number};
 
 /// All providers in this test accept secrets of this form.
 const OURS: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
@@ -54,7 +54,12 @@ fn sent(provider: &str, mut headers: Headers, body: Vec<u8>, at: i64) -> Signed 
 }
 
 /// Verifies a forwarded request's signature at the current time, as the destination would.
-fn verdict(provider: &str, arrived: &Arrived, url: &str, secret: &str) -> Result<Verified, Reject> {
+fn verdict(
+    provider: &str,
+    arrived: &ForwardedRequest,
+    url: &str,
+    secret: &str,
+) -> Result<Verified, Reject> {
     let request = Request {
         method: &arrived.method,
         url,
@@ -73,7 +78,7 @@ fn verdict(provider: &str, arrived: &Arrived, url: &str, secret: &str) -> Result
     }
 }
 
-async fn accepted(gateway: &Running, request: &Signed) -> Answer {
+async fn accepted(gateway: &Running, request: &Signed) -> GatewayResponse {
     let answer = request
         .send(gateway.ingest_addr().expect("it receives"))
         .await;
@@ -129,7 +134,7 @@ async fn the_destination_verifies_each_provider_as_if_it_had_sent_the_request_it
         assert_eq!(arrived.body, request.body, "{provider}");
         let verified = verdict(provider, &arrived, &url, THEIRS)
             .unwrap_or_else(|why| panic!("{provider}: {why}"));
-        let received = Arrived {
+        let received = ForwardedRequest {
             headers: request.headers.clone(),
             ..arrived.clone()
         };
@@ -180,7 +185,7 @@ async fn a_replay_of_what_was_signed_long_ago_is_fresh() {
         let long_ago = Utc::now().timestamp() - 20 * 3600;
         let (headers, body) = find(provider).unwrap().samples[0].render("msg-1", long_ago);
         let request = sent(provider, headers, body, long_ago);
-        let received = Arrived {
+        let received = ForwardedRequest {
             method: "POST".to_owned(),
             path: String::new(),
             query: String::new(),
@@ -241,7 +246,7 @@ async fn a_retry_is_signed_at_its_own_time() {
     let now = Utc::now().timestamp();
     let (headers, body) = find("slack").unwrap().samples[0].render("Ev1", now);
     accepted(&gateway, &sent("slack", headers, body, now)).await;
-    let time = |arrived: &Arrived| -> i64 {
+    let time = |arrived: &ForwardedRequest| -> i64 {
         arrived
             .header("x-slack-request-timestamp")
             .expect("a time")
@@ -255,7 +260,7 @@ async fn a_retry_is_signed_at_its_own_time() {
         Utc::now().timestamp() > time(&first)
     })
     .await;
-    let_time_pass(&pool).await;
+    make_jobs_due(&pool).await;
     let second = destination.next().await;
     assert!(
         time(&second) > time(&first),

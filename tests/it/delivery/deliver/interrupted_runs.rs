@@ -5,12 +5,13 @@ use std::time::Duration;
 use hookgate::{Handler, OnFailure, Order, Running, on};
 use tokio::net::TcpListener;
 
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start, start_with};
 use crate::support::postgres::TestDatabase;
 use crate::support::work::{
-    attempts, database_with_effects, deaths, execute, job, lanes, tried, unfinished,
+    attempts, database_with_effects, dead_reasons, execute, job, lanes, numbered_attempts,
+    unfinished,
 };
 
 async fn impatient(database: &TestDatabase, handler: &Handler) -> Running {
@@ -25,7 +26,7 @@ async fn a_job_that_one_new_gateway_after_another_cuts_off_is_dead_and_halts_its
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;
         let named = on("stripe", &["*"]).name("deploy").attempts(1).order(order);
-        let (handler, mut calls) = puppet(if order == Order::Lane {
+        let (handler, mut calls) = controlled_handler(if order == Order::Lane {
             named.on_failure(OnFailure::Halt)
         } else {
             named
@@ -41,10 +42,10 @@ async fn a_job_that_one_new_gateway_after_another_cuts_off_is_dead_and_halts_its
             gateway.shutdown().await;
         }
         assert_eq!(
-            (deaths(&pool).await, unfinished(&pool).await),
+            (dead_reasons(&pool).await, unfinished(&pool).await),
             (vec!["poison".to_owned()], 0)
         );
-        assert_eq!(attempts(&pool).await, tried(&["lost"; 3]));
+        assert_eq!(attempts(&pool).await, numbered_attempts(&["lost"; 3]));
         assert!(
             lanes(&pool)
                 .await
@@ -58,7 +59,7 @@ async fn a_job_that_one_new_gateway_after_another_cuts_off_is_dead_and_halts_its
 #[ignore = "system: waits through an outage"]
 async fn a_rolling_deploy_ends_no_job_however_many_old_gateways_hand_it_on() {
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("long").attempts(1));
+    let (handler, mut calls) = controlled_handler(on("stripe", &["*"]).name("long").attempts(1));
     for run in 1..=4 {
         let gateway = impatient(&database, &handler).await;
         if run == 1 {
@@ -103,7 +104,7 @@ async fn a_forward_is_dead_when_its_fifth_gateway_in_a_row_crashes() {
         eventually("the rescue", crash, async || attempts(&pool).await.len()).await;
     }
     assert_eq!(
-        (deaths(&pool).await, unfinished(&pool).await),
+        (dead_reasons(&pool).await, unfinished(&pool).await),
         (vec!["poison".to_owned()], 0)
     );
     drop((open, silent));

@@ -6,44 +6,44 @@ use std::time::Duration;
 use hookgate::{HandlerError, Named, Order, Running, on};
 use sqlx::PgPool;
 
-use crate::support::controlled_handler::{Call, Calls, puppet};
+use crate::support::controlled_handler::{Call, Calls, controlled_handler};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start, start_with};
 use crate::support::postgres::each_case;
 use crate::support::work::{
-    attempts, database_with_effects, deaths, execute, jobs, lanes, let_time_pass, number,
+    attempts, database_with_effects, dead_reasons, execute, jobs, lanes, make_jobs_due, number,
     unfinished,
 };
 
 const FIVE_MINUTES: Duration = Duration::from_secs(300);
 
-struct Scene {
+struct LaneFixture {
     gateway: Running,
     pool: PgPool,
     calls: Calls,
 }
 
-impl Scene {
+impl LaneFixture {
     /// Starts a gateway with an `Order::Lane` handler and sends `n` events with the same ordering key. Also returns the
     /// running handler call for the first event.
     async fn new(n: usize, options: impl FnOnce(Named) -> Named) -> (Self, Call) {
         let (database, pool) = database_with_effects().await;
-        let (handler, calls) = puppet(options(
+        let (handler, calls) = controlled_handler(options(
             on("stripe", &["*"]).name("lane").order(Order::Lane),
         ));
         let gateway = start(&database, "", vec![handler]).await;
-        let mut scene = Self {
+        let mut fixture = Self {
             gateway,
             pool,
             calls,
         };
         // Keep the first job running until all events are recorded.
-        scene.deliver("evt_1", "hot").await;
-        let first = scene.calls.next().await;
+        fixture.deliver("evt_1", "hot").await;
+        let first = fixture.calls.next().await;
         for n in 2..=n {
-            scene.deliver(&format!("evt_{n}"), "hot").await;
+            fixture.deliver(&format!("evt_{n}"), "hot").await;
         }
-        (scene, first)
+        (fixture, first)
     }
 
     async fn deliver(&self, id: &str, key: &str) -> String {
@@ -70,60 +70,66 @@ impl Scene {
 
 #[tokio::test]
 async fn a_failing_head_holds_up_its_own_key_and_no_other() {
-    let (mut scene, head) = Scene::new(3, |handler| handler).await;
+    let (mut fixture, head) = LaneFixture::new(3, |handler| handler).await;
     let head_sequence = head.sequence;
     head.end(HandlerError::because("later").retry_after(FIVE_MINUTES));
     eventually(
         "the lane waits",
         vec![("hot".to_owned(), "ready".to_owned(), 3)],
-        async || lanes(&scene.pool).await,
+        async || lanes(&fixture.pool).await,
     )
     .await;
     let due_in = "select extract(epoch from due - now())::bigint from hookgate.lanes";
-    assert!((290..=300).contains(&number(&scene.pool, due_in).await));
-    scene.deliver("evt_other", "other").await;
-    let other = scene.calls.next().await;
+    assert!((290..=300).contains(&number(&fixture.pool, due_in).await));
+    fixture.deliver("evt_other", "other").await;
+    let other = fixture.calls.next().await;
     assert_eq!(other.object, "other");
     other.succeed();
-    eventually("the other's end", 3, async || unfinished(&scene.pool).await).await;
-    assert!(!scene.calls.has_more());
+    eventually("the other's end", 3, async || {
+        unfinished(&fixture.pool).await
+    })
+    .await;
+    assert!(!fixture.calls.has_more());
 
-    let_time_pass(&scene.pool).await;
-    let head = scene.calls.next().await;
+    make_jobs_due(&fixture.pool).await;
+    let head = fixture.calls.next().await;
     assert_eq!((head.sequence, head.attempt), (head_sequence, 2));
     head.succeed();
-    scene.calls.next().await.succeed();
-    scene.calls.next().await.succeed();
-    scene.all_done().await;
+    fixture.calls.next().await.succeed();
+    fixture.calls.next().await.succeed();
+    fixture.all_done().await;
 }
 
 #[tokio::test]
 async fn a_head_that_blocked_its_lane_for_long_enough_retries_outside_it_and_is_marked() {
-    let (mut scene, head) =
-        Scene::new(3, |handler| handler.block_for(Duration::from_secs(900))).await;
+    let (mut fixture, head) =
+        LaneFixture::new(3, |handler| handler.block_for(Duration::from_secs(900))).await;
     let late = head.delivery;
     head.end(HandlerError::because("later").retry_after(FIVE_MINUTES));
     eventually("the head waits", true, async || {
-        jobs(&scene.pool).await[0].state == "waiting"
+        jobs(&fixture.pool).await[0].state == "waiting"
     })
     .await;
     execute(
-        &scene.pool,
+        &fixture.pool,
         "update hookgate.jobs set failing_since = now() - interval '11 minutes' where state = 'waiting'",
     )
     .await;
-    let_time_pass(&scene.pool).await;
-    let head = scene.calls.next().await;
+    make_jobs_due(&fixture.pool).await;
+    let head = fixture.calls.next().await;
     assert_eq!((head.delivery, head.attempt), (late, 2));
     head.end(HandlerError::because("later").retry_after(FIVE_MINUTES));
 
     for _ in 0..2 {
-        let next = scene.calls.next().await;
+        let next = fixture.calls.next().await;
         assert_ne!(next.delivery, late);
         next.succeed();
     }
-    eventually("the others' end", 1, async || unfinished(&scene.pool).await).await;
-    let job = &jobs(&scene.pool).await[0];
+    eventually("the others' end", 1, async || {
+        unfinished(&fixture.pool).await
+    })
+    .await;
+    let job = &jobs(&fixture.pool).await[0];
     assert_eq!(
         (
             job.state.as_str(),
@@ -134,16 +140,16 @@ async fn a_head_that_blocked_its_lane_for_long_enough_retries_outside_it_and_is_
         ("waiting", false, true, 2)
     );
     assert_eq!(
-        lanes(&scene.pool).await,
+        lanes(&fixture.pool).await,
         [("hot".to_owned(), "idle".to_owned(), 0)]
     );
 
-    let_time_pass(&scene.pool).await;
-    let head = scene.calls.next().await;
+    make_jobs_due(&fixture.pool).await;
+    let head = fixture.calls.next().await;
     assert_eq!((head.delivery, head.attempt), (late, 3));
     head.succeed();
-    let pool = scene.pool.clone();
-    scene.all_done().await;
+    let pool = fixture.pool.clone();
+    fixture.all_done().await;
     let marked = "select count(*) from hookgate.attempts where out_of_order and attempt = 3 and outcome = 'ok'";
     assert_eq!(number(&pool, marked).await, 1);
     assert_eq!(
@@ -163,7 +169,7 @@ async fn a_lane_with_much_to_do_leaves_its_place_to_another_when_its_turn_is_ove
         (Duration::ZERO, "other"),
     ]) {
         let (database, pool) = database_with_effects().await;
-        let (handler, calls) = puppet(
+        let (handler, calls) = controlled_handler(
             on("stripe", &["*"])
                 .name("lane")
                 .order(Order::Lane)
@@ -172,47 +178,47 @@ async fn a_lane_with_much_to_do_leaves_its_place_to_another_when_its_turn_is_ove
         let mut config = config(&database, "");
         config.worker.lane_turn = turn;
         let gateway = start_with(config, vec![handler]).await;
-        let mut scene = Scene {
+        let mut fixture = LaneFixture {
             gateway,
             pool,
             calls,
         };
-        scene.deliver("evt_0", "first").await;
-        let first = scene.calls.next().await;
+        fixture.deliver("evt_0", "first").await;
+        let first = fixture.calls.next().await;
         for (id, key) in [("evt_1", "hot"), ("evt_2", "hot"), ("evt_3", "other")] {
-            scene.deliver(id, key).await;
+            fixture.deliver(id, key).await;
         }
         first.succeed();
-        scene.calls.next().await.succeed();
-        let call = scene.calls.next().await;
+        fixture.calls.next().await.succeed();
+        let call = fixture.calls.next().await;
         assert_eq!(call.object, next, "with a turn of {turn:?}");
         call.succeed();
-        scene.calls.next().await.succeed();
-        scene.all_done().await;
+        fixture.calls.next().await.succeed();
+        fixture.all_done().await;
     }
 }
 
 #[tokio::test]
 async fn a_dead_head_lets_its_lane_go_on() {
-    let (mut scene, head) = Scene::new(2, |handler| handler).await;
+    let (mut fixture, head) = LaneFixture::new(2, |handler| handler).await;
     head.end(HandlerError::because("hopeless").permanent());
-    scene.calls.next().await.succeed();
-    let pool = scene.pool.clone();
-    scene.all_done().await;
-    assert_eq!(deaths(&pool).await, ["permanent"]);
+    fixture.calls.next().await.succeed();
+    let pool = fixture.pool.clone();
+    fixture.all_done().await;
+    assert_eq!(dead_reasons(&pool).await, ["permanent"]);
 }
 
 #[tokio::test]
 async fn a_job_that_steps_aside_keeps_its_place_uses_no_failure_and_is_tried_again_when_another_ends()
  {
-    let (mut scene, first) = Scene::new(4, |handler| handler).await;
+    let (mut fixture, first) = LaneFixture::new(4, |handler| handler).await;
     let order: Vec<_> = {
         let mut order = vec![first.delivery];
         first.end(HandlerError::snooze(FIVE_MINUTES));
         // The lane does not wait for the snoozed job. Whenever another job ends, the snoozed job is tried again before
         // any later job.
         for aside in [false, true, false, false, false] {
-            let call = scene.calls.next().await;
+            let call = fixture.calls.next().await;
             order.push(call.delivery);
             if aside {
                 call.end(HandlerError::snooze(FIVE_MINUTES))
@@ -226,8 +232,8 @@ async fn a_job_that_steps_aside_keeps_its_place_uses_no_failure_and_is_tried_aga
     assert_eq!(order[2], a, "tried again after the second ended: {order:?}");
     assert_ne!(b, c);
     assert_eq!(order[4], a, "and after the third ended: {order:?}");
-    let pool = scene.pool.clone();
-    scene.all_done().await;
+    let pool = fixture.pool.clone();
+    fixture.all_done().await;
     let outcomes: Vec<String> = attempts(&pool)
         .await
         .into_iter()
@@ -247,27 +253,27 @@ async fn a_job_that_steps_aside_keeps_its_place_uses_no_failure_and_is_tried_aga
 
 #[tokio::test]
 async fn stepping_aside_counts_by_the_time_it_really_took() {
-    let (mut scene, first) = Scene::new(20, |handler| handler).await;
+    let (mut fixture, first) = LaneFixture::new(20, |handler| handler).await;
     let aside = first.delivery;
     first.end(HandlerError::snooze(FIVE_MINUTES));
     // The job asks for snoozes that add up to far more than the limit of ten minutes. But each snooze ends early, when
     // another job finishes. Only the time that really passed counts, so the job must not fail.
     for _ in 0..38 {
-        let call = scene.calls.next().await;
-        if call.delivery == aside && unfinished(&scene.pool).await > 1 {
+        let call = fixture.calls.next().await;
+        if call.delivery == aside && unfinished(&fixture.pool).await > 1 {
             call.end(HandlerError::snooze(FIVE_MINUTES));
         } else {
             call.succeed();
         }
-        if unfinished(&scene.pool).await == 0 {
+        if unfinished(&fixture.pool).await == 0 {
             break;
         }
     }
-    let pool = scene.pool.clone();
-    while let Some(call) = scene.calls.taken() {
+    let pool = fixture.pool.clone();
+    while let Some(call) = fixture.calls.try_next() {
         call.succeed();
     }
-    scene.all_done().await;
+    fixture.all_done().await;
     assert_eq!(
         number(
             &pool,
@@ -291,7 +297,7 @@ async fn a_job_that_steps_aside_alone_comes_back_at_its_time_and_at_last_fails()
     for order in each_case([Order::Lane, Order::None]) {
         let (database, pool) = database_with_effects().await;
         let (handler, mut calls) =
-            puppet(on("stripe", &["*"]).name("aside").order(order).attempts(1));
+            controlled_handler(on("stripe", &["*"]).name("aside").order(order).attempts(1));
         let gateway = start(&database, "", vec![handler]).await;
         Signed::stripe_event("evt_1", "a.b", "hot")
             .send(gateway.ingest_addr().unwrap())
@@ -309,13 +315,13 @@ async fn a_job_that_steps_aside_alone_comes_back_at_its_time_and_at_last_fails()
                 ),
                 ("waiting", 0)
             );
-            let_time_pass(&pool).await;
+            make_jobs_due(&pool).await;
         }
         calls.next().await.end(HandlerError::snooze(FIVE_MINUTES));
         eventually(
             "its budget is used up",
             vec!["exhausted".to_owned()],
-            async || deaths(&pool).await,
+            async || dead_reasons(&pool).await,
         )
         .await;
         gateway.shutdown().await;
@@ -324,28 +330,28 @@ async fn a_job_that_steps_aside_alone_comes_back_at_its_time_and_at_last_fails()
 
 #[tokio::test]
 async fn a_revived_job_runs_next_at_its_original_place_and_is_marked_if_later_ones_are_done() {
-    let (mut scene, first) = Scene::new(4, |handler| handler).await;
+    let (mut fixture, first) = LaneFixture::new(4, |handler| handler).await;
     let (revived, place) = (first.delivery, first.sequence);
     first.end(HandlerError::because("hopeless").permanent());
-    let second = scene.calls.next().await;
+    let second = fixture.calls.next().await;
     eventually("a dead job", vec!["permanent".to_owned()], async || {
-        deaths(&scene.pool).await
+        dead_reasons(&fixture.pool).await
     })
     .await;
     // Resend the dead job's event while the second job runs. The worker has already claimed the third and fourth jobs.
-    assert_eq!(scene.deliver("evt_1", "hot").await, "requeued");
+    assert_eq!(fixture.deliver("evt_1", "hot").await, "requeued");
     second.succeed();
-    let next = scene.calls.next().await;
+    let next = fixture.calls.next().await;
     assert_eq!(
         (next.delivery, next.sequence, next.attempt),
         (revived, place, 2)
     );
     next.succeed();
     for _ in 0..2 {
-        scene.calls.next().await.succeed();
+        fixture.calls.next().await.succeed();
     }
-    let pool = scene.pool.clone();
-    scene.all_done().await;
+    let pool = fixture.pool.clone();
+    fixture.all_done().await;
     assert_eq!(
         number(
             &pool,

@@ -7,21 +7,21 @@ use hookgate::config::Config;
 use hookgate::{HandlerError, Named, Order, Running, on};
 use sqlx::{ConnectOptions, PgPool};
 
-use crate::support::controlled_handler::{Calls, puppet};
+use crate::support::controlled_handler::{Calls, controlled_handler};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start, start_with};
-use crate::support::lost_response::{COMMIT, DONE, DONE_UNORDERED, FAILED, Line};
+use crate::support::lost_response::{COMMIT, DONE, DONE_UNORDERED, FAILED, LossyProxy};
 use crate::support::postgres::{TestDatabase, server_of_its_own};
 use crate::support::work::{
-    attempts, database_with_effects, deaths, effects, execute, jobs, lanes, number, tried,
-    unfinished, workers,
+    attempts, database_with_effects, dead_reasons, effects, execute, jobs, lanes, number,
+    numbered_attempts, unfinished, workers,
 };
 
-struct Scene {
+struct LostCommitFixture {
     gateway: Running,
     pool: PgPool,
     calls: Calls,
-    line: Line,
+    proxy: LossyProxy,
 }
 
 /// Returns the bytes that identify a successful job's commit in the Postgres traffic. If the handler `writes`, the job
@@ -36,25 +36,25 @@ fn settles(order: Order, writes: bool) -> &'static [u8] {
 
 /// Sets up two events with the same ordering key. The handler's concurrency is 1, so no job is claimed while another
 /// runs.
-async fn scene(order: Order) -> Scene {
+async fn start_fixture(order: Order) -> LostCommitFixture {
     let (database, pool) = database_with_effects().await;
-    scene_in(&database, pool, order, |_| {}).await
+    start_fixture_in(&database, pool, order, |_| {}).await
 }
 
-async fn scene_in(
+async fn start_fixture_in(
     database: &TestDatabase,
     pool: PgPool,
     order: Order,
     set: impl FnOnce(&mut Config),
-) -> Scene {
-    let (line, through) = Line::to(database).await;
+) -> LostCommitFixture {
+    let (proxy, through) = LossyProxy::to(database).await;
     let options = |named: Named| {
         named
             .order(order)
             .concurrency(1)
             .backoff(Duration::ZERO, 1, Duration::from_secs(60))
     };
-    let (handler, calls) = puppet(options(on("stripe", &["*"]).name("book")));
+    let (handler, calls) = controlled_handler(options(on("stripe", &["*"]).name("book")));
     // Pause the handler while both events are recorded, so that a worker later claims them together.
     let recording = start(database, "", vec![handler.clone()]).await;
     execute(&pool, "update hookgate.subscriptions set paused = true").await;
@@ -70,21 +70,21 @@ async fn scene_in(
     config.worker.lane_turn = QUIET;
     set(&mut config);
     let gateway = start_with(config, vec![handler]).await;
-    Scene {
+    LostCommitFixture {
         gateway,
         pool,
         calls,
-        line,
+        proxy,
     }
 }
 
-impl Scene {
+impl LostCommitFixture {
     async fn end(self, expected_attempts: usize) {
         eventually("no unfinished job", 0, async || {
             unfinished(&self.pool).await
         })
         .await;
-        assert!(self.line.has_lost_it());
+        assert!(self.proxy.has_dropped());
         assert!(
             lanes(&self.pool)
                 .await
@@ -102,7 +102,7 @@ impl Scene {
         assert_eq!(
             (
                 number(&self.pool, doubled).await,
-                deaths(&self.pool).await.len()
+                dead_reasons(&self.pool).await.len()
             ),
             (0, 0)
         );
@@ -116,23 +116,23 @@ impl Scene {
 async fn a_settle_that_took_place_and_was_not_heard_of_is_not_done_again() {
     for order in [Order::None, Order::Lane] {
         for writes in [true, false] {
-            let mut scene = scene(order).await;
-            let first = scene.calls.next().await;
+            let mut fixture = start_fixture(order).await;
+            let first = fixture.calls.next().await;
             let settled = first.delivery;
             if writes {
-                first.book().await;
+                first.write_effect().await;
             }
-            scene.line.lose_the_answer_to(settles(order, writes));
+            fixture.proxy.drop_response_to(settles(order, writes));
             first.succeed();
-            let second = scene.calls.next().await;
+            let second = fixture.calls.next().await;
             assert_ne!(second.delivery, settled, "the first ran again");
             assert_eq!(second.attempt, 1);
             if writes {
-                second.book().await;
+                second.write_effect().await;
             }
             second.succeed();
-            let pool = scene.pool.clone();
-            scene.end(2).await;
+            let pool = fixture.pool.clone();
+            fixture.end(2).await;
             assert_eq!(effects(&pool, "in_1").await, if writes { 2 } else { 0 });
             assert_eq!(
                 number(
@@ -153,26 +153,26 @@ async fn a_settle_that_did_not_take_place_is_done_again_or_its_effects_are_writt
         // If the handler made no database writes, the worker only retries storing the result. If it made some, they
         // were rolled back together with the result, so the job runs again.
         for (writes, runs) in [(true, 2), (false, 1)] {
-            let mut scene = scene(order).await;
-            let first = scene.calls.next().await;
+            let mut fixture = start_fixture(order).await;
+            let first = fixture.calls.next().await;
             let lost = first.delivery;
             if writes {
-                first.book().await;
+                first.write_effect().await;
             }
-            scene.line.lose(settles(order, writes));
+            fixture.proxy.drop_message(settles(order, writes));
             first.succeed();
             let mut seen = 1;
             for _ in 0..runs {
-                let call = scene.calls.next().await;
+                let call = fixture.calls.next().await;
                 seen += i32::from(call.delivery == lost);
                 if writes {
-                    call.book().await;
+                    call.write_effect().await;
                 }
                 call.succeed();
             }
             assert_eq!(seen, runs);
-            let pool = scene.pool.clone();
-            scene.end(usize::try_from(runs).expect("small") + 1).await;
+            let pool = fixture.pool.clone();
+            fixture.end(usize::try_from(runs).expect("small") + 1).await;
             assert_eq!(effects(&pool, "in_1").await, if writes { 2 } else { 0 });
         }
     }
@@ -182,16 +182,16 @@ async fn a_settle_that_did_not_take_place_is_done_again_or_its_effects_are_writt
 #[ignore = "system: waits through an outage"]
 async fn a_failure_whose_settle_was_not_heard_of_counts_once() {
     for order in [Order::None, Order::Lane] {
-        let mut scene = scene(order).await;
-        let first = scene.calls.next().await;
+        let mut fixture = start_fixture(order).await;
+        let first = fixture.calls.next().await;
         let failed = first.delivery;
-        scene.line.lose_the_answer_to(FAILED);
+        fixture.proxy.drop_response_to(FAILED);
         first.end(HandlerError::because("later").retry_after(Duration::from_secs(30)));
         eventually(
             "one failure",
             vec![("waiting".to_owned(), 1, 1)],
             async || {
-                let jobs = jobs(&scene.pool)
+                let jobs = jobs(&fixture.pool)
                     .await
                     .into_iter()
                     .filter(|job| job.failures > 0);
@@ -201,20 +201,20 @@ async fn a_failure_whose_settle_was_not_heard_of_counts_once() {
         )
         .await;
         execute(
-            &scene.pool,
+            &fixture.pool,
             "update hookgate.lanes set due = now(); update hookgate.jobs set due = now()",
         )
         .await;
         let mut of_the_failed = Vec::new();
         for _ in 0..2 {
-            let call = scene.calls.next().await;
+            let call = fixture.calls.next().await;
             if call.delivery == failed {
                 of_the_failed.push(call.attempt);
             }
             call.succeed();
         }
         assert_eq!(of_the_failed, [2]);
-        scene.end(3).await;
+        fixture.end(3).await;
     }
 }
 
@@ -222,10 +222,10 @@ async fn a_failure_whose_settle_was_not_heard_of_counts_once() {
 #[ignore = "system: waits through an outage"]
 async fn a_connection_that_is_ended_while_it_commits_doubles_and_loses_nothing() {
     for order in [Order::None, Order::Lane] {
-        let mut scene = scene(order).await;
+        let mut fixture = start_fixture(order).await;
         // This deferred trigger kills its own database session during the first attempt's COMMIT.
         execute(
-            &scene.pool,
+            &fixture.pool,
             "create function end_me() returns trigger language plpgsql as
                 $$ begin if new.attempt = 1 and pg_terminate_backend(pg_backend_pid()) then null; end if; return null; end $$;
              create constraint trigger end_me after insert on effect deferrable initially deferred
@@ -233,28 +233,31 @@ async fn a_connection_that_is_ended_while_it_commits_doubles_and_loses_nothing()
         )
         .await;
         for _ in 0..4 {
-            let call = scene.calls.next().await;
-            call.book().await;
+            let call = fixture.calls.next().await;
+            call.write_effect().await;
             call.succeed();
         }
         eventually("no unfinished job", 0, async || {
-            unfinished(&scene.pool).await
+            unfinished(&fixture.pool).await
         })
         .await;
         assert_eq!(
-            (effects(&scene.pool, "in_1").await, scene.calls.has_more()),
+            (
+                effects(&fixture.pool, "in_1").await,
+                fixture.calls.has_more()
+            ),
             (2, false)
         );
-        let mut outcomes = attempts(&scene.pool).await;
+        let mut outcomes = attempts(&fixture.pool).await;
         outcomes.sort();
         let twice = |expected: &[&str]| {
-            tried(expected)
+            numbered_attempts(expected)
                 .into_iter()
                 .flat_map(|one| [one.clone(), one])
                 .collect::<Vec<_>>()
         };
         assert_eq!(outcomes, twice(&["failed", "ok"]));
-        scene.gateway.shutdown().await;
+        fixture.gateway.shutdown().await;
     }
 }
 
@@ -272,12 +275,12 @@ async fn an_end_is_on_disk_before_the_next_job_of_its_key_starts() {
     execute(&pool, "select pg_reload_conf()").await;
     let at_rest =
         |config: &mut Config| (config.worker.heartbeat, config.worker.lease) = (QUIET, 4 * QUIET);
-    let mut scene = scene_in(&database, pool, Order::Lane, at_rest).await;
-    scene.calls.next().await.succeed();
-    let second = scene.calls.next().await;
+    let mut fixture = start_fixture_in(&database, pool, Order::Lane, at_rest).await;
+    fixture.calls.next().await.succeed();
+    let second = fixture.calls.next().await;
 
     let mut bystander = database.options().connect().await.expect("a connection");
-    let backend = number(&scene.pool, "select pg_backend_pid()::bigint").await;
+    let backend = number(&fixture.pool, "select pg_backend_pid()::bigint").await;
     // Killing one backend makes Postgres end every session and run crash recovery from the data on disk.
     let killed = std::process::Command::new("kill")
         .args(["-9", &backend.to_string()])
@@ -294,53 +297,53 @@ async fn an_end_is_on_disk_before_the_next_job_of_its_key_starts() {
         database.options().connect().await.is_ok()
     })
     .await;
-    scene.pool = database.pool().await;
+    fixture.pool = database.pool().await;
     assert_eq!(
         (
-            unfinished(&scene.pool).await,
-            attempts(&scene.pool).await.len()
+            unfinished(&fixture.pool).await,
+            attempts(&fixture.pool).await.len()
         ),
         (1, 1),
         "the first has ended"
     );
     second.succeed();
     eventually("no unfinished job", 0, async || {
-        unfinished(&scene.pool).await
+        unfinished(&fixture.pool).await
     })
     .await;
-    let once = [tried(&["ok"]), tried(&["ok"])].concat();
+    let once = [numbered_attempts(&["ok"]), numbered_attempts(&["ok"])].concat();
     assert_eq!(
-        (attempts(&scene.pool).await, scene.calls.has_more()),
+        (attempts(&fixture.pool).await, fixture.calls.has_more()),
         (once, false)
     );
-    scene.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
     server.stop().await.expect("stop Postgres");
 }
 
 #[tokio::test]
 async fn an_end_that_a_failover_undid_unnoticed_is_had_again_before_what_followed_it() {
-    let mut scene = scene(Order::Lane).await;
-    let first = scene.calls.next().await;
+    let mut fixture = start_fixture(Order::Lane).await;
+    let first = fixture.calls.next().await;
     execute(
-        &scene.pool,
+        &fixture.pool,
         "create table jobs_then as table hookgate.jobs; create table lanes_then as table hookgate.lanes",
     )
     .await;
     let undone = first.delivery;
     first.succeed();
-    let second = scene.calls.next().await;
+    let second = fixture.calls.next().await;
     // Simulate failover to a standby that missed the last commit. Use DELETE, because TRUNCATE could deadlock with the
     // worker's reads.
     execute(
-        &scene.pool,
+        &fixture.pool,
         "begin; delete from hookgate.jobs; delete from hookgate.lanes; delete from hookgate.attempts;
          insert into hookgate.lanes table lanes_then; insert into hookgate.jobs table jobs_then; commit",
     )
     .await;
     second.succeed();
-    let again = scene.calls.next().await;
+    let again = fixture.calls.next().await;
     assert_eq!(again.delivery, undone);
     again.succeed();
-    scene.calls.next().await.succeed();
-    scene.end(2).await;
+    fixture.calls.next().await.succeed();
+    fixture.end(2).await;
 }

@@ -11,7 +11,7 @@ use http::{HeaderMap, StatusCode};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
-use crate::support::controlled_handler::{Call, puppet};
+use crate::support::controlled_handler::{Call, controlled_handler};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{SHORT_LEASE, Signed, config, start, start_with};
 use crate::support::postgres::{
@@ -20,7 +20,7 @@ use crate::support::postgres::{
 use crate::support::proxy::Proxy;
 use crate::support::server::{Database, Stop};
 use crate::support::work::{
-    attempts, database_with_effects, execute, job, lanes, number, tried, unfinished,
+    attempts, database_with_effects, execute, job, lanes, number, numbered_attempts, unfinished,
     wait_for_no_lock, withhold_payloads,
 };
 
@@ -32,7 +32,8 @@ const RESUME: &str = "update hookgate.subscriptions set paused = false";
 async fn a_claim_whose_commit_was_not_heard_of_is_handed_back() {
     for order in each_case(ORDERS) {
         let (database, pool) = database_with_effects().await;
-        let (handler, mut calls) = puppet(on("stripe", &["*"]).name("unheard").order(order));
+        let (handler, mut calls) =
+            controlled_handler(on("stripe", &["*"]).name("unheard").order(order));
         let gateway = start(&database, "", vec![handler]).await;
         execute(&pool, PAUSE).await;
         Signed::stripe_event("evt_1", "a.b", "in_1")
@@ -53,7 +54,7 @@ async fn a_claim_whose_commit_was_not_heard_of_is_handed_back() {
         assert_eq!((call.attempt, job(&pool).await.rescues), (2, 0));
         call.succeed();
         eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
-        assert_eq!(attempts(&pool).await, tried(&["lost", "ok"]));
+        assert_eq!(attempts(&pool).await, numbered_attempts(&["lost", "ok"]));
         gateway.shutdown().await;
     }
 }
@@ -63,7 +64,8 @@ async fn a_claim_whose_commit_was_not_heard_of_is_handed_back() {
 async fn an_outage_shorter_than_the_lease_strands_no_claim_and_loses_no_result() {
     for order in ORDERS {
         let (database, pool) = database_with_effects().await;
-        let (handler, mut calls) = puppet(on("stripe", &["*"]).name("patient").order(order));
+        let (handler, mut calls) =
+            controlled_handler(on("stripe", &["*"]).name("patient").order(order));
         let config = config(&database, "");
         let worker = Worker {
             lease: Duration::from_millis(6500),
@@ -94,7 +96,7 @@ async fn an_outage_shorter_than_the_lease_strands_no_claim_and_loses_no_result()
         eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
         assert_eq!(
             (attempts(&pool).await, calls.has_more()),
-            (tried(&["ok"]), false)
+            (numbered_attempts(&["ok"]), false)
         );
         gateway.shutdown().await;
     }
@@ -109,8 +111,9 @@ async fn whoever_lives_through_an_outage_of_the_server_settles_what_it_ran_even_
     let server = Database::start(&folder).await;
     let mut config = config(&server.as_test_database(), "");
     config.worker.lease = LEASE;
-    let (alone, mut calls) = puppet(on("stripe", &["*"]).name("alone"));
-    let (in_lane, mut calls_in_lane) = puppet(on("stripe", &["*"]).name("lane").order(Order::Lane));
+    let (alone, mut calls) = controlled_handler(on("stripe", &["*"]).name("alone"));
+    let (in_lane, mut calls_in_lane) =
+        controlled_handler(on("stripe", &["*"]).name("lane").order(Order::Lane));
     let gateway = start_with(config, vec![alone, in_lane]).await;
     Signed::stripe_event("evt_1", "a.b", "in_1")
         .send(gateway.ingest_addr().unwrap())
@@ -242,7 +245,8 @@ async fn a_job_whose_payload_cannot_be_read_is_left_alone_for_a_while_and_loses_
     for order in ORDERS {
         let (database, pool) = database_with_effects().await;
         wait_for_no_lock(&database, &pool).await;
-        let (handler, mut calls) = puppet(on("stripe", &["*"]).name("blind").order(order));
+        let (handler, mut calls) =
+            controlled_handler(on("stripe", &["*"]).name("blind").order(order));
         let gateway = start(&database, "", vec![handler]).await;
         execute(&pool, PAUSE).await;
         Signed::stripe_event("evt_1", "a.b", "in_1")

@@ -6,14 +6,15 @@ use std::time::Duration;
 use hookgate::embedded::Embedded;
 use hookgate::{Context, Handler, HandlerError, Order, Raw, on};
 
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{SHORT_LEASE, Signed, config, start, start_with};
 use crate::support::plans::{plans, stage};
 use crate::support::postgres::use_fresh_databases;
 use crate::support::proxy::Proxy;
 use crate::support::work::{
-    attempts, database_with_effects, execute, number, tried, unfinished, withhold_payloads,
+    attempts, database_with_effects, execute, number, numbered_attempts, unfinished,
+    withhold_payloads,
 };
 
 const PAUSE: &str = "update hookgate.subscriptions set paused = true";
@@ -49,8 +50,10 @@ async fn assert_only_large_payloads_are_read_alone(settings: &str) {
     let Some((server, _watchdog, database, pool)) = stage().await else {
         return;
     };
-    let (lane, mut ordered) = puppet(on("stripe", &["*"]).name("lane").order(Order::Lane));
-    let (alone, mut unordered) = puppet(on("stripe", &["*"]).name("alone").order(Order::None));
+    let (lane, mut ordered) =
+        controlled_handler(on("stripe", &["*"]).name("lane").order(Order::Lane));
+    let (alone, mut unordered) =
+        controlled_handler(on("stripe", &["*"]).name("alone").order(Order::None));
     let gateway = start(&database, settings, vec![lane, alone]).await;
     execute(&pool, PAUSE).await;
     for (id, padding) in [
@@ -104,7 +107,7 @@ async fn many_claims_at_once_lower_the_size_limit() {
     let Some((server, _watchdog, database, pool)) = stage().await else {
         return;
     };
-    let (handler, mut calls) = puppet(
+    let (handler, mut calls) = controlled_handler(
         on("stripe", &["*"])
             .name("wide")
             .order(Order::None)
@@ -185,7 +188,8 @@ async fn a_result_is_stored_although_the_next_payload_of_its_lane_is_locked_or_d
         [(true, false), (true, true), (false, false), (false, true)]
     {
         let (database, pool) = database_with_effects().await;
-        let (handler, mut calls) = puppet(on("stripe", &["*"]).name("mail").order(Order::Lane));
+        let (handler, mut calls) =
+            controlled_handler(on("stripe", &["*"]).name("mail").order(Order::Lane));
         let gateway = start(&database, "", vec![handler]).await;
         execute(&pool, PAUSE).await;
         for id in ["evt_1", "evt_2"] {
@@ -194,7 +198,7 @@ async fn a_result_is_stored_although_the_next_payload_of_its_lane_is_locked_or_d
         execute(&pool, RESUME).await;
         let first = calls.next().await;
         if opens_transaction {
-            first.book().await;
+            first.write_effect().await;
         }
         let lock = if is_locked {
             Some(withhold_payloads(&pool).await)
@@ -216,7 +220,12 @@ async fn a_result_is_stored_although_the_next_payload_of_its_lane_is_locked_or_d
                 .take(1)
                 .collect::<Vec<_>>()
         };
-        eventually("the first job's result is stored", tried(&["ok"]), oldest).await;
+        eventually(
+            "the first job's result is stored",
+            numbered_attempts(&["ok"]),
+            oldest,
+        )
+        .await;
         assert!(!calls.has_more());
         if let Some(lock) = lock {
             lock.rollback().await.expect("the end of the lock");
@@ -239,7 +248,8 @@ fn waiting_for(event: &str) -> String {
 #[tokio::test]
 async fn jobs_that_wait_for_locked_payloads_leave_a_connection_for_results() {
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("mail").order(Order::Lane));
+    let (handler, mut calls) =
+        controlled_handler(on("stripe", &["*"]).name("mail").order(Order::Lane));
     let mut config = config(&database, "");
     // A query times out after half of the lease, and then frees its connection. Set a long lease, so that the test
     // can't pass just because the blocked queries timed out.
@@ -267,9 +277,11 @@ async fn jobs_that_wait_for_locked_payloads_leave_a_connection_for_results() {
     })
     .await;
     running.succeed();
-    eventually("the result is stored", tried(&["ok"]), async || {
-        attempts(&pool).await
-    })
+    eventually(
+        "the result is stored",
+        numbered_attempts(&["ok"]),
+        async || attempts(&pool).await,
+    )
     .await;
     lock.rollback().await.expect("the end of the lock");
     for _ in 0..6 {

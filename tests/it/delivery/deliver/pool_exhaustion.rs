@@ -5,7 +5,7 @@ use std::time::Duration;
 use hookgate::{Context, Handler, HandlerError, Order, Raw, Running, on};
 use sqlx::PgPool;
 
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{SHORT_LEASE, Signed, config, start, start_with};
@@ -40,7 +40,7 @@ async fn all_end(pool: &PgPool) {
 async fn handlers_end_however_many_run_at_once() {
     for order in [Order::Lane, Order::None] {
         let (database, pool) = database_with_effects().await;
-        let (handler, mut calls) = puppet(
+        let (handler, mut calls) = controlled_handler(
             on("stripe", &["*"])
                 .name("many")
                 .order(order)
@@ -114,7 +114,7 @@ async fn ordered_forwards_with_default_settings_work_off_a_backlog_beside_handle
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_crash_interrupted_runs_again_side_by_side() {
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("slow").concurrency(8));
+    let (handler, mut calls) = controlled_handler(on("stripe", &["*"]).name("slow").concurrency(8));
     let mut config = config(&database, "");
     config.worker.lease = SHORT_LEASE;
     let gateway = start_with(config, vec![handler]).await;
@@ -148,7 +148,7 @@ async fn what_just_came_does_not_wait_until_all_that_piled_up_is_done() {
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;
         let (handler, mut calls) =
-            puppet(on("stripe", &["*"]).name("one").order(order).concurrency(1));
+            controlled_handler(on("stripe", &["*"]).name("one").order(order).concurrency(1));
         let gateway = start(&database, "", vec![handler]).await;
         backlog(&gateway, &pool, 5).await;
         let first = calls.next().await;

@@ -4,18 +4,18 @@ use std::time::Duration;
 
 use hookgate::{Order, Running, on};
 
-use crate::support::controlled_handler::{Calls, puppet};
+use crate::support::controlled_handler::{Calls, controlled_handler};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{SHORT_LEASE, Signed, config, start, start_with};
 use crate::support::postgres::{TestDatabase, each_case};
 use crate::support::work::{
-    attempts, database_with_effects, effects, execute, lanes, number, tried, unfinished,
+    attempts, database_with_effects, effects, execute, lanes, number, numbered_attempts, unfinished,
 };
 
 const STRANGER: &str = "00000000-0000-4000-8000-000000000001";
 
 async fn short_leased(database: &TestDatabase, order: Order) -> (Running, Calls) {
-    let (handler, calls) = puppet(on("stripe", &["*"]).name("book").order(order));
+    let (handler, calls) = controlled_handler(on("stripe", &["*"]).name("book").order(order));
     let mut config = config(database, "");
     config.worker.lease = SHORT_LEASE;
     (start_with(config, vec![handler]).await, calls)
@@ -32,7 +32,7 @@ async fn a_worker_that_cannot_say_that_it_lives_starts_nothing_more_and_its_job_
             .send(mute.ingest_addr().unwrap())
             .await;
         let held = of_mute.next().await;
-        held.book().await;
+        held.write_effect().await;
         // Lock the worker's row, which blocks its heartbeats. All its other statements succeed.
         let mut lock = pool.begin().await.unwrap();
         sqlx::query("select from hookgate.workers for update")
@@ -47,11 +47,11 @@ async fn a_worker_that_cannot_say_that_it_lives_starts_nothing_more_and_its_job_
             let event = Signed::stripe_event(&format!("evt_{n}"), "a.b", &format!("in_{n}"));
             event.send(mute.ingest_addr().unwrap()).await;
             let call = of_other.next().await;
-            call.book().await;
+            call.write_effect().await;
             call.succeed();
         }
         assert!(!of_mute.has_more(), "it started something after its lease");
-        again.book().await;
+        again.write_effect().await;
         again.succeed();
         eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
         held.succeed();
@@ -75,7 +75,8 @@ async fn a_worker_that_cannot_say_that_it_lives_starts_nothing_more_and_its_job_
 #[ignore = "system: waits through an outage"]
 async fn a_worker_that_cannot_say_that_it_lives_does_not_go_on_in_its_lane() {
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("book").order(Order::Lane));
+    let (handler, mut calls) =
+        controlled_handler(on("stripe", &["*"]).name("book").order(Order::Lane));
     let mut config = config(&database, "");
     config.worker.lease = Duration::from_secs(8);
     let gateway = start_with(config, vec![handler]).await;
@@ -194,7 +195,8 @@ async fn a_completion_under_way_wins_over_the_rescue_that_meets_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_job_recorded_while_its_lane_is_let_go_of_is_run() {
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("book").order(Order::Lane));
+    let (handler, mut calls) =
+        controlled_handler(on("stripe", &["*"]).name("book").order(Order::Lane));
     let gateway = start(&database, "", vec![handler]).await;
     Signed::stripe_event("evt_1", "a.b", "in_1")
         .send(gateway.ingest_addr().unwrap())
@@ -224,7 +226,10 @@ async fn a_job_recorded_while_its_lane_is_let_go_of_is_run() {
         lanes(&pool).await,
         [("in_1".to_owned(), "idle".to_owned(), 0)]
     );
-    assert_eq!(attempts(&pool).await.len(), tried(&["ok", "ok"]).len());
+    assert_eq!(
+        attempts(&pool).await.len(),
+        numbered_attempts(&["ok", "ok"]).len()
+    );
     gateway.shutdown().await;
 }
 

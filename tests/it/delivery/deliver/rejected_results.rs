@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use hookgate::{Order, on};
 
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
 use crate::support::postgres::each_case;
 use crate::support::work::{
-    attempts, database_with_effects, execute, job, last_error, tried, unfinished,
+    attempts, database_with_effects, execute, job, last_error, numbered_attempts, unfinished,
 };
 
 const ORDERS: [Order; 2] = [Order::None, Order::Lane];
@@ -38,7 +38,7 @@ async fn a_success_that_the_database_refuses_to_settle_is_a_failure_that_says_wh
             .name("refused")
             .order(order)
             .retry(&[Duration::from_secs(300)]);
-        let (handler, mut calls) = puppet(named);
+        let (handler, mut calls) = controlled_handler(named);
         let gateway = start(&database, "", vec![handler]).await;
         Signed::stripe_event("evt_1", "a.b", "in_1")
             .send(gateway.ingest_addr().unwrap())
@@ -51,7 +51,7 @@ async fn a_success_that_the_database_refuses_to_settle_is_a_failure_that_says_wh
             (job.state, job.failures)
         })
         .await;
-        assert_eq!(attempts(&pool).await, tried(&["failed"]));
+        assert_eq!(attempts(&pool).await, numbered_attempts(&["failed"]));
         assert!(
             last_error(&pool).await.contains("as the test told it"),
             "{}",
@@ -66,7 +66,7 @@ async fn a_success_that_the_database_refuses_to_settle_is_a_failure_that_says_wh
 async fn a_job_that_can_be_settled_in_no_way_frees_its_place_and_runs_again() {
     for order in ORDERS {
         let (database, pool) = database_with_effects().await;
-        let (handler, mut calls) = puppet(
+        let (handler, mut calls) = controlled_handler(
             on("stripe", &["*"])
                 .name("stuck")
                 .order(order)

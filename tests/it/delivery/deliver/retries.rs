@@ -5,22 +5,26 @@ use std::time::Duration;
 use hookgate::{Context, HandlerError, Named, Order, Raw, Running, on};
 use sqlx::PgPool;
 
-use crate::support::controlled_handler::{Calls, puppet};
+use crate::support::controlled_handler::{Calls, controlled_handler};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
 use crate::support::postgres::each_case;
 use crate::support::work::{
-    attempts, database_with_effects, deaths, job, last_error, let_time_pass, number, tried,
-    unfinished,
+    attempts, database_with_effects, dead_reasons, job, last_error, make_jobs_due, number,
+    numbered_attempts, unfinished,
 };
 
 const HOUR: Duration = Duration::from_secs(3600);
 const ORDERS: [Order; 2] = [Order::None, Order::Lane];
 
 /// Starts a gateway with one handler and sends it an event for the invoice `in_1`.
-async fn scene(order: Order, options: impl FnOnce(Named) -> Named) -> (Running, PgPool, Calls) {
+async fn start_fixture(
+    order: Order,
+    options: impl FnOnce(Named) -> Named,
+) -> (Running, PgPool, Calls) {
     let (database, pool) = database_with_effects().await;
-    let (handler, calls) = puppet(options(on("stripe", &["*"]).name("try").order(order)));
+    let (handler, calls) =
+        controlled_handler(options(on("stripe", &["*"]).name("try").order(order)));
     let gateway = start(&database, "", vec![handler]).await;
     let answer = Signed::stripe_event("evt_1", "invoice.paid", "in_1")
         .send(gateway.ingest_addr().unwrap())
@@ -45,7 +49,7 @@ async fn waits(pool: &PgPool, calls: &mut Calls) -> Vec<f64> {
         })
         .await;
         waits.push(job(pool).await.due_in);
-        let_time_pass(pool).await;
+        make_jobs_due(pool).await;
     }
     waits
 }
@@ -56,7 +60,7 @@ async fn the_wait_is_drawn_below_a_bound_that_grows_and_is_capped() {
         let policy = |handler: Named| {
             handler.backoff(Duration::from_secs(1000), 2, Duration::from_secs(5000))
         };
-        let (gateway, pool, mut calls) = scene(order, policy).await;
+        let (gateway, pool, mut calls) = start_fixture(order, policy).await;
         let waits = waits(&pool, &mut calls).await;
         for (wait, bound) in waits.iter().zip([1000.0, 2000.0, 4000.0, 5000.0, 5000.0]) {
             assert!(*wait <= bound && *wait > 0.0, "{waits:?}");
@@ -75,7 +79,7 @@ async fn the_wait_is_drawn_below_a_bound_that_grows_and_is_capped() {
         eventually("the job's end", 0, async || unfinished(&pool).await).await;
         assert_eq!(
             attempts(&pool).await,
-            tried(&["failed", "failed", "failed", "failed", "failed", "ok"])
+            numbered_attempts(&["failed", "failed", "failed", "failed", "failed", "ok"])
         );
         gateway.shutdown().await;
     }
@@ -84,7 +88,7 @@ async fn the_wait_is_drawn_below_a_bound_that_grows_and_is_capped() {
 #[tokio::test]
 async fn nothing_runs_before_its_time() {
     for order in each_case(ORDERS) {
-        let (gateway, pool, mut calls) = scene(order, |handler| handler).await;
+        let (gateway, pool, mut calls) = start_fixture(order, |handler| handler).await;
         let later = HandlerError::because("later").retry_after(Duration::from_secs(600));
         calls.next().await.end(later);
         eventually("it waits", "waiting".to_owned(), async || {
@@ -109,7 +113,7 @@ async fn nothing_runs_before_its_time() {
 #[tokio::test]
 async fn a_wait_that_was_asked_for_is_capped() {
     for order in each_case(ORDERS) {
-        let (gateway, pool, mut calls) = scene(order, |handler| match order {
+        let (gateway, pool, mut calls) = start_fixture(order, |handler| match order {
             Order::Lane => handler.block_for(HOUR * 2),
             Order::None | Order::Latest => handler,
         })
@@ -132,17 +136,17 @@ async fn a_wait_that_was_asked_for_is_capped() {
 async fn a_used_up_budget_ends_in_a_dead_job_that_says_why_and_is_not_run_again() {
     for order in each_case(ORDERS) {
         let policy = |handler: Named| handler.attempts(3).backoff(Duration::ZERO, 1, HOUR);
-        let (gateway, pool, mut calls) = scene(order, policy).await;
+        let (gateway, pool, mut calls) = start_fixture(order, policy).await;
         for _ in 0..3 {
             calls.next().await.fail();
         }
         eventually("a dead job", vec!["exhausted".to_owned()], async || {
-            deaths(&pool).await
+            dead_reasons(&pool).await
         })
         .await;
         assert_eq!(
             attempts(&pool).await,
-            tried(&["failed", "failed", "failed"])
+            numbered_attempts(&["failed", "failed", "failed"])
         );
         let sql = "select count(*) from hookgate.dead where error = 'as the test told it' and attempt = 3";
         assert_eq!((number(&pool, sql).await, unfinished(&pool).await), (1, 0));
@@ -184,7 +188,7 @@ async fn a_payload_that_does_not_decode_is_dead_at_once() {
             .send(ingest)
             .await;
         eventually("dead jobs", vec!["undecodable".to_owned(); 2], async || {
-            deaths(&pool).await
+            dead_reasons(&pool).await
         })
         .await;
         assert_eq!(unfinished(&pool).await, 0);
@@ -249,7 +253,7 @@ async fn a_panic_of_what_a_handler_leaves_behind_is_a_failure_like_any_other() {
         .send(gateway.ingest_addr().unwrap())
         .await;
     eventually("dead jobs", vec!["exhausted".to_owned(); 2], async || {
-        deaths(&pool).await
+        dead_reasons(&pool).await
     })
     .await;
     assert_eq!(
@@ -265,13 +269,13 @@ async fn a_panic_of_what_a_handler_leaves_behind_is_a_failure_like_any_other() {
 
 #[tokio::test]
 async fn an_error_text_is_kept_as_far_as_postgres_can_hold_it() {
-    let (gateway, pool, mut calls) = scene(Order::None, |handler| handler).await;
+    let (gateway, pool, mut calls) = start_fixture(Order::None, |handler| handler).await;
     calls
         .next()
         .await
         .end(HandlerError::because(format!("nul \0 and {}", "long".repeat(10_000))).permanent());
     eventually("a dead job", vec!["permanent".to_owned()], async || {
-        deaths(&pool).await
+        dead_reasons(&pool).await
     })
     .await;
     let text = last_error(&pool).await;
@@ -288,11 +292,11 @@ async fn a_dead_job_that_its_sender_delivers_again_has_a_fresh_budget_and_goes_o
  {
     for order in each_case(ORDERS) {
         let policy = |handler: Named| handler.attempts(2).backoff(Duration::ZERO, 1, HOUR);
-        let (gateway, pool, mut calls) = scene(order, policy).await;
+        let (gateway, pool, mut calls) = start_fixture(order, policy).await;
         calls.next().await.fail();
         calls.next().await.fail();
         eventually("a dead job", vec!["exhausted".to_owned()], async || {
-            deaths(&pool).await
+            dead_reasons(&pool).await
         })
         .await;
         let again = Signed::stripe_event("evt_1", "invoice.paid", "in_1")
@@ -300,13 +304,13 @@ async fn a_dead_job_that_its_sender_delivers_again_has_a_fresh_budget_and_goes_o
             .await;
         assert_eq!((again.status, again.outcome()), (202, "requeued"));
         let call = calls.next().await;
-        assert_eq!((call.attempt, deaths(&pool).await.len()), (3, 0));
+        assert_eq!((call.attempt, dead_reasons(&pool).await.len()), (3, 0));
         call.fail();
         calls.next().await.succeed();
         eventually("the job's end", 0, async || unfinished(&pool).await).await;
         assert_eq!(
             attempts(&pool).await,
-            tried(&["failed", "failed", "failed", "ok"])
+            numbered_attempts(&["failed", "failed", "failed", "ok"])
         );
         gateway.shutdown().await;
     }

@@ -7,7 +7,7 @@ use hookgate::{Context, HandlerError, Order, Raw, on};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start, start_with};
 use crate::support::postgres::{TestDatabase, each_case};
@@ -89,7 +89,7 @@ async fn one_insert_takes_three_round_trips_and_seven_in_a_lane() {
 #[tokio::test]
 async fn a_success_is_recorded_alike_with_and_without_a_transaction() {
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("book"));
+    let (handler, mut calls) = controlled_handler(on("stripe", &["*"]).name("book"));
     let gateway = start(&database, "", vec![handler]).await;
     for writes in [true, false] {
         Signed::stripe_event(&format!("evt_{writes}"), "a.b", "in_1")
@@ -97,7 +97,7 @@ async fn a_success_is_recorded_alike_with_and_without_a_transaction() {
             .await;
         let call = calls.next().await;
         if writes {
-            call.book().await;
+            call.write_effect().await;
         }
         call.succeed();
     }

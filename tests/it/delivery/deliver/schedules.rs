@@ -5,12 +5,13 @@ use std::time::Duration;
 use hookgate::{HandlerError, Named, Order, Running, on};
 use sqlx::PgPool;
 
-use crate::support::controlled_handler::{Calls, puppet};
+use crate::support::controlled_handler::{Calls, controlled_handler};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
 use crate::support::postgres::each_case;
 use crate::support::work::{
-    attempts, database_with_effects, deaths, execute, job, let_time_pass, number, tried, unfinished,
+    attempts, database_with_effects, dead_reasons, execute, job, make_jobs_due, number,
+    numbered_attempts, unfinished,
 };
 
 const ORDERS: [Order; 2] = [Order::None, Order::Lane];
@@ -20,9 +21,13 @@ const fn secs(n: u64) -> Duration {
 }
 
 /// Starts a gateway with one handler and sends it an event for the invoice `in_1`.
-async fn scene(order: Order, options: impl FnOnce(Named) -> Named) -> (Running, PgPool, Calls) {
+async fn start_fixture(
+    order: Order,
+    options: impl FnOnce(Named) -> Named,
+) -> (Running, PgPool, Calls) {
     let (database, pool) = database_with_effects().await;
-    let (handler, calls) = puppet(options(on("stripe", &["*"]).name("try").order(order)));
+    let (handler, calls) =
+        controlled_handler(options(on("stripe", &["*"]).name("try").order(order)));
     let gateway = start(&database, "", vec![handler]).await;
     send(&gateway, "accepted").await;
     (gateway, pool, calls)
@@ -48,7 +53,8 @@ async fn waits_with(pool: &PgPool, failures: i32) -> f64 {
 async fn a_list_of_waits_is_kept_to_and_ends_where_it_ends() {
     for order in each_case(ORDERS) {
         let listed = [secs(100), secs(5000), secs(20_000)];
-        let (gateway, pool, mut calls) = scene(order, |handler| handler.retry(&listed)).await;
+        let (gateway, pool, mut calls) =
+            start_fixture(order, |handler| handler.retry(&listed)).await;
         for (failures, wait) in (1..).zip(listed) {
             calls.next().await.fail();
             let due_in = waits_with(&pool, failures).await;
@@ -57,14 +63,14 @@ async fn a_list_of_waits_is_kept_to_and_ends_where_it_ends() {
                 (wait - 30.0..=wait * 1.1).contains(&due_in),
                 "{due_in} is not {wait}"
             );
-            let_time_pass(&pool).await;
+            make_jobs_due(&pool).await;
         }
         calls.next().await.fail();
         eventually("a dead job", vec!["exhausted".to_owned()], async || {
-            deaths(&pool).await
+            dead_reasons(&pool).await
         })
         .await;
-        assert_eq!(attempts(&pool).await, tried(&["failed"; 4]));
+        assert_eq!(attempts(&pool).await, numbered_attempts(&["failed"; 4]));
         gateway.shutdown().await;
     }
 }
@@ -72,7 +78,7 @@ async fn a_list_of_waits_is_kept_to_and_ends_where_it_ends() {
 #[tokio::test]
 async fn the_last_wait_repeats_where_there_are_more_attempts() {
     let options = |handler: Named| handler.retry(&[secs(100), secs(1000)]).attempts(5);
-    let (gateway, pool, mut calls) = scene(Order::None, options).await;
+    let (gateway, pool, mut calls) = start_fixture(Order::None, options).await;
     for (failures, wait) in [(1, 100.0), (2, 1000.0), (3, 1000.0), (4, 1000.0)] {
         calls.next().await.fail();
         let due_in = waits_with(&pool, failures).await;
@@ -80,11 +86,11 @@ async fn the_last_wait_repeats_where_there_are_more_attempts() {
             (wait - 30.0..=wait * 1.1).contains(&due_in),
             "{due_in} is not {wait}"
         );
-        let_time_pass(&pool).await;
+        make_jobs_due(&pool).await;
     }
     calls.next().await.fail();
     eventually("a dead job", vec!["exhausted".to_owned()], async || {
-        deaths(&pool).await
+        dead_reasons(&pool).await
     })
     .await;
     gateway.shutdown().await;
@@ -117,18 +123,18 @@ async fn a_job_is_dead_as_soon_as_its_next_try_would_come_after_the_horizon_and_
                     handler
                 }
             };
-            let (gateway, pool, mut calls) = scene(order, options).await;
+            let (gateway, pool, mut calls) = start_fixture(order, options).await;
             calls.next().await.fail();
             waits_with(&pool, 1).await;
             failing_for(&pool, "40 minutes").await;
-            let_time_pass(&pool).await;
+            make_jobs_due(&pool).await;
             calls.next().await.fail();
             waits_with(&pool, 2).await;
             failing_for(&pool, "59 minutes 30 seconds").await;
-            let_time_pass(&pool).await;
+            make_jobs_due(&pool).await;
             calls.next().await.fail();
             eventually("a dead job", vec!["exhausted".to_owned()], async || {
-                deaths(&pool).await
+                dead_reasons(&pool).await
             })
             .await;
             let told = "select count(*) from hookgate.dead where error like
@@ -148,13 +154,13 @@ async fn a_job_is_dead_as_soon_as_its_next_try_would_come_after_the_horizon_and_
 #[tokio::test]
 async fn a_wait_that_was_asked_for_beyond_the_horizon_is_not_waited_for() {
     let (gateway, pool, mut calls) =
-        scene(Order::None, |handler| handler.give_up_after(secs(600))).await;
+        start_fixture(Order::None, |handler| handler.give_up_after(secs(600))).await;
     calls
         .next()
         .await
         .end(HandlerError::because("in an hour").retry_after(secs(3600)));
     eventually("a dead job", vec!["exhausted".to_owned()], async || {
-        deaths(&pool).await
+        dead_reasons(&pool).await
     })
     .await;
     gateway.shutdown().await;
@@ -168,7 +174,7 @@ async fn a_redrive_gives_every_budget_afresh_and_keeps_what_happened() {
                 .retry(&[secs(60), secs(60)])
                 .give_up_after(secs(3600))
         };
-        let (gateway, pool, mut calls) = scene(order, options).await;
+        let (gateway, pool, mut calls) = start_fixture(order, options).await;
         calls.next().await.fail();
         waits_with(&pool, 1).await;
         failing_for(&pool, "2 hours").await;
@@ -177,10 +183,10 @@ async fn a_redrive_gives_every_budget_afresh_and_keeps_what_happened() {
             "update hookgate.jobs set rescues = 2, snoozed_ms = 590000",
         )
         .await;
-        let_time_pass(&pool).await;
+        make_jobs_due(&pool).await;
         calls.next().await.fail();
         eventually("a dead job", vec!["exhausted".to_owned()], async || {
-            deaths(&pool).await
+            dead_reasons(&pool).await
         })
         .await;
 
@@ -197,18 +203,18 @@ async fn a_redrive_gives_every_budget_afresh_and_keeps_what_happened() {
             job(&pool).await.snoozed_ms
         })
         .await;
-        let_time_pass(&pool).await;
+        make_jobs_due(&pool).await;
         for failures in [1, 2] {
             calls.next().await.fail();
             waits_with(&pool, failures).await;
-            let_time_pass(&pool).await;
+            make_jobs_due(&pool).await;
         }
         calls.next().await.succeed();
         eventually("the job's end", 0, async || unfinished(&pool).await).await;
         let all = ["failed", "failed", "snoozed", "failed", "failed", "ok"];
         assert_eq!(
             attempts(&pool).await,
-            tried(&all),
+            numbered_attempts(&all),
             "what happened before stays"
         );
         gateway.shutdown().await;

@@ -7,17 +7,19 @@ use futures_util::FutureExt;
 use hookgate::config::ProcessRole;
 use hookgate::{Order, on};
 
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start, start_receiving, start_with};
 use crate::support::work::{
-    attempts, database_with_effects, effects, job, jobs, lanes, tried, unfinished, workers,
+    attempts, database_with_effects, effects, job, jobs, lanes, numbered_attempts, unfinished,
+    workers,
 };
 
 #[tokio::test]
 async fn of_ten_claimed_jobs_the_running_one_ends_and_nine_go_back_untouched() {
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("lane").order(Order::Lane));
+    let (handler, mut calls) =
+        controlled_handler(on("stripe", &["*"]).name("lane").order(Order::Lane));
     let mut works = config(&database, "");
     works.server.roles = [ProcessRole::Worker].into();
     let stopping = start_with(works, vec![handler.clone()]).await;
@@ -42,7 +44,7 @@ async fn of_ten_claimed_jobs_the_running_one_ends_and_nine_go_back_untouched() {
         (&mut stopping).now_or_never().is_none(),
         "the running one is waited for"
     );
-    running.book().await;
+    running.write_effect().await;
     running.succeed();
     stopping.await;
 
@@ -74,7 +76,8 @@ async fn what_does_not_end_within_the_grace_is_cut_off_rolled_back_and_ready_at_
 {
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;
-        let (handler, mut calls) = puppet(on("stripe", &["*"]).name("endless").order(order));
+        let (handler, mut calls) =
+            controlled_handler(on("stripe", &["*"]).name("endless").order(order));
         // Three crashes would mark the job dead as `poison`. Restart four times to show that shutdowns don't count as
         // crashes.
         for restart in 1..=4 {
@@ -95,7 +98,7 @@ async fn what_does_not_end_within_the_grace_is_cut_off_rolled_back_and_ready_at_
                     .await;
             }
             let endless = calls.next().await;
-            endless.book().await;
+            endless.write_effect().await;
             tokio::time::timeout(Duration::from_secs(10), stopping.shutdown())
                 .await
                 .expect("its end, though a handler runs");
@@ -114,10 +117,10 @@ async fn what_does_not_end_within_the_grace_is_cut_off_rolled_back_and_ready_at_
         let next = start(&database, "", vec![handler]).await;
         let again = calls.next().await;
         assert_eq!(again.attempt, 5);
-        again.book().await;
+        again.write_effect().await;
         again.succeed();
         eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
-        let expected = tried(&["lost", "lost", "lost", "lost", "ok"]);
+        let expected = numbered_attempts(&["lost", "lost", "lost", "lost", "ok"]);
         assert_eq!(
             (effects(&pool, "hot").await, attempts(&pool).await),
             (1, expected)

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use hookgate::config::{Config, ProcessRole, Server};
 use hookgate::{Handler, Order, Running, on};
 
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start, start_receiving, start_with};
 use crate::support::postgres::TestDatabase;
@@ -30,7 +30,8 @@ async fn a_worker_whose_connections_went_silent_goes_on_over_new_ones() {
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;
         let (proxy, through) = Proxy::before(&database).await;
-        let (handler, mut calls) = puppet(on("stripe", &["*"]).name("deaf").order(order));
+        let (handler, mut calls) =
+            controlled_handler(on("stripe", &["*"]).name("deaf").order(order));
         let config = config(&through, "");
         let server = Server {
             roles: [ProcessRole::Worker].into(),
@@ -45,7 +46,7 @@ async fn a_worker_whose_connections_went_silent_goes_on_over_new_ones() {
                 .send(ingest)
                 .await;
             let call = calls.next().await;
-            call.book().await;
+            call.write_effect().await;
             held.push(call);
         }
         proxy.abandon_connections();
@@ -82,7 +83,7 @@ async fn a_worker_whose_connections_went_silent_goes_on_over_new_ones() {
 async fn a_listener_that_went_silent_hears_again_long_before_the_poll() {
     let (database, pool) = database_with_effects().await;
     let (proxy, through) = Proxy::before(&database).await;
-    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("deaf"));
+    let (handler, mut calls) = controlled_handler(on("stripe", &["*"]).name("deaf"));
     let gateway = listening(&through, handler).await;
     let receiving = start_receiving(&database, "").await;
     let ingest = receiving.ingest_addr().unwrap();
@@ -118,12 +119,12 @@ async fn a_listener_that_went_silent_hears_again_long_before_the_poll() {
 #[ignore = "system: waits through an outage"]
 async fn work_is_announced_while_handlers_hold_every_connection_of_the_workers() {
     let (database, _) = database_with_effects().await;
-    let (greedy, mut held) = puppet(on("github", &["*"]).name("greedy").concurrency(2));
+    let (greedy, mut held) = controlled_handler(on("github", &["*"]).name("greedy").concurrency(2));
     let mut short = config(&database, "");
     short.database.worker_connections = 2;
     let receiving = start_with(short, vec![greedy]).await;
     let ingest = receiving.ingest_addr().unwrap();
-    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("elsewhere"));
+    let (handler, mut calls) = controlled_handler(on("stripe", &["*"]).name("elsewhere"));
     let gateway = listening(&database, handler).await;
     let mut holding = Vec::new();
     for n in 1..=2 {
@@ -131,7 +132,7 @@ async fn work_is_announced_while_handlers_hold_every_connection_of_the_workers()
             .send(ingest)
             .await;
         let call = held.next().await;
-        call.book().await;
+        call.write_effect().await;
         holding.push(call);
     }
     for n in 1..=3 {
@@ -149,7 +150,7 @@ async fn work_is_announced_while_handlers_hold_every_connection_of_the_workers()
 #[ignore = "system: waits through an outage"]
 async fn a_burst_is_announced_a_few_times_a_second() {
     let (database, pool) = database_with_effects().await;
-    let (handler, _calls) = puppet(on("stripe", &["*"]).name("burst"));
+    let (handler, _calls) = controlled_handler(on("stripe", &["*"]).name("burst"));
     let gateway = start(&database, "", vec![handler]).await;
     let mut ear = sqlx::postgres::PgListener::connect_with(&pool)
         .await

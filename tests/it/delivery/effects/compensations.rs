@@ -16,7 +16,7 @@ use crate::support::operator::erase;
 use crate::support::postgres::{TestDatabase, each_case};
 use crate::support::rows::count;
 use crate::support::work::{
-    database_with_effects, deaths, execute, last_error, let_time_pass, number,
+    database_with_effects, dead_reasons, execute, last_error, make_jobs_due, number,
 };
 
 fn quick(named: Named) -> Named {
@@ -87,7 +87,7 @@ async fn the_finished_steps_of_a_dead_job_are_undone_in_reverse_order_and_stay_u
     // Undoing the first step must wait until the second step is undone, even if that takes retries.
     let key = last.key.clone();
     last.end(Err("the bank is busy".into()));
-    let_time_pass(&pool).await;
+    make_jobs_due(&pool).await;
     let again = calls.next().await;
     assert_eq!(again.key, key, "the same key, so the bank undoes it once");
     again.succeed(0);
@@ -155,7 +155,7 @@ async fn a_step_that_another_job_relies_on_is_not_undone() {
     eventually("it is done", 0, async || count(&pool, "jobs").await).await;
     deliver(&gateway, "evt_2", "bad").await;
     eventually("it is dead", vec!["permanent".to_owned()], async || {
-        deaths(&pool).await
+        dead_reasons(&pool).await
     })
     .await;
     assert_eq!(
@@ -188,8 +188,8 @@ async fn two_jobs_that_rely_on_one_step_and_end_badly_undo_it_once() {
     let undone = calls.next().await;
     assert_eq!(after_key(&undone.key), "undoes charge 7 of order 17");
     undone.succeed(0);
-    let_time_pass(&pool).await;
-    eventually("both are dead", 2, async || deaths(&pool).await.len()).await;
+    make_jobs_due(&pool).await;
+    eventually("both are dead", 2, async || dead_reasons(&pool).await.len()).await;
     eventually("it is undone", 0, async || count(&pool, "jobs").await).await;
     assert_eq!(
         number(
@@ -275,7 +275,7 @@ async fn an_erasure_leaves_a_job_alone_whose_step_may_have_to_be_undone() {
         "{erasure}"
     );
     assert_eq!(
-        (count(&pool, "jobs").await, deaths(&pool).await),
+        (count(&pool, "jobs").await, dead_reasons(&pool).await),
         (1, vec![])
     );
     gateway.shutdown().await;
@@ -300,7 +300,7 @@ async fn a_job_that_relies_on_an_erased_step_is_dead_at_once() {
     .await;
     deliver(&gateway, "evt_2", "good").await;
     eventually("it is dead", vec!["permanent".to_owned()], async || {
-        deaths(&pool).await
+        dead_reasons(&pool).await
     })
     .await;
     assert!(
@@ -323,7 +323,7 @@ async fn a_step_whose_compensation_nobody_makes_is_refused_before_its_call() {
     .await;
     deliver(&gateway, "evt_1", "good").await;
     eventually("it is dead", vec!["permanent".to_owned()], async || {
-        deaths(&pool).await
+        dead_reasons(&pool).await
     })
     .await;
     assert!(
@@ -425,7 +425,7 @@ async fn a_shared_step_waits_for_a_job_without_a_compensation_of_its_own() {
         let undone = async || count(&pool, "durable_steps where undone_at is not null").await;
         if !makes_the_call {
             deliver(&gateway, "evt_0", "dies").await;
-            eventually("it is dead", 1, async || deaths(&pool).await.len()).await;
+            eventually("it is dead", 1, async || dead_reasons(&pool).await.len()).await;
             assert_eq!(undone().await, 0, "no job has named a compensation");
         }
         deliver(&gateway, "evt_1", "waits").await;
@@ -434,7 +434,7 @@ async fn a_shared_step_waits_for_a_job_without_a_compensation_of_its_own() {
         eventually(
             "the other is dead",
             if makes_the_call { 1 } else { 2 },
-            async || deaths(&pool).await.len(),
+            async || dead_reasons(&pool).await.len(),
         )
         .await;
         assert_eq!(undone().await, 0);

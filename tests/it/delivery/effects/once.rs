@@ -10,7 +10,7 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::{config, enable_housekeeping, start, start_with};
 use crate::support::rows::count;
 use crate::support::work::{
-    attempts, database_with_effects, effects, execute, number, tried, unfinished,
+    attempts, database_with_effects, effects, execute, number, numbered_attempts, unfinished,
 };
 
 /// Ships an order under `cx.once`. The first attempt fails after making all its writes.
@@ -37,9 +37,11 @@ async fn a_business_key_counts_as_processed_only_once_its_effects_are_committed(
         .run(ship);
     let gateway = start(&database, "", vec![ship]).await;
     let first = deliver(&gateway, "evt_1", "in_1").await;
-    eventually("it is done", tried(&["failed", "ok"]), async || {
-        attempts(&pool).await
-    })
+    eventually(
+        "it is done",
+        numbered_attempts(&["failed", "ok"]),
+        async || attempts(&pool).await,
+    )
     .await;
     assert_eq!(effects(&pool, "order 17").await, 1);
 

@@ -7,15 +7,15 @@ use hookgate_providers::{Request, Secret, Verdict, find, verify};
 use serde_json::{Value, json};
 
 use super::{deliver, replay_by_force};
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{STANDARD_SECRET, start};
 use crate::support::postgres::database;
 use crate::support::rows::{count, tables_with};
 use crate::support::work::{
-    attempts, database_with_effects, deaths, execute, last_error, let_time_pass, number, tried,
-    unfinished,
+    attempts, database_with_effects, dead_reasons, execute, last_error, make_jobs_due, number,
+    numbered_attempts, unfinished,
 };
 
 fn quick(name: &str) -> Named {
@@ -58,7 +58,7 @@ async fn a_handler_that_publishes_and_then_fails_sends_nothing() {
     }
     let database = database().await;
     let pool = database.pool().await;
-    let (taker, mut taken) = puppet(on("@outbox", &["*"]).name("taker"));
+    let (taker, mut taken) = controlled_handler(on("@outbox", &["*"]).name("taker"));
     let gateway = start(
         &database,
         "",
@@ -241,17 +241,21 @@ async fn a_handler_of_every_source_does_not_get_its_own_messages() {
         .name("greedy")
         .retry(&[Duration::from_millis(10)])
         .run(announce);
-    let (taker, mut taken) = puppet(on("@outbox", &["order.paid"]).name("taker"));
+    let (taker, mut taken) = controlled_handler(on("@outbox", &["order.paid"]).name("taker"));
     let gateway = start(&database, "", vec![greedy, taker]).await;
     deliver(&gateway, "evt_1", "in_1").await;
     taken.next().await.succeed();
-    eventually("all is done", tried(&["failed", "ok"]), async || {
-        attempts(&pool)
-            .await
-            .into_iter()
-            .take(2)
-            .collect::<Vec<_>>()
-    })
+    eventually(
+        "all is done",
+        numbered_attempts(&["failed", "ok"]),
+        async || {
+            attempts(&pool)
+                .await
+                .into_iter()
+                .take(2)
+                .collect::<Vec<_>>()
+        },
+    )
     .await;
     eventually("all is done", 0, async || unfinished(&pool).await).await;
     assert_eq!(number(&pool, MESSAGES).await, 1);
@@ -266,7 +270,7 @@ async fn a_message_is_sealed_like_a_payload_while_it_waits() {
         "[secrets]\nseal_payloads = true\nsealing_key = {{ literal = \"{}=\" }}\n",
         "A".repeat(43)
     );
-    let (taker, mut taken) = puppet(on("@outbox", &["*"]).name("taker"));
+    let (taker, mut taken) = controlled_handler(on("@outbox", &["*"]).name("taker"));
     let announce = on("stripe", &["*"])
         .name("announce")
         .retry(&[Duration::from_secs(3600)])
@@ -284,7 +288,7 @@ async fn a_message_is_sealed_like_a_payload_while_it_waits() {
         .execute(&mut *held)
         .await
         .unwrap();
-    let_time_pass(&pool).await;
+    make_jobs_due(&pool).await;
     eventually("the message waits", 1, async || {
         count(&pool, "outbox").await
     })
@@ -349,7 +353,7 @@ async fn a_handler_that_takes_its_own_messages_comes_to_an_end() {
     let gateway = start(&database, "", handlers).await;
     deliver(&gateway, "evt_1", "in_1").await;
     eventually("it ends", vec!["permanent".to_owned()], async || {
-        deaths(&pool).await
+        dead_reasons(&pool).await
     })
     .await;
     assert_eq!(

@@ -12,7 +12,9 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::{client, config, gateway_builder};
 use crate::support::postgres::{TestDatabase, each_case};
 use crate::support::rows::count;
-use crate::support::work::{database_with_effects, deaths, last_error, let_time_pass, number};
+use crate::support::work::{
+    database_with_effects, dead_reasons, last_error, make_jobs_due, number,
+};
 
 /// Pays order 17. The event's object id is the amount, followed by ` sold out` if the job is to die after the charge.
 async fn pay(event: Value, cx: &mut Context) -> Result<(), HandlerError> {
@@ -90,7 +92,7 @@ async fn another_amount_neither_gets_the_result_nor_is_sent_under_the_same_key()
         .await;
         deliver(&gateway, "evt_2", "9900").await;
         eventually("it is dead", vec!["permanent".to_owned()], async || {
-            deaths(&pool).await
+            dead_reasons(&pool).await
         })
         .await;
         assert!(
@@ -159,7 +161,10 @@ async fn a_new_payment_waits_for_the_refund_and_is_not_made_if_the_refund_failed
     })
     .await;
     refund.end(Err("the bank refuses".permanent()));
-    eventually("all three are dead", 3, async || deaths(&pool).await.len()).await;
+    eventually("all three are dead", 3, async || {
+        dead_reasons(&pool).await.len()
+    })
+    .await;
     assert!(!calls.has_more());
 
     // Follow the error's advice.
@@ -174,7 +179,7 @@ async fn a_new_payment_waits_for_the_refund_and_is_not_made_if_the_refund_failed
     assert_eq!(refund.key, "refunds 1");
     refund.succeed(0);
     replay(&gateway, &second).await;
-    let_time_pass(&pool).await;
+    make_jobs_due(&pool).await;
     calls.next().await.succeed(2);
     paid_with(&pool, 2, 1).await;
     assert_eq!(number(&pool, "select count(*) from effect").await, 1);

@@ -14,8 +14,8 @@ use crate::support::gateway::{client, start};
 use crate::support::postgres::{database, each_case, use_fresh_databases};
 use crate::support::rows::{count, tables_with};
 use crate::support::work::{
-    attempts, database_with_effects, deaths, effects, execute, last_error, let_time_pass, number,
-    tried, unfinished,
+    attempts, database_with_effects, dead_reasons, effects, execute, last_error, make_jobs_due,
+    number, numbered_attempts, unfinished,
 };
 
 fn quick(name: &str) -> Named {
@@ -54,9 +54,11 @@ async fn a_retry_gets_the_result_of_a_finished_step_and_does_not_run_it() {
     let gateway = gateway(&database, "", bank, quick("pay").run(charge_and_fail_once)).await;
     deliver(&gateway, "evt_1", "in_1").await;
     charges.next().await.succeed(7);
-    eventually("it is done", tried(&["failed", "ok"]), async || {
-        attempts(&pool).await
-    })
+    eventually(
+        "it is done",
+        numbered_attempts(&["failed", "ok"]),
+        async || attempts(&pool).await,
+    )
     .await;
     assert_eq!(
         number(&pool, "select attempt::bigint from effect").await,
@@ -105,9 +107,11 @@ async fn an_unfinished_step_runs_again_with_the_same_key_while_the_other_side_re
     let second = charges.next().await;
     assert_eq!(second.key, key);
     second.succeed(8);
-    eventually("it is done", tried(&["failed", "ok"]), async || {
-        attempts(&pool).await
-    })
+    eventually(
+        "it is done",
+        numbered_attempts(&["failed", "ok"]),
+        async || attempts(&pool).await,
+    )
     .await;
     deliver(&gateway, "evt_2", "in_1").await;
     let other = charges.next().await;
@@ -259,16 +263,18 @@ async fn two_deliveries_with_one_business_meaning_make_one_call() {
     deliver(&gateway, "evt_1", "in_1").await;
     let only = charges.next().await;
     deliver(&gateway, "evt_2", "in_1").await;
-    eventually("the other waits", tried(&["snoozed"]), async || {
-        attempts(&pool).await
-    })
+    eventually(
+        "the other waits",
+        numbered_attempts(&["snoozed"]),
+        async || attempts(&pool).await,
+    )
     .await;
     only.succeed(7);
     eventually("the first is done", 1, async || {
         effects(&pool, "order 17").await
     })
     .await;
-    let_time_pass(&pool).await;
+    make_jobs_due(&pool).await;
     eventually("both got its result", 2, async || {
         number(&pool, "select count(*) from effect where attempt = 7").await
     })
@@ -294,7 +300,7 @@ async fn a_failed_call_is_free_for_the_other_delivery_of_its_meaning() {
     eventually(
         "the first is dead",
         vec!["permanent".to_owned()],
-        async || deaths(&pool).await,
+        async || dead_reasons(&pool).await,
     )
     .await;
     assert_eq!(last_error(&pool).await, "refused");

@@ -13,7 +13,7 @@ use crate::support::gateway::{client, config, gateway_builder};
 use crate::support::postgres::{TestDatabase, each_case};
 use crate::support::rows::count;
 use crate::support::work::{
-    database_with_effects, deaths, execute, last_error, let_time_pass, number,
+    database_with_effects, dead_reasons, execute, last_error, make_jobs_due, number,
 };
 
 /// Reserves, charges and ships. The event's object id lists the options of the step `charge`.
@@ -204,7 +204,7 @@ impl Shop {
 #[tokio::test]
 async fn a_call_that_may_still_be_at_work_is_not_made_again() {
     let mut shop = Shop::unanswered("verifies, forgets", 9).await;
-    let_time_pass(&shop.pool).await;
+    make_jobs_due(&shop.pool).await;
     shop.answer("looks up KEY", 0).await;
     // The charge arrives late.
     shop.answer("looks up KEY", 7).await;
@@ -231,7 +231,7 @@ async fn asking_does_not_prolong_the_wait_and_a_new_call_does() {
     )
     .await;
     let before = number(&shop.pool, ended).await;
-    let_time_pass(&shop.pool).await;
+    make_jobs_due(&shop.pool).await;
     shop.answer("looks up KEY", 0).await;
     eventually("it waits", 1, async || {
         count(&shop.pool, "attempts where outcome = 'snoozed'").await
@@ -240,7 +240,7 @@ async fn asking_does_not_prolong_the_wait_and_a_new_call_does() {
     assert_eq!(number(&shop.pool, ended).await, before);
 
     shop.let_the_call_end().await;
-    let_time_pass(&shop.pool).await;
+    make_jobs_due(&shop.pool).await;
     shop.answer("looks up KEY", 0).await;
     let again = shop.calls.next().await;
     assert_eq!(again.key, shop.key);
@@ -251,7 +251,7 @@ async fn asking_does_not_prolong_the_wait_and_a_new_call_does() {
         count(&shop.pool, "attempts where outcome = 'failed'").await
     })
     .await;
-    let_time_pass(&shop.pool).await;
+    make_jobs_due(&shop.pool).await;
     shop.answer("looks up KEY", 0).await;
     shop.answer("looks up KEY", 7).await;
     shop.answer("ships", 0).await;
@@ -272,7 +272,7 @@ async fn the_charge_of_a_dead_job_is_found_and_undone_and_the_job_goes_no_furthe
     assert_eq!(first, ["looks up KEY", "undoes reserve 1"]);
     shop.answer("looks up KEY", 7).await;
     shop.answer("undoes charge 7", 0).await;
-    assert_eq!(deaths(&shop.pool).await, ["exhausted"]);
+    assert_eq!(dead_reasons(&shop.pool).await, ["exhausted"]);
     assert_eq!(shop.unsettled().await, None, "nothing is left to do");
     shop.end().await;
 }
@@ -320,7 +320,7 @@ async fn a_cancelled_job_keeps_its_charge_and_a_person_is_told() {
 async fn a_person_is_told_of_a_call_that_nothing_can_verify() {
     let dead = Shop::unanswered("plain", 1).await;
     let rejected = Shop::unanswered("forgets", 9).await;
-    let_time_pass(&rejected.pool).await;
+    make_jobs_due(&rejected.pool).await;
     eventually("it is held", 1, async || {
         count(&rejected.pool, "jobs where state = 'held'").await
     })

@@ -6,11 +6,11 @@ use serde_json::json;
 use super::{Shop, forward, next_body};
 use crate::support::destination::Destination;
 use crate::support::gateway::{GITHUB_SECRET, Signed};
-use crate::support::scripted_server::Scripted;
+use crate::support::scripted_server::ScriptedServer;
 
 /// Starts a gateway that forwards edited GitHub comments. The API responds to every request with 404.
 async fn start(app: &Destination, order: &str) -> Shop {
-    let api = Scripted::start(|_| async { StatusCode::NOT_FOUND }).await;
+    let api = ScriptedServer::start(|_| async { StatusCode::NOT_FOUND }).await;
     let source = format!(
         "[source.code]\nprovider = 'github'\nsecrets = [{{ literal = \"{GITHUB_SECRET}\" }}]\n\
          api = {{ token = {{ literal = 'token' }}, object_url = 'http://{}/comments/{{id}}' }}\n",
@@ -29,7 +29,9 @@ async fn send(shop: &Shop, action: &str, comment: u32, day: u32) {
     });
     let id = format!("{action}-{comment}-{day}");
     let webhook = Signed::github(&id, "issue_comment", body.to_string()).to("code");
-    let response = webhook.insist(shop.gateway.ingest_addr().unwrap()).await;
+    let response = webhook
+        .send_with_retries(shop.gateway.ingest_addr().unwrap())
+        .await;
     assert!(response.status < 300, "{}", response.text);
 }
 

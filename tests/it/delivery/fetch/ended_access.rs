@@ -6,7 +6,7 @@ use super::next_body;
 use super::synced::{Synced, event, failure};
 use crate::support::eventually::eventually;
 use crate::support::rows::count;
-use crate::support::work::{let_time_pass, unfinished};
+use crate::support::work::{make_jobs_due, unfinished};
 
 #[tokio::test]
 async fn an_event_that_ends_its_object_is_delivered_after_403_404_or_410() {
@@ -94,7 +94,7 @@ async fn an_accounts_events_get_through_once_its_disconnection_is_stored() {
     shop.send(of_account(5, disconnected, application(), "acct_1"))
         .await;
     eventually("all jobs are done", 0, async || {
-        let_time_pass(&shop.pool).await;
+        make_jobs_due(&shop.pool).await;
         unfinished(&shop.pool).await
     })
     .await;

@@ -7,7 +7,7 @@ use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::postgres::each_case;
 use crate::support::rows::count;
-use crate::support::work::let_time_pass;
+use crate::support::work::make_jobs_due;
 
 const SENSITIVE_BREAKER: &str = "[breaker]\nfailures = 1";
 const FAILED_FETCHES: &str =
@@ -58,7 +58,7 @@ async fn a_pull_worker_gets_no_job_until_its_fetch_succeeds() {
     assert_application_is_not_blamed(&shop).await;
 
     shop.set_api_status(200);
-    let_time_pass(&shop.pool).await;
+    make_jobs_due(&shop.pool).await;
     eventually("the job is claimed", 1, async || shop.claim().await.len()).await;
 }
 

@@ -27,15 +27,15 @@ use crate::support::one_forward::load;
 use crate::support::operator::post;
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::rows::count;
-use crate::support::scripted_server::Scripted;
-use crate::support::work::{let_time_pass, unfinished};
+use crate::support::scripted_server::ScriptedServer;
+use crate::support::work::{make_jobs_due, unfinished};
 
 const CREATED: i64 = 1_700_000_000;
 
 /// A gateway with the Stripe source `shop`. At the API every invoice is paid, while snapshot events say that it is open.
 struct Shop {
     gateway: Running,
-    api: Scripted,
+    api: ScriptedServer,
     api_status: Arc<AtomicU16>,
     pool: PgPool,
     _database: TestDatabase,
@@ -45,7 +45,7 @@ impl Shop {
     async fn start(more: &str, handlers: Vec<Handler>) -> Self {
         let api_status = Arc::new(AtomicU16::new(200));
         let status = Arc::clone(&api_status);
-        let api = Scripted::start(move |request| {
+        let api = ScriptedServer::start(move |request| {
             let status = StatusCode::from_u16(status.load(Ordering::SeqCst)).unwrap();
             async move { (status, Json(api_response(&request.target))) }
         })
@@ -78,7 +78,9 @@ impl Shop {
 
     async fn send(&self, event: &Value) {
         let webhook = Signed::stripe(event.to_string()).to("shop");
-        let response = webhook.insist(self.gateway.ingest_addr().unwrap()).await;
+        let response = webhook
+            .send_with_retries(self.gateway.ingest_addr().unwrap())
+            .await;
         assert_eq!(response.outcome(), "accepted");
     }
 
@@ -96,7 +98,7 @@ impl Shop {
     /// Skips all delays until no job is left.
     async fn finish(&self) {
         eventually("all jobs are done", 0, async || {
-            let_time_pass(&self.pool).await;
+            make_jobs_due(&self.pool).await;
             unfinished(&self.pool).await
         })
         .await;

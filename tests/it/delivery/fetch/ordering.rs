@@ -6,7 +6,7 @@ use super::{CREATED, Shop, forward, invoice, next_body, snapshot};
 use crate::support::destination::Destination;
 use crate::support::gateway::{STANDARD_SECRET, Signed};
 use crate::support::postgres::each_case;
-use crate::support::scripted_server::Scripted;
+use crate::support::scripted_server::ScriptedServer;
 use crate::support::work::execute;
 
 #[tokio::test]
@@ -81,8 +81,10 @@ async fn a_debounced_burst_costs_one_fetch_and_the_next_burst_another() {
 #[tokio::test]
 async fn a_handlers_own_ordering_key_does_not_change_which_object_is_fetched() {
     let api =
-        Scripted::start(|request| async move { axum::Json(json!({ "path": request.target })) })
-            .await;
+        ScriptedServer::start(
+            |request| async move { axum::Json(json!({ "path": request.target })) },
+        )
+        .await;
     let source = format!(
         "[source.orders]\nprovider = 'standard-webhooks'\nsecrets = [{{ literal = '{STANDARD_SECRET}' }}]\n\
          ordering_key = ['json:/order']\n\
@@ -99,7 +101,9 @@ async fn a_handlers_own_ordering_key_does_not_change_which_object_is_fetched() {
         r#"{"type":"order.paid","order":"1","customer":"2"}"#,
     )
     .to("orders");
-    webhook.insist(shop.gateway.ingest_addr().unwrap()).await;
+    webhook
+        .send_with_retries(shop.gateway.ingest_addr().unwrap())
+        .await;
     assert_eq!(
         next_body(&mut app).await["fetched_object"]["path"],
         "/orders/1"

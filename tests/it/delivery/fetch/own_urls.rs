@@ -6,13 +6,15 @@ use serde_json::{Value, json};
 use super::{Shop, forward, next_body};
 use crate::support::destination::Destination;
 use crate::support::gateway::Signed;
-use crate::support::scripted_server::Scripted;
+use crate::support::scripted_server::ScriptedServer;
 
 /// Sends a Jira event about the issue 7, and returns the path that was fetched for it.
 async fn fetched_path(source_options: &str, path: &str, event_type: &str) -> Value {
     let api =
-        Scripted::start(|request| async move { json!({ "path": request.target }).to_string() })
-            .await;
+        ScriptedServer::start(
+            |request| async move { json!({ "path": request.target }).to_string() },
+        )
+        .await;
     let mut app = Destination::answering(&[]).await;
     let source = format!(
         "[source.jira]\nprovider = 'jira'\nsecrets = ['secret']\n{source_options}\n\
@@ -31,7 +33,7 @@ async fn fetched_path(source_options: &str, path: &str, event_type: &str) -> Val
         "1",
         body.to_string().into_bytes(),
     )
-    .insist(shop.gateway.ingest_addr().unwrap())
+    .send_with_retries(shop.gateway.ingest_addr().unwrap())
     .await;
     let received = next_body(&mut app).await;
 

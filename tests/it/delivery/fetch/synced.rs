@@ -14,12 +14,12 @@ use crate::support::gateway::{STRIPE_SECRET, Signed, gateway_builder, toml};
 use crate::support::one_forward::load;
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::rows::count;
-use crate::support::scripted_server::Scripted;
+use crate::support::scripted_server::ScriptedServer;
 use crate::support::work::unfinished;
 
 pub(super) struct Synced {
     pub(super) gateway: Running,
-    pub(super) api: Scripted,
+    pub(super) api: ScriptedServer,
     pub(super) app: Destination,
     pub(super) pool: PgPool,
     _database: TestDatabase,
@@ -32,7 +32,7 @@ impl Synced {
         api_options: &str,
         respond: fn(&str) -> (u16, Value),
     ) -> Self {
-        let api = Scripted::start(move |request| async move {
+        let api = ScriptedServer::start(move |request| async move {
             let (status, body) = respond(&request.target);
             (StatusCode::from_u16(status).unwrap(), body.to_string())
         })
@@ -62,7 +62,9 @@ impl Synced {
 
     pub(super) async fn send(&self, event: String) {
         let webhook = Signed::stripe(event).to("shop");
-        let response = webhook.insist(self.gateway.ingest_addr().unwrap()).await;
+        let response = webhook
+            .send_with_retries(self.gateway.ingest_addr().unwrap())
+            .await;
         assert_eq!(response.outcome(), "accepted");
     }
 

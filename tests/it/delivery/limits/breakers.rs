@@ -5,14 +5,14 @@ use hookgate::Running;
 use http::StatusCode;
 use sqlx::PgPool;
 
-use super::mock_destination::{Moody, WELL};
+use super::mock_destination::{MockDestination, WELL};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
 use crate::support::postgres::{each_case, use_fresh_databases};
-use crate::support::scripted_server::Scripted;
+use crate::support::scripted_server::ScriptedServer;
 use crate::support::work::{
-    database_with_effects, execute, jobs, let_time_pass, number, unfinished, wait_for_no_lock,
+    database_with_effects, execute, jobs, make_jobs_due, number, unfinished, wait_for_no_lock,
     withhold_payloads,
 };
 
@@ -68,21 +68,21 @@ fn healthy(other: &Destination) -> String {
 #[tokio::test]
 async fn while_it_is_open_no_attempt_is_burned_and_one_success_closes_it() {
     let (database, pool) = database_with_effects().await;
-    let moody = Moody::answering(500).await;
+    let destination = MockDestination::answering(500).await;
     let mut other = Destination::answering(&[]).await;
     let toml = format!(
         "{BREAKER}{}{}",
-        moody.forward("app", "concurrency = 1"),
+        destination.forward("app", "concurrency = 1"),
         healthy(&other)
     );
     let gateway = start(&database, &toml, vec![]).await;
     send(&gateway, 0..5, "in_1").await;
     eventually("it opens", "open".to_owned(), async || state(&pool).await).await;
-    assert_eq!(moody.arrived(), 3);
+    assert_eq!(destination.arrived(), 3);
     for _ in 0..5 {
         other.next().await;
     }
-    let_time_pass(&pool).await;
+    make_jobs_due(&pool).await;
     send(&gateway, 5..7, "in_1").await;
     other.next().await;
     other.next().await;
@@ -91,20 +91,20 @@ async fn while_it_is_open_no_attempt_is_burned_and_one_success_closes_it() {
     })
     .await;
     assert_eq!(
-        (moody.arrived(), ended(&pool, "app", "%").await),
+        (destination.arrived(), ended(&pool, "app", "%").await),
         (3, 3),
         "an attempt was burned"
     );
     let failures: i32 = jobs(&pool).await.iter().map(|job| job.failures).sum();
     assert_eq!(failures, 3);
 
-    moody.answer(204);
+    destination.answer(204);
     let_it_be_tried(&pool).await;
     eventually("all are done", 0, async || unfinished(&pool).await).await;
     assert_eq!(
         (
             state(&pool).await,
-            moody.arrived(),
+            destination.arrived(),
             ended(&pool, "app", "ok").await
         ),
         ("closed".to_owned(), 10, 7)
@@ -115,11 +115,11 @@ async fn while_it_is_open_no_attempt_is_burned_and_one_success_closes_it() {
 #[tokio::test]
 async fn a_forward_goes_on_while_another_one_to_the_same_host_is_left_alone() {
     let (database, pool) = database_with_effects().await;
-    let moody = Moody::answering(500).await;
+    let destination = MockDestination::answering(500).await;
     let toml = format!(
         "{BREAKER}{}{}",
-        moody.forward("app", "concurrency = 1"),
-        moody.forward(WELL, "")
+        destination.forward("app", "concurrency = 1"),
+        destination.forward(WELL, "")
     );
     let gateway = start(&database, &toml, vec![]).await;
     send(&gateway, 0..5, "in_1").await;
@@ -133,10 +133,13 @@ async fn a_forward_goes_on_while_another_one_to_the_same_host_is_left_alone() {
         .fetch_all(&pool)
         .await
         .expect("read");
-    assert_eq!((moody.arrived(), names), (3, vec![moody.breaker("app")]));
+    assert_eq!(
+        (destination.arrived(), names),
+        (3, vec![destination.breaker("app")])
+    );
     // Let the destination recover. The breaker uses one of the forward's queued jobs as its probe.
-    moody.answer(204);
-    let_time_pass(&pool).await;
+    destination.answer(204);
+    make_jobs_due(&pool).await;
     let_it_be_tried(&pool).await;
     eventually("all are done", 0, async || unfinished(&pool).await).await;
     assert_eq!(state(&pool).await, "closed");
@@ -146,10 +149,10 @@ async fn a_forward_goes_on_while_another_one_to_the_same_host_is_left_alone() {
 #[tokio::test]
 async fn a_try_that_fails_opens_it_again_for_longer() {
     let (database, pool) = database_with_effects().await;
-    let moody = Moody::answering(500).await;
+    let destination = MockDestination::answering(500).await;
     let gateway = start(
         &database,
-        &format!("{BREAKER}{}", moody.forward("app", "concurrency = 1")),
+        &format!("{BREAKER}{}", destination.forward("app", "concurrency = 1")),
         vec![],
     )
     .await;
@@ -160,7 +163,7 @@ async fn a_try_that_fails_opens_it_again_for_longer() {
     let_it_be_tried(&pool).await;
     eventually("longer", 2, async || number(&pool, hours).await).await;
     assert_eq!(
-        (state(&pool).await, moody.arrived()),
+        (state(&pool).await, destination.arrived()),
         ("open".to_owned(), 4)
     );
     gateway.shutdown().await;
@@ -172,18 +175,18 @@ async fn a_try_that_fails_opens_it_again_for_longer() {
 async fn a_try_does_not_wait_for_the_retry_of_the_only_job() {
     for order in each_case(["none", "lane"]) {
         let (database, pool) = database_with_effects().await;
-        let moody = Moody::answering(500).await;
+        let destination = MockDestination::answering(500).await;
         let breaker =
             "breaker = { failures = 1, within = '1h', open_for = '1h', longest = '10h' }\n";
-        let forward = moody.forward("app", &format!("retry = ['1h']\norder = '{order}'"));
+        let forward = destination.forward("app", &format!("retry = ['1h']\norder = '{order}'"));
         let gateway = start(&database, &format!("{breaker}{forward}"), vec![]).await;
         send(&gateway, 0..1, "in_1").await;
         eventually("it opens", "open".to_owned(), async || state(&pool).await).await;
-        moody.answer(204);
+        destination.answer(204);
         let_it_be_tried(&pool).await;
         eventually("it is done", 0, async || unfinished(&pool).await).await;
         assert_eq!(
-            (state(&pool).await, moody.arrived()),
+            (state(&pool).await, destination.arrived()),
             ("closed".to_owned(), 2)
         );
         gateway.shutdown().await;
@@ -194,11 +197,11 @@ async fn a_try_does_not_wait_for_the_retry_of_the_only_job() {
 async fn a_destination_with_too_few_events_to_open_it_is_tested_too_and_that_uses_up_no_retry() {
     for order in each_case(["none", "lane"]) {
         let (database, pool) = database_with_effects().await;
-        let moody = Moody::answering(500).await;
+        let destination = MockDestination::answering(500).await;
         let toml = format!(
             "breaker = {{ open_for = '250ms', longest = '250ms' }}\n[[forward]]\nname = 'app'\nfrom = 'stripe'\n\
              to = '{}/app'\nsign = 'none'\norder = '{order}'\n{}\n",
-            moody.origin(),
+            destination.origin(),
             if order == "lane" {
                 "block_for = '2d'"
             } else {
@@ -225,10 +228,10 @@ async fn a_destination_with_too_few_events_to_open_it_is_tested_too_and_that_use
 #[tokio::test]
 async fn what_an_event_is_to_blame_for_opens_nothing() {
     let (database, pool) = database_with_effects().await;
-    let moody = Moody::answering(400).await;
+    let destination = MockDestination::answering(400).await;
     let gateway = start(
         &database,
-        &format!("{BREAKER}{}", moody.forward("app", "")),
+        &format!("{BREAKER}{}", destination.forward("app", "")),
         vec![],
     )
     .await;
@@ -238,7 +241,7 @@ async fn what_an_event_is_to_blame_for_opens_nothing() {
     })
     .await;
     assert_eq!(state(&pool).await, "none");
-    moody.answer(204);
+    destination.answer(204);
     eventually("all are done", 0, async || unfinished(&pool).await).await;
     gateway.shutdown().await;
 }
@@ -246,28 +249,28 @@ async fn what_an_event_is_to_blame_for_opens_nothing() {
 #[tokio::test]
 async fn a_503_that_says_when_to_come_back_keeps_it_open_until_then() {
     let (database, pool) = database_with_effects().await;
-    let moody = Moody::answering(503).await;
-    moody.retry_after(7_200);
+    let destination = MockDestination::answering(503).await;
+    destination.retry_after(7_200);
     let gateway = start(
         &database,
-        &format!("{BREAKER}{}", moody.forward("app", "concurrency = 1")),
+        &format!("{BREAKER}{}", destination.forward("app", "concurrency = 1")),
         vec![],
     )
     .await;
     send(&gateway, 0..3, "in_1").await;
     eventually("it opens", "open".to_owned(), async || state(&pool).await).await;
     let hours = "select round(extract(epoch from open_until - opened_at) / 3600)::bigint from hookgate.breakers";
-    assert_eq!((moody.arrived(), number(&pool, hours).await), (3, 2));
+    assert_eq!((destination.arrived(), number(&pool, hours).await), (3, 2));
     gateway.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_forward_may_do_without() {
     let (database, pool) = database_with_effects().await;
-    let moody = Moody::answering(500).await;
+    let destination = MockDestination::answering(500).await;
     let gateway = start(
         &database,
-        &format!("{BREAKER}{}", moody.forward("app", "breaker = false")),
+        &format!("{BREAKER}{}", destination.forward("app", "breaker = false")),
         vec![],
     )
     .await;
@@ -283,9 +286,13 @@ async fn a_forward_may_do_without() {
 #[tokio::test]
 async fn of_two_gateways_one_job_tries_it() {
     let (database, pool) = database_with_effects().await;
-    let moody = Moody::answering(500).await;
+    let destination = MockDestination::answering(500).await;
     let mut other = Destination::answering(&[]).await;
-    let toml = format!("{BREAKER}{}{}", moody.forward("app", ""), healthy(&other));
+    let toml = format!(
+        "{BREAKER}{}{}",
+        destination.forward("app", ""),
+        healthy(&other)
+    );
     let first = start(&database, &toml, vec![]).await;
     send(&first, 0..6, "in_1").await;
     eventually("it opens", "open".to_owned(), async || state(&pool).await).await;
@@ -299,11 +306,11 @@ async fn of_two_gateways_one_job_tries_it() {
     })
     .await;
 
-    moody.answer(0);
-    let before = moody.arrived();
-    let_time_pass(&pool).await;
+    destination.answer(0);
+    let before = destination.arrived();
+    make_jobs_due(&pool).await;
     let_it_be_tried(&pool).await;
-    eventually("one tries", before + 1, async || moody.arrived()).await;
+    eventually("one tries", before + 1, async || destination.arrived()).await;
     assert_eq!(state(&pool).await, "half_open");
     // Send events until each gateway has run a job of the healthy forward, which proves that both have polled for jobs.
     // These polls must not start a second probe.
@@ -324,12 +331,12 @@ async fn of_two_gateways_one_job_tries_it() {
         assert!(n < 199, "one gateway does all the work");
     }
     assert_eq!(
-        (moody.arrived(), number(&pool, in_flight).await),
+        (destination.arrived(), number(&pool, in_flight).await),
         (before + 1, 1),
         "a second job tries it"
     );
 
-    moody.answer(204);
+    destination.answer(204);
     eventually("all are done", 0, async || unfinished(&pool).await).await;
     assert_eq!(state(&pool).await, "closed");
     first.shutdown().await;
@@ -339,10 +346,14 @@ async fn of_two_gateways_one_job_tries_it() {
 #[tokio::test]
 async fn a_try_whose_worker_crashed_is_made_by_another() {
     let (database, pool) = database_with_effects().await;
-    let moody = Moody::answering(204).await;
+    let destination = MockDestination::answering(204).await;
     let mut other = Destination::answering(&[]).await;
-    let toml = format!("{BREAKER}{}{}", moody.forward("app", ""), healthy(&other));
-    let name = moody.breaker("app");
+    let toml = format!(
+        "{BREAKER}{}{}",
+        destination.forward("app", ""),
+        healthy(&other)
+    );
+    let name = destination.breaker("app");
     execute(
         &pool,
         &format!(
@@ -362,14 +373,14 @@ async fn a_try_whose_worker_crashed_is_made_by_another() {
     })
     .await;
     assert_eq!(
-        (moody.arrived(), state(&pool).await),
+        (destination.arrived(), state(&pool).await),
         (0, "half_open".to_owned()),
         "it is another one's to try"
     );
     execute(&pool, "update hookgate.breakers set probe_until = now()").await;
     eventually("all are done", 0, async || unfinished(&pool).await).await;
     assert_eq!(
-        (moody.arrived(), state(&pool).await),
+        (destination.arrived(), state(&pool).await),
         (2, "closed".to_owned())
     );
     gateway.shutdown().await;
@@ -379,17 +390,17 @@ async fn a_try_whose_worker_crashed_is_made_by_another() {
 async fn a_try_that_could_not_start_is_made_again_at_once() {
     use_fresh_databases();
     let (database, pool) = database_with_effects().await;
-    let moody = Moody::answering(204).await;
+    let destination = MockDestination::answering(204).await;
     let open = format!(
         "insert into hookgate.breakers (name, state, openings, opened_at, open_until)
          values ('{}', 'open', 1, now(), now() + interval '1 hour')",
-        moody.breaker("app")
+        destination.breaker("app")
     );
     execute(&pool, &open).await;
     wait_for_no_lock(&database, &pool).await;
     let gateway = start(
         &database,
-        &format!("{BREAKER}{}", moody.forward("app", "timeout = '1h'")),
+        &format!("{BREAKER}{}", destination.forward("app", "timeout = '1h'")),
         vec![],
     )
     .await;
@@ -401,11 +412,11 @@ async fn a_try_that_could_not_start_is_made_again_at_once() {
         state(&pool).await
     })
     .await;
-    assert_eq!(moody.arrived(), 0);
+    assert_eq!(destination.arrived(), 0);
     withheld.rollback().await.expect("the end of the lock");
     eventually("it is done", 0, async || unfinished(&pool).await).await;
     assert_eq!(
-        (moody.arrived(), state(&pool).await),
+        (destination.arrived(), state(&pool).await),
         (1, "closed".to_owned())
     );
     gateway.shutdown().await;
@@ -414,8 +425,8 @@ async fn a_try_that_could_not_start_is_made_again_at_once() {
 #[tokio::test]
 async fn what_waits_for_its_destination_keeps_its_order_and_blocks_nothing_by_that() {
     let (database, pool) = database_with_effects().await;
-    let moody = Moody::answering(500).await;
-    let lane = moody.forward("app", "order = 'lane'\nblock_for = '15m'");
+    let destination = MockDestination::answering(500).await;
+    let lane = destination.forward("app", "order = 'lane'\nblock_for = '15m'");
     let gateway = start(
         &database,
         &format!("{}{lane}", BREAKER.replace("failures = 3", "failures = 1")),
@@ -438,7 +449,7 @@ async fn what_waits_for_its_destination_keeps_its_order_and_blocks_nothing_by_th
         "update hookgate.jobs set failing_since = now() - interval '1 hour' where failing_since is not null",
     )
     .await;
-    let_time_pass(&pool).await;
+    make_jobs_due(&pool).await;
     let_it_be_tried(&pool).await;
     eventually("the try failed", 2, async || {
         ended(&pool, "app", "failed").await
@@ -450,11 +461,11 @@ async fn what_waits_for_its_destination_keeps_its_order_and_blocks_nothing_by_th
         jobs(&pool).await
     );
 
-    moody.answer(204);
-    let_time_pass(&pool).await;
+    destination.answer(204);
+    make_jobs_due(&pool).await;
     let_it_be_tried(&pool).await;
     eventually("all are done", 0, async || unfinished(&pool).await).await;
-    let order: Vec<String> = moody
+    let order: Vec<String> = destination
         .accepted()
         .await
         .iter()
@@ -481,13 +492,13 @@ async fn what_waits_for_its_destination_keeps_its_order_and_blocks_nothing_by_th
 #[tokio::test]
 async fn a_success_after_failures_is_written_once_and_starts_the_count_afresh() {
     let (database, pool) = database_with_effects().await;
-    let moody = Moody::answering(500).await;
-    let forward = moody.forward("app", "").replace("'1ms'", "'1h'");
+    let destination = MockDestination::answering(500).await;
+    let forward = destination.forward("app", "").replace("'1ms'", "'1h'");
     let gateway = start(&database, &format!("{BREAKER}{forward}"), vec![]).await;
     let failures = "select coalesce(max(failures), -1)::bigint from hookgate.breakers";
     send(&gateway, 0..2, "in_1").await;
     eventually("two failures", 2, async || number(&pool, failures).await).await;
-    moody.answer(204);
+    destination.answer(204);
     send(&gateway, 2..3, "in_1").await;
     eventually("none in a row", 0, async || number(&pool, failures).await).await;
     let version = "select xmin::text::bigint from hookgate.breakers";
@@ -506,11 +517,11 @@ async fn a_success_after_failures_is_written_once_and_starts_the_count_afresh() 
 #[tokio::test]
 async fn while_it_is_open_its_jobs_are_not_even_claimed() {
     let (database, pool) = database_with_effects().await;
-    let moody = Moody::answering(500).await;
+    let destination = MockDestination::answering(500).await;
     let mut other = Destination::answering(&[]).await;
     let toml = format!(
         "{BREAKER}{}{}",
-        moody.forward("app", "concurrency = 1"),
+        destination.forward("app", "concurrency = 1"),
         healthy(&other)
     );
     let gateway = start(&database, &toml, vec![]).await;
@@ -522,7 +533,7 @@ async fn while_it_is_open_its_jobs_are_not_even_claimed() {
     .await;
     let running = "select count(*) from hookgate.jobs where state = 'running'";
     eventually("nothing runs", 0, async || number(&pool, running).await).await;
-    let_time_pass(&pool).await;
+    make_jobs_due(&pool).await;
     execute(
         &pool,
         "create table seen as select delivery, xmin::text as version from hookgate.jobs",
@@ -547,8 +558,8 @@ async fn while_it_is_open_its_jobs_are_not_even_claimed() {
 }
 
 /// An application with a bug in its code for the event type `a.b`, which [`send`] sends.
-async fn application_with_a_bug(header: (&'static str, &'static str)) -> (Scripted, String) {
-    let application = Scripted::start(move |request| async move {
+async fn application_with_a_bug(header: (&'static str, &'static str)) -> (ScriptedServer, String) {
+    let application = ScriptedServer::start(move |request| async move {
         let is_broken = request.header("hookgate-event") == "a.b";
         (
             if is_broken {

@@ -8,7 +8,7 @@ use hookgate::{Context, Handler, HandlerError, Order, Raw, Running, on};
 use sqlx::PgPool;
 
 use super::backlog::{backlog, begun, pause};
-use crate::support::controlled_handler::{Calls, puppet};
+use crate::support::controlled_handler::{Calls, controlled_handler};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start_with};
 use crate::support::postgres::use_fresh_databases;
@@ -48,7 +48,7 @@ async fn runs(pool: &PgPool, calls: &mut Calls, n: usize, sql: &str) -> BTreeMap
 #[tokio::test]
 async fn live_work_retries_and_replays_get_their_shares_and_none_starves() {
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(on("*", &["*"]).name("busy").concurrency(1));
+    let (handler, mut calls) = controlled_handler(on("*", &["*"]).name("busy").concurrency(1));
     let gateway = settled(&pool, config(&database, ""), handler, &mut calls).await;
     for class in 0..3 {
         backlog(&pool, "stripe", class, 120).await;
@@ -66,7 +66,7 @@ async fn live_work_retries_and_replays_get_their_shares_and_none_starves() {
 #[tokio::test]
 async fn sources_are_served_by_their_weight() {
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(on("*", &["*"]).name("busy").concurrency(1));
+    let (handler, mut calls) = controlled_handler(on("*", &["*"]).name("busy").concurrency(1));
     let mut config = config(&database, "");
     config
         .sources

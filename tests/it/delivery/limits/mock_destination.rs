@@ -13,12 +13,12 @@ use tokio::sync::{Mutex, Notify};
 pub(crate) const WELL: &str = "well";
 
 /// A server on a port of its own. Ends with the test.
-pub(crate) struct Moody {
+pub(crate) struct MockDestination {
     addr: SocketAddr,
-    mood: Arc<Mood>,
+    shared: Arc<Shared>,
 }
 
-struct Mood {
+struct Shared {
     /// The HTTP status to respond with. While it is 0, the server holds requests without responding.
     status: AtomicU16,
     retry_after: AtomicU16,
@@ -27,13 +27,13 @@ struct Mood {
     bodies: Mutex<Vec<String>>,
 }
 
-impl Moody {
+impl MockDestination {
     /// Starts a server that responds with `status` until the test changes it. A status of 0 makes requests wait for
     /// that change.
     pub(crate) async fn answering(status: u16) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let addr = listener.local_addr().expect("an address");
-        let mood = Arc::new(Mood {
+        let shared = Arc::new(Shared {
             status: status.into(),
             retry_after: 0.into(),
             arrived: 0.into(),
@@ -42,9 +42,9 @@ impl Moody {
         });
         let router = axum::Router::new()
             .fallback(answer)
-            .with_state(Arc::clone(&mood));
+            .with_state(Arc::clone(&shared));
         tokio::spawn(async move { axum::serve(listener, router).await });
-        Self { addr, mood }
+        Self { addr, shared }
     }
 
     /// Scheme, host and port.
@@ -67,49 +67,49 @@ impl Moody {
     }
 
     pub(crate) fn answer(&self, status: u16) {
-        self.mood.status.store(status, Ordering::SeqCst);
-        self.mood.changed.notify_waiters();
+        self.shared.status.store(status, Ordering::SeqCst);
+        self.shared.changed.notify_waiters();
     }
 
     pub(crate) fn retry_after(&self, seconds: u16) {
-        self.mood.retry_after.store(seconds, Ordering::SeqCst);
+        self.shared.retry_after.store(seconds, Ordering::SeqCst);
     }
 
     /// How many requests came so far.
     pub(crate) fn arrived(&self) -> usize {
-        self.mood.arrived.load(Ordering::SeqCst)
+        self.shared.arrived.load(Ordering::SeqCst)
     }
 
     /// The accepted requests' bodies, in order.
     pub(crate) async fn accepted(&self) -> Vec<String> {
-        self.mood.bodies.lock().await.clone()
+        self.shared.bodies.lock().await.clone()
     }
 }
 
 async fn answer(
-    State(mood): State<Arc<Mood>>,
+    State(shared): State<Arc<Shared>>,
     uri: Uri,
     body: String,
 ) -> (StatusCode, [(&'static str, String); 1]) {
     if uri.path().strip_prefix('/') == Some(WELL) {
         return (StatusCode::NO_CONTENT, [("retry-after", "0".to_owned())]);
     }
-    mood.arrived.fetch_add(1, Ordering::SeqCst);
+    shared.arrived.fetch_add(1, Ordering::SeqCst);
     let status = loop {
-        let changed = mood.changed.notified();
-        match mood.status.load(Ordering::SeqCst) {
+        let changed = shared.changed.notified();
+        match shared.status.load(Ordering::SeqCst) {
             0 => changed.await,
             status => break StatusCode::from_u16(status).expect("a status"),
         }
     };
     if status.is_success() {
-        mood.bodies.lock().await.push(body);
+        shared.bodies.lock().await.push(body);
     }
     (
         status,
         [(
             "retry-after",
-            mood.retry_after.load(Ordering::SeqCst).to_string(),
+            shared.retry_after.load(Ordering::SeqCst).to_string(),
         )],
     )
 }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use sqlx::PgPool;
 
 use super::breakers::state;
-use super::mock_destination::{Moody, WELL};
+use super::mock_destination::{MockDestination, WELL};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, enable_housekeeping, start};
 use crate::support::work::{database_with_effects, execute, number, unfinished};
@@ -38,14 +38,14 @@ async fn is_known(pool: &PgPool) {
 #[tokio::test]
 async fn a_breaker_is_opened_and_closed_by_hand_and_both_are_audited() {
     let (database, pool) = database_with_effects().await;
-    let moody = Moody::answering(204).await;
+    let destination = MockDestination::answering(204).await;
     let gateway = start(
         &database,
-        &(moody.forward("app", "") + &moody.forward(WELL, "")),
+        &(destination.forward("app", "") + &destination.forward(WELL, "")),
         vec![],
     )
     .await;
-    let name = moody.breaker("app");
+    let name = destination.breaker("app");
     assert_eq!(ask(&gateway, "", None).await.1["items"], json!([]));
     let (status, opened) = ask(
         &gateway,
@@ -71,7 +71,7 @@ async fn a_breaker_is_opened_and_closed_by_hand_and_both_are_audited() {
         (&items[0]["name"], &items[0]["state"], &items[0]["failures"]),
         (&json!(name), &json!("open"), &json!(0))
     );
-    assert_eq!(moody.arrived(), 0);
+    assert_eq!(destination.arrived(), 0);
 
     let (status, closed) = ask(&gateway, "/close", Some(json!({ "name": name }))).await;
     assert_eq!(
@@ -81,7 +81,7 @@ async fn a_breaker_is_opened_and_closed_by_hand_and_both_are_audited() {
     );
     eventually("it is done", 0, async || unfinished(&pool).await).await;
     assert_eq!(
-        (moody.arrived(), state(&pool).await),
+        (destination.arrived(), state(&pool).await),
         (1, "closed".to_owned())
     );
     let audited: Vec<(String, String)> =
@@ -112,16 +112,23 @@ async fn a_breaker_is_opened_and_closed_by_hand_and_both_are_audited() {
 #[tokio::test]
 async fn an_order_about_a_host_is_for_all_forwards_there_and_for_a_dependency_of_that_name() {
     let (database, pool) = database_with_effects().await;
-    let moody = Moody::answering(204).await;
+    let destination = MockDestination::answering(204).await;
     let gateway = start(
         &database,
-        &(moody.forward("app", "") + &moody.forward("bpp", "")),
+        &(destination.forward("app", "") + &destination.forward("bpp", "")),
         vec![],
     )
     .await;
-    let all = json!([moody.origin(), moody.breaker("app"), moody.breaker("bpp")]);
+    let all = json!([
+        destination.origin(),
+        destination.breaker("app"),
+        destination.breaker("bpp")
+    ]);
     // Naming an origin selects the breakers of all forwards to that origin. Any path in the URL is ignored.
-    for host in [moody.origin(), format!("{}/app?key=k", moody.origin())] {
+    for host in [
+        destination.origin(),
+        format!("{}/app?key=k", destination.origin()),
+    ] {
         let (status, opened) = ask(
             &gateway,
             "/open",
@@ -130,17 +137,22 @@ async fn an_order_about_a_host_is_for_all_forwards_there_and_for_a_dependency_of
         .await;
         assert_eq!(
             (status, &opened["name"], &opened["breakers"]),
-            (200, &json!(moody.origin()), &all),
+            (200, &json!(destination.origin()), &all),
             "{opened}"
         );
     }
     is_known(&pool).await;
-    let arrived = moody.arrived();
+    let arrived = destination.arrived();
     Signed::stripe_event("evt_1", "a.b", "in_1")
         .send(gateway.ingest_addr().unwrap())
         .await;
     assert_eq!((unfinished(&pool).await, arrived), (2, 0));
-    let (status, closed) = ask(&gateway, "/close", Some(json!({ "name": moody.origin() }))).await;
+    let (status, closed) = ask(
+        &gateway,
+        "/close",
+        Some(json!({ "name": destination.origin() })),
+    )
+    .await;
     assert_eq!(
         (status, &closed["state"], &closed["breakers"]),
         (200, &json!("closed"), &all),
@@ -148,7 +160,7 @@ async fn an_order_about_a_host_is_for_all_forwards_there_and_for_a_dependency_of
     );
     eventually("both are done", 0, async || unfinished(&pool).await).await;
     assert_eq!(
-        (moody.arrived(), state(&pool).await),
+        (destination.arrived(), state(&pool).await),
         (2, "closed".to_owned())
     );
     gateway.shutdown().await;

@@ -9,12 +9,13 @@ use http::StatusCode;
 use tokio::net::TcpListener;
 
 use super::breakers::state;
-use super::mock_destination::Moody;
+use super::mock_destination::MockDestination;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, enable_housekeeping, start};
 use crate::support::work::{
-    database_with_effects, deaths, execute, jobs, last_error, let_time_pass, number, unfinished,
+    database_with_effects, dead_reasons, execute, jobs, last_error, make_jobs_due, number,
+    unfinished,
 };
 
 /// How many requests the destination accepts before it answers 429.
@@ -80,7 +81,7 @@ async fn everything_reaches_a_destination_with_a_limit_and_nothing_counts_as_fai
     for taken in [of_guarded, of_free] {
         assert_eq!(taken.lock().expect("no panic").in_all, events);
     }
-    let (died, breakers) = (deaths(&pool).await, state(&pool).await);
+    let (died, breakers) = (dead_reasons(&pool).await, state(&pool).await);
     assert_eq!((died, breakers.as_str()), (vec![], "none"));
     let limits = "select count(*) from hookgate.attempts where outcome = 'snoozed' and status = 429
                     and error like 'the destination answered 429%this forward pauses for%'";
@@ -99,10 +100,10 @@ async fn everything_reaches_a_destination_with_a_limit_and_nothing_counts_as_fai
 #[tokio::test]
 async fn nothing_is_sent_before_the_time_that_a_429_names() {
     let (database, pool) = database_with_effects().await;
-    let moody = Moody::answering(429).await;
-    moody.retry_after(1800);
+    let destination = MockDestination::answering(429).await;
+    destination.retry_after(1800);
     let mut other = Destination::answering(&[]).await;
-    let toml = moody
+    let toml = destination
         .forward("app", "concurrency = 1")
         .replace("backoff_cap = '1ms'", "backoff_cap = '1h'");
     let healthy = format!(
@@ -132,12 +133,12 @@ async fn nothing_is_sent_before_the_time_that_a_429_names() {
         "{waiting:?}"
     );
     assert!(waiting.iter().all(|job| job.failures == 0), "{waiting:?}");
-    assert_eq!(moody.arrived(), 1);
+    assert_eq!(destination.arrived(), 1);
     gateway.shutdown().await;
 
     // A new gateway does not know about the destination's earlier 429 response, so it sends the waiting events.
-    moody.answer(204);
-    let_time_pass(&pool).await;
+    destination.answer(204);
+    make_jobs_due(&pool).await;
     let gateway = start(&database, &toml, vec![]).await;
     eventually("all are done", 0, async || unfinished(&pool).await).await;
     gateway.shutdown().await;
@@ -147,10 +148,10 @@ async fn nothing_is_sent_before_the_time_that_a_429_names() {
 async fn a_destination_that_answers_nothing_but_429_is_given_up_in_the_end() {
     enable_housekeeping();
     let (database, pool) = database_with_effects().await;
-    let moody = Moody::answering(429).await;
+    let destination = MockDestination::answering(429).await;
     let gateway = start(
         &database,
-        &moody.forward("app", "give_up_after = '2d'"),
+        &destination.forward("app", "give_up_after = '2d'"),
         vec![],
     )
     .await;
@@ -166,7 +167,7 @@ async fn a_destination_that_answers_nothing_but_429_is_given_up_in_the_end() {
     )
     .await;
     eventually("a dead job", vec!["exhausted".to_owned()], async || {
-        deaths(&pool).await
+        dead_reasons(&pool).await
     })
     .await;
     let told = "select count(*) from hookgate.dead where error like 'given up:%`give_up_after` (2d)%answered 429%'";

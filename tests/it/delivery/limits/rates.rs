@@ -6,7 +6,7 @@ use hookgate::{Context, HandlerError, Order, Raw, on};
 use sqlx::PgPool;
 
 use super::backlog::{begun, pause};
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start, start_with};
 use crate::support::postgres::each_case;
@@ -88,8 +88,8 @@ async fn a_token_is_taken_by_what_starts_and_not_by_who_asks() {
         .concurrency(10)
         .rate(1, HOUR)
         .burst(3);
-    let (handler, mut calls) = puppet(named);
-    let (other, mut other_calls) = puppet(on("stripe", &["*"]).name("other"));
+    let (handler, mut calls) = controlled_handler(named);
+    let (other, mut other_calls) = controlled_handler(on("stripe", &["*"]).name("other"));
     let gateway = start(&database, "", vec![handler, other]).await;
     for n in 0..3 {
         Signed::stripe_event(&format!("evt_{n}"), "a.b", "in_1")
@@ -108,7 +108,8 @@ async fn a_token_is_taken_by_what_starts_and_not_by_who_asks() {
     execute(&pool, "update hookgate.buckets set tokens = 1").await;
     gateway.shutdown().await;
 
-    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("limited").rate(1, HOUR).burst(3));
+    let (handler, mut calls) =
+        controlled_handler(on("stripe", &["*"]).name("limited").rate(1, HOUR).burst(3));
     let gateway = start(&database, "", vec![handler]).await;
     calls.next().await.succeed();
     eventually("it is done", 0, async || unfinished(&pool).await).await;
@@ -118,7 +119,7 @@ async fn a_token_is_taken_by_what_starts_and_not_by_who_asks() {
 #[tokio::test]
 async fn what_waits_for_a_token_starts_when_there_is_one_and_not_at_the_next_poll() {
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(
+    let (handler, mut calls) = controlled_handler(
         on("stripe", &["*"])
             .name("limited")
             .order(Order::Lane)
@@ -147,7 +148,7 @@ async fn what_waits_for_a_token_starts_when_there_is_one_and_not_at_the_next_pol
 #[tokio::test]
 async fn a_handler_without_a_rate_has_no_bucket() {
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("free"));
+    let (handler, mut calls) = controlled_handler(on("stripe", &["*"]).name("free"));
     let gateway = start(&database, "", vec![handler]).await;
     Signed::stripe_event("evt_1", "a.b", "in_1")
         .send(gateway.ingest_addr().unwrap())

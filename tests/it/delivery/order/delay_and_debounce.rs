@@ -6,7 +6,7 @@ use hookgate::{HandlerError, Order};
 use hookgate_store::sql::system::clock_corrections::CORRECTIONS;
 use serde_json::Value;
 
-use super::{Scene, outcomes};
+use super::{OrderFixture, outcomes};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::postgres::each_case;
@@ -14,7 +14,7 @@ use crate::support::work::{execute, number};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-impl Scene {
+impl OrderFixture {
     async fn pass(&self, minutes: i32) {
         let by = format!("interval '{minutes} minutes'");
         let moved = format!(
@@ -46,74 +46,74 @@ impl Scene {
 #[tokio::test]
 async fn each_event_waits_for_its_own_delay_in_every_order() {
     for order in each_case([Order::None, Order::Lane, Order::Latest]) {
-        let mut scene = Scene::new(|handler| handler.order(order).delay(HOUR)).await;
-        let first = scene.send("evt_1", "a", 1).await;
-        scene.pass(40).await;
-        let second = scene.send("evt_2", "a", 2).await;
-        execute(&scene.pool, &CORRECTIONS.join(";")).await;
-        scene.rests(2).await;
-        scene.pass(30).await;
-        scene.runs(first).await;
-        scene.rests(1).await;
-        scene.pass(31).await;
-        scene.runs(second).await;
-        scene.all_done().await;
+        let mut fixture = OrderFixture::new(|handler| handler.order(order).delay(HOUR)).await;
+        let first = fixture.send("evt_1", "a", 1).await;
+        fixture.pass(40).await;
+        let second = fixture.send("evt_2", "a", 2).await;
+        execute(&fixture.pool, &CORRECTIONS.join(";")).await;
+        fixture.rests(2).await;
+        fixture.pass(30).await;
+        fixture.runs(first).await;
+        fixture.rests(1).await;
+        fixture.pass(31).await;
+        fixture.runs(second).await;
+        fixture.all_done().await;
     }
 }
 
 #[tokio::test]
 async fn a_delayed_event_replaces_a_failing_one_when_it_is_due() {
-    let mut scene = Scene::new(|handler| {
+    let mut fixture = OrderFixture::new(|handler| {
         handler
             .order(Order::Latest)
             .delay(HOUR / 6)
             .retry(&[9 * HOUR])
     })
     .await;
-    let failed = scene.send("evt_1", "a", 1).await;
-    scene.pass(10).await;
-    let running = scene.calls.next().await;
-    let newer = scene.send("evt_2", "a", 2).await;
+    let failed = fixture.send("evt_1", "a", 1).await;
+    fixture.pass(10).await;
+    let running = fixture.calls.next().await;
+    let newer = fixture.send("evt_2", "a", 2).await;
     running.end(HandlerError::because("down"));
     let waits = "select count(*) from hookgate.lanes where state = 'ready' and due > now()";
     eventually("the lane waits", 1, async || {
-        number(&scene.pool, waits).await
+        number(&fixture.pool, waits).await
     })
     .await;
-    scene.pass(11).await;
-    scene.runs(newer).await;
+    fixture.pass(11).await;
+    fixture.runs(newer).await;
     assert_eq!(
-        outcomes(&scene.pool, failed).await,
+        outcomes(&fixture.pool, failed).await,
         ["failed", "superseded"]
     );
 }
 
 #[tokio::test]
 async fn the_newest_runs_once_its_key_is_quiet_or_the_bound_is_reached() {
-    let mut scene =
-        Scene::new(|handler| handler.order(Order::Latest).debounce(HOUR, 2 * HOUR)).await;
-    let newest = scene.send("evt_2", "a", 2).await;
-    scene.pass(40).await;
-    scene.send("evt_1", "a", 1).await;
-    scene.pass(40).await;
-    scene.rests(2).await;
-    scene.pass(21).await;
-    scene.runs(newest).await;
+    let mut fixture =
+        OrderFixture::new(|handler| handler.order(Order::Latest).debounce(HOUR, 2 * HOUR)).await;
+    let newest = fixture.send("evt_2", "a", 2).await;
+    fixture.pass(40).await;
+    fixture.send("evt_1", "a", 1).await;
+    fixture.pass(40).await;
+    fixture.rests(2).await;
+    fixture.pass(21).await;
+    fixture.runs(newest).await;
 
     let mut last = newest;
     for n in 0..3 {
-        scene.rests(n).await;
-        last = scene.send(&format!("evt_endless_{n}"), "a", 3 + n).await;
-        scene.pass(41).await;
+        fixture.rests(n).await;
+        last = fixture.send(&format!("evt_endless_{n}"), "a", 3 + n).await;
+        fixture.pass(41).await;
     }
-    scene.runs(last).await;
-    scene.all_done().await;
+    fixture.runs(last).await;
+    fixture.all_done().await;
 }
 
 #[tokio::test]
 async fn with_batch_each_keys_burst_is_one_request_in_the_order_of_versions() {
     let mut app = Destination::answering(&[]).await;
-    let scene = Scene::forwarding(
+    let fixture = OrderFixture::forwarding(
         &app.url(),
         "debounce = { quiet = '1h' }\nbatch = {}\nrate = '100/s'",
     )
@@ -134,127 +134,131 @@ async fn with_batch_each_keys_burst_is_one_request_in_the_order_of_versions() {
     };
     let send = async |events: &[(&str, i64)]| {
         for (key, version) in events {
-            scene.send(&format!("{key}{version}"), key, *version).await;
+            fixture
+                .send(&format!("{key}{version}"), key, *version)
+                .await;
         }
-        scene.pass(61).await;
+        fixture.pass(61).await;
     };
     send(&[("a", 5), ("b", 1), ("a", 3), ("c", 1), ("a", 4)]).await;
     let mut bursts = [burst().await, burst().await, burst().await];
     bursts.sort();
     assert_eq!(bursts, ["a3 a4 a5 ", "b1 ", "c1 "]);
     eventually("jobs", 0, async || {
-        number(&scene.pool, "select count(*) from hookgate.jobs").await
+        number(&fixture.pool, "select count(*) from hookgate.jobs").await
     })
     .await;
     send(&[("a", 6), ("a", 2), ("a", 1)]).await;
     assert_eq!(burst().await, "a1! a2! a6 ");
-    scene.all_done().await;
+    fixture.all_done().await;
 }
 
 #[tokio::test]
 async fn a_burst_ends_when_it_is_quiet_although_the_option_is_gone() {
-    let mut scene = Scene::new(|handler| handler.order(Order::Lane).debounce(HOUR, 9 * HOUR)).await;
-    let waiting = scene.send("evt_1", "a", 1).await;
+    let mut fixture =
+        OrderFixture::new(|handler| handler.order(Order::Lane).debounce(HOUR, 9 * HOUR)).await;
+    let waiting = fixture.send("evt_1", "a", 1).await;
     execute(
-        &scene.pool,
+        &fixture.pool,
         "update hookgate.subscriptions set routing = '{}'",
     )
     .await;
-    scene.pass(61).await;
-    scene.runs(waiting).await;
+    fixture.pass(61).await;
+    fixture.runs(waiting).await;
 }
 
 #[tokio::test]
 async fn a_replay_ends_a_delay_but_a_bulk_replay_only_shortens_it_unless_asked() {
     use serde_json::json;
     for order in each_case([Order::None, Order::Lane]) {
-        let mut scene = Scene::new(|handler| handler.order(order).delay(5 * HOUR)).await;
-        let first = scene.send("evt_1", "a", 1).await;
-        let second = scene.send("evt_2", "a", 2).await;
-        scene
+        let mut fixture = OrderFixture::new(|handler| handler.order(order).delay(5 * HOUR)).await;
+        let first = fixture.send("evt_1", "a", 1).await;
+        let second = fixture.send("evt_2", "a", 2).await;
+        fixture
             .post(&format!("deliveries/{first}/replay"), json!({}))
             .await;
-        scene.runs(first).await;
-        scene.rests(1).await;
+        fixture.runs(first).await;
+        fixture.rests(1).await;
 
-        scene
+        fixture
             .post("replays", json!({"filter": {"ids": [second]}}))
             .await;
         assert_eq!(
-            number(&scene.pool, "select expected from hookgate.bulk_replays").await,
+            number(&fixture.pool, "select expected from hookgate.bulk_replays").await,
             0
         );
 
         execute(
-            &scene.pool,
+            &fixture.pool,
             "update hookgate.subscriptions set routing = routing || '{\"delay_ms\": 3600000}'",
         )
         .await;
-        scene
+        fixture
             .post("replays", json!({"filter": {"state": "pending"}}))
             .await;
         let shortened =
             "select count(*) from hookgate.jobs where due = waits_since + interval '1 hour'";
         eventually("the corrected delay applies", 1, async || {
-            number(&scene.pool, shortened).await
+            number(&fixture.pool, shortened).await
         })
         .await;
-        scene.rests(1).await;
+        fixture.rests(1).await;
 
-        scene
+        fixture
             .post(
                 "replays",
                 json!({"filter": {"state": "pending"}, "only": "unfinished"}),
             )
             .await;
-        scene.runs(second).await;
-        scene.all_done().await;
+        fixture.runs(second).await;
+        fixture.all_done().await;
     }
 }
 
 #[tokio::test]
 async fn a_replay_ends_a_debounce() {
-    let mut scene = Scene::new(|handler| handler.order(Order::Lane).debounce(HOUR, 9 * HOUR)).await;
-    let first = scene.send("evt_1", "a", 1).await;
-    scene.send("evt_2", "a", 2).await;
-    scene
+    let mut fixture =
+        OrderFixture::new(|handler| handler.order(Order::Lane).debounce(HOUR, 9 * HOUR)).await;
+    let first = fixture.send("evt_1", "a", 1).await;
+    fixture.send("evt_2", "a", 2).await;
+    fixture
         .post(&format!("deliveries/{first}/replay"), serde_json::json!({}))
         .await;
-    scene.runs(first).await;
+    fixture.runs(first).await;
 }
 
 #[tokio::test]
 async fn a_job_that_an_operator_queues_for_the_first_time_waits_too() {
-    let mut scene = Scene::new(|handler| handler.delay(HOUR)).await;
-    let sent = scene.send("evt_1", "a", 1).await;
-    execute(&scene.pool, "delete from hookgate.jobs").await;
-    scene
+    let mut fixture = OrderFixture::new(|handler| handler.delay(HOUR)).await;
+    let sent = fixture.send("evt_1", "a", 1).await;
+    execute(&fixture.pool, "delete from hookgate.jobs").await;
+    fixture
         .post(&format!("deliveries/{sent}/replay"), serde_json::json!({}))
         .await;
-    scene.rests(1).await;
-    scene.pass(61).await;
-    scene.runs(sent).await;
+    fixture.rests(1).await;
+    fixture.pass(61).await;
+    fixture.runs(sent).await;
 }
 
 #[tokio::test]
 async fn older_events_behind_a_failed_burst_are_marked() {
     let mut app = Destination::answering(&[500]).await;
-    let scene = Scene::forwarding(
+    let fixture = OrderFixture::forwarding(
         &app.url(),
         "debounce = { quiet = '1h' }\nbatch = {}\nretry = ['5m']",
     )
     .await;
-    scene.send("evt_9", "a", 9).await;
-    scene.pass(61).await;
+    fixture.send("evt_9", "a", 9).await;
+    fixture.pass(61).await;
     app.next().await;
     eventually("the failure", 1, async || {
-        number(&scene.pool, "select sum(failures) from hookgate.jobs").await
+        number(&fixture.pool, "select sum(failures) from hookgate.jobs").await
     })
     .await;
     for version in 4..7 {
-        scene.send(&format!("evt_{version}"), "a", version).await;
+        fixture.send(&format!("evt_{version}"), "a", version).await;
     }
-    scene.pass(61).await;
+    fixture.pass(61).await;
     let mut items = Vec::<Value>::new();
     while items.len() < 4 {
         items.append(&mut serde_json::from_slice(&app.next().await.body).unwrap());

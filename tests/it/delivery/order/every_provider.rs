@@ -26,8 +26,8 @@ use super::embedded_signatures::{self, Signed};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{client, gateway_builder, toml};
 use crate::support::postgres::{database, use_fresh_databases};
-use crate::support::scripted_server::Scripted;
-use crate::support::work::{deaths, unfinished};
+use crate::support::scripted_server::ScriptedServer;
+use crate::support::work::{dead_reasons, unfinished};
 
 /// Model-written events for the providers whose samples have a fixed version or id.
 const CASE_FILES: [&str; 2] = [
@@ -277,12 +277,12 @@ async fn a_handler_and_a_state_table_end_with_the_newest_state_of_each_object() 
 
     let round = Arc::new(AtomicUsize::new(0));
     let current_round = Arc::clone(&round);
-    let api = Scripted::start(move |_| {
+    let api = ScriptedServer::start(move |_| {
         let object = json!({ "round": current_round.load(Ordering::SeqCst) });
         async move { object.to_string() }
     })
     .await;
-    let app = Scripted::start(|_| async { "" }).await;
+    let app = ScriptedServer::start(|_| async { "" }).await;
 
     use_fresh_databases();
     let database = database().await;
@@ -310,7 +310,7 @@ async fn a_handler_and_a_state_table_end_with_the_newest_state_of_each_object() 
         }
         eventually("all jobs are done", 0, async || unfinished(&pool).await).await;
     }
-    failures.extend(deaths(&pool).await);
+    failures.extend(dead_reasons(&pool).await);
 
     let handled = app.asked();
     for sender in &senders {

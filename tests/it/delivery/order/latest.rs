@@ -7,28 +7,28 @@ use hookgate::{HandlerError, Order, Running, on};
 use serde_json::json;
 use uuid::Uuid;
 
-use super::{Scene, outcomes};
-use crate::support::controlled_handler::puppet;
+use super::{OrderFixture, outcomes};
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, enable_housekeeping, start};
 use crate::support::work::{
-    database_with_effects, deaths, execute, jobs, let_time_pass, number, unfinished,
+    database_with_effects, dead_reasons, execute, jobs, make_jobs_due, number, unfinished,
 };
 
 const FIVE_MINUTES: Duration = Duration::from_secs(300);
 
-async fn latest() -> Scene {
+async fn latest() -> OrderFixture {
     // The handler's timeout must outlast sending 1,000 events on a busy machine.
-    Scene::new(|handler| handler.order(Order::Latest).timeout(2 * FIVE_MINUTES)).await
+    OrderFixture::new(|handler| handler.order(Order::Latest).timeout(2 * FIVE_MINUTES)).await
 }
 
-async fn expect_outcomes(scene: &Scene, delivery: Uuid, expected: &[&str]) {
+async fn expect_outcomes(fixture: &OrderFixture, delivery: Uuid, expected: &[&str]) {
     let expected: Vec<String> = expected
         .iter()
         .map(|outcome| (*outcome).to_owned())
         .collect();
     eventually("what became of it", expected, async || {
-        outcomes(&scene.pool, delivery).await
+        outcomes(&fixture.pool, delivery).await
     })
     .await;
 }
@@ -36,18 +36,20 @@ async fn expect_outcomes(scene: &Scene, delivery: Uuid, expected: &[&str]) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: puts the gateway under load"]
 async fn of_a_thousand_updates_that_come_while_the_handler_runs_only_the_newest_is_handled() {
-    let mut scene = latest().await;
-    let first = scene.send("evt_0", "hot", 0).await;
-    let running = scene.calls.next().await;
+    let mut fixture = latest().await;
+    let first = fixture.send("evt_0", "hot", 0).await;
+    let running = fixture.calls.next().await;
     // Shuffle the versions. 7919 and 1000 have no common factor, so each version occurs once.
     let versions: Vec<i64> = (0..1000).map(|n| 1 + n * 7919 % 1000).collect();
     let sent: Vec<(i64, Uuid)> = stream::iter(versions)
         .map(|version| {
-            let scene = &scene;
+            let fixture = &fixture;
             async move {
                 (
                     version,
-                    scene.send(&format!("evt_{version}"), "hot", version).await,
+                    fixture
+                        .send(&format!("evt_{version}"), "hot", version)
+                        .await,
                 )
             }
         })
@@ -55,69 +57,74 @@ async fn of_a_thousand_updates_that_come_while_the_handler_runs_only_the_newest_
         .collect()
         .await;
     let newest = sent.iter().max().unwrap().1;
-    assert!(!scene.calls.has_more(), "the running one is not disturbed");
+    assert!(
+        !fixture.calls.has_more(),
+        "the running one is not disturbed"
+    );
     running.succeed();
-    let next = scene.calls.next().await;
+    let next = fixture.calls.next().await;
     assert_eq!(next.delivery, newest);
     eventually("the others are superseded", 999, async || {
         number(
-            &scene.pool,
+            &fixture.pool,
             "select count(*) from hookgate.attempts where outcome = 'superseded'",
         )
         .await
     })
     .await;
-    scene.lane_is("claimed", 1).await;
+    fixture.lane_is("claimed", 1).await;
     next.succeed();
-    expect_outcomes(&scene, first, &["ok"]).await;
-    expect_outcomes(&scene, newest, &["ok"]).await;
-    let shown = scene.read(&format!("deliveries/{}/jobs", sent[0].1)).await;
+    expect_outcomes(&fixture, first, &["ok"]).await;
+    expect_outcomes(&fixture, newest, &["ok"]).await;
+    let shown = fixture
+        .read(&format!("deliveries/{}/jobs", sent[0].1))
+        .await;
     assert!(
         ["superseded", "done"].contains(&shown["items"][0]["state"].as_str().unwrap()),
         "{shown}"
     );
-    scene.all_done().await;
+    fixture.all_done().await;
 }
 
 #[tokio::test]
 async fn an_older_version_that_comes_later_is_stale_and_never_applied() {
-    let mut scene = latest().await;
-    scene.send("evt_9", "hot", 9).await;
-    scene.calls.next().await.succeed();
-    scene.lane_is("idle", 0).await;
-    let late = scene.send("evt_3", "hot", 3).await;
-    expect_outcomes(&scene, late, &["stale"]).await;
-    let newer = scene.send("evt_10", "hot", 10).await;
-    let next = scene.calls.next().await;
+    let mut fixture = latest().await;
+    fixture.send("evt_9", "hot", 9).await;
+    fixture.calls.next().await.succeed();
+    fixture.lane_is("idle", 0).await;
+    let late = fixture.send("evt_3", "hot", 3).await;
+    expect_outcomes(&fixture, late, &["stale"]).await;
+    let newer = fixture.send("evt_10", "hot", 10).await;
+    let next = fixture.calls.next().await;
     assert_eq!(next.delivery, newer);
     next.succeed();
     // Versions are tracked per ordering key, so a low version still runs for a different key.
-    scene.send("evt_other", "other", 1).await;
-    scene.calls.next().await.succeed();
-    assert!(!scene.calls.has_more());
-    scene.all_done().await;
+    fixture.send("evt_other", "other", 1).await;
+    fixture.calls.next().await.succeed();
+    assert!(!fixture.calls.has_more());
+    fixture.all_done().await;
 }
 
 #[tokio::test]
 async fn what_was_not_handled_well_leaves_no_mark() {
-    let mut scene = latest().await;
-    let nine = scene.send("evt_9", "hot", 9).await;
-    let running = scene.calls.next().await;
-    let three = scene.send("evt_3", "hot", 3).await;
+    let mut fixture = latest().await;
+    let nine = fixture.send("evt_9", "hot", 9).await;
+    let running = fixture.calls.next().await;
+    let three = fixture.send("evt_3", "hot", 3).await;
     running.end(HandlerError::because("hopeless").permanent());
     // The job for version 9 failed, so the older version 3 is not stale and must run.
-    let next = scene.calls.next().await;
+    let next = fixture.calls.next().await;
     assert_eq!(next.delivery, three);
     next.succeed();
-    scene.lane_is("idle", 0).await;
-    let listed = scene.read("lanes?state=unapplied").await;
+    fixture.lane_is("idle", 0).await;
+    let listed = fixture.read("lanes?state=unapplied").await;
     assert_eq!(
         listed["items"][0]["unapplied"],
         nine.to_string(),
         "{listed}"
     );
 
-    let (status, replayed) = scene
+    let (status, replayed) = fixture
         .post(&format!("deliveries/{nine}/replay"), json!({}))
         .await;
     assert_eq!(
@@ -125,216 +132,219 @@ async fn what_was_not_handled_well_leaves_no_mark() {
         (202, &json!(["ordered"])),
         "{replayed}"
     );
-    let again = scene.calls.next().await;
+    let again = fixture.calls.next().await;
     assert_eq!((again.delivery, again.attempt), (nine, 2));
     again.succeed();
-    scene.lane_is("idle", 0).await;
-    expect_outcomes(&scene, nine, &["permanent", "ok"]).await;
+    fixture.lane_is("idle", 0).await;
+    expect_outcomes(&fixture, nine, &["permanent", "ok"]).await;
     assert_eq!(
-        scene.read("lanes?state=unapplied").await["items"],
+        fixture.read("lanes?state=unapplied").await["items"],
         json!([])
     );
-    scene.all_done().await;
+    fixture.all_done().await;
 }
 
 #[tokio::test]
 async fn a_dead_one_that_is_older_than_what_was_handled_since_ends_stale_when_redriven() {
-    let mut scene = latest().await;
-    let three = scene.send("evt_3", "hot", 3).await;
-    scene
+    let mut fixture = latest().await;
+    let three = fixture.send("evt_3", "hot", 3).await;
+    fixture
         .calls
         .next()
         .await
         .end(HandlerError::because("hopeless").permanent());
-    eventually("it is dead", 1, async || deaths(&scene.pool).await.len()).await;
-    scene.send("evt_9", "hot", 9).await;
-    scene.calls.next().await.succeed();
-    scene.lane_is("idle", 0).await;
+    eventually("it is dead", 1, async || {
+        dead_reasons(&fixture.pool).await.len()
+    })
+    .await;
+    fixture.send("evt_9", "hot", 9).await;
+    fixture.calls.next().await.succeed();
+    fixture.lane_is("idle", 0).await;
     assert_eq!(
-        scene.read("lanes?state=unapplied").await["items"],
+        fixture.read("lanes?state=unapplied").await["items"],
         json!([]),
         "nine covers it"
     );
-    scene
+    fixture
         .post(&format!("deliveries/{three}/replay"), json!({}))
         .await;
-    expect_outcomes(&scene, three, &["permanent", "stale"]).await;
-    assert!(!scene.calls.has_more());
-    scene.all_done().await;
+    expect_outcomes(&fixture, three, &["permanent", "stale"]).await;
+    assert!(!fixture.calls.has_more());
+    fixture.all_done().await;
 }
 
 #[tokio::test]
 async fn of_equal_versions_the_later_wins_and_both_are_marked() {
-    let mut scene = latest().await;
-    scene.send("evt_0", "hot", 1).await;
-    let running = scene.calls.next().await;
-    let earlier = scene.send("evt_a", "hot", 5).await;
-    let later = scene.send("evt_b", "hot", 5).await;
+    let mut fixture = latest().await;
+    fixture.send("evt_0", "hot", 1).await;
+    let running = fixture.calls.next().await;
+    let earlier = fixture.send("evt_a", "hot", 5).await;
+    let later = fixture.send("evt_b", "hot", 5).await;
     running.succeed();
-    let next = scene.calls.next().await;
+    let next = fixture.calls.next().await;
     assert_eq!(next.delivery, later);
     next.succeed();
-    expect_outcomes(&scene, earlier, &["superseded?"]).await;
-    expect_outcomes(&scene, later, &["ok?"]).await;
+    expect_outcomes(&fixture, earlier, &["superseded?"]).await;
+    expect_outcomes(&fixture, later, &["ok?"]).await;
     // This event has the same version as the last handled event. It arrived later, so it runs and is marked as
     // ambiguous.
-    let third = scene.send("evt_c", "hot", 5).await;
-    scene.calls.next().await.succeed();
-    expect_outcomes(&scene, third, &["ok?"]).await;
-    scene.all_done().await;
+    let third = fixture.send("evt_c", "hot", 5).await;
+    fixture.calls.next().await.succeed();
+    expect_outcomes(&fixture, third, &["ok?"]).await;
+    fixture.all_done().await;
 }
 
 #[tokio::test]
 async fn a_newer_one_does_not_wait_for_the_retry_of_what_it_replaces_and_an_older_one_does() {
-    let mut scene = latest().await;
-    let five = scene.send("evt_5", "hot", 5).await;
-    scene
+    let mut fixture = latest().await;
+    let five = fixture.send("evt_5", "hot", 5).await;
+    fixture
         .calls
         .next()
         .await
         .end(HandlerError::because("later").retry_after(FIVE_MINUTES));
     eventually("it waits", true, async || {
-        jobs(&scene.pool).await[0].state == "waiting"
+        jobs(&fixture.pool).await[0].state == "waiting"
     })
     .await;
-    let four = scene.send("evt_4", "hot", 4).await;
+    let four = fixture.send("evt_4", "hot", 4).await;
     eventually("four was looked at and left", true, async || {
         number(
-            &scene.pool,
+            &fixture.pool,
             "select extract(epoch from due - now())::bigint from hookgate.lanes",
         )
         .await
             > 200
     })
     .await;
-    assert!(!scene.calls.has_more());
+    assert!(!fixture.calls.has_more());
     assert_eq!(
-        unfinished(&scene.pool).await,
+        unfinished(&fixture.pool).await,
         2,
         "nothing is superseded by what has not started"
     );
-    let six = scene.send("evt_6", "hot", 6).await;
-    let next = scene.calls.next().await;
+    let six = fixture.send("evt_6", "hot", 6).await;
+    let next = fixture.calls.next().await;
     assert_eq!(next.delivery, six);
     next.succeed();
-    expect_outcomes(&scene, five, &["failed", "superseded"]).await;
-    expect_outcomes(&scene, four, &["superseded"]).await;
-    scene.all_done().await;
+    expect_outcomes(&fixture, five, &["failed", "superseded"]).await;
+    expect_outcomes(&fixture, four, &["superseded"]).await;
+    fixture.all_done().await;
 }
 
 #[tokio::test]
 async fn a_newer_one_that_came_while_it_ran_takes_the_place_of_a_failed_one_at_once() {
-    let mut scene = latest().await;
-    let five = scene.send("evt_5", "hot", 5).await;
-    let running = scene.calls.next().await;
-    let six = scene.send("evt_6", "hot", 6).await;
+    let mut fixture = latest().await;
+    let five = fixture.send("evt_5", "hot", 5).await;
+    let running = fixture.calls.next().await;
+    let six = fixture.send("evt_6", "hot", 6).await;
     running.end(HandlerError::because("later").retry_after(FIVE_MINUTES));
-    let next = scene.calls.next().await;
+    let next = fixture.calls.next().await;
     assert_eq!(next.delivery, six);
     next.succeed();
-    expect_outcomes(&scene, five, &["failed", "superseded"]).await;
-    scene.all_done().await;
+    expect_outcomes(&fixture, five, &["failed", "superseded"]).await;
+    fixture.all_done().await;
 }
 
 #[tokio::test]
 async fn the_newest_never_leaves_its_lane_however_long_it_fails() {
     enable_housekeeping();
-    let mut scene = latest().await;
-    scene.send("evt_5", "hot", 5).await;
-    scene
+    let mut fixture = latest().await;
+    fixture.send("evt_5", "hot", 5).await;
+    fixture
         .calls
         .next()
         .await
         .end(HandlerError::because("later").retry_after(FIVE_MINUTES));
     eventually("it waits", true, async || {
-        jobs(&scene.pool).await[0].state == "waiting"
+        jobs(&fixture.pool).await[0].state == "waiting"
     })
     .await;
     execute(
-        &scene.pool,
+        &fixture.pool,
         "update hookgate.jobs set failing_since = now() - interval '1 day'",
     )
     .await;
-    let_time_pass(&scene.pool).await;
-    scene
+    make_jobs_due(&fixture.pool).await;
+    fixture
         .calls
         .next()
         .await
         .end(HandlerError::because("later").retry_after(FIVE_MINUTES));
     eventually("it failed twice", 2, async || {
-        jobs(&scene.pool).await[0].failures
+        jobs(&fixture.pool).await[0].failures
     })
     .await;
-    assert!(jobs(&scene.pool).await[0].in_lane);
-    let_time_pass(&scene.pool).await;
-    scene.calls.next().await.succeed();
-    scene.all_done().await;
+    assert!(jobs(&fixture.pool).await[0].in_lane);
+    make_jobs_due(&fixture.pool).await;
+    fixture.calls.next().await.succeed();
+    fixture.all_done().await;
 }
 
 #[tokio::test]
 async fn one_that_steps_aside_comes_back_with_whatever_comes_next_unless_that_is_newer() {
-    let mut scene = latest().await;
-    let five = scene.send("evt_5", "hot", 5).await;
-    scene
+    let mut fixture = latest().await;
+    let five = fixture.send("evt_5", "hot", 5).await;
+    fixture
         .calls
         .next()
         .await
         .end(HandlerError::snooze(FIVE_MINUTES));
     eventually("it stands aside", 300_000, async || {
-        jobs(&scene.pool).await[0].snoozed_ms
+        jobs(&fixture.pool).await[0].snoozed_ms
     })
     .await;
-    let four = scene.send("evt_4", "hot", 4).await;
-    assert!(unfinished(&scene.pool).await == 2 && !scene.calls.has_more());
-    let six = scene.send("evt_6", "hot", 6).await;
-    let next = scene.calls.next().await;
+    let four = fixture.send("evt_4", "hot", 4).await;
+    assert!(unfinished(&fixture.pool).await == 2 && !fixture.calls.has_more());
+    let six = fixture.send("evt_6", "hot", 6).await;
+    let next = fixture.calls.next().await;
     assert_eq!(next.delivery, six);
     next.succeed();
-    expect_outcomes(&scene, five, &["snoozed", "superseded"]).await;
-    expect_outcomes(&scene, four, &["superseded"]).await;
-    scene.all_done().await;
+    expect_outcomes(&fixture, five, &["snoozed", "superseded"]).await;
+    expect_outcomes(&fixture, four, &["superseded"]).await;
+    fixture.all_done().await;
 }
 
 #[tokio::test]
 async fn an_older_event_replayed_by_force_runs_and_does_not_lower_the_mark() {
-    let mut scene = latest().await;
-    let three = scene.send("evt_3", "hot", 3).await;
-    scene.calls.next().await.succeed();
-    scene.lane_is("idle", 0).await;
-    scene.send("evt_9", "hot", 9).await;
-    scene.calls.next().await.succeed();
-    scene.lane_is("idle", 0).await;
-    scene
+    let mut fixture = latest().await;
+    let three = fixture.send("evt_3", "hot", 3).await;
+    fixture.calls.next().await.succeed();
+    fixture.lane_is("idle", 0).await;
+    fixture.send("evt_9", "hot", 9).await;
+    fixture.calls.next().await.succeed();
+    fixture.lane_is("idle", 0).await;
+    fixture
         .post(
             &format!("deliveries/{three}/replay"),
             json!({"force": true}),
         )
         .await;
-    let replayed = scene.calls.next().await;
+    let replayed = fixture.calls.next().await;
     assert_eq!((replayed.delivery, replayed.replay), (three, true));
     replayed.succeed();
-    scene.lane_is("idle", 0).await;
-    expect_outcomes(&scene, three, &["ok", "ok!"]).await;
+    fixture.lane_is("idle", 0).await;
+    expect_outcomes(&fixture, three, &["ok", "ok!"]).await;
     assert_eq!(
-        number(&scene.pool, "select version from hookgate.lanes").await,
+        number(&fixture.pool, "select version from hookgate.lanes").await,
         9
     );
-    let late = scene.send("evt_4", "hot", 4).await;
-    expect_outcomes(&scene, late, &["stale"]).await;
-    assert!(!scene.calls.has_more());
-    scene.all_done().await;
+    let late = fixture.send("evt_4", "hot", 4).await;
+    expect_outcomes(&fixture, late, &["stale"]).await;
+    assert!(!fixture.calls.has_more());
+    fixture.all_done().await;
 }
 
 #[tokio::test]
 async fn what_comes_while_an_older_event_is_replayed_has_the_last_word() {
-    let mut scene = latest().await;
-    let three = scene.send("evt_3", "hot", 3).await;
-    scene.calls.next().await.succeed();
-    scene.lane_is("idle", 0).await;
-    scene.send("evt_9", "hot", 9).await;
-    let running = scene.calls.next().await;
-    let ten = scene.send("evt_10", "hot", 10).await;
-    scene
+    let mut fixture = latest().await;
+    let three = fixture.send("evt_3", "hot", 3).await;
+    fixture.calls.next().await.succeed();
+    fixture.lane_is("idle", 0).await;
+    fixture.send("evt_9", "hot", 9).await;
+    let running = fixture.calls.next().await;
+    let ten = fixture.send("evt_10", "hot", 10).await;
+    fixture
         .post(
             &format!("deliveries/{three}/replay"),
             json!({"force": true}),
@@ -342,56 +352,56 @@ async fn what_comes_while_an_older_event_is_replayed_has_the_last_word() {
         .await;
     running.succeed();
     for expected in [three, ten] {
-        let next = scene.calls.next().await;
+        let next = fixture.calls.next().await;
         assert_eq!(next.delivery, expected);
         next.succeed();
     }
-    scene.lane_is("idle", 0).await;
+    fixture.lane_is("idle", 0).await;
     assert_eq!(
-        number(&scene.pool, "select version from hookgate.lanes").await,
+        number(&fixture.pool, "select version from hookgate.lanes").await,
         10
     );
-    scene.all_done().await;
+    fixture.all_done().await;
 }
 
 #[tokio::test]
 #[ignore = "system: waits through an outage"]
 async fn a_settle_that_would_put_something_older_over_something_newer_is_fenced() {
-    let mut scene = latest().await;
-    scene.send("evt_5", "hot", 5).await;
-    let running = scene.calls.next().await;
-    running.book().await;
+    let mut fixture = latest().await;
+    fixture.send("evt_5", "hot", 5).await;
+    let running = fixture.calls.next().await;
+    running.write_effect().await;
     // While the handler runs, change the object's mark to say that a newer version was already handled. This needs SQL,
     // because no worker could cause this state.
     let mark = "select hookgate.raise_mark(lane, object, subscription, 6, seq, delivery, null) from hookgate.jobs";
-    execute(&scene.pool, mark).await;
+    execute(&fixture.pool, mark).await;
     running.succeed();
     eventually("it ends stale", 1, async || {
         number(
-            &scene.pool,
+            &fixture.pool,
             "select count(*) from hookgate.attempts where outcome = 'stale'",
         )
         .await
     })
     .await;
     assert_eq!(
-        crate::support::work::effects(&scene.pool, "hot").await,
+        crate::support::work::effects(&fixture.pool, "hot").await,
         0,
         "its effects are rolled back"
     );
-    scene.all_done().await;
+    fixture.all_done().await;
 }
 
 #[tokio::test]
 async fn events_without_a_version_are_as_new_as_they_come() {
-    let (handler, calls) = crate::support::controlled_handler::puppet(
+    let (handler, calls) = crate::support::controlled_handler::controlled_handler(
         hookgate::on("standard", &["*"])
             .name("ordered")
             .order(Order::Latest)
             .ordering_key(&["json:/type"]),
     );
-    let mut scene = Scene::with(handler, calls, "").await;
-    let to = scene.gateway.ingest_addr().unwrap();
+    let mut fixture = OrderFixture::with(handler, calls, "").await;
+    let to = fixture.gateway.ingest_addr().unwrap();
     let send = async |id: &str| {
         let answer = crate::support::gateway::Signed::standard(id, r#"{"type":"a.b"}"#)
             .send(to)
@@ -399,35 +409,35 @@ async fn events_without_a_version_are_as_new_as_they_come() {
         answer.id().parse::<Uuid>().unwrap()
     };
     send("msg_1").await;
-    let running = scene.calls.next().await;
+    let running = fixture.calls.next().await;
     let (second, third) = (send("msg_2").await, send("msg_3").await);
     running.succeed();
-    let next = scene.calls.next().await;
+    let next = fixture.calls.next().await;
     assert_eq!(next.delivery, third);
     next.succeed();
-    expect_outcomes(&scene, second, &["superseded"]).await;
-    scene.all_done().await;
+    expect_outcomes(&fixture, second, &["superseded"]).await;
+    fixture.all_done().await;
 }
 
 #[tokio::test]
 async fn a_mark_outlives_an_idle_lane_by_as_long_as_receipts_are_kept() {
     enable_housekeeping();
-    let mut scene = latest().await;
-    scene.send("evt_9", "hot", 9).await;
-    scene.calls.next().await.succeed();
-    scene.lane_is("idle", 0).await;
+    let mut fixture = latest().await;
+    fixture.send("evt_9", "hot", 9).await;
+    fixture.calls.next().await.succeed();
+    fixture.lane_is("idle", 0).await;
     let age = async |interval: &str| {
         execute(
-            &scene.pool,
+            &fixture.pool,
             &format!("update hookgate.lanes set touched_at = now() - interval '{interval}'"),
         )
         .await;
     };
-    let (pool, database) = (scene.pool.clone(), &scene._database);
+    let (pool, database) = (fixture.pool.clone(), &fixture._database);
     age("99 days").await;
-    scene.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
     let restart = async || {
-        let (handler, _calls) = crate::support::controlled_handler::puppet(
+        let (handler, _calls) = crate::support::controlled_handler::controlled_handler(
             hookgate::on("stripe", &["*"])
                 .name("ordered")
                 .order(Order::Latest),
@@ -464,7 +474,7 @@ async fn a_mark_outlives_an_idle_lane_by_as_long_as_receipts_are_kept() {
 #[tokio::test]
 async fn what_was_queued_while_every_event_counted_is_handled_after_the_order_changed() {
     let (database, pool) = database_with_effects().await;
-    let ordered = |order| puppet(on("stripe", &["*"]).name("ordered").order(order));
+    let ordered = |order| controlled_handler(on("stripe", &["*"]).name("ordered").order(order));
     let gateway = start(&database, "", vec![ordered(Order::Lane).0]).await;
     execute(&pool, "update hookgate.subscriptions set paused = true").await;
     let send = async |gateway: &Running, id: &str, version: i64| -> Uuid {

@@ -19,23 +19,23 @@ use hookgate::{Handler, Named, Running, on};
 use serde_json::{Value, json};
 use sqlx::{AssertSqlSafe, PgPool};
 
-use crate::support::controlled_handler::{Calls, puppet};
+use crate::support::controlled_handler::{Calls, controlled_handler};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, gateway_builder, toml};
 use crate::support::postgres::TestDatabase;
 use crate::support::work::{database_with_effects, lanes, unfinished};
 
 /// A gateway with one handler that the test controls step by step.
-pub(super) struct Scene {
+pub(super) struct OrderFixture {
     pub(super) gateway: Running,
     pub(super) pool: PgPool,
     pub(super) calls: Calls,
     _database: TestDatabase,
 }
 
-impl Scene {
+impl OrderFixture {
     pub(super) async fn new(options: impl FnOnce(Named) -> Named) -> Self {
-        let (handler, calls) = puppet(options(on("stripe", &["*"]).name("ordered")));
+        let (handler, calls) = controlled_handler(options(on("stripe", &["*"]).name("ordered")));
         Self::with(handler, calls, "").await
     }
 
@@ -62,7 +62,7 @@ impl Scene {
         let forward = format!(
             "[[forward]]\nname = 'app'\nfrom = 'stripe'\nto = '{to}'\nsign = 'none'\norder = 'lane'\n{options}"
         );
-        let (idle, calls) = puppet(on("github", &["*"]).name("idle"));
+        let (idle, calls) = controlled_handler(on("github", &["*"]).name("idle"));
         Self::with(idle, calls, &forward).await
     }
 

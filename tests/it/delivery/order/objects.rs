@@ -7,8 +7,8 @@ use hookgate_store::sql::ordering::objects;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::{Scene, outcomes};
-use crate::support::controlled_handler::puppet;
+use super::{OrderFixture, outcomes};
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start};
@@ -46,7 +46,7 @@ fn thin(kind: &str, id: &str) -> Value {
     json!({"type": "v1.a.updated", "context": "acct", "created": "2027-01-15T08:00:00Z", "related_object": object})
 }
 
-impl Scene {
+impl OrderFixture {
     async fn deliver(&self, mut event: Value) -> Uuid {
         event["id"] = json!(Uuid::new_v4());
         Signed::stripe(event.to_string())
@@ -91,25 +91,25 @@ impl Scene {
 
 #[tokio::test]
 async fn siblings_and_keyless_events_are_not_compared() {
-    let mut scene = Scene::new(latest).await;
+    let mut fixture = OrderFixture::new(latest).await;
     let siblings =
         [("a", 5), ("b", 5), ("a", 4), ("c", 1)].map(|(kind, at)| snapshot(kind, "x", at));
     assert_eq!(
-        scene.handle(siblings).await,
+        fixture.handle(siblings).await,
         ["ok", "ok", "superseded", "ok"]
     );
     assert_eq!(
-        scene
+        fixture
             .handle([snapshot("a", "x", 3), snapshot("c", "x", 3)])
             .await,
         ["stale", "ok"]
     );
-    scene.lane_is("idle", 0).await;
+    fixture.lane_is("idle", 0).await;
 
     let keyless = [2, 2, 1].map(|at| json!({"type": "a.b", "created": at}));
-    assert_eq!(scene.handle(keyless).await, ["ok"; 3]);
+    assert_eq!(fixture.handle(keyless).await, ["ok"; 3]);
 
-    let mut conn = scene.pool.acquire().await.unwrap();
+    let mut conn = fixture.pool.acquire().await.unwrap();
     assert_eq!(
         objects::purge_watermarks(&mut conn, 0..9, Duration::from_secs(3600), 9)
             .await
@@ -126,31 +126,31 @@ async fn siblings_and_keyless_events_are_not_compared() {
 
 #[tokio::test]
 async fn a_failing_object_does_not_hold_up_its_siblings_and_its_death_is_listed() {
-    let mut scene = Scene::new(latest).await;
-    let failing = scene.deliver(snapshot("a", "x", 1)).await;
-    scene
+    let mut fixture = OrderFixture::new(latest).await;
+    let failing = fixture.deliver(snapshot("a", "x", 1)).await;
+    fixture
         .calls
         .next()
         .await
         .end(HandlerError::because("later").retry_after(Duration::from_secs(300)));
-    let sibling = scene.deliver(snapshot("b", "x", 2)).await;
-    scene.runs(sibling).await;
-    scene.lane_is("ready", 1).await;
+    let sibling = fixture.deliver(snapshot("b", "x", 2)).await;
+    fixture.runs(sibling).await;
+    fixture.lane_is("ready", 1).await;
 
-    scene
+    fixture
         .post("jobs/cancel", json!({"delivery": failing}))
         .await;
     assert_eq!(
-        scene.read("lanes?state=unapplied").await["items"][0]["unapplied"],
+        fixture.read("lanes?state=unapplied").await["items"][0]["unapplied"],
         failing.to_string()
     );
 
-    assert_eq!(scene.read("lanes").await["items"][0]["state"], "idle");
-    scene
+    assert_eq!(fixture.read("lanes").await["items"][0]["state"], "idle");
+    fixture
         .post("dead/dismiss", json!({"filter": {"state": "dead"}}))
         .await;
     assert_eq!(
-        scene.read("lanes").await["items"],
+        fixture.read("lanes").await["items"],
         json!([]),
         "a dismissed job needs no attention"
     );
@@ -158,14 +158,16 @@ async fn a_failing_object_does_not_hold_up_its_siblings_and_its_death_is_listed(
 
 #[tokio::test]
 async fn a_users_key_says_what_replaces_what() {
-    let mut scene =
-        Scene::new(|it| latest(it).ordering_key(&["json:/account", "json:/context"])).await;
+    let mut fixture =
+        OrderFixture::new(|it| latest(it).ordering_key(&["json:/account", "json:/context"])).await;
     assert_eq!(
-        scene.handle([snapshot("a", "x", 1), thin("a", "y")]).await,
+        fixture
+            .handle([snapshot("a", "x", 1), thin("a", "y")])
+            .await,
         ["superseded", "ok"]
     );
     assert_eq!(
-        scene
+        fixture
             .handle([snapshot("a", "z", 2), snapshot("a", "x", NOW + 1)])
             .await,
         ["stale", "ok"]
@@ -175,7 +177,7 @@ async fn a_users_key_says_what_replaces_what() {
 #[tokio::test]
 async fn an_event_without_a_version_is_ambiguous_and_no_version_is_forgotten() {
     for key in each_case([&[][..], &["json:/data/object/id"]]) {
-        let mut scene = Scene::new(|it| latest(it).ordering_key(key)).await;
+        let mut fixture = OrderFixture::new(|it| latest(it).ordering_key(key)).await;
         for (version, outcome) in [
             (Some(5), "ok"),
             (None, "ok?"),
@@ -184,7 +186,7 @@ async fn an_event_without_a_version_is_ambiguous_and_no_version_is_forgotten() {
             (Some(7), "ok"),
         ] {
             assert_eq!(
-                scene.handle([snapshot("a", "x", version)]).await,
+                fixture.handle([snapshot("a", "x", version)]).await,
                 [outcome],
                 "{key:?} {version:?}"
             );
@@ -192,27 +194,27 @@ async fn an_event_without_a_version_is_ambiguous_and_no_version_is_forgotten() {
 
         let together = [Some(5), None, Some(1)].map(|version| snapshot("a", "y", version));
         assert_eq!(
-            scene.handle(together).await,
+            fixture.handle(together).await,
             ["superseded", "ok?", "superseded"]
         );
-        assert_eq!(scene.handle([snapshot("a", "y", 4)]).await, ["stale"]);
+        assert_eq!(fixture.handle([snapshot("a", "y", 4)]).await, ["stale"]);
     }
 }
 
 #[tokio::test]
 async fn only_different_states_of_one_object_tie_in_a_sorted_lane() {
-    let mut scene = Scene::new(|it| {
+    let mut fixture = OrderFixture::new(|it| {
         it.order(Order::Lane)
             .reorder_window(Duration::from_millis(1))
     })
     .await;
     let first = snapshot("a", "x", 5);
     assert_eq!(
-        scene.handle([first.clone(), snapshot("b", "x", 5)]).await,
+        fixture.handle([first.clone(), snapshot("b", "x", 5)]).await,
         ["ok", "ok"]
     );
     assert_eq!(
-        scene
+        fixture
             .handle([first, snapshot("b", "x", 5), snapshot("c", "x", 5)])
             .await,
         ["ok", "ok?", "ok"]
@@ -222,8 +224,8 @@ async fn only_different_states_of_one_object_tie_in_a_sorted_lane() {
 #[tokio::test]
 async fn queued_jobs_and_stored_versions_survive_the_migration() {
     use_fresh_databases();
-    let mut scene = Scene::new(latest).await;
-    scene
+    let mut fixture = OrderFixture::new(latest).await;
+    fixture
         .handle([
             snapshot("a", "x", 5),
             thin("a", "thin"),
@@ -240,27 +242,27 @@ async fn queued_jobs_and_stored_versions_survive_the_migration() {
         (snapshot("a", "expired", 4), "ok?"),
     ];
     let (events, expected): (Vec<_>, Vec<_>) = queued.into_iter().unzip();
-    let queued = scene.queue(events).await;
-    scene.gateway.shutdown().await;
-    execute(&scene.pool, UNDO_MIGRATION).await;
+    let queued = fixture.queue(events).await;
+    fixture.gateway.shutdown().await;
+    execute(&fixture.pool, UNDO_MIGRATION).await;
     execute(
-        &scene.pool,
+        &fixture.pool,
         "delete from hookgate.deliveries where ordering_key = 'acct/expired' and version = 5",
     )
     .await;
 
     Gateway::builder()
-        .config(config(&scene._database, ""))
+        .config(config(&fixture._database, ""))
         .migrate()
         .await
         .unwrap();
-    let (handler, calls) = puppet(latest(on("stripe", &["*"]).name("ordered")));
-    let gateway = start(&scene._database, "", vec![handler]).await;
+    let (handler, calls) = controlled_handler(latest(on("stripe", &["*"]).name("ordered")));
+    let gateway = start(&fixture._database, "", vec![handler]).await;
     assert_eq!(
-        Scene {
+        OrderFixture {
             gateway,
             calls,
-            ..scene
+            ..fixture
         }
         .drain(queued)
         .await,
@@ -276,13 +278,13 @@ async fn a_thin_event_is_not_compared_with_a_guard_row_that_has_microseconds() {
          ordering_key = ['json:/account', 'json:/context']",
         app.url()
     );
-    let (idle, calls) = puppet(on("github", &["*"]).name("idle"));
-    let scene = Scene::with(idle, calls, &forward).await;
+    let (idle, calls) = controlled_handler(on("github", &["*"]).name("idle"));
+    let fixture = OrderFixture::with(idle, calls, &forward).await;
 
     // A snapshot event has the lane id under which earlier releases also sent thin events.
-    scene.deliver(snapshot("a", "x", 1)).await;
+    fixture.deliver(snapshot("a", "x", 1)).await;
     let former = app.next().await;
-    scene.deliver(thin("a", "x")).await;
+    fixture.deliver(thin("a", "x")).await;
     let current = app.next().await;
 
     assert_eq!(current.header("hookgate-version"), Some(NOW.to_string()));
@@ -304,8 +306,8 @@ async fn forwards_scripts_and_pull_workers_get_the_object() {
          [[pull]]\nname = 'p'\nfrom = 'stripe'",
         plain.url()
     );
-    let scene = Scene::forwarding(&scripted.url(), &more).await;
-    scene.deliver(snapshot("a", "x y", 1)).await;
+    let fixture = OrderFixture::forwarding(&scripted.url(), &more).await;
+    fixture.deliver(snapshot("a", "x y", 1)).await;
     let object = json!({"type": "a", "id": "x y", "account": "acct"});
 
     let first = plain.next().await;
@@ -320,19 +322,19 @@ async fn forwards_scripts_and_pull_workers_get_the_object() {
     );
     assert_eq!(reshaped.header("hookgate-object-id"), None);
 
-    let (_, claimed) = scene
+    let (_, claimed) = fixture
         .post("pull/p/claim", json!({"claim": Uuid::now_v7()}))
         .await;
     assert_eq!(claimed["jobs"][0]["object"], object);
 
     // The handler packages compare the events that have one `hookgate-lane-id`.
     for (kind, is_compared) in [("a", true), ("b", false)] {
-        scene.deliver(snapshot(kind, "x y", 2)).await;
+        fixture.deliver(snapshot(kind, "x y", 2)).await;
         assert_eq!(
             plain.next().await.header("hookgate-lane-id") == first.header("hookgate-lane-id"),
             is_compared
         );
     }
-    scene.deliver(json!({"type": "a.b"})).await;
+    fixture.deliver(json!({"type": "a.b"})).await;
     assert_eq!(plain.next().await.header("hookgate-lane-id"), None);
 }

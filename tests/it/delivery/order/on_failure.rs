@@ -6,12 +6,12 @@ use hookgate::{HandlerError, OnFailure, Order};
 use sqlx::PgPool;
 use uuid::Uuid;
 
-use super::{Scene, outcomes};
+use super::{OrderFixture, outcomes};
 use crate::support::eventually::eventually;
 use crate::support::gateway::enable_housekeeping;
 use crate::support::postgres::each_case;
 use crate::support::work::{
-    database_with_effects, deaths, execute, jobs, lanes, let_time_pass, number, unfinished,
+    database_with_effects, dead_reasons, execute, jobs, lanes, make_jobs_due, number, unfinished,
 };
 
 const FIVE_MINUTES: Duration = Duration::from_secs(300);
@@ -25,7 +25,7 @@ async fn lane_state(pool: &PgPool) -> String {
 /// how often the lane halted. A halted lane is resumed until its first job is dead, and then that job is skipped.
 async fn log(on_failure: OnFailure, attempts: u32) -> (Vec<usize>, usize) {
     let at_once = (Duration::from_millis(1), 1, Duration::from_millis(1));
-    let mut scene = Scene::new(|handler| {
+    let mut fixture = OrderFixture::new(|handler| {
         handler
             .order(Order::Lane)
             .on_failure(on_failure)
@@ -33,10 +33,10 @@ async fn log(on_failure: OnFailure, attempts: u32) -> (Vec<usize>, usize) {
             .backoff(at_once.0, at_once.1, at_once.2)
     })
     .await;
-    let mut deliveries: Vec<Uuid> = vec![scene.send("evt_1", "hot", 1).await];
-    let mut call = scene.calls.next().await;
+    let mut deliveries: Vec<Uuid> = vec![fixture.send("evt_1", "hot", 1).await];
+    let mut call = fixture.calls.next().await;
     for n in 2..=3 {
-        deliveries.push(scene.send(&format!("evt_{n}"), "hot", n).await);
+        deliveries.push(fixture.send(&format!("evt_{n}"), "hot", n).await);
     }
     let (mut order, mut resumed) = (Vec::new(), 0);
     loop {
@@ -53,30 +53,30 @@ async fn log(on_failure: OnFailure, attempts: u32) -> (Vec<usize>, usize) {
         let ended = order.len() as i64;
         let settled = "select count(*) from hookgate.attempts";
         eventually("it is settled", true, async || {
-            number(&scene.pool, settled).await >= ended
+            number(&fixture.pool, settled).await >= ended
         })
         .await;
-        if lane_state(&scene.pool).await == "halted" {
+        if lane_state(&fixture.pool).await == "halted" {
             resumed += 1;
             assert!(
-                !scene.calls.has_more(),
+                !fixture.calls.has_more(),
                 "nothing runs in a lane that halted"
             );
-            scene
-                .act(if deaths(&scene.pool).await.is_empty() {
+            fixture
+                .act(if dead_reasons(&fixture.pool).await.is_empty() {
                     "resume"
                 } else {
                     "skip"
                 })
                 .await;
         }
-        if unfinished(&scene.pool).await == 0 {
+        if unfinished(&fixture.pool).await == 0 {
             break;
         }
-        call = scene.calls.next().await;
+        call = fixture.calls.next().await;
     }
-    assert_eq!(deaths(&scene.pool).await, ["exhausted"]);
-    scene.all_done().await;
+    assert_eq!(dead_reasons(&fixture.pool).await, ["exhausted"]);
+    fixture.all_done().await;
     (order, resumed)
 }
 
@@ -98,56 +98,56 @@ async fn the_order_is_the_policys_for_any_number_of_attempts() {
 
 #[tokio::test]
 async fn a_head_that_is_skipped_retries_outside_its_lane_and_says_so() {
-    let mut scene =
-        Scene::new(|handler| handler.order(Order::Lane).on_failure(OnFailure::Skip)).await;
-    let first = scene.send("evt_1", "hot", 1).await;
-    let head = scene.calls.next().await;
-    let second = scene.send("evt_2", "hot", 2).await;
+    let mut fixture =
+        OrderFixture::new(|handler| handler.order(Order::Lane).on_failure(OnFailure::Skip)).await;
+    let first = fixture.send("evt_1", "hot", 1).await;
+    let head = fixture.calls.next().await;
+    let second = fixture.send("evt_2", "hot", 2).await;
     head.end(HandlerError::because("later").retry_after(FIVE_MINUTES));
-    let next = scene.calls.next().await;
+    let next = fixture.calls.next().await;
     assert_eq!(next.delivery, second, "the lane goes on at once");
     next.succeed();
-    scene.lane_is("idle", 0).await;
-    let shown = &scene.read("lanes?state=idle").await["items"][0];
+    fixture.lane_is("idle", 0).await;
+    let shown = &fixture.read("lanes?state=idle").await["items"][0];
     assert_eq!(
         (shown["outside"].as_i64(), shown["gaps"].as_i64()),
         (Some(1), Some(0)),
         "{shown}"
     );
-    let job = &jobs(&scene.pool).await[0];
+    let job = &jobs(&fixture.pool).await[0];
     assert_eq!(
         (job.state.as_str(), job.in_lane, job.out_of_order),
         ("waiting", false, true)
     );
-    let_time_pass(&scene.pool).await;
-    scene.calls.next().await.succeed();
+    make_jobs_due(&fixture.pool).await;
+    fixture.calls.next().await.succeed();
     eventually(
         "it is told",
         vec!["failed".to_owned(), "ok!".to_owned()],
-        async || outcomes(&scene.pool, first).await,
+        async || outcomes(&fixture.pool, first).await,
     )
     .await;
-    scene.all_done().await;
+    fixture.all_done().await;
 }
 
 #[tokio::test]
 async fn a_halted_lane_is_listed_with_its_head_and_goes_on_with_it_when_resumed() {
-    let mut scene =
-        Scene::new(|handler| handler.order(Order::Lane).on_failure(OnFailure::Halt)).await;
-    let first = scene.send("evt_1", "hot", 1).await;
-    let head = scene.calls.next().await;
-    let second = scene.send("evt_2", "hot", 2).await;
+    let mut fixture =
+        OrderFixture::new(|handler| handler.order(Order::Lane).on_failure(OnFailure::Halt)).await;
+    let first = fixture.send("evt_1", "hot", 1).await;
+    let head = fixture.calls.next().await;
+    let second = fixture.send("evt_2", "hot", 2).await;
     head.end(HandlerError::because("later").retry_after(FIVE_MINUTES));
-    scene.lane_is("halted", 2).await;
-    scene.send("evt_3", "hot", 3).await;
-    scene.send("evt_other", "other", 1).await;
-    scene.calls.next().await.succeed();
+    fixture.lane_is("halted", 2).await;
+    fixture.send("evt_3", "hot", 3).await;
+    fixture.send("evt_other", "other", 1).await;
+    fixture.calls.next().await.succeed();
     eventually("other keys go on", 3, async || {
-        unfinished(&scene.pool).await
+        unfinished(&fixture.pool).await
     })
     .await;
 
-    let listed = scene
+    let listed = fixture
         .read("lanes?state=halted&handler=ordered&source=stripe&key=hot")
         .await;
     let lane = &listed["items"][0];
@@ -170,48 +170,48 @@ async fn a_halted_lane_is_listed_with_its_head_and_goes_on_with_it_when_resumed(
             .is_some_and(|seconds| seconds >= 0.0),
         "{listed}"
     );
-    assert!(!scene.calls.has_more());
+    assert!(!fixture.calls.has_more());
 
     let id = lane["id"].as_str().unwrap();
     assert_eq!(
-        scene
+        fixture
             .post(&format!("lanes/{id}/resume"), serde_json::json!({}))
             .await
             .0,
         200
     );
     for expected in [first, second] {
-        let call = scene.calls.next().await;
+        let call = fixture.calls.next().await;
         assert_eq!(call.delivery, expected);
         call.succeed();
     }
-    scene.calls.next().await.succeed();
-    scene.all_done().await;
+    fixture.calls.next().await.succeed();
+    fixture.all_done().await;
 }
 
 #[tokio::test]
 #[ignore = "system: waits for crash recovery"]
 async fn a_lane_that_halts_does_so_too_for_a_head_that_takes_its_workers_down() {
-    let mut scene =
-        Scene::new(|handler| handler.order(Order::Lane).on_failure(OnFailure::Halt)).await;
-    let first = scene.send("evt_1", "hot", 1).await;
-    let _held = scene.calls.next().await;
-    scene.send("evt_2", "hot", 2).await;
+    let mut fixture =
+        OrderFixture::new(|handler| handler.order(Order::Lane).on_failure(OnFailure::Halt)).await;
+    let first = fixture.send("evt_1", "hot", 1).await;
+    let _held = fixture.calls.next().await;
+    fixture.send("evt_2", "hot", 2).await;
     // Simulate a third worker crash during this job: record two earlier crashes, and assign the lane to a worker that
     // does not exist.
     execute(
-        &scene.pool,
+        &fixture.pool,
         "update hookgate.jobs set rescues = 2 where state = 'running'",
     )
     .await;
     execute(
-        &scene.pool,
+        &fixture.pool,
         "update hookgate.lanes set worker = '00000000-0000-4000-8000-000000000001'",
     )
     .await;
-    scene.lane_is("halted", 1).await;
-    assert_eq!(deaths(&scene.pool).await, ["poison"]);
-    let shown = &scene.read("lanes?state=halted").await["items"][0];
+    fixture.lane_is("halted", 1).await;
+    assert_eq!(dead_reasons(&fixture.pool).await, ["poison"]);
+    let shown = &fixture.read("lanes?state=halted").await["items"][0];
     assert_eq!(
         (&shown["gaps"], &shown["head"]["uncertain"]),
         (&1.into(), &true.into()),
@@ -219,36 +219,36 @@ async fn a_lane_that_halts_does_so_too_for_a_head_that_takes_its_workers_down() 
     );
     let resume = format!("lanes/{}/resume", shown["id"].as_str().unwrap());
     assert_eq!(
-        scene.post(&resume, serde_json::json!({})).await.1["uncertain"],
+        fixture.post(&resume, serde_json::json!({})).await.1["uncertain"],
         true
     );
-    let again = scene.calls.next().await;
+    let again = fixture.calls.next().await;
     assert_eq!(again.delivery, first);
     again.succeed();
-    scene.calls.next().await.succeed();
-    scene.all_done().await;
+    fixture.calls.next().await.succeed();
+    fixture.all_done().await;
 }
 
 #[tokio::test]
 async fn stepping_aside_is_no_failure_under_any_policy() {
     for on_failure in each_case(POLICIES) {
-        let mut scene =
-            Scene::new(|handler| handler.order(Order::Lane).on_failure(on_failure)).await;
-        let first = scene.send("evt_1", "hot", 1).await;
-        let head = scene.calls.next().await;
-        let second = scene.send("evt_2", "hot", 2).await;
+        let mut fixture =
+            OrderFixture::new(|handler| handler.order(Order::Lane).on_failure(on_failure)).await;
+        let first = fixture.send("evt_1", "hot", 1).await;
+        let head = fixture.calls.next().await;
+        let second = fixture.send("evt_2", "hot", 2).await;
         head.end(HandlerError::snooze(FIVE_MINUTES));
-        let next = scene.calls.next().await;
+        let next = fixture.calls.next().await;
         assert_eq!(next.delivery, second, "{on_failure:?}: passed over");
         next.succeed();
-        let back = scene.calls.next().await;
+        let back = fixture.calls.next().await;
         assert_eq!(
-            (back.delivery, jobs(&scene.pool).await[0].failures),
+            (back.delivery, jobs(&fixture.pool).await[0].failures),
             (first, 0),
             "{on_failure:?}"
         );
         back.succeed();
-        scene.all_done().await;
+        fixture.all_done().await;
     }
 }
 
@@ -256,7 +256,7 @@ async fn stepping_aside_is_no_failure_under_any_policy() {
 async fn a_lane_keeps_its_gap_in_sight_for_as_long_as_there_is_one() {
     enable_housekeeping();
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = crate::support::controlled_handler::puppet(
+    let (handler, mut calls) = crate::support::controlled_handler::controlled_handler(
         hookgate::on("stripe", &["*"])
             .name("gap")
             .order(Order::Lane),
@@ -282,7 +282,7 @@ async fn a_lane_keeps_its_gap_in_sight_for_as_long_as_there_is_one() {
     .await;
     // Start a new gateway, so that maintenance runs and deletes old idle lanes. Maintenance must keep the lane `gap`,
     // because that lane has a dead job.
-    let (handler, _calls) = crate::support::controlled_handler::puppet(
+    let (handler, _calls) = crate::support::controlled_handler::controlled_handler(
         hookgate::on("stripe", &["*"])
             .name("gap")
             .order(Order::Lane),

@@ -6,129 +6,132 @@ use std::time::Duration;
 use hookgate::{HandlerError, OnFailure, Order};
 use serde_json::{Value, json};
 
-use super::{Scene, outcomes};
+use super::{OrderFixture, outcomes};
 use crate::support::eventually::eventually;
 use crate::support::gateway::client;
 use crate::support::postgres::each_case;
-use crate::support::work::{attempts, deaths, execute, jobs, number, unfinished};
+use crate::support::work::{attempts, dead_reasons, execute, jobs, number, unfinished};
 
 const FIVE_MINUTES: Duration = Duration::from_secs(300);
 
-async fn lanes_scene() -> Scene {
-    Scene::new(|handler| handler.order(Order::Lane)).await
+async fn lanes_fixture() -> OrderFixture {
+    OrderFixture::new(|handler| handler.order(Order::Lane)).await
 }
 
 #[tokio::test]
 async fn a_paused_lane_finishes_what_runs_takes_what_comes_and_starts_nothing_until_resumed() {
-    let mut scene = lanes_scene().await;
-    scene.send("evt_1", "hot", 1).await;
-    let running = scene.calls.next().await;
-    let second = scene.send("evt_2", "hot", 2).await;
-    let paused = scene.act("pause").await;
+    let mut fixture = lanes_fixture().await;
+    fixture.send("evt_1", "hot", 1).await;
+    let running = fixture.calls.next().await;
+    let second = fixture.send("evt_2", "hot", 2).await;
+    let paused = fixture.act("pause").await;
     assert_eq!(
         (paused["lane"]["state"].as_str(), &paused["lane"]["pausing"]),
         (Some("claimed"), &json!(true)),
         "{paused}"
     );
     running.succeed();
-    scene.lane_is("paused", 1).await;
+    fixture.lane_is("paused", 1).await;
     assert_eq!(
-        attempts(&scene.pool).await,
-        crate::support::work::tried(&["ok"]),
+        attempts(&fixture.pool).await,
+        crate::support::work::numbered_attempts(&["ok"]),
         "the running one ended as it would have"
     );
-    let third = scene.send("evt_3", "hot", 3).await;
-    scene.lane_is("paused", 2).await;
-    assert!(!scene.calls.has_more());
+    let third = fixture.send("evt_3", "hot", 3).await;
+    fixture.lane_is("paused", 2).await;
+    assert!(!fixture.calls.has_more());
     assert_eq!(
-        scene.read("lanes?state=paused").await["items"][0]["pending"],
+        fixture.read("lanes?state=paused").await["items"][0]["pending"],
         2
     );
 
     // On resume, the worker claims both jobs together. Pause the lane again while the first of them runs. The other job
     // must not start, although it is already claimed.
-    scene.act("resume").await;
-    let call = scene.calls.next().await;
+    fixture.act("resume").await;
+    let call = fixture.calls.next().await;
     assert_eq!(call.delivery, second);
-    scene.act("pause").await;
+    fixture.act("pause").await;
     call.succeed();
-    scene.lane_is("paused", 1).await;
-    assert!(!scene.calls.has_more());
-    scene.act("resume").await;
-    let call = scene.calls.next().await;
+    fixture.lane_is("paused", 1).await;
+    assert!(!fixture.calls.has_more());
+    fixture.act("resume").await;
+    let call = fixture.calls.next().await;
     assert_eq!(call.delivery, third);
     call.succeed();
-    scene.all_done().await;
+    fixture.all_done().await;
 }
 
 #[tokio::test]
 #[ignore = "system: waits for crash recovery"]
 async fn a_pause_outlives_a_rescue_a_redelivery_and_a_recount() {
-    let mut scene = lanes_scene().await;
-    let first = scene.send("evt_1", "hot", 1).await;
-    scene
+    let mut fixture = lanes_fixture().await;
+    let first = fixture.send("evt_1", "hot", 1).await;
+    fixture
         .calls
         .next()
         .await
         .end(HandlerError::because("hopeless").permanent());
-    eventually("it is dead", 1, async || deaths(&scene.pool).await.len()).await;
-    scene.send("evt_2", "hot", 2).await;
-    let _lost = scene.calls.next().await;
-    scene.act("pause").await;
+    eventually("it is dead", 1, async || {
+        dead_reasons(&fixture.pool).await.len()
+    })
+    .await;
+    fixture.send("evt_2", "hot", 2).await;
+    let _lost = fixture.calls.next().await;
+    fixture.act("pause").await;
     // Simulate a worker crash by assigning the lane to a worker that does not exist.
     execute(
-        &scene.pool,
+        &fixture.pool,
         "update hookgate.lanes set worker = '00000000-0000-4000-8000-000000000001'",
     )
     .await;
-    scene.lane_is("paused", 1).await;
-    scene.send("evt_1", "hot", 1).await;
-    scene.lane_is("paused", 2).await;
-    scene
+    fixture.lane_is("paused", 1).await;
+    fixture.send("evt_1", "hot", 1).await;
+    fixture.lane_is("paused", 2).await;
+    fixture
         .post(&format!("deliveries/{first}/replay"), json!({}))
         .await;
-    scene.lane_is("paused", 2).await;
-    assert!(!scene.calls.has_more());
-    scene.act("resume").await;
-    let next = scene.calls.next().await;
+    fixture.lane_is("paused", 2).await;
+    assert!(!fixture.calls.has_more());
+    fixture.act("resume").await;
+    let next = fixture.calls.next().await;
     assert_eq!(next.delivery, first, "at its place");
     // The lane is resumed before the running job has ended, so the pause has no effect.
-    scene.act("pause").await;
-    let resumed = scene.act("resume").await;
+    fixture.act("pause").await;
+    let resumed = fixture.act("resume").await;
     assert_eq!(resumed["lane"]["pausing"], false, "{resumed}");
     next.succeed();
-    scene.calls.next().await.succeed();
-    scene.all_done().await;
+    fixture.calls.next().await.succeed();
+    fixture.all_done().await;
 }
 
 #[tokio::test]
 async fn an_idle_lane_can_be_paused_before_anything_comes() {
-    let mut scene = lanes_scene().await;
-    scene.send("evt_1", "hot", 1).await;
-    scene.calls.next().await.succeed();
-    scene.lane_is("idle", 0).await;
-    assert_eq!(scene.act("pause").await["lane"]["state"], "paused");
+    let mut fixture = lanes_fixture().await;
+    fixture.send("evt_1", "hot", 1).await;
+    fixture.calls.next().await.succeed();
+    fixture.lane_is("idle", 0).await;
+    assert_eq!(fixture.act("pause").await["lane"]["state"], "paused");
     assert_eq!(
-        scene.act("pause").await["lane"]["state"],
+        fixture.act("pause").await["lane"]["state"],
         "paused",
         "asked for twice"
     );
-    scene.send("evt_2", "hot", 2).await;
-    scene.lane_is("paused", 1).await;
-    assert!(!scene.calls.has_more());
-    scene.act("resume").await;
-    scene.calls.next().await.succeed();
-    scene.all_done().await;
+    fixture.send("evt_2", "hot", 2).await;
+    fixture.lane_is("paused", 1).await;
+    assert!(!fixture.calls.has_more());
+    fixture.act("resume").await;
+    fixture.calls.next().await.succeed();
+    fixture.all_done().await;
 }
 
 #[tokio::test]
 async fn a_pause_outlives_the_cancellation_of_what_runs() {
-    let mut scene = lanes_scene().await;
-    let first = scene.send("evt_1", "hot", 1).await;
-    let _hangs = scene.calls.next().await;
-    scene.send("evt_2", "hot", 2).await;
-    scene.act("pause").await;
-    let (status, cancelled) = scene
+    let mut fixture = lanes_fixture().await;
+    let first = fixture.send("evt_1", "hot", 1).await;
+    let _hangs = fixture.calls.next().await;
+    fixture.send("evt_2", "hot", 2).await;
+    fixture.act("pause").await;
+    let (status, cancelled) = fixture
         .post("jobs/cancel", json!({ "delivery": first, "running": true }))
         .await;
     assert_eq!(
@@ -136,228 +139,228 @@ async fn a_pause_outlives_the_cancellation_of_what_runs() {
         (200, &json!(1)),
         "{cancelled}"
     );
-    scene.lane_is("paused", 1).await;
-    scene.act("resume").await;
-    scene.calls.next().await.succeed();
-    scene.all_done().await;
+    fixture.lane_is("paused", 1).await;
+    fixture.act("resume").await;
+    fixture.calls.next().await.succeed();
+    fixture.all_done().await;
 }
 
 #[tokio::test]
 async fn what_nobody_has_tried_is_not_skipped_in_the_place_of_a_dead_head() {
-    let mut scene =
-        Scene::new(|handler| handler.order(Order::Lane).on_failure(OnFailure::Halt)).await;
-    scene.send("evt_1", "hot", 1).await;
-    let head = scene.calls.next().await;
-    let second = scene.send("evt_2", "hot", 2).await;
+    let mut fixture =
+        OrderFixture::new(|handler| handler.order(Order::Lane).on_failure(OnFailure::Halt)).await;
+    fixture.send("evt_1", "hot", 1).await;
+    let head = fixture.calls.next().await;
+    let second = fixture.send("evt_2", "hot", 2).await;
     head.end(HandlerError::because("hopeless").permanent());
-    scene.lane_is("halted", 1).await;
-    scene.act("skip").await;
-    let next = scene.calls.next().await;
+    fixture.lane_is("halted", 1).await;
+    fixture.act("skip").await;
+    let next = fixture.calls.next().await;
     assert_eq!(next.delivery, second);
 
     // The skipped job is still dead, but it is not the one that halts the lane next.
     next.fail();
-    scene.lane_is("halted", 1).await;
+    fixture.lane_is("halted", 1).await;
     assert_eq!(
-        scene.read("lanes").await["items"][0]["head"]["delivery"],
+        fixture.read("lanes").await["items"][0]["head"]["delivery"],
         second.to_string()
     );
-    scene.act("cancel").await;
-    let third = scene.send("evt_3", "hot", 3).await;
-    let (status, refused) = scene
-        .post(&format!("lanes/{}/skip", scene.lane().await), json!({}))
+    fixture.act("cancel").await;
+    let third = fixture.send("evt_3", "hot", 3).await;
+    let (status, refused) = fixture
+        .post(&format!("lanes/{}/skip", fixture.lane().await), json!({}))
         .await;
     assert!(
         status == 409 && refused["detail"].as_str().unwrap().contains("resume"),
         "{refused}"
     );
-    scene.act("resume").await;
-    let next = scene.calls.next().await;
+    fixture.act("resume").await;
+    let next = fixture.calls.next().await;
     assert_eq!(next.delivery, third);
     next.succeed();
-    scene.all_done().await;
+    fixture.all_done().await;
 }
 
 #[tokio::test]
 async fn a_dead_job_that_halted_its_lane_is_named_and_runs_first_when_the_lane_is_resumed() {
-    let mut scene =
-        Scene::new(|handler| handler.order(Order::Lane).on_failure(OnFailure::Halt)).await;
-    let first = scene.send("evt_1", "hot", 1).await;
-    let mut call = scene.calls.next().await;
-    let second = scene.send("evt_2", "hot", 2).await;
+    let mut fixture =
+        OrderFixture::new(|handler| handler.order(Order::Lane).on_failure(OnFailure::Halt)).await;
+    let first = fixture.send("evt_1", "hot", 1).await;
+    let mut call = fixture.calls.next().await;
+    let second = fixture.send("evt_2", "hot", 2).await;
     for error in ["unsupported currency", "still unsupported"] {
         call.end(HandlerError::because(error).permanent());
-        scene.lane_is("halted", 1).await;
-        let head = scene.read("lanes?state=halted").await["items"][0]["head"].clone();
+        fixture.lane_is("halted", 1).await;
+        let head = fixture.read("lanes?state=halted").await["items"][0]["head"].clone();
         assert_eq!(
             (&head["delivery"], &head["dead"]),
             (&json!(first), &json!("permanent")),
             "{head}"
         );
         assert!(head["error"].as_str().unwrap().contains(error), "{head}");
-        scene.act("resume").await;
-        call = scene.calls.next().await;
+        fixture.act("resume").await;
+        call = fixture.calls.next().await;
         assert_eq!(call.delivery, first);
     }
     call.succeed();
-    let next = scene.calls.next().await;
+    let next = fixture.calls.next().await;
     assert_eq!(next.delivery, second);
     next.succeed();
     assert_eq!(
-        outcomes(&scene.pool, first).await,
+        outcomes(&fixture.pool, first).await,
         ["permanent", "permanent", "ok"]
     );
-    scene.all_done().await;
+    fixture.all_done().await;
 }
 
 #[tokio::test]
 async fn a_resume_does_not_repeat_a_job_whose_writes_may_have_committed() {
-    let mut scene =
-        Scene::new(|handler| handler.order(Order::Lane).on_failure(OnFailure::Halt)).await;
-    scene.send("evt_1", "hot", 1).await;
-    scene
+    let mut fixture =
+        OrderFixture::new(|handler| handler.order(Order::Lane).on_failure(OnFailure::Halt)).await;
+    fixture.send("evt_1", "hot", 1).await;
+    fixture
         .calls
         .next()
         .await
         .end(HandlerError::because("hopeless").permanent());
-    scene.lane_is("halted", 0).await;
+    fixture.lane_is("halted", 0).await;
     sqlx::query("update hookgate.dead set reason = 'transaction_escaped'")
-        .execute(&scene.pool)
+        .execute(&fixture.pool)
         .await
         .unwrap();
-    let (status, refused) = scene
-        .post(&format!("lanes/{}/resume", scene.lane().await), json!({}))
+    let (status, refused) = fixture
+        .post(&format!("lanes/{}/resume", fixture.lane().await), json!({}))
         .await;
     assert!(
         status == 409 && refused["detail"].as_str().unwrap().contains("replay"),
         "{refused}"
     );
-    scene.act("skip").await;
-    scene.all_done().await;
+    fixture.act("skip").await;
+    fixture.all_done().await;
 }
 
 #[tokio::test]
 async fn a_skipped_head_is_among_the_dead_and_its_lane_goes_on_without_it() {
     for on_failure in each_case([OnFailure::Block, OnFailure::Halt]) {
-        let mut scene =
-            Scene::new(|handler| handler.order(Order::Lane).on_failure(on_failure)).await;
-        let first = scene.send("evt_1", "hot", 1).await;
-        let head = scene.calls.next().await;
-        let (status, refused) = scene
-            .post(&format!("lanes/{}/skip", scene.lane().await), json!({}))
+        let mut fixture =
+            OrderFixture::new(|handler| handler.order(Order::Lane).on_failure(on_failure)).await;
+        let first = fixture.send("evt_1", "hot", 1).await;
+        let head = fixture.calls.next().await;
+        let (status, refused) = fixture
+            .post(&format!("lanes/{}/skip", fixture.lane().await), json!({}))
             .await;
         assert_eq!(
             (status, refused["type"].as_str()),
             (409, Some("urn:hookgate:problem:conflict")),
             "{refused}"
         );
-        let second = scene.send("evt_2", "hot", 2).await;
+        let second = fixture.send("evt_2", "hot", 2).await;
         head.end(HandlerError::because("later").retry_after(FIVE_MINUTES));
         let state = if on_failure == OnFailure::Halt {
             "halted"
         } else {
             "ready"
         };
-        scene.lane_is(state, 2).await;
+        fixture.lane_is(state, 2).await;
         let shown = if on_failure == OnFailure::Halt {
             "halted"
         } else {
             "blocked"
         };
-        let listed = scene.read(&format!("lanes?state={shown}")).await;
+        let listed = fixture.read(&format!("lanes?state={shown}")).await;
         assert_eq!(
             listed["items"][0]["head"]["delivery"],
             first.to_string(),
             "{listed}"
         );
 
-        assert_eq!(scene.act("skip").await["left"], 1);
-        let next = scene.calls.next().await;
+        assert_eq!(fixture.act("skip").await["left"], 1);
+        let next = fixture.calls.next().await;
         assert_eq!(next.delivery, second, "{on_failure:?}");
         next.succeed();
-        scene.lane_is("idle", 0).await;
-        assert_eq!(deaths(&scene.pool).await, ["cancelled"]);
+        fixture.lane_is("idle", 0).await;
+        assert_eq!(dead_reasons(&fixture.pool).await, ["cancelled"]);
         assert_eq!(
-            scene.read("lanes").await["items"][0]["gaps"],
+            fixture.read("lanes").await["items"][0]["gaps"],
             1,
             "the gap is in sight though the lane is idle"
         );
         // Requeue the dead job. Its attempt is marked as out of order, because later jobs have already finished.
-        scene
+        fixture
             .post(&format!("deliveries/{first}/replay"), json!({}))
             .await;
-        scene.calls.next().await.succeed();
+        fixture.calls.next().await.succeed();
         eventually(
             "it is told",
             vec!["failed".to_owned(), "ok!".to_owned()],
-            async || outcomes(&scene.pool, first).await,
+            async || outcomes(&fixture.pool, first).await,
         )
         .await;
         let audited = number(
-            &scene.pool,
+            &fixture.pool,
             "select count(*) from hookgate.audit where action = 'lane.skip'",
         )
         .await;
         assert_eq!(audited, 1, "what was refused is no line");
-        scene.all_done().await;
+        fixture.all_done().await;
     }
 }
 
 #[tokio::test]
 async fn cancelling_a_lane_puts_what_is_queued_among_the_dead_and_leaves_what_runs() {
-    let mut scene = lanes_scene().await;
-    let running_one = scene.send("evt_0", "hot", 0).await;
-    let running = scene.calls.next().await;
+    let mut fixture = lanes_fixture().await;
+    let running_one = fixture.send("evt_0", "hot", 0).await;
+    let running = fixture.calls.next().await;
     let mut queued = Vec::new();
     for n in 1..=3 {
-        queued.push(scene.send(&format!("evt_{n}"), "hot", n).await);
+        queued.push(fixture.send(&format!("evt_{n}"), "hot", n).await);
     }
-    scene.send("evt_other", "other", 1).await;
-    let other = scene.calls.next().await;
-    let listed = scene.read("lanes?key=hot").await;
+    fixture.send("evt_other", "other", 1).await;
+    let other = fixture.calls.next().await;
+    let listed = fixture.read("lanes?key=hot").await;
     let id = listed["items"][0]["id"].as_str().unwrap().to_owned();
-    let (status, done) = scene.post(&format!("lanes/{id}/cancel"), json!({})).await;
+    let (status, done) = fixture.post(&format!("lanes/{id}/cancel"), json!({})).await;
     assert_eq!(
         (status, &done["left"], &done["lane"]["pending"]),
         (200, &json!(3), &json!(1)),
         "{done}"
     );
     assert_eq!(
-        deaths(&scene.pool).await,
+        dead_reasons(&fixture.pool).await,
         ["cancelled", "cancelled", "cancelled"]
     );
     running.succeed();
     other.succeed();
     eventually("no unfinished job", 0, async || {
-        unfinished(&scene.pool).await
+        unfinished(&fixture.pool).await
     })
     .await;
-    assert_eq!(outcomes(&scene.pool, running_one).await, ["ok"]);
-    assert!(!scene.calls.has_more());
+    assert_eq!(outcomes(&fixture.pool, running_one).await, ["ok"]);
+    assert!(!fixture.calls.has_more());
     for delivery in &queued {
-        scene
+        fixture
             .post(&format!("deliveries/{delivery}/replay"), json!({}))
             .await;
-        let call = scene.calls.next().await;
+        let call = fixture.calls.next().await;
         assert_eq!(call.delivery, *delivery);
         call.succeed();
     }
-    scene.all_done().await;
+    fixture.all_done().await;
 }
 
 #[tokio::test]
 async fn an_unknown_lane_state_or_act_is_told_apart_and_readers_may_not_act() {
-    let (handler, calls) = crate::support::controlled_handler::puppet(
+    let (handler, calls) = crate::support::controlled_handler::controlled_handler(
         hookgate::on("stripe", &["*"])
             .name("ordered")
             .order(Order::Lane),
     );
     let token = "[[operator.token]]\nname = \"eye\"\nrole = \"read\"\nsecret = { literal = \"only-looks-at-all-of-it\" }\n\
                  [[operator.token]]\nname = \"hand\"\nrole = \"operate\"\nsecret = { literal = \"and-touches-it-as-well\" }\n";
-    let scene = Scene::with(handler, calls, token).await;
+    let fixture = OrderFixture::with(handler, calls, token).await;
     let base = format!(
         "http://{}/api/v1/lanes",
-        scene.gateway.operator_addr().unwrap()
+        fixture.gateway.operator_addr().unwrap()
     );
     let unknown = "0".repeat(32);
     let get = async |path: &str| {
@@ -410,19 +413,19 @@ async fn an_unknown_lane_state_or_act_is_told_apart_and_readers_may_not_act() {
         .await,
         404
     );
-    scene.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test]
 #[ignore = "system: puts the gateway under load"]
 async fn a_search_examines_so_many_lanes_a_page_and_goes_on_from_there() {
-    let mut scene = lanes_scene().await;
-    scene.send("evt_1", "hot", 1).await;
-    scene.calls.next().await.succeed();
-    scene.lane_is("idle", 0).await;
+    let mut fixture = lanes_fixture().await;
+    fixture.send("evt_1", "hot", 1).await;
+    fixture.calls.next().await.succeed();
+    fixture.lane_is("idle", 0).await;
     // Insert twelve thousand idle lanes, and a paused lane whose key sorts last.
     execute(
-        &scene.pool,
+        &fixture.pool,
         "insert into hookgate.lanes (lane, subscription, label, state, class, pending, next_seq, due)
          select decode(lpad(to_hex(n), 32, '0'), 'hex'), u.id, n::text, case n when 12000 then 'paused' else 'idle' end,
                 0, 0, 1, now()
@@ -431,7 +434,7 @@ async fn a_search_examines_so_many_lanes_a_page_and_goes_on_from_there() {
     .await;
     let (mut pages, mut found, mut cursor) = (0, Vec::new(), String::new());
     loop {
-        let page = scene
+        let page = fixture
             .read(&format!("lanes?key=12000&cursor={cursor}"))
             .await;
         pages += 1;
@@ -443,7 +446,7 @@ async fn a_search_examines_so_many_lanes_a_page_and_goes_on_from_there() {
     }
     assert_eq!((pages, found.len()), (3, 1));
     assert_eq!(
-        scene.read("lanes?state=paused").await["items"]
+        fixture.read("lanes?state=paused").await["items"]
             .as_array()
             .unwrap()
             .len(),
@@ -452,7 +455,7 @@ async fn a_search_examines_so_many_lanes_a_page_and_goes_on_from_there() {
     );
     let (mut idle, mut cursor) = (0, String::new());
     loop {
-        let page = scene
+        let page = fixture
             .read(&format!("lanes?state=idle&limit=200&cursor={cursor}"))
             .await;
         idle += page["items"].as_array().unwrap().len();
@@ -462,19 +465,19 @@ async fn a_search_examines_so_many_lanes_a_page_and_goes_on_from_there() {
         }
     }
     assert_eq!(idle, 12_000, "every one once");
-    scene.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_command_line_lists_shows_and_moves_a_lane() {
-    let mut scene =
-        Scene::new(|handler| handler.order(Order::Lane).on_failure(OnFailure::Halt)).await;
-    let first = scene.send("evt_1", "hot", 1).await;
-    let head = scene.calls.next().await;
-    scene.send("evt_2", "hot", 2).await;
+    let mut fixture =
+        OrderFixture::new(|handler| handler.order(Order::Lane).on_failure(OnFailure::Halt)).await;
+    let first = fixture.send("evt_1", "hot", 1).await;
+    let head = fixture.calls.next().await;
+    fixture.send("evt_2", "hot", 2).await;
     head.fail();
-    scene.lane_is("halted", 2).await;
-    let api = format!("http://{}", scene.gateway.operator_addr().unwrap());
+    fixture.lane_is("halted", 2).await;
+    let api = format!("http://{}", fixture.gateway.operator_addr().unwrap());
     let run = |line: &str| {
         let mut command = Command::new(crate::support::built::hookgate());
         command
@@ -533,34 +536,34 @@ async fn the_command_line_lists_shows_and_moves_a_lane() {
         code == 0 && skipped.contains("now marked dead"),
         "{skipped}"
     );
-    let running = scene.calls.next().await;
+    let running = fixture.calls.next().await;
     let (code, paused) = run(&format!("lanes pause {id}"));
     assert!(
         code == 0 && paused.contains("paused when its running job ends"),
         "{paused}"
     );
     running.succeed();
-    scene.lane_is("paused", 0).await;
+    fixture.lane_is("paused", 0).await;
     assert!(run("status").1.contains("1 lane is paused"));
     let (code, resumed) = run(&format!("lanes resume {id}"));
     assert!(code == 0 && resumed.contains("is idle"), "{resumed}");
     let (code, cancelled) = run(&format!("lanes cancel {id}"));
     assert!(code == 0 && cancelled.contains("0 jobs"), "{cancelled}");
     assert_ne!(run("lanes show 00000000000000000000000000000000").0, 0);
-    assert!(jobs(&scene.pool).await.is_empty());
-    scene.all_done().await;
+    assert!(jobs(&fixture.pool).await.is_empty());
+    fixture.all_done().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replay_of_the_dead_job_that_halted_a_lane_does_not_advise_skipping_it() {
-    let mut scene =
-        Scene::new(|handler| handler.order(Order::Lane).on_failure(OnFailure::Halt)).await;
-    let first = scene.send("evt_1", "hot", 1).await;
-    let head = scene.calls.next().await;
-    scene.send("evt_2", "hot", 2).await;
+    let mut fixture =
+        OrderFixture::new(|handler| handler.order(Order::Lane).on_failure(OnFailure::Halt)).await;
+    let first = fixture.send("evt_1", "hot", 1).await;
+    let head = fixture.calls.next().await;
+    fixture.send("evt_2", "hot", 2).await;
     head.end(HandlerError::because("hopeless").permanent());
-    scene.lane_is("halted", 1).await;
-    let api = format!("http://{}", scene.gateway.operator_addr().unwrap());
+    fixture.lane_is("halted", 1).await;
+    let api = format!("http://{}", fixture.gateway.operator_addr().unwrap());
     let mut command = Command::new(crate::support::built::hookgate());
     command
         .env_remove("HOOKGATE_CONFIG")
@@ -574,5 +577,5 @@ async fn a_replay_of_the_dead_job_that_halted_a_lane_does_not_advise_skipping_it
         said.contains("lanes resume") && !said.contains("lanes skip"),
         "{said}"
     );
-    scene.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }

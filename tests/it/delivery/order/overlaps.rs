@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Scene, outcomes};
+use super::{OrderFixture, outcomes};
 use crate::support::batch::Batching;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
@@ -32,27 +32,28 @@ async fn check(sender: Batching, options: &str, requests: &[(&[Value], &str)]) {
     let forward = format!(
         "[[forward]]\nname = 'mirror'\nfrom = 'batch'\nto = '{url}'\nsign = 'none'\norder = 'latest'"
     );
-    let scene = Scene::forwarding(&url, &sender.source(&format!("{forward}\n{options}"))).await;
+    let fixture =
+        OrderFixture::forwarding(&url, &sender.source(&format!("{forward}\n{options}"))).await;
 
     for (events, expected) in requests {
         let events: Vec<String> = events.iter().map(Value::to_string).collect();
         let delivery = sender
-            .send(&scene.gateway, &events)
+            .send(&fixture.gateway, &events)
             .await
             .id()
             .parse()
             .unwrap();
         eventually("no unfinished job", 0, async || {
-            unfinished(&scene.pool).await
+            unfinished(&fixture.pool).await
         })
         .await;
         assert_eq!(
-            outcomes(&scene.pool, delivery).await,
+            outcomes(&fixture.pool, delivery).await,
             [*expected],
             "{options} {events:?}"
         );
     }
-    scene.all_done().await;
+    fixture.all_done().await;
 }
 
 #[tokio::test]

@@ -5,15 +5,15 @@ use hookgate::{Order, on};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::{Scene, outcomes};
-use crate::support::controlled_handler::puppet;
+use super::{OrderFixture, outcomes};
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, gateway_builder, toml};
 use crate::support::postgres::each_case;
 use crate::support::work::{execute, number};
 
-impl Scene {
+impl OrderFixture {
     /// Starts the gateway again, with `tenant_from`.
     async fn with_tenants(self, order: Order, more: &str) -> Self {
         self.reading("provider", order, more).await
@@ -27,7 +27,7 @@ impl Scene {
         );
         let settings = Settings::from_toml(&text, &Default::default(), Mode::Dev).unwrap();
         let from = if more.is_empty() { "stripe" } else { "github" };
-        let (handler, calls) = puppet(on(from, &["*"]).name("ordered").order(order));
+        let (handler, calls) = controlled_handler(on(from, &["*"]).name("ordered").order(order));
         let gateway = gateway_builder()
             .settings(settings)
             .handler(handler)
@@ -74,50 +74,62 @@ impl Scene {
 
 #[tokio::test]
 async fn tenants_with_one_key_neither_wait_for_nor_replace_each_other() {
-    let mut scene = Scene::new(|it| it)
+    let mut fixture = OrderFixture::new(|it| it)
         .await
         .with_tenants(Order::Latest, "")
         .await;
-    assert_eq!(scene.post("pause", json!({"tenant": "a"})).await.0, 200);
-    let (a, b) = (scene.send_for("a", 1).await, scene.send_for("b", 2).await);
-    scene.runs(b).await;
-    scene.ends(b, "ok").await;
-    assert_eq!(scene.column("jobs?tenant=a", "paused").await, json!([true]));
-    assert_eq!(scene.column("jobs?tenant=b", "paused").await, json!([]));
+    assert_eq!(fixture.post("pause", json!({"tenant": "a"})).await.0, 200);
+    let (a, b) = (
+        fixture.send_for("a", 1).await,
+        fixture.send_for("b", 2).await,
+    );
+    fixture.runs(b).await;
+    fixture.ends(b, "ok").await;
     assert_eq!(
-        scene.column("lanes?tenant=a", "key").await,
+        fixture.column("jobs?tenant=a", "paused").await,
+        json!([true])
+    );
+    assert_eq!(fixture.column("jobs?tenant=b", "paused").await, json!([]));
+    assert_eq!(
+        fixture.column("lanes?tenant=a", "key").await,
         json!(["(no key)"])
     );
     assert_eq!(
-        scene.column("deliveries?exact=b", "tenant").await,
+        fixture.column("deliveries?exact=b", "tenant").await,
         json!(["b"])
     );
-    assert_eq!(scene.column("deliveries?key=b", "id").await, json!([]));
+    assert_eq!(fixture.column("deliveries?key=b", "id").await, json!([]));
     assert_eq!(
-        scene.post("jobs/cancel", json!({"tenant": "a"})).await.0,
+        fixture.post("jobs/cancel", json!({"tenant": "a"})).await.0,
         200
     );
-    assert_eq!(scene.column("dead?tenant=a", "delivery").await, json!([a]));
-    assert_eq!(scene.column("dead?tenant=b", "delivery").await, json!([]));
-    scene
+    assert_eq!(
+        fixture.column("dead?tenant=a", "delivery").await,
+        json!([a])
+    );
+    assert_eq!(fixture.column("dead?tenant=b", "delivery").await, json!([]));
+    fixture
         .post(&format!("deliveries/{a}/replay"), json!({}))
         .await;
-    assert_eq!(scene.column("jobs?tenant=a", "paused").await, json!([true]));
-    scene.post("resume", json!({"tenant": "a"})).await;
-    scene.runs(a).await;
-    scene.all_done().await;
+    assert_eq!(
+        fixture.column("jobs?tenant=a", "paused").await,
+        json!([true])
+    );
+    fixture.post("resume", json!({"tenant": "a"})).await;
+    fixture.runs(a).await;
+    fixture.all_done().await;
 }
 
 #[tokio::test]
 async fn receipts_and_downstream_keys_are_the_same_with_the_option() {
-    let mut plain = Scene::new(|it| it).await;
-    let mut scene = Scene::new(|it| it)
+    let mut plain = OrderFixture::new(|it| it).await;
+    let mut fixture = OrderFixture::new(|it| it)
         .await
         .with_tenants(Order::None, "")
         .await;
     let first = plain.send_for("a", 1).await;
-    scene.send_for("a", 1).await;
-    let (without, with) = (plain.calls.next().await, scene.calls.next().await);
+    fixture.send_for("a", 1).await;
+    let (without, with) = (plain.calls.next().await, fixture.calls.next().await);
     assert_eq!(without.key, with.key);
     without.succeed();
     assert_eq!(
@@ -132,70 +144,73 @@ async fn receipts_and_downstream_keys_are_the_same_with_the_option() {
 
 #[tokio::test]
 async fn a_key_keeps_its_order_when_the_option_is_added() {
-    let scene = Scene::new(|it| it.order(Order::Latest)).await;
-    scene.post("pause", json!({"all": true})).await;
-    let before = scene.send_for("a", 5).await;
-    let mut scene = scene.with_tenants(Order::Latest, "").await;
-    let late = scene.send_for("a", 4).await;
+    let fixture = OrderFixture::new(|it| it.order(Order::Latest)).await;
+    fixture.post("pause", json!({"all": true})).await;
+    let before = fixture.send_for("a", 5).await;
+    let mut fixture = fixture.with_tenants(Order::Latest, "").await;
+    let late = fixture.send_for("a", 4).await;
     assert!(
-        scene
+        fixture
             .read("attention")
             .await
             .to_string()
             .contains("tenant.former")
     );
-    scene.post("resume", json!({"all": true})).await;
-    scene.runs(before).await;
-    scene.runs(late).await;
-    scene.ends(late, "ok!").await;
-    let newer = scene.send_for("a", 6).await;
-    scene.runs(newer).await;
-    scene.ends(newer, "ok").await;
-    let mut scene = scene.reading("json:/type", Order::Latest, "").await;
-    let tied = scene.send_for("b", 6).await;
-    scene.runs(tied).await;
-    scene.ends(tied, "ok!").await;
+    fixture.post("resume", json!({"all": true})).await;
+    fixture.runs(before).await;
+    fixture.runs(late).await;
+    fixture.ends(late, "ok!").await;
+    let newer = fixture.send_for("a", 6).await;
+    fixture.runs(newer).await;
+    fixture.ends(newer, "ok").await;
+    let mut fixture = fixture.reading("json:/type", Order::Latest, "").await;
+    let tied = fixture.send_for("b", 6).await;
+    fixture.runs(tied).await;
+    fixture.ends(tied, "ok!").await;
 }
 
 #[tokio::test]
 async fn holds_and_erasures_reach_deliveries_from_before_the_option() {
-    let mut scene = Scene::new(|it| it).await;
+    let mut fixture = OrderFixture::new(|it| it).await;
     for account in ["a", "b", "c"] {
-        let sent = scene.send_for(account, 1).await;
-        scene.runs(sent).await;
+        let sent = fixture.send_for(account, 1).await;
+        fixture.runs(sent).await;
     }
-    let scene = scene.with_tenants(Order::None, "").await;
+    let fixture = fixture.with_tenants(Order::None, "").await;
     let kept = "select count(*) from hookgate.deliveries where erased_at is null";
-    scene
+    fixture
         .post("erasures", json!({"filter": {"tenant": "a"}}))
         .await;
-    eventually("one is erased", 2, async || number(&scene.pool, kept).await).await;
-    scene
+    eventually("one is erased", 2, async || {
+        number(&fixture.pool, kept).await
+    })
+    .await;
+    fixture
         .post(
             "legal-holds",
             json!({"filter": {"tenant": "b"}, "reason": "a suit"}),
         )
         .await;
-    scene
+    fixture
         .post("erasures", json!({"filter": {"source": "stripe"}}))
         .await;
-    eventually("one is held", 1, async || number(&scene.pool, kept).await).await;
+    eventually("one is held", 1, async || number(&fixture.pool, kept).await).await;
     assert_eq!(
-        scene.column("deliveries?tenant=b", "erased_at").await,
+        fixture.column("deliveries?tenant=b", "erased_at").await,
         json!([null])
     );
 }
 
 #[tokio::test]
 async fn a_pause_that_may_stop_nothing_says_so() {
-    let mut scene = Scene::new(|it| it)
+    let mut fixture = OrderFixture::new(|it| it)
         .await
         .with_tenants(Order::None, "")
         .await;
-    let sent = scene.send_for("a", 1).await;
-    scene.runs(sent).await;
+    let sent = fixture.send_for("a", 1).await;
+    fixture.runs(sent).await;
     for (tenant, is_unknown) in [("a", false), ("A", true), ("evt_a_1", true)] {
-        let (status, answer) = scene.post("pause", json!({"tenant": tenant})).await;
+        let (status, answer) = fixture.post("pause", json!({"tenant": tenant})).await;
         assert_eq!(
             (status == 200, answer["unknown_tenant"] == true),
             (true, is_unknown),
@@ -203,7 +218,7 @@ async fn a_pause_that_may_stop_nothing_says_so() {
         );
     }
     let is_reported = async || {
-        scene
+        fixture
             .read("attention")
             .await
             .to_string()
@@ -211,7 +226,7 @@ async fn a_pause_that_may_stop_nothing_says_so() {
     };
     assert!(!is_reported().await);
     execute(
-        &scene.pool,
+        &fixture.pool,
         "update hookgate.sources set reads_tenants = false",
     )
     .await;
@@ -226,12 +241,12 @@ async fn however_many_tenants_get_429_or_500_the_forward_goes_on() {
             "[[forward]]\nname = 'app'\nfrom = 'stripe'\nto = '{}'\nsign = 'none'\n[breaker]\nopen_for = '1h'\nlongest = '1h'",
             app.url()
         );
-        let scene = Scene::new(|it| it)
+        let fixture = OrderFixture::new(|it| it)
             .await
             .with_tenants(Order::None, &forward)
             .await;
         for account in (0..13).map(|n| "a".repeat(n)) {
-            scene.send_for(&account, 1).await;
+            fixture.send_for(&account, 1).await;
             while app
                 .next()
                 .await
@@ -242,7 +257,7 @@ async fn however_many_tenants_get_429_or_500_the_forward_goes_on() {
         }
         let opened = "select count(*) from hookgate.breakers where opened_at is not null";
         eventually("opened breakers", i64::from(status == 500), async || {
-            number(&scene.pool, opened).await
+            number(&fixture.pool, opened).await
         })
         .await;
     }
@@ -250,30 +265,30 @@ async fn however_many_tenants_get_429_or_500_the_forward_goes_on() {
 
 #[tokio::test]
 async fn a_paused_lane_still_holds_its_key_when_the_option_is_added() {
-    let mut scene = Scene::new(|it| it.order(Order::Lane)).await;
-    let first = scene.send_for("a", 1).await;
-    scene.runs(first).await;
-    scene.act("pause").await;
-    let former = scene.lane().await;
-    let mut scene = scene.with_tenants(Order::Lane, "").await;
-    let next = scene.send_for("a", 2).await;
+    let mut fixture = OrderFixture::new(|it| it.order(Order::Lane)).await;
+    let first = fixture.send_for("a", 1).await;
+    fixture.runs(first).await;
+    fixture.act("pause").await;
+    let former = fixture.lane().await;
+    let mut fixture = fixture.with_tenants(Order::Lane, "").await;
+    let next = fixture.send_for("a", 2).await;
     let waits = "select count(*) from hookgate.lanes where state = 'ready' and due > now()";
     eventually("the new lane waits", 1, async || {
-        number(&scene.pool, waits).await
+        number(&fixture.pool, waits).await
     })
     .await;
-    assert!(!scene.calls.has_more());
-    scene
+    assert!(!fixture.calls.has_more());
+    fixture
         .post(&format!("lanes/{former}/resume"), json!({}))
         .await;
-    scene.runs(next).await;
+    fixture.runs(next).await;
 }
 
 #[tokio::test]
 async fn only_the_location_in_force_says_whose_a_delivery_is() {
-    let mut scene = Scene::new(|it| it).await;
-    let sent = scene.send_for("a", 1).await;
-    scene
+    let mut fixture = OrderFixture::new(|it| it).await;
+    let sent = fixture.send_for("a", 1).await;
+    fixture
         .calls
         .next()
         .await
@@ -283,20 +298,20 @@ async fn only_the_location_in_force_says_whose_a_delivery_is() {
         ("json:/created", "1", "a"),
         ("provider", "a", "1"),
     ] {
-        scene = scene.reading(place, Order::None, "").await;
+        fixture = fixture.reading(place, Order::None, "").await;
         assert_eq!(
-            scene
+            fixture
                 .column(&format!("dead?tenant={own}"), "delivery")
                 .await,
             json!([sent])
         );
         assert_eq!(
-            scene
+            fixture
                 .column(&format!("deliveries?tenant={other}"), "id")
                 .await,
             json!([])
         );
-        let (_, plan) = scene
+        let (_, plan) = fixture
             .post(
                 "erasures",
                 json!({"filter": {"tenant": other}, "plan": true}),
@@ -305,7 +320,7 @@ async fn only_the_location_in_force_says_whose_a_delivery_is() {
         assert_eq!(plan["deliveries"], 0);
     }
     assert!(
-        scene
+        fixture
             .post("pause", json!({"tenant": "a/b"}))
             .await
             .1
@@ -316,19 +331,19 @@ async fn only_the_location_in_force_says_whose_a_delivery_is() {
 
 #[tokio::test]
 async fn a_tenants_erasure_leaves_an_unhandled_request_that_it_shares() {
-    let scene = Scene::new(|it| it)
+    let fixture = OrderFixture::new(|it| it)
         .await
         .with_tenants(Order::None, "")
         .await;
-    scene.post("pause", json!({"all": true})).await;
-    let shared = scene.send_for("a", 1).await;
-    scene.send_for("a", 2).await;
+    fixture.post("pause", json!({"all": true})).await;
+    let shared = fixture.send_for("a", 1).await;
+    fixture.send_for("a", 2).await;
     let sharing = format!(
         "update hookgate.deliveries set handler_keys = (select jsonb_object_agg(key, value || to_jsonb(chr(1) || 'b'))
                                                           from jsonb_each(handler_keys)) where id = '{shared}'"
     );
-    execute(&scene.pool, &sharing).await;
-    let (_, plan) = scene
+    execute(&fixture.pool, &sharing).await;
+    let (_, plan) = fixture
         .post(
             "erasures",
             json!({"filter": {"tenant": "a"}, "unfinished": true, "plan": true}),
@@ -336,7 +351,7 @@ async fn a_tenants_erasure_leaves_an_unhandled_request_that_it_shares() {
         .await;
     assert_eq!([&plan["deliveries"], &plan["left_unfinished"]], [1, 1]);
     assert!(
-        scene
+        fixture
             .read("attention")
             .await
             .to_string()

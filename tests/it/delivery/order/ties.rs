@@ -7,7 +7,7 @@ use hookgate::{Context, HandlerError, Named, OnFailure, Order, Raw, Running, on}
 use serde_json::{Value, json};
 use sqlx::PgPool;
 
-use super::{Scene, outcomes};
+use super::{OrderFixture, outcomes};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
@@ -131,19 +131,19 @@ async fn every_permutation_with_a_status_that_returns_ends_marked() {
 
 #[tokio::test]
 async fn a_newer_event_that_is_recorded_late_is_not_stale() {
-    let mut scene = Scene::new(|handler| handler.order(Order::Latest)).await;
-    send(&scene.gateway, 0, 0, LIFE[0]).await;
-    let running = scene.calls.next().await;
-    let newer = send(&scene.gateway, 0, 1, LIFE[1]).await;
+    let mut fixture = OrderFixture::new(|handler| handler.order(Order::Latest)).await;
+    send(&fixture.gateway, 0, 0, LIFE[0]).await;
+    let running = fixture.calls.next().await;
+    let newer = send(&fixture.gateway, 0, 1, LIFE[1]).await;
     execute(
-        &scene.pool,
+        &fixture.pool,
         "update hookgate.jobs set seq = 1 where state = 'ready'",
     )
     .await;
     running.succeed();
-    scene.calls.next().await.succeed();
-    drained(&scene.pool).await;
-    assert_eq!(outcomes(&scene.pool, newer).await, ["ok"]);
+    fixture.calls.next().await.succeed();
+    drained(&fixture.pool).await;
+    assert_eq!(outcomes(&fixture.pool, newer).await, ["ok"]);
 }
 
 #[tokio::test]
@@ -151,10 +151,11 @@ async fn a_forward_a_batch_and_a_script_get_both_marks() {
     let script = "transform = 'e => ({ body: [!!e.ambiguous, !!e.outOfOrder] })'";
     for options in [script, "batch = { envelope = false }"] {
         let mut app = Destination::answering(&[]).await;
-        let scene =
-            Scene::forwarding(&app.url(), &format!("reorder_window = '1ms'\n{options}")).await;
+        let fixture =
+            OrderFixture::forwarding(&app.url(), &format!("reorder_window = '1ms'\n{options}"))
+                .await;
         for (n, marks) in [(1, [false, false]), (3, [true, false]), (0, [false, true])] {
-            send(&scene.gateway, 0, n, LIFE[n]).await;
+            send(&fixture.gateway, 0, n, LIFE[n]).await;
             let got = app.next().await;
             assert_eq!(
                 ["hookgate-ambiguous", "hookgate-out-of-order"]
@@ -162,26 +163,26 @@ async fn a_forward_a_batch_and_a_script_get_both_marks() {
                 marks
             );
             assert!(options != script || got.body == json!(marks).to_string());
-            drained(&scene.pool).await;
+            drained(&fixture.pool).await;
         }
     }
 }
 
 #[tokio::test]
 async fn a_tie_with_a_dead_job_is_marked() {
-    let mut scene = Scene::new(|handler| handler.order(Order::Latest)).await;
-    send(&scene.gateway, 0, 1, LIFE[1]).await;
-    scene
+    let mut fixture = OrderFixture::new(|handler| handler.order(Order::Latest)).await;
+    send(&fixture.gateway, 0, 1, LIFE[1]).await;
+    fixture
         .calls
         .next()
         .await
         .end(HandlerError::because("hopeless").permanent());
-    let older = send(&scene.gateway, 0, 0, LIFE[0]).await;
-    scene.calls.next().await.succeed();
-    drained(&scene.pool).await;
-    assert_eq!(outcomes(&scene.pool, older).await, ["ok?"]);
+    let older = send(&fixture.gateway, 0, 0, LIFE[0]).await;
+    fixture.calls.next().await.succeed();
+    drained(&fixture.pool).await;
+    assert_eq!(outcomes(&fixture.pool, older).await, ["ok?"]);
     assert_eq!(
-        scene.read("lanes?state=unapplied").await["items"]
+        fixture.read("lanes?state=unapplied").await["items"]
             .as_array()
             .unwrap()
             .len(),
@@ -199,32 +200,36 @@ async fn an_event_that_is_older_than_one_which_has_left_the_lane_is_marked() {
             .reorder_window(moment)
             .retry(&[moment])
     };
-    let mut scene = Scene::new(skips).await;
-    send(&scene.gateway, 0, 1, LIFE[1]).await;
-    scene.calls.next().await.end(HandlerError::because("down"));
-    scene.calls.next().await.succeed();
-    let older = send(&scene.gateway, 0, 0, LIFE[0]).await;
-    scene.calls.next().await.succeed();
-    drained(&scene.pool).await;
-    assert_eq!(outcomes(&scene.pool, older).await, ["ok!"]);
+    let mut fixture = OrderFixture::new(skips).await;
+    send(&fixture.gateway, 0, 1, LIFE[1]).await;
+    fixture
+        .calls
+        .next()
+        .await
+        .end(HandlerError::because("down"));
+    fixture.calls.next().await.succeed();
+    let older = send(&fixture.gateway, 0, 0, LIFE[0]).await;
+    fixture.calls.next().await.succeed();
+    drained(&fixture.pool).await;
+    assert_eq!(outcomes(&fixture.pool, older).await, ["ok!"]);
 }
 
 #[tokio::test]
 async fn status_tells_of_a_late_event_that_no_rule_places() {
-    let mut scene = Scene::new(|handler| handler.order(Order::Latest)).await;
-    scene.send("evt_1", "a", 1).await;
-    let running = scene.calls.next().await;
-    let late = scene.send("evt_2", "a", 1).await;
+    let mut fixture = OrderFixture::new(|handler| handler.order(Order::Latest)).await;
+    fixture.send("evt_1", "a", 1).await;
+    let running = fixture.calls.next().await;
+    let late = fixture.send("evt_2", "a", 1).await;
     execute(
-        &scene.pool,
+        &fixture.pool,
         "update hookgate.jobs set seq = 1 where state = 'ready'",
     )
     .await;
     running.succeed();
-    drained(&scene.pool).await;
-    assert_eq!(outcomes(&scene.pool, late).await, ["stale?"]);
+    drained(&fixture.pool).await;
+    assert_eq!(outcomes(&fixture.pool, late).await, ["stale?"]);
     assert!(
-        scene
+        fixture
             .read("attention")
             .await
             .to_string()
@@ -236,12 +241,12 @@ async fn status_tells_of_a_late_event_that_no_rule_places() {
 async fn a_pull_worker_gets_both_marks() {
     let pull = "[[pull]]\nname = 'p'\nfrom = 'stripe'\norder = 'lane'\nreorder_window = '1ms'";
     let app = Destination::answering(&[]).await;
-    let scene = Scene::forwarding(&app.url(), pull).await;
+    let fixture = OrderFixture::forwarding(&app.url(), pull).await;
     for (n, marks) in [(1, [false, false]), (3, [true, false]), (0, [false, true])] {
-        send(&scene.gateway, 0, n, LIFE[n]).await;
-        execute(&scene.pool, "update hookgate.lanes set due = now()").await;
+        send(&fixture.gateway, 0, n, LIFE[n]).await;
+        execute(&fixture.pool, "update hookgate.lanes set due = now()").await;
         let claim = uuid::Uuid::now_v7();
-        let (_, claimed) = scene.post("pull/p/claim", json!({"claim": claim})).await;
+        let (_, claimed) = fixture.post("pull/p/claim", json!({"claim": claim})).await;
         let job = &claimed["jobs"][0];
         assert_eq!(
             json!([job["ambiguous"], job["out_of_order"]]),
@@ -249,7 +254,7 @@ async fn a_pull_worker_gets_both_marks() {
             "{claimed}"
         );
         assert_eq!(
-            scene
+            fixture
                 .post("pull/p/ack", json!({"claim": claim, "job": job["job"]}))
                 .await
                 .0,
@@ -260,54 +265,55 @@ async fn a_pull_worker_gets_both_marks() {
 
 #[tokio::test]
 async fn a_replay_keeps_the_mark_of_its_dead_job() {
-    let mut scene = Scene::new(|handler| handler.order(Order::Latest)).await;
-    scene.post("pause", json!({"all": true})).await;
-    scene.send("evt_1", "a", 1).await;
-    let tied = scene.send("evt_2", "a", 1).await;
-    scene.post("resume", json!({"all": true})).await;
-    scene
+    let mut fixture = OrderFixture::new(|handler| handler.order(Order::Latest)).await;
+    fixture.post("pause", json!({"all": true})).await;
+    fixture.send("evt_1", "a", 1).await;
+    let tied = fixture.send("evt_2", "a", 1).await;
+    fixture.post("resume", json!({"all": true})).await;
+    fixture
         .calls
         .next()
         .await
         .end(HandlerError::because("hopeless").permanent());
-    drained(&scene.pool).await;
-    scene
+    drained(&fixture.pool).await;
+    fixture
         .post(&format!("deliveries/{tied}/replay"), json!({}))
         .await;
-    scene.runs(tied).await;
-    drained(&scene.pool).await;
-    assert_eq!(outcomes(&scene.pool, tied).await, ["permanent?", "ok?"]);
+    fixture.runs(tied).await;
+    drained(&fixture.pool).await;
+    assert_eq!(outcomes(&fixture.pool, tied).await, ["permanent?", "ok?"]);
 }
 
 #[tokio::test]
 async fn a_forced_bulk_replay_ends_on_the_newest_state() {
     for key in each_case([&[][..], &["json:/data/object/id"]]) {
-        let mut scene = Scene::new(|handler| handler.order(Order::Latest).ordering_key(key)).await;
-        let newer = send(&scene.gateway, 0, 1, LIFE[1]).await;
-        scene.runs(newer).await;
-        let tied = send(&scene.gateway, 0, 0, LIFE[0]).await;
-        drained(&scene.pool).await;
+        let mut fixture =
+            OrderFixture::new(|handler| handler.order(Order::Latest).ordering_key(key)).await;
+        let newer = send(&fixture.gateway, 0, 1, LIFE[1]).await;
+        fixture.runs(newer).await;
+        let tied = send(&fixture.gateway, 0, 0, LIFE[0]).await;
+        drained(&fixture.pool).await;
 
         let request = json!({"filter": {"source": "stripe"}, "force": true, "count": 2});
-        let path = format!("replays/{}", scene.post("replays", request).await.1["id"]);
-        scene.runs(newer).await;
+        let path = format!("replays/{}", fixture.post("replays", request).await.1["id"]);
+        fixture.runs(newer).await;
         eventually("the replay ends", json!("done"), async || {
-            scene.read(&path).await["state"].clone()
+            fixture.read(&path).await["state"].clone()
         })
         .await;
-        drained(&scene.pool).await;
-        assert_eq!(outcomes(&scene.pool, newer).await, ["ok", "ok"]);
+        drained(&fixture.pool).await;
+        assert_eq!(outcomes(&fixture.pool, newer).await, ["ok", "ok"]);
 
         // A replay by id runs the older event, which does not become the newest by that.
         for _ in 0..2 {
-            scene
+            fixture
                 .post(&format!("deliveries/{tied}/replay"), json!({"force": true}))
                 .await;
-            scene.runs(tied).await;
-            drained(&scene.pool).await;
+            fixture.runs(tied).await;
+            drained(&fixture.pool).await;
         }
         assert_eq!(
-            outcomes(&scene.pool, tied).await,
+            outcomes(&fixture.pool, tied).await,
             ["stale", "stale!", "ok!", "ok!"]
         );
     }

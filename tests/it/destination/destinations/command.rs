@@ -13,14 +13,14 @@ use serde_json::json;
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt, BufReader};
 
-use super::fixture::{Stage, forward};
+use super::fixture::{DestinationFixture, forward};
 use super::{Fault, Received, SECRET, Server};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, gateway_builder, toml};
 use crate::support::postgres::{TestDatabase, database};
-use crate::support::work::{attempts, deaths, last_error, number, tried};
+use crate::support::work::{attempts, dead_reasons, last_error, number, numbered_attempts};
 
-super::conformance::conformance!(Script; without lines);
+super::conformance::conformance!(Script; without proxies);
 
 /// Stores its variables and its input in a new folder, and lists that in `log`.
 const STORE: &str = "run=$(mktemp -d ./run-XXXXXX); env >$run/env; cat >$run/body; echo $run >>log";
@@ -138,7 +138,7 @@ impl Server for Script {
 }
 
 /// Starts a gateway whose forward runs these lines of shell, and does not retry by itself.
-async fn running(lines: &str, more: &str) -> Stage<Script> {
+async fn running(lines: &str, more: &str) -> DestinationFixture<Script> {
     let script = Script::from_text(&format!("#!/bin/sh\n{lines}"), Fault::None);
     let forward = forward(
         &script,
@@ -146,13 +146,13 @@ async fn running(lines: &str, more: &str) -> Stage<Script> {
         "*",
         &format!("retry = ['1h', '1h']\n{more}"),
     );
-    Stage::with_forwards(script, database().await, &forward).await
+    DestinationFixture::with_forwards(script, database().await, &forward).await
 }
 
-async fn output(stage: &Stage<Script>) -> String {
+async fn output(fixture: &DestinationFixture<Script>) -> String {
     let last = "select coalesce(output, '') from hookgate.attempts order by ended_at desc limit 1";
     sqlx::query_scalar(last)
-        .fetch_one(&stage.pool)
+        .fetch_one(&fixture.pool)
         .await
         .unwrap()
 }
@@ -160,18 +160,18 @@ async fn output(stage: &Stage<Script>) -> String {
 #[tokio::test]
 async fn a_program_gets_its_arguments_and_only_its_own_variables() {
     let script = "transform = 'event => ({ args: [event.body.ref] })'";
-    let stage = running("env >env; printf '%s|' \"$@\" >args", script).await;
+    let fixture = running("env >env; printf '%s|' \"$@\" >args", script).await;
     let event = Signed::github("evt_1", "push", r#"{"ref":"$(touch made); *"}"#);
-    stage
+    fixture
         .post(
             &event
                 .with("proxy", "http://theirs")
                 .with("ld-preload", "theirs.so"),
         )
         .await;
-    stage.settle().await;
-    assert_eq!(stage.server.read("args"), "a b|$(touch made); *|");
-    let env = stage.server.read("env");
+    fixture.settle().await;
+    assert_eq!(fixture.server.read("args"), "a b|$(touch made); *|");
+    let env = fixture.server.read("env");
     let env: BTreeMap<&str, &str> = env
         .lines()
         .filter_map(|line| line.split_once('='))
@@ -200,48 +200,51 @@ async fn a_program_gets_its_arguments_and_only_its_own_variables() {
     ]
     .map(|name| env[name]);
     assert_eq!(object, ["ref", "$(touch%20made);%20*", ""]);
-    stage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test]
 async fn neither_a_large_body_nor_much_output_blocks_a_program() {
     let lines = "[ $HOOKGATE_EVENT_ID = unread ] && exit\n\
                  head -c 300000 /dev/zero | tr '\\0' x; head -c 300000 /dev/zero | tr '\\0' y >&2; wc -c >size";
-    let stage = running(lines, "").await;
+    let fixture = running(lines, "").await;
     let body = format!("\"{}\"", "z".repeat(400_000));
     for id in ["unread", "read"] {
-        stage
+        fixture
             .post(&Signed::github(id, "push", format!("{{\"{id}\":{body}}}")))
             .await;
-        stage.settle().await;
+        fixture.settle().await;
     }
-    assert_eq!(attempts(&stage.pool).await, vec![(1, "ok".to_owned()); 2]);
-    assert_eq!(stage.server.read("size").trim(), "400011");
-    let output = output(&stage).await;
+    assert_eq!(attempts(&fixture.pool).await, vec![(1, "ok".to_owned()); 2]);
+    assert_eq!(fixture.server.read("size").trim(), "400011");
+    let output = output(&fixture).await;
     assert!(output.len() < 20_000 && output.contains("left out") && output.contains("yyy"));
-    stage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_failure_is_named_without_secrets_and_only_a_listed_status_is_final() {
     let lines = "echo \"with $TOKEN\"; printf 'first\\nno luck with %s\\n\\n' $TOKEN >&2; exit $(cat status)";
-    let mut stage = running(lines, "permanent_exits = [65]").await;
-    std::fs::write(stage.server.file("status"), "3").unwrap();
-    let id = stage.send("evt_1").await;
-    assert_eq!(stage.first_attempt().await, ("failed".to_owned(), None));
-    let error = last_error(&stage.pool).await;
+    let mut fixture = running(lines, "permanent_exits = [65]").await;
+    std::fs::write(fixture.server.file("status"), "3").unwrap();
+    let id = fixture.send("evt_1").await;
+    assert_eq!(fixture.first_attempt().await, ("failed".to_owned(), None));
+    let error = last_error(&fixture.pool).await;
     assert!(
         error.ends_with("program` exited with status 3: no luck with ***"),
         "{error}"
     );
-    let output = output(&stage).await;
+    let output = output(&fixture).await;
     assert_eq!(output.matches("with ***\n").count(), 2, "{output}");
 
-    std::fs::write(stage.server.file("status"), "65").unwrap();
-    stage.settle().await;
-    assert_eq!(attempts(&stage.pool).await, tried(&["failed", "permanent"]));
+    std::fs::write(fixture.server.file("status"), "65").unwrap();
+    fixture.settle().await;
+    assert_eq!(
+        attempts(&fixture.pool).await,
+        numbered_attempts(&["failed", "permanent"])
+    );
     let sent = client()
-        .get(stage.api(&format!("deliveries/{id}/sent")))
+        .get(fixture.api(&format!("deliveries/{id}/sent")))
         .send()
         .await
         .unwrap()
@@ -254,40 +257,40 @@ async fn a_failure_is_named_without_secrets_and_only_a_listed_status_is_final() 
     );
 
     // A deploy has removed the program for a moment.
-    std::fs::remove_file(stage.server.file("program")).unwrap();
-    stage.send("evt_2").await;
+    std::fs::remove_file(fixture.server.file("program")).unwrap();
+    fixture.send("evt_2").await;
     eventually("it is missed", true, async || {
-        last_error(&stage.pool).await.contains("No such file")
+        last_error(&fixture.pool).await.contains("No such file")
     })
     .await;
-    stage.recover().await;
+    fixture.recover().await;
     assert_eq!(
         (
-            stage.server.received().await.len(),
-            deaths(&stage.pool).await.len()
+            fixture.server.received().await.len(),
+            dead_reasons(&fixture.pool).await.len()
         ),
         (1, 1)
     );
-    stage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_timeout_ends_the_group_and_says_that_the_work_may_be_done() {
     let lines =
         "trap 'echo cleaned up; exit 0' TERM; sleep 600 >/dev/null 2>&1 & echo $! >child; wait";
-    let stage = running(lines, "timeout = '2s'").await;
-    stage.send("evt_1").await;
-    assert_eq!(stage.first_attempt().await, ("timeout".to_owned(), None));
-    let error = last_error(&stage.pool).await;
+    let fixture = running(lines, "timeout = '2s'").await;
+    fixture.send("evt_1").await;
+    assert_eq!(fixture.first_attempt().await, ("timeout".to_owned(), None));
+    let error = last_error(&fixture.pool).await;
     assert!(
         error.contains("may have done") && error.contains("raise `forward.app.timeout`"),
         "{error}"
     );
     // On a very busy machine, the time may be over before the script has begun.
-    if !stage.server.read("child").is_empty() {
-        assert!(!stage.server.runs("child") && output(&stage).await.contains("cleaned up"));
+    if !fixture.server.read("child").is_empty() {
+        assert!(!fixture.server.runs("child") && output(&fixture).await.contains("cleaned up"));
     }
-    stage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test]
@@ -295,17 +298,17 @@ async fn a_success_ends_what_holds_the_output_and_runs_do_not_overlap() {
     let lines = "mkdir busy || exit\n\
                  [ $HOOKGATE_EVENT_ID = evt_0 ] && { sleep 600 & echo $! >child; }\n\
                  cat >/dev/null; rmdir busy";
-    let stage = running(lines, "[handler_defaults]\nconcurrency = 50").await;
-    assert!(stage.settings.to_toml().contains("concurrency = 1\n"));
+    let fixture = running(lines, "[handler_defaults]\nconcurrency = 50").await;
+    assert!(fixture.settings.to_toml().contains("concurrency = 1\n"));
     for n in 0..4 {
-        stage.send(&format!("evt_{n}")).await;
+        fixture.send(&format!("evt_{n}")).await;
     }
-    stage.settle().await;
-    assert_eq!(attempts(&stage.pool).await, vec![(1, "ok".to_owned()); 4]);
-    assert!(!stage.server.runs("child"));
+    fixture.settle().await;
+    assert_eq!(attempts(&fixture.pool).await, vec![(1, "ok".to_owned()); 4]);
+    assert!(!fixture.server.runs("child"));
     let told = "select count(*) from hookgate.attempts where output like '%ended the background processes%'";
-    assert!(number(&stage.pool, told).await >= 1);
-    stage.gateway.shutdown().await;
+    assert!(number(&fixture.pool, told).await >= 1);
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test]
@@ -314,8 +317,8 @@ async fn the_caller_of_a_command_gets_what_the_program_printed() {
     let more = format!(
         "hold = true\n[source.pay]\nprovider = 'api'\nsecrets = [{{ name = 'bot', literal = '{token}' }}]"
     );
-    let stage = running("echo working >&2; cat", &more).await;
-    let to = format!("http://{}/in/pay", stage.gateway.ingest_addr().unwrap());
+    let fixture = running("echo working >&2; cat", &more).await;
+    let to = format!("http://{}/in/pay", fixture.gateway.ingest_addr().unwrap());
     let request = client()
         .post(to)
         .bearer_auth(token)
@@ -333,7 +336,7 @@ async fn the_caller_of_a_command_gets_what_the_program_printed() {
         answer.contains(r#""refund":7"#) && !answer.contains("working"),
         "{answer}"
     );
-    stage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 /// It prints while it cleans up, which must not kill it although nobody reads that any more.
@@ -354,13 +357,13 @@ async fn a_shutdown_ends_the_group_and_keeps_its_output() {
             .unwrap();
     let gateway = gateway_builder().settings(settings).start().await.unwrap();
     Signed::stripe_event("evt_1", "a.b", "in_1")
-        .insist(gateway.ingest_addr().unwrap())
+        .send_with_retries(gateway.ingest_addr().unwrap())
         .await;
     script.wrote("child").await;
     gateway.shutdown().await;
     assert!(!script.runs("child"));
     let pool = database.pool().await;
-    assert_eq!(attempts(&pool).await, tried(&["lost"]));
+    assert_eq!(attempts(&pool).await, numbered_attempts(&["lost"]));
     assert_eq!(
         number(
             &pool,
@@ -374,11 +377,11 @@ async fn a_shutdown_ends_the_group_and_keeps_its_output() {
 #[tokio::test]
 async fn a_cancellation_ends_the_group_and_keeps_its_output() {
     let cancel = async |order: &str| {
-        let stage = running(ENDLESS, &format!("order = '{order}'")).await;
-        let request = json!({ "delivery": stage.send("evt_1").await, "running": true });
-        stage.server.wrote("child").await;
+        let fixture = running(ENDLESS, &format!("order = '{order}'")).await;
+        let request = json!({ "delivery": fixture.send("evt_1").await, "running": true });
+        fixture.server.wrote("child").await;
         client()
-            .post(stage.api("jobs/cancel"))
+            .post(fixture.api("jobs/cancel"))
             .json(&request)
             .send()
             .await
@@ -386,12 +389,15 @@ async fn a_cancellation_ends_the_group_and_keeps_its_output() {
             .error_for_status()
             .unwrap();
         eventually("its output is kept", true, async || {
-            output(&stage).await.contains("stopping")
+            output(&fixture).await.contains("stopping")
         })
         .await;
-        assert!(!stage.server.runs("child"));
-        assert_eq!(attempts(&stage.pool).await, tried(&["cancelled"]));
-        stage.gateway.shutdown().await;
+        assert!(!fixture.server.runs("child"));
+        assert_eq!(
+            attempts(&fixture.pool).await,
+            numbered_attempts(&["cancelled"])
+        );
+        fixture.gateway.shutdown().await;
     };
     tokio::join!(cancel("none"), cancel("lane"));
 }
@@ -426,7 +432,7 @@ async fn program_running(
         .unwrap()
         .expect("the gateway starts");
     Signed::stripe_event(event, "a.b", event)
-        .insist(line.split('/').nth(2).unwrap().parse().unwrap())
+        .send_with_retries(line.split('/').nth(2).unwrap().parse().unwrap())
         .await;
     tokio::spawn(async move { while let Ok(Some(_)) = lines.next_line().await {} });
     script.wrote("child").await;
@@ -498,22 +504,24 @@ async fn no_run_begins_beside_that_of_a_killed_gateway() {
 #[tokio::test]
 async fn a_scripts_header_of_several_lines_becomes_a_variable_or_is_refused_for_its_size() {
     let script = r"transform = 'e => ({ headers: { a_Message: e.id == `evt_1` ? `Fix\n\nit` : `\n`.repeat(20000) } })'";
-    let stage = Stage::<Script>::with(Fault::None, script).await.unwrap();
-    stage.send("evt_1").await;
-    stage.settle().await;
-    let variables = stage
+    let fixture = DestinationFixture::<Script>::with(Fault::None, script)
+        .await
+        .unwrap();
+    fixture.send("evt_1").await;
+    fixture.settle().await;
+    let variables = fixture
         .server
-        .read(&format!("{}/env", stage.server.read("log").trim()));
+        .read(&format!("{}/env", fixture.server.read("log").trim()));
     assert!(
         variables.contains("HOOKGATE_HEADER_A_MESSAGE=Fix\n\nit\n"),
         "{variables}"
     );
-    stage.send("evt_2").await;
-    stage.settle().await;
+    fixture.send("evt_2").await;
+    fixture.settle().await;
     assert!(
-        last_error(&stage.pool)
+        last_error(&fixture.pool)
             .await
             .contains("`a_message` can't be a variable")
     );
-    stage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }

@@ -6,15 +6,17 @@ use hookgate_providers::{Headers, Secret, Unsigned, find, sign};
 use serde_json::{Value, json};
 use tracing::Level;
 
-use super::faulty_proxy::Line;
-use super::fixture::{Stage, containing, forward};
+use super::faulty_proxy::FaultyProxy;
+use super::fixture::{DestinationFixture, containing, forward};
 use super::{Fault, Received, SECRET, Server};
 use crate::operations::incidents::outages::{QUICK_TESTS, fail_for_twenty_minutes, state};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{STANDARD_SECRET, Signed, client};
 use crate::support::log::Log;
 use crate::support::postgres::database;
-use crate::support::work::{attempts, deaths, execute, last_error, number, tried};
+use crate::support::work::{
+    attempts, dead_reasons, execute, last_error, number, numbered_attempts,
+};
 
 /// Makes a test of each case for this implementation of [`Server`]. Each runs on one thread, whose log it can read.
 /// An attribute before the type applies to every test.
@@ -25,9 +27,9 @@ macro_rules! conformance {
             $server,
             what_was_given_up_does_not_arrive_behind_the_next_event
         );
-        $crate::destination::destinations::conformance::conformance!($(#[$tier])? $server; without lines);
+        $crate::destination::destinations::conformance::conformance!($(#[$tier])? $server; without proxies);
     };
-    ($(#[$tier:meta])? $server:ident; without lines) => {
+    ($(#[$tier:meta])? $server:ident; without proxies) => {
         $crate::destination::destinations::conformance::conformance!(
             $(#[$tier])? $server,
             events_commands_and_replays_arrive_and_what_is_too_large_is_dead,
@@ -90,7 +92,8 @@ pub(super) async fn events_commands_and_replays_arrive_and_what_is_too_large_is_
             "[source.pay]\nprovider = 'api'\ntenant = 'acme'\nsecrets = [{{ name = 'bot', literal = '{TOKEN}' }}]"
         ),
     ];
-    let stage = Stage::with_forwards(server, database().await, &forwards.concat()).await;
+    let fixture =
+        DestinationFixture::with_forwards(server, database().await, &forwards.concat()).await;
 
     let event = Signed::github(
         "evt_1",
@@ -101,7 +104,7 @@ pub(super) async fn events_commands_and_replays_arrive_and_what_is_too_large_is_
         .with("x-ours", "theirs")
         .with("x-theirs", "kept")
         .with("hookgate-source", "forged");
-    let delivery = stage
+    let delivery = fixture
         .post(&event.clone().with("x-forwarded-host", "hooks.test"))
         .await;
     let mut headers = Headers::new();
@@ -114,11 +117,11 @@ pub(super) async fn events_commands_and_replays_arrive_and_what_is_too_large_is_
         "evt_2",
         br#"{"object_kind":"push"}"#.to_vec(),
     );
-    stage.post(&with_token.with("x-api-key", TOKEN)).await;
-    let shaped = stage.send("evt_3").await;
+    fixture.post(&with_token.with("x-api-key", TOKEN)).await;
+    let shaped = fixture.send("evt_3").await;
     let to = format!(
         "http://{}/in/pay/refund?dry_run=true",
-        stage.gateway.ingest_addr().unwrap()
+        fixture.gateway.ingest_addr().unwrap()
     );
     let command = client()
         .post(to)
@@ -134,17 +137,17 @@ pub(super) async fn events_commands_and_replays_arrive_and_what_is_too_large_is_
             .status()
             .is_success()
     );
-    stage.settle().await;
+    fixture.settle().await;
     assert_eq!(
-        attempts(&stage.pool).await,
+        attempts(&fixture.pool).await,
         vec![(1, "ok".to_owned()); 4],
         "{}",
-        last_error(&stage.pool).await
+        last_error(&fixture.pool).await
     );
-    stage.force_replay(&delivery).await;
-    stage.settle().await;
+    fixture.force_replay(&delivery).await;
+    fixture.settle().await;
 
-    let received = stage.server.received().await;
+    let received = fixture.server.received().await;
     let plain = containing(&received, "plain");
     assert_eq!(
         plain.len(),
@@ -216,23 +219,26 @@ pub(super) async fn events_commands_and_replays_arrive_and_what_is_too_large_is_
     );
 
     if let Some((size, limit)) = S::TOO_LARGE {
-        stage
+        fixture
             .post(&Signed::github(
                 "evt_4",
                 "push",
                 format!("{{\"filler\":\"{}\"}}", "x".repeat(size)),
             ))
             .await;
-        eventually("it is dead", 1, async || deaths(&stage.pool).await.len()).await;
-        let error = last_error(&stage.pool).await;
+        eventually("it is dead", 1, async || {
+            dead_reasons(&fixture.pool).await.len()
+        })
+        .await;
+        let error = last_error(&fixture.pool).await;
         assert!(
             error.contains("too large") && error.contains(limit),
             "{error}"
         );
-        stage.post(&Signed::github("evt_5", "push", "{}")).await;
-        stage.settle().await;
+        fixture.post(&Signed::github("evt_5", "push", "{}")).await;
+        fixture.settle().await;
         assert_eq!(
-            attempts(&stage.pool).await.len(),
+            attempts(&fixture.pool).await.len(),
             7,
             "neither it nor the next event is retried"
         );
@@ -242,17 +248,17 @@ pub(super) async fn events_commands_and_replays_arrive_and_what_is_too_large_is_
             "update hookgate.attempts set started_at = started_at - interval '{} s'",
             S::KEY_TTL.as_secs()
         );
-        execute(&stage.pool, &age).await;
-        stage.force_replay(&shaped).await;
+        execute(&fixture.pool, &age).await;
+        fixture.force_replay(&shaped).await;
         let held = "select count(*) from hookgate.jobs where state = 'held'";
         eventually(
             "after `key_ttl`, a replay waits for a person",
             1,
-            async || number(&stage.pool, held).await,
+            async || number(&fixture.pool, held).await,
         )
         .await;
     }
-    stage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 fn has_the_facts_and_a_signature<S: Server>(message: &Received, delivery: &str) {
@@ -304,21 +310,24 @@ fn has_the_facts_and_a_signature<S: Server>(message: &Received, delivery: &str) 
 }
 
 pub(super) async fn a_refusal_is_a_failure_and_the_retry_delivers<S: Server>() {
-    let Some(mut stage) = Stage::<S>::with(Fault::Refusing, PATIENT).await else {
+    let Some(mut fixture) = DestinationFixture::<S>::with(Fault::Refusing, PATIENT).await else {
         return;
     };
-    stage.send("evt_1").await;
+    fixture.send("evt_1").await;
     assert_eq!(
-        stage.first_attempt().await,
+        fixture.first_attempt().await,
         ("failed".to_owned(), S::REFUSAL),
         "{}",
-        last_error(&stage.pool).await
+        last_error(&fixture.pool).await
     );
-    assert!(!last_error(&stage.pool).await.contains(SECRET));
-    stage.recover().await;
-    assert_eq!(attempts(&stage.pool).await, tried(&["failed", "ok"]));
-    assert_eq!(stage.server.received().await.len(), 1);
-    stage.gateway.shutdown().await;
+    assert!(!last_error(&fixture.pool).await.contains(SECRET));
+    fixture.recover().await;
+    assert_eq!(
+        attempts(&fixture.pool).await,
+        numbered_attempts(&["failed", "ok"])
+    );
+    assert_eq!(fixture.server.received().await.len(), 1);
+    fixture.gateway.shutdown().await;
 }
 
 pub(super) async fn a_lost_confirmation_is_retried_with_the_same_key<S: Server>() {
@@ -326,24 +335,24 @@ pub(super) async fn a_lost_confirmation_is_retried_with_the_same_key<S: Server>(
         "{PATIENT}\ntimeout = '{}'",
         if S::FALLS_SILENT { "3s" } else { "15s" }
     );
-    let Some(mut stage) = Stage::<S>::with(Fault::LosesAnswer, &more).await else {
+    let Some(mut fixture) = DestinationFixture::<S>::with(Fault::LosesAnswer, &more).await else {
         return;
     };
-    stage.send("evt_1").await;
-    let (outcome, status) = stage.first_attempt().await;
+    fixture.send("evt_1").await;
+    let (outcome, status) = fixture.first_attempt().await;
     assert!(
         S::RESENDS || ["timeout", "failed"].contains(&outcome.as_str()) && status.is_none(),
         "{outcome} {status:?}"
     );
-    let [first] = &stage.server.received().await[..] else {
+    let [first] = &fixture.server.received().await[..] else {
         panic!("not exactly one message")
     };
-    stage.recover().await;
+    fixture.recover().await;
     assert_eq!(
-        attempts(&stage.pool).await,
-        tried(&[&outcome, "ok"][usize::from(S::RESENDS)..])
+        attempts(&fixture.pool).await,
+        numbered_attempts(&[&outcome, "ok"][usize::from(S::RESENDS)..])
     );
-    let keys: Vec<String> = stage
+    let keys: Vec<String> = fixture
         .server
         .received()
         .await
@@ -354,7 +363,7 @@ pub(super) async fn a_lost_confirmation_is_retried_with_the_same_key<S: Server>(
         keys,
         vec![first.headers["webhook-id"].as_str(); if S::DEDUPLICATES { 1 } else { 2 }]
     );
-    stage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 /// The kernel really loses the packets. With `HOOKGATE_TEST_HEALING`, it loses the reset too, and the case waits for as
@@ -367,62 +376,65 @@ pub(super) async fn what_was_given_up_does_not_arrive_behind_the_next_event<S: S
         .ok()
         .map(|seconds| Duration::from_secs(seconds.parse().unwrap()));
     let more = "order = 'lane'\ntimeout = '4s'\nattempts = 1000\nretry = ['1ms']\nbreaker = false";
-    let Some(stage) = Stage::<S>::with(Fault::None, more).await else {
+    let Some(fixture) = DestinationFixture::<S>::with(Fault::None, more).await else {
         return;
     };
-    let lines = || stage.server.lines().iter();
-    stage.send("evt_1").await;
-    stage.settle().await;
-    lines().for_each(|line| line.lose_packets(healing.is_some()));
-    stage.send("evt_2").await;
-    stage.send("evt_3").await;
-    stage.settle().await;
+    let proxies = || fixture.server.proxies().iter();
+    fixture.send("evt_1").await;
+    fixture.settle().await;
+    proxies().for_each(|proxy| proxy.lose_packets(healing.is_some()));
+    fixture.send("evt_2").await;
+    fixture.send("evt_3").await;
+    fixture.settle().await;
     if healing.is_none() {
         eventually("the connection is reset", true, async || {
-            lines().any(Line::has_seen_reset)
+            proxies().any(FaultyProxy::has_seen_reset)
         })
         .await;
     }
-    lines().for_each(Line::heal);
+    proxies().for_each(FaultyProxy::heal);
     tokio::time::sleep(healing.unwrap_or_default()).await;
     assert!(
-        healing.is_none() || !lines().any(Line::has_seen_straggler),
+        healing.is_none() || !proxies().any(FaultyProxy::has_seen_straggler),
         "something came on a connection that was given up"
     );
     let id =
         |message: &Received| serde_json::from_slice::<Value>(&message.body).unwrap()["id"].clone();
-    let mut ids: Vec<_> = stage.server.received().await.iter().map(id).collect();
+    let mut ids: Vec<_> = fixture.server.received().await.iter().map(id).collect();
     ids.dedup();
     assert_eq!(
-        deaths(&stage.pool).await.len(),
+        dead_reasons(&fixture.pool).await.len(),
         0,
         "{}",
-        last_error(&stage.pool).await
+        last_error(&fixture.pool).await
     );
     assert_eq!(ids, ["evt_1", "evt_2", "evt_3"]);
-    stage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 pub(super) async fn an_outage_shows_no_secret_and_its_end_delivers_each_key_in_order<S: Server>() {
     let log = Log::default();
     let _listening = log.listen(Level::DEBUG);
-    let Some(mut stage) = Stage::<S>::with(Fault::Unreachable, HASTY).await else {
+    let Some(mut fixture) = DestinationFixture::<S>::with(Fault::Unreachable, HASTY).await else {
         return;
     };
     let event =
         |n: usize| Signed::stripe_event(&format!("evt_{n:02}"), "a.b", &format!("in_{}", n % 3));
-    let delivery = stage.post(&event(0)).await;
-    assert_eq!(stage.first_attempt().await, ("failed".to_owned(), None));
-    let error = last_error(&stage.pool).await;
+    let delivery = fixture.post(&event(0)).await;
+    assert_eq!(fixture.first_attempt().await, ("failed".to_owned(), None));
+    let error = last_error(&fixture.pool).await;
     assert!(error.starts_with(S::UNREACHABLE), "{error}");
     for n in 1..12 {
-        stage.post(&event(n)).await;
+        fixture.post(&event(n)).await;
     }
     eventually("it opens", 1, async || {
-        number(&stage.pool, OPEN_BREAKERS).await
+        number(&fixture.pool, OPEN_BREAKERS).await
     })
     .await;
-    let mut shown = vec![stage.settings.to_toml(), format!("{:?}", stage.settings)];
+    let mut shown = vec![
+        fixture.settings.to_toml(),
+        format!("{:?}", fixture.settings),
+    ];
     for path in [
         &format!("deliveries/{delivery}"),
         "breakers",
@@ -432,7 +444,7 @@ pub(super) async fn an_outage_shows_no_secret_and_its_end_delivers_each_key_in_o
     ] {
         shown.push(
             client()
-                .get(stage.api(path))
+                .get(fixture.api(path))
                 .send()
                 .await
                 .unwrap()
@@ -444,8 +456,8 @@ pub(super) async fn an_outage_shows_no_secret_and_its_end_delivers_each_key_in_o
         );
     }
 
-    stage.recover().await;
-    let received = stage.server.received().await;
+    fixture.recover().await;
+    let received = fixture.server.received().await;
     for key in 0..3 {
         let of_key: Vec<&[u8]> = containing(&received, &format!("in_{key}"))
             .iter()
@@ -455,10 +467,10 @@ pub(super) async fn an_outage_shows_no_secret_and_its_end_delivers_each_key_in_o
         assert_eq!(of_key, sent);
     }
     eventually("it closes", 0, async || {
-        number(&stage.pool, OPEN_BREAKERS).await
+        number(&fixture.pool, OPEN_BREAKERS).await
     })
     .await;
-    stage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
     let log = log.text();
     assert!(log.contains("breaker"), "the log was not captured");
     assert_eq!(
@@ -473,18 +485,18 @@ pub(super) async fn an_outage_shows_no_secret_and_its_end_delivers_each_key_in_o
 
 /// This is the same for every kind, so only one runs it.
 pub(super) async fn the_breaker_of_a_former_address_is_forgotten<S: Server>() {
-    let Some(stage) = Stage::<S>::with(Fault::Unreachable, HASTY).await else {
+    let Some(fixture) = DestinationFixture::<S>::with(Fault::Unreachable, HASTY).await else {
         return;
     };
-    stage.send("evt_1").await;
+    fixture.send("evt_1").await;
     eventually("it opens", 1, async || {
-        number(&stage.pool, OPEN_BREAKERS).await
+        number(&fixture.pool, OPEN_BREAKERS).await
     })
     .await;
-    stage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
     let server = S::with(Fault::None).await.unwrap();
     let forward = forward(&server, "app", "*", HASTY);
-    let moved = Stage::with_forwards(server, stage.database, &forward).await;
+    let moved = DestinationFixture::with_forwards(server, fixture.database, &forward).await;
     assert_eq!(number(&moved.pool, OPEN_BREAKERS).await, 0);
     eventually("it arrives at the new address", 1, async || {
         moved.server.received().await.len()
@@ -496,28 +508,29 @@ pub(super) async fn the_breaker_of_a_former_address_is_forgotten<S: Server>() {
 /// The breaker stays closed, as it does with little traffic.
 pub(super) async fn after_a_long_outage_the_backlog_drains_in_order_by_itself<S: Server>() {
     let options = format!("order = 'lane'\n[breaker]\nfailures = 1000\n{QUICK_TESTS}");
-    let Some(mut stage) = Stage::<S>::with(Fault::Unreachable, &options).await else {
+    let Some(mut fixture) = DestinationFixture::<S>::with(Fault::Unreachable, &options).await
+    else {
         return;
     };
     let event =
         |n: usize| Signed::stripe_event(&format!("evt_{n}"), "a.b", &format!("in_{}", n % 2));
     for n in 0..6 {
-        stage.post(&event(n)).await;
+        fixture.post(&event(n)).await;
     }
-    fail_for_twenty_minutes(&stage.pool, 1).await;
-    assert_eq!(state(&stage.gateway, "app").await, "down");
+    fail_for_twenty_minutes(&fixture.pool, 1).await;
+    assert_eq!(state(&fixture.gateway, "app").await, "down");
 
-    stage.server.recover().await;
+    fixture.server.recover().await;
     eventually("it has caught up", Value::Null, async || {
-        state(&stage.gateway, "app").await
+        state(&fixture.gateway, "app").await
     })
     .await;
-    let received = stage.server.received().await;
+    let received = fixture.server.received().await;
     for key in 0..2 {
         let of_key = containing(&received, &format!("in_{key}"));
         let bodies: Vec<&[u8]> = of_key.iter().map(|it| &it.body[..]).collect();
         let sent: Vec<Vec<u8>> = (key..6).step_by(2).map(|n| event(n).body).collect();
         assert_eq!(bodies, sent);
     }
-    stage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }

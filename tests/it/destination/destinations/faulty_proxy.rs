@@ -10,7 +10,7 @@ use tokio::net::{TcpSocket, TcpStream};
 
 use super::Fault;
 
-pub(super) struct Line {
+pub(super) struct FaultyProxy {
     pub(super) addr: SocketAddr,
     to: SocketAddr,
     /// A socket that is bound but does not listen refuses connections, and no other test can take its port.
@@ -20,7 +20,7 @@ pub(super) struct Line {
     sockets: Arc<Mutex<Sockets>>,
 }
 
-/// Second handles of the line's sockets, with which the kernel is told to lose their packets.
+/// Second handles of the proxy's sockets, with which the kernel is told to lose their packets.
 #[derive(Default)]
 struct Sockets {
     listener: Option<Socket>,
@@ -72,7 +72,7 @@ impl Loss {
     };
 }
 
-impl Line {
+impl FaultyProxy {
     pub(super) fn to(to: SocketAddr, fault: Fault) -> Self {
         Self::losing(to, fault, Loss::USUAL)
     }
@@ -81,7 +81,7 @@ impl Line {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let loss = Arc::new(Mutex::new((fault == Fault::LosesAnswer).then_some(loss)));
-        let mut line = Self {
+        let mut proxy = Self {
             addr: socket.local_addr().unwrap(),
             to,
             closed: Some(socket),
@@ -89,9 +89,9 @@ impl Line {
             sockets: Arc::default(),
         };
         if fault != Fault::Unreachable {
-            line.open();
+            proxy.open();
         }
-        line
+        proxy
     }
 
     pub(super) fn open(&mut self) {

@@ -9,9 +9,9 @@ use super::{Fault, Received, Server};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, gateway_builder, toml};
 use crate::support::postgres::{TestDatabase, database};
-use crate::support::work::{attempts, execute, let_time_pass, unfinished};
+use crate::support::work::{attempts, execute, make_jobs_due, unfinished};
 
-pub(super) struct Stage<S> {
+pub(super) struct DestinationFixture<S> {
     pub(super) server: S,
     pub(super) gateway: Running,
     pub(super) pool: PgPool,
@@ -27,7 +27,7 @@ pub(super) fn forward(server: &impl Server, name: &str, from: &str, more: &str) 
     )
 }
 
-impl<S: Server> Stage<S> {
+impl<S: Server> DestinationFixture<S> {
     /// Starts a server, and a gateway whose forward `app` sends everything there.
     pub(super) async fn with(fault: Fault, more: &str) -> Option<Self> {
         let server = S::with(fault).await?;
@@ -60,7 +60,7 @@ impl<S: Server> Stage<S> {
     /// Sends a request, and returns the id of its delivery.
     pub(super) async fn post(&self, request: &Signed) -> String {
         request
-            .insist(self.gateway.ingest_addr().unwrap())
+            .send_with_retries(self.gateway.ingest_addr().unwrap())
             .await
             .id()
             .to_owned()
@@ -112,7 +112,7 @@ impl<S: Server> Stage<S> {
                 .fetch_one(&self.pool)
                 .await
                 .unwrap();
-            let_time_pass(&self.pool).await;
+            make_jobs_due(&self.pool).await;
             (unfinished(&self.pool).await > 0).then_some(errors)
         })
         .await;

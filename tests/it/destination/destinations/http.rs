@@ -8,14 +8,14 @@ use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 use tokio::net::TcpListener;
 
-use super::faulty_proxy::{Line, Loss};
+use super::faulty_proxy::{FaultyProxy, Loss};
 use super::{Fault, Received, SECRET, Server};
 
 super::conformance::conformance!(Endpoint);
 super::conformance::conformance!(Endpoint, the_breaker_of_a_former_address_is_forgotten);
 
 struct Endpoint {
-    line: Line,
+    proxy: FaultyProxy,
     taken: Taken,
 }
 
@@ -41,7 +41,7 @@ impl Server for Endpoint {
 
     async fn with(fault: Fault) -> Option<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let line = Line::losing(
+        let proxy = FaultyProxy::losing(
             listener.local_addr().unwrap(),
             fault,
             Loss {
@@ -54,11 +54,11 @@ impl Server for Endpoint {
             .fallback(take)
             .with_state(Arc::clone(&taken));
         tokio::spawn(async move { axum::serve(listener, router).await });
-        Some(Self { line, taken })
+        Some(Self { proxy, taken })
     }
 
     async fn recover(&mut self) {
-        self.line.open();
+        self.proxy.open();
         self.taken.lock().unwrap().get_or_insert_default();
     }
 
@@ -69,12 +69,12 @@ impl Server for Endpoint {
     fn variables(&self) -> Vec<(String, String)> {
         vec![(
             "URL".to_owned(),
-            format!("http://{}/{SECRET}?token={SECRET}", self.line.addr),
+            format!("http://{}/{SECRET}?token={SECRET}", self.proxy.addr),
         )]
     }
 
-    fn lines(&self) -> &[Line] {
-        std::slice::from_ref(&self.line)
+    fn proxies(&self) -> &[FaultyProxy] {
+        std::slice::from_ref(&self.proxy)
     }
 
     async fn received(&self) -> Vec<Received> {

@@ -11,17 +11,17 @@ use rcgen::ExtendedKeyUsagePurpose;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::fixture::{Stage, forward};
+use super::fixture::{DestinationFixture, forward};
 use super::{Fault, Received, SECRET, Server};
 use crate::destination::forwards::tls::{Authority, write};
 use crate::support::eventually::eventually;
-use crate::support::fake_dns::MovingName;
+use crate::support::fake_dns::FakeDns;
 use crate::support::gateway::Signed;
 use crate::support::kafka::{Front, order};
 use crate::support::postgres::database;
-use crate::support::work::{attempts, deaths, last_error, number, unfinished};
+use crate::support::work::{attempts, dead_reasons, last_error, number, unfinished};
 
-super::conformance::conformance!(#[ignore = "system: needs a broker"] Topic; without lines);
+super::conformance::conformance!(#[ignore = "system: needs a broker"] Topic; without proxies);
 
 /// A job gets one attempt until the test lets time pass.
 const PATIENT: &str = "retry = ['1h', '1h']\nbreaker = false";
@@ -110,9 +110,9 @@ impl Topic {
         })
     }
 
-    async fn stage(self, more: &str) -> Stage<Self> {
+    async fn start_gateway(self, more: &str) -> DestinationFixture<Self> {
         let forward = forward(&self, "app", "*", &format!("{PATIENT}\n{more}"));
-        Stage::with_forwards(self, database().await, &forward).await
+        DestinationFixture::with_forwards(self, database().await, &forward).await
     }
 }
 
@@ -142,16 +142,16 @@ async fn partitions_by_key(topic: &str) -> BTreeMap<String, usize> {
 }
 
 /// Waits until `count` attempts have ended, and returns each forward's last error, which is empty after a success.
-async fn errors<S>(stage: &Stage<S>, count: usize) -> BTreeMap<String, String> {
+async fn errors<S>(fixture: &DestinationFixture<S>, count: usize) -> BTreeMap<String, String> {
     eventually("the attempts", count, async || {
-        attempts(&stage.pool).await.len()
+        attempts(&fixture.pool).await.len()
     })
     .await;
     let errors = "select h.name, coalesce(a.error, '') from hookgate.attempts a \
                   join hookgate.subscriptions s on s.id = a.subscription \
                   join hookgate.handlers h on h.id = s.handler order by a.started_at";
     sqlx::query_as::<_, (String, String)>(errors)
-        .fetch_all(&stage.pool)
+        .fetch_all(&fixture.pool)
         .await
         .unwrap()
         .into_iter()
@@ -169,13 +169,13 @@ async fn a_key_gets_the_partition_of_other_clients_and_events_without_one_are_sp
         .front
         .change(json!({ "throttle_ms": 1, "gives_ids": true }))
         .await;
-    let stage = topic.stage("").await;
+    let fixture = topic.start_gateway("").await;
     let keys: Vec<String> = (0..12).map(|n| format!("é{}", "k".repeat(n))).collect();
     for (n, key) in keys.iter().enumerate() {
-        stage
+        fixture
             .post(&Signed::stripe_event(&format!("evt_{n}"), "a.b", key))
             .await;
-        stage
+        fixture
             .post(&Signed::github(
                 &format!("evt_{n}"),
                 "push",
@@ -183,14 +183,14 @@ async fn a_key_gets_the_partition_of_other_clients_and_events_without_one_are_sp
             ))
             .await;
     }
-    stage.settle().await;
+    fixture.settle().await;
     let theirs = created(PARTITIONS).await;
     order(json!(["produce", theirs, keys])).await;
     assert_eq!(
-        partitions_by_key(&stage.server.name).await,
+        partitions_by_key(&fixture.server.name).await,
         partitions_by_key(&theirs).await
     );
-    let all = records(&stage.server.name).await;
+    let all = records(&fixture.server.name).await;
     assert_eq!(all.len(), 24);
     let spread: BTreeSet<usize> = all
         .iter()
@@ -198,9 +198,9 @@ async fn a_key_gets_the_partition_of_other_clients_and_events_without_one_are_sp
         .map(|it| it.partition)
         .collect();
     assert!(spread.len() > 1, "{spread:?}");
-    stage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
     eventually("the connections end", json!(0), async || {
-        stage.server.front.connections().await
+        fixture.server.front.connections().await
     })
     .await;
 }
@@ -211,11 +211,11 @@ async fn a_moved_leader_is_followed_within_the_attempt_unless_the_old_one_may_ha
     let Some(topic) = Topic::new(1).await else {
         return;
     };
-    let stage = topic.stage("").await;
-    let Topic { front, name } = &stage.server;
+    let fixture = topic.start_gateway("").await;
+    let Topic { front, name } = &fixture.server;
     let outcome_of = async |n: usize| {
-        stage.send(&format!("evt_{n}")).await;
-        errors(&stage, n).await.remove("app").unwrap()
+        fixture.send(&format!("evt_{n}")).await;
+        errors(&fixture, n).await.remove("app").unwrap()
     };
     assert_eq!(outcome_of(1).await, "");
     order(json!(["lead", name, 0, 2])).await;
@@ -236,7 +236,7 @@ async fn a_moved_leader_is_followed_within_the_attempt_unless_the_old_one_may_ha
         )),
         "{error}"
     );
-    stage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test]
@@ -249,7 +249,7 @@ async fn added_partitions_are_used_and_an_advertised_broker_obeys_outbound() {
         .front
         .change(json!({ "hidden": 1, "host": "broker.test" }))
         .await;
-    let (database, names) = (database().await, MovingName::new());
+    let (database, names) = (database().await, FakeDns::new());
     let gateway = names
         .gateway(&database, &forward(&topic, "app", "*", PATIENT))
         .await;
@@ -258,7 +258,9 @@ async fn added_partitions_are_used_and_an_advertised_broker_obeys_outbound() {
         let before = attempts(&pool).await.len();
         // With two partitions, this key belongs to the second.
         let event = Signed::stripe_event(&uuid::Uuid::new_v4().to_string(), "a.b", "abc");
-        event.insist(gateway.ingest_addr().unwrap()).await;
+        event
+            .send_with_retries(gateway.ingest_addr().unwrap())
+            .await;
         eventually("its attempt", before + 1, async || {
             attempts(&pool).await.len()
         })
@@ -296,10 +298,10 @@ async fn the_topics_own_limit_counts_and_a_record_above_it_fails_alone() {
         .front
         .change(json!({ "limit": 20_000, "holds": true, "gives_ids": true }))
         .await;
-    let stage = topic.stage("").await;
-    let front = &stage.server.front;
+    let fixture = topic.start_gateway("").await;
+    let front = &fixture.server.front;
     let send = async |id: &str, size: usize| {
-        stage
+        fixture
             .post(&Signed::github(
                 id,
                 "push",
@@ -312,20 +314,20 @@ async fn the_topics_own_limit_counts_and_a_record_above_it_fails_alone() {
         send(&format!("evt_{n}"), size).await;
     }
     let running = "select count(*) from hookgate.jobs where state = 'running'";
-    eventually("all wait", 5, async || number(&stage.pool, running).await).await;
+    eventually("all wait", 5, async || number(&fixture.pool, running).await).await;
     front.change(json!({ "holds": false })).await;
-    stage.settle().await;
+    fixture.settle().await;
     assert_eq!(
         (
-            attempts(&stage.pool).await.len(),
-            deaths(&stage.pool).await.len()
+            attempts(&fixture.pool).await.len(),
+            dead_reasons(&fixture.pool).await.len()
         ),
         (5, 1)
     );
-    assert_eq!(records(&stage.server.name).await.len(), 4);
+    assert_eq!(records(&fixture.server.name).await.len(), 4);
     let saying = async |words: &str| {
         number(
-            &stage.pool,
+            &fixture.pool,
             &format!("select count(*) from hookgate.attempts where error like '%{words}%'"),
         )
         .await
@@ -340,16 +342,16 @@ async fn the_topics_own_limit_counts_and_a_record_above_it_fails_alone() {
         .await;
     send("evt_5", 1_100_000).await;
     send("evt_6", 1_200_000).await;
-    stage.settle().await;
+    fixture.settle().await;
     assert_eq!(
         (
-            records(&stage.server.name).await.len(),
-            deaths(&stage.pool).await.len()
+            records(&fixture.server.name).await.len(),
+            dead_reasons(&fixture.pool).await.len()
         ),
         (5, 2)
     );
     assert_eq!(saying("which is above `max.message.bytes`").await, 1);
-    stage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test]
@@ -366,12 +368,13 @@ async fn a_template_or_a_script_names_the_topic_and_one_that_is_missing_or_inval
         forward(&topic, "keyed", "*", &script(r#"{ key: "ours" }"#)),
         forward(&topic, "invalid", "*", &script(r#"{ subject: "a b" }"#)),
     ];
-    let stage = Stage::with_forwards(topic, database().await, &forwards.concat()).await;
-    stage
+    let fixture =
+        DestinationFixture::with_forwards(topic, database().await, &forwards.concat()).await;
+    fixture
         .post(&Signed::stripe_event("evt_1", "orders/create", "in_1"))
         .await;
     let (errors, typed) = (
-        errors(&stage, 3).await,
+        errors(&fixture, 3).await,
         format!("{name}.stripe.orders_create"),
     );
     assert!(
@@ -387,12 +390,15 @@ async fn a_template_or_a_script_names_the_topic_and_one_that_is_missing_or_inval
         ["ours"]
     );
     order(json!(["create", typed, 1])).await;
-    stage.settle().await;
+    fixture.settle().await;
     assert_eq!(
-        (records(&typed).await.len(), deaths(&stage.pool).await.len()),
+        (
+            records(&typed).await.len(),
+            dead_reasons(&fixture.pool).await.len()
+        ),
         (1, 1)
     );
-    stage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test]
@@ -468,9 +474,9 @@ async fn each_mechanism_logs_in_over_tls_and_what_is_wrong_is_named_without_the_
         )
     });
     let forwards: String = forwards.collect();
-    let stage = Stage::with_forwards(topic, database().await, &forwards).await;
-    stage.send("evt_1").await;
-    let errors = errors(&stage, cases.len()).await;
+    let fixture = DestinationFixture::with_forwards(topic, database().await, &forwards).await;
+    fixture.send("evt_1").await;
+    let errors = errors(&fixture, cases.len()).await;
     for (n, (lines, expected)) in cases.iter().enumerate() {
         let error = &errors[&format!("f{n}")];
         assert!(
@@ -479,8 +485,8 @@ async fn each_mechanism_logs_in_over_tls_and_what_is_wrong_is_named_without_the_
         );
         assert!(!error.contains(SECRET), "{error}");
     }
-    assert_eq!(records(&stage.server.name).await.len(), 5);
-    stage.gateway.shutdown().await;
+    assert_eq!(records(&fixture.server.name).await.len(), 5);
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test]
@@ -498,9 +504,9 @@ async fn requests_stay_under_a_megabyte_and_a_producer_without_an_id_says_so() {
         .front
         .change(json!({ "largest_request": 1_000_000, "holds": true }))
         .await;
-    let stage = topic.stage("").await;
+    let fixture = topic.start_gateway("").await;
     for n in 0..10 {
-        stage
+        fixture
             .post(&Signed::github(
                 &format!("evt_{n}"),
                 "push",
@@ -509,10 +515,16 @@ async fn requests_stay_under_a_megabyte_and_a_producer_without_an_id_says_so() {
             .await;
     }
     let running = "select count(*) from hookgate.jobs where state = 'running'";
-    eventually("all wait", 10, async || number(&stage.pool, running).await).await;
-    stage.server.front.change(json!({ "holds": false })).await;
-    stage.settle().await;
-    assert_eq!(attempts(&stage.pool).await, vec![(1, "ok".to_owned()); 10]);
+    eventually("all wait", 10, async || {
+        number(&fixture.pool, running).await
+    })
+    .await;
+    fixture.server.front.change(json!({ "holds": false })).await;
+    fixture.settle().await;
+    assert_eq!(
+        attempts(&fixture.pool).await,
+        vec![(1, "ok".to_owned()); 10]
+    );
     assert_eq!(log.text().matches("forward.not_deduplicated").count(), 1);
-    stage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }

@@ -79,8 +79,8 @@ trait Server: Sized {
         Vec::new()
     }
 
-    /// The lines through which it is reached. A local program has none.
-    fn lines(&self) -> &[faulty_proxy::Line] {
+    /// The proxies through which it is reached. A local program has none.
+    fn proxies(&self) -> &[faulty_proxy::FaultyProxy] {
         &[]
     }
 

@@ -7,16 +7,16 @@ use std::time::Duration;
 use hookgate::{Context, Handler, HandlerError, Order, Running, on};
 use serde_json::{Value, json};
 
-use super::faulty_proxy::{Line, Loss};
-use super::fixture::Stage;
+use super::faulty_proxy::{FaultyProxy, Loss};
+use super::fixture::DestinationFixture;
 use super::{Fault, Received, SECRET, Server};
 use crate::support::eventually::eventually;
-use crate::support::fake_dns::{MovingName, NEW, on_both};
+use crate::support::fake_dns::{FakeDns, NEW, listen_on_both};
 use crate::support::gateway::{Signed, client, start};
 use crate::support::nats_identities::{self, Identity};
 use crate::support::one_forward::OneForward;
 use crate::support::postgres::database;
-use crate::support::work::{attempts, deaths, execute, last_error, number, unfinished};
+use crate::support::work::{attempts, dead_reasons, execute, last_error, number, unfinished};
 use server::Nats;
 
 super::conformance::conformance!(
@@ -24,10 +24,10 @@ super::conformance::conformance!(
     Stream
 );
 
-/// The stream `EVENTS`, behind a line that can fail.
+/// The stream `EVENTS`, behind a proxy that can fail.
 struct Stream {
     nats: Nats,
-    line: Line,
+    proxy: FaultyProxy,
 }
 
 impl Server for Stream {
@@ -49,13 +49,13 @@ impl Server for Stream {
             ..Loss::USUAL
         };
         Some(Self {
-            line: Line::losing(([127, 0, 0, 1], nats.port).into(), fault, loss),
+            proxy: FaultyProxy::losing(([127, 0, 0, 1], nats.port).into(), fault, loss),
             nats,
         })
     }
 
     async fn recover(&mut self) {
-        self.line.open();
+        self.proxy.open();
         // Creating a stream again with the same settings changes nothing.
         self.nats.stream(None).await;
     }
@@ -64,12 +64,12 @@ impl Server for Stream {
         let auth = format!("auth.basic = {{ user = 'hookgate', password = '{SECRET}' }}");
         format!(
             "to = 'nats://{}'\nsubject = 'hooks.{{source}}'\n{auth}",
-            self.line.addr
+            self.proxy.addr
         )
     }
 
-    fn lines(&self) -> &[Line] {
-        std::slice::from_ref(&self.line)
+    fn proxies(&self) -> &[FaultyProxy] {
+        std::slice::from_ref(&self.proxy)
     }
 
     async fn received(&self) -> Vec<Received> {
@@ -248,7 +248,7 @@ async fn events_of_a_key_are_stored_in_order_though_the_server_restarts() {
         .await
     })
     .await;
-    assert_eq!(deaths(&pool).await.len(), 0);
+    assert_eq!(dead_reasons(&pool).await.len(), 0);
     assert_eq!(server.count().await, 30, "each once");
     let mut stored = Vec::new();
     for seq in 1..=30 {
@@ -275,7 +275,7 @@ async fn a_name_that_has_moved_is_followed() {
     let (Some(old), Some(new)) = (Nats::start().await, Nats::start().await) else {
         return;
     };
-    let listeners = on_both().await;
+    let listeners = listen_on_both().await;
     let port = listeners[0].local_addr().unwrap().port();
     for (listener, server) in listeners.into_iter().zip([&old, &new]) {
         server.stream(None).await;
@@ -289,7 +289,7 @@ async fn a_name_that_has_moved_is_followed() {
             }
         });
     }
-    let (database, name) = (database().await, MovingName::new());
+    let (database, name) = (database().await, FakeDns::new());
     let forward = format!(
         "[[forward]]\nname = 'app'\nfrom = 'stripe'\nto = 'nats://nats.test:{port}'\nsubject = 'hooks.a'\n\
          auth.basic = {{ user = 'hookgate', password = '{SECRET}' }}"
@@ -300,17 +300,17 @@ async fn a_name_that_has_moved_is_followed() {
     );
     let counts_after = async |id: &str| {
         Signed::stripe_event(id, "a.b", "in_1")
-            .insist(gateway.ingest_addr().unwrap())
+            .send_with_retries(gateway.ingest_addr().unwrap())
             .await;
         eventually("it is done", 0, async || unfinished(&pool).await).await;
         (old.count().await, new.count().await)
     };
     assert_eq!(counts_after("evt_1").await, (1, 0));
-    name.lead_to(&[]);
+    name.resolve_to(&[]);
     let lookups = name.lookups();
     eventually("checks fail", true, async || name.lookups() > lookups + 1).await;
     assert_eq!(counts_after("evt_2").await, (2, 0));
-    name.lead_to(&[NEW]);
+    name.resolve_to(&[NEW]);
     eventually("it has moved", 1, async || {
         counts_after(&uuid::Uuid::new_v4().to_string()).await.1
     })
@@ -385,13 +385,13 @@ impl Stream {
     async fn on_server(nats: Nats, largest: Option<i32>) -> Self {
         nats.stream(largest).await;
         Self {
-            line: Line::to(([127, 0, 0, 1], nats.port).into(), Fault::None),
+            proxy: FaultyProxy::to(([127, 0, 0, 1], nats.port).into(), Fault::None),
             nats,
         }
     }
 }
 
-impl Stage<Stream> {
+impl DestinationFixture<Stream> {
     /// Sends an event of this type, and returns the error of its first attempt.
     async fn error_of(&self, name: &str) -> String {
         let before = attempts(&self.pool).await.len();
@@ -426,8 +426,8 @@ async fn a_list_fails_over_an_nkey_logs_in_and_what_is_not_permitted_is_named() 
     };
     let server = Stream::on_server(nats, None).await;
     let (up, down) = (
-        server.line.addr,
-        Line::to(server.line.addr, Fault::Unreachable),
+        server.proxy.addr,
+        FaultyProxy::to(server.proxy.addr, Fault::Unreachable),
     );
     let forwards = [
         of_type(
@@ -448,28 +448,32 @@ async fn a_list_fails_over_an_nkey_logs_in_and_what_is_not_permitted_is_named() 
         of_type("mute", &format!("nats://mute:pw@{up}"), ""),
         of_type("deaf", &format!("nats://deaf:pw@{up}"), ""),
     ];
-    let stage = Stage::with_forwards(server, database().await, &forwards.concat()).await;
+    let fixture =
+        DestinationFixture::with_forwards(server, database().await, &forwards.concat()).await;
     assert_eq!(
-        [stage.error_of("listed").await, stage.error_of("nkey").await],
+        [
+            fixture.error_of("listed").await,
+            fixture.error_of("nkey").await
+        ],
         ["", ""]
     );
-    assert_eq!(stage.server.nats.count().await, 2);
-    let wrong = stage.error_of("wrong").await;
+    assert_eq!(fixture.server.nats.count().await, 2);
+    let wrong = fixture.error_of("wrong").await;
     let has_both_reasons =
         wrong.contains("refused") && wrong.contains(&format!("; {up}: authorization violation"));
     assert!(has_both_reasons && !wrong.contains(SECRET), "{wrong}");
     assert_eq!(
-        stage.error_of("mute").await,
+        fixture.error_of("mute").await,
         "this user may not publish to `hooks.mute`: allow that on the server"
     );
     assert!(
-        stage
+        fixture
             .error_of("deaf")
             .await
             .ends_with("subscribe to `_INBOX.>`")
     );
     let handlers: Value = client()
-        .get(stage.api("handlers"))
+        .get(fixture.api("handlers"))
         .send()
         .await
         .unwrap()
@@ -484,7 +488,7 @@ async fn a_list_fails_over_an_nkey_logs_in_and_what_is_not_permitted_is_named() 
         .unwrap();
     assert_eq!(listed["to"], format!("nats://{},nats://{up}", down.addr));
     assert_eq!(listed["place"], "subject hooks.{event}");
-    stage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test]
@@ -499,21 +503,24 @@ async fn a_credentials_file_logs_in_and_the_streams_own_limit_is_named() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, nats_identities::credentials().replace('\n', "\r\n")).unwrap();
     let more = format!("nats_credentials = {{ file = {:?} }}", file.path());
-    let forward = of_type("paid", &format!("nats://{}", server.line.addr), &more);
-    let stage = Stage::with_forwards(server, database().await, &forward).await;
-    assert_eq!(stage.error_of("paid").await, "");
-    stage
+    let forward = of_type("paid", &format!("nats://{}", server.proxy.addr), &more);
+    let fixture = DestinationFixture::with_forwards(server, database().await, &forward).await;
+    assert_eq!(fixture.error_of("paid").await, "");
+    fixture
         .post(&Signed::stripe(
             json!({ "id": "evt_large", "type": "paid", "filler": "x".repeat(2000) }).to_string(),
         ))
         .await;
-    eventually("it is dead", 1, async || deaths(&stage.pool).await.len()).await;
-    let error = last_error(&stage.pool).await;
+    eventually("it is dead", 1, async || {
+        dead_reasons(&fixture.pool).await.len()
+    })
+    .await;
+    let error = last_error(&fixture.pool).await;
     assert!(
         error.contains("the `max_msg_size` of the stream EVENTS is 2000 bytes"),
         "{error}"
     );
-    stage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test]
@@ -524,33 +531,34 @@ async fn a_script_chooses_the_subject_but_none_of_the_servers_own() {
     };
     let script = "transform = 'e => ({ a: { subject: `hooks.of.${e.id}` }, b: { subject: `$JS.API.INFO` }, c: { path: `/c` } })[e.type]'";
     let forward = super::fixture::forward(&server, "app", "stripe", script);
-    let stage = Stage::with_forwards(server, database().await, &forward).await;
-    assert_eq!(stage.error_of("a").await, "");
-    assert_eq!(stage.server.nats.message(1).await.0, "hooks.of.evt_0");
+    let fixture = DestinationFixture::with_forwards(server, database().await, &forward).await;
+    assert_eq!(fixture.error_of("a").await, "");
+    assert_eq!(fixture.server.nats.message(1).await.0, "hooks.of.evt_0");
     assert!(
-        stage
+        fixture
             .error_of("b")
             .await
             .contains("is a subject of the server itself")
     );
-    assert!(stage.error_of("c").await.contains("`path`"));
-    assert_eq!(deaths(&stage.pool).await.len(), 2);
-    stage.gateway.shutdown().await;
+    assert!(fixture.error_of("c").await.contains("`path`"));
+    assert_eq!(dead_reasons(&fixture.pool).await.len(), 2);
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test]
 #[ignore = "system: needs a broker"]
 async fn a_plain_subscriber_does_not_hide_that_a_subject_has_no_stream() {
-    let Some(stage) = Stage::<Stream>::with(Fault::Refusing, "timeout = '6s'").await else {
+    let Some(fixture) = DestinationFixture::<Stream>::with(Fault::Refusing, "timeout = '6s'").await
+    else {
         return;
     };
-    let monitor = stage.server.nats.client().await;
+    let monitor = fixture.server.nats.client().await;
     let _listening = monitor.subscribe("hooks.>").await.unwrap();
     monitor.request("$JS.API.INFO", "".into()).await.unwrap();
-    stage.send("evt_1").await;
+    fixture.send("evt_1").await;
     assert_eq!(
-        stage.first_attempt().await,
+        fixture.first_attempt().await,
         ("failed".to_owned(), Some(404))
     );
-    stage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }

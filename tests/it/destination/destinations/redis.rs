@@ -8,8 +8,8 @@ use redis::{AsyncConnectionConfig, FromRedisValue};
 use tracing::Level;
 
 use super::daemon::{Daemon, installed};
-use super::faulty_proxy::Line;
-use super::fixture::{Stage, forward};
+use super::faulty_proxy::FaultyProxy;
+use super::fixture::{DestinationFixture, forward};
 use super::rejected_settings::{DELIVERS, results, try_each};
 use super::{Fault, Received, SECRET, Server};
 use crate::support::eventually::eventually;
@@ -17,7 +17,7 @@ use crate::support::gateway::Signed;
 use crate::support::log::Log;
 use crate::support::postgres::database;
 use crate::support::skipped::skipped;
-use crate::support::work::{deaths, last_error};
+use crate::support::work::{dead_reasons, last_error};
 
 super::conformance::conformance!(
     #[ignore = "system: needs a broker"]
@@ -32,13 +32,13 @@ super::conformance::conformance!(
 /// The rights that the guide lists.
 const MINIMAL_ACL: &str = "~hooks* ~hookgate:* +xadd +eval +get +set +select";
 
-/// A server of the test's own, behind a line that can fail.
+/// A server of the test's own, behind a proxy that can fail.
 struct Redis {
     port: u16,
     tls_port: u16,
     /// The setting with which a forward trusts the server's certificate.
     trust: String,
-    line: Line,
+    proxy: FaultyProxy,
     _daemon: Daemon,
 }
 
@@ -61,16 +61,16 @@ impl Server for Redis {
     }
 
     async fn recover(&mut self) {
-        self.line.open();
+        self.proxy.open();
         self.run("CONFIG SET maxmemory 0").await;
     }
 
     fn settings(&self) -> String {
-        to(&format!("redis://{}", self.line.addr), "hookgate", "hooks")
+        to(&format!("redis://{}", self.proxy.addr), "hookgate", "hooks")
     }
 
-    fn lines(&self) -> &[Line] {
-        std::slice::from_ref(&self.line)
+    fn proxies(&self) -> &[FaultyProxy] {
+        std::slice::from_ref(&self.proxy)
     }
 
     async fn received(&self) -> Vec<Received> {
@@ -104,7 +104,7 @@ impl Redis {
             port,
             tls_port,
             trust,
-            line: Line::to(([127, 0, 0, 1], port).into(), fault),
+            proxy: FaultyProxy::to(([127, 0, 0, 1], port).into(), fault),
             _daemon: daemon,
         })
     }
@@ -170,7 +170,7 @@ async fn each_form_of_address_delivers_and_each_refusal_names_its_remedy() {
     redis.allow("no-set", &format!("{MINIMAL_ACL} -set")).await;
     redis.run("SET hooks:text 1").await;
     let (url, port) = (redis.url(), redis.port);
-    let down = Line::to(redis.line.addr, Fault::Unreachable);
+    let down = FaultyProxy::to(redis.proxy.addr, Fault::Unreachable);
     let in_url = |login: &str| format!("to = 'redis://{login}127.0.0.1:{port}'\nstream = 'hooks'");
     let cases = [
         (
@@ -220,8 +220,8 @@ async fn each_form_of_address_delivers_and_each_refusal_names_its_remedy() {
             (None, "refused the login (WRONGPASS)"),
         ),
     ];
-    let stage = try_each(redis, &cases).await;
-    let redis = &stage.server;
+    let fixture = try_each(redis, &cases).await;
+    let redis = &fixture.server;
     assert_eq!(
         (
             redis.received().await.len(),
@@ -241,23 +241,23 @@ async fn each_form_of_address_delivers_and_each_refusal_names_its_remedy() {
         4,
         "an entry that was not added has no marker: {markers:?}"
     );
-    stage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test]
 #[ignore = "system: needs a broker"]
 async fn the_stream_keeps_its_newest_entries_and_markers_last_for_key_ttl() {
     let more = "stream_max_length = 2\norder = 'lane'\nidempotent = true\nkey_ttl = '10h'";
-    let Some(stage) = Stage::<Redis>::with(Fault::None, more).await else {
+    let Some(fixture) = DestinationFixture::<Redis>::with(Fault::None, more).await else {
         return;
     };
     let events = ["evt_1", "evt_2", "evt_3"]
         .map(|id| Signed::stripe_event(id, "a.b", "in_1").with("body", "forged"));
     for event in &events {
-        stage.post(event).await;
+        fixture.post(event).await;
     }
-    stage.settle().await;
-    let received = stage.server.received().await;
+    fixture.settle().await;
+    let received = fixture.server.received().await;
     assert!(
         received
             .iter()
@@ -266,18 +266,19 @@ async fn the_stream_keeps_its_newest_entries_and_markers_last_for_key_ttl() {
         "{received:?}"
     );
     let marker = format!("hookgate:{{hooks}}:{}", received[0].headers["webhook-id"]);
-    let hours = stage.server.ask::<i64>(0, &format!("TTL {marker}")).await / 3600;
+    let hours = fixture.server.ask::<i64>(0, &format!("TTL {marker}")).await / 3600;
     assert!((9..=10).contains(&hours), "{hours}");
-    stage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test]
 #[ignore = "system: needs a broker"]
 async fn a_server_that_withholds_its_limit_refuses_only_the_large_entry() {
-    let Some(stage) = Stage::<Redis>::with(Fault::None, "retry = ['1h']").await else {
+    let Some(fixture) = DestinationFixture::<Redis>::with(Fault::None, "retry = ['1h']").await
+    else {
         return;
     };
-    stage.server.allow("hookgate", "-config").await;
+    fixture.server.allow("hookgate", "-config").await;
     let sizes = [0, 1, 8_000_000, 2, 1_000_000, 3];
     let events = sizes.map(|size| {
         Signed::github(
@@ -286,12 +287,12 @@ async fn a_server_that_withholds_its_limit_refuses_only_the_large_entry() {
             format!("\"{}\"", "x".repeat(size)),
         )
     });
-    join_all(events.iter().map(|event| stage.post(event))).await;
+    join_all(events.iter().map(|event| fixture.post(event))).await;
     eventually("an attempt of each", 6, async || {
-        results(&stage).await.len()
+        results(&fixture).await.len()
     })
     .await;
-    let failed: Vec<_> = results(&stage)
+    let failed: Vec<_> = results(&fixture)
         .await
         .into_iter()
         .filter(|(status, _)| *status != Some(200))
@@ -302,12 +303,12 @@ async fn a_server_that_withholds_its_limit_refuses_only_the_large_entry() {
     assert!(error.contains("`proto-max-bulk-len`"), "{error}");
     assert_eq!(
         (
-            deaths(&stage.pool).await.len(),
-            stage.server.received().await.len()
+            dead_reasons(&fixture.pool).await.len(),
+            fixture.server.received().await.len()
         ),
         (1, 5)
     );
-    stage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test]
@@ -319,32 +320,32 @@ async fn after_a_failover_the_same_attempt_finds_the_new_primary() {
     ) else {
         return;
     };
-    let nowhere = Line::to(old.line.addr, Fault::Unreachable);
+    let nowhere = FaultyProxy::to(old.proxy.addr, Fault::Unreachable);
     let demote = format!("REPLICAOF 127.0.0.1 {}", nowhere.addr.port());
     let both = forward(&old, "app", "*", "retry = ['1h']");
     let both = both.replace(
-        &old.line.addr.to_string(),
-        &format!("{},{}", old.line.addr, new.line.addr),
+        &old.proxy.addr.to_string(),
+        &format!("{},{}", old.proxy.addr, new.proxy.addr),
     );
-    let stage = Stage::with_forwards(old, database().await, &both).await;
-    stage.send("evt_1").await;
-    stage.settle().await;
-    stage.server.run(&demote).await;
-    stage.send("evt_2").await;
-    stage.settle().await;
+    let fixture = DestinationFixture::with_forwards(old, database().await, &both).await;
+    fixture.send("evt_1").await;
+    fixture.settle().await;
+    fixture.server.run(&demote).await;
+    fixture.send("evt_2").await;
+    fixture.settle().await;
     assert_eq!(
         (
-            results(&stage).await.len(),
-            stage.server.received().await.len(),
+            results(&fixture).await.len(),
+            fixture.server.received().await.len(),
             new.received().await.len()
         ),
         (2, 1, 1)
     );
     new.run(&demote).await;
-    stage.send("evt_3").await;
-    eventually("it fails", 3, async || results(&stage).await.len()).await;
-    assert!(last_error(&stage.pool).await.contains("name the primary"));
-    stage.gateway.shutdown().await;
+    fixture.send("evt_3").await;
+    eventually("it fails", 3, async || results(&fixture).await.len()).await;
+    assert!(last_error(&fixture.pool).await.contains("name the primary"));
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test]
@@ -382,40 +383,40 @@ async fn in_a_cluster_the_marker_shares_the_streams_slot_and_one_address_finds_i
         (to(&both, "default", "stray}brace"), DELIVERS),
         (to(&empty.url(), "default", "hooks"), DELIVERS),
     ];
-    let stage = try_each(owner, &cases).await;
-    assert_eq!(stage.server.received().await.len(), 2);
-    stage.server.run("FLUSHALL").await;
+    let fixture = try_each(owner, &cases).await;
+    assert_eq!(fixture.server.received().await.len(), 2);
+    fixture.server.run("FLUSHALL").await;
     let (slot, id): (u16, String) = (
         empty.ask(0, "CLUSTER KEYSLOT hooks").await,
         empty.ask(0, "CLUSTER MYID").await,
     );
-    let former: String = stage.server.ask(0, "CLUSTER MYID").await;
+    let former: String = fixture.server.ask(0, "CLUSTER MYID").await;
     empty
         .run(&format!("CLUSTER SETSLOT {slot} IMPORTING {former}"))
         .await;
-    for node in [&empty, &stage.server] {
+    for node in [&empty, &fixture.server] {
         node.run(&format!("CLUSTER SETSLOT {slot} NODE {id}")).await;
     }
-    stage.send("evt_2").await;
-    stage.settle().await;
+    fixture.send("evt_2").await;
+    fixture.settle().await;
     assert_eq!(
-        (results(&stage).await.len(), empty.received().await.len()),
+        (results(&fixture).await.len(), empty.received().await.len()),
         (8, 2),
         "the slot has moved"
     );
     empty.run("FLUSHALL").await;
     empty.run("CLUSTER RESET HARD").await;
-    stage
+    fixture
         .server
         .run(&format!("CLUSTER SETSLOT {slot} NODE {former}"))
         .await;
-    stage.server.run(&format!("CLUSTER FORGET {id}")).await;
-    stage.send("evt_3").await;
+    fixture.server.run(&format!("CLUSTER FORGET {id}")).await;
+    fixture.send("evt_3").await;
     eventually("a node that has left is passed over", 1, async || {
-        stage.server.received().await.len()
+        fixture.server.received().await.len()
     })
     .await;
-    stage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test]
@@ -426,21 +427,21 @@ async fn a_job_is_done_only_when_a_replica_has_its_entry() {
     };
     let more = "min_replicas = 1\ntimeout = '3s'\nattempts = 50\nretry = ['1h']\nbreaker = false";
     let primary = Redis::with(Fault::None).await.unwrap();
-    let both = format!("{},{}", primary.line.addr, replica.line.addr);
-    let both = forward(&primary, "app", "*", more).replace(&primary.line.addr.to_string(), &both);
-    let stage = Stage::with_forwards(primary, database().await, &both).await;
-    stage.server.allow("hookgate", "+wait").await;
-    stage.send("evt_1").await;
+    let both = format!("{},{}", primary.proxy.addr, replica.proxy.addr);
+    let both = forward(&primary, "app", "*", more).replace(&primary.proxy.addr.to_string(), &both);
+    let fixture = DestinationFixture::with_forwards(primary, database().await, &both).await;
+    fixture.server.allow("hookgate", "+wait").await;
+    fixture.send("evt_1").await;
     assert_eq!(
-        stage.first_attempt().await,
+        fixture.first_attempt().await,
         ("failed".to_owned(), Some(424))
     );
     assert!(
-        last_error(&stage.pool)
+        last_error(&fixture.pool)
             .await
             .contains("`min_replicas` is not met")
     );
-    stage
+    fixture
         .server
         .run("CONFIG SET repl-diskless-sync-delay 0")
         .await;
@@ -448,7 +449,7 @@ async fn a_job_is_done_only_when_a_replica_has_its_entry() {
         .run(&format!("CONFIG SET masterauth {SECRET}"))
         .await;
     replica
-        .run(&format!("REPLICAOF 127.0.0.1 {}", stage.server.port))
+        .run(&format!("REPLICAOF 127.0.0.1 {}", fixture.server.port))
         .await;
     // The retry begins with the replica, which has the marker by then.
     eventually("it is in sync", true, async || {
@@ -458,15 +459,15 @@ async fn a_job_is_done_only_when_a_replica_has_its_entry() {
             .contains("link_status:up")
     })
     .await;
-    stage.settle().await;
+    fixture.settle().await;
     assert_eq!(
         (
             replica.received().await.len(),
-            deaths(&stage.pool).await.len()
+            dead_reasons(&fixture.pool).await.len()
         ),
         (1, 0)
     );
-    stage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test]

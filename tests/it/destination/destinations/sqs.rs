@@ -12,12 +12,12 @@ use http::StatusCode;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use super::faulty_proxy::Line;
+use super::faulty_proxy::FaultyProxy;
 use super::{Fault, Received, SECRET, Server};
 use crate::support::aws::{assert_signed, moto};
 use crate::support::gateway::{Signed, client};
 use crate::support::one_forward::{OneForward, event};
-use crate::support::scripted_server::{Asked, Scripted};
+use crate::support::scripted_server::{ReceivedRequest, ScriptedServer};
 
 super::conformance::conformance!(
     #[ignore = "system: needs a broker"]
@@ -38,7 +38,7 @@ fn settings(addr: SocketAddr, queue: &str) -> String {
 /// A queue of this test's own.
 struct Queue {
     moto: SocketAddr,
-    line: Line,
+    proxy: FaultyProxy,
     name: String,
     fault: Fault,
     /// The messages that were taken out of it.
@@ -51,7 +51,7 @@ impl Queue {
         let name = format!("{}{suffix}", uuid::Uuid::new_v4());
         let queue = Self {
             moto,
-            line: Line::to(moto, fault),
+            proxy: FaultyProxy::to(moto, fault),
             name,
             fault,
             taken: Mutex::default(),
@@ -170,18 +170,18 @@ impl Server for Queue {
     }
 
     async fn recover(&mut self) {
-        self.line.open();
+        self.proxy.open();
         if std::mem::replace(&mut self.fault, Fault::None) == Fault::Refusing {
             self.create().await;
         }
     }
 
     fn settings(&self) -> String {
-        settings(self.line.addr, &self.name)
+        settings(self.proxy.addr, &self.name)
     }
 
-    fn lines(&self) -> &[Line] {
-        std::slice::from_ref(&self.line)
+    fn proxies(&self) -> &[FaultyProxy] {
+        std::slice::from_ref(&self.proxy)
     }
 
     async fn received(&self) -> Vec<Received> {
@@ -387,7 +387,7 @@ async fn requests_are_signed_and_each_answer_has_its_outcome_and_remedy() {
             "this forward pauses",
         ),
     ];
-    let sqs = Scripted::start(async |asked: Asked| {
+    let sqs = ScriptedServer::start(async |asked: ReceivedRequest| {
         let (status, code, message, ..) = CASES[asked.index.min(CASES.len() - 1)];
         let body =
             json!({ "__type": format!("com.amazonaws.sqs#{code}"), "message": message, "MD5OfMessageBody": "0" });

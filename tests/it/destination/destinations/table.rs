@@ -12,20 +12,20 @@ use serde_json::json;
 use sqlx::PgPool;
 use sqlx::types::Json;
 
-use super::faulty_proxy::{Line, Loss};
-use super::fixture::{Stage, forward};
+use super::faulty_proxy::{FaultyProxy, Loss};
+use super::fixture::{DestinationFixture, forward};
 use super::{Fault, Received, SECRET, Server};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, gateway_builder, toml};
 use crate::support::pgbouncer;
 use crate::support::postgres::{TestDatabase, database, use_fresh_databases};
-use crate::support::work::{attempts, execute, last_error, let_time_pass, number, unfinished};
+use crate::support::work::{attempts, execute, last_error, make_jobs_due, number, unfinished};
 
 super::conformance::conformance!(Table);
 
 /// A database of its own, reached by TCP.
 struct Table {
-    line: Line,
+    proxy: FaultyProxy,
     database: TestDatabase,
     pool: PgPool,
     user: String,
@@ -43,7 +43,7 @@ impl Server for Table {
         let database = database().await;
         let pool = database.pool().await;
         let user = database.options().get_username().to_owned();
-        let line = Line::losing(
+        let proxy = FaultyProxy::losing(
             database.address(),
             fault,
             Loss {
@@ -62,7 +62,7 @@ impl Server for Table {
             .await;
         }
         Some(Self {
-            line,
+            proxy,
             database,
             pool,
             user,
@@ -70,7 +70,7 @@ impl Server for Table {
     }
 
     async fn recover(&mut self) {
-        self.line.open();
+        self.proxy.open();
         execute(
             &self.pool,
             &format!(
@@ -85,7 +85,7 @@ impl Server for Table {
         format!(
             "to = 'postgres://{}:{SECRET}@{}/{}'\ntable = 'events'",
             self.user,
-            self.line.addr,
+            self.proxy.addr,
             self.database.name()
         )
     }
@@ -95,8 +95,8 @@ impl Server for Table {
         vec![("PGSSLMODE".into(), "verify-full".into())]
     }
 
-    fn lines(&self) -> &[Line] {
-        std::slice::from_ref(&self.line)
+    fn proxies(&self) -> &[FaultyProxy] {
+        std::slice::from_ref(&self.proxy)
     }
 
     async fn received(&self) -> Vec<Received> {
@@ -127,7 +127,9 @@ async fn texts(pool: &PgPool, query: &'static str) -> Vec<Option<String>> {
 
 #[tokio::test]
 async fn bytes_are_kept_and_json_is_queryable_where_postgres_can_hold_it() {
-    let stage = Stage::<Table>::with(Fault::None, PATIENT).await.unwrap();
+    let fixture = DestinationFixture::<Table>::with(Fault::None, PATIENT)
+        .await
+        .unwrap();
     let bodies: [&[u8]; 7] = [
         br#"{"n":12345678901234567890.123456789}"#,
         b"\xef\xbb\xbf{\"n\":1}",
@@ -141,18 +143,18 @@ async fn bytes_are_kept_and_json_is_queryable_where_postgres_can_hold_it() {
         .zip(bodies)
         .map(|(n, body)| Signed::standard(&format!("evt_{n}"), body))
         .collect();
-    futures_util::future::join_all(events.iter().map(|event| stage.post(event))).await;
-    stage.settle().await;
-    assert_eq!(attempts(&stage.pool).await, vec![(1, "ok".to_owned()); 7]);
+    futures_util::future::join_all(events.iter().map(|event| fixture.post(event))).await;
+    fixture.settle().await;
+    assert_eq!(attempts(&fixture.pool).await, vec![(1, "ok".to_owned()); 7]);
     let rows = sqlx::query_as("select body, payload->>'n' from events order by event_id");
-    let rows: Vec<(Vec<u8>, Option<String>)> = rows.fetch_all(&stage.server.pool).await.unwrap();
+    let rows: Vec<(Vec<u8>, Option<String>)> = rows.fetch_all(&fixture.server.pool).await.unwrap();
     assert_eq!(
         rows.iter().map(|(body, _)| &body[..]).collect::<Vec<_>>(),
         bodies
     );
     let numbers: Vec<_> = rows.iter().filter_map(|(_, n)| n.as_deref()).collect();
     assert_eq!(numbers, ["12345678901234567890.123456789", "1"]);
-    stage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test]
@@ -180,7 +182,9 @@ async fn two_gateways_write_a_row_for_each_event_of_a_batch_into_their_own_datab
             "",
             body,
         );
-        batch.insist(gateway.ingest_addr().unwrap()).await;
+        batch
+            .send_with_retries(gateway.ingest_addr().unwrap())
+            .await;
     }
     let pool = database.pool().await;
     eventually("all is done", 0, async || unfinished(&pool).await).await;
@@ -210,44 +214,46 @@ async fn each_fault_of_a_table_names_the_statements_that_mend_it() {
     )
     .await;
     let forward = forward(&server, "app", "*", PATIENT);
-    let stage = Stage::with_forwards(server, database().await, &forward).await;
-    let target = &stage.server.pool;
+    let fixture = DestinationFixture::with_forwards(server, database().await, &forward).await;
+    let target = &fixture.server.pool;
     // Sends an event, expects a failure, and runs what the error says after `before`.
-    let mend = async |id: &str, expected: &str, before: &str| {
-        let tried = attempts(&stage.pool).await.len();
-        stage.send(id).await;
+    let apply_suggested_fix = async |id: &str, expected: &str, before: &str| {
+        let tried = attempts(&fixture.pool).await.len();
+        fixture.send(id).await;
         eventually("an attempt", tried + 1, async || {
-            attempts(&stage.pool).await.len()
+            attempts(&fixture.pool).await.len()
         })
         .await;
-        let error = last_error(&stage.pool).await;
+        let error = last_error(&fixture.pool).await;
         assert!(error.contains(expected), "{error}");
         execute(
             target,
             error.split_once(before).unwrap().1.trim_matches('`'),
         )
         .await;
-        stage.settle().await;
+        fixture.settle().await;
     };
-    mend("evt_1", "does not exist, and can't be created", "run: ").await;
+    apply_suggested_fix("evt_1", "does not exist, and can't be created", "run: ").await;
     execute(
         target,
-        &format!("revoke insert on events from {}", stage.server.user),
+        &format!("revoke insert on events from {}", fixture.server.user),
     )
     .await;
-    mend("evt_2", "permission denied", "needs: ").await;
+    apply_suggested_fix("evt_2", "permission denied", "needs: ").await;
     execute(target, "alter table events drop constraint events_pkey").await;
-    mend("evt_3", "has no unique key on `webhook_id`", "run ").await;
+    apply_suggested_fix("evt_3", "has no unique key on `webhook_id`", "run ").await;
     execute(target, "alter table events add id bigserial").await;
-    mend("evt_4", "permission denied for sequence", "needs: ").await;
-    assert_eq!(stage.server.received().await.len(), 4);
-    stage.gateway.shutdown().await;
+    apply_suggested_fix("evt_4", "permission denied for sequence", "needs: ").await;
+    assert_eq!(fixture.server.received().await.len(), 4);
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test]
 async fn no_body_is_lost_in_a_table_that_has_only_payload() {
-    let stage = Stage::<Table>::with(Fault::None, PATIENT).await.unwrap();
-    let target = &stage.server.pool;
+    let fixture = DestinationFixture::<Table>::with(Fault::None, PATIENT)
+        .await
+        .unwrap();
+    let target = &fixture.server.pool;
     execute(
         target,
         "create table public.events (webhook_id text primary key, payload jsonb)",
@@ -255,71 +261,76 @@ async fn no_body_is_lost_in_a_table_that_has_only_payload() {
     .await;
     let mut gzip = GzEncoder::new(Vec::new(), Compression::default());
     gzip.write_all(br#"{"n":1}"#).unwrap();
-    stage
+    fixture
         .post(&Signed::standard("evt_1", gzip.finish().unwrap()).with("content-encoding", "gzip"))
         .await;
-    stage.settle().await;
+    fixture.settle().await;
     assert_eq!(
         texts(target, "select payload->>'n' from events").await,
         [Some("1".to_owned())]
     );
 
-    stage.post(&Signed::standard("evt_2", "n=2")).await;
-    stage
+    fixture.post(&Signed::standard("evt_2", "n=2")).await;
+    fixture
         .post(&Signed::standard("evt_3", r#"{"n":"\u0000"}"#))
         .await;
     eventually("each was tried", 3, async || {
-        attempts(&stage.pool).await.len()
+        attempts(&fixture.pool).await.len()
     })
     .await;
     assert_eq!(number(target, "select count(*) from events").await, 1);
-    let error = last_error(&stage.pool).await;
+    let error = last_error(&fixture.pool).await;
     execute(
         target,
         error.split_once("run ").unwrap().1.trim_matches('`'),
     )
     .await;
-    stage.settle().await;
+    fixture.settle().await;
     assert_eq!(number(target, "select count(body) from events").await, 2);
-    stage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test]
 async fn no_table_is_created_beside_one_whose_name_has_capitals() {
-    let stage = Stage::<Table>::with(Fault::None, PATIENT).await.unwrap();
+    let fixture = DestinationFixture::<Table>::with(Fault::None, PATIENT)
+        .await
+        .unwrap();
     execute(
-        &stage.server.pool,
+        &fixture.server.pool,
         r#"create table public."Events" (webhook_id text primary key, body bytea)"#,
     )
     .await;
-    stage.send("evt_1").await;
+    fixture.send("evt_1").await;
     assert_eq!(
-        stage.first_attempt().await,
+        fixture.first_attempt().await,
         ("failed".to_owned(), Some(503))
     );
-    let error = last_error(&stage.pool).await;
+    let error = last_error(&fixture.pool).await;
     assert!(
         error.contains(r#"write table = '"public"."Events"'"#),
         "{error}"
     );
-    stage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_table_keeps_its_own_columns_and_rules_and_a_replay_rewrites_the_row() {
-    let stage = Stage::<Table>::with(Fault::None, PATIENT).await.unwrap();
+    let fixture = DestinationFixture::<Table>::with(Fault::None, PATIENT)
+        .await
+        .unwrap();
     let own = "create table public.events (id bigserial primary key, webhook_id uuid unique, payload jsonb, note text, \
                constraint wanted check (payload->>'id' <> 'evt_private'))";
-    execute(&stage.server.pool, own).await;
-    let sent =
-        futures_util::future::join_all(["evt_1", "evt_private", "evt_2"].map(|id| stage.send(id)))
-            .await;
+    execute(&fixture.server.pool, own).await;
+    let sent = futures_util::future::join_all(
+        ["evt_1", "evt_private", "evt_2"].map(|id| fixture.send(id)),
+    )
+    .await;
     eventually("each was tried", 3, async || {
-        attempts(&stage.pool).await.len()
+        attempts(&fixture.pool).await.len()
     })
     .await;
     let errors = texts(
-        &stage.pool,
+        &fixture.pool,
         "select status || ' ' || error from hookgate.attempts where outcome <> 'ok'",
     )
     .await;
@@ -332,22 +343,22 @@ async fn a_table_keeps_its_own_columns_and_rules_and_a_replay_rewrites_the_row()
     );
 
     execute(
-        &stage.server.pool,
+        &fixture.server.pool,
         "update events set payload = '{}', note = 'read'; alter table events drop constraint wanted",
     )
     .await;
-    stage.force_replay(&sent[0]).await;
-    let_time_pass(&stage.pool).await;
-    stage.settle().await;
+    fixture.force_replay(&sent[0]).await;
+    make_jobs_due(&fixture.pool).await;
+    fixture.settle().await;
     let rows = texts(
-        &stage.server.pool,
+        &fixture.server.pool,
         "select concat(payload->>'id', '/', note) from events",
     )
     .await;
     let mut rows: Vec<String> = rows.into_iter().flatten().collect();
     rows.sort();
     assert_eq!(rows, ["/read", "evt_1/read", "evt_private/"]);
-    stage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 #[test]
@@ -388,9 +399,10 @@ fn a_forward_that_cannot_work_is_refused_without_its_password() {
 
 #[tokio::test]
 async fn the_next_write_heeds_a_column_that_was_added_dropped_or_retyped() {
-    let stage = Stage::<Table>::with(Fault::None, &format!("{PATIENT}\nconcurrency = 1"))
-        .await
-        .unwrap();
+    let fixture =
+        DestinationFixture::<Table>::with(Fault::None, &format!("{PATIENT}\nconcurrency = 1"))
+            .await
+            .unwrap();
     let changes = [
         "create table public.events (webhook_id text primary key, payload jsonb, tenant text)",
         "alter table events add event_id text",
@@ -399,15 +411,15 @@ async fn the_next_write_heeds_a_column_that_was_added_dropped_or_retyped() {
         "alter table events add source text not null default ''; alter table events alter source drop default",
     ];
     for (n, change) in changes.into_iter().enumerate() {
-        execute(&stage.server.pool, change).await;
-        stage.send(&format!("evt_{n}")).await;
+        execute(&fixture.server.pool, change).await;
+        fixture.send(&format!("evt_{n}")).await;
         eventually(change, vec![(1, "ok".to_owned()); n + 1], async || {
-            attempts(&stage.pool).await
+            attempts(&fixture.pool).await
         })
         .await;
     }
     let filled = texts(
-        &stage.server.pool,
+        &fixture.server.pool,
         "select event_id from events order by payload->>'id'",
     )
     .await;
@@ -415,5 +427,5 @@ async fn the_next_write_heeds_a_column_that_was_added_dropped_or_retyped() {
         filled.iter().map(Option::is_some).collect::<Vec<_>>(),
         [false, true, true, true, true]
     );
-    stage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }

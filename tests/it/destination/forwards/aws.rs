@@ -6,7 +6,7 @@ use serde_json::json;
 
 use crate::support::aws::assert_signed;
 use crate::support::one_forward::{OneForward, event};
-use crate::support::scripted_server::{Asked, Scripted};
+use crate::support::scripted_server::{ReceivedRequest, ScriptedServer};
 
 const KEY: (&str, &str) = ("AKIDEXAMPLE", "s3cret/of+the/key");
 const VARIABLES: [(&str, &str); 4] = [
@@ -19,12 +19,13 @@ const VARIABLES: [(&str, &str); 4] = [
 #[tokio::test]
 #[ignore = "system: needs botocore"]
 async fn a_request_and_its_lookup_are_signed_as_botocore_signs_them_and_the_sender_adds_nothing() {
-    let destination = Scripted::start(async |asked: Asked| match asked.method.as_str() {
-        "GET" => StatusCode::NOT_FOUND,
-        _ if asked.index.is_multiple_of(3) => StatusCode::BAD_REQUEST,
-        _ => StatusCode::OK,
-    })
-    .await;
+    let destination =
+        ScriptedServer::start(async |asked: ReceivedRequest| match asked.method.as_str() {
+            "GET" => StatusCode::NOT_FOUND,
+            _ if asked.index.is_multiple_of(3) => StatusCode::BAD_REQUEST,
+            _ => StatusCode::OK,
+        })
+        .await;
     let mut requests = Vec::new();
     for service in ["execute-api", "s3"] {
         let lines = format!(
@@ -84,21 +85,20 @@ async fn a_request_and_its_lookup_are_signed_as_botocore_signs_them_and_the_send
 
 #[tokio::test]
 async fn expired_credentials_are_renewed_for_the_retry_and_are_not_shown() {
-    let agent = Scripted::start(async |asked: Asked| {
+    let agent = ScriptedServer::start(async |asked: ReceivedRequest| {
         Json(json!({ "AccessKeyId": KEY.0, "SecretAccessKey": KEY.1, "Token": format!("sess1on-{}", asked.index) }))
     })
     .await;
-    let destination =
-        Scripted::start(
-            async |asked: Asked| match asked.header("x-amz-security-token") {
-                "sess1on-0" => (
-                    StatusCode::FORBIDDEN,
-                    "The security token included in the request is expired: sess1on-0",
-                ),
-                _ => (StatusCode::OK, ""),
-            },
-        )
-        .await;
+    let destination = ScriptedServer::start(async |asked: ReceivedRequest| {
+        match asked.header("x-amz-security-token") {
+            "sess1on-0" => (
+                StatusCode::FORBIDDEN,
+                "The security token included in the request is expired: sess1on-0",
+            ),
+            _ => (StatusCode::OK, ""),
+        }
+    })
+    .await;
     let lines = format!(
         "to = 'http://{}/'\nsign = 'none'\naws.service = 'lambda'\npermanent = '4xx'",
         destination.addr
@@ -120,7 +120,7 @@ async fn expired_credentials_are_renewed_for_the_retry_and_are_not_shown() {
 
 #[tokio::test]
 async fn a_reload_brings_new_variables() {
-    let destination = Scripted::start(async |_| StatusCode::OK).await;
+    let destination = ScriptedServer::start(async |_| StatusCode::OK).await;
     let lines = format!(
         "to = 'http://{}/'\nsign = 'none'\naws.service = 'lambda'",
         destination.addr
@@ -137,8 +137,8 @@ async fn a_reload_brings_new_variables() {
 
 #[tokio::test]
 async fn without_credentials_nothing_is_sent() {
-    let agent = Scripted::start(async |_| StatusCode::FORBIDDEN).await;
-    let destination = Scripted::start(async |_| StatusCode::OK).await;
+    let agent = ScriptedServer::start(async |_| StatusCode::FORBIDDEN).await;
+    let destination = ScriptedServer::start(async |_| StatusCode::OK).await;
     let lines = format!(
         "to = 'http://{}/'\nsign = 'none'\naws.service = 'lambda'",
         destination.addr
@@ -162,7 +162,7 @@ async fn without_credentials_nothing_is_sent() {
 #[tokio::test]
 #[ignore = "system: needs botocore"]
 async fn the_signature_covers_what_a_script_made_of_the_request() {
-    let destination = Scripted::start(async |_| StatusCode::OK).await;
+    let destination = ScriptedServer::start(async |_| StatusCode::OK).await;
     let script = "event => ({ method: 'PATCH', path: '/a b/100%', query: { b: ['2', '1 1'], a: 'é' }, body: { n: 1 }, \
                   headers: { 'x-amz-invocation-type': 'Event' } })";
     let lines = format!(

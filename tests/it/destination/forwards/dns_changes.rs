@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use super::forward;
 use crate::support::eventually::eventually;
-use crate::support::fake_dns::{MovingName, NEW, OLD, on_both};
+use crate::support::fake_dns::{FakeDns, NEW, OLD, listen_on_both};
 use crate::support::gateway::Signed;
 use crate::support::postgres::each_case;
 use crate::support::work::{database_with_effects, number, unfinished};
@@ -27,7 +27,7 @@ struct Servers {
 
 impl Servers {
     async fn start() -> Self {
-        let listeners = on_both().await;
+        let listeners = listen_on_both().await;
         let port = listeners[0].local_addr().unwrap().port();
         let servers = Self {
             port,
@@ -74,7 +74,9 @@ impl Servers {
 
     async fn reached_by(&self, id: &str, ingest: SocketAddr) -> IpAddr {
         let before = self.count();
-        Signed::stripe_event(id, "a.b", id).insist(ingest).await;
+        Signed::stripe_event(id, "a.b", id)
+            .send_with_retries(ingest)
+            .await;
         eventually("it arrives", before + 1, async || self.count()).await;
         self.seen.lock().unwrap()[before].0
     }
@@ -85,7 +87,7 @@ async fn follows(settings: impl Fn(u16) -> (String, String)) {
     let ((database, pool), servers, name) = (
         database_with_effects().await,
         Servers::start().await,
-        MovingName::new(),
+        FakeDns::new(),
     );
     let (to, more) = settings(servers.port);
     let gateway = name.gateway(&database, &forward(&to, &more)).await;
@@ -101,7 +103,7 @@ async fn follows(settings: impl Fn(u16) -> (String, String)) {
     assert_eq!(servers.reached_by("evt_slow", ingest).await, OLD);
     assert_eq!(reached().await, OLD);
 
-    name.lead_to(&[]);
+    name.resolve_to(&[]);
     // A check may have been under way.
     let lookups = name.lookups();
     eventually("checks fail", true, async || {
@@ -109,7 +111,7 @@ async fn follows(settings: impl Fn(u16) -> (String, String)) {
     })
     .await;
 
-    name.lead_to(&[NEW]);
+    name.resolve_to(&[NEW]);
     eventually("it has moved", NEW, reached).await;
     servers.release.send_replace(true);
     eventually("all are done", 0, async || unfinished(&pool).await).await;
@@ -159,10 +161,7 @@ async fn a_proxys_own_name_is_followed() {
 async fn a_connection_is_kept_while_its_name_stays_unless_only_a_proxy_resolves_it() {
     for is_proxied in each_case([false, true]) {
         let ((database, pool), servers) = (database_with_effects().await, Servers::start().await);
-        let (name, at) = (
-            MovingName::new(),
-            format!("http://app.test:{}", servers.port),
-        );
+        let (name, at) = (FakeDns::new(), format!("http://app.test:{}", servers.port));
         let toml = if is_proxied {
             forward("http://far.test/", &format!("proxy = '{at}'"))
         } else {
@@ -186,7 +185,7 @@ async fn traces_follow_their_collectors_name() {
     let ((database, _pool), servers, name) = (
         database_with_effects().await,
         Servers::start().await,
-        MovingName::new(),
+        FakeDns::new(),
     );
     let gateway = name
         .gateway(
@@ -201,7 +200,7 @@ async fn traces_follow_their_collectors_name() {
         servers.seen.lock().unwrap().last().map(|(at, _)| *at)
     };
     eventually("spans arrive", Some(OLD), &last_reached).await;
-    name.lead_to(&[NEW]);
+    name.resolve_to(&[NEW]);
     eventually("they have moved", Some(NEW), &last_reached).await;
     gateway.shutdown().await;
 }

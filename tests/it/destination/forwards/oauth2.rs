@@ -10,28 +10,28 @@ use tokio::sync::watch;
 
 use crate::support::eventually::eventually;
 use crate::support::one_forward::{OneForward, event};
-use crate::support::scripted_server::{Asked, Scripted};
+use crate::support::scripted_server::{ReceivedRequest, ScriptedServer};
 use crate::support::work::{attempts, number};
 
 const SECRET: &str = "s3cret:with/all+of it&é";
 const ENCODED: &str = "s3cret%3Awith%2Fall%2Bof+it%26%C3%A9";
 const IN_BASIC: &str = "s3cret%3Awith%2Fall%2Bof%20it%26%C3%A9";
 
-fn token(asked: &Asked, expires_in: Value) -> Json<Value> {
+fn token(asked: &ReceivedRequest, expires_in: Value) -> Json<Value> {
     Json(
         json!({ "access_token": format!("t0k/en-{}", asked.index), "token_type": "bearer", "expires_in": expires_in }),
     )
 }
 
-async fn issuer() -> Scripted {
-    Scripted::start(async |asked| token(&asked, json!(3600))).await
+async fn issuer() -> ScriptedServer {
+    ScriptedServer::start(async |asked| token(&asked, json!(3600))).await
 }
 
-async fn accepting() -> Scripted {
-    Scripted::start(async |_| StatusCode::OK).await
+async fn accepting() -> ScriptedServer {
+    ScriptedServer::start(async |_| StatusCode::OK).await
 }
 
-async fn gateway(issuer: &Scripted, destination: &Scripted, more: &str) -> OneForward {
+async fn gateway(issuer: &ScriptedServer, destination: &ScriptedServer, more: &str) -> OneForward {
     let lines = format!(
         "to = 'http://{}/hooks'\nsign = 'none'\noauth2.token_url = 'http://{}/token'\noauth2.client_id = 'gate:1'\n\
          oauth2.client_secret = {{ env = 'CLIENT_SECRET' }}\n{more}",
@@ -43,7 +43,7 @@ async fn gateway(issuer: &Scripted, destination: &Scripted, more: &str) -> OneFo
 #[tokio::test]
 async fn jobs_that_wait_together_share_one_token_which_replaces_the_senders() {
     let (open, gate) = watch::channel(false);
-    let issuer = Scripted::start(move |asked| {
+    let issuer = ScriptedServer::start(move |asked| {
         let mut gate = gate.clone();
         async move {
             gate.wait_for(|is_open| *is_open).await.map(drop).unwrap();
@@ -113,7 +113,7 @@ async fn the_secret_can_go_in_the_body_and_a_reload_brings_a_new_one() {
 
 #[tokio::test]
 async fn an_expired_token_is_replaced() {
-    let issuer = Scripted::start(async |asked| token(&asked, json!("0.000001"))).await;
+    let issuer = ScriptedServer::start(async |asked| token(&asked, json!("0.000001"))).await;
     let destination = accepting().await;
     let gateway = gateway(&issuer, &destination, "").await;
     gateway.attempt(event(0)).await;
@@ -128,14 +128,17 @@ async fn an_expired_token_is_replaced() {
 #[tokio::test]
 async fn after_a_401_the_retry_has_a_new_token_and_the_echoed_one_is_not_shown() {
     let issuer = issuer().await;
-    let destination = Scripted::start(async |asked: Asked| match asked.header("authorization") {
-        "Bearer t0k/en-0" => (
-            StatusCode::UNAUTHORIZED,
-            r#"{"revoked":"t0k\/en-0"} t0k/en-0"#,
-        ),
-        _ => (StatusCode::OK, ""),
-    })
-    .await;
+    let destination =
+        ScriptedServer::start(
+            async |asked: ReceivedRequest| match asked.header("authorization") {
+                "Bearer t0k/en-0" => (
+                    StatusCode::UNAUTHORIZED,
+                    r#"{"revoked":"t0k\/en-0"} t0k/en-0"#,
+                ),
+                _ => (StatusCode::OK, ""),
+            },
+        )
+        .await;
     let gateway = gateway(&issuer, &destination, "permanent = '4xx'").await;
     let attempt = gateway.attempt(event(0)).await;
     assert_eq!(
@@ -165,7 +168,7 @@ async fn after_a_401_the_retry_has_a_new_token_and_the_echoed_one_is_not_shown()
 async fn without_a_token_nothing_is_sent_and_the_error_has_the_cause_but_no_secret() {
     let elsewhere = accepting().await;
     let location = format!("http://{}/", elsewhere.addr);
-    let issuer = Scripted::start(move |asked: Asked| {
+    let issuer = ScriptedServer::start(move |asked: ReceivedRequest| {
         let echo = format!(
             "{SECRET} {ENCODED} {IN_BASIC} {}",
             asked.header("authorization")
@@ -213,7 +216,7 @@ async fn without_a_token_nothing_is_sent_and_the_error_has_the_cause_but_no_secr
 
 #[tokio::test]
 async fn the_request_for_a_token_goes_through_the_forwards_proxy() {
-    let proxy = Scripted::start(async |asked| token(&asked, json!(3600))).await;
+    let proxy = ScriptedServer::start(async |asked| token(&asked, json!(3600))).await;
     let (issuer, destination) = (issuer().await, accepting().await);
     let gateway = gateway(
         &issuer,

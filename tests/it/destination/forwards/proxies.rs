@@ -14,7 +14,7 @@ use crate::support::gateway::{Signed, start};
 use crate::support::one_forward::{OneForward, event};
 use crate::support::rows::count;
 use crate::support::tunnel::Tunnel;
-use crate::support::work::{attempts, database_with_effects, tried};
+use crate::support::work::{attempts, database_with_effects, numbered_attempts};
 
 const SAID: &str = "proxy_auth = { user = 'gate', password = { literal = 'sesame' } }";
 
@@ -31,7 +31,10 @@ async fn a_configured_proxy_is_asked_for_the_whole_address_and_told_who_asks() {
     Signed::stripe_event("evt_1", "a.b", "in_1")
         .send(gateway.ingest_addr().unwrap())
         .await;
-    eventually("its end", tried(&["ok"]), async || attempts(&pool).await).await;
+    eventually("its end", numbered_attempts(&["ok"]), async || {
+        attempts(&pool).await
+    })
+    .await;
     let [asked] = &proxy.seen()[..] else {
         panic!("{:?}", proxy.seen())
     };
@@ -119,9 +122,11 @@ async fn a_proxys_demand_for_a_login_is_not_the_destinations_refusal_and_its_pag
     Signed::stripe_event("evt_1", "a.b", "in_1")
         .send(gateway.ingest_addr().unwrap())
         .await;
-    eventually("its end", tried(&["failed", "failed", "ok"]), async || {
-        attempts(&pool).await
-    })
+    eventually(
+        "its end",
+        numbered_attempts(&["failed", "failed", "ok"]),
+        async || attempts(&pool).await,
+    )
     .await;
     let errors = sqlx::query_scalar(
         "select error from hookgate.attempts where attempt < 3 order by attempt",

@@ -14,7 +14,9 @@ use super::raw_server::{Does, NO_CONTENT, Seen, Wire};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
 use crate::support::postgres::each_case;
-use crate::support::work::{attempts, database_with_effects, number, tried, unfinished};
+use crate::support::work::{
+    attempts, database_with_effects, number, numbered_attempts, unfinished,
+};
 
 /// Sends `count` events, each after the previous one has finished. Returns the requests that the destination saw.
 async fn events(script: &'static [Does], count: usize, padding: usize) -> (PgPool, Vec<Seen>) {
@@ -190,9 +192,11 @@ async fn what_an_http2_destination_turns_away_is_a_failed_attempt_and_no_hidden_
         Signed::stripe_event("evt_1", "a.b", "in_1")
             .send(gateway.ingest_addr().unwrap())
             .await;
-        eventually("its end", tried(&["failed", "ok"]), async || {
-            attempts(&pool).await
-        })
+        eventually(
+            "its end",
+            numbered_attempts(&["failed", "ok"]),
+            async || attempts(&pool).await,
+        )
         .await;
         assert_eq!(seen.load(Ordering::SeqCst), 2, "{refusal:?}");
         gateway.shutdown().await;

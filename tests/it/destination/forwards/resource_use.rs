@@ -54,7 +54,7 @@ async fn a_thousand_forwards_run_within_the_usual_limit_of_open_files() {
     eventually("it starts", Ok(()), async || ingest().map(|_| ())).await;
 
     Signed::standard("msg_1", r#"{"type":"a.999"}"#)
-        .insist(ingest().unwrap())
+        .send_with_retries(ingest().unwrap())
         .await;
     assert_eq!(
         destination.next().await.header("hookgate-event").as_deref(),

@@ -39,7 +39,7 @@ async fn a_file_beside_the_configuration_is_read_again_by_a_reload_unless_it_is_
         .unwrap();
     let mut sent = async |id: &str| {
         Signed::github(id, "push", "{}")
-            .insist(running.ingest_addr().unwrap())
+            .send_with_retries(running.ingest_addr().unwrap())
             .await;
         to.next().await.body
     };

@@ -11,13 +11,13 @@ use hookgate_providers::{Request, Secret, Verdict, find, verify};
 use serde_json::{Value, json};
 use sqlx::PgPool;
 
-use crate::support::destination::{Arrived, Destination};
+use crate::support::destination::{Destination, ForwardedRequest};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{STANDARD_SECRET, Signed, client, gateway_builder, toml};
 use crate::support::operator::{get, post};
 use crate::support::postgres::database;
 use crate::support::rows::count;
-use crate::support::work::{attempts, last_error, let_time_pass, unfinished};
+use crate::support::work::{attempts, last_error, make_jobs_due, unfinished};
 
 /// A gateway with the forward `app`, whose retries wait until the test lets time pass.
 struct Scripted {
@@ -70,7 +70,7 @@ impl Scripted {
     /// Returns the delivery's id.
     async fn send(&self, request: Signed) -> String {
         request
-            .insist(self.running.ingest_addr().unwrap())
+            .send_with_retries(self.running.ingest_addr().unwrap())
             .await
             .id()
             .to_owned()
@@ -107,11 +107,11 @@ fn event(n: usize) -> Signed {
     Signed::stripe_event(&format!("evt_{n}"), "a.b", "alice")
 }
 
-fn body(arrived: &Arrived) -> Value {
+fn body(arrived: &ForwardedRequest) -> Value {
     serde_json::from_slice(&arrived.body).unwrap()
 }
 
-fn is_signed(arrived: &Arrived, provider: &str, url: &str) -> bool {
+fn is_signed(arrived: &ForwardedRequest, provider: &str, url: &str) -> bool {
     let request = Request {
         method: &arrived.method,
         url,
@@ -168,7 +168,7 @@ async fn a_new_body_is_signed_goes_without_what_the_sender_wrote_and_is_the_same
     );
 
     app.has_outcomes("failed").await;
-    let_time_pass(&app.pool).await;
+    make_jobs_due(&app.pool).await;
     let again = app.to.next().await;
     assert_eq!(
         (&again.body, again.header("webhook-id")),
@@ -207,7 +207,9 @@ async fn a_providers_signature_is_made_anew_for_the_new_body() {
     let settings = Settings::from_toml(&text, &BTreeMap::new(), Mode::Dev).unwrap();
     let running = gateway_builder().settings(settings).start().await.unwrap();
     let request = Signed::github("1", "push", r#"{"n": 1}"#).with("x-hub-signature", "sha1=stale");
-    request.insist(running.ingest_addr().unwrap()).await;
+    request
+        .send_with_retries(running.ingest_addr().unwrap())
+        .await;
     let arrived = to.next().await;
     assert!(is_signed(&arrived, "github", "/"), "{arrived:?}");
     assert_eq!(body(&arrived), json!({"n": 2}));
@@ -231,7 +233,7 @@ async fn a_script_chooses_only_within_its_destination() {
         let result =
             json!({"method": method, "path": "users/a b", "query": {"token": "other", "n": "1&2"}});
         app.send(returning(n, &result)).await;
-        let Arrived {
+        let ForwardedRequest {
             method: used,
             path,
             query,
@@ -409,7 +411,7 @@ async fn a_skip_after_an_unclear_attempt_says_that_the_event_may_have_arrived() 
     app.send(event(1)).await;
     app.has_outcomes("failed").await;
     app.reload("e => null").await;
-    let_time_pass(&app.pool).await;
+    make_jobs_due(&app.pool).await;
     app.has_outcomes("failed skipped").await;
     assert!(
         last_error(&app.pool)

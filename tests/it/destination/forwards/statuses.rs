@@ -4,7 +4,9 @@ use super::forward;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
-use crate::support::work::{attempts, database_with_effects, deaths, number, tried, unfinished};
+use crate::support::work::{
+    attempts, database_with_effects, dead_reasons, number, numbered_attempts, unfinished,
+};
 
 #[tokio::test]
 async fn an_answer_listed_as_permanent_ends_the_job_and_says_why() {
@@ -20,10 +22,10 @@ async fn an_answer_listed_as_permanent_ends_the_job_and_says_why() {
         .send(gateway.ingest_addr().unwrap())
         .await;
     eventually("a dead job", vec!["permanent".to_owned()], async || {
-        deaths(&pool).await
+        dead_reasons(&pool).await
     })
     .await;
-    assert_eq!(attempts(&pool).await, tried(&["permanent"]));
+    assert_eq!(attempts(&pool).await, numbered_attempts(&["permanent"]));
     let told = "select count(*) from hookgate.dead where error like '%422 Unprocessable Entity%422 is configured as permanent%'";
     assert_eq!(number(&pool, told).await, 1);
     gateway.shutdown().await;
@@ -43,7 +45,7 @@ async fn an_answer_that_says_later_is_tried_again_though_its_class_is_permanent(
         .send(gateway.ingest_addr().unwrap())
         .await;
     // The first response is a 429, which is recorded as `snoozed` and does not count as a failure.
-    let all = tried(&["snoozed", "failed", "failed", "failed", "failed", "ok"]);
+    let all = numbered_attempts(&["snoozed", "failed", "failed", "failed", "failed", "ok"]);
     eventually("its end", all, async || attempts(&pool).await).await;
     assert_eq!(unfinished(&pool).await, 0);
     gateway.shutdown().await;
@@ -57,7 +59,7 @@ async fn without_a_list_no_answer_is_permanent() {
     Signed::stripe_event("evt_1", "a.b", "in_1")
         .send(gateway.ingest_addr().unwrap())
         .await;
-    let all = tried(&["failed", "failed", "failed", "failed", "failed", "ok"]);
+    let all = numbered_attempts(&["failed", "failed", "failed", "failed", "failed", "ok"]);
     eventually("its end", all, async || attempts(&pool).await).await;
     gateway.shutdown().await;
 }

@@ -22,7 +22,7 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
 use crate::support::one_forward::{OneForward, event};
 use crate::support::postgres::each_case;
-use crate::support::work::{attempts, database_with_effects, number, tried};
+use crate::support::work::{attempts, database_with_effects, number, numbered_attempts};
 
 /// A certificate authority of the test's own.
 pub(crate) struct Authority(CertifiedIssuer<'static, KeyPair>);
@@ -141,7 +141,10 @@ async fn a_certificate_of_its_own_opens_a_destination_and_http2_is_spoken_where_
         Signed::stripe_event("evt_1", "a.b", "in_1")
             .send(gateway.ingest_addr().unwrap())
             .await;
-        eventually("its end", tried(&["ok"]), async || attempts(&pool).await).await;
+        eventually("its end", numbered_attempts(&["ok"]), async || {
+            attempts(&pool).await
+        })
+        .await;
         assert_eq!(*spoken.lock().expect("no panic"), [version], "{option}");
         gateway.shutdown().await;
     }
@@ -214,7 +217,10 @@ async fn a_self_signed_certificate_is_accepted_where_it_is_named_and_nowhere_els
     Signed::stripe_event("evt_1", "a.b", "in_1")
         .send(gateway.ingest_addr().unwrap())
         .await;
-    eventually("its end", tried(&["ok"]), async || attempts(&pool).await).await;
+    eventually("its end", numbered_attempts(&["ok"]), async || {
+        attempts(&pool).await
+    })
+    .await;
     gateway.shutdown().await;
 
     let error = error_with(

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use hookgate::{Running, testing};
 
-use super::raw_destination::{Rogue, ScriptedResponse};
+use super::raw_destination::{RawDestination, ScriptedResponse};
 use super::{attempts, forward, refusal};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, gateway_builder};
@@ -118,7 +118,7 @@ fn what_the_operator_wrote_out_is_his_will() {
 #[tokio::test]
 async fn g01_a_name_that_leads_inward_is_not_called_and_its_attempt_says_what_to_allow() {
     let (database, pool) = database_with_effects().await;
-    let inner = Rogue::saying(ScriptedResponse::once(OK)).await;
+    let inner = RawDestination::saying(ScriptedResponse::once(OK)).await;
     let port = inner.addr.port();
     let to = |name, host| {
         forward(
@@ -187,8 +187,8 @@ async fn g01_a_name_that_leads_inward_is_not_called_and_its_attempt_says_what_to
 #[tokio::test]
 async fn g01_a_name_that_was_right_and_leads_inward_afterwards_is_not_followed() {
     let (database, pool) = database_with_effects().await;
-    let inner = Rogue::saying(ScriptedResponse::once(OK)).await;
-    let partner = Rogue::at(
+    let inner = RawDestination::saying(ScriptedResponse::once(OK)).await;
+    let partner = RawDestination::at(
         &format!("127.0.0.2:{}", inner.addr.port()),
         ScriptedResponse::once(OK),
     )

@@ -1,7 +1,7 @@
 //! Tests that values in a forward's headers can't add other headers or replace hookgate's own
 //! (G05, S04 in docs/CASES.md).
 
-use super::raw_destination::{Rogue, ScriptedResponse};
+use super::raw_destination::{RawDestination, ScriptedResponse};
 use super::{attempts, forward, refusal};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
@@ -48,7 +48,7 @@ fn g05_a_configured_header_can_be_neither_two_nor_ours() {
 async fn g05_s04_what_a_sender_says_arrives_as_it_said_it_and_under_no_name_of_ours() {
     let (database, pool) = database_with_effects().await;
     let destination =
-        Rogue::saying(ScriptedResponse::once("HTTP/1.1 204 No Content\r\n\r\n")).await;
+        RawDestination::saying(ScriptedResponse::once("HTTP/1.1 204 No Content\r\n\r\n")).await;
     let gateway = start(
         &database,
         &forward("app", &destination.url(), "order = 'lane'"),

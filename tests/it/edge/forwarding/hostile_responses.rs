@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::raw_destination::{Rogue, ScriptedResponse};
+use super::raw_destination::{RawDestination, ScriptedResponse};
 use super::{attempts, forward};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
@@ -12,7 +12,7 @@ use crate::support::work::{database_with_effects, number};
 #[tokio::test]
 async fn g02_no_redirect_is_followed_and_the_attempt_names_where_it_pointed() {
     let (database, pool) = database_with_effects().await;
-    let elsewhere = Rogue::saying(ScriptedResponse::once(
+    let elsewhere = RawDestination::saying(ScriptedResponse::once(
         "HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n",
     ))
     .await;
@@ -33,7 +33,7 @@ async fn g02_no_redirect_is_followed_and_the_attempt_names_where_it_pointed() {
             let answer = format!(
                 "HTTP/1.1 {status} Go\r\nlocation: {target}\r\ncontent-length: 0\r\nconnection: close\r\n\r\n"
             );
-            let destination = Rogue::saying(ScriptedResponse::once(answer)).await;
+            let destination = RawDestination::saying(ScriptedResponse::once(answer)).await;
             let name = format!("to-{status}-{n}");
             forwards += &forward(&name, &destination.url(), "");
             expected.push((name, format!("a redirect to {host}, which is not followed")));
@@ -180,8 +180,8 @@ async fn whatever_a_destination_answers_ends_its_own_attempt_and_nothing_else() 
     ];
     let mut forwards = String::new();
     for (name, says, options, _) in &table {
-        let rogue = Rogue::saying(says.clone()).await;
-        forwards += &forward(name, &rogue.url(), options);
+        let destination = RawDestination::saying(says.clone()).await;
+        forwards += &forward(name, &destination.url(), options);
     }
     let gateway = start(&database, &forwards, vec![]).await;
     let answer = Signed::stripe_event("evt_1", "a.b", "in_1")
@@ -211,7 +211,7 @@ async fn a_destination_that_answers_before_it_has_read_everything_is_heard() {
         "",
         Duration::from_millis(50),
     );
-    let destination = Rogue::saying(ScriptedResponse {
+    let destination = RawDestination::saying(ScriptedResponse {
         is_hasty: true,
         ..too_large
     })

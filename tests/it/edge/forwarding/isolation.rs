@@ -7,18 +7,19 @@ use std::time::{Duration, Instant};
 
 use sqlx::PgPool;
 
-use super::raw_destination::{Rogue, ScriptedResponse};
+use super::raw_destination::{RawDestination, ScriptedResponse};
 use super::{attempts, forward};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
-use crate::support::work::{database_with_effects, deaths, number, unfinished};
+use crate::support::work::{database_with_effects, dead_reasons, number, unfinished};
 
 #[tokio::test]
 #[ignore = "system: puts the gateway under load"]
 async fn e08_a_destination_that_hangs_holds_its_own_places_and_nobody_elses() {
     let (database, _pool) = database_with_effects().await;
-    let hanging = Rogue::saying(ScriptedResponse::endless("", "", Duration::from_millis(50))).await;
+    let hanging =
+        RawDestination::saying(ScriptedResponse::endless("", "", Duration::from_millis(50))).await;
     let mut healthy = Destination::answering(&[]).await;
     let forwards = forward("hangs", &hanging.url(), "concurrency = 3")
         + &forward("healthy", &healthy.url(), "concurrency = 3");
@@ -122,7 +123,7 @@ async fn e09_what_piled_up_while_a_destination_was_away_comes_no_faster_than_it_
 #[tokio::test]
 async fn s13_each_destination_has_lanes_of_its_own() {
     let (database, pool) = database_with_effects().await;
-    let failing = Rogue::saying(ScriptedResponse::once(
+    let failing = RawDestination::saying(ScriptedResponse::once(
         "HTTP/1.1 500 No\r\nconnection: close\r\n\r\n",
     ))
     .await;
@@ -191,13 +192,15 @@ async fn e10_a_destination_decides_when_it_is_asked_again_within_bounds_and_only
         );
         forwards += &forward(
             &format!("waits-{n}"),
-            &Rogue::saying(ScriptedResponse::once(answer)).await.url(),
+            &RawDestination::saying(ScriptedResponse::once(answer))
+                .await
+                .url(),
             "",
         );
     }
     forwards += &forward("nowhere", "http://nowhere.invalid/", "");
     forwards += &forward("refused", "http://127.0.0.1:1/", "");
-    let gone = Rogue::saying(ScriptedResponse::once(
+    let gone = RawDestination::saying(ScriptedResponse::once(
         "HTTP/1.1 410 Gone\r\ncontent-length: 0\r\n\r\n",
     ))
     .await;
@@ -235,7 +238,7 @@ async fn e10_a_destination_decides_when_it_is_asked_again_within_bounds_and_only
         );
     }
     eventually("gone for good", vec!["permanent".to_owned()], async || {
-        deaths(&pool).await
+        dead_reasons(&pool).await
     })
     .await;
     gateway.shutdown().await;

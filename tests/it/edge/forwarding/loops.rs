@@ -9,7 +9,7 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::{STANDARD_SECRET, Signed, start};
 use crate::support::metric::{counter, counting};
 use crate::support::rows::count;
-use crate::support::work::{database_with_effects, deaths, last_error, unfinished};
+use crate::support::work::{database_with_effects, dead_reasons, last_error, unfinished};
 
 #[test]
 fn g07_a_gateways_own_address_is_refused_in_every_spelling() {
@@ -109,7 +109,7 @@ async fn g07_an_event_in_a_circle_of_two_gateways_ends_after_five_hops() {
     assert_eq!(answer.status, 202, "{}", answer.text);
 
     eventually("its end", vec!["permanent".to_owned()], async || {
-        deaths(&pool).await
+        dead_reasons(&pool).await
     })
     .await;
     assert_eq!(

@@ -36,12 +36,12 @@ impl ScriptedResponse {
 }
 
 /// A running server. Ends with the test.
-pub(super) struct Rogue {
+pub(super) struct RawDestination {
     pub(super) addr: SocketAddr,
     heads: Arc<Mutex<Vec<String>>>,
 }
 
-impl Rogue {
+impl RawDestination {
     pub(super) async fn saying(says: ScriptedResponse) -> Self {
         Self::at("127.0.0.1:0", says).await
     }

@@ -9,7 +9,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::process::Command;
 
 use super::{ACME, SOURCE, pays};
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::gateway::start;
 use crate::support::rows::count;
 use crate::support::skipped::skipped;
@@ -62,7 +62,7 @@ async fn run(program: &[&str], gateway: SocketAddr, arguments: [&str; 4]) -> Out
 #[ignore = "system: builds and runs an example"]
 async fn an_agents_tool_looks_after_a_lost_answer_and_has_one_effect() {
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(pays());
+    let (handler, mut calls) = controlled_handler(pays());
     let gateway = start(&database, SOURCE, vec![handler]).await;
     let to = gateway.ingest_addr().unwrap();
     for (n, program) in [
@@ -86,7 +86,7 @@ async fn an_agents_tool_looks_after_a_lost_answer_and_has_one_effect() {
         let doing = async { run(program, lossy, [&task, "charge it", "charge", &body]).await };
         let handling = async {
             let call = calls.next().await;
-            call.book().await;
+            call.write_effect().await;
             call.succeed();
         };
         let (done, ()) = tokio::join!(doing, handling);

@@ -16,7 +16,7 @@ use crate::support::gateway::{Signed, client, gateway_builder, toml};
 use crate::support::one_forward::load;
 use crate::support::postgres::{TestDatabase, database, each_case};
 use crate::support::rows::count;
-use crate::support::work::{execute, let_time_pass, unfinished};
+use crate::support::work::{execute, make_jobs_due, unfinished};
 
 const LARGE: &str = "hold_when = { json = '/amount', above = 500 }";
 
@@ -473,7 +473,7 @@ async fn when_takes_amounts_and_parameters_too_and_passes_over_what_it_cannot_re
             .await;
     }
     assert_eq!(app.next().await.body, "[1]");
-    let_time_pass(&pool).await;
+    make_jobs_due(&pool).await;
     eventually("all is done", 0, async || unfinished(&pool).await).await;
     assert!(!app.has_more());
     gateway.shutdown().await;

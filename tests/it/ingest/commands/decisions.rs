@@ -15,7 +15,7 @@ use crate::support::gateway::{Signed, client, start};
 use crate::support::operator::erase;
 use crate::support::postgres::database;
 use crate::support::rows::{count, tables_with};
-use crate::support::work::{deaths, execute, lanes, number, unfinished};
+use crate::support::work::{dead_reasons, execute, lanes, number, unfinished};
 
 /// Runs a command against a gateway. Returns whether it succeeded, and what it printed.
 pub(super) async fn run(gateway: &Running, arguments: &[&str]) -> (bool, String) {
@@ -143,7 +143,7 @@ async fn a_person_says_that_the_call_of_a_forward_did_happen() {
         "{said}"
     );
     assert_eq!(replay(&gateway, &id).await["skipped"][0]["why"], "done");
-    assert!(!api.has_more() && deaths(&pool).await.is_empty());
+    assert!(!api.has_more() && dead_reasons(&pool).await.is_empty());
     assert_eq!(lanes(&pool).await[0].2, 0);
     let audited = format!(
         "select count(*) from hookgate.audit where action = 'job.confirm' and object = '{id}'"
@@ -288,7 +288,10 @@ async fn an_approval_to_start_does_not_cover_an_uncertain_step() {
     confirm(&gateway, json!(7)).await;
     eventually("it is done", 0, async || unfinished(&pool).await).await;
     assert_eq!(
-        (deaths(&pool).await.len(), CALLS.load(Ordering::SeqCst)),
+        (
+            dead_reasons(&pool).await.len(),
+            CALLS.load(Ordering::SeqCst)
+        ),
         (0, 1)
     );
     gateway.shutdown().await;

@@ -7,12 +7,12 @@ use tokio::net::TcpSocket;
 use super::retries::{forward, state};
 use super::uncertain::{becomes, charge, operate};
 use super::{ACME, CommandRequest, SOURCE, pays};
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::start;
 use crate::support::postgres::{database, each_case};
-use crate::support::work::{deaths, execute, unfinished};
+use crate::support::work::{dead_reasons, execute, unfinished};
 
 #[tokio::test]
 async fn a_command_has_not_failed_if_one_of_its_handlers_completed() {
@@ -79,7 +79,7 @@ async fn a_pull_worker_refuses_a_command_only_with_a_permanent_failure() {
 #[tokio::test]
 async fn a_handler_that_fails_after_it_took_its_downstream_key_may_have_called() {
     let database = database().await;
-    let (handler, mut calls) = puppet(pays().attempts(1));
+    let (handler, mut calls) = controlled_handler(pays().attempts(1));
     let gateway = start(&database, SOURCE, vec![handler]).await;
     charge(&gateway, "k").await;
     calls
@@ -123,7 +123,10 @@ async fn a_step_counts_even_if_it_is_shared_or_its_compensation_was_asked_for() 
         .await;
         charge(&gateway, "first").await;
         charge(&gateway, "second").await;
-        eventually("all are dead", dead, async || deaths(&pool).await.len()).await;
+        eventually("all are dead", dead, async || {
+            dead_reasons(&pool).await.len()
+        })
+        .await;
         becomes(&gateway, "first", "uncertain").await;
         becomes(&gateway, "second", "uncertain").await;
         gateway.shutdown().await;

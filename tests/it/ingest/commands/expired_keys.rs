@@ -12,7 +12,7 @@ use super::uncertain::{approve, becomes, charge, hold, operate, replay, until_tr
 use crate::support::destination::Destination;
 use crate::support::gateway::{Signed, start};
 use crate::support::postgres::{database, each_case};
-use crate::support::work::{execute, let_time_pass};
+use crate::support::work::{execute, make_jobs_due};
 
 const RETRIES: &str = "idempotent = true\nbreaker = false\nretry = ['1h', '1h', '1h', '1h']";
 
@@ -24,7 +24,7 @@ async fn pass(pool: &PgPool, hours: u32) {
          update hookgate.holds set held_at = held_at - {by}, decided_at = decided_at - {by}"
     );
     execute(pool, &earlier).await;
-    let_time_pass(pool).await;
+    make_jobs_due(pool).await;
 }
 
 #[tokio::test]

@@ -9,12 +9,12 @@ use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::start;
 use crate::support::postgres::database;
-use crate::support::scripted_server::Scripted;
-use crate::support::work::let_time_pass;
+use crate::support::scripted_server::ScriptedServer;
+use crate::support::work::make_jobs_due;
 
 #[tokio::test]
 async fn a_lookup_asks_for_the_order_and_a_request_without_one_is_not_sent() {
-    let shop = Scripted::start(async |asked| match asked.method.as_str() {
+    let shop = ScriptedServer::start(async |asked| match asked.method.as_str() {
         "POST" => (http::StatusCode::BAD_GATEWAY, axum::Json(json!({}))),
         _ => (http::StatusCode::OK, axum::Json(json!({"id": "ch_1"}))),
     })
@@ -36,7 +36,7 @@ async fn a_lookup_asks_for_the_order_and_a_request_without_one_is_not_sent() {
             .post("/in/payments/charge", key, body)
             .await;
         eventually("it ends", json!(state), async || {
-            let_time_pass(&pool).await;
+            make_jobs_due(&pool).await;
             ask().await.json["state"].clone()
         })
         .await;

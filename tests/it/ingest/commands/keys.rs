@@ -1,7 +1,7 @@
 //! Tests the scope of idempotency keys and the responses to invalid keys.
 
 use super::{ACME, CommandRequest, GLOBEX, SOURCE, location, order, pays, problem};
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::gateway::{start, start_receiving};
 use crate::support::postgres::database;
 use crate::support::raw_http::exchange;
@@ -11,7 +11,7 @@ use crate::support::rows::{count, deliveries, recorded};
 async fn the_same_key_and_body_get_the_same_answer_and_another_body_gets_422_and_runs_nothing() {
     let database = database().await;
     let pool = database.pool().await;
-    let (handler, mut calls) = puppet(pays());
+    let (handler, mut calls) = controlled_handler(pays());
     let gateway = start(&database, SOURCE, vec![handler]).await;
     let to = gateway.ingest_addr().unwrap();
     let first = CommandRequest::of(to, ACME)

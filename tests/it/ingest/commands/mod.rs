@@ -23,7 +23,7 @@ use std::net::SocketAddr;
 use hookgate::{Named, on};
 use serde_json::json;
 
-use crate::support::gateway::{Answer, client};
+use crate::support::gateway::{GatewayResponse, client};
 
 /// A source with the tokens of two callers.
 const SOURCE: &str = r#"
@@ -39,7 +39,7 @@ fn pays() -> Named {
     on("payments", &["*"]).name("pay")
 }
 
-/// Builds a JSON body with the order's id in the field that the test handler `support::puppet` reads.
+/// Builds a JSON body with the order's id in the field that `controlled_handler` reads.
 fn order(id: &str) -> String {
     json!({"data": {"object": {"id": id}}}).to_string()
 }
@@ -65,17 +65,17 @@ impl<'a> CommandRequest<'a> {
         self
     }
 
-    async fn post(self, path: &str, key: &str, body: impl Into<String>) -> Answer {
+    async fn post(self, path: &str, key: &str, body: impl Into<String>) -> GatewayResponse {
         self.with("idempotency-key", key)
             .send("POST", path, body)
             .await
     }
 
-    async fn get(self, path: &str) -> Answer {
+    async fn get(self, path: &str) -> GatewayResponse {
         self.send("GET", path, "").await
     }
 
-    async fn send(self, method: &str, path: &str, body: impl Into<String>) -> Answer {
+    async fn send(self, method: &str, path: &str, body: impl Into<String>) -> GatewayResponse {
         let request =
             client().request(method.parse().unwrap(), format!("http://{}{path}", self.to));
         let request = request
@@ -89,7 +89,7 @@ impl<'a> CommandRequest<'a> {
         let response = request.send().await.expect("an answer");
         let (status, headers) = (response.status().as_u16(), response.headers().clone());
         let text = response.text().await.expect("a body");
-        Answer {
+        GatewayResponse {
             status,
             headers,
             json: serde_json::from_str(&text).unwrap_or_default(),
@@ -98,12 +98,12 @@ impl<'a> CommandRequest<'a> {
     }
 }
 
-fn location(answer: &Answer) -> &str {
+fn location(answer: &GatewayResponse) -> &str {
     answer.headers["location"].to_str().expect("text")
 }
 
 /// Returns the status of an `application/problem+json` response, and its `type` without the URN prefix.
-fn problem(answer: &Answer) -> (u16, &str) {
+fn problem(answer: &GatewayResponse) -> (u16, &str) {
     assert_eq!(
         answer.headers["content-type"], "application/problem+json",
         "{}",

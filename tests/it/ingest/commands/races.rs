@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use tokio::sync::Barrier;
 
 use super::{ACME, CommandRequest, SOURCE, location, order, pays};
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{start, start_receiving};
 use crate::support::rows::count;
@@ -16,7 +16,7 @@ use crate::support::work::{database_with_effects, effects, unfinished};
 #[tokio::test(flavor = "multi_thread")]
 async fn two_identical_requests_that_race_have_one_effect_and_one_answer() {
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(pays());
+    let (handler, mut calls) = controlled_handler(pays());
     let gateway = start(&database, SOURCE, vec![handler]).await;
     let to = gateway.ingest_addr().unwrap();
     for round in 0..20 {
@@ -35,7 +35,7 @@ async fn two_identical_requests_that_race_have_one_effect_and_one_answer() {
             [&one, &other].map(|answer| answer.headers.contains_key("idempotent-replayed"));
         assert_ne!(replayed[0], replayed[1], "one of them was the first");
         let call = calls.next().await;
-        call.book().await;
+        call.write_effect().await;
         call.succeed();
         eventually("it is done", 0, async || unfinished(&pool).await).await;
         assert_eq!(effects(&pool, &id).await, 1);
@@ -49,7 +49,7 @@ async fn two_identical_requests_that_race_have_one_effect_and_one_answer() {
 #[ignore = "system: puts the gateway under load"]
 async fn a_hundred_agents_with_one_key_at_two_gateways_have_one_effect_and_leave_the_pool_free() {
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(pays());
+    let (handler, mut calls) = controlled_handler(pays());
     let gateways = [
         start(&database, SOURCE, vec![handler]).await,
         start_receiving(&database, SOURCE).await,
@@ -84,7 +84,7 @@ async fn a_hundred_agents_with_one_key_at_two_gateways_have_one_effect_and_leave
         .post("/in/payments/other", "k", "{}")
         .await;
     assert_eq!(other.status, 202, "{}", other.text);
-    call.book().await;
+    call.write_effect().await;
     call.succeed();
     let answers: Vec<_> = join_all(agents)
         .await

@@ -7,13 +7,14 @@ use super::retries::forward;
 use super::{ACME, CommandRequest, location};
 use crate::support::gateway::gateway_builder;
 use crate::support::postgres::database;
-use crate::support::scripted_server::Scripted;
+use crate::support::scripted_server::ScriptedServer;
 
 #[tokio::test]
 async fn the_caller_gets_the_destinations_response_unless_it_prefers_the_state() {
-    let bank =
-        Scripted::start(async |_| (http::StatusCode::CREATED, axum::Json(json!({"id": "ch_1"}))))
-            .await;
+    let bank = ScriptedServer::start(async |_| {
+        (http::StatusCode::CREATED, axum::Json(json!({"id": "ch_1"})))
+    })
+    .await;
     let database = database().await;
     let options = format!(
         "to = 'http://{}/'\nidempotent = true\nrespond = true\nhold_when = {{ event = 'refund' }}",
@@ -61,7 +62,7 @@ async fn the_caller_gets_the_destinations_response_unless_it_prefers_the_state()
 
 #[tokio::test]
 async fn a_declined_card_is_an_error_and_an_unclear_answer_is_not_called_one() {
-    let bank = Scripted::start(async |asked| match asked.index {
+    let bank = ScriptedServer::start(async |asked| match asked.index {
         0 => (
             http::StatusCode::PAYMENT_REQUIRED,
             axum::Json(json!({"error": "card_declined"})),

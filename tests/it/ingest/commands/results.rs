@@ -6,7 +6,7 @@ use hookgate::{Context, HandlerError, Raw};
 use serde_json::json;
 
 use super::{ACME, CommandRequest, SOURCE, order, pays};
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::destination::Destination;
 use crate::support::gateway::{client, start};
 use crate::support::postgres::database;
@@ -44,7 +44,7 @@ async fn a_caller_that_prefers_to_wait_gets_the_result_with_the_first_answer() {
 #[tokio::test]
 async fn a_wait_ends_with_the_result_or_with_its_time() {
     let database = database().await;
-    let (handler, mut calls) = puppet(pays());
+    let (handler, mut calls) = controlled_handler(pays());
     let gateway = start(&database, SOURCE, vec![handler]).await;
     let to = gateway.ingest_addr().unwrap();
     let begun = Instant::now();

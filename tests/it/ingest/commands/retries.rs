@@ -14,7 +14,7 @@ use super::{ACME, CommandRequest, SOURCE, order};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{client, start};
 use crate::support::postgres::database;
-use crate::support::work::{deaths, execute, let_time_pass, number};
+use crate::support::work::{dead_reasons, execute, make_jobs_due, number};
 
 /// The mock API's charges. Maps each charge number to the reference that was sent in its request.
 type Charges = Arc<Mutex<BTreeMap<String, String>>>;
@@ -95,7 +95,7 @@ async fn a_put_with_the_key_in_its_url_replaces_what_the_lost_one_made() {
         .post("/in/payments/charge", "k", order("order-7"))
         .await;
     eventually("it is tried again", "completed", async || {
-        let_time_pass(&pool).await;
+        make_jobs_due(&pool).await;
         state(
             &CommandRequest::of(to, ACME)
                 .get("/in/payments/charge/k")
@@ -138,7 +138,7 @@ async fn a_lookup_finds_what_the_lost_try_made_and_nothing_is_sent_again() {
         .await;
     let until = async |key: &str| {
         eventually("it is tried again", "completed", async || {
-            let_time_pass(&pool).await;
+            make_jobs_due(&pool).await;
             state(
                 &CommandRequest::of(to, ACME)
                     .get(&format!("/in/payments/charge/{key}"))
@@ -202,7 +202,7 @@ async fn a_held_command_waits_for_a_person_after_a_try_that_may_have_worked() {
     let error = seen().await["results"][0]["error"].to_string();
     assert!(error.contains("hookgate held list"), "{error}");
     // The command is not tried again, neither later nor when its caller repeats the request.
-    let_time_pass(&pool).await;
+    make_jobs_due(&pool).await;
     assert_eq!(
         CommandRequest::of(to, ACME)
             .post("/in/payments/charge", "k", order("order-7"))
@@ -268,7 +268,7 @@ async fn a_bulk_replay_does_not_send_a_rejected_command_again() {
         json!({"reason": "it was charged"}),
     )
     .await;
-    assert_eq!(deaths(&pool).await, ["cancelled"]);
+    assert_eq!(dead_reasons(&pool).await, ["cancelled"]);
 
     operate("replays".to_owned(), json!({"filter": {"state": "dead"}})).await;
     eventually("it is held again", 1, async || number(&pool, held).await).await;
@@ -317,7 +317,7 @@ async fn a_command_whose_result_the_database_refuses_waits_for_a_person() {
         )
     };
     eventually("it is held", "uncertain", state).await;
-    let_time_pass(&pool).await;
+    make_jobs_due(&pool).await;
     assert_eq!(
         (state().await, charges.lock().unwrap().len()),
         ("uncertain", 2)
@@ -345,7 +345,7 @@ async fn a_held_command_that_was_never_sent_is_tried_again() {
         .await;
     let attempts = "select count(*) from hookgate.attempts where outcome = 'failed'";
     eventually("nobody listened twice", true, async || {
-        let_time_pass(&pool).await;
+        make_jobs_due(&pool).await;
         number(&pool, attempts).await >= 2
     })
     .await;

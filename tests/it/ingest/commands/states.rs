@@ -8,7 +8,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
 use super::{ACME, CommandRequest, SOURCE, location, order, pays, problem};
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{client, enable_housekeeping, start};
 use crate::support::postgres::database;
@@ -32,7 +32,7 @@ async fn post_and_hear_nothing(to: SocketAddr, operation: &str, key: &str) {
 async fn after_a_lost_answer_every_state_can_be_seen_and_nothing_is_sent_twice() {
     let database = database().await;
     let pool = database.pool().await;
-    let (handler, mut calls) = puppet(pays().attempts(1));
+    let (handler, mut calls) = controlled_handler(pays().attempts(1));
     let gateway = start(&database, SOURCE, vec![handler]).await;
     let to = gateway.ingest_addr().unwrap();
     let state = async |operation: &str, key: &str| {
@@ -115,7 +115,7 @@ async fn a_command_that_no_handler_takes_is_held_for_a_person() {
     let gateway = start(
         &database,
         SOURCE,
-        vec![puppet(hookgate::on("payments", &["charge"]).name("pay")).0],
+        vec![controlled_handler(hookgate::on("payments", &["charge"]).name("pay")).0],
     )
     .await;
     let to = gateway.ingest_addr().unwrap();
@@ -136,7 +136,7 @@ async fn a_late_retry_gets_its_pointer_while_there_is_a_record_and_runs_anew_aft
     enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
-    let (handler, mut calls) = puppet(pays());
+    let (handler, mut calls) = controlled_handler(pays());
     let gateway = start(&database, SOURCE, vec![handler]).await;
     let to = gateway.ingest_addr().unwrap();
     let post = async || {

@@ -7,13 +7,13 @@ use sqlx::PgPool;
 
 use super::retries::{forward, state};
 use super::{ACME, CommandRequest, SOURCE, order, pays};
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, enable_housekeeping, gateway_builder, start};
 use crate::support::postgres::{database, each_case, use_fresh_databases};
 use crate::support::work::{
-    SIMULATE_RESTORE, attempts, deaths, execute, let_time_pass, number, tried,
+    SIMULATE_RESTORE, attempts, dead_reasons, execute, make_jobs_due, number, numbered_attempts,
 };
 
 /// Posts a command, and returns its delivery's id.
@@ -78,7 +78,7 @@ pub(super) async fn approve(gateway: &Running) {
 }
 
 pub(super) async fn until_tried(pool: &PgPool, outcomes: &[&str]) {
-    eventually("the attempts", tried(outcomes), async || {
+    eventually("the attempts", numbered_attempts(outcomes), async || {
         attempts(pool).await
     })
     .await;
@@ -115,7 +115,7 @@ async fn a_later_attempt_that_sent_nothing_does_not_hide_a_lost_one() {
         // effect. So the next attempt needs no new approval.
         approve(&gateway).await;
         until_tried(&pool, &["lost", later, "held", "failed"]).await;
-        let_time_pass(&pool).await;
+        make_jobs_due(&pool).await;
         becomes(&gateway, "k", "completed").await;
         gateway.shutdown().await;
     }
@@ -195,7 +195,7 @@ async fn a_key_that_the_destination_already_knows_makes_a_command_uncertain() {
 async fn a_cancelled_command_is_uncertain_only_if_it_was_running() {
     for (order, lanes) in each_case([(Order::None, 0), (Order::Lane, 1)]) {
         let database = database().await;
-        let (handler, mut calls) = puppet(pays().order(order));
+        let (handler, mut calls) = controlled_handler(pays().order(order));
         let gateway = start(
             &database,
             &format!("{SOURCE}ordering_key = ['json:/data/object/id']"),
@@ -358,7 +358,7 @@ async fn a_renamed_forward_repeats_an_undecided_call_only_if_it_is_named() {
         "update hookgate.attempts set started_at = started_at - interval '2 days'",
     )
     .await;
-    let_time_pass(&pool).await;
+    make_jobs_due(&pool).await;
     hold(&before).await;
     before.shutdown().await;
 
@@ -396,7 +396,7 @@ async fn a_job_with_a_step_is_not_handed_over() {
     Signed::stripe_event("evt_1", "a.b", "in_1")
         .send(gateway.ingest_addr().unwrap())
         .await;
-    eventually("both are dead", 2, async || deaths(&pool).await.len()).await;
+    eventually("both are dead", 2, async || dead_reasons(&pool).await.len()).await;
     assert_eq!(
         operate(&gateway, "handlers/calls/redrive", json!({"to": "refuses"})).await["moved"],
         0
@@ -431,11 +431,11 @@ async fn a_404_of_a_lookup_counts_only_after_the_earlier_try_had_time_to_end() {
             &format!("update hookgate.attempts set outcome = '{outcome}', status = null"),
         )
         .await;
-        let_time_pass(&pool).await;
+        make_jobs_due(&pool).await;
         until_tried(&pool, &[outcome, "snoozed"]).await;
         execute(&pool, "update hookgate.attempts set ended_at = ended_at - interval '1 minute' where attempt = 1")
             .await;
-        let_time_pass(&pool).await;
+        make_jobs_due(&pool).await;
         becomes(&gateway, "k", "completed").await;
         assert_eq!(
             number(
@@ -480,7 +480,7 @@ async fn an_empty_result_of_a_lookup_waits_for_a_person() {
         let gateway = start(&database, &looking_up(&url), vec![]).await;
         charge(&gateway, "k").await;
         until_tried(&pool, &["failed"]).await;
-        let_time_pass(&pool).await;
+        make_jobs_due(&pool).await;
         if found.contains(&body) {
             becomes(&gateway, "k", "completed").await;
         } else {

@@ -7,7 +7,7 @@ use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start, start_receiving};
 use crate::support::postgres::database;
-use crate::support::recording_handler::witness;
+use crate::support::recording_handler::recording_handler;
 use crate::support::rows::count;
 use crate::support::work::unfinished;
 
@@ -92,7 +92,7 @@ async fn a_gateway_that_only_receives_filters_too() {
     let pool = database.pool().await;
     let euros = || {
         let condition = Condition::json("/data/object/currency").equals("eur");
-        witness(on("stripe", &["*"]).name("euros").when(condition))
+        recording_handler(on("stripe", &["*"]).name("euros").when(condition))
     };
     start(&database, "", vec![euros().0]).await.shutdown().await;
     let receiving = start_receiving(&database, "").await;
@@ -119,7 +119,7 @@ async fn a_gateway_that_only_receives_filters_too() {
     let working = start(&database, "", vec![handler]).await;
     runs.next().await;
     eventually("all ran", 0, async || unfinished(&pool).await).await;
-    assert_eq!(runs.another(), None);
+    assert_eq!(runs.try_next(), None);
     working.shutdown().await;
 }
 
@@ -129,7 +129,7 @@ async fn a_condition_changed_later_is_about_what_comes_later() {
     let pool = database.pool().await;
     let wanting = |currency: &'static str| {
         let condition = Condition::json("/data/object/currency").equals(currency);
-        witness(on("stripe", &["*"]).name("one").when(condition))
+        recording_handler(on("stripe", &["*"]).name("one").when(condition))
     };
     let before = start(&database, "", vec![wanting("usd").0]).await;
     assert_eq!(
@@ -150,7 +150,7 @@ async fn a_condition_changed_later_is_about_what_comes_later() {
     assert_eq!(answer.outcome(), "accepted");
     assert_eq!(runs.next().await, answer.id());
     eventually("all ran", 0, async || unfinished(&pool).await).await;
-    assert_eq!(runs.another(), None);
+    assert_eq!(runs.try_next(), None);
     after.shutdown().await;
 }
 
@@ -161,7 +161,7 @@ async fn the_json_of_a_form_is_where_its_provider_puts_it() {
     let database = database().await;
     let pool = database.pool().await;
     let opened = Condition::json("/action").equals("opened");
-    let (handler, mut runs) = witness(on("github", &["*"]).name("opened").when(opened));
+    let (handler, mut runs) = recording_handler(on("github", &["*"]).name("opened").when(opened));
     let gateway = start(&database, "", vec![handler]).await;
     let form = |id: &str, body: &str| {
         let mut signed = Signed::github(id, "issues", body);
@@ -189,7 +189,7 @@ async fn the_json_of_a_form_is_where_its_provider_puts_it() {
     );
     assert_eq!(runs.next().await, wanted.id());
     eventually("all ran", 0, async || unfinished(&pool).await).await;
-    assert_eq!(runs.another(), None);
+    assert_eq!(runs.try_next(), None);
     gateway.shutdown().await;
 }
 
@@ -248,7 +248,7 @@ async fn filters_never_decide_what_is_a_duplicate() {
     let database = database().await;
     let pool = database.pool().await;
     let never = Condition::header("x-never").exists();
-    let (handler, mut runs) = witness(on("stripe", &["*"]).name("never").when(never));
+    let (handler, mut runs) = recording_handler(on("stripe", &["*"]).name("never").when(never));
     let gateway = start(&database, "", vec![handler]).await;
     let to = gateway.ingest_addr().unwrap();
     let first = paid().send(to).await;
@@ -266,6 +266,6 @@ async fn filters_never_decide_what_is_a_duplicate() {
         (count(&pool, "receipts").await, count(&pool, "jobs").await),
         (1, 0)
     );
-    assert_eq!(runs.another(), None);
+    assert_eq!(runs.try_next(), None);
     gateway.shutdown().await;
 }

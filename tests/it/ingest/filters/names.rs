@@ -5,7 +5,7 @@ use hookgate::{Condition, on};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
 use crate::support::postgres::database;
-use crate::support::recording_handler::witness;
+use crate::support::recording_handler::recording_handler;
 use crate::support::work::unfinished;
 
 /// GitHub's header `X-GitHub-Event` says `pull_request`, and hookgate appends the body's action to build the event
@@ -14,8 +14,8 @@ use crate::support::work::unfinished;
 async fn the_name_in_the_providers_own_header_takes_all_actions_of_the_event() {
     let database = database().await;
     let pool = database.pool().await;
-    let (by_event, mut first) = witness(on("github", &["pull_request"]).name("by-event"));
-    let (by_condition, mut second) = witness(
+    let (by_event, mut first) = recording_handler(on("github", &["pull_request"]).name("by-event"));
+    let (by_condition, mut second) = recording_handler(
         on("github", &["*"])
             .name("by-condition")
             .when(Condition::event("pull_request")),
@@ -37,6 +37,6 @@ async fn the_name_in_the_providers_own_header_takes_all_actions_of_the_event() {
         (opened.id().to_owned(), opened.id().to_owned())
     );
     eventually("all ran", 0, async || unfinished(&pool).await).await;
-    assert_eq!((first.another(), second.another()), (None, None));
+    assert_eq!((first.try_next(), second.try_next()), (None, None));
     gateway.shutdown().await;
 }

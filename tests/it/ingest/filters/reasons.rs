@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::support::gateway::{Signed, client, start};
 use crate::support::postgres::{TestDatabase, database};
-use crate::support::recording_handler::witness;
+use crate::support::recording_handler::recording_handler;
 
 const SEALED: &str = "[secrets]\nseal_payloads = true\nsealing_key = { literal = 'MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIzNDU2Nzg5MDE=' }\n";
 
@@ -37,7 +37,7 @@ async fn send(gateway: &Running, n: u32, more: &str) -> String {
 async fn with(database: &TestDatabase, conditions: Vec<(&str, Condition)>) -> Running {
     let handlers = conditions
         .into_iter()
-        .map(|(name, when)| witness(on("stripe", &["*"]).name(name).when(when)).0);
+        .map(|(name, when)| recording_handler(on("stripe", &["*"]).name(name).when(when)).0);
     start(database, SEALED, handlers.collect()).await
 }
 

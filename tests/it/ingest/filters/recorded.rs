@@ -8,7 +8,7 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, start};
 use crate::support::metric::{counter, counting};
 use crate::support::postgres::database;
-use crate::support::recording_handler::witness;
+use crate::support::recording_handler::recording_handler;
 use crate::support::work::{execute, number, unfinished};
 
 async fn ask(gateway: &Running, path: &str) -> Value {
@@ -63,9 +63,10 @@ async fn what_was_kept_back_is_shown_counted_and_runs_when_an_operator_names_it(
     counting();
     let database = database().await;
     let pool = database.pool().await;
-    let (open, mut open_runs) = witness(on("stripe", &["*"]).name("open"));
+    let (open, mut open_runs) = recording_handler(on("stripe", &["*"]).name("open"));
     let never = Condition::json("/never").exists();
-    let (shut, mut shut_runs) = witness(on("stripe", &["*"]).name("shut_out").when(never));
+    let (shut, mut shut_runs) =
+        recording_handler(on("stripe", &["*"]).name("shut_out").when(never));
     let gateway = start(&database, "", vec![open, shut]).await;
     let answer = Signed::stripe_event("evt_1", "a.b", "in_1")
         .send(gateway.ingest_addr().unwrap())
@@ -120,7 +121,7 @@ async fn what_was_kept_back_is_shown_counted_and_runs_when_an_operator_names_it(
 async fn a_delivery_that_every_handler_was_kept_from_is_in_a_state_of_its_own() {
     let database = database().await;
     let never = Condition::json("/never").exists();
-    let (shut, _) = witness(on("stripe", &["a.*"]).name("shut").when(never));
+    let (shut, _) = recording_handler(on("stripe", &["a.*"]).name("shut").when(never));
     let gateway = start(&database, "", vec![shut]).await;
     let to = gateway.ingest_addr().unwrap();
     let filtered = Signed::stripe_event("evt_1", "a.b", "in_1").send(to).await;

@@ -12,7 +12,7 @@ use hookgate::Running;
 use hookgate_providers::{Headers, Secret, Unsigned, find, sign};
 use serde_json::{Value, json};
 
-use crate::support::gateway::{Answer, client, start};
+use crate::support::gateway::{GatewayResponse, client, start};
 use crate::support::postgres::TestDatabase;
 
 /// Each key is 32 bytes long.
@@ -68,7 +68,7 @@ impl Pairable {
     }
 
     /// Sends the handshake with this secret.
-    async fn offer(&self, to: SocketAddr, secret: &str) -> Answer {
+    async fn offer(&self, to: SocketAddr, secret: &str) -> GatewayResponse {
         let (headers, body) = match self.header {
             Some(name) => (vec![(name, secret)], "{}".to_owned()),
             None => (
@@ -80,7 +80,7 @@ impl Pairable {
     }
 
     /// Whether the handshake was answered exactly as the provider wants it.
-    fn is_answered(&self, answer: &Answer, secret: &str) -> bool {
+    fn is_answered(&self, answer: &GatewayResponse, secret: &str) -> bool {
         let header = self.header.map(|name| {
             answer.headers.get(name).map(|value| value.as_bytes()) == Some(secret.as_bytes())
         });
@@ -88,7 +88,7 @@ impl Pairable {
     }
 
     /// An event signed with this secret.
-    async fn deliver(&self, to: SocketAddr, secret: &str) -> Answer {
+    async fn deliver(&self, to: SocketAddr, secret: &str) -> GatewayResponse {
         let headers = Headers::new();
         let unsigned = Unsigned {
             method: "POST",
@@ -112,7 +112,7 @@ impl Pairable {
     }
 }
 
-async fn post(to: SocketAddr, headers: &[(&str, &str)], body: String) -> Answer {
+async fn post(to: SocketAddr, headers: &[(&str, &str)], body: String) -> GatewayResponse {
     let request = client()
         .post(format!("http://{to}/in/paired"))
         .header("content-type", "application/json");
@@ -122,7 +122,7 @@ async fn post(to: SocketAddr, headers: &[(&str, &str)], body: String) -> Answer 
     let response = request.body(body).send().await.expect("an answer");
     let (status, headers) = (response.status().as_u16(), response.headers().clone());
     let text = response.text().await.expect("a body");
-    Answer {
+    GatewayResponse {
         status,
         headers,
         json: serde_json::from_str(&text).unwrap_or(Value::Null),

@@ -9,7 +9,7 @@ use crate::support::destination::Destination;
 use crate::support::gateway::start;
 use crate::support::postgres::database;
 use crate::support::rows::count;
-use crate::support::work::{deaths, execute};
+use crate::support::work::{dead_reasons, execute};
 
 #[tokio::test]
 async fn bad_input_is_refused_with_its_cause() {
@@ -77,7 +77,7 @@ async fn the_oddest_messages_that_it_takes_are_delivered_unchanged() {
     execute(&pool, "select hookgate.publish('.', '1', key => '')").await;
     assert_eq!(&destination.next().await.body[..], b"1");
     all_done(&pool).await;
-    assert_eq!(deaths(&pool).await, [""; 0]);
+    assert_eq!(dead_reasons(&pool).await, [""; 0]);
     gateway.shutdown().await;
 }
 

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use hookgate_providers::{Headers, Secret, Unsigned, find, sign};
 
-use crate::support::raw_http::{RawAnswer, exchange};
+use crate::support::raw_http::{RawResponse, exchange};
 
 /// The secret for every test source that accepts plain text as its secret. Any text of at least 16 characters would do.
 pub(super) const SECRET: &str = "a-secret-of-32-characters-or-more";
@@ -79,7 +79,7 @@ impl Call {
         self
     }
 
-    pub(super) async fn send(&self, to: SocketAddr) -> RawAnswer {
+    pub(super) async fn send(&self, to: SocketAddr) -> RawResponse {
         let mut request = format!(
             "{} {} HTTP/1.1\r\nhost: gate.test\r\n",
             self.method, self.target

@@ -4,26 +4,26 @@
 use hookgate::{HandlerError, Order, on};
 
 use super::{FALLBACK, LONG, request, responder, source, status_and_body};
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, config, gateway_builder, start};
-use crate::support::recording_handler::witness;
+use crate::support::recording_handler::recording_handler;
 use crate::support::rows::count;
 use crate::support::work::{
-    attempts, database_with_effects, effects, let_time_pass, tried, unfinished,
+    attempts, database_with_effects, effects, make_jobs_due, numbered_attempts, unfinished,
 };
 
 #[tokio::test]
 async fn an_answer_in_time_is_relayed_and_was_recorded_with_the_jobs_effects() {
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(responder("one"));
+    let (handler, mut calls) = controlled_handler(responder("one"));
     let gateway = start(&database, &source(LONG), vec![handler]).await;
     let to = gateway.ingest_addr().unwrap();
     let sent = tokio::spawn(async move { request("evt_1").send(to).await });
     let call = calls.next().await;
     call.respond(201, "text/plain", "overruled");
     call.respond(200, "application/json; charset=utf-8", r#"{"type":4}"#);
-    call.book().await;
+    call.write_effect().await;
     assert_eq!(
         count(&pool, "deliveries").await,
         1,
@@ -70,13 +70,13 @@ async fn an_answer_in_time_is_relayed_and_was_recorded_with_the_jobs_effects() {
 #[tokio::test]
 async fn a_handler_that_misses_the_deadline_goes_on_and_the_sender_is_told_the_fallback() {
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(responder("late"));
+    let (handler, mut calls) = controlled_handler(responder("late"));
     let gateway = start(&database, &source("300ms"), vec![handler]).await;
     let answer = request("evt_1").send(gateway.ingest_addr().unwrap()).await;
     assert_eq!(status_and_body(&answer), FALLBACK);
     let call = calls.next().await;
     call.respond(200, "text/plain", "too late");
-    call.book().await;
+    call.write_effect().await;
     call.succeed();
     eventually("it is done", 0, async || unfinished(&pool).await).await;
     assert_eq!(
@@ -91,7 +91,7 @@ async fn a_handler_that_misses_the_deadline_goes_on_and_the_sender_is_told_the_f
 #[tokio::test]
 async fn a_handler_that_fails_ends_the_wait_and_is_retried_as_usual() {
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(responder("failing"));
+    let (handler, mut calls) = controlled_handler(responder("failing"));
     let gateway = start(&database, &source(LONG), vec![handler]).await;
     let to = gateway.ingest_addr().unwrap();
     let sent = tokio::spawn(async move { request("evt_1").send(to).await });
@@ -104,12 +104,12 @@ async fn a_handler_that_fails_ends_the_wait_and_is_retried_as_usual() {
         0,
         "what a failed attempt said is not recorded"
     );
-    let_time_pass(&pool).await;
+    make_jobs_due(&pool).await;
     let retry = calls.next().await;
     retry.respond(200, "text/plain", "at last");
     retry.succeed();
     eventually("it is done", 0, async || unfinished(&pool).await).await;
-    assert_eq!(attempts(&pool).await, tried(&["failed", "ok"]));
+    assert_eq!(attempts(&pool).await, numbered_attempts(&["failed", "ok"]));
     assert_eq!(
         status_and_body(&request("evt_1").send(to).await),
         (200, "at last")
@@ -120,7 +120,7 @@ async fn a_handler_that_fails_ends_the_wait_and_is_retried_as_usual() {
 #[tokio::test]
 async fn a_handler_that_ends_well_without_an_answer_or_dies_ends_the_wait_too() {
     let (database, _) = database_with_effects().await;
-    let (handler, mut calls) = puppet(responder("silent"));
+    let (handler, mut calls) = controlled_handler(responder("silent"));
     let gateway = start(&database, &source(LONG), vec![handler]).await;
     let to = gateway.ingest_addr().unwrap();
     let sent = tokio::spawn(async move { request("evt_1").send(to).await });
@@ -140,7 +140,7 @@ async fn a_handler_that_ends_well_without_an_answer_or_dies_ends_the_wait_too() 
 #[tokio::test]
 async fn those_who_wait_hold_nobody_up() {
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(responder("slow").concurrency(50));
+    let (handler, mut calls) = controlled_handler(responder("slow").concurrency(50));
     // `bytes_in_flight` has room for only two bodies of the maximum size.
     let tight = "[server]\nmax_body = '8kB'\nbytes_in_flight = '16kB'\n";
     let more = format!("{tight}{}", source(LONG));
@@ -202,7 +202,7 @@ fn config_of(
 #[tokio::test]
 async fn a_stop_answers_those_who_wait_with_the_fallback() {
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(responder("stopped"));
+    let (handler, mut calls) = controlled_handler(responder("stopped"));
     let gateway = start(&database, &source(LONG), vec![handler]).await;
     let to = gateway.ingest_addr().unwrap();
     let sent = tokio::spawn(async move { request("evt_1").send(to).await });
@@ -224,8 +224,8 @@ async fn a_stop_answers_those_who_wait_with_the_fallback() {
 async fn at_most_one_handler_answers_and_only_one_that_gets_the_event() {
     let (database, _) = database_with_effects().await;
     let two = [
-        witness(responder("first")).0,
-        witness(on("*", &["a.*"]).name("second").respond()).0,
+        recording_handler(responder("first")).0,
+        recording_handler(on("*", &["a.*"]).name("second").respond()).0,
     ];
     let builder = gateway_builder().config(config(&database, &source(LONG)));
     let refused = two
@@ -239,7 +239,7 @@ async fn at_most_one_handler_answers_and_only_one_that_gets_the_event() {
         "{refused}"
     );
 
-    let ordered = witness(responder("ordered").order(Order::Lane)).0;
+    let ordered = recording_handler(responder("ordered").order(Order::Lane)).0;
     let builder = gateway_builder().config(config(&database, &source(LONG)));
     let refused = builder
         .handler(ordered)
@@ -253,7 +253,7 @@ async fn at_most_one_handler_answers_and_only_one_that_gets_the_event() {
     let gateway = start(
         &database,
         &source(LONG),
-        vec![witness(responder("shut").when(never)).0],
+        vec![recording_handler(responder("shut").when(never)).0],
     )
     .await;
     assert_eq!(

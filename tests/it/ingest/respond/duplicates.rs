@@ -1,16 +1,16 @@
 //! A repeated request gets the same answer, whenever it arrives.
 
 use super::{FALLBACK, LONG, request, responder, source, status_and_body};
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::start;
 use crate::support::rows::count;
-use crate::support::work::{attempts, database_with_effects, tried, unfinished};
+use crate::support::work::{attempts, database_with_effects, numbered_attempts, unfinished};
 
 #[tokio::test]
 async fn a_copy_that_comes_while_the_first_runs_waits_for_the_same_answer() {
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(responder("one"));
+    let (handler, mut calls) = controlled_handler(responder("one"));
     let gateway = start(&database, &source(LONG), vec![handler]).await;
     let to = gateway.ingest_addr().unwrap();
     let first = tokio::spawn(async move { request("evt_1").send(to).await });
@@ -29,7 +29,7 @@ async fn a_copy_that_comes_while_the_first_runs_waits_for_the_same_answer() {
     }
     assert_eq!(
         (attempts(&pool).await, calls.has_more()),
-        (tried(&["ok"]), false)
+        (numbered_attempts(&["ok"]), false)
     );
     gateway.shutdown().await;
 }
@@ -37,7 +37,7 @@ async fn a_copy_that_comes_while_the_first_runs_waits_for_the_same_answer() {
 #[tokio::test]
 async fn a_copy_that_comes_later_gets_the_stored_answer_from_any_gateway() {
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(responder("one"));
+    let (handler, mut calls) = controlled_handler(responder("one"));
     let gateway = start(&database, &source("300ms"), vec![handler]).await;
     let to = gateway.ingest_addr().unwrap();
     assert_eq!(status_and_body(&request("evt_1").send(to).await), FALLBACK);
@@ -56,7 +56,7 @@ async fn a_copy_that_comes_later_gets_the_stored_answer_from_any_gateway() {
     )
     .await;
     gateway.shutdown().await;
-    let (handler, mut calls) = puppet(responder("one"));
+    let (handler, mut calls) = controlled_handler(responder("one"));
     let another = start(&database, &source(LONG), vec![handler]).await;
     let answer = request("evt_1").send(another.ingest_addr().unwrap()).await;
     assert_eq!(
@@ -71,7 +71,7 @@ async fn a_copy_that_comes_later_gets_the_stored_answer_from_any_gateway() {
 #[tokio::test]
 async fn a_redelivery_of_dead_work_waits_for_its_new_run() {
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(responder("one"));
+    let (handler, mut calls) = controlled_handler(responder("one"));
     let gateway = start(&database, &source(LONG), vec![handler]).await;
     let to = gateway.ingest_addr().unwrap();
     let sent = tokio::spawn(async move { request("evt_1").send(to).await });

@@ -10,7 +10,7 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::start;
 use crate::support::postgres::database;
 use crate::support::rows::count;
-use crate::support::work::{attempts, tried, unfinished};
+use crate::support::work::{attempts, numbered_attempts, unfinished};
 
 #[derive(Clone)]
 struct ScriptedResponse {
@@ -107,7 +107,7 @@ async fn a_huge_answer_is_not_relayed_and_the_job_is_done_all_the_same() {
     eventually("it is done", 0, async || unfinished(&pool).await).await;
     assert_eq!(
         (attempts(&pool).await, count(&pool, "answers").await),
-        (tried(&["ok"]), 0)
+        (numbered_attempts(&["ok"]), 0)
     );
     gateway.shutdown().await;
 }

@@ -8,7 +8,7 @@ mod providers;
 
 use hookgate::{Named, on};
 
-use crate::support::gateway::{Answer, STRIPE_SECRET, Signed};
+use crate::support::gateway::{GatewayResponse, STRIPE_SECRET, Signed};
 
 /// The answer if no handler gives one in time.
 const FALLBACK: (u16, &str) = (200, "later");
@@ -35,6 +35,6 @@ fn request(id: &str) -> Signed {
     Signed::stripe_event(id, "a.b", "in_1").to("asks")
 }
 
-fn status_and_body(answer: &Answer) -> (u16, &str) {
+fn status_and_body(answer: &GatewayResponse) -> (u16, &str) {
     (answer.status, &answer.text)
 }

@@ -4,7 +4,7 @@
 use hookgate::config::ProcessRole;
 
 use super::{FALLBACK, LONG, request, responder, source, status_and_body};
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{config, start_receiving, start_with};
 use crate::support::rows::count;
@@ -13,7 +13,7 @@ use crate::support::work::database_with_effects;
 #[tokio::test]
 async fn an_answer_of_a_worker_elsewhere_is_found_and_relayed() {
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(responder("elsewhere"));
+    let (handler, mut calls) = controlled_handler(responder("elsewhere"));
     let receiving = start_receiving(&database, &source(LONG)).await;
     let mut settings = config(&database, &source(LONG));
     settings.server.roles = [ProcessRole::Worker].into();
@@ -44,7 +44,7 @@ async fn an_answer_of_a_worker_elsewhere_is_found_and_relayed() {
 #[tokio::test]
 async fn a_database_that_does_not_answer_costs_the_answer_and_not_the_deadline() {
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(responder("elsewhere"));
+    let (handler, mut calls) = controlled_handler(responder("elsewhere"));
     let receiving = start_receiving(&database, &source("700ms")).await;
     let mut settings = config(&database, &source("700ms"));
     settings.server.roles = [ProcessRole::Worker].into();

@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::{
     ARCHIVE, Process, age, empty_day, gateway, is_asked, is_dropped, lines, numbers, stop, store,
 };
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::days::{day, id, tables};
 use crate::support::eventually::eventually;
 use crate::support::gateway::Signed;
@@ -164,7 +164,7 @@ async fn rows(pool: &PgPool, dead: &str) -> Vec<Value> {
 async fn a_day_comes_back_as_it_was_replays_only_when_forced_and_leaves_with_its_new_history() {
     let (database, s3) = (database().await, S3::start().await);
     let pool = database.pool().await;
-    let billing = || puppet(on("stripe", &["*"]).name("billing").order(Order::Lane));
+    let billing = || controlled_handler(on("stripe", &["*"]).name("billing").order(Order::Lane));
     let (handler, mut calls) = billing();
     let first = gateway(&database, &s3, ARCHIVE, vec![handler]).await;
     let (to, event) = (first.ingest_addr().unwrap(), |id: &str| {
@@ -464,7 +464,7 @@ async fn a_restore_waits_for_the_bucket_and_goes_on_after_a_kill() {
 async fn a_new_database_adopts_what_the_sealing_key_vouches_for_and_opens_it() {
     let (lost, s3) = (database().await, S3::start().await);
     let pool = lost.pool().await;
-    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("gone"));
+    let (handler, mut calls) = controlled_handler(on("stripe", &["*"]).name("gone"));
     let first = gateway(&lost, &s3, ARCHIVE, vec![handler]).await;
     let sent = Signed::stripe_event("evt_1", "a.b", "alice");
     sent.send(first.ingest_addr().unwrap()).await;

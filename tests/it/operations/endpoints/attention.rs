@@ -7,7 +7,7 @@ use crate::support::endpoints::{Customer, SHOP, start};
 use crate::support::eventually::eventually;
 use crate::support::gateway::client;
 use crate::support::postgres::database;
-use crate::support::recording_handler::witness;
+use crate::support::recording_handler::recording_handler;
 use crate::support::rows::count;
 
 /// Whether all is well, and the severity and the endpoints of each finding about refusals.
@@ -42,7 +42,7 @@ async fn refusals_of_a_few_customers_are_named_and_those_of_many_need_attention(
     let gateway = start(
         &database,
         SHOP,
-        vec![witness(on("shop", &["*"]).name("one")).0],
+        vec![recording_handler(on("shop", &["*"]).name("one")).0],
     )
     .await;
     let forge = async |name: &str| {

@@ -6,7 +6,7 @@ use hookgate::{EndpointError, EndpointFilter, EndpointSpec, Running, on};
 use http::StatusCode;
 use serde_json::{Value, json};
 
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::endpoints::{Customer, SHOP, start};
 use crate::support::eventually::eventually;
 use crate::support::operator::{get, post};
@@ -261,7 +261,7 @@ async fn a_replaced_secret_or_url_works_until_its_overlap_ends() {
 async fn a_deleted_endpoint_finishes_its_jobs_and_keeps_its_name_for_its_tenant() {
     let database = database().await;
     let pool = database.pool().await;
-    let (handler, mut calls) = puppet(on("shop", &["*"]).name("orders"));
+    let (handler, mut calls) = controlled_handler(on("shop", &["*"]).name("orders"));
     let gateway = start(&database, SHOP, vec![handler]).await;
     let endpoints = gateway.endpoints().by("ana");
     let spec = || EndpointSpec::new("shop.acme").tenant("org:1");

@@ -5,13 +5,13 @@ use http::StatusCode;
 use serde_json::{Value, json};
 use sqlx::PgPool;
 
-use crate::support::controlled_handler::{Call, Calls, puppet};
+use crate::support::controlled_handler::{Call, Calls, controlled_handler};
 use crate::support::endpoints::{Customer, SHOP, start};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client};
 use crate::support::postgres::database;
 use crate::support::rows::count;
-use crate::support::scripted_server::{Asked, Scripted};
+use crate::support::scripted_server::{ReceivedRequest, ScriptedServer};
 use crate::support::work::{execute, unfinished};
 
 /// Creates the endpoint `shop.NAME` and sends it events. Their `Call::object` is the name.
@@ -57,7 +57,7 @@ async fn running(calls: &mut Calls, name: &str, how_many: usize) -> Vec<Call> {
 }
 
 /// The template with a forward to `app`, which retries only after an hour. Three failures open its breaker.
-fn forward_to(app: &Scripted) -> String {
+fn forward_to(app: &ScriptedServer) -> String {
     format!(
         "{SHOP}[[forward]]\nname = \"app\"\nfrom = \"shop\"\nto = \"http://{}/\"\nsign = \"none\"\nretry = [\"1h\", \"1h\"]\n\
          concurrency = 1\n[breaker]\nfailures = 3\nopen_for = \"100ms\"\nlongest = \"200ms\"\n",
@@ -65,7 +65,7 @@ fn forward_to(app: &Scripted) -> String {
     )
 }
 
-fn is_of(asked: &Asked, name: &str) -> bool {
+fn is_of(asked: &ReceivedRequest, name: &str) -> bool {
     serde_json::from_slice::<Value>(&asked.body).unwrap()["data"]["object"]["id"] == name
 }
 
@@ -77,7 +77,7 @@ async fn ever_opened(pool: &PgPool) -> bool {
 #[ignore = "system: puts the gateway under load"]
 async fn slow_floods_leave_a_slot_for_the_next_customer() {
     let database = database().await;
-    let (handler, mut calls) = puppet(on("shop", &["*"]).name("slow").concurrency(8));
+    let (handler, mut calls) = controlled_handler(on("shop", &["*"]).name("slow").concurrency(8));
     let gateway = start(&database, SHOP, vec![handler]).await;
     customer(&gateway, "first", 10).await;
     let first = running(&mut calls, "first", 6).await;
@@ -100,7 +100,7 @@ async fn slow_floods_leave_a_slot_for_the_next_customer() {
 #[ignore = "system: puts the gateway under load"]
 async fn later_customers_are_served_before_the_rest_of_a_flood() {
     let database = database().await;
-    let (handler, mut calls) = puppet(on("shop", &["*"]).name("one").concurrency(1));
+    let (handler, mut calls) = controlled_handler(on("shop", &["*"]).name("one").concurrency(1));
     let gateway = start(&database, SHOP, vec![handler]).await;
     post(&gateway, "pause", json!({"source": "shop"})).await;
     for (name, events) in [("flood", 12), ("b", 1), ("c", 1)] {
@@ -125,8 +125,9 @@ async fn later_customers_are_served_before_the_rest_of_a_flood() {
 async fn a_retry_is_found_behind_thousands_of_paused_and_waiting_queues() {
     let database = database().await;
     let pool = database.pool().await;
-    let (handler, mut calls) = puppet(on("shop", &["*"]).name("ordered").order(Order::Lane));
-    let (unordered, mut others) = puppet(on("shop", &["*"]).name("unordered"));
+    let (handler, mut calls) =
+        controlled_handler(on("shop", &["*"]).name("ordered").order(Order::Lane));
+    let (unordered, mut others) = controlled_handler(on("shop", &["*"]).name("unordered"));
     let gateway = start(&database, SHOP, vec![handler, unordered]).await;
     // Every second one is paused and has a due job and lane. The others wait for tomorrow.
     execute(
@@ -175,7 +176,7 @@ async fn a_retry_is_found_behind_thousands_of_paused_and_waiting_queues() {
 async fn one_customers_failures_do_not_open_the_breaker() {
     let database = database().await;
     let pool = database.pool().await;
-    let app = Scripted::start(|asked: Asked| async move {
+    let app = ScriptedServer::start(|asked: ReceivedRequest| async move {
         if is_of(&asked, "broken") {
             StatusCode::INTERNAL_SERVER_ERROR
         } else {
@@ -202,7 +203,7 @@ async fn one_customers_failures_do_not_open_the_breaker() {
 async fn failures_of_several_customers_open_the_breaker_and_an_early_retry_closes_it() {
     let database = database().await;
     let pool = database.pool().await;
-    let app = Scripted::start(|asked: Asked| async move {
+    let app = ScriptedServer::start(|asked: ReceivedRequest| async move {
         if asked.index < 3 {
             StatusCode::BAD_GATEWAY
         } else {
@@ -227,7 +228,7 @@ async fn failures_of_several_customers_open_the_breaker_and_an_early_retry_close
 async fn a_429_for_one_customer_pauses_that_customer_alone() {
     let database = database().await;
     let pool = database.pool().await;
-    let app = Scripted::start(|asked: Asked| async move {
+    let app = ScriptedServer::start(|asked: ReceivedRequest| async move {
         let status = if is_of(&asked, "limited") {
             StatusCode::TOO_MANY_REQUESTS
         } else {
@@ -294,7 +295,7 @@ async fn a_source_of_a_large_file_may_use_every_slot() {
     let source = |n| {
         format!("[source.s{n}]\nprovider = \"github\"\nsecrets = [{{ literal = \"unused\" }}]\n")
     };
-    let (handler, mut calls) = puppet(on("s*", &["*"]).name("all").concurrency(4));
+    let (handler, mut calls) = controlled_handler(on("s*", &["*"]).name("all").concurrency(4));
     let gateway = start(
         &database,
         &(0..40).map(source).collect::<String>(),

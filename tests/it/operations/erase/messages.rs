@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::keys::{hold, plan, with_key};
 use super::{MARK, deliver, erase, undone};
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::start;
 use crate::support::rows::{count, tables_with};
@@ -60,7 +60,7 @@ async fn messages_go_and_stay_with_the_delivery_that_they_came_from() {
 #[tokio::test]
 async fn the_plan_counts_compensations_and_none_keeps_its_key() {
     let (database, pool) = database_with_effects().await;
-    let (undo, mut compensations) = puppet(compensation("undo"));
+    let (undo, mut compensations) = controlled_handler(compensation("undo"));
     let gateway = start(
         &database,
         "",

@@ -10,13 +10,13 @@ use tokio::process::Command;
 
 use super::{incident_types, skip_alert_delays};
 use crate::operations::quarantine::{WRONG, order, shop};
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{
     Signed, client, config, enable_housekeeping, start, start_with, toml,
 };
 use crate::support::postgres::{TestDatabase, database, use_fresh_databases};
-use crate::support::recording_handler::witness;
+use crate::support::recording_handler::recording_handler;
 use crate::support::rows::count;
 use crate::support::work::execute;
 
@@ -150,7 +150,7 @@ async fn cancelled_and_erased_jobs_need_no_attention() {
     enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
-    let (mail, mut calls) = puppet(on("stripe", &["*"]).name("mail"));
+    let (mail, mut calls) = controlled_handler(on("stripe", &["*"]).name("mail"));
     let gateway = start(&database, BILLING, vec![mail]).await;
     let id = send(&gateway, "evt_1").await;
     let call = calls.next().await;
@@ -204,7 +204,7 @@ async fn cancelled_and_erased_jobs_need_no_attention() {
 async fn a_parked_delivery_is_named_until_it_runs() {
     let database = database().await;
     let pool = database.pool().await;
-    let (mail, _runs) = witness(on("stripe", &["*"]).name("mail"));
+    let (mail, _runs) = recording_handler(on("stripe", &["*"]).name("mail"));
     let gateway = start(&database, "", vec![mail]).await;
     send(&gateway, "evt_1").await;
     Signed::stripe_event("evt_1", "a.c", "other")
@@ -225,7 +225,7 @@ async fn a_parked_delivery_is_named_until_it_runs() {
 async fn unsigned_events_open_an_incident_only_if_no_signed_ones_arrive() {
     let database = database().await;
     let pool = database.pool().await;
-    let (mail, _runs) = witness(on("stripe", &["*"]).name("mail"));
+    let (mail, _runs) = recording_handler(on("stripe", &["*"]).name("mail"));
     let gateway = start(&database, "", vec![mail]).await;
     let url = format!("http://{}/in/stripe", gateway.ingest_addr().unwrap());
     let send_unsigned = async |total: i64| {
@@ -370,7 +370,7 @@ async fn a_slow_plan_is_no_outage_of_the_database() {
 async fn a_retry_is_a_notice_until_its_job_keeps_failing() {
     let database = database().await;
     let pool = database.pool().await;
-    let (mail, mut calls) = puppet(
+    let (mail, mut calls) = controlled_handler(
         on("stripe", &["*"])
             .name("mail")
             .retry(&[std::time::Duration::from_secs(3600); 9]),

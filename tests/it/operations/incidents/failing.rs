@@ -5,19 +5,19 @@ use serde_json::Value;
 use sqlx::PgPool;
 
 use super::pager;
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, start};
 use crate::support::postgres::database;
 use crate::support::recording_handler::failing_first;
 use crate::support::rows::count;
-use crate::support::work::{execute, let_time_pass};
+use crate::support::work::{execute, make_jobs_due};
 
 async fn send(gateway: &Running, id: &str, object: &str) {
     assert_eq!(
         Signed::stripe_event(id, "a.b", object)
-            .insist(gateway.ingest_addr().unwrap())
+            .send_with_retries(gateway.ingest_addr().unwrap())
             .await
             .status,
         202
@@ -150,7 +150,7 @@ async fn a_destination_that_answers_429_to_everything_counts() {
 async fn catching_up_ends_it_and_bad_events_from_before_do_not_bring_it_back() {
     let database = database().await;
     let pool = database.pool().await;
-    let (billing, mut calls) = puppet(
+    let (billing, mut calls) = controlled_handler(
         on("stripe", &["*"])
             .name("billing")
             .retry(&[std::time::Duration::from_secs(3600); 5]),
@@ -184,7 +184,7 @@ async fn catching_up_ends_it_and_bad_events_from_before_do_not_bring_it_back() {
         count(&pool, "streaks where recovered_at is not null").await
     })
     .await;
-    let_time_pass(&pool).await;
+    make_jobs_due(&pool).await;
     calls.next().await.fail();
     calls.next().await.fail();
     eventually("both failed again", 2, async || {

@@ -19,8 +19,8 @@ use crate::support::gateway::{Signed, start};
 use crate::support::operator::{get, post};
 use crate::support::postgres::database;
 use crate::support::rows::count;
-use crate::support::scripted_server::Scripted;
-use crate::support::work::{execute, let_time_pass, number};
+use crate::support::scripted_server::ScriptedServer;
+use crate::support::work::{execute, make_jobs_due, number};
 
 /// The options of `[breaker]` with which a failing handler is tested every two seconds.
 pub(crate) const QUICK_TESTS: &str = "open_for = '2s'\nlongest = '2s'\n";
@@ -31,7 +31,9 @@ const LONG_BACKOFF: &str =
 
 async fn send(gateway: &Running, key: usize, number: usize) {
     let event = Signed::stripe_event(&format!("evt_{key}_{number}"), "a.b", &format!("in_{key}"));
-    let response = event.insist(gateway.ingest_addr().unwrap()).await;
+    let response = event
+        .send_with_retries(gateway.ingest_addr().unwrap())
+        .await;
     assert_eq!(response.status, 202);
 }
 
@@ -96,8 +98,8 @@ pub(crate) async fn state(gateway: &Running, handler: &str) -> Value {
 }
 
 /// An application that responds with `status` and `Retry-After` to the first event of the keys 0 and 1.
-async fn rejecting_two_events(status: u16, retry_after: &'static str) -> Scripted {
-    Scripted::start(move |request| async move {
+async fn rejecting_two_events(status: u16, retry_after: &'static str) -> ScriptedServer {
+    ScriptedServer::start(move |request| async move {
         let event: Value = serde_json::from_slice(&request.body).unwrap();
         let is_rejected = event["id"] == "evt_0_0" || event["id"] == "evt_1_0";
         let status = if is_rejected { status } else { 200 };
@@ -107,7 +109,7 @@ async fn rejecting_two_events(status: u16, retry_after: &'static str) -> Scripte
     .await
 }
 
-fn forward(name: &str, application: &Scripted, options: &str) -> String {
+fn forward(name: &str, application: &ScriptedServer, options: &str) -> String {
     format!(
         "[[forward]]\nname = '{name}'\nfrom = 'stripe'\nto = 'http://{}/'\nsign = 'none'\n{options}\n",
         application.addr
@@ -204,7 +206,7 @@ async fn a_bad_event_leaves_its_lane_after_block_for_although_nothing_else_succe
 
     let earlier = "update hookgate.jobs set failing_since = failing_since - interval '20 minutes'";
     execute(&pool, earlier).await;
-    let_time_pass(&pool).await;
+    make_jobs_due(&pool).await;
     eventually("the others go ahead", 2, async || {
         count(&pool, "attempts where outcome = 'ok'").await
     })
@@ -226,7 +228,9 @@ async fn a_replay_tests_a_handler_that_is_down_unless_an_operator_has_opened_its
 
     let replay = async |id: &str| {
         let event = Signed::stripe_event(id, "a.b", "in_2");
-        let response = event.insist(gateway.ingest_addr().unwrap()).await;
+        let response = event
+            .send_with_retries(gateway.ingest_addr().unwrap())
+            .await;
         let path = format!("deliveries/{}/replay", response.id());
         post(&gateway, &path, json!({})).await;
     };
@@ -306,8 +310,8 @@ async fn a_finding_about_one_event_has_its_type_id_and_error() {
 }
 
 /// An application that fails on the events of the first `keys` keys until it is fixed, and accepts all others.
-async fn broken_for_keys(keys: usize, is_fixed: Arc<AtomicBool>) -> Scripted {
-    Scripted::start(move |request| {
+async fn broken_for_keys(keys: usize, is_fixed: Arc<AtomicBool>) -> ScriptedServer {
+    ScriptedServer::start(move |request| {
         let event: Value = serde_json::from_slice(&request.body).unwrap();
         let is_affected = (0..keys).any(|key| event["data"]["object"]["id"] == format!("in_{key}"));
         let is_broken = is_affected && !is_fixed.load(Ordering::SeqCst);

@@ -57,7 +57,13 @@ async fn a_webhook_at_any_gateway_ends_the_silence_even_without_alerts() {
     assert!(is_reported(&one).await);
 
     let event = Signed::stripe_event("evt_1", "a.b", "in_1").to("quiet");
-    assert_eq!(event.insist(other.ingest_addr().unwrap()).await.status, 202);
+    assert_eq!(
+        event
+            .send_with_retries(other.ingest_addr().unwrap())
+            .await
+            .status,
+        202
+    );
     assert!(!is_reported(&other).await);
     eventually("the first gateway knows", false, async || {
         is_reported(&one).await
@@ -84,7 +90,9 @@ async fn a_webhook_just_before_a_reload_still_counts() {
     stay_silent(&pool, 10).await;
 
     let event = Signed::stripe_event("evt_1", "a.b", "in_1").to("quiet");
-    let response = event.insist(gateway.ingest_addr().unwrap()).await;
+    let response = event
+        .send_with_retries(gateway.ingest_addr().unwrap())
+        .await;
     assert_eq!(response.status, 202);
     assert!(!gateway.reload().await.unwrap().is_empty());
     assert!(!is_reported(&gateway).await);

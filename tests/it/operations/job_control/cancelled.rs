@@ -5,12 +5,12 @@ use serde_json::json;
 use uuid::Uuid;
 
 use super::{ask, audited, deliver, get, miscounted, post};
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
 use crate::support::postgres::each_case;
 use crate::support::work::{
-    attempts, database_with_effects, deaths, effects, execute, lanes, number, unfinished,
+    attempts, database_with_effects, dead_reasons, effects, execute, lanes, number, unfinished,
 };
 
 const ORDERS: [Order; 2] = [Order::None, Order::Lane];
@@ -19,8 +19,9 @@ const ORDERS: [Order; 2] = [Order::None, Order::Lane];
 async fn all_that_is_queued_of_a_handler_ends_at_once_and_can_be_redriven() {
     for order in each_case(ORDERS) {
         let (database, pool) = database_with_effects().await;
-        let (mail, mut calls) = puppet(on("stripe", &["*"]).name("mail").order(order));
-        let (other, mut other_calls) = puppet(on("stripe", &["*"]).name("other").order(order));
+        let (mail, mut calls) = controlled_handler(on("stripe", &["*"]).name("mail").order(order));
+        let (other, mut other_calls) =
+            controlled_handler(on("stripe", &["*"]).name("other").order(order));
         let gateway = start(&database, "", vec![mail, other]).await;
         post(&gateway, "pause", json!({"handler": "mail"})).await;
         let mut ids = Vec::new();
@@ -45,7 +46,7 @@ async fn all_that_is_queued_of_a_handler_ends_at_once_and_can_be_redriven() {
             "{answer}"
         );
         assert_eq!((unfinished(&pool).await, miscounted(&pool).await), (0, 0));
-        assert_eq!(deaths(&pool).await, vec!["cancelled"; 6]);
+        assert_eq!(dead_reasons(&pool).await, vec!["cancelled"; 6]);
         assert!(
             lanes(&pool)
                 .await
@@ -77,7 +78,10 @@ async fn all_that_is_queued_of_a_handler_ends_at_once_and_can_be_redriven() {
         assert_eq!((call.attempt, call.object.as_str()), (2, "in_1"));
         call.succeed();
         eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
-        assert_eq!((deaths(&pool).await.len(), miscounted(&pool).await), (5, 0));
+        assert_eq!(
+            (dead_reasons(&pool).await.len(), miscounted(&pool).await),
+            (5, 0)
+        );
         gateway.shutdown().await;
     }
 }
@@ -85,7 +89,8 @@ async fn all_that_is_queued_of_a_handler_ends_at_once_and_can_be_redriven() {
 #[tokio::test]
 async fn one_job_of_a_crowded_lane_ends_and_the_others_go_on_in_order() {
     let (database, pool) = database_with_effects().await;
-    let (mail, mut calls) = puppet(on("stripe", &["*"]).name("mail").order(Order::Lane));
+    let (mail, mut calls) =
+        controlled_handler(on("stripe", &["*"]).name("mail").order(Order::Lane));
     let gateway = start(&database, "", vec![mail]).await;
     let mut ids = Vec::new();
     post(&gateway, "pause", json!({"all": true})).await;
@@ -128,7 +133,7 @@ async fn one_job_of_a_crowded_lane_ends_and_the_others_go_on_in_order() {
     }
     eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
     assert_eq!(
-        (deaths(&pool).await, miscounted(&pool).await),
+        (dead_reasons(&pool).await, miscounted(&pool).await),
         (vec!["cancelled".to_owned()], 0)
     );
     assert_eq!(
@@ -146,11 +151,11 @@ async fn one_job_of_a_crowded_lane_ends_and_the_others_go_on_in_order() {
 async fn the_result_of_a_running_job_that_is_cancelled_is_refused_with_its_effects() {
     for order in each_case(ORDERS) {
         let (database, pool) = database_with_effects().await;
-        let (mail, mut calls) = puppet(on("stripe", &["*"]).name("mail").order(order));
+        let (mail, mut calls) = controlled_handler(on("stripe", &["*"]).name("mail").order(order));
         let gateway = start(&database, "", vec![mail]).await;
         let id = deliver(&gateway, 1, "in_1").await;
         let running = calls.next().await;
-        running.book().await;
+        running.write_effect().await;
         deliver(&gateway, 2, "in_1").await;
         if order == Order::None {
             calls.next().await.succeed();
@@ -168,7 +173,7 @@ async fn the_result_of_a_running_job_that_is_cancelled_is_refused_with_its_effec
             "{answer}"
         );
         assert_eq!(
-            (deaths(&pool).await, miscounted(&pool).await),
+            (dead_reasons(&pool).await, miscounted(&pool).await),
             (vec!["cancelled".to_owned()], 0)
         );
         if order == Order::Lane {
@@ -204,7 +209,8 @@ async fn the_result_of_a_running_job_that_is_cancelled_is_refused_with_its_effec
 #[tokio::test]
 async fn a_failing_head_that_is_cancelled_frees_its_lane_at_once() {
     let (database, pool) = database_with_effects().await;
-    let (mail, mut calls) = puppet(on("stripe", &["*"]).name("mail").order(Order::Lane));
+    let (mail, mut calls) =
+        controlled_handler(on("stripe", &["*"]).name("mail").order(Order::Lane));
     let gateway = start(&database, "", vec![mail]).await;
     let id = deliver(&gateway, 1, "in_1").await;
     let later =
@@ -237,8 +243,8 @@ async fn a_failing_head_that_is_cancelled_frees_its_lane_at_once() {
 #[tokio::test]
 async fn unfinished_jobs_are_found_by_what_is_known_of_them_page_by_page() {
     let (database, pool) = database_with_effects().await;
-    let (mail, _calls) = puppet(on("stripe", &["*"]).name("mail").order(Order::Lane));
-    let (loose, _loose_calls) = puppet(on("stripe", &["*"]).name("loose"));
+    let (mail, _calls) = controlled_handler(on("stripe", &["*"]).name("mail").order(Order::Lane));
+    let (loose, _loose_calls) = controlled_handler(on("stripe", &["*"]).name("loose"));
     let gateway = start(&database, "", vec![mail, loose]).await;
     post(&gateway, "pause", json!({"all": true})).await;
     for n in 1..=5 {
@@ -316,7 +322,7 @@ async fn unfinished_jobs_are_found_by_what_is_known_of_them_page_by_page() {
 #[ignore = "system: puts the gateway under load"]
 async fn a_cancel_of_thousands_is_told_when_there_is_more_and_keeps_every_lane_right() {
     let (database, pool) = database_with_effects().await;
-    let (mail, _calls) = puppet(on("stripe", &["*"]).name("mail").order(Order::Lane));
+    let (mail, _calls) = controlled_handler(on("stripe", &["*"]).name("mail").order(Order::Lane));
     let gateway = start(&database, "", vec![mail]).await;
     post(&gateway, "pause", json!({"all": true})).await;
     deliver(&gateway, 1, "in_1").await;
@@ -358,7 +364,7 @@ async fn a_cancel_of_thousands_is_told_when_there_is_more_and_keeps_every_lane_r
 #[tokio::test]
 async fn a_source_alone_says_what_ends() {
     let (database, pool) = database_with_effects().await;
-    let (mail, mut calls) = puppet(on("*", &["*"]).name("mail"));
+    let (mail, mut calls) = controlled_handler(on("*", &["*"]).name("mail"));
     let gateway = start(&database, "", vec![mail]).await;
     post(&gateway, "pause", json!({"all": true})).await;
     deliver(&gateway, 1, "in_1").await;

@@ -4,10 +4,10 @@ use hookgate::{Order, Running, on};
 use serde_json::Value;
 
 use super::{deliver, get, handler};
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::start;
-use crate::support::work::{database_with_effects, deaths, unfinished};
+use crate::support::work::{database_with_effects, dead_reasons, unfinished};
 
 /// Runs a command against a gateway: exit code, standard output, standard error.
 async fn run(gateway: &Running, line: &str) -> (i32, String, String) {
@@ -32,8 +32,8 @@ async fn run(gateway: &Running, line: &str) -> (i32, String, String) {
 #[tokio::test]
 async fn an_operator_pauses_looks_cancels_hands_over_and_retires_from_the_command_line() {
     let (database, pool) = database_with_effects().await;
-    let (old, _old_calls) = puppet(on("stripe", &["*"]).name("old").order(Order::Lane));
-    let (new, mut calls) = puppet(on("stripe", &["*"]).name("new"));
+    let (old, _old_calls) = controlled_handler(on("stripe", &["*"]).name("old").order(Order::Lane));
+    let (new, mut calls) = controlled_handler(on("stripe", &["*"]).name("new"));
     let gateway = start(&database, "", vec![old, new]).await;
 
     let (code, out, _) = run(&gateway, "pause --all --reason migration").await;
@@ -136,7 +136,7 @@ async fn an_operator_pauses_looks_cancels_hands_over_and_retires_from_the_comman
     deliver(&gateway, 4, "in_1").await;
     calls.next().await.succeed();
     eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
-    assert_eq!(deaths(&pool).await.len(), 6);
+    assert_eq!(dead_reasons(&pool).await.len(), 6);
     gateway.shutdown().await;
 }
 
@@ -144,7 +144,8 @@ async fn an_operator_pauses_looks_cancels_hands_over_and_retires_from_the_comman
 async fn a_bulk_command_with_a_wrong_count_changes_nothing() {
     let (database, pool) = database_with_effects().await;
     let names = ["cancelled", "moved", "retired", "ordered", "kept"];
-    let handlers = names.map(|name| puppet(on("stripe", &["*"]).name(name).order(Order::Lane)).0);
+    let handlers =
+        names.map(|name| controlled_handler(on("stripe", &["*"]).name(name).order(Order::Lane)).0);
     let gateway = start(&database, "", handlers.into()).await;
     assert_eq!(run(&gateway, "pause --all").await.0, 0);
     for n in 0..3 {

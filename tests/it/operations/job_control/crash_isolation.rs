@@ -5,7 +5,7 @@ use sqlx::PgPool;
 
 use crate::support::gateway::Signed;
 use crate::support::process::{Ledger, booked, database_with_ledger, open_gate, reached};
-use crate::support::work::{deaths, number, unfinished};
+use crate::support::work::{dead_reasons, number, unfinished};
 
 fn event(kind: &str, id: &str, drill: Value) -> Signed {
     let object = json!({"id": id, "amount": 100, "drill": drill});
@@ -76,7 +76,7 @@ async fn whoever_ran_beside_it_runs_to_its_end_and_it_alone_is_poison() {
             }
             tokio::time::sleep(std::time::Duration::from_millis(20)).await;
         }
-        assert_eq!(deaths(&pool).await, vec!["poison".to_owned()]);
+        assert_eq!(dead_reasons(&pool).await, vec!["poison".to_owned()]);
         for id in ["p1", "p2", "p3"] {
             assert_eq!(booked(&pool, id).await, 1, "{kind} {id}");
         }

@@ -7,14 +7,14 @@ use serde_json::{Value, json};
 use sqlx::PgPool;
 
 use super::{ask, audited, deliver, get, miscounted, post};
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::start;
 use crate::support::postgres::{each_case, use_fresh_databases};
 use crate::support::work::{
-    SIMULATE_RESTORE, attempts, database_with_effects, deaths, execute, job, jobs, last_error,
-    let_time_pass, number, tried, unfinished,
+    SIMULATE_RESTORE, attempts, database_with_effects, dead_reasons, execute, job, jobs,
+    last_error, make_jobs_due, number, numbered_attempts, unfinished,
 };
 
 /// How many jobs are held now.
@@ -35,11 +35,12 @@ async fn newest(gateway: &hookgate::Running) -> Value {
 async fn a_held_job_runs_after_a_person_approved_it_and_its_retries_ask_nobody() {
     for order in each_case([Order::None, Order::Lane, Order::Latest]) {
         let (database, pool) = database_with_effects().await;
-        let (payout, mut calls) = puppet(on("stripe", &["*"]).name("payout").order(order).hold());
+        let (payout, mut calls) =
+            controlled_handler(on("stripe", &["*"]).name("payout").order(order).hold());
         let gateway = start(&database, "", vec![payout]).await;
         let delivery = deliver(&gateway, 1, "in_1").await;
         eventually("it is held", 1, async || held(&pool).await).await;
-        let_time_pass(&pool).await;
+        make_jobs_due(&pool).await;
         assert_eq!(
             (job(&pool).await.attempt, attempts(&pool).await),
             (0, vec![]),
@@ -80,14 +81,16 @@ async fn a_held_job_runs_after_a_person_approved_it_and_its_retries_ask_nobody()
         let call = calls.next().await;
         assert_eq!(call.attempt, 1);
         call.fail();
-        eventually("its failure is stored", tried(&["failed"]), async || {
-            attempts(&pool).await
-        })
+        eventually(
+            "its failure is stored",
+            numbered_attempts(&["failed"]),
+            async || attempts(&pool).await,
+        )
         .await;
-        let_time_pass(&pool).await;
+        make_jobs_due(&pool).await;
         calls.next().await.succeed();
         eventually("it is done", 0, async || unfinished(&pool).await).await;
-        assert_eq!(attempts(&pool).await, tried(&["failed", "ok"]));
+        assert_eq!(attempts(&pool).await, numbered_attempts(&["failed", "ok"]));
         let decided = get(&gateway, "held?state=approved").await["items"][0].clone();
         assert_eq!(
             (&decided["decided_by"], &decided["reason"]),
@@ -101,7 +104,7 @@ async fn a_held_job_runs_after_a_person_approved_it_and_its_retries_ask_nobody()
 #[tokio::test]
 async fn two_people_decide_at_once() {
     let (database, pool) = database_with_effects().await;
-    let (payout, mut calls) = puppet(
+    let (payout, mut calls) = controlled_handler(
         on("stripe", &["*"])
             .name("payout")
             .order(Order::Lane)
@@ -170,7 +173,8 @@ async fn two_people_decide_at_once() {
 async fn a_held_job_expires() {
     let (database, pool) = database_with_effects().await;
     let week = Duration::from_secs(7 * 86_400);
-    let (payout, mut calls) = puppet(on("stripe", &["*"]).name("payout").hold().hold_for(week));
+    let (payout, mut calls) =
+        controlled_handler(on("stripe", &["*"]).name("payout").hold().hold_for(week));
     let gateway = start(&database, "", vec![payout]).await;
     let delivery = deliver(&gateway, 1, "in_1").await;
     eventually("it is held", 1, async || held(&pool).await).await;
@@ -178,7 +182,7 @@ async fn a_held_job_expires() {
     assert_eq!(number(&pool, days).await, 7);
     execute(&pool, "update hookgate.holds set expires_at = now()").await;
     eventually("it is rejected", vec!["cancelled".to_owned()], async || {
-        deaths(&pool).await
+        dead_reasons(&pool).await
     })
     .await;
     assert_eq!(
@@ -226,7 +230,7 @@ async fn a_held_job_expires() {
 #[tokio::test]
 async fn a_decision_from_an_old_page_is_not_about_a_newer_hold_of_the_job() {
     let (database, pool) = database_with_effects().await;
-    let (payout, mut calls) = puppet(on("stripe", &["*"]).name("payout").hold());
+    let (payout, mut calls) = controlled_handler(on("stripe", &["*"]).name("payout").hold());
     let gateway = start(&database, "", vec![payout]).await;
     let delivery = deliver(&gateway, 1, "in_1").await;
     eventually("it is held", 1, async || held(&pool).await).await;
@@ -258,7 +262,7 @@ async fn a_decision_from_an_old_page_is_not_about_a_newer_hold_of_the_job() {
 #[tokio::test]
 async fn a_lane_waits_behind_its_held_job_and_no_other_lane_does() {
     let (database, pool) = database_with_effects().await;
-    let (payout, mut calls) = puppet(
+    let (payout, mut calls) = controlled_handler(
         on("stripe", &["*"])
             .name("payout")
             .order(Order::Lane)
@@ -270,7 +274,7 @@ async fn a_lane_waits_behind_its_held_job_and_no_other_lane_does() {
     let second = deliver(&gateway, 2, "in_1").await;
     deliver(&gateway, 3, "in_2").await;
     eventually("the other lane asks, too", 2, async || held(&pool).await).await;
-    let_time_pass(&pool).await;
+    make_jobs_due(&pool).await;
     assert_eq!(
         jobs(&pool)
             .await
@@ -376,7 +380,7 @@ async fn a_restore_revives_no_approval() {
     assert_eq!(
         (
             unfinished(&pool).await,
-            deaths(&pool).await.len(),
+            dead_reasons(&pool).await.len(),
             destination.has_more()
         ),
         (0, 0, false)

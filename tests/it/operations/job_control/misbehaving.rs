@@ -9,12 +9,12 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::{deliver, post};
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
 use crate::support::postgres::use_fresh_databases;
 use crate::support::work::{
-    attempts, database_with_effects, deaths, execute, last_error, number, unfinished,
+    attempts, database_with_effects, dead_reasons, execute, last_error, number, unfinished,
 };
 
 /// How a destination answers once it has the request.
@@ -81,12 +81,12 @@ async fn a_destination_that_answers_no_answer_fails_the_attempt_in_its_time() {
         let forward = format!(
             "[[forward]]\nname = 'app'\nfrom = 'stripe'\nto = 'http://{to}/'\ntimeout = '{limit}'\nsign = 'none'\nattempts = 1\n"
         );
-        let (beside, mut calls) = puppet(on("stripe", &["*"]).name("beside"));
+        let (beside, mut calls) = controlled_handler(on("stripe", &["*"]).name("beside"));
         let gateway = start(&database, &forward, vec![beside]).await;
         deliver(&gateway, 1, "in_1").await;
         calls.next().await.succeed();
         eventually("a dead job", vec!["exhausted".to_owned()], async || {
-            deaths(&pool).await
+            dead_reasons(&pool).await
         })
         .await;
         let mut outcomes: Vec<String> = attempts(&pool)
@@ -141,7 +141,8 @@ async fn hangs(_: Raw, _: &mut Context) -> Result<(), HandlerError> {
 /// handler.
 async fn beside(handler: Handler) -> (Running, PgPool) {
     let (database, pool) = database_with_effects().await;
-    let (other, mut calls) = puppet(on("stripe", &["a.*"]).name("beside").order(Order::Lane));
+    let (other, mut calls) =
+        controlled_handler(on("stripe", &["a.*"]).name("beside").order(Order::Lane));
     let gateway = start(&database, "", vec![handler, other]).await;
     Signed::stripe_event("evt_bad", "bad.event", "in_1")
         .send(gateway.ingest_addr().unwrap())
@@ -193,8 +194,11 @@ async fn a_payload_that_the_database_can_not_read_is_a_failure_with_waits_and_an
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;
         let named = on("stripe", &["*"]).name("mail").order(order).attempts(3);
-        let (mail, mut calls) =
-            puppet(named.backoff(Duration::from_millis(5), 1, Duration::from_millis(5)));
+        let (mail, mut calls) = controlled_handler(named.backoff(
+            Duration::from_millis(5),
+            1,
+            Duration::from_millis(5),
+        ));
         let gateway = start(&database, "", vec![mail]).await;
         post(&gateway, "pause", serde_json::json!({"all": true})).await;
         deliver(&gateway, 1, "in_1").await;
@@ -206,7 +210,7 @@ async fn a_payload_that_the_database_can_not_read_is_a_failure_with_waits_and_an
         .await;
         post(&gateway, "resume", serde_json::json!({"all": true})).await;
         eventually("a dead job", vec!["exhausted".to_owned()], async || {
-            deaths(&pool).await
+            dead_reasons(&pool).await
         })
         .await;
         assert_eq!(

@@ -7,13 +7,13 @@ use hookgate::{HandlerError, Order, Running, on};
 use serde_json::{Value, json};
 
 use super::{ask, audited, deliver, get, handler, post};
-use crate::support::controlled_handler::{Calls, puppet};
+use crate::support::controlled_handler::{Calls, controlled_handler};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, config, start, start_with};
 use crate::support::operator::command;
 use crate::support::postgres::each_case;
 use crate::support::work::{
-    attempts, database_with_effects, execute, jobs, lanes, let_time_pass, number, unfinished,
+    attempts, database_with_effects, execute, jobs, lanes, make_jobs_due, number, unfinished,
 };
 
 const ORDERS: [Order; 2] = [Order::None, Order::Lane];
@@ -31,7 +31,8 @@ async fn looked(gateway: &Running, calls: &mut Calls, n: u32) {
 async fn each_scope_of_a_pause_stops_what_it_names_and_nothing_else() {
     for order in each_case(ORDERS) {
         let (database, pool) = database_with_effects().await;
-        let named = |name: &str, from: &str| puppet(on(from, &["*"]).name(name).order(order));
+        let named =
+            |name: &str, from: &str| controlled_handler(on(from, &["*"]).name(name).order(order));
         let ((mail, mut mail_calls), (look, mut look_calls)) =
             (named("mail", "stripe"), named("look", "standard"));
         let gateway = start(&database, "", vec![mail, look]).await;
@@ -98,8 +99,9 @@ async fn each_scope_of_a_pause_stops_what_it_names_and_nothing_else() {
 #[tokio::test]
 async fn a_pause_holds_on_every_gateway_and_what_a_lane_claim_has_not_started_goes_back() {
     let (database, pool) = database_with_effects().await;
-    let (mail, mut calls) = puppet(on("stripe", &["*"]).name("mail").order(Order::Lane));
-    let (look, mut look_calls) = puppet(on("standard", &["*"]).name("look"));
+    let (mail, mut calls) =
+        controlled_handler(on("stripe", &["*"]).name("mail").order(Order::Lane));
+    let (look, mut look_calls) = controlled_handler(on("standard", &["*"]).name("look"));
     // The worker gets no notifications and depends on its poll.
     let mut config_of_worker = config(&database, "");
     config_of_worker.server.roles = [ProcessRole::Worker].into();
@@ -153,8 +155,8 @@ async fn a_pause_holds_on_every_gateway_and_what_a_lane_claim_has_not_started_go
 async fn retries_and_replays_wait_for_the_end_of_a_pause_and_readiness_does_not() {
     for order in each_case(ORDERS) {
         let (database, pool) = database_with_effects().await;
-        let (mail, mut calls) = puppet(on("stripe", &["*"]).name("mail").order(order));
-        let (look, mut look_calls) = puppet(on("standard", &["*"]).name("look"));
+        let (mail, mut calls) = controlled_handler(on("stripe", &["*"]).name("mail").order(order));
+        let (look, mut look_calls) = controlled_handler(on("standard", &["*"]).name("look"));
         let gateway = start(&database, "", vec![mail, look]).await;
         let done = deliver(&gateway, 1, "in_1").await;
         calls.next().await.succeed();
@@ -166,7 +168,7 @@ async fn retries_and_replays_wait_for_the_end_of_a_pause_and_readiness_does_not(
         })
         .await;
         post(&gateway, "pause", json!({"source": "stripe"})).await;
-        let_time_pass(&pool).await;
+        make_jobs_due(&pool).await;
         post(
             &gateway,
             &format!("deliveries/{done}/replay"),
@@ -195,8 +197,8 @@ async fn retries_and_replays_wait_for_the_end_of_a_pause_and_readiness_does_not(
 #[tokio::test]
 async fn a_pause_survives_restarts_and_covers_what_is_declared_after_it() {
     let (database, pool) = database_with_effects().await;
-    let scene = || puppet(on("*", &["*"]).name("mail"));
-    let (mail, _) = scene();
+    let fixture = || controlled_handler(on("*", &["*"]).name("mail"));
+    let (mail, _) = start_fixture();
     let first = start(&database, "", vec![mail]).await;
     post(
         &first,
@@ -207,7 +209,7 @@ async fn a_pause_survives_restarts_and_covers_what_is_declared_after_it() {
     first.shutdown().await;
     // Start a new release, with a source that did not exist when the handler was paused.
     let late = "registry.release = 2\n[source.late]\nprovider = 'stripe'\nsecrets = [{ literal = 'whsec_test_secret_of_stripe' }]\n";
-    let (mail, mut calls) = scene();
+    let (mail, mut calls) = start_fixture();
     let gateway = start(&database, late, vec![mail]).await;
     deliver(&gateway, 1, "in_1").await;
     let event = Signed::stripe_event("evt_2", "a.b", "in_2").to("late");
@@ -248,7 +250,7 @@ async fn a_pause_survives_restarts_and_covers_what_is_declared_after_it() {
 #[tokio::test]
 async fn a_pause_makes_no_recorder_plan_again_and_waits_for_none() {
     let (database, pool) = database_with_effects().await;
-    let (mail, mut calls) = puppet(on("stripe", &["*"]).name("mail"));
+    let (mail, mut calls) = controlled_handler(on("stripe", &["*"]).name("mail"));
     let gateway = start(&database, "", vec![mail]).await;
     let generation = "select generation from hookgate.registry";
     let before = number(&pool, generation).await;
@@ -270,7 +272,7 @@ async fn a_pause_makes_no_recorder_plan_again_and_waits_for_none() {
 #[tokio::test]
 async fn what_can_not_be_paused_is_refused_with_what_to_do() {
     let (database, _pool) = database_with_effects().await;
-    let (mail, _calls) = puppet(on("stripe", &["*"]).name("mail"));
+    let (mail, _calls) = controlled_handler(on("stripe", &["*"]).name("mail"));
     let gateway = start(&database, "", vec![mail]).await;
     let table = [
         (json!({"handler": "male"}), 404, "handler"),
@@ -305,7 +307,7 @@ async fn what_can_not_be_paused_is_refused_with_what_to_do() {
 #[tokio::test]
 async fn a_pause_with_a_duration_ends_by_itself_and_others_remain() {
     let (database, pool) = database_with_effects().await;
-    let (mail, mut calls) = puppet(on("stripe", &["*"]).name("mail"));
+    let (mail, mut calls) = controlled_handler(on("stripe", &["*"]).name("mail"));
     let gateway = start(&database, "", vec![mail]).await;
     for bad in ["0s", "31d", "soon"] {
         let request = json!({"all": true, "for": bad});

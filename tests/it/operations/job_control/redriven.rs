@@ -5,25 +5,26 @@ use hookgate::{HandlerError, Order, on};
 use serde_json::json;
 
 use super::{ask, audited, deliver, get, handler, miscounted, post};
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
 use crate::support::postgres::each_case;
-use crate::support::work::{database_with_effects, deaths, execute, number, unfinished};
+use crate::support::work::{database_with_effects, dead_reasons, execute, number, unfinished};
 
 #[tokio::test]
 async fn queued_and_dead_jobs_become_one_job_each_of_the_new_name_in_received_order() {
     for order in [Order::None, Order::Lane] {
         for new_order in each_case([Order::None, Order::Lane]) {
             let (database, pool) = database_with_effects().await;
-            let (old, mut calls) = puppet(on("stripe", &["*"]).name("old").order(order));
+            let (old, mut calls) =
+                controlled_handler(on("stripe", &["*"]).name("old").order(order));
             let before = start(&database, "", vec![old]).await;
             let mut ids = vec![deliver(&before, 1, "in_1").await];
             calls
                 .next()
                 .await
                 .end(HandlerError::because("hopeless").permanent());
-            eventually("a dead job", 1, async || deaths(&pool).await.len()).await;
+            eventually("a dead job", 1, async || dead_reasons(&pool).await.len()).await;
             post(&before, "pause", json!({"all": true})).await;
             for n in 2..=5 {
                 ids.push(deliver(&before, n, "in_1").await);
@@ -31,7 +32,7 @@ async fn queued_and_dead_jobs_become_one_job_each_of_the_new_name_in_received_or
             post(&before, "jobs/cancel", json!({"delivery": ids[4]})).await;
             before.shutdown().await;
 
-            let (new, mut calls) = puppet(
+            let (new, mut calls) = controlled_handler(
                 on("stripe", &["*"])
                     .name("new")
                     .order(new_order)
@@ -67,7 +68,7 @@ async fn queued_and_dead_jobs_become_one_job_each_of_the_new_name_in_received_or
             assert_eq!(number(&pool, tied).await, 0);
             let told = "select count(*) from hookgate.dead where reason = 'cancelled' and redriven_to = 'new'";
             assert_eq!(
-                (deaths(&pool).await.len(), number(&pool, told).await),
+                (dead_reasons(&pool).await.len(), number(&pool, told).await),
                 (5, 5)
             );
             let shown = get(&gateway, "dead?handler=old").await;
@@ -117,9 +118,10 @@ async fn queued_and_dead_jobs_become_one_job_each_of_the_new_name_in_received_or
 #[tokio::test]
 async fn what_the_new_handler_has_had_itself_is_not_made_twice_and_a_wrong_move_can_be_undone() {
     let (database, pool) = database_with_effects().await;
-    let (old, _old_calls) = puppet(on("stripe", &["*"]).name("old"));
-    let (new, mut calls) = puppet(on("stripe", &["*"]).name("new"));
-    let (third, _third_calls) = puppet(on("stripe", &["a.*"]).name("third").order(Order::Lane));
+    let (old, _old_calls) = controlled_handler(on("stripe", &["*"]).name("old"));
+    let (new, mut calls) = controlled_handler(on("stripe", &["*"]).name("new"));
+    let (third, _third_calls) =
+        controlled_handler(on("stripe", &["a.*"]).name("third").order(Order::Lane));
     let gateway = start(&database, "", vec![old, new, third]).await;
     for name in ["old", "third"] {
         post(&gateway, "pause", json!({"handler": name})).await;
@@ -182,8 +184,8 @@ async fn what_the_new_handler_has_had_itself_is_not_made_twice_and_a_wrong_move_
 #[tokio::test]
 async fn a_handler_that_is_not_subscribed_where_the_jobs_are_is_refused_by_source() {
     let (database, pool) = database_with_effects().await;
-    let (old, _calls) = puppet(on("*", &["*"]).name("old"));
-    let (new, _new_calls) = puppet(on("standard", &["*"]).name("new"));
+    let (old, _calls) = controlled_handler(on("*", &["*"]).name("old"));
+    let (new, _new_calls) = controlled_handler(on("standard", &["*"]).name("new"));
     let gateway = start(&database, "", vec![old, new]).await;
     post(&gateway, "pause", json!({"all": true})).await;
     deliver(&gateway, 1, "in_1").await;
@@ -199,7 +201,10 @@ async fn a_handler_that_is_not_subscribed_where_the_jobs_are_is_refused_by_sourc
         status == 400 && detail.contains("stripe") && !detail.contains("github"),
         "{answer}"
     );
-    assert_eq!((unfinished(&pool).await, deaths(&pool).await.len()), (1, 0));
+    assert_eq!(
+        (unfinished(&pool).await, dead_reasons(&pool).await.len()),
+        (1, 0)
+    );
     for (path, body) in [
         ("handlers/nobody/redrive", json!({"to": "new"})),
         ("handlers/old/redrive", json!({"to": "x"})),
@@ -213,7 +218,7 @@ async fn a_handler_that_is_not_subscribed_where_the_jobs_are_is_refused_by_sourc
 #[tokio::test]
 async fn jobs_that_nobody_approved_or_whose_calls_are_not_undone_stay_with_their_handler() {
     let (database, pool) = database_with_effects().await;
-    let (old, _old_calls) = puppet(on("stripe", &["*"]).name("old").hold());
+    let (old, _old_calls) = controlled_handler(on("stripe", &["*"]).name("old").hold());
     let before = start(&database, "", vec![old]).await;
     for n in 1..=4 {
         deliver(&before, n, "in_1").await;
@@ -244,7 +249,7 @@ async fn jobs_that_nobody_approved_or_whose_calls_are_not_undone_stay_with_their
     execute(&pool, &sql).await;
     before.shutdown().await;
 
-    let (new, mut calls) = puppet(on("stripe", &["*"]).name("new"));
+    let (new, mut calls) = controlled_handler(on("stripe", &["*"]).name("new"));
     let gateway = start(&database, "", vec![new]).await;
     let done = post(&gateway, "handlers/old/redrive", json!({"to": "new"})).await;
     assert_eq!(
@@ -266,8 +271,8 @@ async fn jobs_that_nobody_approved_or_whose_calls_are_not_undone_stay_with_their
 async fn a_redrive_gets_past_more_staying_jobs_than_one_request_may_move() {
     let (database, pool) = database_with_effects().await;
     let (old, new) = (
-        puppet(on("stripe", &["*"]).name("old")).0,
-        puppet(on("stripe", &["a.*"]).name("new")).0,
+        controlled_handler(on("stripe", &["*"]).name("old")).0,
+        controlled_handler(on("stripe", &["a.*"]).name("new")).0,
     );
     let gateway = start(&database, "", vec![old, new]).await;
     post(&gateway, "pause", json!({"all": true})).await;

@@ -7,13 +7,13 @@ use super::{deliver, post};
 use crate::support::eventually::eventually;
 use crate::support::gateway::start;
 use crate::support::postgres::{TestDatabase, database, each_case};
-use crate::support::recording_handler::witness;
+use crate::support::recording_handler::recording_handler;
 use crate::support::rows::count;
 
 async fn start_handlers(database: &TestDatabase, names: &[&str]) -> Running {
     let handlers = names
         .iter()
-        .map(|name| witness(on("stripe", &["*"]).name(*name)).0);
+        .map(|name| recording_handler(on("stripe", &["*"]).name(*name)).0);
     start(database, "", handlers.collect()).await
 }
 

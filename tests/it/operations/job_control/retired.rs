@@ -4,16 +4,16 @@ use hookgate::{Handler, Order, Running, on};
 use serde_json::json;
 
 use super::{ask, audited, deliver, handler, miscounted, post};
-use crate::support::controlled_handler::{Calls, puppet};
+use crate::support::controlled_handler::{Calls, controlled_handler};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, enable_housekeeping, start};
 use crate::support::postgres::{TestDatabase, each_case};
-use crate::support::work::{database_with_effects, deaths, number, unfinished};
+use crate::support::work::{database_with_effects, dead_reasons, number, unfinished};
 
 const ORDERS: [Order; 2] = [Order::None, Order::Lane];
 
 fn mail(order: Order) -> (Handler, Calls) {
-    puppet(on("stripe", &["*"]).name("mail").order(order))
+    controlled_handler(on("stripe", &["*"]).name("mail").order(order))
 }
 
 async fn of_release(database: &TestDatabase, release: u32, handlers: Vec<Handler>) -> Running {
@@ -49,7 +49,7 @@ async fn its_queue_ends_cancelled_what_runs_may_end_and_new_events_are_not_for_i
         assert_eq!((after.status, after.outcome()), (202, "unhandled"));
         running.succeed();
         eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
-        assert_eq!(deaths(&pool).await, vec!["cancelled"; 3]);
+        assert_eq!(dead_reasons(&pool).await, vec!["cancelled"; 3]);
         // Resending an event must not requeue the retired handler's jobs.
         let again = Signed::stripe_event("evt_2", "a.b", "in_1")
             .send(gateway.ingest_addr().unwrap())
@@ -90,7 +90,7 @@ async fn a_run_that_fails_after_the_retirement_leaves_no_job_behind() {
         let other = start(&database, "", vec![]).await;
         eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
         assert_eq!(
-            (deaths(&pool).await, miscounted(&pool).await),
+            (dead_reasons(&pool).await, miscounted(&pool).await),
             (vec!["cancelled".to_owned()], 0)
         );
         other.shutdown().await;
@@ -132,7 +132,7 @@ async fn its_halted_lane_needs_no_attention_any_more() {
         .name("mail")
         .order(Order::Lane)
         .on_failure(hookgate::OnFailure::Halt);
-    let (mail, mut calls) = puppet(halting);
+    let (mail, mut calls) = controlled_handler(halting);
     let gateway = start(&database, "", vec![mail]).await;
     deliver(&gateway, 1, "in_1").await;
     calls.next().await.fail();

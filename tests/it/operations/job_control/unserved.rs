@@ -5,10 +5,10 @@ use serde_json::json;
 use sqlx::PgPool;
 
 use super::{deliver, handler};
-use crate::support::controlled_handler::puppet;
+use crate::support::controlled_handler::controlled_handler;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, enable_housekeeping, start, start_receiving};
-use crate::support::gateway_with_log::Told;
+use crate::support::gateway_with_log::GatewayWithLog;
 use crate::support::metric::{counter, counting};
 use crate::support::postgres::each_case;
 use crate::support::rows::count;
@@ -42,7 +42,7 @@ async fn they_wait_without_an_attempt_and_are_shown_with_since_when_and_how_many
             if order == Order::Lane { "lane" } else { "none" }
         );
         let (database, pool) = database_with_effects().await;
-        let named = || puppet(on("stripe", &["*"]).name(&name).order(order));
+        let named = || controlled_handler(on("stripe", &["*"]).name(&name).order(order));
         let before = start(&database, "", vec![named().0]).await;
         before.shutdown().await;
         // The handler was renamed or removed. No process has it any more, but it is still subscribed.
@@ -92,7 +92,8 @@ async fn they_wait_without_an_attempt_and_are_shown_with_since_when_and_how_many
 async fn one_gateway_of_several_says_it_once() {
     let (database, pool) = database_with_effects().await;
     let handlers = [("first", "a.b"), ("second", "a.b"), ("jobless", "c.d")];
-    let handlers = handlers.map(|(name, event)| puppet(on("stripe", &[event]).name(name)).0);
+    let handlers =
+        handlers.map(|(name, event)| controlled_handler(on("stripe", &[event]).name(name)).0);
     start(&database, "", handlers.into()).await.shutdown().await;
     // Stop this gateway before a warning is due, because the test can read only the logs of child processes.
     let receiving = start_receiving(&database, "").await;
@@ -102,9 +103,12 @@ async fn one_gateway_of_several_says_it_once() {
     assert_eq!(answer.outcome(), "accepted");
     receiving.shutdown().await;
 
-    let gateways = [Told::start(&database), Told::start(&database)];
+    let gateways = [
+        GatewayWithLog::start(&database),
+        GatewayWithLog::start(&database),
+    ];
     let warnings = |handler: &str| {
-        let logs = gateways.iter().map(Told::log).collect::<String>();
+        let logs = gateways.iter().map(GatewayWithLog::log).collect::<String>();
         logs.lines()
             .filter(|line| line.contains("handler.unserved") && line.contains(handler))
             .count()

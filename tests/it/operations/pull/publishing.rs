@@ -8,7 +8,7 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::start;
 use crate::support::postgres::database;
 use crate::support::rows::count;
-use crate::support::work::{deaths, execute, unfinished};
+use crate::support::work::{dead_reasons, execute, unfinished};
 
 /// The recorded messages as `TOPIC KEY PAYLOAD`, once the outbox is empty.
 async fn recorded(pool: &PgPool) -> Vec<String> {
@@ -113,7 +113,7 @@ async fn a_worker_that_takes_its_own_messages_comes_to_an_end() {
         );
     }
     assert_eq!(
-        (deaths(&pool).await, recorded(&pool).await.len()),
+        (dead_reasons(&pool).await, recorded(&pool).await.len()),
         (vec!["permanent".to_owned()], 16)
     );
     gateway.shutdown().await;

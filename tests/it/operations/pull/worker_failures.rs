@@ -10,7 +10,7 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::{client, start};
 use crate::support::postgres::database;
 use crate::support::skipped::skipped;
-use crate::support::work::{attempts, last_error, number, tried};
+use crate::support::work::{attempts, last_error, number, numbered_attempts};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failure_is_recorded_whatever_its_reason_holds() {
@@ -183,7 +183,7 @@ async fn the_example_worker_extends_its_claim_while_its_command_runs() {
         .await;
     }
     std::fs::write(folder.path().join("finish"), "").unwrap();
-    eventually("it ran once", tried(&["ok"]), async || {
+    eventually("it ran once", numbered_attempts(&["ok"]), async || {
         attempts(&pool).await
     })
     .await;

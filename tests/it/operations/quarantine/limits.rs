@@ -236,7 +236,7 @@ async fn a_flood_that_can_not_be_kept_delays_nobody() {
         for n in 0..40 {
             assert_eq!(
                 Signed::stripe_event(&format!("evt_{n}"), "a.b", "x")
-                    .insist(to)
+                    .send_with_retries(to)
                     .await
                     .status,
                 202

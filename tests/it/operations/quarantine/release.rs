@@ -10,7 +10,7 @@ use super::{WRONG, get, kept, order, refuse, release, shop};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{STRIPE_SECRET, client, start, start_receiving};
 use crate::support::postgres::database;
-use crate::support::recording_handler::witness;
+use crate::support::recording_handler::recording_handler;
 use crate::support::rows::{count, recorded};
 use crate::support::work::execute;
 
@@ -34,7 +34,7 @@ async fn requests_are_released_once_the_secret_is_right_and_handled_once() {
     );
     gateway.shutdown().await;
 
-    let (handler, mut runs) = witness(on("shop", &["*"]).name("orders"));
+    let (handler, mut runs) = recording_handler(on("shop", &["*"]).name("orders"));
     let gateway = start(&database, &shop(STRIPE_SECRET, ""), vec![handler]).await;
     let (_, shown) = get(&gateway, &format!("/{}", ids[0])).await;
     assert_eq!(
@@ -93,7 +93,7 @@ async fn requests_are_released_once_the_secret_is_right_and_handled_once() {
             .0,
         StatusCode::NOT_FOUND
     );
-    assert!(runs.another().is_none());
+    assert!(runs.try_next().is_none());
     gateway.shutdown().await;
 }
 

@@ -3,7 +3,7 @@
 use hookgate::{EndpointSpec, Running};
 use serde_json::{Value, json};
 
-use super::{ADMIN, Scene, change, command, get, items, legacy, post, send};
+use super::{ADMIN, TenantFixture, change, command, get, items, legacy, post, send};
 use crate::operations::archiving::{ARCHIVE, age, gateway, is_dropped, lines};
 use crate::support::days::day;
 use crate::support::endpoints::{Customer, SHOP, start};
@@ -25,14 +25,14 @@ async fn hold(gateway: &Running, filter: Value) -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn deleting_a_tenant_erases_all_of_theirs_that_no_hold_keeps() {
-    let scene = Scene::new().await;
-    let Scene {
+    let fixture = TenantFixture::new().await;
+    let TenantFixture {
         pool,
         gateway,
         acme,
         globex,
         ..
-    } = &scene;
+    } = &fixture;
     let token = change(gateway, "tenant-tokens", json!({"tenant": "acme"})).await["token"].clone();
     let others =
         change(gateway, "tenant-tokens", json!({"tenant": "globex"})).await["token"].clone();
@@ -109,7 +109,7 @@ async fn deleting_a_tenant_erases_all_of_theirs_that_no_hold_keeps() {
     }
     assert_eq!(count(pool, "deliveries where erased_at is null").await, 1);
     assert_eq!(send(gateway, globex, "later").await, 202);
-    scene.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,7 +4,7 @@ use hookgate::config::{Mode, Settings};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::{ACME, ADMIN, Scene, answer, change, get, items, post, tokens, url};
+use super::{ACME, ADMIN, TenantFixture, answer, change, get, items, post, tokens, url};
 use crate::support::gateway::{Signed, client, gateway_builder, toml};
 use crate::support::postgres::database;
 use crate::support::rows::count;
@@ -24,11 +24,11 @@ fn routes() -> Vec<(reqwest::Method, &'static str, &'static Value)> {
 }
 
 /// The ids of what a tenant's endpoint has: a delivery, a lane and a refused request.
-async fn ids(scene: &Scene, tenant: &str) -> [String; 3] {
+async fn ids(fixture: &TenantFixture, tenant: &str) -> [String; 3] {
     let mut ids = Vec::new();
     for list in ["deliveries", "lanes", "refusals/kept"] {
         let listed = items(
-            &scene.gateway,
+            &fixture.gateway,
             ADMIN,
             &format!("{list}?tenant={tenant}&source=shop"),
         )
@@ -61,11 +61,11 @@ fn text_parameters(route: &Value) -> impl Iterator<Item = &str> {
 /// A route that is opened to tenants fails here, until it is shown to keep them apart.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_route_shows_or_changes_anything_of_another_tenant() {
-    let scene = Scene::new().await;
+    let fixture = TenantFixture::new().await;
     let (gateway, own, foreign) = (
-        &scene.gateway,
-        ids(&scene, "acme").await,
-        ids(&scene, "globex").await,
+        &fixture.gateway,
+        ids(&fixture, "acme").await,
+        ids(&fixture, "globex").await,
     );
     let unknown = [
         Uuid::now_v7().to_string(),
@@ -78,7 +78,7 @@ async fn no_route_shows_or_changes_anything_of_another_tenant() {
         json!({"tenant": "acme", "role": "operate"}),
     )
     .await;
-    let changes = count(&scene.pool, "audit").await;
+    let changes = count(&fixture.pool, "audit").await;
     let is_clean = |said: &Value| {
         let text = said.to_string();
         !text.contains("globex") && foreign.iter().all(|id| !text.contains(id.as_str()))
@@ -203,20 +203,20 @@ async fn no_route_shows_or_changes_anything_of_another_tenant() {
     );
     assert_eq!(
         (
-            count(&scene.pool, "audit").await - changes,
-            count(&scene.pool, &replays).await
+            count(&fixture.pool, "audit").await - changes,
+            count(&fixture.pool, &replays).await
         ),
         (2, 2)
     );
-    scene.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 /// A search that gives up names the last row that it examined.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: puts the gateway under load"]
 async fn no_cursor_tells_how_much_another_tenant_has() {
-    let scene = Scene::new().await;
-    let [delivery, lane, _] = ids(&scene, "globex").await;
+    let fixture = TenantFixture::new().await;
+    let [delivery, lane, _] = ids(&fixture, "globex").await;
     let id = format!("('{}' || lpad(to_hex(n), 12, '0'))::uuid", &delivery[..24]);
     let key = "decode(md5(n::text), 'hex')";
     for (table, which, columns) in [
@@ -241,7 +241,7 @@ async fn no_cursor_tells_how_much_another_tenant_has() {
              select copy.* from hookgate.{table} t, generate_series(1, 5100) n,
                                 jsonb_populate_record(t, jsonb_build_object({columns})) copy where t.{which}"
         );
-        execute(&scene.pool, &copy).await;
+        execute(&fixture.pool, &copy).await;
     }
     for path in [
         "deliveries?event=none",
@@ -250,11 +250,11 @@ async fn no_cursor_tells_how_much_another_tenant_has() {
         "lanes?key=none",
     ] {
         assert!(
-            get(&scene.gateway, ADMIN, path).await.1["next"].is_string(),
+            get(&fixture.gateway, ADMIN, path).await.1["next"].is_string(),
             "{path} does not give up"
         );
         assert_eq!(
-            get(&scene.gateway, ACME, path).await.1,
+            get(&fixture.gateway, ACME, path).await.1,
             json!({"items": [], "next": null}),
             "{path}"
         );
@@ -266,19 +266,19 @@ async fn no_cursor_tells_how_much_another_tenant_has() {
         "traffic",
     ] {
         assert_eq!(
-            get(&scene.gateway, ACME, path).await.1.get("next"),
+            get(&fixture.gateway, ACME, path).await.1.get("next"),
             Some(&Value::Null),
             "{path}"
         );
     }
-    scene.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replay_can_neither_force_nor_fetch_the_answer_of_another() {
-    let scene = Scene::new().await;
-    let gateway = &scene.gateway;
-    let path = format!("deliveries/{}/replay", ids(&scene, "acme").await[0]);
+    let fixture = TenantFixture::new().await;
+    let gateway = &fixture.gateway;
+    let path = format!("deliveries/{}/replay", ids(&fixture, "acme").await[0]);
     for body in [json!({"force": true}), json!({"handlers": ["dies"]})] {
         assert_eq!(post(gateway, ACME, &path, body).await.0, 403);
     }
@@ -305,7 +305,7 @@ async fn a_replay_can_neither_force_nor_fetch_the_answer_of_another() {
     let first = keyed(ACME).await;
     assert_eq!((first.0, &first), (202, &keyed(ACME).await));
     assert_eq!(keyed(namesake["token"].as_str().unwrap()).await.0, 404);
-    scene.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test]

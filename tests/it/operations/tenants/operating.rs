@@ -3,7 +3,7 @@
 use hookgate::{OnFailure, Order, on};
 use serde_json::json;
 
-use super::{ACME, ADMIN, Scene, change, command, fail, items, post, send, tokens};
+use super::{ACME, ADMIN, TenantFixture, change, command, fail, items, post, send, tokens};
 use crate::support::endpoints::{Customer, SHOP, start};
 use crate::support::eventually::eventually;
 use crate::support::postgres::database;
@@ -65,8 +65,8 @@ async fn an_erasure_resumes_only_the_emptied_lanes_of_deleted_endpoints() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn commands_keep_to_one_tenant_and_say_what_is_left() {
-    let scene = Scene::new().await;
-    let Scene { pool, gateway, .. } = &scene;
+    let fixture = TenantFixture::new().await;
+    let TenantFixture { pool, gateway, .. } = &fixture;
     let says = async |token: &str, line: &str, expected: i32, part: &str| {
         let (code, printed) = command(gateway, token, line).await;
         assert!(
@@ -184,7 +184,7 @@ async fn commands_keep_to_one_tenant_and_say_what_is_left() {
             "{path}: {status} {said}"
         );
     }
-    scene.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,7 +8,7 @@ use super::{ADMIN, change, command, legacy, post, send, tokens};
 use crate::support::endpoints::{Customer, SHOP, start};
 use crate::support::eventually::eventually;
 use crate::support::postgres::database;
-use crate::support::recording_handler::witness;
+use crate::support::recording_handler::recording_handler;
 use crate::support::rows::count;
 use crate::support::work::{execute, number, unfinished};
 
@@ -29,7 +29,7 @@ async fn a_tenants_pause_covers_later_endpoints_and_handlers_and_nobody_else() {
     let handlers = |names: &[(&str, &str)]| {
         names
             .iter()
-            .map(|(from, name)| witness(on(*from, &["*"]).name(*name)).0)
+            .map(|(from, name)| recording_handler(on(*from, &["*"]).name(*name)).0)
             .collect::<Vec<_>>()
     };
     let gateway = start(
@@ -117,7 +117,7 @@ async fn a_wide_pause_writes_no_row_of_an_endpoint() {
     let gateway = start(
         &database,
         SHOP,
-        vec![witness(on("shop", &["*"]).name("one")).0],
+        vec![recording_handler(on("shop", &["*"]).name("one")).0],
     )
     .await;
     for name in ["shop.a", "shop.b"] {

@@ -1,6 +1,6 @@
 //! No caller gets another's response, and a renewed token causes no second effect.
 
-use super::fixture::Rig;
+use super::fixture::ProxyFixture;
 use crate::support::postgres::each_case;
 
 const CREDENTIALS: [&str; 6] = [
@@ -14,45 +14,52 @@ const CREDENTIALS: [&str; 6] = [
 
 #[tokio::test]
 async fn the_same_request_under_other_credentials_is_neither_sent_nor_answered() {
-    let rig = Rig::start("").await;
+    let fixture = ProxyFixture::start("").await;
     for name in CREDENTIALS {
         let request = |token: &str, tries: &str| {
-            rig.charge(name)
+            fixture
+                .charge(name)
                 .header(name, token)
                 .header("x-retry-count", tries)
         };
-        rig.sent(request("a=old", "0"), 201, "first").await;
-        rig.unsent(request("a=new", "1"))
+        fixture.sent(request("a=old", "0"), 201, "first").await;
+        fixture
+            .unsent(request("a=new", "1"))
             .await
             .assert_problem(409, "other-caller");
         assert_eq!(
-            rig.unsent(request("a=old", "2")).await.said(),
+            fixture.unsent(request("a=old", "2")).await.said(),
             (201, "first")
         );
         let other = || request("a=other", "0").body("{}");
-        assert_eq!(rig.sent(other(), 201, "own").await.said(), (201, "own"));
-        assert_eq!(rig.unsent(other()).await.said(), (201, "own"));
-        rig.unsent(request("a=refreshed", "1").body("{}"))
+        assert_eq!(fixture.sent(other(), 201, "own").await.said(), (201, "own"));
+        assert_eq!(fixture.unsent(other()).await.said(), (201, "own"));
+        fixture
+            .unsent(request("a=refreshed", "1").body("{}"))
             .await
             .assert_problem(409, "other-caller");
     }
     let request = |token: &str| {
-        rig.post(&format!("/charges?a=1&access_token={token}"), "{}")
+        fixture
+            .post(&format!("/charges?a=1&access_token={token}"), "{}")
             .header("idempotency-key", "k")
     };
-    rig.sent(request("old"), 201, "first").await;
-    rig.unsent(request("new"))
+    fixture.sent(request("old"), 201, "first").await;
+    fixture
+        .unsent(request("new"))
         .await
         .assert_problem(409, "other-caller");
 }
 
 #[tokio::test]
 async fn a_token_that_was_refused_can_be_renewed() {
-    let rig = Rig::start("").await;
-    rig.sent(rig.charge("k").bearer_auth("expired"), 401, "")
+    let fixture = ProxyFixture::start("").await;
+    fixture
+        .sent(fixture.charge("k").bearer_auth("expired"), 401, "")
         .await;
     assert_eq!(
-        rig.sent(rig.charge("k").bearer_auth("fresh"), 201, "paid")
+        fixture
+            .sent(fixture.charge("k").bearer_auth("fresh"), 201, "paid")
             .await
             .said(),
         (201, "paid")
@@ -61,11 +68,13 @@ async fn a_token_that_was_refused_can_be_renewed() {
 
 #[tokio::test]
 async fn listed_credentials_that_never_change_give_each_caller_its_own_keys() {
-    let rig =
-        Rig::start("credentials = ['cookie:session', 'header:X-Shop']\ncredentials_rotate = false")
-            .await;
+    let fixture = ProxyFixture::start(
+        "credentials = ['cookie:session', 'header:X-Shop']\ncredentials_rotate = false",
+    )
+    .await;
     let request = |cookies: &str, shop: &str| {
-        rig.charge("1")
+        fixture
+            .charge("1")
             .header("cookie", cookies)
             .header("x-shop", shop)
     };
@@ -74,56 +83,66 @@ async fn listed_credentials_that_never_change_give_each_caller_its_own_keys() {
         ("session=b; lb=1", "x"),
         ("session=a; lb=1", "y"),
     ] {
-        rig.sent(
-            request(cookies, shop),
-            201,
-            &format!("{} {shop}", &cookies[8..9]),
-        )
-        .await;
+        fixture
+            .sent(
+                request(cookies, shop),
+                201,
+                &format!("{} {shop}", &cookies[8..9]),
+            )
+            .await;
     }
     assert_eq!(
-        rig.unsent(request("lb=2; session=a", "x")).await.said(),
+        fixture.unsent(request("lb=2; session=a", "x")).await.said(),
         (201, "a x")
     );
     assert_eq!(
-        rig.unsent(request("session=b", "x")).await.said(),
+        fixture.unsent(request("session=b", "x")).await.said(),
         (201, "b x")
     );
 }
 
 #[tokio::test]
 async fn callers_without_the_listed_credentials_do_not_count_as_one() {
-    let rig =
-        Rig::start("credentials = ['header:authorisation']\ncredentials_rotate = false").await;
-    rig.sent(rig.charge("k").bearer_auth("ann"), 201, "for ann")
+    let fixture =
+        ProxyFixture::start("credentials = ['header:authorisation']\ncredentials_rotate = false")
+            .await;
+    fixture
+        .sent(fixture.charge("k").bearer_auth("ann"), 201, "for ann")
         .await;
-    rig.unsent(rig.charge("k").bearer_auth("bob"))
+    fixture
+        .unsent(fixture.charge("k").bearer_auth("bob"))
         .await
         .assert_problem(409, "other-caller");
     assert_eq!(
-        rig.unsent(rig.charge("k").bearer_auth("ann")).await.said(),
+        fixture
+            .unsent(fixture.charge("k").bearer_auth("ann"))
+            .await
+            .said(),
         (201, "for ann")
     );
 }
 
 #[tokio::test]
 async fn a_derived_key_is_used_once_even_if_the_token_and_the_body_both_change() {
-    let rig =
-        Rig::start("[[proxy.pay.route]]\nname = 'order'\npath = '/orders'\nkey = ['json:/order']")
-            .await;
+    let fixture = ProxyFixture::start(
+        "[[proxy.pay.route]]\nname = 'order'\npath = '/orders'\nkey = ['json:/order']",
+    )
+    .await;
     let order = |nonce: u8| {
-        rig.post("/orders", &format!(r#"{{"order":"A","nonce":{nonce}}}"#))
+        fixture
+            .post("/orders", &format!(r#"{{"order":"A","nonce":{nonce}}}"#))
             .bearer_auth(nonce)
     };
-    rig.sent(order(1), 201, "").await;
-    rig.unsent(order(2))
+    fixture.sent(order(1), 201, "").await;
+    fixture
+        .unsent(order(2))
         .await
         .assert_problem(409, "other-caller");
 }
 
 #[tokio::test]
 async fn a_session_beside_a_fixed_api_key_makes_no_other_caller() {
-    let rig = Rig::start("credentials_rotate = false").await;
+    let fixture = ProxyFixture::start("credentials_rotate = false").await;
     for name in [
         "cookie",
         "x-csrf-token",
@@ -131,39 +150,45 @@ async fn a_session_beside_a_fixed_api_key_makes_no_other_caller() {
         "cf-access-jwt-assertion",
         "sec-fetch-user",
     ] {
-        rig.sent(rig.charge(name).bearer_auth("ann"), 201, "").await;
-        rig.unsent(rig.charge(name).bearer_auth("ann").header(name, "a=2"))
+        fixture
+            .sent(fixture.charge(name).bearer_auth("ann"), 201, "")
+            .await;
+        fixture
+            .unsent(fixture.charge(name).bearer_auth("ann").header(name, "a=2"))
             .await
             .assert_problem(409, "other-caller");
-        rig.sent(
-            rig.charge(name).bearer_auth("bob").header(name, "a=2"),
-            201,
-            "",
-        )
-        .await;
+        fixture
+            .sent(
+                fixture.charge(name).bearer_auth("bob").header(name, "a=2"),
+                201,
+                "",
+            )
+            .await;
     }
-    rig.finds("proxy.other_caller").await;
+    fixture.finds("proxy.other_caller").await;
 }
 
 #[tokio::test]
 async fn another_origin_may_be_another_shop() {
-    let rig = Rig::start("").await;
+    let fixture = ProxyFixture::start("").await;
     let request = |key: &str, shop: &str| {
-        rig.charge(key)
+        fixture
+            .charge(key)
             .bearer_auth("both")
             .header("origin", format!("https://{shop}.test"))
     };
-    rig.sent(request("k", "north"), 201, "north").await;
-    rig.unsent(request("k", "south"))
+    fixture.sent(request("k", "north"), 201, "north").await;
+    fixture
+        .unsent(request("k", "south"))
         .await
         .assert_problem(409, "other-caller");
     assert_eq!(
-        rig.unsent(request("k", "north")).await.said(),
+        fixture.unsent(request("k", "north")).await.said(),
         (201, "north")
     );
     let random = "8f14e45f-ceea-467f-a8cb-1f3a7c0de9b2";
-    rig.sent(request(random, "north"), 201, "").await;
-    assert!(rig.unsent(request(random, "south")).await.is_replayed());
+    fixture.sent(request(random, "north"), 201, "").await;
+    assert!(fixture.unsent(request(random, "south")).await.is_replayed());
 }
 
 #[tokio::test]
@@ -172,13 +197,18 @@ async fn a_header_that_may_name_a_try_is_reported_unless_credentials_are_listed(
         ("", true),
         ("credentials = ['header:authorization']", false),
     ]) {
-        let rig = Rig::start(options).await;
-        let request = |flow: &str| rig.charge("k").bearer_auth("ann").header("x-flow", flow);
-        rig.sent(request("a"), 201, "").await;
-        assert!(rig.unsent(request("b")).await.is_replayed());
+        let fixture = ProxyFixture::start(options).await;
+        let request = |flow: &str| {
+            fixture
+                .charge("k")
+                .bearer_auth("ann")
+                .header("x-flow", flow)
+        };
+        fixture.sent(request("a"), 201, "").await;
+        assert!(fixture.unsent(request("b")).await.is_replayed());
         let url = format!(
             "http://{}/api/v1/attention",
-            rig.gateway.operator_addr().unwrap()
+            fixture.gateway.operator_addr().unwrap()
         );
         let findings = crate::support::gateway::client()
             .get(url)
@@ -198,14 +228,19 @@ async fn a_header_that_may_name_a_try_is_reported_unless_credentials_are_listed(
 
 #[tokio::test]
 async fn customers_with_listed_api_keys_can_use_the_same_key_for_different_requests() {
-    let rig = Rig::start("credentials = ['header:x-api-key']").await;
+    let fixture = ProxyFixture::start("credentials = ['header:x-api-key']").await;
     for key in ["order-1001", "8f14e45f-ceea-467f-a8cb-1f3a7c0de9b2"] {
-        let order =
-            |customer: &'static str| rig.charge(key).header("x-api-key", customer).body(customer);
-        rig.sent(order("ann"), 500, "").await;
-        rig.sent(order("bob"), 201, "chair").await;
-        assert_eq!(rig.unsent(order("bob")).await.said(), (201, "chair"));
-        rig.unsent(order("ann"))
+        let order = |customer: &'static str| {
+            fixture
+                .charge(key)
+                .header("x-api-key", customer)
+                .body(customer)
+        };
+        fixture.sent(order("ann"), 500, "").await;
+        fixture.sent(order("bob"), 201, "chair").await;
+        assert_eq!(fixture.unsent(order("bob")).await.said(), (201, "chair"));
+        fixture
+            .unsent(order("ann"))
             .await
             .assert_problem(409, "uncertain");
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use hookgate::Gateway;
 use hookgate::config::{Config, Mode, Settings, Severity};
 
-use super::fixture::Rig;
+use super::fixture::ProxyFixture;
 
 const PROXY: &str = "[proxy.pay]\nlisten = '127.0.0.1:8090'\nto = 'http://127.0.0.1:3000'\n";
 const ROUTE: &str = "[[proxy.pay.route]]\nname = 'r'\nmethod = 'POST'\npath = '/orders/{id}'\n";
@@ -98,8 +98,8 @@ fn what_would_not_keep_its_promise_is_refused_by_name() {
 
 #[tokio::test]
 async fn a_reload_does_not_move_add_or_remove_a_listener() {
-    let rig = Rig::start("").await;
-    let refused = rig
+    let fixture = ProxyFixture::start("").await;
+    let refused = fixture
         .change("listen = '127.0.0.1:0'", "listen = '127.0.0.2:0'")
         .await
         .unwrap_err();
@@ -107,7 +107,7 @@ async fn a_reload_does_not_move_add_or_remove_a_listener() {
         refused.contains("`proxy.pay.listen` changed, which needs a restart"),
         "{refused}"
     );
-    let refused = rig
+    let refused = fixture
         .change("[proxy.pay]", "[proxy.other]")
         .await
         .unwrap_err();
@@ -119,8 +119,8 @@ async fn a_reload_does_not_move_add_or_remove_a_listener() {
 
 #[tokio::test]
 async fn a_reload_that_gives_requests_new_keys_needs_a_yes() {
-    let rig = Rig::start(&format!("{ROUTE}key = ['path:id']")).await;
-    let before = rig.file.lock().unwrap().clone();
+    let fixture = ProxyFixture::start(&format!("{ROUTE}key = ['path:id']")).await;
+    let before = fixture.file.lock().unwrap().clone();
     for (from, to, is_harmless) in [
         (
             "[proxy.pay]",
@@ -131,8 +131,8 @@ async fn a_reload_that_gives_requests_new_keys_needs_a_yes() {
         ("'/orders/{id}'", "'/v2/orders/{id}'", false),
         ("name = 'r'", "name = 's'", true),
     ] {
-        *rig.file.lock().unwrap() = before.replace(from, to);
-        let reloaded = rig
+        *fixture.file.lock().unwrap() = before.replace(from, to);
+        let reloaded = fixture
             .gateway
             .reload_if_harmless()
             .await

@@ -115,7 +115,7 @@ pub(crate) fn begin(request: RequestBuilder) -> JoinHandle<FullResponse> {
     })
 }
 
-pub(crate) struct Rig {
+pub(crate) struct ProxyFixture {
     pub(crate) gateway: Running,
     pub(crate) api: SocketAddr,
     pub(crate) calls: Calls,
@@ -135,7 +135,7 @@ impl Calls {
     }
 }
 
-impl Rig {
+impl ProxyFixture {
     /// `options` follow `listen` and `to` in `[proxy.pay]`.
     pub(crate) async fn start(options: &str) -> Self {
         Self::on(&database().await, options).await

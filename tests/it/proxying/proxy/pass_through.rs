@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 
-use super::fixture::{Rig, begin, soon};
+use super::fixture::{ProxyFixture, begin, soon};
 use crate::support::eventually::eventually;
 use crate::support::postgres::database;
 use crate::support::proxy::Proxy;
@@ -26,14 +26,14 @@ pub(super) fn trickle() -> (mpsc::UnboundedSender<&'static str>, Body) {
 
 #[tokio::test]
 async fn every_part_of_a_message_goes_through_with_or_without_a_key() {
-    let rig = Rig::start("").await;
+    let fixture = ProxyFixture::start("").await;
     let (target, binary) = (
         "/a%2Fb//c?z=1&a=%20+&z",
         Bytes::from_static(b"\x1f\x8b\0\xff"),
     );
     for method in ["GET", "POST", "PUT", "PATCH", "DELETE", "OPTIONS", "PURGE"] {
         for key in ["x-no-key", "idempotency-key"] {
-            let request = rig
+            let request = fixture
                 .request(method.parse().unwrap(), target)
                 .header(key, method)
                 .body(binary.clone());
@@ -47,7 +47,7 @@ async fn every_part_of_a_message_goes_through_with_or_without_a_key() {
                     .header("x-hop", "1")
                     .header("te", "trailers"),
             );
-            let call = rig.calls.next().await;
+            let call = fixture.calls.next().await;
             assert_eq!(
                 (call.method.as_str(), call.target.as_str(), &call.body),
                 (method, target, &binary)
@@ -78,7 +78,7 @@ async fn every_part_of_a_message_goes_through_with_or_without_a_key() {
             );
             assert_eq!(
                 [&call.headers[key], &call.headers["host"]],
-                [method, rig.api.to_string().as_str()]
+                [method, fixture.api.to_string().as_str()]
             );
             let head = Response::builder()
                 .status(303)
@@ -99,23 +99,28 @@ async fn every_part_of_a_message_goes_through_with_or_without_a_key() {
             assert!(!got.headers.contains_key("keep-alive"));
         }
     }
-    let response = begin(rig.request(Method::HEAD, "/"));
-    rig.calls.next().await.answer(200, "12345");
+    let response = begin(fixture.request(Method::HEAD, "/"));
+    fixture.calls.next().await.answer(200, "12345");
     assert_eq!(response.await.unwrap().headers["content-length"], "5");
-    rig.unsent(rig.request(Method::GET, "/").header("hookgate-hops", "5"))
+    fixture
+        .unsent(
+            fixture
+                .request(Method::GET, "/")
+                .header("hookgate-hops", "5"),
+        )
         .await
         .assert_problem(508, "circle");
 }
 
 #[tokio::test]
 async fn events_arrive_one_by_one_and_end_with_their_caller_or_the_gateway() {
-    let rig = Rig::start("").await;
+    let fixture = ProxyFixture::start("").await;
     let mut open = Vec::new();
-    for request in [rig.request(Method::GET, "/events"), rig.charge("k")] {
+    for request in [fixture.request(Method::GET, "/events"), fixture.charge("k")] {
         let response = tokio::spawn(request.send());
         let (events, body) = trickle();
         let head = Response::builder().header("content-type", "text/event-stream");
-        rig.calls.next().await.respond(head.body(body).unwrap());
+        fixture.calls.next().await.respond(head.body(body).unwrap());
         events.send("data: 1\n\n").unwrap();
         let mut response = soon("the head", response).await.unwrap().unwrap();
         assert_eq!(
@@ -124,18 +129,19 @@ async fn events_arrive_one_by_one_and_end_with_their_caller_or_the_gateway() {
         );
         open.push((events, response));
     }
-    rig.unsent(rig.charge("k").header("prefer", "wait=0"))
+    fixture
+        .unsent(fixture.charge("k").header("prefer", "wait=0"))
         .await
         .assert_problem(409, "running");
     drop(open.pop());
-    let leaving = tokio::spawn(rig.request(Method::GET, "/events").send());
+    let leaving = tokio::spawn(fixture.request(Method::GET, "/events").send());
     let (events, body) = trickle();
-    rig.calls.next().await.respond(Response::new(body));
+    fixture.calls.next().await.respond(Response::new(body));
     events.send("data: 1\n\n").unwrap();
     drop(leaving.await);
     soon("the end of the stream at the API", events.closed()).await;
     let (_events, mut response) = open.pop().unwrap();
-    rig.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
     assert!(
         soon("the end of the stream", response.chunk())
             .await
@@ -146,32 +152,37 @@ async fn events_arrive_one_by_one_and_end_with_their_caller_or_the_gateway() {
 #[tokio::test]
 async fn without_the_database_reads_go_on_and_requests_with_a_key_are_not_sent() {
     let (line, through) = Proxy::before(&database().await).await;
-    let rig = Rig::on(&through, "").await;
+    let fixture = ProxyFixture::on(&through, "").await;
     line.cut();
     assert_eq!(
-        rig.sent(rig.request(Method::GET, "/charges"), 200, "[]")
+        fixture
+            .sent(fixture.request(Method::GET, "/charges"), 200, "[]")
             .await
             .said(),
         (200, "[]")
     );
-    let refused = rig.unsent(rig.charge("k")).await;
+    let refused = fixture.unsent(fixture.charge("k")).await;
     refused.assert_problem(503, "unavailable");
     assert!(refused.advises_retry());
 }
 
 #[tokio::test]
 async fn a_base_path_is_put_in_front_and_can_not_be_left() {
-    let rig = Rig::start("").await;
-    rig.change(&format!("{}'", rig.api), &format!("{}/v1/'", rig.api))
+    let fixture = ProxyFixture::start("").await;
+    fixture
+        .change(
+            &format!("{}'", fixture.api),
+            &format!("{}/v1/'", fixture.api),
+        )
         .await
         .unwrap();
-    let response = begin(rig.request(Method::GET, "/charges?a=1"));
-    let call = rig.calls.next().await;
+    let response = begin(fixture.request(Method::GET, "/charges?a=1"));
+    let call = fixture.calls.next().await;
     assert_eq!(call.target, "/v1/charges?a=1");
     call.answer(200, "");
     response.await.unwrap();
     for path in ["/../admin", "/%2e%2E/admin", "/..%2fadmin"] {
-        let mut stream = TcpStream::connect(rig.address()).await.unwrap();
+        let mut stream = TcpStream::connect(fixture.address()).await.unwrap();
         stream
             .write_all(format!("GET {path} HTTP/1.1\r\nhost: a\r\n\r\n").as_bytes())
             .await
@@ -186,11 +197,15 @@ async fn a_base_path_is_put_in_front_and_can_not_be_left() {
 
 #[tokio::test]
 async fn a_redirect_into_the_api_leads_through_the_proxy() {
-    let rig = Rig::start("").await;
-    rig.change(&format!("{}'", rig.api), &format!("{}/v1'", rig.api))
+    let fixture = ProxyFixture::start("").await;
+    fixture
+        .change(
+            &format!("{}'", fixture.api),
+            &format!("{}/v1'", fixture.api),
+        )
         .await
         .unwrap();
-    let api = format!("http://{}", rig.api);
+    let api = format!("http://{}", fixture.api);
     for (status, written, relayed) in [
         (308, format!("{api}/v1/charges/?a=1"), Some("/charges/?a=1")),
         (307, "/v1/charges/".to_owned(), Some("/charges/")),
@@ -205,11 +220,12 @@ async fn a_redirect_into_the_api_leads_through_the_proxy() {
         (307, "charges/".to_owned(), None),
         (201, format!("{api}/v1/charges/1"), Some("/charges/1")),
     ] {
-        let response = begin(rig.post("/charges", "{}"));
+        let response = begin(fixture.post("/charges", "{}"));
         let head = Response::builder()
             .status(status)
             .header("location", &written);
-        rig.calls
+        fixture
+            .calls
             .next()
             .await
             .respond(head.body(Body::empty()).unwrap());
@@ -222,13 +238,13 @@ async fn a_redirect_into_the_api_leads_through_the_proxy() {
 
 #[tokio::test]
 async fn a_response_that_will_be_stored_is_asked_for_without_compression() {
-    let rig = Rig::start("").await;
+    let fixture = ProxyFixture::start("").await;
     for (request, accepted) in [
-        (rig.charge("k"), "identity"),
-        (rig.request(Method::GET, "/"), "gzip, br"),
+        (fixture.charge("k"), "identity"),
+        (fixture.request(Method::GET, "/"), "gzip, br"),
     ] {
         let response = begin(request.header("accept-encoding", "gzip, br"));
-        let call = rig.calls.next().await;
+        let call = fixture.calls.next().await;
         assert_eq!(call.headers["accept-encoding"], accepted);
         call.answer(200, "");
         response.await.unwrap();
@@ -237,8 +253,12 @@ async fn a_response_that_will_be_stored_is_asked_for_without_compression() {
 
 #[tokio::test]
 async fn the_api_learns_the_clients_address_and_can_get_its_host() {
-    let rig = Rig::start("pass_host = true").await;
-    let request = || rig.request(Method::GET, "/").header("host", "pay.example");
+    let fixture = ProxyFixture::start("pass_host = true").await;
+    let request = || {
+        fixture
+            .request(Method::GET, "/")
+            .header("host", "pay.example")
+    };
     for (request, client) in [
         (request(), "127.0.0.1"),
         (
@@ -247,7 +267,7 @@ async fn the_api_learns_the_clients_address_and_can_get_its_host() {
         ),
     ] {
         let response = begin(request);
-        let call = rig.calls.next().await;
+        let call = fixture.calls.next().await;
         assert_eq!(
             [&call.headers["host"], &call.headers["x-forwarded-for"]],
             ["pay.example", client]
@@ -260,31 +280,32 @@ async fn the_api_learns_the_clients_address_and_can_get_its_host() {
 #[tokio::test]
 async fn a_page_can_read_the_proxys_errors_only_after_a_preflight() {
     const ALLOWED: &str = "access-control-allow-origin";
-    let rig = Rig::start("require_key = true").await;
-    let charge = || rig.charge("k").header("origin", "https://shop.example");
+    let fixture = ProxyFixture::start("require_key = true").await;
+    let charge = || fixture.charge("k").header("origin", "https://shop.example");
     assert!(
-        !rig.sent(charge(), 201, "")
+        !fixture
+            .sent(charge(), 201, "")
             .await
             .headers
             .contains_key(ALLOWED)
     );
-    assert!(!rig.unsent(charge()).await.headers.contains_key(ALLOWED));
+    assert!(!fixture.unsent(charge()).await.headers.contains_key(ALLOWED));
     assert_eq!(
-        rig.unsent(charge().body("{}")).await.headers[ALLOWED],
+        fixture.unsent(charge().body("{}")).await.headers[ALLOWED],
         "https://shop.example"
     );
-    let plain = rig
+    let plain = fixture
         .request(Method::POST, "/charges")
         .header("origin", "https://shop.example");
-    assert!(!rig.unsent(plain).await.headers.contains_key(ALLOWED));
+    assert!(!fixture.unsent(plain).await.headers.contains_key(ALLOWED));
 }
 
 #[tokio::test]
 async fn a_stopping_gateway_lets_the_events_that_answer_a_change_end() {
-    let rig = Rig::start("").await;
-    let (address, response) = (rig.address(), tokio::spawn(rig.charge("k").send()));
+    let fixture = ProxyFixture::start("").await;
+    let (address, response) = (fixture.address(), tokio::spawn(fixture.charge("k").send()));
     let (events, body) = trickle();
-    rig.calls.next().await.respond(
+    fixture.calls.next().await.respond(
         Response::builder()
             .header("content-type", "text/event-stream")
             .body(body)
@@ -302,7 +323,7 @@ async fn a_stopping_gateway_lets_the_events_that_answer_a_change_end() {
         assert_eq!(response.text().await.unwrap(), "12");
     };
     soon("the end", async {
-        tokio::join!(rig.gateway.shutdown(), ending)
+        tokio::join!(fixture.gateway.shutdown(), ending)
     })
     .await;
 }

@@ -8,7 +8,7 @@ use futures_util::stream;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
-use super::fixture::{FullResponse, Rig, begin};
+use super::fixture::{FullResponse, ProxyFixture, begin};
 use crate::support::eventually::eventually;
 
 const ROUTE: &str = "[[proxy.pay.route]]\nname = 'charge'\nmethod = 'POST'\npath = '/charges'\n";
@@ -26,13 +26,13 @@ fn with(status: u16, header: (&str, &str), body: impl Into<Body>) -> Response {
 
 /// Sends a request, for which the API gives these responses.
 async fn met(
-    rig: &Rig,
+    fixture: &ProxyFixture,
     request: reqwest::RequestBuilder,
     responses: impl IntoIterator<Item = Response>,
 ) -> FullResponse {
     let got = begin(request);
     for response in responses {
-        rig.calls.next().await.respond(response);
+        fixture.calls.next().await.respond(response);
     }
     got.await.unwrap()
 }
@@ -41,10 +41,11 @@ fn json(status: u16, body: &'static str) -> Response {
     with(status, ("content-type", "application/json"), body)
 }
 
-fn call(rig: &Rig, amount: u32) -> reqwest::RequestBuilder {
+fn call(fixture: &ProxyFixture, amount: u32) -> reqwest::RequestBuilder {
     let params = json!({"name": "charge", "arguments": {"order": "A-1", "amount": amount}});
     let message = json!({"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params});
-    rig.post("/mcp/pay", &message.to_string())
+    fixture
+        .post("/mcp/pay", &message.to_string())
         .header("accept", "application/json, text/event-stream")
 }
 
@@ -55,7 +56,7 @@ fn state(got: &FullResponse) -> Value {
 
 #[tokio::test]
 async fn a_refusal_that_passes_leaves_the_key_free() {
-    let rig = Rig::start("").await;
+    let fixture = ProxyFixture::start("").await;
     let passing = [
         with(302, ("location", "/login?next=/charges"), ""),
         with(503, ("retry-after", "1"), ""),
@@ -65,29 +66,38 @@ async fn a_refusal_that_passes_leaves_the_key_free() {
     ];
     for response in passing {
         let status = response.status();
-        assert_eq!(met(&rig, rig.charge("k"), [response]).await.status, status);
+        assert_eq!(
+            met(&fixture, fixture.charge("k"), [response]).await.status,
+            status
+        );
     }
-    assert!(rig.unsent(rig.charge("k")).await.is_replayed());
+    assert!(fixture.unsent(fixture.charge("k")).await.is_replayed());
 }
 
 #[tokio::test]
 async fn a_2xx_is_stored_as_the_response_unless_a_rule_says_otherwise() {
-    let rig = Rig::start(&format!("{ROUTE}{TOOL}")).await;
-    rig.sent(rig.charge("k"), 200, r#"{"ok":false}"#).await;
+    let fixture = ProxyFixture::start(&format!("{ROUTE}{TOOL}")).await;
+    fixture
+        .sent(fixture.charge("k"), 200, r#"{"ok":false}"#)
+        .await;
     assert_eq!(
-        rig.unsent(rig.charge("k")).await.said(),
+        fixture.unsent(fixture.charge("k")).await.said(),
         (200, r#"{"ok":false}"#)
     );
     let rule = "answers = [{ when = { json = '/ok', equals = false }, means = 'refused' }]\nto =";
-    rig.change("to =", rule).await.unwrap();
+    fixture.change("to =", rule).await.unwrap();
     assert_eq!(
-        state(&rig.sent(call(&rig, 900), 200, r#"{"ok":false}"#).await),
+        state(
+            &fixture
+                .sent(call(&fixture, 900), 200, r#"{"ok":false}"#)
+                .await
+        ),
         "failed"
     );
-    assert_eq!(state(&rig.unsent(call(&rig, 900)).await), "failed");
+    assert_eq!(state(&fixture.unsent(call(&fixture, 900)).await), "failed");
 
-    let declined = rig
-        .sent(call(&rig, 90), 201, r#"{"status":"declined"}"#)
+    let declined = fixture
+        .sent(call(&fixture, 90), 201, r#"{"status":"declined"}"#)
         .await;
     assert_eq!(state(&declined), "completed");
     assert!(
@@ -95,7 +105,8 @@ async fn a_2xx_is_stored_as_the_response_unless_a_rule_says_otherwise() {
         "{declined:?}"
     );
     assert!(
-        rig.unsent(call(&rig, 90))
+        fixture
+            .unsent(call(&fixture, 90))
             .await
             .said()
             .1
@@ -105,29 +116,36 @@ async fn a_2xx_is_stored_as_the_response_unless_a_rule_says_otherwise() {
 
 #[tokio::test]
 async fn a_redirect_within_the_api_uses_up_the_key_and_its_approval() {
-    let rig = Rig::start(&format!(
+    let fixture = ProxyFixture::start(&format!(
         "{ROUTE}key = ['json:/order']\nhold_when = 'always'"
     ))
     .await;
-    rig.unsent(rig.charge("")).await.assert_problem(409, "held");
-    rig.decide("approve").await;
-    let got = begin(rig.charge(""));
-    rig.calls
+    fixture
+        .unsent(fixture.charge(""))
+        .await
+        .assert_problem(409, "held");
+    fixture.decide("approve").await;
+    let got = begin(fixture.charge(""));
+    fixture
+        .calls
         .next()
         .await
         .respond(with(308, ("location", "/v2/charges"), ""));
-    let moved = rig.calls.next().await;
+    let moved = fixture.calls.next().await;
     assert_eq!(
         (moved.target.as_str(), &moved.body[..]),
         ("/v2/charges", &br#"{"order":"A/1","amount":5}"#[..])
     );
     moved.answer(201, "paid");
     assert_eq!(got.await.unwrap().said(), (201, "paid"));
-    assert_eq!(rig.unsent(rig.charge("")).await.said(), (201, "paid"));
-
-    let other = || rig.post("/other", "{}").header("idempotency-key", "k");
     assert_eq!(
-        met(&rig, other(), [with(307, ("location", "/charges"), "")])
+        fixture.unsent(fixture.charge("")).await.said(),
+        (201, "paid")
+    );
+
+    let other = || fixture.post("/other", "{}").header("idempotency-key", "k");
+    assert_eq!(
+        met(&fixture, other(), [with(307, ("location", "/charges"), "")])
             .await
             .status,
         307,
@@ -135,7 +153,7 @@ async fn a_redirect_within_the_api_uses_up_the_key_and_its_approval() {
     );
     assert_eq!(
         met(
-            &rig,
+            &fixture,
             other(),
             [with(307, ("location", "http://elsewhere.invalid/"), "")]
         )
@@ -143,32 +161,44 @@ async fn a_redirect_within_the_api_uses_up_the_key_and_its_approval() {
         .status,
         307
     );
-    rig.unsent(other()).await.assert_problem(409, "uncertain");
+    fixture
+        .unsent(other())
+        .await
+        .assert_problem(409, "uncertain");
 }
 
 #[tokio::test]
 async fn a_307_is_not_followed_to_a_login_and_its_key_counts_where_it_led() {
-    let rig = Rig::start("").await;
+    let fixture = ProxyFixture::start("").await;
     let login = with(
         307,
         ("location", "/api/auth/signin?callbackUrl=/charges"),
         "",
     );
-    assert_eq!(met(&rig, rig.charge("k"), [login]).await.status, 307);
+    assert_eq!(
+        met(&fixture, fixture.charge("k"), [login]).await.status,
+        307
+    );
     met(
-        &rig,
-        rig.charge("k"),
+        &fixture,
+        fixture.charge("k"),
         [
             with(307, ("location", "/charges/7"), ""),
             json(405, r#"{"detail":"no"}"#),
         ],
     )
     .await;
-    rig.unsent(rig.charge("k"))
+    fixture
+        .unsent(fixture.charge("k"))
         .await
         .assert_problem(409, "uncertain");
     assert_eq!(
-        rig.unsent(rig.post("/charges/7", "{}").header("idempotency-key", "k"))
+        fixture
+            .unsent(
+                fixture
+                    .post("/charges/7", "{}")
+                    .header("idempotency-key", "k")
+            )
             .await
             .status,
         422
@@ -179,8 +209,8 @@ async fn a_307_is_not_followed_to_a_login_and_its_key_counts_where_it_led() {
     ];
     assert_eq!(
         met(
-            &rig,
-            rig.charge("2").header("x-forwarded-host", "north.test"),
+            &fixture,
+            fixture.charge("2").header("x-forwarded-host", "north.test"),
             slashed
         )
         .await
@@ -191,23 +221,26 @@ async fn a_307_is_not_followed_to_a_login_and_its_key_counts_where_it_led() {
 
 #[tokio::test]
 async fn a_rejection_ends_the_approval_under_an_earlier_token() {
-    let rig = Rig::start(&format!("{ROUTE}hold_when = 'always'")).await;
+    let fixture = ProxyFixture::start(&format!("{ROUTE}hold_when = 'always'")).await;
     for (token, decision) in [("old", "approve"), ("new", "reject")] {
-        rig.unsent(rig.charge("k").bearer_auth(token))
+        fixture
+            .unsent(fixture.charge("k").bearer_auth(token))
             .await
             .assert_problem(409, "held");
-        rig.decide(decision).await;
+        fixture.decide(decision).await;
     }
-    rig.unsent(rig.charge("k").bearer_auth("old"))
+    fixture
+        .unsent(fixture.charge("k").bearer_auth("old"))
         .await
         .assert_problem(403, "rejected");
 }
 
 #[tokio::test]
 async fn a_later_refusal_ends_no_doubt_unless_the_lookup_finds_nothing_after_it() {
-    let rig = Rig::start(&format!("{ROUTE}{LOOKUP}")).await;
-    rig.sent(rig.charge("k"), 500, "").await;
-    rig.sent(rig.charge("k"), 404, "404 page not found")
+    let fixture = ProxyFixture::start(&format!("{ROUTE}{LOOKUP}")).await;
+    fixture.sent(fixture.charge("k"), 500, "").await;
+    fixture
+        .sent(fixture.charge("k"), 404, "404 page not found")
         .await
         .assert_problem(409, "uncertain");
     let was_made = [
@@ -215,85 +248,92 @@ async fn a_later_refusal_ends_no_doubt_unless_the_lookup_finds_nothing_after_it(
         json(422, r#"{"error":"paid already"}"#),
         json(200, r#"{"id":1}"#),
     ];
-    met(&rig, rig.charge("k"), was_made)
+    met(&fixture, fixture.charge("k"), was_made)
         .await
         .assert_problem(409, "uncertain");
     let gone = || json(404, r#"{"error":"nothing here"}"#);
-    met(&rig, rig.charge("k"), [gone(), gone()])
+    met(&fixture, fixture.charge("k"), [gone(), gone()])
         .await
         .assert_problem(409, "uncertain");
-    rig.finds("lookup.resent").await;
+    fixture.finds("lookup.resent").await;
     let was_not = [json(404, "{}"), json(402, "{}"), json(404, "{}")];
-    assert_eq!(met(&rig, rig.charge("k"), was_not).await.status, 402);
-    assert_eq!(rig.unsent(rig.charge("k")).await.status, 402);
+    assert_eq!(
+        met(&fixture, fixture.charge("k"), was_not).await.status,
+        402
+    );
+    assert_eq!(fixture.unsent(fixture.charge("k")).await.status, 402);
 }
 
 #[tokio::test]
 async fn nothing_is_sent_again_while_the_first_connection_is_open_and_its_answer_counts() {
-    let rig = Rig::start(&format!("timeout = '2s'\n{ROUTE}{LOOKUP}")).await;
-    let got = begin(rig.charge("k"));
-    let queued = rig.calls.next().await;
+    let fixture = ProxyFixture::start(&format!("timeout = '2s'\n{ROUTE}{LOOKUP}")).await;
+    let got = begin(fixture.charge("k"));
+    let queued = fixture.calls.next().await;
     got.await.unwrap().assert_problem(504, "no-answer");
-    rig.sent(rig.charge("k"), 404, "{}")
+    fixture
+        .sent(fixture.charge("k"), 404, "{}")
         .await
         .assert_problem(409, "uncertain");
-    rig.decide("approve").await;
-    rig.unsent(rig.charge("k"))
+    fixture.decide("approve").await;
+    fixture
+        .unsent(fixture.charge("k"))
         .await
         .assert_problem(409, "uncertain");
     queued.answer(201, "late");
     eventually("it is stored", 201, async || {
-        rig.unsent(rig.charge("k")).await.status
+        fixture.unsent(fixture.charge("k")).await.status
     })
     .await;
 }
 
 #[tokio::test]
 async fn an_approval_from_before_a_late_doubt_is_asked_for_again() {
-    let rig = Rig::start("timeout = '1s'").await;
-    let got = begin(rig.charge("k"));
-    let queued = rig.calls.next().await;
+    let fixture = ProxyFixture::start("timeout = '1s'").await;
+    let got = begin(fixture.charge("k"));
+    let queued = fixture.calls.next().await;
     got.await.unwrap().assert_problem(504, "no-answer");
-    rig.decide("approve").await;
+    fixture.decide("approve").await;
     queued.answer(500, "");
     let is_open = async || {
-        rig.unsent(rig.charge("k"))
+        fixture
+            .unsent(fixture.charge("k"))
             .await
             .said()
             .1
             .contains("connection is open")
     };
     eventually("it has ended", false, is_open).await;
-    rig.decide("approve").await;
-    assert_eq!(rig.sent(rig.charge("k"), 201, "").await.status, 201);
+    fixture.decide("approve").await;
+    assert_eq!(fixture.sent(fixture.charge("k"), 201, "").await.status, 201);
 }
 
 #[tokio::test]
 async fn a_late_refusal_does_not_undo_a_rejection() {
-    let rig = Rig::start("timeout = '1s'").await;
-    let got = begin(rig.charge("k"));
-    let queued = rig.calls.next().await;
+    let fixture = ProxyFixture::start("timeout = '1s'").await;
+    let got = begin(fixture.charge("k"));
+    let queued = fixture.calls.next().await;
     got.await.unwrap().assert_problem(504, "no-answer");
-    rig.decide("reject").await;
+    fixture.decide("reject").await;
     queued.answer(429, "");
     eventually("it is only rejected", 403, async || {
-        rig.unsent(rig.charge("k")).await.status
+        fixture.unsent(fixture.charge("k")).await.status
     })
     .await;
 }
 
 #[tokio::test]
 async fn a_stream_counts_when_it_ends_and_is_read_on_without_its_caller() {
-    let rig = Rig::start("").await;
+    let fixture = ProxyFixture::start("").await;
     for (key, last, repeat) in [
         ("ends", Ok(Bytes::from("data: 2\n\n")), 200),
         ("breaks", Err("cut"), 409),
     ] {
         let (events, mut next) = mpsc::unbounded_channel();
         events.send(Ok(Bytes::from("data: 1\n\n"))).unwrap();
-        let sending = tokio::spawn(rig.charge(key).send());
+        let sending = tokio::spawn(fixture.charge(key).send());
         let body = Body::from_stream(stream::poll_fn(move |cx| next.poll_recv(cx)));
-        rig.calls
+        fixture
+            .calls
             .next()
             .await
             .respond(with(200, ("content-type", "text/event-stream"), body));
@@ -308,46 +348,58 @@ async fn a_stream_counts_when_it_ends_and_is_read_on_without_its_caller() {
                 .unwrap(),
             "data: 1\n\n"
         );
-        rig.unsent(rig.charge(key).header("prefer", "wait=0"))
+        fixture
+            .unsent(fixture.charge(key).header("prefer", "wait=0"))
             .await
             .assert_problem(409, "running");
         events.send(last).unwrap();
         drop(events);
-        assert_eq!(rig.unsent(rig.charge(key)).await.status, repeat, "{key}");
+        assert_eq!(
+            fixture.unsent(fixture.charge(key)).await.status,
+            repeat,
+            "{key}"
+        );
     }
 }
 
 #[tokio::test]
 async fn a_key_belongs_to_a_caller_a_host_and_an_operation() {
-    let rig = Rig::start("").await;
+    let fixture = ProxyFixture::start("").await;
     let at = |host: &str| {
-        rig.charge("k")
+        fixture
+            .charge("k")
             .bearer_auth("the-first-token")
             .header("x-forwarded-host", host)
     };
-    rig.sent(at("north.test"), 201, "north").await;
-    rig.sent(at("south.test"), 201, "south").await;
+    fixture.sent(at("north.test"), 201, "north").await;
+    fixture.sent(at("south.test"), 201, "south").await;
     assert_eq!(
-        rig.unsent(at("North.test:443").header("cookie", "AWSALB=1; _ga=2"))
+        fixture
+            .unsent(at("North.test:443").header("cookie", "AWSALB=1; _ga=2"))
             .await
             .said(),
         (201, "north")
     );
-    assert_eq!(rig.unsent(at("south.test")).await.said(), (201, "south"));
-    rig.unsent(at("south.test").header("cookie", "unheard=7").body("{}"))
+    assert_eq!(
+        fixture.unsent(at("south.test")).await.said(),
+        (201, "south")
+    );
+    fixture
+        .unsent(at("south.test").header("cookie", "unheard=7").body("{}"))
         .await
         .assert_problem(409, "other-caller");
-    let refund = rig
+    let refund = fixture
         .post("/refunds", "{}")
         .header("idempotency-key", "k")
         .header("x-forwarded-host", "north.test");
-    rig.sent(refund.bearer_auth("the-first-token"), 201, "")
+    fixture
+        .sent(refund.bearer_auth("the-first-token"), 201, "")
         .await;
 }
 
 #[tokio::test]
 async fn where_it_is_unclear_whether_two_callers_are_one_nothing_is_sent_or_shown() {
-    let rig = Rig::start("credentials = ['header:authorization']").await;
+    let fixture = ProxyFixture::start("credentials = ['header:authorization']").await;
     let uuid = "6f1c0a52-7d0e-4c55-9a41-0b7c1d2e3f40";
     for (key, name, first, second) in [
         (
@@ -376,12 +428,16 @@ async fn where_it_is_unclear_whether_two_callers_are_one_nothing_is_sent_or_show
         ),
     ] {
         let with = |value: &str| match name {
-            "authorization" => rig.charge(key).header(name, value),
-            _ => rig.charge(key).header(name, value).bearer_auth("one-token"),
+            "authorization" => fixture.charge(key).header(name, value),
+            _ => fixture
+                .charge(key)
+                .header(name, value)
+                .bearer_auth("one-token"),
         };
-        rig.sent(with(first), 201, "").await;
+        fixture.sent(with(first), 201, "").await;
         for body in ["{}", r#"{"order":"A/1","amount":5}"#] {
-            rig.unsent(with(second).body(body))
+            fixture
+                .unsent(with(second).body(body))
                 .await
                 .assert_problem(409, "other-caller");
         }
@@ -391,29 +447,39 @@ async fn where_it_is_unclear_whether_two_callers_are_one_nothing_is_sent_or_show
 #[tokio::test]
 async fn an_approval_passes_to_a_renewed_token_and_to_no_other_tenant() {
     use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
-    let rig = Rig::start(&format!("{ROUTE}hold_when = 'always'\nidempotent = true")).await;
+    let fixture =
+        ProxyFixture::start(&format!("{ROUTE}hold_when = 'always'\nidempotent = true")).await;
     let by = |tenant: &str, exp: u32| {
         let claims = BASE64_URL_SAFE_NO_PAD
             .encode(json!({"sub": "job", "tid": tenant, "exp": exp, "sid": exp}).to_string());
-        rig.charge("k").bearer_auth(format!("e30.{claims}.signed"))
+        fixture
+            .charge("k")
+            .bearer_auth(format!("e30.{claims}.signed"))
     };
-    rig.unsent(by("north", 1)).await.assert_problem(409, "held");
-    rig.decide("approve").await;
-    rig.unsent(by("south", 1)).await.assert_problem(409, "held");
-    rig.sent(by("north", 2), 500, "").await;
-    rig.unsent(by("south", 2))
+    fixture
+        .unsent(by("north", 1))
+        .await
+        .assert_problem(409, "held");
+    fixture.decide("approve").await;
+    fixture
+        .unsent(by("south", 1))
+        .await
+        .assert_problem(409, "held");
+    fixture.sent(by("north", 2), 500, "").await;
+    fixture
+        .unsent(by("south", 2))
         .await
         .assert_problem(409, "other-caller");
-    assert_eq!(rig.sent(by("north", 3), 201, "").await.status, 201);
-    assert!(rig.unsent(by("north", 3)).await.is_replayed());
+    assert_eq!(fixture.sent(by("north", 3), 201, "").await.status, 201);
+    assert!(fixture.unsent(by("north", 3)).await.is_replayed());
 }
 
 #[tokio::test]
 async fn a_tool_passes_on_a_401_and_gives_corrected_arguments_another_key() {
-    let rig = Rig::start(&format!("{ROUTE}{TOOL}")).await;
+    let fixture = ProxyFixture::start(&format!("{ROUTE}{TOOL}")).await;
     let expired = met(
-        &rig,
-        call(&rig, 900),
+        &fixture,
+        call(&fixture, 900),
         [with(
             401,
             ("www-authenticate", "Bearer error=\"invalid_token\""),
@@ -431,8 +497,8 @@ async fn a_tool_passes_on_a_401_and_gives_corrected_arguments_another_key() {
         (900, 402, "failed"),
         (90, 201, "completed"),
     ] {
-        let got = begin(call(&rig, amount));
-        let call = rig.calls.next().await;
+        let got = begin(call(&fixture, amount));
+        let call = fixture.calls.next().await;
         keys.push(call.headers["idempotency-key"].clone());
         call.answer(status, "{}");
         assert_eq!(state(&got.await.unwrap()), told);
@@ -442,25 +508,27 @@ async fn a_tool_passes_on_a_401_and_gives_corrected_arguments_another_key() {
 
 #[tokio::test]
 async fn the_breaker_keeps_a_failing_api_from_making_every_request_uncertain() {
-    let rig = Rig::start("breaker = true").await;
+    let fixture = ProxyFixture::start("breaker = true").await;
     for key in ["1", "2", "3", "4", "5"] {
-        rig.sent(rig.charge(key), 500, "").await;
+        fixture.sent(fixture.charge(key), 500, "").await;
     }
-    let refused = rig.unsent(rig.charge("6")).await;
+    let refused = fixture.unsent(fixture.charge("6")).await;
     refused.assert_problem(503, "unavailable");
     assert!(refused.advises_retry());
 }
 
 #[tokio::test]
 async fn by_default_the_breaker_opens_for_an_outage_but_not_for_bad_requests() {
-    let rig = Rig::start("").await;
+    let fixture = ProxyFixture::start("").await;
     for status in [500, 502] {
         for number in 0..5 {
-            rig.sent(rig.charge(&format!("{status}-{number}")), status, "")
+            fixture
+                .sent(fixture.charge(&format!("{status}-{number}")), status, "")
                 .await;
         }
     }
-    rig.unsent(rig.charge("next"))
+    fixture
+        .unsent(fixture.charge("next"))
         .await
         .assert_problem(503, "unavailable");
 }
@@ -468,18 +536,20 @@ async fn by_default_the_breaker_opens_for_an_outage_but_not_for_bad_requests() {
 #[tokio::test]
 async fn a_failing_route_stops_other_routes_only_if_the_api_is_down() {
     for (probe_status, expected) in [(404, 201), (502, 503)] {
-        let rig = Rig::start("").await;
+        let fixture = ProxyFixture::start("").await;
         for number in 0..5 {
-            let report = rig.post("/reports", "{}").header("idempotency-key", number);
-            rig.sent(report, 504, "").await;
+            let report = fixture
+                .post("/reports", "{}")
+                .header("idempotency-key", number);
+            fixture.sent(report, 504, "").await;
         }
 
-        let charge = begin(rig.charge("first"));
-        let probe = rig.calls.next().await;
+        let charge = begin(fixture.charge("first"));
+        let probe = fixture.calls.next().await;
         assert_eq!(probe.method, http::Method::HEAD);
         probe.answer(probe_status, "");
         if expected == 201 {
-            rig.calls.next().await.answer(201, "{}");
+            fixture.calls.next().await.answer(201, "{}");
         }
         assert_eq!(charge.await.unwrap().status, expected);
     }
@@ -487,7 +557,7 @@ async fn a_failing_route_stops_other_routes_only_if_the_api_is_down() {
 
 #[tokio::test]
 async fn a_long_stream_is_uncertain_only_if_it_is_cut_off() {
-    let rig = Rig::start("max_response = '1kB'").await;
+    let fixture = ProxyFixture::start("max_response = '1kB'").await;
     for (key, last, repeat) in [
         ("1", "data: [DONE]\n\n", 410),
         ("2", "event: error\ndata: {}\n\n", 410),
@@ -503,14 +573,18 @@ async fn a_long_stream_is_uncertain_only_if_it_is_cut_off() {
             ("content-type", "text/event-stream"),
             Body::from_stream(stream::iter(pieces)),
         );
-        met(&rig, rig.charge(key), [events]).await;
-        assert_eq!(rig.unsent(rig.charge(key)).await.status, repeat, "{last}");
+        met(&fixture, fixture.charge(key), [events]).await;
+        assert_eq!(
+            fixture.unsent(fixture.charge(key)).await.status,
+            repeat,
+            "{last}"
+        );
     }
 }
 
 #[tokio::test]
 async fn what_another_page_says_after_a_307_is_no_proof() {
-    let rig = Rig::start("").await;
+    let fixture = ProxyFixture::start("").await;
     for (place, there, repeat) in [
         ("/charges/7", Some(json(403, "{}")), 409),
         ("/charges/8", Some(json(422, "{}")), 409),
@@ -525,15 +599,15 @@ async fn what_another_page_says_after_a_307_is_no_proof() {
         ("/v2/charges", Some(json(402, "{}")), 402),
     ] {
         met(
-            &rig,
-            rig.charge(place),
+            &fixture,
+            fixture.charge(place),
             [with(307, ("location", place), "")]
                 .into_iter()
                 .chain(there),
         )
         .await;
         assert_eq!(
-            rig.unsent(rig.charge(place)).await.status,
+            fixture.unsent(fixture.charge(place)).await.status,
             repeat,
             "{place}"
         );
@@ -542,11 +616,11 @@ async fn what_another_page_says_after_a_307_is_no_proof() {
 
 #[tokio::test]
 async fn a_refusal_that_the_api_replays_gives_the_next_try_another_key() {
-    let rig = Rig::start(&format!("{ROUTE}{TOOL}")).await;
+    let fixture = ProxyFixture::start(&format!("{ROUTE}{TOOL}")).await;
     let mut keys = Vec::new();
     for (status, is_replayed) in [(402, "false"), (402, "true"), (201, "false")] {
-        let got = begin(call(&rig, 900));
-        let call = rig.calls.next().await;
+        let got = begin(call(&fixture, 900));
+        let call = fixture.calls.next().await;
         keys.push(call.headers["idempotency-key"].clone());
         call.respond(with(status, ("idempotent-replayed", is_replayed), "{}"));
         got.await.unwrap();
@@ -556,22 +630,22 @@ async fn a_refusal_that_the_api_replays_gives_the_next_try_another_key() {
 
 #[tokio::test]
 async fn status_tells_of_a_late_answer_that_contradicts_a_confirmation() {
-    let rig = Rig::start("timeout = '1s'").await;
-    let got = begin(rig.charge("k"));
-    let queued = rig.calls.next().await;
+    let fixture = ProxyFixture::start("timeout = '1s'").await;
+    let got = begin(fixture.charge("k"));
+    let queued = fixture.calls.next().await;
     got.await.unwrap().assert_problem(504, "no-answer");
-    rig.decide("confirm").await;
+    fixture.decide("confirm").await;
     queued.answer(402, "{}");
-    rig.finds("proxy.late_answer").await;
+    fixture.finds("proxy.late_answer").await;
 }
 
 #[tokio::test]
 async fn a_lookups_challenge_reaches_the_caller() {
-    let rig = Rig::start(&format!("{ROUTE}{LOOKUP}")).await;
-    rig.sent(rig.charge("k"), 500, "").await;
+    let fixture = ProxyFixture::start(&format!("{ROUTE}{LOOKUP}")).await;
+    fixture.sent(fixture.charge("k"), 500, "").await;
     met(
-        &rig,
-        rig.charge("k"),
+        &fixture,
+        fixture.charge("k"),
         [with(401, ("www-authenticate", "Bearer"), "")],
     )
     .await
@@ -580,9 +654,11 @@ async fn a_lookups_challenge_reaches_the_caller() {
 
 #[tokio::test]
 async fn an_agent_with_a_new_token_is_not_told_that_nothing_was_done() {
-    let rig = Rig::start(&format!("{ROUTE}{TOOL}")).await;
-    rig.sent(call(&rig, 5).bearer_auth("old"), 201, "{}").await;
-    let got = rig.unsent(call(&rig, 5).bearer_auth("new")).await;
+    let fixture = ProxyFixture::start(&format!("{ROUTE}{TOOL}")).await;
+    fixture
+        .sent(call(&fixture, 5).bearer_auth("old"), 201, "{}")
+        .await;
+    let got = fixture.unsent(call(&fixture, 5).bearer_auth("new")).await;
     assert!(
         state(&got) == "refused" && got.said().1.contains("Perhaps already done"),
         "{got:?}"
@@ -591,25 +667,27 @@ async fn an_agent_with_a_new_token_is_not_told_that_nothing_was_done() {
 
 #[tokio::test]
 async fn the_repeats_of_one_bad_order_open_no_breaker() {
-    let rig = Rig::start("breaker = true\nidempotent = true").await;
+    let fixture = ProxyFixture::start("breaker = true\nidempotent = true").await;
     for key in ["bad"; 6].into_iter().chain(["good"]) {
-        assert_eq!(rig.sent(rig.charge(key), 500, "").await.status, 500);
+        assert_eq!(fixture.sent(fixture.charge(key), 500, "").await.status, 500);
     }
 }
 
 #[tokio::test]
 async fn a_lookup_of_what_was_there_before_finds_nothing_out() {
-    let rig = Rig::start(&format!(
+    let fixture = ProxyFixture::start(&format!(
         "{}lookup = '/plans/{{path:id}}'",
         ROUTE.replace("/charges", "/plans/{id}/cancel")
     ))
     .await;
     let cancel = || {
-        rig.post("/plans/7/cancel", "{}")
+        fixture
+            .post("/plans/7/cancel", "{}")
             .header("idempotency-key", "k")
     };
-    rig.sent(cancel(), 502, "").await;
-    rig.sent(cancel(), 200, r#"{"id":7}"#)
+    fixture.sent(cancel(), 502, "").await;
+    fixture
+        .sent(cancel(), 200, r#"{"id":7}"#)
         .await
         .assert_problem(409, "uncertain");
 }
@@ -617,13 +695,13 @@ async fn a_lookup_of_what_was_there_before_finds_nothing_out() {
 #[tokio::test]
 async fn a_tool_whose_answer_stalls_is_pending() {
     use futures_util::StreamExt as _;
-    let rig = Rig::start(&format!("timeout = '3s'\n{ROUTE}{TOOL}")).await;
+    let fixture = ProxyFixture::start(&format!("timeout = '3s'\n{ROUTE}{TOOL}")).await;
     let half = stream::iter([Ok::<_, std::io::Error>("{")]).chain(stream::pending());
     assert_eq!(
         state(
             &met(
-                &rig,
-                call(&rig, 5),
+                &fixture,
+                call(&fixture, 5),
                 [Response::new(Body::from_stream(half))]
             )
             .await
@@ -634,23 +712,27 @@ async fn a_tool_whose_answer_stalls_is_pending() {
 
 #[tokio::test]
 async fn status_names_an_api_that_its_router_does_not_know() {
-    let rig = Rig::start("").await;
-    rig.sent(rig.charge("k"), 404, "404 page not found").await;
-    rig.finds("proxy.unreachable").await;
+    let fixture = ProxyFixture::start("").await;
+    fixture
+        .sent(fixture.charge("k"), 404, "404 page not found")
+        .await;
+    fixture.finds("proxy.unreachable").await;
 }
 
 #[tokio::test]
 async fn a_lookup_by_a_part_of_the_key_must_find_the_rest() {
-    let rig = Rig::start(&format!(
+    let fixture = ProxyFixture::start(&format!(
         "{ROUTE}{LOOKUP}\nkey = ['json:/order', 'json:/amount']"
     ))
     .await;
-    rig.sent(rig.charge(""), 502, "").await;
-    rig.sent(rig.charge(""), 200, r#"{"id":1,"amount":50}"#)
+    fixture.sent(fixture.charge(""), 502, "").await;
+    fixture
+        .sent(fixture.charge(""), 200, r#"{"id":1,"amount":50}"#)
         .await
         .assert_problem(409, "uncertain");
     assert!(
-        rig.sent(rig.charge(""), 200, r#"{"id":2,"amount":5}"#)
+        fixture
+            .sent(fixture.charge(""), 200, r#"{"id":2,"amount":5}"#)
             .await
             .is_replayed()
     );
@@ -658,20 +740,22 @@ async fn a_lookup_by_a_part_of_the_key_must_find_the_rest() {
 
 #[tokio::test]
 async fn a_refused_repeat_does_not_forget_that_the_first_connection_is_open() {
-    let rig = Rig::start("timeout = '3s'\nidempotent = true").await;
-    let got = begin(rig.charge("k"));
-    let queued = rig.calls.next().await;
+    let fixture = ProxyFixture::start("timeout = '3s'\nidempotent = true").await;
+    let got = begin(fixture.charge("k"));
+    let queued = fixture.calls.next().await;
     got.await.unwrap().assert_problem(504, "no-answer");
-    rig.sent(rig.charge("k"), 400, "{}")
+    fixture
+        .sent(fixture.charge("k"), 400, "{}")
         .await
         .assert_problem(409, "uncertain");
-    rig.decide("approve").await;
-    rig.unsent(rig.charge("k"))
+    fixture.decide("approve").await;
+    fixture
+        .unsent(fixture.charge("k"))
         .await
         .assert_problem(409, "uncertain");
     queued.answer(201, "late");
     eventually("it is stored", 201, async || {
-        rig.unsent(rig.charge("k")).await.status
+        fixture.unsent(fixture.charge("k")).await.status
     })
     .await;
 }

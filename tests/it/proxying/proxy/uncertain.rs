@@ -2,52 +2,55 @@
 
 use http::Method;
 
-use super::fixture::{Rig, begin};
+use super::fixture::{ProxyFixture, begin};
 
 const ROUTE: &str = "[[proxy.pay.route]]\nname = 'charge'\nmethod = 'POST'\npath = '/charges'\n";
 
 #[tokio::test]
 async fn without_proof_only_a_person_lets_it_be_sent_again() {
-    let rig = Rig::start("").await;
+    let fixture = ProxyFixture::start("").await;
     assert_eq!(
-        rig.sent(rig.charge("k"), 500, "oops").await.said(),
+        fixture.sent(fixture.charge("k"), 500, "oops").await.said(),
         (500, "oops")
     );
-    let again = rig.unsent(rig.charge("k")).await;
+    let again = fixture.unsent(fixture.charge("k")).await;
     again.assert_problem(409, "uncertain");
     assert!(!again.advises_retry());
-    let shown = rig.decide("approve").await;
+    let shown = fixture.decide("approve").await;
     assert!(
         shown["key"] == "k" && shown["downstream_key"].is_null(),
         "the API got only the caller's key: {shown}"
     );
     assert_eq!(
-        rig.sent(rig.charge("k"), 201, "paid").await.said(),
+        fixture.sent(fixture.charge("k"), 201, "paid").await.said(),
         (201, "paid")
     );
 
     for request in [
-        rig.charge("broken"),
-        rig.post("/charges", "{}").header("idempotency-key", "too"),
+        fixture.charge("broken"),
+        fixture
+            .post("/charges", "{}")
+            .header("idempotency-key", "too"),
     ] {
         let response = begin(request);
-        rig.calls.next().await.break_off();
+        fixture.calls.next().await.break_off();
         let lost = response.await.unwrap();
         lost.assert_problem(504, "no-answer");
         assert!(!lost.advises_retry());
     }
-    rig.unsent(rig.charge("broken"))
+    fixture
+        .unsent(fixture.charge("broken"))
         .await
         .assert_problem(409, "uncertain");
 }
 
 #[tokio::test]
 async fn an_api_that_never_answers_leaves_it_uncertain() {
-    let rig = Rig::start("timeout = '2s'").await;
+    let fixture = ProxyFixture::start("timeout = '2s'").await;
     let responses = [
-        rig.charge("k"),
-        rig.post("/charges", "{}"),
-        rig.request(Method::GET, "/charges"),
+        fixture.charge("k"),
+        fixture.post("/charges", "{}"),
+        fixture.request(Method::GET, "/charges"),
     ]
     .map(begin);
     let mut advice = Vec::new();
@@ -59,57 +62,61 @@ async fn an_api_that_never_answers_leaves_it_uncertain() {
     assert_eq!(advice, [false, false, true]);
     let mut open = Vec::new();
     for _ in 0..3 {
-        match rig.calls.next().await {
+        match fixture.calls.next().await {
             call if call.headers.contains_key("idempotency-key") => open.push(call),
             call => call.abandoned().await,
         }
     }
-    rig.unsent(rig.charge("k"))
+    fixture
+        .unsent(fixture.charge("k"))
         .await
         .assert_problem(409, "uncertain");
 }
 
 #[tokio::test]
 async fn an_idempotent_api_gets_it_again_under_the_same_key_while_it_remembers_that() {
-    let rig = Rig::start("idempotent = true\nkey_ttl = '24h'\npass_key = 'x-request-id'").await;
+    let fixture =
+        ProxyFixture::start("idempotent = true\nkey_ttl = '24h'\npass_key = 'x-request-id'").await;
     let mut keys = Vec::new();
     // The conflict only says that the first attempt is still running, so it is not stored.
     for status in [502, 409, 201] {
-        let response = begin(rig.charge("k"));
-        let call = rig.calls.next().await;
+        let response = begin(fixture.charge("k"));
+        let call = fixture.calls.next().await;
         keys.push(call.headers["x-request-id"].clone());
         call.answer(status, "");
         assert_eq!(response.await.unwrap().status, status);
     }
     assert!(keys.iter().all(|key| *key == keys[0]));
-    assert!(rig.unsent(rig.charge("k")).await.is_replayed());
+    assert!(fixture.unsent(fixture.charge("k")).await.is_replayed());
 
-    rig.sent(rig.charge("old"), 502, "").await;
-    rig.change("'24h'", "'0s'").await.unwrap();
-    rig.unsent(rig.charge("old"))
+    fixture.sent(fixture.charge("old"), 502, "").await;
+    fixture.change("'24h'", "'0s'").await.unwrap();
+    fixture
+        .unsent(fixture.charge("old"))
         .await
         .assert_problem(409, "uncertain");
 }
 
 #[tokio::test]
 async fn a_lookup_settles_it_by_the_requests_own_fields() {
-    let rig = Rig::start(&format!(
+    let fixture = ProxyFixture::start(&format!(
         "{ROUTE}lookup = '/orders/{{json:/order}}?key={{key}}'\nlookup_wait = '1h'"
     ))
     .await;
-    rig.unsent(rig.charge("k").body("{}"))
+    fixture
+        .unsent(fixture.charge("k").body("{}"))
         .await
         .assert_problem(400, "request-invalid");
-    let charge = |key: &str| rig.charge(key).bearer_auth("token");
-    rig.sent(charge("k"), 500, "").await;
+    let charge = |key: &str| fixture.charge(key).bearer_auth("token");
+    fixture.sent(charge("k"), 500, "").await;
     // None of these proves anything.
     for (status, body) in [(404, ""), (200, "[]"), (401, ""), (503, "")] {
-        let unsettled = rig.sent(charge("k"), status, body).await;
+        let unsettled = fixture.sent(charge("k"), status, body).await;
         unsettled.assert_problem(409, "uncertain");
         assert!(unsettled.advises_retry());
     }
     let response = begin(charge("k"));
-    let call = rig.calls.next().await;
+    let call = fixture.calls.next().await;
     assert_eq!(
         (call.method.as_str(), call.target.as_str()),
         ("GET", "/orders/A%2F1?key=k")
@@ -117,13 +124,16 @@ async fn a_lookup_settles_it_by_the_requests_own_fields() {
     assert_eq!(call.headers["authorization"], "Bearer token");
     call.answer(200, r#"{"id":1}"#);
     assert_eq!(response.await.unwrap().said(), (200, r#"{"id":1}"#));
-    assert_eq!(rig.unsent(charge("k")).await.said(), (200, r#"{"id":1}"#));
+    assert_eq!(
+        fixture.unsent(charge("k")).await.said(),
+        (200, r#"{"id":1}"#)
+    );
 
-    rig.sent(charge("lost"), 500, "").await;
-    rig.change("'1h'", "'0s'").await.unwrap();
+    fixture.sent(charge("lost"), 500, "").await;
+    fixture.change("'1h'", "'0s'").await.unwrap();
     let response = begin(charge("lost"));
     for (method, status) in [("GET", 404), ("POST", 201)] {
-        let call = rig.calls.next().await;
+        let call = fixture.calls.next().await;
         assert_eq!(call.method, method);
         call.answer(status, "");
     }
@@ -132,13 +142,13 @@ async fn a_lookup_settles_it_by_the_requests_own_fields() {
 
 #[tokio::test]
 async fn a_put_goes_to_the_same_place_again() {
-    let rig = Rig::start(&format!(
+    let fixture = ProxyFixture::start(&format!(
         "{ROUTE}key = ['json:/order']\nput = '/orders/{{json:/order}}/charge'"
     ))
     .await;
     for status in [500, 200] {
-        let response = begin(rig.post("/charges?expand=all", r#"{"order":17}"#));
-        let call = rig.calls.next().await;
+        let response = begin(fixture.post("/charges?expand=all", r#"{"order":17}"#));
+        let call = fixture.calls.next().await;
         assert_eq!(
             (call.method.as_str(), call.target.as_str()),
             ("PUT", "/orders/17/charge?expand=all")

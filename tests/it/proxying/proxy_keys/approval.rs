@@ -14,8 +14,8 @@ fn refund(amount: u32) -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_approval_covers_the_request_that_was_shown_and_lets_one_of_its_repeats_through() {
-    let scene = ProxyFixture::new().await;
-    let (first, second) = (scene.gateway("").await, scene.gateway("").await);
+    let fixture = ProxyFixture::new().await;
+    let (first, second) = (fixture.gateway("").await, fixture.gateway("").await);
     let target = "/refunds?notify=yes&api_key=the-key-in-a-query";
     for front in [&first, &second] {
         assert_eq!(
@@ -78,7 +78,10 @@ async fn an_approval_covers_the_request_that_was_shown_and_lets_one_of_its_repea
     assert_eq!(FullResponse::of(stranger).await.said(), "409 held");
     let declined = request(&first.proxy, target, "k", &refund(900)).header("x-busy", "1");
     assert_eq!(
-        (FullResponse::of(declined).await.status, scene.calls().len()),
+        (
+            FullResponse::of(declined).await.status,
+            fixture.calls().len()
+        ),
         (429, 0)
     );
 
@@ -90,10 +93,10 @@ async fn an_approval_covers_the_request_that_was_shown_and_lets_one_of_its_repea
             .all(|got| got.status == 201 && got.json["number"] == 1),
         "{rivals:?}"
     );
-    assert_eq!(scene.calls().len(), 1);
+    assert_eq!(fixture.calls().len(), 1);
     assert_eq!(
         count(
-            &scene.pool,
+            &fixture.pool,
             "audit where action = 'request.approve' and actor = 'ann'"
         )
         .await,
@@ -103,8 +106,8 @@ async fn an_approval_covers_the_request_that_was_shown_and_lets_one_of_its_repea
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_first_decision_counts_and_a_tenant_makes_none() {
-    let scene = ProxyFixture::new().await;
-    let front = scene.gateway("").await;
+    let fixture = ProxyFixture::new().await;
+    let front = fixture.gateway("").await;
     front.send("/refunds", "k", &refund(900)).await;
     let held = front.waiting().await;
     for query in [String::new(), format!("?id={}", held["id"])] {
@@ -143,19 +146,19 @@ async fn the_first_decision_counts_and_a_tenant_makes_none() {
         expected
     );
     assert_eq!(
-        count(&scene.pool, "audit where action like 'request.%'").await,
+        count(&fixture.pool, "audit where action like 'request.%'").await,
         1
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_that_nobody_approves_in_time_is_rejected_and_can_be_corrected() {
-    let scene = ProxyFixture::new().await;
-    let front = scene.gateway("").await;
+    let fixture = ProxyFixture::new().await;
+    let front = fixture.gateway("").await;
     front.send("/refunds", "k", &refund(900)).await;
     let held = front.waiting().await;
-    scene.let_pass("2 hours").await;
-    let _maintaining = scene.gateway("").await;
+    fixture.let_pass("2 hours").await;
+    let _maintaining = fixture.gateway("").await;
     eventually("it expires", 1, async || {
         front.held("?state=expired").await.len()
     })
@@ -170,13 +173,13 @@ async fn a_request_that_nobody_approves_in_time_is_rejected_and_can_be_corrected
         "409 held"
     );
     assert_ne!(front.waiting().await["id"], held["id"]);
-    assert!(scene.calls().is_empty());
+    assert!(fixture.calls().is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_long_body_is_shown_whole_when_its_number_is_asked_for() {
-    let scene = ProxyFixture::new().await;
-    let front = scene.gateway("").await;
+    let fixture = ProxyFixture::new().await;
+    let front = fixture.gateway("").await;
     let body = json!({"a": "x".repeat(70_000), "amount": 900});
     front.send("/refunds", "k", &body).await;
     let held = front.waiting().await;

@@ -19,8 +19,8 @@ fn refund() -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_person_sees_order_and_caller_and_decides_many_at_once() {
-    let scene = ProxyFixture::new().await;
-    let front = scene.gateway("").await;
+    let fixture = ProxyFixture::new().await;
+    let front = fixture.gateway("").await;
     for key in ["a", "b"] {
         let target = "/always-fails?recipient_key=rk_1234567890";
         FullResponse::of(request(&front.proxy, target, key, &refund()).header("x-tenant", "north"))
@@ -70,8 +70,8 @@ async fn a_person_sees_order_and_caller_and_decides_many_at_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_freed_key_is_new_work() {
-    let scene = ProxyFixture::new().await;
-    let front = scene.gateway("").await;
+    let fixture = ProxyFixture::new().await;
+    let front = fixture.gateway("").await;
     front.send("/charges", "k", &refund()).await;
     assert!(
         front
@@ -100,10 +100,10 @@ async fn a_freed_key_is_new_work() {
         front.send("/charges", "k", &refund()).await.said(),
         "201 fresh"
     );
-    assert_ne!(scene.calls()[0], scene.calls()[1]);
+    assert_ne!(fixture.calls()[0], fixture.calls()[1]);
     assert_eq!(
         count(
-            &scene.pool,
+            &fixture.pool,
             "audit where action = 'request.free' and actor = 'ann'"
         )
         .await,
@@ -113,8 +113,8 @@ async fn a_freed_key_is_new_work() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_renewed_token_gets_around_no_hold_and_uses_one_approval() {
-    let scene = ProxyFixture::new().await;
-    let front = scene.gateway("").await;
+    let fixture = ProxyFixture::new().await;
+    let front = fixture.gateway("").await;
     let renewed = async |body: &Value| {
         let request = client()
             .post(format!("{}/refunds", front.proxy))
@@ -132,7 +132,7 @@ async fn a_renewed_token_gets_around_no_hold_and_uses_one_approval() {
         ["422 key-reused", "409 held"]
     );
     for _ in 0..2 {
-        assert!(scene.calls().is_empty());
+        assert!(fixture.calls().is_empty());
         front.decide(&front.waiting().await, "approve").await;
         renewed(&refund()).await;
     }
@@ -140,17 +140,17 @@ async fn a_renewed_token_gets_around_no_hold_and_uses_one_approval() {
         front.send("/refunds", RANDOM_KEY, &refund()).await.said(),
         "409 other-caller"
     );
-    assert_eq!(scene.calls().len(), 1);
+    assert_eq!(fixture.calls().len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_approval_ends_with_the_run_of_the_database_that_had_it() {
     use_fresh_databases();
-    let scene = ProxyFixture::new().await;
-    let front = scene.gateway("").await;
+    let fixture = ProxyFixture::new().await;
+    let front = fixture.gateway("").await;
     front.send("/refunds", "k", &refund()).await;
     front.decide(&front.waiting().await, "approve").await;
-    execute(&scene.pool, SIMULATE_RESTORE).await;
+    execute(&fixture.pool, SIMULATE_RESTORE).await;
     assert_eq!(
         front.send("/refunds", "k", &refund()).await.said(),
         "409 uncertain"
@@ -161,7 +161,7 @@ async fn an_approval_ends_with_the_run_of_the_database_that_had_it() {
             .as_str()
             .unwrap()
             .contains("may have been used")
-            && scene.calls().is_empty(),
+            && fixture.calls().is_empty(),
         "{again}"
     );
     front.decide(&again, "approve").await;
@@ -173,8 +173,8 @@ async fn an_approval_ends_with_the_run_of_the_database_that_had_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_erasure_takes_the_content_and_leaves_the_keys() {
-    let scene = ProxyFixture::new().await;
-    let front = scene.gateway("").await;
+    let fixture = ProxyFixture::new().await;
+    let front = fixture.gateway("").await;
     let other = json!({"customer": "cus_10"});
     for (target, key, body) in [
         ("/charges", "a", &refund()),
@@ -195,12 +195,16 @@ async fn an_erasure_takes_the_content_and_leaves_the_keys() {
         .post(ADMIN, "erasures", &json!({"filter": filter}))
         .await;
     eventually("it ends", 1, async || {
-        count(&scene.pool, "erasures where state = 'done' and proxied = 2").await
+        count(
+            &fixture.pool,
+            "erasures where state = 'done' and proxied = 2",
+        )
+        .await
     })
     .await;
     assert_eq!(
         count(
-            &scene.pool,
+            &fixture.pool,
             "proxy_holds where request is not null or body is not null"
         )
         .await,
@@ -208,7 +212,7 @@ async fn an_erasure_takes_the_content_and_leaves_the_keys() {
     );
     assert_eq!(
         count(
-            &scene.pool,
+            &fixture.pool,
             "proxy_keys where key is not null or answer is not null"
         )
         .await,
@@ -230,15 +234,15 @@ async fn an_erasure_takes_the_content_and_leaves_the_keys() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_response_to_a_request_that_was_erased_while_it_ran_is_not_kept() {
-    let scene = ProxyFixture::new().await;
-    let front = scene.gateway("").await;
+    let fixture = ProxyFixture::new().await;
+    let front = fixture.gateway("").await;
     let running = tokio::spawn(FullResponse::of(request(
         &front.proxy,
         "/waits",
         "a",
         &refund(),
     )));
-    eventually("it runs", 1, async || scene.calls().len()).await;
+    eventually("it runs", 1, async || fixture.calls().len()).await;
     front
         .post(
             ADMIN,
@@ -247,7 +251,11 @@ async fn the_response_to_a_request_that_was_erased_while_it_ran_is_not_kept() {
         )
         .await;
     eventually("it ends", 1, async || {
-        count(&scene.pool, "erasures where state = 'done' and proxied = 1").await
+        count(
+            &fixture.pool,
+            "erasures where state = 'done' and proxied = 1",
+        )
+        .await
     })
     .await;
     front.send("/charges", "b", &json!({})).await;
@@ -260,15 +268,15 @@ async fn the_response_to_a_request_that_was_erased_while_it_ran_is_not_kept() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_route_says_how_long_its_keys_are_kept_and_a_task_is_logged() {
-    let scene = ProxyFixture::new().await;
+    let fixture = ProxyFixture::new().await;
     let route = "[[proxy.pay.route]]\nname = 'like'\npath = '/likes'\nkeep_keys = '1h'\n";
-    let front = ProxyGateway::start(&(scene.file(&scene.database, "") + route)).await;
+    let front = ProxyGateway::start(&(fixture.file(&fixture.database, "") + route)).await;
     FullResponse::of(
         request(&front.proxy, "/likes", "a", &refund()).header("hookgate-task", "tidy-up"),
     )
     .await;
     front.send("/charges", "b", &refund()).await;
-    scene.let_pass("2 hours").await;
+    fixture.let_pass("2 hours").await;
     assert_eq!(
         front.send("/likes", "a", &refund()).await.said(),
         "201 fresh"
@@ -278,8 +286,8 @@ async fn a_route_says_how_long_its_keys_are_kept_and_a_task_is_logged() {
         "201 replayed"
     );
     assert_ne!(
-        scene.calls()[0],
-        scene.calls()[2],
+        fixture.calls()[0],
+        fixture.calls()[2],
         "new work has a new key at the API"
     );
     eventually("it is listed", true, async || {
@@ -290,11 +298,11 @@ async fn a_route_says_how_long_its_keys_are_kept_and_a_task_is_logged() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_outdated_gateway_refuses_what_it_would_guard_less_and_new_keys_are_announced() {
-    let scene = ProxyFixture::new().await;
-    let old = scene.gateway("").await;
+    let fixture = ProxyFixture::new().await;
+    let old = fixture.gateway("").await;
     let route = "[[proxy.pay.route]]\nname = 'payout'\npath = '/payouts'\nkey = ['json:/customer']\nhold_when = 'always'\n";
     let new =
-        ProxyGateway::start(&(scene.file(&scene.database, "[registry]\nrelease = 1") + route))
+        ProxyGateway::start(&(fixture.file(&fixture.database, "[registry]\nrelease = 1") + route))
             .await;
     assert_eq!(
         old.send("/payouts", "k", &refund()).await.said(),
@@ -326,8 +334,8 @@ async fn an_outdated_gateway_refuses_what_it_would_guard_less_and_new_keys_are_a
 
 #[tokio::test(flavor = "multi_thread")]
 async fn status_names_an_api_that_can_not_be_reached() {
-    let scene = ProxyFixture::new().await;
-    let file = scene.file(&scene.database, "");
+    let fixture = ProxyFixture::new().await;
+    let file = fixture.file(&fixture.database, "");
     let to = file.lines().find(|line| line.starts_with("to = ")).unwrap();
     let closed = free_address();
     let cut_off = ProxyGateway::start(&file.replace(to, &format!("to = 'http://{closed}'"))).await;
@@ -342,7 +350,7 @@ async fn status_names_an_api_that_can_not_be_reached() {
         "502 unreachable"
     );
     eventually("it is named", true, is_named).await;
-    scene
+    fixture
         .gateway("")
         .await
         .send("/charges", "k", &refund())
@@ -352,8 +360,8 @@ async fn status_names_an_api_that_can_not_be_reached() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_of_an_earlier_release_still_matches() {
-    let scene = ProxyFixture::new().await;
-    let front = scene.gateway("").await;
+    let fixture = ProxyFixture::new().await;
+    let front = fixture.gateway("").await;
     let send = async |target: &str| {
         let request = request(&front.proxy, target, target, &refund())
             .header("cookie", "AWSALB=a-target-group");
@@ -367,7 +375,7 @@ async fn a_key_of_an_earlier_release_still_matches() {
     );
     assert_eq!(send("/always-fails").await, "500 fresh");
     let forget = "update hookgate.proxy_keys set name = null, scope = null, caller = null, received_at = null, is_done = null";
-    execute(&scene.pool, forget).await;
+    execute(&fixture.pool, forget).await;
     assert_eq!(
         [send("/charges").await, send("/always-fails").await],
         ["201 replayed", "409 uncertain"]
@@ -376,8 +384,8 @@ async fn a_key_of_an_earlier_release_still_matches() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_holds_of_one_request_under_two_tokens_end_together() {
-    let scene = ProxyFixture::new().await;
-    let front = scene.gateway("").await;
+    let fixture = ProxyFixture::new().await;
+    let front = fixture.gateway("").await;
     let renewed = async |key: &str, body: &Value| {
         let request = client()
             .post(format!("{}/refunds", front.proxy))
@@ -399,8 +407,8 @@ async fn the_holds_of_one_request_under_two_tokens_end_together() {
     };
     let less = json!({"amount": 400});
     hold_twice(RANDOM_KEY).await;
-    scene.let_pass("2 hours").await;
-    let _expiring = scene.gateway("").await;
+    fixture.let_pass("2 hours").await;
+    let _expiring = fixture.gateway("").await;
     eventually("it expires", 0, async || front.held("").await.len()).await;
     assert_eq!(renewed(RANDOM_KEY, &refund()).await, "409 other-caller");
     assert_eq!(renewed(RANDOM_KEY, &less).await, "422 key-reused");
@@ -428,8 +436,8 @@ async fn the_holds_of_one_request_under_two_tokens_end_together() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lookup_does_not_take_the_work_before_a_key_was_freed_for_the_new() {
-    let scene = ProxyFixture::new().await;
-    let file = scene.file(&scene.database, "").replace(
+    let fixture = ProxyFixture::new().await;
+    let file = fixture.file(&fixture.database, "").replace(
         "name = 'flaky'",
         "name = 'flaky'\nmethod = 'POST'\nlookup = '/{json:/customer}'",
     );
@@ -442,8 +450,8 @@ async fn a_lookup_does_not_take_the_work_before_a_key_was_freed_for_the_new() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_erasure_finds_a_response_by_its_request_and_by_an_account_in_a_header() {
-    let scene = ProxyFixture::new().await;
-    let front = scene.gateway("").await;
+    let fixture = ProxyFixture::new().await;
+    let front = fixture.gateway("").await;
     let id = "cus_00000001";
     FullResponse::of(
         request(&front.proxy, "/charges", "a", &json!({"for": id})).header("x-customer-id", id),
@@ -460,26 +468,26 @@ async fn an_erasure_finds_a_response_by_its_request_and_by_an_account_in_a_heade
         .post(ADMIN, "erasures", &json!({"filter": {"ordering_key": id}}))
         .await;
     eventually("it ends", 1, async || {
-        count(&scene.pool, "erasures where state = 'done'").await
+        count(&fixture.pool, "erasures where state = 'done'").await
     })
     .await;
     assert_eq!(
         count(
-            &scene.pool,
+            &fixture.pool,
             "proxy_keys where answer is not null or location is not null"
         )
         .await,
         0
     );
-    assert_eq!(count(&scene.pool, "erasures where proxied = 2").await, 1);
+    assert_eq!(count(&fixture.pool, "erasures where proxied = 2").await, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_outdated_gateway_skips_no_approval_of_a_route_that_has_moved() {
-    let scene = ProxyFixture::new().await;
+    let fixture = ProxyFixture::new().await;
     let route = "[[proxy.pay.route]]\nname = 'payout'\npath = ";
-    let old = ProxyGateway::start(&(scene.file(&scene.database, "") + route + "'/v1'")).await;
-    let next = scene.file(&scene.database, "[registry]\nrelease = 1")
+    let old = ProxyGateway::start(&(fixture.file(&fixture.database, "") + route + "'/v1'")).await;
+    let next = fixture.file(&fixture.database, "[registry]\nrelease = 1")
         + route
         + "'/v2'\nhold_when = 'always'";
     let _new = ProxyGateway::start(&next).await;
@@ -491,8 +499,8 @@ async fn an_outdated_gateway_skips_no_approval_of_a_route_that_has_moved() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn neither_an_expiry_nor_a_rejection_is_beyond_a_person() {
-    let scene = ProxyFixture::new().await;
-    let front = scene.gateway("").await;
+    let fixture = ProxyFixture::new().await;
+    let front = fixture.gateway("").await;
     front.send("/refunds", "a", &refund()).await;
     front.decide(&front.waiting().await, "reject").await;
     front.command("held free pay a --reason mistaken").await;
@@ -502,8 +510,8 @@ async fn neither_an_expiry_nor_a_rejection_is_beyond_a_person() {
     );
 
     front.send("/always-fails", "b", &refund()).await;
-    scene.let_pass("2 hours").await;
-    let _expiring = scene.gateway("").await;
+    fixture.let_pass("2 hours").await;
+    let _expiring = fixture.gateway("").await;
     eventually("it is named", true, async || {
         front
             .command("status")
@@ -532,8 +540,8 @@ async fn neither_an_expiry_nor_a_rejection_is_beyond_a_person() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_confirmation_ends_the_approval_under_another_token() {
-    let scene = ProxyFixture::new().await;
-    let front = scene.gateway("").await;
+    let fixture = ProxyFixture::new().await;
+    let front = fixture.gateway("").await;
     front.send("/fails", "k", &refund()).await;
     front.decide(&front.waiting().await, "approve").await;
     FullResponse::of(request(&front.proxy, "/fails", "k", &refund()).header("cookie", "session=2"))
@@ -547,14 +555,14 @@ async fn a_confirmation_ends_the_approval_under_another_token() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_file_does_not_rely_on_a_key_that_the_api_never_got_or_shadow_a_route_in_silence() {
-    let scene = ProxyFixture::new().await;
+    let fixture = ProxyFixture::new().await;
     let wide = "[[proxy.pay.route]]\nname = 'all'\npath = '/v1/*'\nkey = ['json:/customer']\n";
-    ProxyGateway::start(&(scene.file(&scene.database, "") + wide))
+    ProxyGateway::start(&(fixture.file(&fixture.database, "") + wide))
         .await
         .send("/fails", "k", &refund())
         .await;
-    let next = scene
-        .file(&scene.database, "[registry]\nrelease = 1")
+    let next = fixture
+        .file(&fixture.database, "[registry]\nrelease = 1")
         .replace("'x-request-id'", "'x-id'\nidempotent = true");
     let front = ProxyGateway::start(
         &(next + "[[proxy.pay.route]]\nname = 'slow'\npath = '/v1/slow'\n" + wide),
@@ -569,11 +577,11 @@ async fn a_new_file_does_not_rely_on_a_key_that_the_api_never_got_or_shadow_a_ro
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_has_waited_through_a_restart_is_not_approved_unseen_and_can_be_confirmed() {
-    let scene = ProxyFixture::new().await;
-    let front = scene.gateway("").await;
+    let fixture = ProxyFixture::new().await;
+    let front = fixture.gateway("").await;
     front.send("/refunds", "k", &refund()).await;
     execute(
-        &scene.pool,
+        &fixture.pool,
         "update hookgate.proxy_holds set run = run || '1'",
     )
     .await;
@@ -592,8 +600,8 @@ async fn what_has_waited_through_a_restart_is_not_approved_unseen_and_can_be_con
 
 #[tokio::test(flavor = "multi_thread")]
 async fn of_two_holds_of_an_earlier_release_only_one_is_sent() {
-    let scene = ProxyFixture::new().await;
-    let front = scene.gateway("").await;
+    let fixture = ProxyFixture::new().await;
+    let front = fixture.gateway("").await;
     let send = async |who: &str| {
         FullResponse::of(request(&front.proxy, "/refunds", "k", &refund()).header("cookie", who))
             .await
@@ -602,7 +610,7 @@ async fn of_two_holds_of_an_earlier_release_only_one_is_sent() {
     for who in ["session=a", "session=b"] {
         send(who).await;
         execute(
-            &scene.pool,
+            &fixture.pool,
             "update hookgate.proxy_keys set name = null, scope = null, caller = null, twin = null",
         )
         .await;
@@ -616,12 +624,12 @@ async fn of_two_holds_of_an_earlier_release_only_one_is_sent() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_approval_from_while_a_lost_gateway_listened_is_not_used() {
-    let scene = ProxyFixture::new().await;
-    let front = scene.gateway("").await;
+    let fixture = ProxyFixture::new().await;
+    let front = fixture.gateway("").await;
     front.send("/fails", "k", &refund()).await;
     front.decide(&front.waiting().await, "approve").await;
     execute(
-        &scene.pool,
+        &fixture.pool,
         "update hookgate.proxy_keys set open_until = now()",
     )
     .await;
@@ -633,10 +641,10 @@ async fn an_approval_from_while_a_lost_gateway_listened_is_not_used() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rules_for_answers_are_in_force_and_a_changed_approval_is_announced() {
-    let scene = ProxyFixture::new().await;
-    let old = scene.gateway("").await;
-    let next = scene
-        .file(&scene.database, "")
+    let fixture = ProxyFixture::new().await;
+    let old = fixture.gateway("").await;
+    let next = fixture
+        .file(&fixture.database, "")
         .replace("above = 500", "above = 5000");
     let new = ProxyGateway::start(&next.replace(
         "pass_key",

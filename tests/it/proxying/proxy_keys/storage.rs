@@ -18,8 +18,8 @@ fn sealing(key: char, old: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn credentials_are_stored_nowhere_and_a_replay_still_quotes_them() {
-    let scene = ProxyFixture::new().await;
-    let front = scene.gateway("").await;
+    let fixture = ProxyFixture::new().await;
+    let front = fixture.gateway("").await;
     let (target, body) = (
         format!("/charges?ref={SECRET}"),
         json!({"token": SECRET, "name": "jane-doe"}),
@@ -39,11 +39,11 @@ async fn credentials_are_stored_nowhere_and_a_replay_still_quotes_them() {
         .await;
     assert_eq!(front.held("").await.len(), 2);
     assert_eq!(
-        tables_with(&scene.pool, "jane-doe").await.len(),
+        tables_with(&fixture.pool, "jane-doe").await.len(),
         2,
         "the search finds what is stored"
     );
-    assert_eq!(tables_with(&scene.pool, SECRET).await, [""; 0]);
+    assert_eq!(tables_with(&fixture.pool, SECRET).await, [""; 0]);
     assert!(
         front
             .command("erase --source stripe --plan")
@@ -54,24 +54,24 @@ async fn credentials_are_stored_nowhere_and_a_replay_still_quotes_them() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sealed_responses_and_requests_open_after_a_change_of_the_sealing_key() {
-    let (scene, body) = (
+    let (fixture, body) = (
         ProxyFixture::new().await,
         json!({"amount": 900, "name": "jane-doe"}),
     );
-    let front = scene.gateway(&sealing('A', "")).await;
+    let front = fixture.gateway(&sealing('A', "")).await;
     let first = front.send("/charges", "jane-doe-1", &body).await;
     front
         .send("/always-fails?name=jane-doe", "jane-doe-2", &body)
         .await;
     front.send("/refunds", "jane-doe-3", &body).await;
-    assert_eq!(tables_with(&scene.pool, "jane-doe").await, [""; 0]);
+    assert_eq!(tables_with(&fixture.pool, "jane-doe").await, [""; 0]);
     front.running.shutdown().await;
 
     let old = format!(
         "sealing_key_old = [{{ literal = '{}=' }}]\n",
         "A".repeat(43)
     );
-    let front = scene.gateway(&sealing('B', &old)).await;
+    let front = fixture.gateway(&sealing('B', &old)).await;
     assert_eq!(
         front.send("/charges", "jane-doe-1", &body).await.json,
         first.json
@@ -79,7 +79,7 @@ async fn sealed_responses_and_requests_open_after_a_change_of_the_sealing_key() 
     let held = front.held("").await;
     assert_eq!(held[0]["request"]["body"], body.to_string());
     assert_eq!(held[1]["request"]["target"], "/always-fails?name=jane-doe");
-    scene.let_pass("8 days").await;
+    fixture.let_pass("8 days").await;
     assert_eq!(
         front.send("/charges", "jane-doe-1", &body).await.headers["location"],
         "/made/for-jane-doe"
@@ -88,8 +88,8 @@ async fn sealed_responses_and_requests_open_after_a_change_of_the_sealing_key() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_outlives_its_response_and_what_waits_for_a_person_outlives_both() {
-    let (scene, body) = (ProxyFixture::new().await, json!({"amount": 900}));
-    let front = scene.gateway("").await;
+    let (fixture, body) = (ProxyFixture::new().await, json!({"amount": 900}));
+    let front = fixture.gateway("").await;
     assert_eq!(front.send("/fails", "uncertain", &body).await.status, 500);
     front.send("/charges", "done", &body).await;
     front.send("/refunds", "approved", &body).await;
@@ -101,11 +101,11 @@ async fn a_key_outlives_its_response_and_what_waits_for_a_person_outlives_both()
         200
     );
 
-    scene.let_pass("8 days").await;
-    let maintaining = scene.gateway("").await;
+    fixture.let_pass("8 days").await;
+    let maintaining = fixture.gateway("").await;
     let contents = async || {
-        let responses = count(&scene.pool, "proxy_keys where answer is not null").await;
-        responses + count(&scene.pool, "proxy_holds where body is not null").await
+        let responses = count(&fixture.pool, "proxy_keys where answer is not null").await;
+        responses + count(&fixture.pool, "proxy_holds where body is not null").await
     };
     eventually(
         "the response and the approved body are cleared",
@@ -119,12 +119,12 @@ async fn a_key_outlives_its_response_and_what_waits_for_a_person_outlives_both()
         "410 answer-gone"
     );
 
-    scene.let_pass("100 days").await;
-    let _maintaining = scene.gateway("").await;
+    fixture.let_pass("100 days").await;
+    let _maintaining = fixture.gateway("").await;
     let rows = async || {
         [
-            count(&scene.pool, "proxy_keys").await,
-            count(&scene.pool, "proxy_holds").await,
+            count(&fixture.pool, "proxy_keys").await,
+            count(&fixture.pool, "proxy_holds").await,
         ]
     };
     eventually("only the uncertain request is left", [1, 1], rows).await;
@@ -145,14 +145,14 @@ async fn a_key_outlives_its_response_and_what_waits_for_a_person_outlives_both()
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: needs PgBouncer"]
 async fn requests_that_share_commits_each_get_their_own_response_also_behind_a_pooler() {
-    let scene = ProxyFixture::new().await;
-    let direct = scene.gateway("").await;
-    let Some(through) = pgbouncer::before(&scene.database) else {
+    let fixture = ProxyFixture::new().await;
+    let direct = fixture.gateway("").await;
+    let Some(through) = pgbouncer::before(&fixture.database) else {
         return;
     };
     let pooled = ProxyGateway::start(&format!(
         "{}pooler = true\nlisten = false\n",
-        scene.file(&through, "")
+        fixture.file(&through, "")
     ))
     .await;
     let bodies: Vec<_> = (0..60).map(|n| (n.to_string(), json!({"n": n}))).collect();
@@ -167,7 +167,7 @@ async fn requests_that_share_commits_each_get_their_own_response_also_behind_a_p
             (201, &json!(body.to_string()))
         );
     }
-    assert_eq!(scene.calls().len(), 60);
+    assert_eq!(fixture.calls().len(), 60);
 
     assert_eq!(
         pooled.send("/always-fails", "k", &json!({})).await.status,
@@ -188,25 +188,25 @@ async fn requests_that_share_commits_each_get_their_own_response_also_behind_a_p
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_keeps_its_downstream_key_when_a_restore_has_lost_its_row() {
-    let scene = ProxyFixture::new().await;
-    let front = scene.gateway("").await;
+    let fixture = ProxyFixture::new().await;
+    let front = fixture.gateway("").await;
     for key in ["k", "k", "other"] {
         front.send("/charges", key, &json!({})).await;
-        execute(&scene.pool, "delete from hookgate.proxy_keys").await;
+        execute(&fixture.pool, "delete from hookgate.proxy_keys").await;
     }
-    let calls = scene.calls();
+    let calls = fixture.calls();
     assert!(calls[0] == calls[1] && calls[1] != calls[2], "{calls:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_application_that_uses_the_crate_in_the_same_database_sees_none_of_the_keys() {
-    let scene = ProxyFixture::new().await;
-    let front = scene.gateway("").await;
-    hookgate_idempotency::migrate(&scene.pool).await.unwrap();
+    let fixture = ProxyFixture::new().await;
+    let front = fixture.gateway("").await;
+    hookgate_idempotency::migrate(&fixture.pool).await.unwrap();
     front.send("/always-fails", "k", &json!({})).await;
     front.waiting().await;
     assert_eq!(
-        hookgate_idempotency::Idempotency::new(scene.pool.clone())
+        hookgate_idempotency::Idempotency::new(fixture.pool.clone())
             .uncertain(10)
             .await
             .unwrap(),
@@ -217,7 +217,7 @@ async fn an_application_that_uses_the_crate_in_the_same_database_sees_none_of_th
     let of = async |table: &str| -> Vec<String> {
         sqlx::query_scalar(columns)
             .bind(table)
-            .fetch_one(&scene.pool)
+            .fetch_one(&fixture.pool)
             .await
             .unwrap()
     };

@@ -8,18 +8,18 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use super::fixture::{ADMIN, FullResponse, ProxyFixture, ProxyGateway, request};
 use crate::support::eventually::eventually;
 use crate::support::gateway::enable_housekeeping;
-use crate::support::lost_response::Line;
+use crate::support::lost_response::LossyProxy;
 use crate::support::postgres::fresh_folder;
 use crate::support::rows::count;
 
 /// Starts the program, and returns it with its proxy's URL.
 async fn process(
-    scene: &ProxyFixture,
+    fixture: &ProxyFixture,
     folder: &std::path::Path,
 ) -> (tokio::process::Child, String) {
     std::fs::write(
         folder.join("hookgate.toml"),
-        scene.file(&scene.database, ""),
+        fixture.file(&fixture.database, ""),
     )
     .unwrap();
     let mut serve = tokio::process::Command::new(crate::support::built::hookgate());
@@ -54,33 +54,33 @@ async fn process(
 #[ignore = "system: waits for crash recovery"]
 async fn after_a_crash_between_sending_and_storing_a_person_gives_the_result() {
     enable_housekeeping();
-    let (scene, folder, body) = (
+    let (fixture, folder, body) = (
         ProxyFixture::new().await,
         fresh_folder(),
         json!({"amount": 5}),
     );
-    let (mut child, proxy) = process(&scene, &folder).await;
+    let (mut child, proxy) = process(&fixture, &folder).await;
     let sending = tokio::spawn(request(&proxy, "/hangs", "k", &body).send());
-    eventually("the API has the request", 1, async || scene.calls().len()).await;
+    eventually("the API has the request", 1, async || fixture.calls().len()).await;
     child.kill().await.unwrap();
     assert!(sending.await.unwrap().is_err());
     std::fs::remove_dir_all(folder).unwrap();
 
-    let front = scene.gateway("").await;
+    let front = fixture.gateway("").await;
     let impatient = request(&front.proxy, "/hangs", "k", &body).header("prefer", "wait=0");
     assert_eq!(FullResponse::of(impatient).await.said(), "409 running");
     assert!(front.held("").await.is_empty());
 
     // Longer than any retention.
-    scene.let_pass("1000 days").await;
+    fixture.let_pass("1000 days").await;
     assert_eq!(
         front.send("/hangs", "k", &body).await.said(),
         "409 uncertain"
     );
-    let _maintaining = scene.gateway("").await;
+    let _maintaining = fixture.gateway("").await;
     eventually("it is listed", 1, async || front.held("").await.len()).await;
     let held = front.waiting().await;
-    assert_eq!(held["request"]["downstream_key"], scene.calls()[0]);
+    assert_eq!(held["request"]["downstream_key"], fixture.calls()[0]);
     assert!(
         held["why"].as_str().unwrap().contains("gateway stopped")
             && held["request"]["body"].as_str() == Some(&body.to_string()),
@@ -106,13 +106,13 @@ async fn after_a_crash_between_sending_and_storing_a_person_gives_the_result() {
         (got.said(), got.json),
         ("200 replayed".to_owned(), json!({"id": "ch_1"}))
     );
-    assert_eq!(scene.calls().len(), 1);
+    assert_eq!(fixture.calls().len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_approval_allows_one_more_attempt_under_the_same_downstream_key() {
-    let (scene, body) = (ProxyFixture::new().await, json!({"amount": 5}));
-    let front = scene.gateway("").await;
+    let (fixture, body) = (ProxyFixture::new().await, json!({"amount": 5}));
+    let front = fixture.gateway("").await;
     assert_eq!(front.send("/always-fails", "k", &body).await.status, 500);
     assert_eq!(
         front.send("/always-fails", "k", &body).await.said(),
@@ -139,8 +139,8 @@ async fn each_approval_allows_one_more_attempt_under_the_same_downstream_key() {
         "that decision is used up"
     );
     assert_eq!(
-        scene.calls(),
-        [scene.calls()[0].clone(), scene.calls()[0].clone()]
+        fixture.calls(),
+        [fixture.calls()[0].clone(), fixture.calls()[0].clone()]
     );
 
     assert_eq!(
@@ -155,17 +155,17 @@ async fn each_approval_allows_one_more_attempt_under_the_same_downstream_key() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rejection_does_not_make_an_uncertain_request_a_failed_one() {
-    let (scene, body) = (ProxyFixture::new().await, json!({"amount": 5}));
-    let front = scene.gateway("").await;
+    let (fixture, body) = (ProxyFixture::new().await, json!({"amount": 5}));
+    let front = fixture.gateway("").await;
     front.send("/always-fails", "k", &body).await;
     assert_eq!(
         front.decide(&front.waiting().await, "reject").await.status,
         200
     );
-    scene.let_pass("30 days").await;
-    let _maintaining = scene.gateway("").await;
+    fixture.let_pass("30 days").await;
+    let _maintaining = fixture.gateway("").await;
     eventually("the request is cleared", 1, async || {
-        count(&scene.pool, "proxy_holds where request is null").await
+        count(&fixture.pool, "proxy_holds where request is null").await
     })
     .await;
     assert_eq!(
@@ -179,22 +179,22 @@ async fn a_rejection_does_not_make_an_uncertain_request_a_failed_one() {
             .said(),
         "422 key-reused"
     );
-    assert_eq!(scene.calls().len(), 1);
+    assert_eq!(fixture.calls().len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_attempt_that_ends_after_a_decision_on_it_does_not_undo_that() {
-    let (scene, body) = (ProxyFixture::new().await, json!({"amount": 5}));
-    let front = scene.gateway("").await;
+    let (fixture, body) = (ProxyFixture::new().await, json!({"amount": 5}));
+    let front = fixture.gateway("").await;
     let slow = tokio::spawn(FullResponse::of(request(
         &front.proxy,
         "/hangs",
         "k",
         &body,
     )));
-    eventually("the API has the request", 1, async || scene.calls().len()).await;
-    scene.let_pass("1 hour").await;
-    let _maintaining = scene.gateway("").await;
+    eventually("the API has the request", 1, async || fixture.calls().len()).await;
+    fixture.let_pass("1 hour").await;
+    let _maintaining = fixture.gateway("").await;
     eventually("it is listed", 1, async || front.held("").await.len()).await;
     assert_eq!(
         front.decide(&front.waiting().await, "reject").await.status,
@@ -210,9 +210,9 @@ async fn an_attempt_that_ends_after_a_decision_on_it_does_not_undo_that() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_that_its_repeat_settles_leaves_the_list() {
-    let (scene, body) = (ProxyFixture::new().await, json!({"amount": 5}));
-    let file = scene
-        .file(&scene.database, "")
+    let (fixture, body) = (ProxyFixture::new().await, json!({"amount": 5}));
+    let file = fixture
+        .file(&fixture.database, "")
         .replace("[proxy.pay]", "[proxy.pay]\nidempotent = true");
     let front = ProxyGateway::start(&file).await;
     assert_eq!(front.send("/fails", "k", &body).await.status, 500);
@@ -239,11 +239,11 @@ async fn a_request_that_its_repeat_settles_leaves_the_list() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_message_to_the_database_leaves_no_request_uncertain() {
-    let (scene, body) = (ProxyFixture::new().await, json!({"amount": 5}));
-    let (line, through) = Line::to(&scene.database).await;
-    let front = ProxyGateway::start(&scene.file(&through, "")).await;
+    let (fixture, body) = (ProxyFixture::new().await, json!({"amount": 5}));
+    let (database_proxy, through) = LossyProxy::to(&fixture.database).await;
+    let front = ProxyGateway::start(&fixture.file(&through, "")).await;
 
-    line.lose_the_answer_to(b"a-key-whose-claim-is-lost");
+    database_proxy.drop_response_to(b"a-key-whose-claim-is-lost");
     assert_eq!(
         front
             .send("/charges", "a-key-whose-claim-is-lost", &body)
@@ -251,7 +251,7 @@ async fn a_lost_message_to_the_database_leaves_no_request_uncertain() {
             .said(),
         "503 unavailable"
     );
-    assert!(line.has_lost_it() && scene.calls().is_empty());
+    assert!(database_proxy.has_dropped() && fixture.calls().is_empty());
     // It waits until the claim is taken back.
     assert_eq!(
         front
@@ -261,12 +261,12 @@ async fn a_lost_message_to_the_database_leaves_no_request_uncertain() {
         "201 fresh"
     );
 
-    line.lose(b"for-jane-doe");
+    database_proxy.drop_message(b"for-jane-doe");
     assert_eq!(front.send("/charges", "k", &body).await.said(), "201 fresh");
     assert_eq!(
         front.send("/charges", "k", &body).await.said(),
         "201 replayed"
     );
-    assert!(line.has_lost_it());
-    assert_eq!(scene.calls().len(), 2);
+    assert!(database_proxy.has_dropped());
+    assert_eq!(fixture.calls().len(), 2);
 }

@@ -11,11 +11,11 @@ use sqlx::{AssertSqlSafe, PgPool};
 use crate::support::gateway::{gateway_builder, toml};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::providers::stripe::Stripe;
-use crate::support::providers::{SOURCE, Served};
+use crate::support::providers::{FakeServer, SOURCE};
 use crate::support::work::execute;
 
 pub(super) struct Fixture {
-    pub(super) stripe: Served<Stripe>,
+    pub(super) stripe: FakeServer<Stripe>,
     pub(super) pool: PgPool,
     database: TestDatabase,
 }
@@ -24,7 +24,7 @@ impl Fixture {
     pub(super) async fn new() -> Self {
         let database = database().await;
         Self {
-            stripe: Served::start().await,
+            stripe: FakeServer::start().await,
             pool: database.pool().await,
             database,
         }

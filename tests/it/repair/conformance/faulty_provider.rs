@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use hookgate_providers::{Headers, Unsigned};
 use serde_json::Value;
 
-use crate::support::providers::{Asked, Event, Fake, Reply, World};
+use crate::support::providers::{ApiRequest, Event, Fake, Reply, World};
 
 /// Where providers put the token of the next page, if it is not in a link.
 const TOKENS: [&str; 3] = ["/cursor", "/list_metadata/after", "/next_offset"];
@@ -58,7 +58,7 @@ impl<F: Fake> Fake for FaultyProvider<F> {
         self.fake.sign(webhook, secret)
     }
 
-    fn answer(&mut self, world: &mut World, asked: &Asked) -> Reply {
+    fn answer(&mut self, world: &mut World, asked: &ApiRequest) -> Reply {
         let (mut plain, resends) = (asked.clone(), world.resends.len());
         plain.body = String::from_utf8_lossy(&asked.body)
             .replace(&self.token_prefix, "")
@@ -121,7 +121,7 @@ impl<F> FaultyProvider<F> {
 }
 
 /// The credential as it was sent, without its scheme.
-pub(super) fn credential(asked: &Asked) -> &str {
+pub(super) fn credential(asked: &ApiRequest) -> &str {
     let value = asked
         .header("authorization")
         .or(asked.header("private-token"))

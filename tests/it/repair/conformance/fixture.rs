@@ -13,14 +13,14 @@ use crate::repair::fixture::{FAST, accept_unwatched, ago};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{gateway_builder, toml};
 use crate::support::postgres::{TestDatabase, database};
-use crate::support::providers::{Emit, Event, Fake, PUBLIC_URL, SOURCE, Served};
+use crate::support::providers::{Emit, Event, Fake, FakeServer, PUBLIC_URL, SOURCE};
 use crate::support::rows::count;
 use crate::support::work::execute;
 
 /// A repair that asks more often goes round in a circle.
 const MAX_REQUESTS: usize = 100;
 
-pub(super) struct Stage<F> {
+pub(super) struct ConformanceFixture<F> {
     pub(super) cases: BTreeMap<&'static str, Case<F>>,
     pub(super) pool: PgPool,
     pub(super) gateway: Running,
@@ -30,7 +30,7 @@ pub(super) struct Stage<F> {
 /// A source. Its fake has two entries on a page, and answers nothing before [`Case::miss`].
 pub(super) struct Case<F> {
     pub(super) name: &'static str,
-    pub(super) fake: Served<FaultyProvider<F>>,
+    pub(super) fake: FakeServer<FaultyProvider<F>>,
     pool: PgPool,
 }
 
@@ -45,7 +45,7 @@ async fn note(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
     Ok(())
 }
 
-impl<F: Fake> Stage<F> {
+impl<F: Fake> ConformanceFixture<F> {
     /// Takes the name and the `method` of each source.
     pub(super) async fn start(sources: &[(&'static str, &str)]) -> Self {
         let database = database().await;
@@ -58,7 +58,7 @@ impl<F: Fake> Stage<F> {
             (BTreeMap::new(), String::new(), BTreeMap::new());
         let mut builder = gateway_builder();
         for &(name, method) in sources {
-            let fake = Served::<FaultyProvider<F>>::start().await;
+            let fake = FakeServer::<FaultyProvider<F>>::start().await;
             fake.with(|_, world| {
                 (world.hook.url, world.longest_page) = (format!("{PUBLIC_URL}/in/{name}"), 2)
             });

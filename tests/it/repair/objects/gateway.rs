@@ -10,7 +10,7 @@ use crate::support::gateway::client;
 use crate::support::postgres::database;
 use crate::support::providers::mollie::Mollie;
 use crate::support::providers::stripe::Stripe;
-use crate::support::providers::{Emit, Fake, PUBLIC_URL, SOURCE, Served};
+use crate::support::providers::{Emit, Fake, FakeServer, PUBLIC_URL, SOURCE};
 use crate::support::rows::count;
 use crate::support::work::unfinished;
 
@@ -28,7 +28,7 @@ async fn next_body(app: &mut Destination) -> Value {
 #[tokio::test]
 async fn mollies_signed_and_classic_webhooks_arrive_with_the_payment() {
     let database = database().await;
-    let mollie = Served::<Mollie>::start().await;
+    let mollie = FakeServer::<Mollie>::start().await;
     let mut app = Destination::answering(&[200]).await;
     let signed = mollie.api_source_toml("/v2/{type}s/{id}") + &forward(SOURCE, &app);
     let classic = mollie
@@ -91,7 +91,7 @@ async fn fetches_and_repair_share_one_rate_limit() {
 #[tokio::test]
 async fn an_endpoint_reads_objects_with_its_own_key() {
     let database = database().await;
-    let stripe = Served::<Stripe>::start().await;
+    let stripe = FakeServer::<Stripe>::start().await;
     let mut app = Destination::answering(&[200]).await;
     let template = format!(
         "[source.{SOURCE}]\ntemplate = true\nprovider = 'stripe'\npublic_url = '{PUBLIC_URL}'\nrepair.api_url = '{}'",
@@ -120,7 +120,7 @@ async fn an_endpoint_reads_objects_with_its_own_key() {
 async fn a_connected_accounts_test_event_does_not_fail_without_a_test_key() {
     let database = database().await;
     let pool = database.pool().await;
-    let stripe = Served::<Stripe>::start().await;
+    let stripe = FakeServer::<Stripe>::start().await;
     let mut app = Destination::answering(&[200]).await;
     let source = stripe
         .api_source_toml()

@@ -7,7 +7,7 @@ use hookgate_base::objects::{FetchError, FetchErrorKind};
 use serde_json::json;
 
 use super::{by_id, get, list_all, stripe_reader};
-use crate::support::scripted_server::Scripted;
+use crate::support::scripted_server::ScriptedServer;
 
 #[track_caller]
 fn assert_rejected(error: &FetchError, expected: &str) {
@@ -17,13 +17,13 @@ fn assert_rejected(error: &FetchError, expected: &str) {
 
 #[tokio::test]
 async fn an_oversized_response_is_requested_once() {
-    let endless = Scripted::start(|_| async {
+    let endless = ScriptedServer::start(|_| async {
         let chunk = Ok::<_, Infallible>(" ".repeat(100_000));
         Body::from_stream(futures_util::stream::repeat(chunk))
     })
     .await;
     // This body never arrives, so only its `Content-Length` can cause the error.
-    let announced = Scripted::start(|_| async {
+    let announced = ScriptedServer::start(|_| async {
         let body = futures_util::stream::pending::<Result<String, Infallible>>();
         ([("content-length", "1000000000")], Body::from_stream(body))
     })
@@ -39,7 +39,7 @@ async fn an_oversized_response_is_requested_once() {
 #[tokio::test]
 async fn an_endless_nested_list_stops_at_the_page_or_size_limit() {
     for (item_bytes, expected) in [(1, "100 pages"), (2_000_000, "larger than the limit")] {
-        let api = Scripted::start(move |request| async move {
+        let api = ScriptedServer::start(move |request| async move {
             let item = json!({ "id": request.index.to_string(), "text": "x".repeat(item_bytes) });
             let list =
                 json!({ "object": "list", "data": [item], "has_more": true, "url": "/v1/lines" });
@@ -58,7 +58,7 @@ async fn an_endless_nested_list_stops_at_the_page_or_size_limit() {
 #[tokio::test]
 async fn a_list_with_a_cycle_fails() {
     for length in [1, 2, 7] {
-        let api = Scripted::start(move |request| async move {
+        let api = ScriptedServer::start(move |request| async move {
             // The list does end, so that a missed cycle fails the test instead of hanging it.
             let item = json!({ "id": format!("cus_{}", request.index % length) });
             json!({ "data": [item], "has_more": request.index < 50 }).to_string()
@@ -72,7 +72,7 @@ async fn a_list_with_a_cycle_fails() {
 
 #[tokio::test]
 async fn a_page_of_large_objects_ends_early_and_loses_none() {
-    let api = Scripted::start(|request| async move {
+    let api = ScriptedServer::start(|request| async move {
         let first = request.target.split_once("starting_after=");
         let first = first.map_or(0, |(_, id)| id.parse::<usize>().unwrap() + 1);
         let items: Vec<_> = (first..4)

@@ -10,10 +10,10 @@ use serde_json::{Value, json};
 
 use super::{by_id, get, list_all, reader, resolver, settings};
 use crate::support::providers::stripe::{Stripe, VERSION};
-use crate::support::providers::{Emit, Fake, Fault, SOURCE, Served};
+use crate::support::providers::{Emit, Fake, FakeServer, Fault, SOURCE};
 
-async fn start(options: &str) -> (Served<Stripe>, ObjectClients) {
-    let stripe = Served::<Stripe>::start().await;
+async fn start(options: &str) -> (FakeServer<Stripe>, ObjectClients) {
+    let stripe = FakeServer::<Stripe>::start().await;
     let reader = reader(&(stripe.api_source_toml() + options));
     (stripe, reader)
 }
@@ -23,13 +23,13 @@ fn object(kind: &str, id: &str) -> Value {
 }
 
 /// Creates the event at Stripe, and returns the object that its webhook refers to.
-fn object_of(stripe: &Served<Stripe>, emit: Emit) -> ObjectRef {
+fn object_of(stripe: &FakeServer<Stripe>, emit: Emit) -> ObjectRef {
     let event = stripe.miss(emit);
     let (_, body) = stripe.with(|fake, world| fake.webhook(world, &event));
     ObjectRef::of_event("stripe", None, body.into()).unwrap()
 }
 
-fn last_header(stripe: &Served<Stripe>, name: &str) -> Option<String> {
+fn last_header(stripe: &FakeServer<Stripe>, name: &str) -> Option<String> {
     stripe.requests().pop()?.header(name).map(str::to_owned)
 }
 
@@ -157,7 +157,7 @@ async fn truncated_lists_are_completed_but_only_from_stripe() {
         [invoice.clone()]
     );
 
-    let other = Served::<Stripe>::start().await;
+    let other = FakeServer::<Stripe>::start().await;
     invoice["lines"]["url"] = format!("{}/v1/invoices/in_1/lines", other.api_url()).into();
     stripe.put(invoice);
     get(&reader, &by_id("invoice", "in_1")).await.unwrap_err();

@@ -3,15 +3,15 @@
 use serde_json::{Value, json};
 
 use super::{list_all, stripe_reader};
-use crate::support::scripted_server::Scripted;
+use crate::support::scripted_server::ScriptedServer;
 
 fn page(items: &[Value], has_more: bool) -> Value {
     json!({ "object": "list", "data": items, "has_more": has_more, "url": "/v1/subscription_items" })
 }
 
 /// `respond` gets each request's path and query, with decoded brackets.
-async fn serve(respond: fn(&str) -> Value) -> Scripted {
-    Scripted::start(move |request| async move {
+async fn serve(respond: fn(&str) -> Value) -> ScriptedServer {
+    ScriptedServer::start(move |request| async move {
         let target = request.target.replace("%5B", "[").replace("%5D", "]");
         respond(&target).to_string()
     })

@@ -15,14 +15,14 @@ use crate::support::providers::paddle::Paddle;
 use crate::support::providers::paypal::Paypal;
 use crate::support::providers::square::Square;
 use crate::support::providers::workos::Workos;
-use crate::support::providers::{Fake, SOURCE, Served};
-use crate::support::scripted_server::Scripted;
+use crate::support::providers::{Fake, FakeServer, SOURCE};
+use crate::support::scripted_server::ScriptedServer;
 
 const PAYMENT: &str = "/v2/payments/{id}";
 
 #[tokio::test]
 async fn pointers_select_a_field_of_the_event_and_a_part_of_the_response() {
-    let mollie = Served::<Mollie>::start().await;
+    let mollie = FakeServer::<Mollie>::start().await;
     let toml =
         mollie.api_source_toml("/v2/payments/tr_{/order/number}") + "object_pointer = '/amount'";
     let object = ObjectRef {
@@ -38,8 +38,8 @@ async fn pointers_select_a_field_of_the_event_and_a_part_of_the_response() {
 
 #[tokio::test]
 async fn neither_an_id_nor_a_redirect_sends_the_token_elsewhere() {
-    let mollie = Served::<Mollie>::start().await;
-    let other = Served::<Mollie>::start().await;
+    let mollie = FakeServer::<Mollie>::start().await;
+    let other = FakeServer::<Mollie>::start().await;
     let reader = reader(&mollie.api_source_toml(PAYMENT));
 
     for id in ["", ".", "..", "../customers", "tr_1/../..", "..\\customers"] {
@@ -71,7 +71,7 @@ async fn neither_an_id_nor_a_redirect_sends_the_token_elsewhere() {
 
 #[tokio::test]
 async fn a_404_is_a_deletion_only_for_a_deletion_event() {
-    let mollie = Served::<Mollie>::start().await;
+    let mollie = FakeServer::<Mollie>::start().await;
     let reader = reader(&mollie.api_source_toml(PAYMENT));
     let mut object = by_id("payment", "tr_unknown");
 
@@ -84,7 +84,7 @@ async fn a_404_is_a_deletion_only_for_a_deletion_event() {
 
 #[tokio::test]
 async fn credentials_can_be_in_another_header_or_use_basic_authentication() {
-    let mollie = Served::<Mollie>::start().await;
+    let mollie = FakeServer::<Mollie>::start().await;
     let toml = mollie.api_source_toml(PAYMENT);
     let in_header = format!("{toml}token_header = 'x-shop'");
     let basic = toml.replace("token =", "auth.basic.user = 'acme'\nauth.basic.password =");
@@ -107,7 +107,7 @@ async fn credentials_can_be_in_another_header_or_use_basic_authentication() {
 
 /// These fakes have no objects. So an authenticated request gets 404.
 async fn authenticates_like_repair<F: Fake>() {
-    let fake = Served::<F>::start().await;
+    let fake = FakeServer::<F>::start().await;
     let toml = format!(
         "{}[source.{SOURCE}.api]\nobject_url = '{}/orders/{{id}}'",
         fake.source_toml(),
@@ -152,8 +152,10 @@ fn keyed_source(api_options: &str) -> String {
 #[tokio::test]
 async fn only_an_exact_id_is_requested() {
     let api =
-        Scripted::start(|request| async move { json!({ "path": request.target }).to_string() })
-            .await;
+        ScriptedServer::start(
+            |request| async move { json!({ "path": request.target }).to_string() },
+        )
+        .await;
     let reader_for = |path: &str| {
         reader(&keyed_source(&format!(
             "object_url = 'http://{}{path}'",
@@ -176,7 +178,7 @@ async fn only_an_exact_id_is_requested() {
 #[tokio::test]
 async fn keys_in_the_url_and_the_user_name_are_sent_but_never_shown() {
     const KEYS: [&str; 3] = ["path0123456789abcdef", "query0123", "user0123"];
-    let api = Scripted::start(|_| async { (StatusCode::NOT_FOUND, KEYS.join(" ")) }).await;
+    let api = ScriptedServer::start(|_| async { (StatusCode::NOT_FOUND, KEYS.join(" ")) }).await;
     let url = format!(
         "http://{}/{}/{{id}}?api_token={}",
         api.addr, KEYS[0], KEYS[1]
@@ -214,7 +216,7 @@ async fn an_event_that_ends_access_survives_a_denial_but_not_an_outage() {
         (StatusCode::GONE, FetchErrorKind::Inaccessible),
         (StatusCode::CONFLICT, FetchErrorKind::Unavailable),
     ] {
-        let api = Scripted::start(move |_| async move { status }).await;
+        let api = ScriptedServer::start(move |_| async move { status }).await;
         let reader = reader(&keyed_source(&format!(
             "object_url = 'http://{}/{{id}}'",
             api.addr

@@ -10,105 +10,107 @@ const KINDS: &str = "select problem ->> 'kind' from hookgate.repair_sources, jso
 
 #[tokio::test]
 async fn an_endpoint_that_points_elsewhere_or_is_disabled_is_sent_nothing() {
-    let scene = RepairFixture::<GitHub>::new().await;
-    let _gateway = scene.started(FAST).await;
-    let mut missed = vec![scene.fake.miss(Emit::default().at(ago(60)))];
-    scene.fake.disable_endpoint();
-    scene.compare().await;
-    scene.has_handled(&missed).await;
-    assert_eq!(scene.texts(KINDS).await, ["disabled"]);
+    let fixture = RepairFixture::<GitHub>::new().await;
+    let _gateway = fixture.started(FAST).await;
+    let mut missed = vec![fixture.fake.miss(Emit::default().at(ago(60)))];
+    fixture.fake.disable_endpoint();
+    fixture.compare().await;
+    fixture.has_handled(&missed).await;
+    assert_eq!(fixture.texts(KINDS).await, ["disabled"]);
 
-    scene.fake.with(|_, world| world.hook.enabled = true);
-    missed.push(scene.fake.miss(Emit::default().at(ago(50))));
-    scene.fake.move_endpoint();
-    assert_eq!(scene.command(false).await, "failed");
-    scene.has_handled(&missed).await;
-    assert_eq!(scene.requests("POST", "/attempts"), 0);
-    assert_eq!(scene.texts(KINDS).await, ["elsewhere"]);
+    fixture.fake.with(|_, world| world.hook.enabled = true);
+    missed.push(fixture.fake.miss(Emit::default().at(ago(50))));
+    fixture.fake.move_endpoint();
+    assert_eq!(fixture.command(false).await, "failed");
+    fixture.has_handled(&missed).await;
+    assert_eq!(fixture.requests("POST", "/attempts"), 0);
+    assert_eq!(fixture.texts(KINDS).await, ["elsewhere"]);
     assert_eq!(
         count(
-            &scene.pool,
+            &fixture.pool,
             "hookgate.repair_gaps where reason like '%was disabled%'"
         )
         .await,
         1
     );
 
-    scene.fake.with(|_, world| world.hook.exists = false);
-    assert_eq!(scene.command(false).await, "failed");
-    assert_eq!(scene.texts(KINDS).await, ["gone"]);
+    fixture.fake.with(|_, world| world.hook.exists = false);
+    assert_eq!(fixture.command(false).await, "failed");
+    assert_eq!(fixture.texts(KINDS).await, ["gone"]);
 }
 
 #[tokio::test]
 async fn an_endpoint_that_has_moved_to_another_source_is_left_to_that() {
-    let scene = RepairFixture::<Stripe>::new().await;
+    let fixture = RepairFixture::<Stripe>::new().await;
     let heir = "[source.heir]\nprovider = 'stripe'\nsecrets = [{ env = 'WEBHOOK_SECRET' }]\n";
-    let _gateway = scene.started(heir).await;
-    scene
+    let _gateway = fixture.started(heir).await;
+    fixture
         .fake
         .with(|_, world| world.hook.url = format!("{PUBLIC_URL}/in/heir"));
     assert!(
-        scene
+        fixture
             .fake
             .emit(Emit::default().at(ago(60)))
             .await
             .is_delivered()
     );
-    assert_eq!(scene.command(false).await, "failed");
-    assert_eq!(scene.texts(KINDS).await, ["elsewhere"]);
-    assert_eq!(count(&scene.pool, "hookgate.receipts").await, 1);
+    assert_eq!(fixture.command(false).await, "failed");
+    assert_eq!(fixture.texts(KINDS).await, ["elsewhere"]);
+    assert_eq!(count(&fixture.pool, "hookgate.receipts").await, 1);
 }
 
 #[tokio::test]
 async fn a_type_that_the_endpoint_takes_up_is_not_invented_for_the_time_before() {
     let [taken, added] = Stripe::TYPES;
-    let scene = RepairFixture::<Stripe>::new().await;
-    scene.fake.subscribe(&[taken]);
-    scene.fake.miss(Emit::of(added).at(ago(600)));
-    let _gateway = scene
+    let fixture = RepairFixture::<Stripe>::new().await;
+    fixture.fake.subscribe(&[taken]);
+    fixture.fake.miss(Emit::of(added).at(ago(600)));
+    let _gateway = fixture
         .fake
-        .gateway(&scene.database, FAST, vec![handler(&[taken, added])])
+        .gateway(&fixture.database, FAST, vec![handler(&[taken, added])])
         .await;
-    scene.rested().await;
-    assert_eq!(scene.texts(KINDS).await, ["lacks_events"]);
+    fixture.rested().await;
+    assert_eq!(fixture.texts(KINDS).await, ["lacks_events"]);
 
-    scene.fake.subscribe(&[taken, added]);
-    scene
+    fixture.fake.subscribe(&[taken, added]);
+    fixture
         .fake
         .with(|_, world| world.hook.updated_at = Some(ago(300)));
-    let missed = [scene.fake.miss(Emit::of(added).at(ago(60)))];
-    assert_eq!(scene.command(false).await, "done");
-    scene.has_handled(&missed).await;
-    assert_eq!(scene.texts(KINDS).await, [""; 0]);
+    let missed = [fixture.fake.miss(Emit::of(added).at(ago(60)))];
+    assert_eq!(fixture.command(false).await, "done");
+    fixture.has_handled(&missed).await;
+    assert_eq!(fixture.texts(KINDS).await, [""; 0]);
 }
 
 #[tokio::test]
 async fn what_a_replaced_endpoint_had_missed_is_in_doubt() {
-    let scene = RepairFixture::<Stripe>::new().await;
-    let _gateway = scene.started(FAST).await;
+    let fixture = RepairFixture::<Stripe>::new().await;
+    let _gateway = fixture.started(FAST).await;
     let [before, after] =
-        [300, 60].map(|seconds| [scene.fake.miss(Emit::default().at(ago(seconds)))]);
-    scene
+        [300, 60].map(|seconds| [fixture.fake.miss(Emit::default().at(ago(seconds)))]);
+    fixture
         .fake
         .with(|fake, world| (fake.shape.number, world.hook.created_at) = (1, ago(120)));
-    scene.compare().await;
-    scene.has_handled(&after).await;
-    assert_eq!(scene.in_doubt().await, ids(&before));
+    fixture.compare().await;
+    fixture.has_handled(&after).await;
+    assert_eq!(fixture.in_doubt().await, ids(&before));
 }
 
 #[tokio::test]
 async fn a_replaced_endpoint_leaves_a_gap_if_its_list_went_with_it() {
-    let scene = RepairFixture::<GitHub>::new().await;
-    let _gateway = scene.started(FAST).await;
+    let fixture = RepairFixture::<GitHub>::new().await;
+    let _gateway = fixture.started(FAST).await;
     let another = "update hookgate.repair_sources
                       set history = replace(history::text, '\"id\": \"', '\"id\": \"0')::jsonb,
                           compared_to = now() - interval '1 hour'";
-    execute(&scene.pool, another).await;
-    scene.fake.with(|_, world| world.hook.created_at = ago(120));
-    scene.compare().await;
+    execute(&fixture.pool, another).await;
+    fixture
+        .fake
+        .with(|_, world| world.hook.created_at = ago(120));
+    fixture.compare().await;
     assert_eq!(
         count(
-            &scene.pool,
+            &fixture.pool,
             "hookgate.repair_gaps where reason like '%was deleted%'"
         )
         .await,

@@ -15,65 +15,65 @@ const FAILING: &str = "hookgate.repair_sources where failure is not null and hol
 
 #[tokio::test]
 async fn faults_between_pages_cost_neither_an_event_nor_the_order() {
-    let scene = RepairFixture::<Stripe>::new().await;
-    scene.fake.with(|_, world| world.longest_page = 3);
-    let missed = scene.miss(18);
+    let fixture = RepairFixture::<Stripe>::new().await;
+    fixture.fake.with(|_, world| world.longest_page = 3);
+    let missed = fixture.miss(18);
     let faults = [
         (Fault::status(403), 1),
         (Fault::status(429).retry_after(0), 3),
         (Fault::status(503), 6),
     ];
     for (fault, spared) in faults {
-        scene.fake.fail(fault.on("/v1/events").after(spared));
+        fixture.fake.fail(fault.on("/v1/events").after(spared));
     }
-    let _gateway = scene.gateway(FAST).await;
-    scene.has_handled(&missed).await;
+    let _gateway = fixture.gateway(FAST).await;
+    fixture.has_handled(&missed).await;
     assert_eq!(
-        scene
+        fixture
             .texts("select provider_id from hookgate.deliveries order by id")
             .await,
         ids(&missed)
     );
     // The payloads of the first page were dropped with the turn that the 403 ended.
     assert_eq!(
-        scene.requests("GET", "/v1/events"),
+        fixture.requests("GET", "/v1/events"),
         6 + 3 + 1,
         "the comparison goes on at the page that failed"
     );
-    scene.rested().await;
+    fixture.rested().await;
 }
 
 #[tokio::test]
 async fn the_wait_that_a_provider_asks_for_outlasts_a_restart() {
-    let scene = RepairFixture::<GitHub>::new().await;
-    let missed = scene.miss(1);
-    scene
+    let fixture = RepairFixture::<GitHub>::new().await;
+    let missed = fixture.miss(1);
+    fixture
         .fake
         .fail(Fault::status(429).retry_after(600).on("/deliveries"));
-    let gateway = scene.gateway(FAST).await;
-    scene
+    let gateway = fixture.gateway(FAST).await;
+    fixture
         .until(
             "hookgate.repair_sources where quiet_until > now() + interval '5 minutes'",
             1,
         )
         .await;
     gateway.shutdown().await;
-    let asked = scene.fake.requests().len();
+    let asked = fixture.fake.requests().len();
 
-    let _gateway = scene.gateway(FAST).await;
-    scene.fake.emit(Default::default()).await;
-    scene.until("handled", 1).await;
+    let _gateway = fixture.gateway(FAST).await;
+    fixture.fake.emit(Default::default()).await;
+    fixture.until("handled", 1).await;
     assert_eq!(
-        count(&scene.pool, "hookgate.repair_sources where turn = 1").await,
+        count(&fixture.pool, "hookgate.repair_sources where turn = 1").await,
         1
     );
-    assert_eq!(scene.fake.requests().len(), asked);
+    assert_eq!(fixture.fake.requests().len(), asked);
     execute(
-        &scene.pool,
+        &fixture.pool,
         "update hookgate.repair_sources set quiet_until = now()",
     )
     .await;
-    scene
+    fixture
         .until(&format!("handled where id = '{}'", missed[0].id), 1)
         .await;
 }
@@ -82,61 +82,65 @@ async fn the_wait_that_a_provider_asks_for_outlasts_a_restart() {
 async fn an_expired_token_is_reported_without_being_shown_and_holds_the_cursor() {
     let log = Log::default();
     let _listening = log.listen(Level::DEBUG);
-    let scene = RepairFixture::<GitHub>::new().await;
-    let _gateway = scene.started(FAST).await;
-    let before = scene.texts(CURSOR).await;
-    scene.fake.expire_token();
-    let missed = scene.miss(2);
-    assert_eq!(scene.command(false).await, "failed");
-    scene
+    let fixture = RepairFixture::<GitHub>::new().await;
+    let _gateway = fixture.started(FAST).await;
+    let before = fixture.texts(CURSOR).await;
+    fixture.fake.expire_token();
+    let missed = fixture.miss(2);
+    assert_eq!(fixture.command(false).await, "failed");
+    fixture
         .until(&format!("{FAILING} and failure like '%401%expired%'"), 1)
         .await;
-    assert_eq!(scene.texts(CURSOR).await, before);
-    assert_eq!(tables_with(&scene.pool, GitHub::TOKEN).await, [""; 0]);
+    assert_eq!(fixture.texts(CURSOR).await, before);
+    assert_eq!(tables_with(&fixture.pool, GitHub::TOKEN).await, [""; 0]);
 
-    scene.fake.mend();
-    assert_eq!(scene.command(false).await, "done");
-    scene.has_handled(&missed).await;
-    scene.rested().await;
+    fixture.fake.clear_faults();
+    assert_eq!(fixture.command(false).await, "done");
+    fixture.has_handled(&missed).await;
+    fixture.rested().await;
     assert!(log.text().contains("repair.failed") && !log.text().contains(GitHub::TOKEN));
 }
 
 #[tokio::test]
 async fn a_page_that_keeps_failing_does_not_hold_back_what_was_found() {
-    let scene = RepairFixture::<Stripe>::new().await;
-    scene.fake.with(|_, world| world.longest_page = 2);
-    let _gateway = scene.started(FAST).await;
-    let before = scene.texts(CURSOR).await;
+    let fixture = RepairFixture::<Stripe>::new().await;
+    fixture.fake.with(|_, world| world.longest_page = 2);
+    let _gateway = fixture.started(FAST).await;
+    let before = fixture.texts(CURSOR).await;
     let missed: Vec<_> = [90, 80, 70, 60]
-        .map(|seconds| scene.fake.miss(Emit::default().at(ago(seconds))))
+        .map(|seconds| fixture.fake.miss(Emit::default().at(ago(seconds))))
         .into();
-    scene
+    fixture
         .fake
         .fail(Fault::status(403).on("/v1/events").after(1).times(2));
     execute(
-        &scene.pool,
+        &fixture.pool,
         "update hookgate.repair_sources set failures = 9",
     )
     .await;
-    scene.make_due().await;
-    scene.until(FAILING, 1).await;
-    let kept = count(&scene.pool, "hookgate.repair_lists where page is not null").await;
+    fixture.make_due().await;
+    fixture.until(FAILING, 1).await;
+    let kept = count(
+        &fixture.pool,
+        "hookgate.repair_lists where page is not null",
+    )
+    .await;
     assert_eq!(
         kept, 1,
         "a comparison that gets further goes on, however often it has failed"
     );
 
     execute(
-        &scene.pool,
+        &fixture.pool,
         "update hookgate.repair_sources set due_at = now()",
     )
     .await;
-    scene.has_handled(&missed[2..]).await;
-    scene
+    fixture.has_handled(&missed[2..]).await;
+    fixture
         .until(&format!("{FAILING} and failures = 11"), 1)
         .await;
-    assert_eq!(scene.texts(CURSOR).await, before);
+    assert_eq!(fixture.texts(CURSOR).await, before);
 
-    scene.make_due().await;
-    scene.has_handled(&missed).await;
+    fixture.make_due().await;
+    fixture.has_handled(&missed).await;
 }

@@ -64,21 +64,21 @@ impl<F: Fake> RepairFixture<F> {
 }
 
 async fn moves_in<F: Fake>() {
-    let scene = RepairFixture::<F>::new().await;
-    scene.fake.move_endpoint();
-    let gateway = scene.gateway(FAST).await;
-    scene
+    let fixture = RepairFixture::<F>::new().await;
+    fixture.fake.move_endpoint();
+    let gateway = fixture.gateway(FAST).await;
+    fixture
         .until("hookgate.repair_sources where failure is not null", 1)
         .await;
-    let before = scene.deliver_elsewhere();
-    scene
+    let before = fixture.deliver_elsewhere();
+    fixture
         .edit(|hook| hook.url = format!("{PUBLIC_URL}/in/{SOURCE}"))
         .await;
-    assert_eq!(scene.command(false).await, "done");
+    assert_eq!(fixture.command(false).await, "done");
     next_second().await;
-    let missed = scene.fake.miss(Emit::default());
-    assert_eq!(scene.command(false).await, "done");
-    scene.has_handled(std::slice::from_ref(&missed)).await;
+    let missed = fixture.fake.miss(Emit::default());
+    assert_eq!(fixture.command(false).await, "done");
+    fixture.has_handled(std::slice::from_ref(&missed)).await;
 
     post(
         &gateway,
@@ -86,7 +86,7 @@ async fn moves_in<F: Fake>() {
         json!({"since": "1h", "before_source": true}),
     )
     .await;
-    scene.has_handled(&[before, missed]).await;
+    fixture.has_handled(&[before, missed]).await;
 }
 
 #[tokio::test]
@@ -103,18 +103,18 @@ async fn what_the_former_url_got_runs_only_on_purpose() {
 
 async fn swaps_types<F: Fake>() {
     let [dropped, added] = F::TYPES;
-    let scene = RepairFixture::<F>::new().await;
-    scene.fake.subscribe(&[dropped]);
-    scene.started(FAST).await.shutdown().await;
+    let fixture = RepairFixture::<F>::new().await;
+    fixture.fake.subscribe(&[dropped]);
+    fixture.started(FAST).await.shutdown().await;
     next_second().await;
-    let doubted = scene.fake.miss(Emit::of(dropped));
-    scene
+    let doubted = fixture.fake.miss(Emit::of(dropped));
+    fixture
         .edit(|hook| hook.events = vec![added.to_owned()])
         .await;
-    let [_, missed] = F::TYPES.map(|name| scene.fake.miss(Emit::of(name)));
-    let gateway = scene.started(FAST).await;
-    scene.has_handled(std::slice::from_ref(&missed)).await;
-    assert_eq!(scene.in_doubt().await, [doubted.id.as_str()]);
+    let [_, missed] = F::TYPES.map(|name| fixture.fake.miss(Emit::of(name)));
+    let gateway = fixture.started(FAST).await;
+    fixture.has_handled(std::slice::from_ref(&missed)).await;
+    assert_eq!(fixture.in_doubt().await, [doubted.id.as_str()]);
     let url = format!(
         "http://{}/api/v1/completeness?source={SOURCE}",
         gateway.operator_addr().unwrap()
@@ -149,15 +149,15 @@ async fn swaps_types<F: Fake>() {
         post(&gateway, "repair", json!({"gap": gap, "plan": true})).await["missing"],
         1
     );
-    assert_eq!(scene.command(false).await, "done");
+    assert_eq!(fixture.command(false).await, "done");
     assert_eq!(
-        scene.in_doubt().await.len(),
+        fixture.in_doubt().await.len(),
         1,
         "neither a plan nor a comparison runs it"
     );
     post(&gateway, "repair", json!({"gap": gap})).await;
-    scene.has_handled(&[doubted, missed]).await;
-    assert_eq!(scene.in_doubt().await, [""; 0]);
+    fixture.has_handled(&[doubted, missed]).await;
+    assert_eq!(fixture.in_doubt().await, [""; 0]);
 }
 
 #[tokio::test]
@@ -167,14 +167,14 @@ async fn the_providers_time_of_a_change_ends_the_doubt_and_a_person_runs_the_gap
 }
 
 async fn leaves_and_returns<F: Fake>() {
-    let scene = RepairFixture::<F>::new().await;
-    scene.started(FAST).await.shutdown().await;
+    let fixture = RepairFixture::<F>::new().await;
+    fixture.started(FAST).await.shutdown().await;
     next_second().await;
-    let elsewhere = [scene.deliver_elsewhere()];
-    scene.edit(|_| {}).await;
-    let _gateway = scene.started(FAST).await;
-    scene.has_handled(&[]).await;
-    assert_eq!(scene.in_doubt().await, ids(&elsewhere), "{}", F::PROVIDER);
+    let elsewhere = [fixture.deliver_elsewhere()];
+    fixture.edit(|_| {}).await;
+    let _gateway = fixture.started(FAST).await;
+    fixture.has_handled(&[]).await;
+    assert_eq!(fixture.in_doubt().await, ids(&elsewhere), "{}", F::PROVIDER);
 }
 
 #[tokio::test]
@@ -184,13 +184,13 @@ async fn a_webhook_that_was_away_between_two_looks_repeats_nothing() {
 }
 
 async fn stays_disabled<F: Fake>() {
-    let scene = RepairFixture::<F>::new().await;
-    let gateway = scene.started(FAST).await;
+    let fixture = RepairFixture::<F>::new().await;
+    let gateway = fixture.started(FAST).await;
     for _ in 0..2 {
-        scene.edit(|hook| hook.enabled = false).await;
+        fixture.edit(|hook| hook.enabled = false).await;
         for gaps in [1, 0] {
-            scene.fake.miss(Emit::default());
-            assert_eq!(scene.command(false).await, "done");
+            fixture.fake.miss(Emit::default());
+            assert_eq!(fixture.command(false).await, "done");
             let dismissed = post(&gateway, "gaps/dismiss", json!({})).await;
             assert_eq!(
                 dismissed["gaps"].as_array().unwrap().len(),
@@ -199,10 +199,10 @@ async fn stays_disabled<F: Fake>() {
                 F::PROVIDER
             );
         }
-        scene.edit(|hook| hook.enabled = true).await;
-        assert_eq!(scene.command(false).await, "done");
+        fixture.edit(|hook| hook.enabled = true).await;
+        assert_eq!(fixture.command(false).await, "done");
     }
-    scene.has_handled(&[]).await;
+    fixture.has_handled(&[]).await;
 }
 
 #[tokio::test]
@@ -214,28 +214,28 @@ async fn each_time_of_being_disabled_is_one_gap_which_stays_dismissed() {
 
 #[tokio::test]
 async fn a_renamed_source_repeats_nothing_and_reports_what_its_former_name_lacked() {
-    let scene = RepairFixture::<Stripe>::new().await;
-    let mut handled = scene.miss(1);
-    let gateway = scene.started(FAST).await;
-    handled.push(scene.fake.emit(Emit::default()).await);
-    scene.has_handled(&handled).await;
+    let fixture = RepairFixture::<Stripe>::new().await;
+    let mut handled = fixture.miss(1);
+    let gateway = fixture.started(FAST).await;
+    handled.push(fixture.fake.emit(Emit::default()).await);
+    fixture.has_handled(&handled).await;
     gateway.shutdown().await;
-    let lacked = [scene.fake.miss(Emit::default())];
+    let lacked = [fixture.fake.miss(Emit::default())];
     next_second().await;
     execute(
-        &scene.pool,
+        &fixture.pool,
         "alter table hookgate.sources alter column created_at set default now()",
     )
     .await;
 
     let text = toml(
-        &scene.database,
-        &scene
+        &fixture.database,
+        &fixture
             .fake
             .source_toml()
             .replace("source.shop", "source.store"),
     );
-    let settings = Settings::from_toml(&text, &scene.fake.variables(), Mode::Dev).unwrap();
+    let settings = Settings::from_toml(&text, &fixture.fake.variables(), Mode::Dev).unwrap();
     let handler = hookgate::on("store", &["*"]).name("note").run(note);
     let gateway = gateway_builder()
         .settings(settings)
@@ -243,125 +243,125 @@ async fn a_renamed_source_repeats_nothing_and_reports_what_its_former_name_lacke
         .start()
         .await
         .unwrap();
-    scene.fake.deliver_to(gateway.ingest_addr());
-    scene
+    fixture.fake.deliver_to(gateway.ingest_addr());
+    fixture
         .until("hookgate.repair_sources where failure is not null", 1)
         .await;
     next_second().await;
-    handled.push(scene.fake.emit(Emit::default()).await);
+    handled.push(fixture.fake.emit(Emit::default()).await);
     assert!(!handled[2].is_delivered());
-    scene
+    fixture
         .edit(|hook| hook.url = format!("{PUBLIC_URL}/in/store"))
         .await;
     execute(
-        &scene.pool,
+        &fixture.pool,
         "update hookgate.repair_sources set is_started = true, due_at = now(), is_poked = true",
     )
     .await;
-    let (status, answer) = scene.fake.deliver(&handled[0]).await.unwrap();
+    let (status, answer) = fixture.fake.deliver(&handled[0]).await.unwrap();
     assert!(
         status < 300 && answer.contains("duplicate"),
         "a retry of what was fetched: {status} {answer}"
     );
-    scene.has_handled(&handled).await;
-    assert_eq!(scene.in_doubt().await, ids(&lacked));
+    fixture.has_handled(&handled).await;
+    assert_eq!(fixture.in_doubt().await, ids(&lacked));
 }
 
 #[tokio::test]
 async fn what_an_earlier_release_knew_begins_the_history() {
-    let scene = RepairFixture::<Paypal>::new().await;
-    scene.started(FAST).await.shutdown().await;
+    let fixture = RepairFixture::<Paypal>::new().await;
+    fixture.started(FAST).await.shutdown().await;
     let earlier = "update hookgate.repair_sources
                       set history = null, enrolled_at = now() - interval '10 minutes',
                           endpoints = jsonb_set(endpoints, '{0,types,0,since}', 'null')";
-    execute(&scene.pool, earlier).await;
+    execute(&fixture.pool, earlier).await;
     let [before, watched] =
-        [900, 60].map(|seconds| [scene.fake.miss(Emit::default().at(ago(seconds)))]);
-    let _gateway = scene.started(FAST).await;
-    scene.has_handled(&watched).await;
-    assert_eq!(scene.in_doubt().await, ids(&before));
+        [900, 60].map(|seconds| [fixture.fake.miss(Emit::default().at(ago(seconds)))]);
+    let _gateway = fixture.started(FAST).await;
+    fixture.has_handled(&watched).await;
+    assert_eq!(fixture.in_doubt().await, ids(&before));
 }
 
 #[tokio::test]
 async fn an_empty_list_that_may_have_been_turned_off_is_a_gap() {
-    let scene = RepairFixture::<Square>::new().await;
-    let _gateway = scene.started(FAST).await;
+    let fixture = RepairFixture::<Square>::new().await;
+    let _gateway = fixture.started(FAST).await;
     assert_eq!(
         count(
-            &scene.pool,
+            &fixture.pool,
             "hookgate.repair_gaps where reason like '%turned on'"
         )
         .await,
         1
     );
     let end = "select (extract(epoch from max(until)) * 1000)::bigint from hookgate.repair_gaps";
-    let unwatched = number(&scene.pool, end).await;
-    assert_eq!(scene.command(false).await, "done");
+    let unwatched = number(&fixture.pool, end).await;
+    assert_eq!(fixture.command(false).await, "done");
     assert_eq!(
-        number(&scene.pool, end).await,
+        number(&fixture.pool, end).await,
         unwatched,
         "a quiet time that repair has watched"
     );
-    scene.fake.emit(Emit::default().unlisted()).await;
+    fixture.fake.emit(Emit::default().unlisted()).await;
     next_second().await;
-    assert_eq!(scene.command(false).await, "done");
+    assert_eq!(fixture.command(false).await, "done");
     assert!(
-        number(&scene.pool, end).await > unwatched,
+        number(&fixture.pool, end).await > unwatched,
         "a webhook came that is not listed"
     );
 }
 
 #[tokio::test]
 async fn an_event_whose_resend_may_have_gone_to_another_url_is_not_fetched() {
-    let scene = RepairFixture::<GitHub>::new().await;
-    let _gateway = scene.started(FAST).await;
-    scene.fake.hold("/attempts");
-    let resent = [scene.fake.miss(Emit::default().at(ago(60)))];
-    scene.make_due().await;
+    let fixture = RepairFixture::<GitHub>::new().await;
+    let _gateway = fixture.started(FAST).await;
+    fixture.fake.hold("/attempts");
+    let resent = [fixture.fake.miss(Emit::default().at(ago(60)))];
+    fixture.make_due().await;
     eventually("a resend is asked for", 1, async || {
-        scene.requests("POST", "/attempts")
+        fixture.requests("POST", "/attempts")
     })
     .await;
-    scene.fake.move_endpoint();
-    scene.fake.release();
-    scene
+    fixture.fake.move_endpoint();
+    fixture.fake.release();
+    fixture
         .until("hookgate.missing_events where resends = 1", 1)
         .await;
     next_second().await;
     execute(
-        &scene.pool,
+        &fixture.pool,
         "update hookgate.missing_events set due_at = now()",
     )
     .await;
     eventually("it is in doubt", ids(&resent), async || {
-        scene.in_doubt().await
+        fixture.in_doubt().await
     })
     .await;
-    assert_eq!(scene.command(false).await, "failed");
-    scene.has_handled(&[]).await;
+    assert_eq!(fixture.command(false).await, "failed");
+    fixture.has_handled(&[]).await;
 }
 
 #[tokio::test]
 async fn a_gap_runs_only_what_its_plan_has_shown() {
-    let scene = RepairFixture::<Workos>::new().await;
-    scene.fake.disable_endpoint();
-    let shown = scene.miss(1);
-    let gateway = scene.started(FAST).await;
-    let gap = number(&scene.pool, "select id from hookgate.repair_gaps").await;
+    let fixture = RepairFixture::<Workos>::new().await;
+    fixture.fake.disable_endpoint();
+    let shown = fixture.miss(1);
+    let gateway = fixture.started(FAST).await;
+    let gap = number(&fixture.pool, "select id from hookgate.repair_gaps").await;
     post(&gateway, "repair", json!({"gap": gap, "plan": true})).await;
-    let later = scene.miss(1);
-    assert_eq!(scene.command(false).await, "done");
+    let later = fixture.miss(1);
+    assert_eq!(fixture.command(false).await, "done");
     post(&gateway, "repair", json!({"gap": gap})).await;
-    scene.has_handled(&shown).await;
-    assert_eq!(scene.in_doubt().await, ids(&later));
+    fixture.has_handled(&shown).await;
+    assert_eq!(fixture.in_doubt().await, ids(&later));
 }
 
 #[tokio::test]
 async fn the_dismissed_gap_of_a_disabled_webhook_hides_nothing_of_the_one_beside_it() {
-    let scene = RepairFixture::<Stripe>::new().await;
-    scene.fake.disable_endpoint();
-    scene.fake.miss(Emit::default().at(ago(300)));
-    let gateway = scene.started(FAST).await;
+    let fixture = RepairFixture::<Stripe>::new().await;
+    fixture.fake.disable_endpoint();
+    fixture.fake.miss(Emit::default().at(ago(300)));
+    let gateway = fixture.started(FAST).await;
     assert_eq!(
         post(&gateway, "gaps/dismiss", json!({})).await["gaps"]
             .as_array()
@@ -369,83 +369,87 @@ async fn the_dismissed_gap_of_a_disabled_webhook_hides_nothing_of_the_one_beside
             .len(),
         1
     );
-    scene.fake.with(|fake, world| {
+    fixture.fake.with(|fake, world| {
         fake.others.push((Default::default(), world.hook.clone()));
         (fake.shape.number, world.hook.enabled, world.hook.created_at) = (1, true, ago(120));
     });
-    let missed = scene.miss(1);
-    assert_eq!(scene.command(false).await, "done");
-    scene.has_handled(&missed).await;
+    let missed = fixture.miss(1);
+    assert_eq!(fixture.command(false).await, "done");
+    fixture.has_handled(&missed).await;
 }
 
 #[tokio::test]
 async fn what_another_receiver_got_at_the_same_url_is_in_doubt() {
-    let scene = RepairFixture::<Stripe>::new().await;
-    let _gateway = scene.started(FAST).await;
-    let elsewhere = [scene.deliver_elsewhere()];
-    assert_eq!(scene.command(false).await, "done");
-    assert_eq!(scene.in_doubt().await, ids(&elsewhere));
+    let fixture = RepairFixture::<Stripe>::new().await;
+    let _gateway = fixture.started(FAST).await;
+    let elsewhere = [fixture.deliver_elsewhere()];
+    assert_eq!(fixture.command(false).await, "done");
+    assert_eq!(fixture.in_doubt().await, ids(&elsewhere));
 }
 
 #[tokio::test]
 async fn a_gap_runs_what_another_source_has_received_only_after_saying_so() {
-    let scene = RepairFixture::<Workos>::new().await;
-    let gateway = scene.started(FAST).await;
-    let shared = [scene.fake.emit(Emit::default()).await];
-    scene.has_handled(&shared).await;
+    let fixture = RepairFixture::<Workos>::new().await;
+    let gateway = fixture.started(FAST).await;
+    let shared = [fixture.fake.emit(Emit::default()).await];
+    fixture.has_handled(&shared).await;
     let to_other =
         "with other as (insert into hookgate.sources (name, provider, release) values ('other', 'workos', 1) returning id)
                     update hookgate.receipts set source = (select id from other); delete from handled";
-    execute(&scene.pool, to_other).await;
-    let own = [scene.fake.miss(Emit::default())];
-    scene.edit(|_| {}).await;
-    assert_eq!(scene.command(false).await, "done");
+    execute(&fixture.pool, to_other).await;
+    let own = [fixture.fake.miss(Emit::default())];
+    fixture.edit(|_| {}).await;
+    assert_eq!(fixture.command(false).await, "done");
     assert_eq!(
-        count(&scene.pool, "hookgate.notices where kind = 'repair.edited'").await,
+        count(
+            &fixture.pool,
+            "hookgate.notices where kind = 'repair.edited'"
+        )
+        .await,
         1
     );
-    let gap = number(&scene.pool, "select id from hookgate.repair_gaps").await;
+    let gap = number(&fixture.pool, "select id from hookgate.repair_gaps").await;
     assert_eq!(
         post(&gateway, "repair", json!({"gap": gap, "plan": true})).await["in_doubt"],
         1
     );
     post(&gateway, "repair", json!({"gap": gap})).await;
-    scene.has_handled(&own).await;
-    assert_eq!(scene.in_doubt().await, ids(&shared));
+    fixture.has_handled(&own).await;
+    assert_eq!(fixture.in_doubt().await, ids(&shared));
     let gap = number(
-        &scene.pool,
+        &fixture.pool,
         "select id from hookgate.repair_gaps where reason like 'another source%'",
     )
     .await;
     post(&gateway, "repair", json!({"gap": gap})).await;
-    scene.has_handled(&[own, shared].concat()).await;
+    fixture.has_handled(&[own, shared].concat()).await;
 }
 
 #[tokio::test]
 async fn a_webhook_that_was_only_out_of_sight_leaves_no_gap() {
-    let scene = RepairFixture::<GitHub>::new().await;
-    let _gateway = scene.started(FAST).await;
+    let fixture = RepairFixture::<GitHub>::new().await;
+    let _gateway = fixture.started(FAST).await;
     for (exists, state, gaps) in [(false, "failed", 1), (true, "done", 0)] {
-        scene.fake.with(|_, world| world.hook.exists = exists);
-        assert_eq!(scene.command(false).await, state);
-        assert_eq!(count(&scene.pool, "hookgate.repair_gaps").await, gaps);
+        fixture.fake.with(|_, world| world.hook.exists = exists);
+        assert_eq!(fixture.command(false).await, state);
+        assert_eq!(count(&fixture.pool, "hookgate.repair_gaps").await, gaps);
     }
 }
 
 #[tokio::test]
 async fn a_webhook_that_arrives_ends_the_dismissal_of_a_disabled_time() {
-    let scene = RepairFixture::<Paddle>::new().await;
-    scene.fake.disable_endpoint();
-    let gateway = scene.started(FAST).await;
+    let fixture = RepairFixture::<Paddle>::new().await;
+    fixture.fake.disable_endpoint();
+    let gateway = fixture.started(FAST).await;
     post(&gateway, "gaps/dismiss", json!({})).await;
     next_second().await;
-    scene.fake.with(|_, world| world.hook.enabled = true);
-    scene.fake.emit(Emit::default()).await;
-    scene.fake.disable_endpoint();
-    assert_eq!(scene.command(false).await, "done");
+    fixture.fake.with(|_, world| world.hook.enabled = true);
+    fixture.fake.emit(Emit::default()).await;
+    fixture.fake.disable_endpoint();
+    assert_eq!(fixture.command(false).await, "done");
     assert_eq!(
         count(
-            &scene.pool,
+            &fixture.pool,
             "hookgate.repair_gaps where dismissed_at is null"
         )
         .await,

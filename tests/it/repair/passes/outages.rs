@@ -14,14 +14,14 @@ use crate::support::work::execute;
 
 /// With the provider's own rates.
 async fn stopped_while<F: Fake>(events: i64) -> RepairFixture<F> {
-    let scene = RepairFixture::<F>::new().await;
-    scene.started("").await.shutdown().await;
-    let missed = scene.miss(events);
-    let gateway = scene.gateway("").await;
-    scene.has_handled(&missed).await;
-    assert_eq!(scene.recovered().await, events);
+    let fixture = RepairFixture::<F>::new().await;
+    fixture.started("").await.shutdown().await;
+    let missed = fixture.miss(events);
+    let gateway = fixture.gateway("").await;
+    fixture.has_handled(&missed).await;
+    assert_eq!(fixture.recovered().await, events);
     gateway.shutdown().await;
-    scene
+    fixture
 }
 
 #[tokio::test]
@@ -43,42 +43,43 @@ async fn a_start_gets_back_the_events_that_happened_while_the_gateway_was_stoppe
 #[ignore = "GitHub's rate makes this take more than a minute"]
 async fn long_a_start_gets_back_a_thousand_events() {
     stopped_while::<Stripe>(1000).await;
-    let scene = RepairFixture::<GitHub>::new().await;
-    let missed = scene.miss(1000);
-    let _gateway = scene.gateway("").await;
+    let fixture = RepairFixture::<GitHub>::new().await;
+    let missed = fixture.miss(1000);
+    let _gateway = fixture.gateway("").await;
     // For up to a minute nothing happens, which is longer than `has_handled` waits.
     for _ in 0..300 {
-        if count(&scene.pool, "handled").await < 1000 {
+        if count(&fixture.pool, "handled").await < 1000 {
             tokio::time::sleep(std::time::Duration::from_secs(1)).await;
         }
     }
-    scene.has_handled(&missed).await;
+    fixture.has_handled(&missed).await;
 }
 
 /// Of every 50 events, 7 are missed.
 async fn missed_among<F: Fake>(events: usize, page: usize) {
-    let scene = RepairFixture::<F>::new().await;
-    scene.fake.with(|_, world| world.longest_page = page);
+    let fixture = RepairFixture::<F>::new().await;
+    fixture.fake.with(|_, world| world.longest_page = page);
     let options = format!("{FAST}every = \"1d\"\n");
-    let _gateway = scene.started(&options).await;
+    let _gateway = fixture.started(&options).await;
     let happen = async |n: usize| match n % 50 < 7 {
-        true => scene.fake.miss(Emit::default().at(ago(60))),
-        false => scene.fake.emit(Emit::default().at(ago(60))).await,
+        true => fixture.fake.miss(Emit::default().at(ago(60))),
+        false => fixture.fake.emit(Emit::default().at(ago(60))).await,
     };
     let all: Vec<_> = stream::iter(0..events)
         .map(&happen)
         .buffer_unordered(16)
         .collect()
         .await;
-    scene.make_due().await;
+    fixture.make_due().await;
     let mut seen = 0;
-    while count(&scene.pool, "hookgate.repair_sources where recovered = 0").await == 1 {
-        let goes_on = async || scene.fake.requests().len() > seen || scene.recovered().await > 0;
+    while count(&fixture.pool, "hookgate.repair_sources where recovered = 0").await == 1 {
+        let goes_on =
+            async || fixture.fake.requests().len() > seen || fixture.recovered().await > 0;
         eventually("the comparison goes on", true, goes_on).await;
-        seen = scene.fake.requests().len();
+        seen = fixture.fake.requests().len();
     }
-    scene.has_handled(&all).await;
-    assert_eq!(scene.recovered().await, events as i64 / 50 * 7);
+    fixture.has_handled(&all).await;
+    assert_eq!(fixture.recovered().await, events as i64 / 50 * 7);
 }
 
 #[tokio::test]
@@ -96,12 +97,12 @@ async fn long_seven_thousand_missed_events_are_found_among_fifty_thousand() {
 #[tokio::test]
 async fn a_restored_backup_gets_back_what_the_provider_calls_delivered() {
     use_fresh_databases();
-    let scene = RepairFixture::<GitHub>::new().await;
-    let gateway = scene.started(FAST).await;
-    let mut events = vec![scene.fake.emit(Emit::default()).await];
-    scene.has_handled(&events).await;
+    let fixture = RepairFixture::<GitHub>::new().await;
+    let gateway = fixture.started(FAST).await;
+    let mut events = vec![fixture.fake.emit(Emit::default()).await];
+    fixture.has_handled(&events).await;
     gateway.shutdown().await;
-    scene.pool.close().await;
+    fixture.pool.close().await;
     let backup = database().await;
     let mut server = backup
         .options()
@@ -109,7 +110,7 @@ async fn a_restored_backup_gets_back_what_the_provider_calls_delivered() {
         .connect()
         .await
         .unwrap();
-    let (from, to) = (scene.database.name(), backup.name());
+    let (from, to) = (fixture.database.name(), backup.name());
     for statement in [
         format!("drop database {to}"),
         format!("create database {to} template {from}"),
@@ -117,95 +118,98 @@ async fn a_restored_backup_gets_back_what_the_provider_calls_delivered() {
         server.execute(AssertSqlSafe(statement)).await.unwrap();
     }
 
-    let scene = RepairFixture {
-        pool: scene.database.pool().await,
-        ..scene
+    let fixture = RepairFixture {
+        pool: fixture.database.pool().await,
+        ..fixture
     };
-    let gateway = scene.started(FAST).await;
-    events.push(scene.fake.emit(Emit::default()).await);
+    let gateway = fixture.started(FAST).await;
+    events.push(fixture.fake.emit(Emit::default()).await);
     assert!(events[1].is_delivered());
-    scene.command(false).await;
+    fixture.command(false).await;
     gateway.shutdown().await;
 
-    let scene = RepairFixture {
+    let fixture = RepairFixture {
         pool: backup.pool().await,
         database: backup,
-        ..scene
+        ..fixture
     };
-    let _gateway = scene.gateway(FAST).await;
-    scene.has_handled(&events).await;
-    assert_eq!(scene.recovered().await, 1);
+    let _gateway = fixture.gateway(FAST).await;
+    fixture.has_handled(&events).await;
+    assert_eq!(fixture.recovered().await, 1);
 }
 
 #[tokio::test]
 async fn an_event_that_is_listed_late_is_found_in_the_overlap() {
-    let scene = RepairFixture::<Stripe>::new().await;
-    let late = scene.fake.miss(Emit::default().at(ago(600)).unlisted());
-    let before_the_overlap = scene.fake.miss(Emit::default().at(ago(7200)).unlisted());
+    let fixture = RepairFixture::<Stripe>::new().await;
+    let late = fixture.fake.miss(Emit::default().at(ago(600)).unlisted());
+    let before_the_overlap = fixture.fake.miss(Emit::default().at(ago(7200)).unlisted());
     let before_the_source = Emit::default().at(ago(4 * 3600));
-    scene.fake.miss(before_the_source);
+    fixture.fake.miss(before_the_source);
     let younger = "alter table hookgate.sources alter column created_at set default now() - interval '3 hours'";
-    execute(&scene.pool, younger).await;
-    let _gateway = scene.started(FAST).await;
-    scene.fake.list(&late);
-    scene.fake.list(&before_the_overlap);
-    scene.compare().await;
-    scene.has_handled(std::slice::from_ref(&late)).await;
+    execute(&fixture.pool, younger).await;
+    let _gateway = fixture.started(FAST).await;
+    fixture.fake.list(&late);
+    fixture.fake.list(&before_the_overlap);
+    fixture.compare().await;
+    fixture.has_handled(std::slice::from_ref(&late)).await;
 
-    assert_eq!(scene.command(true).await, "done");
-    let planned = scene
+    assert_eq!(fixture.command(true).await, "done");
+    let planned = fixture
         .texts("select event_id from hookgate.repair_found")
         .await;
     assert_eq!(planned, ids(std::slice::from_ref(&before_the_overlap)));
     assert_eq!(
-        count(&scene.pool, "hookgate.receipts").await
-            + count(&scene.pool, "hookgate.missing_events").await,
+        count(&fixture.pool, "hookgate.receipts").await
+            + count(&fixture.pool, "hookgate.missing_events").await,
         1
     );
-    assert_eq!(scene.command(false).await, "done");
-    scene.has_handled(&[late, before_the_overlap]).await;
+    assert_eq!(fixture.command(false).await, "done");
+    fixture.has_handled(&[late, before_the_overlap]).await;
 }
 
 #[tokio::test]
 async fn a_webhook_that_overtakes_its_repair_is_handled_once_and_not_counted() {
-    let scene = RepairFixture::<GitHub>::new().await;
-    let missed = scene.miss(1);
-    scene.fake.hold("/deliveries/");
-    let _gateway = scene.gateway("method = \"fetch\"\n").await;
+    let fixture = RepairFixture::<GitHub>::new().await;
+    let missed = fixture.miss(1);
+    fixture.fake.hold("/deliveries/");
+    let _gateway = fixture.gateway("method = \"fetch\"\n").await;
     let is_fetching = async || {
-        scene
+        fixture
             .fake
             .requests()
             .iter()
             .any(|asked| asked.path.contains("/deliveries/"))
     };
     eventually("the event is being fetched", true, is_fetching).await;
-    scene.fake.deliver(&missed[0]).await;
-    scene.fake.release();
-    scene.has_handled(&missed).await;
-    assert_eq!((scene.fetched().await, scene.recovered().await), (0, 0));
+    fixture.fake.deliver(&missed[0]).await;
+    fixture.fake.release();
+    fixture.has_handled(&missed).await;
+    assert_eq!((fixture.fetched().await, fixture.recovered().await), (0, 0));
 }
 
 #[tokio::test]
 async fn events_are_fetched_if_their_resends_do_not_arrive() {
-    let scene = RepairFixture::<GitHub>::new().await;
-    let _gateway = scene.started(FAST).await;
-    scene.fake.deliver_to(None);
+    let fixture = RepairFixture::<GitHub>::new().await;
+    let _gateway = fixture.started(FAST).await;
+    fixture.fake.deliver_to(None);
     let missed: Vec<_> = [90, 80]
-        .map(|seconds| scene.fake.miss(Emit::default().at(ago(seconds))))
+        .map(|seconds| fixture.fake.miss(Emit::default().at(ago(seconds))))
         .into();
-    scene.make_due().await;
-    scene
+    fixture.make_due().await;
+    fixture
         .until("hookgate.missing_events where resends = 1", 2)
         .await;
     execute(
-        &scene.pool,
+        &fixture.pool,
         "update hookgate.missing_events set due_at = now()",
     )
     .await;
-    scene.has_handled(&missed).await;
+    fixture.has_handled(&missed).await;
     assert_eq!(
-        (scene.fetched().await, scene.requests("POST", "/attempts")),
+        (
+            fixture.fetched().await,
+            fixture.requests("POST", "/attempts")
+        ),
         (2, 2)
     );
 }
@@ -214,17 +218,17 @@ async fn events_are_fetched_if_their_resends_do_not_arrive() {
 #[ignore = "system: waits through an outage"]
 async fn an_outage_that_outlasts_the_providers_list_leaves_a_gap_with_its_range() {
     enable_housekeeping();
-    let scene = RepairFixture::<GitHub>::new().await;
-    scene.started(FAST).await.shutdown().await;
+    let fixture = RepairFixture::<GitHub>::new().await;
+    fixture.started(FAST).await.shutdown().await;
     execute(
-        &scene.pool,
+        &fixture.pool,
         "update hookgate.repair_cursors set compared_to = now() - interval '5 days'",
     )
     .await;
-    let missed = [scene.fake.miss(Emit::default().at(ago(2 * 86_400)))];
-    let _gateway = scene.started(FAST).await;
-    scene.has_handled(&missed).await;
-    scene.compare().await;
+    let missed = [fixture.fake.miss(Emit::default().at(ago(2 * 86_400)))];
+    let _gateway = fixture.started(FAST).await;
+    fixture.has_handled(&missed).await;
+    fixture.compare().await;
     let days = |column| format!("round(extract(epoch from now() - {column}) / 86400)");
     let gaps = format!(
         "select {} || ' to ' || {} || ': ' || reason from hookgate.repair_gaps",
@@ -232,23 +236,23 @@ async fn an_outage_that_outlasts_the_providers_list_leaves_a_gap_with_its_range(
         days("until")
     );
     assert_eq!(
-        scene.texts(&gaps).await,
+        fixture.texts(&gaps).await,
         ["5 to 3: it was not compared in time, and the provider lists no older events"]
     );
 }
 
 #[tokio::test]
 async fn events_that_cannot_be_recorded_are_a_gap_until_a_command_recovers_them() {
-    let scene = RepairFixture::<Stripe>::new().await;
-    let missed = scene.miss(2);
-    let small = scene
+    let fixture = RepairFixture::<Stripe>::new().await;
+    let missed = fixture.miss(2);
+    let small = fixture
         .fake
         .source_toml()
         .replace("public_url", "max_body = \"100B\"\npublic_url");
-    let text = crate::support::gateway::toml(&scene.database, &small);
+    let text = crate::support::gateway::toml(&fixture.database, &small);
     let settings = hookgate::config::Settings::from_toml(
         &text,
-        &scene.fake.variables(),
+        &fixture.fake.variables(),
         hookgate::config::Mode::Dev,
     );
     let gateway = gateway_builder()
@@ -256,12 +260,12 @@ async fn events_that_cannot_be_recorded_are_a_gap_until_a_command_recovers_them(
         .start()
         .await
         .unwrap();
-    scene
+    fixture
         .until("hookgate.missing_events where gap is not null", 2)
         .await;
     assert!(
         count(
-            &scene.pool,
+            &fixture.pool,
             "hookgate.repair_gaps where events > 0 and reason like '%max_body%'"
         )
         .await
@@ -269,8 +273,8 @@ async fn events_that_cannot_be_recorded_are_a_gap_until_a_command_recovers_them(
     );
     gateway.shutdown().await;
 
-    let _gateway = scene.started(FAST).await;
-    assert_eq!(scene.command(false).await, "done");
-    scene.has_handled(&missed).await;
-    assert_eq!(count(&scene.pool, "hookgate.repair_gaps").await, 0);
+    let _gateway = fixture.started(FAST).await;
+    assert_eq!(fixture.command(false).await, "done");
+    fixture.has_handled(&missed).await;
+    assert_eq!(count(&fixture.pool, "hookgate.repair_gaps").await, 0);
 }

@@ -14,12 +14,15 @@ use crate::support::work::{execute, number};
 
 #[tokio::test]
 async fn of_two_gateways_one_asks_for_each_event() {
-    let scene = RepairFixture::<GitHub>::new().await;
-    let missed = scene.miss(20);
-    let _gateways = tokio::join!(scene.gateway(FAST), scene.gateway(FAST));
-    scene.has_handled(&missed).await;
+    let fixture = RepairFixture::<GitHub>::new().await;
+    let missed = fixture.miss(20);
+    let _gateways = tokio::join!(fixture.gateway(FAST), fixture.gateway(FAST));
+    fixture.has_handled(&missed).await;
     assert_eq!(
-        (scene.requests("POST", "/attempts"), scene.recovered().await),
+        (
+            fixture.requests("POST", "/attempts"),
+            fixture.recovered().await
+        ),
         (20, 20)
     );
 }
@@ -27,51 +30,51 @@ async fn of_two_gateways_one_asks_for_each_event() {
 #[tokio::test]
 #[ignore = "system: waits for crash recovery"]
 async fn another_gateway_goes_on_at_the_page_at_which_one_crashed() {
-    let scene = RepairFixture::<Stripe>::new().await;
-    scene.fake.with(|_, world| world.longest_page = 2);
-    let missed = scene.miss(8);
+    let fixture = RepairFixture::<Stripe>::new().await;
+    fixture.fake.with(|_, world| world.longest_page = 2);
+    let missed = fixture.miss(8);
     // The fault stops the first gateway after two pages, and the second crashes while it waits for the third.
-    scene.fake.fail(
+    fixture.fake.fail(
         Fault::status(429)
             .retry_after(600)
             .on("/v1/events")
             .after(2),
     );
-    let crashing = scene.gateway(FAST).await;
-    scene
+    let crashing = fixture.gateway(FAST).await;
+    fixture
         .until("hookgate.repair_sources where quiet_until is not null", 1)
         .await;
     drop(crashing);
-    scene.fake.hold("/v1/events");
+    fixture.fake.hold("/v1/events");
     execute(
-        &scene.pool,
+        &fixture.pool,
         "update hookgate.repair_sources set quiet_until = null, due_at = now()",
     )
     .await;
-    let crashing = scene.gateway(FAST).await;
+    let crashing = fixture.gateway(FAST).await;
     eventually("requests for pages", 4, async || {
-        scene.requests("GET", "/v1/events")
+        fixture.requests("GET", "/v1/events")
     })
     .await;
     drop(crashing);
-    scene.fake.release();
+    fixture.fake.release();
     assert_eq!(
         count(
-            &scene.pool,
+            &fixture.pool,
             "hookgate.repair_sources where holder is not null"
         )
         .await,
         1
     );
 
-    let _gateway = scene.gateway(FAST).await;
+    let _gateway = fixture.gateway(FAST).await;
     execute(
-        &scene.pool,
+        &fixture.pool,
         "update hookgate.repair_sources set leased_until = now() where turn = 2",
     )
     .await;
-    scene.has_handled(&missed).await;
-    let pages: Vec<_> = scene
+    fixture.has_handled(&missed).await;
+    let pages: Vec<_> = fixture
         .fake
         .requests()
         .into_iter()
@@ -86,12 +89,12 @@ async fn another_gateway_goes_on_at_the_page_at_which_one_crashed() {
 #[tokio::test]
 #[ignore = "system: waits for crash recovery"]
 async fn a_quiet_source_costs_two_requests_a_comparison_also_in_a_crash_loop() {
-    let scene = RepairFixture::<GitHub>::new().await;
-    scene.started("").await.shutdown().await;
-    assert_eq!(scene.fake.requests().len(), 2);
+    let fixture = RepairFixture::<GitHub>::new().await;
+    fixture.started("").await.shutdown().await;
+    assert_eq!(fixture.fake.requests().len(), 2);
     assert_eq!(
         count(
-            &scene.pool,
+            &fixture.pool,
             "hookgate.repair_sources where due_at > now() + interval '10 minutes'"
         )
         .await,
@@ -99,48 +102,48 @@ async fn a_quiet_source_costs_two_requests_a_comparison_also_in_a_crash_loop() {
     );
 
     execute(
-        &scene.pool,
+        &fixture.pool,
         "update hookgate.repair_sources set starts = 18",
     )
     .await;
-    scene.started("").await.shutdown().await;
+    fixture.started("").await.shutdown().await;
     assert_eq!(
-        scene.fake.requests().len(),
+        fixture.fake.requests().len(),
         4,
         "the twentieth start is compared at once"
     );
 
-    let _gateway = scene.started("").await;
-    assert_eq!(scene.fake.requests().len(), 4);
+    let _gateway = fixture.started("").await;
+    assert_eq!(fixture.fake.requests().len(), 4);
     let deferred = "hookgate.repair_sources where is_started and due_at = start_at and due_at < now() + interval '1 minute'";
-    assert_eq!(count(&scene.pool, deferred).await, 1);
+    assert_eq!(count(&fixture.pool, deferred).await, 1);
 }
 
 #[tokio::test]
 #[ignore = "system: puts the gateway under load"]
 async fn a_comparison_reads_only_the_receipts_of_its_window() {
-    let scene = RepairFixture::<Stripe>::new().await;
-    scene.started(FAST).await.shutdown().await;
+    let fixture = RepairFixture::<Stripe>::new().await;
+    fixture.started(FAST).await.shutdown().await;
     let stored = "insert into hookgate.receipts (source, key, delivery, event, fingerprint)
                   select source, key, 'ffffffff-ffff-7fff-bfff-ffffffffffff', 0, key
                     from hookgate.repair_sources, generate_series(1, 20000) n, decode(md5(n::text), 'hex') key";
-    let session = scene.database.pool().await;
+    let session = fixture.database.pool().await;
     execute(&session, stored).await;
     session.close().await;
-    let missed = scene.miss(20);
-    let gateway = scene.gateway(FAST).await;
-    scene.has_handled(&missed).await;
+    let missed = fixture.miss(20);
+    let gateway = fixture.gateway(FAST).await;
+    fixture.has_handled(&missed).await;
     gateway.shutdown().await;
 
     // Sessions report what they have read when they end, if not before.
     let of_receipts = async |counts: &str| {
         number(
-            &scene.pool,
+            &fixture.pool,
             &format!("select {counts} from pg_stat_all_tables where relid = 'hookgate.receipts'::regclass"),
         )
         .await
     };
-    scene.until("pg_stat_activity where application_name like 'hookgate %' and datname = current_database()", 0).await;
+    fixture.until("pg_stat_activity where application_name like 'hookgate %' and datname = current_database()", 0).await;
     eventually("receipts in the statistics", 20_020, async || {
         of_receipts("least(n_tup_ins, 20020)").await
     })
@@ -158,8 +161,8 @@ async fn a_comparison_reads_only_the_receipts_of_its_window() {
 
 #[tokio::test]
 async fn a_reload_turns_repair_on_and_off() {
-    let scene = RepairFixture::<Stripe>::new().await;
-    let with = scene.fake.source_toml();
+    let fixture = RepairFixture::<Stripe>::new().await;
+    let with = fixture.fake.source_toml();
     let without = with
         .split("[source.shop.repair]")
         .next()
@@ -168,8 +171,8 @@ async fn a_reload_turns_repair_on_and_off() {
     let text = Arc::new(Mutex::new(without.clone()));
     let (written, database, variables) = (
         Arc::clone(&text),
-        scene.database.clone(),
-        scene.fake.variables(),
+        fixture.database.clone(),
+        fixture.fake.variables(),
     );
     let load = move || {
         Settings::from_toml(
@@ -182,15 +185,15 @@ async fn a_reload_turns_repair_on_and_off() {
         .settings(load().unwrap())
         .reload_settings_with(load);
     let gateway = builder.handler(handler(&["*"])).start().await.unwrap();
-    let missed = scene.miss(2);
+    let missed = fixture.miss(2);
 
     *text.lock().unwrap() = with;
     gateway.reload().await.unwrap();
-    scene.has_handled(&missed).await;
+    fixture.has_handled(&missed).await;
 
     *text.lock().unwrap() = without;
     gateway.reload().await.unwrap();
-    scene
+    fixture
         .until("hookgate.repair_sources where not is_on", 1)
         .await;
 }

@@ -15,39 +15,41 @@ use crate::support::providers::stripe::Stripe;
 use crate::support::providers::{Emit, Fake, SOURCE};
 use crate::support::work::execute;
 
-/// A scene whose source is created by the first gateway.
+/// A fixture whose source is created by the first gateway.
 async fn fresh<F: Fake>() -> RepairFixture<F> {
-    let scene = RepairFixture::new().await;
+    let fixture = RepairFixture::new().await;
     execute(
-        &scene.pool,
+        &fixture.pool,
         "alter table hookgate.sources alter column created_at set default now()",
     )
     .await;
-    scene
+    fixture
 }
 
 /// The provider's clock is this many seconds ahead.
 async fn stopped_at_once<F: Fake>(ahead: i64) {
-    let scene = fresh::<F>().await;
-    scene
+    let fixture = fresh::<F>().await;
+    fixture
         .fake
         .with(|_, world| world.skew = TimeDelta::seconds(ahead));
-    scene.fake.miss(Emit::default().at(ago(30 - ahead.min(0))));
-    scene.started("overlap = \"0s\"\n").await.shutdown().await;
-    let missed = [scene.fake.miss(Emit::default().at(ago(-ahead)))];
+    fixture
+        .fake
+        .miss(Emit::default().at(ago(30 - ahead.min(0))));
+    fixture.started("overlap = \"0s\"\n").await.shutdown().await;
+    let missed = [fixture.fake.miss(Emit::default().at(ago(-ahead)))];
     // A resend would have to wait, so that the event's place can be seen.
-    scene.fake.hold("/attempts");
-    let _gateway = scene.gateway("overlap = \"0s\"\n").await;
+    fixture.fake.hold("/attempts");
+    let _gateway = fixture.gateway("overlap = \"0s\"\n").await;
     if F::PROVIDER == GitHub::PROVIDER {
-        scene
+        fixture
             .until("hookgate.missing_events where happened_at between now() - interval '2 minutes' and now()", 1)
             .await;
     }
-    scene.fake.release();
-    scene.has_handled(&missed).await;
+    fixture.fake.release();
+    fixture.has_handled(&missed).await;
     assert_eq!(
         count(
-            &scene.pool,
+            &fixture.pool,
             "hookgate.repair_sources where compared_to <= now()"
         )
         .await,
@@ -74,9 +76,9 @@ async fn a_new_source_gets_its_first_event_and_none_from_before_whatever_the_pro
 
 #[tokio::test]
 async fn the_events_of_a_lost_database_come_back_only_if_the_command_says_so() {
-    let scene = fresh::<Stripe>().await;
-    let lost = scene.miss(2);
-    let gateway = scene.started(FAST).await;
+    let fixture = fresh::<Stripe>().await;
+    let lost = fixture.miss(2);
+    let gateway = fixture.started(FAST).await;
     let url = format!(
         "http://{}/api/v1/sources/{SOURCE}/repair",
         gateway.operator_addr().unwrap()
@@ -90,57 +92,57 @@ async fn the_events_of_a_lost_database_come_back_only_if_the_command_says_so() {
             .unwrap()
             .error_for_status()
             .unwrap();
-        scene
+        fixture
             .until("hookgate.repair_passes where ended_at is null", 0)
             .await;
     };
     repair(json!({ "since": "1d" })).await;
     assert_eq!(
         count(
-            &scene.pool,
+            &fixture.pool,
             "hookgate.repair_passes where listed = 0 and cut like '%--before-source%'"
         )
         .await,
         1
     );
     repair(json!({ "since": "1d", "before_source": true })).await;
-    scene.has_handled(&lost).await;
+    fixture.has_handled(&lost).await;
 }
 
 #[tokio::test]
 async fn the_first_comparison_reaches_back_to_the_end_of_an_old_backup() {
-    let scene = RepairFixture::<Stripe>::new().await;
-    let _gateway = scene.started(FAST).await;
-    scene.fake.miss(Emit::default().at(ago(7200)));
+    let fixture = RepairFixture::<Stripe>::new().await;
+    let _gateway = fixture.started(FAST).await;
+    fixture.fake.miss(Emit::default().at(ago(7200)));
     let events = [
-        scene.fake.emit(Emit::default()).await,
-        scene.fake.miss(Emit::default()),
+        fixture.fake.emit(Emit::default()).await,
+        fixture.fake.miss(Emit::default()),
     ];
     // To repair, the last delivery is now three days older than the source's `repair`.
     let later = "delete from hookgate.repair_cursors;
                  update hookgate.repair_sources
                     set enrolled_at = now() + interval '3 days', compared_to = null, is_started = true, due_at = now()";
-    execute(&scene.pool, later).await;
-    scene.has_handled(&events).await;
+    execute(&fixture.pool, later).await;
+    fixture.has_handled(&events).await;
 }
 
 #[tokio::test]
 async fn the_first_comparison_reaches_back_to_a_last_delivery_that_has_expired() {
     enable_housekeeping();
-    let (scene, day) = (
+    let (fixture, day) = (
         RepairFixture::<Stripe>::new().await,
         ago(10 * 86_400).date_naive(),
     );
-    old_day(&scene.pool, "short", day).await;
-    let _gateway = scene.started(FAST).await;
+    old_day(&fixture.pool, "short", day).await;
+    let _gateway = fixture.started(FAST).await;
     eventually("the day has expired", 0, async || {
-        tables(&scene.pool, "short", day).await
+        tables(&fixture.pool, "short", day).await
     })
     .await;
-    scene.fake.miss(Emit::default().at(ago(12 * 86_400)));
-    let missed = [scene.fake.miss(Emit::default().at(ago(5 * 86_400)))];
+    fixture.fake.miss(Emit::default().at(ago(12 * 86_400)));
+    let missed = [fixture.fake.miss(Emit::default().at(ago(5 * 86_400)))];
     let anew = "delete from hookgate.repair_cursors;
                 update hookgate.repair_sources set compared_to = null, is_started = true, due_at = now()";
-    execute(&scene.pool, anew).await;
-    scene.has_handled(&missed).await;
+    execute(&fixture.pool, anew).await;
+    fixture.has_handled(&missed).await;
 }

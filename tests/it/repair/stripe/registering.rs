@@ -5,17 +5,17 @@ use std::process::Command;
 use tempfile::TempDir;
 
 use crate::support::providers::stripe::Stripe;
-use crate::support::providers::{Fake, PUBLIC_URL, Served};
+use crate::support::providers::{Fake, FakeServer, PUBLIC_URL};
 
 /// An account without endpoints, and an empty folder.
 struct Account {
-    stripe: Served<Stripe>,
+    stripe: FakeServer<Stripe>,
     folder: TempDir,
 }
 
 impl Account {
     async fn new() -> Self {
-        let stripe = Served::<Stripe>::start().await;
+        let stripe = FakeServer::<Stripe>::start().await;
         stripe.with(|_, world| world.hook.exists = false);
         Self {
             stripe,

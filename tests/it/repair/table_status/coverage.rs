@@ -152,7 +152,7 @@ async fn a_type_that_fails_does_not_keep_the_others_from_being_loaded() {
     fixture
         .assert_advises("hookgate backfill mirror --objects customer")
         .await;
-    fixture.stripe.mend();
+    fixture.stripe.clear_faults();
     fixture.run("backfill mirror --objects customer").await;
     fixture.wait_for("caught_up", "backfilled").await;
     fixture.run("status").await;

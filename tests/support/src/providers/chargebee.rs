@@ -6,7 +6,7 @@
 use hookgate_providers::Headers;
 use serde_json::{Value, json};
 
-use super::{Allowance, Asked, Event, Fake, Reply, World};
+use super::{Allowance, ApiRequest, Event, Fake, Reply, World};
 
 pub const ENDPOINT: &str = "whv2_198PKVUX26UX9IvR";
 
@@ -76,7 +76,7 @@ fn entry(event: &Event, version: &str) -> Value {
 /// An offset is the JSON array of the sort keys of the last entry before it.
 fn list<T>(
     world: &World,
-    asked: &Asked,
+    asked: &ApiRequest,
     all: Vec<([i64; 2], T)>,
     ascends: bool,
     show: impl Fn(&T) -> Value,
@@ -104,7 +104,7 @@ fn list<T>(
     Ok(answer)
 }
 
-fn events(world: &World, asked: &Asked, version: &str) -> Result<Value, Reply> {
+fn events(world: &World, asked: &ApiRequest, version: &str) -> Result<Value, Reply> {
     let known: &[&str] = match version {
         "v1" => &["limit", "offset", "start_time", "end_time"],
         _ => &[
@@ -149,7 +149,7 @@ fn events(world: &World, asked: &Asked, version: &str) -> Result<Value, Reply> {
 
 impl Chargebee {
     /// Another application's endpoint comes first.
-    fn endpoints(&self, world: &World, asked: &Asked) -> Result<Value, Reply> {
+    fn endpoints(&self, world: &World, asked: &ApiRequest) -> Result<Value, Reply> {
         let hook = &world.hook;
         let other = json!({
             "id": "whv2_other", "name": "Books", "url": "https://books.example.test/chargebee", "api_version": "v2",
@@ -196,7 +196,7 @@ impl Fake for Chargebee {
         (headers, format!("{body:#}").into())
     }
 
-    fn answer(&mut self, world: &mut World, asked: &Asked) -> Reply {
+    fn answer(&mut self, world: &mut World, asked: &ApiRequest) -> Reply {
         if asked.basic() != Some((world.token.clone(), String::new())) {
             return self.error(401);
         }

@@ -7,7 +7,7 @@ use reqwest::Url;
 use serde_json::Value;
 
 #[derive(Debug, Clone)]
-pub struct Asked {
+pub struct ApiRequest {
     pub method: String,
     /// Without the query, and not decoded.
     pub path: String,
@@ -16,7 +16,7 @@ pub struct Asked {
     pub body: Vec<u8>,
 }
 
-impl Asked {
+impl ApiRequest {
     /// The parts of the path, to match on together with the method.
     pub fn segments(&self) -> Vec<&str> {
         self.path.split('/').skip(1).collect()
@@ -136,13 +136,13 @@ impl Fault {
         Self { times, ..self }
     }
 
-    /// Until [`Served::mend`](super::Served::mend).
+    /// Until [`FakeServer::clear_faults`](super::FakeServer::clear_faults).
     pub fn lasting(self) -> Self {
         self.times(usize::MAX)
     }
 
     /// Counts a request, and says whether it fails.
-    pub(super) fn strikes(&mut self, asked: &Asked) -> bool {
+    pub(super) fn strikes(&mut self, asked: &ApiRequest) -> bool {
         if !asked.path.contains(&self.path) || self.times == 0 {
             return false;
         }

@@ -16,12 +16,12 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::exchange::pairs;
-use super::{Asked, Emit, Event, Fake, Fault, Hook, PUBLIC_URL, Reply, SOURCE, World};
+use super::{ApiRequest, Emit, Event, Fake, Fault, Hook, PUBLIC_URL, Reply, SOURCE, World};
 use crate::gateway::{client, gateway_builder, toml};
 use crate::postgres::TestDatabase;
 
 /// A running fake. It stops when it is dropped.
-pub struct Served<F> {
+pub struct FakeServer<F> {
     shared: Arc<Shared<F>>,
     server: JoinHandle<()>,
 }
@@ -37,7 +37,7 @@ struct State<F> {
     fake: F,
     world: World,
     faults: Vec<Fault>,
-    requests: Vec<Asked>,
+    requests: Vec<ApiRequest>,
 }
 
 /// Where [`PUBLIC_URL`] leads.
@@ -49,7 +49,7 @@ enum Route {
     To(SocketAddr),
 }
 
-impl<F: Fake> Served<F> {
+impl<F: Fake> FakeServer<F> {
     pub async fn start() -> Self {
         Self::start_with(F::default()).await
     }
@@ -204,7 +204,7 @@ impl<F: Fake> Served<F> {
     }
 
     /// Ends every fault, and accepts the token again.
-    pub fn mend(&self) {
+    pub fn clear_faults(&self) {
         self.shared.state().faults.clear();
         self.with(|_, world| world.token = F::TOKEN.to_owned());
     }
@@ -238,12 +238,12 @@ impl<F: Fake> Served<F> {
     }
 
     /// Every request to the API so far.
-    pub fn requests(&self) -> Vec<Asked> {
+    pub fn requests(&self) -> Vec<ApiRequest> {
         self.shared.state().requests.clone()
     }
 }
 
-impl<F> Drop for Served<F> {
+impl<F> Drop for FakeServer<F> {
     fn drop(&mut self) {
         self.server.abort();
     }
@@ -256,7 +256,7 @@ impl<F: Fake> Shared<F> {
 
     async fn answer(self: Arc<Self>, request: Request) -> Response {
         let (head, body) = request.into_parts();
-        let asked = Asked {
+        let asked = ApiRequest {
             method: head.method.to_string(),
             path: head.uri.path().to_owned(),
             query: pairs(head.uri.query().unwrap_or_default()),
@@ -292,7 +292,7 @@ impl<F: Fake> Shared<F> {
     }
 
     /// The answer, and the events that the request asked for again.
-    fn reply(&self, asked: &Asked) -> (Reply, Vec<usize>) {
+    fn reply(&self, asked: &ApiRequest) -> (Reply, Vec<usize>) {
         let State {
             fake,
             world,

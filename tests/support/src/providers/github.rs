@@ -12,7 +12,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use ring::signature::{RSA_PKCS1_2048_8192_SHA256, RsaKeyPair, UnparsedPublicKey};
 use serde_json::{Value, json};
 
-use super::{Asked, Event, Fake, Reply, World};
+use super::{ApiRequest, Event, Fake, Reply, World};
 
 pub const HOOK_ID: u64 = 512_345_678;
 pub const APP_ID: u64 = 123_456;
@@ -112,7 +112,7 @@ impl Fake for GitHub {
         )
     }
 
-    fn answer(&mut self, world: &mut World, asked: &Asked) -> Reply {
+    fn answer(&mut self, world: &mut World, asked: &ApiRequest) -> Reply {
         let now = Utc::now() + self.clock_ahead;
         let mut reply = self
             .limit(asked)
@@ -139,7 +139,7 @@ impl Fake for GitHub {
 }
 
 impl GitHub {
-    fn limit(&mut self, asked: &Asked) -> Option<Reply> {
+    fn limit(&mut self, asked: &ApiRequest) -> Option<Reply> {
         let points = if asked.method == "GET" { 1 } else { 5 };
         if self.requests_left == Some(0) {
             return Some(refusal(403, "API rate limit exceeded for user ID 1."));
@@ -152,7 +152,7 @@ impl GitHub {
         None
     }
 
-    fn route(&mut self, world: &mut World, asked: &Asked) -> Reply {
+    fn route(&mut self, world: &mut World, asked: &ApiRequest) -> Reply {
         if asked.header("user-agent").is_none() {
             return refusal(
                 403,
@@ -259,7 +259,7 @@ impl GitHub {
                 .is_some_and(|expiry| now < expiry && expiry <= now + 600)
     }
 
-    fn of_hook(&mut self, world: &mut World, asked: &Asked, path: &[&str]) -> Reply {
+    fn of_hook(&mut self, world: &mut World, asked: &ApiRequest, path: &[&str]) -> Reply {
         if !world.hook.exists {
             return self.error(404);
         }
@@ -309,7 +309,13 @@ impl GitHub {
     }
 
     /// `next` is the parameter that names the next page.
-    fn page(&self, world: &World, asked: &Asked, items: Vec<Value>, next: Option<String>) -> Reply {
+    fn page(
+        &self,
+        world: &World,
+        asked: &ApiRequest,
+        items: Vec<Value>,
+        next: Option<String>,
+    ) -> Reply {
         let link = |more: &str| {
             format!(
                 "<{}{}?per_page={}{more}>",
@@ -332,7 +338,7 @@ impl GitHub {
         }
     }
 
-    fn hooks(&self, world: &World, asked: &Asked) -> Reply {
+    fn hooks(&self, world: &World, asked: &ApiRequest) -> Reply {
         let other = |id: u64| {
             let mut hook = self.hook(world);
             (hook["id"], hook["config"]["url"]) =
@@ -422,7 +428,7 @@ impl GitHub {
         }
     }
 
-    fn deliveries(&mut self, world: &World, asked: &Asked) -> Reply {
+    fn deliveries(&mut self, world: &World, asked: &ApiRequest) -> Reply {
         let start = match asked.param("cursor") {
             None => {
                 let oldest = Utc::now() - TimeDelta::days(if self.is_server { 7 } else { 3 });
@@ -575,7 +581,7 @@ fn item(event: &Event, n: usize) -> Value {
     })
 }
 
-fn size(world: &World, asked: &Asked) -> usize {
+fn size(world: &World, asked: &ApiRequest) -> usize {
     asked
         .param("per_page")
         .and_then(|size| size.parse().ok())

@@ -9,7 +9,7 @@ use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
 use hookgate_providers::{Headers, Secret, Unsigned, find, sign};
 use serde_json::{Value, json};
 
-use super::{Asked, Event, Fake, Reply, World};
+use super::{ApiRequest, Event, Fake, Reply, World};
 
 /// Row ids have 19 digits, which a double would round.
 const FIRST_ROW: u64 = 4_611_686_018_427_387_001;
@@ -87,7 +87,7 @@ impl Fake for Gitlab {
         .expect("sign")
     }
 
-    fn answer(&mut self, world: &mut World, asked: &Asked) -> Reply {
+    fn answer(&mut self, world: &mut World, asked: &ApiRequest) -> Reply {
         let segments = asked.segments();
         let ["api", "v4", owners, owner, "hooks", rest @ ..] = segments.as_slice() else {
             return Reply::json(404, &json!({ "error": "404 Not Found" }));
@@ -173,7 +173,7 @@ impl Gitlab {
             .collect()
     }
 
-    fn log(&self, world: &World, asked: &Asked) -> Reply {
+    fn log(&self, world: &World, asked: &ApiRequest) -> Reply {
         if asked.param("per_page").is_some_and(|size| {
             !size
                 .parse()
@@ -270,7 +270,7 @@ fn rows(world: &World) -> Vec<(DateTime<Utc>, u64, &Event, Option<u16>)> {
 /// <https://docs.gitlab.com/api/rest/#offset-based-pagination>
 fn paged<T>(
     world: &World,
-    asked: &Asked,
+    asked: &ApiRequest,
     most: usize,
     all: Vec<T>,
     show: impl Fn(&T) -> Value,

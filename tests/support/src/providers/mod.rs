@@ -1,8 +1,8 @@
 //! Fakes of the providers' APIs, on loopback. Each is one file that implements [`Fake`] from the provider's published
-//! description. [`Served`] runs one, and has the controls that all share.
+//! description. [`FakeServer`] runs one, and has the controls that all share.
 //!
 //! The endpoint at the provider has a URL below [`PUBLIC_URL`]. That name is never resolved: its webhooks go to the
-//! address that [`Served::deliver_to`] names, so a gateway can restart on another port.
+//! address that [`FakeServer::deliver_to`] names, so a gateway can restart on another port.
 
 #![allow(dead_code, reason = "no fake needs every control")]
 
@@ -26,12 +26,12 @@ use chrono::{DateTime, TimeDelta, Utc};
 use hookgate_providers::{Headers, Secret, Unsigned, find, sign};
 use serde_json::Value;
 
-pub use exchange::{Asked, Fault, Reply};
-pub use fake_server::Served;
+pub use exchange::{ApiRequest, Fault, Reply};
+pub use fake_server::FakeServer;
 use rate_limit::Allowance;
 pub use sdk::run_sdk;
 
-/// The name of the source that [`Served::source_toml`] declares.
+/// The name of the source that [`FakeServer::source_toml`] declares.
 pub const SOURCE: &str = "shop";
 pub const PUBLIC_URL: &str = "https://hooks.example.test";
 
@@ -74,7 +74,7 @@ pub trait Fake: Default + Send + 'static {
     }
 
     /// Answers a request to the API. That includes refusing any credential but [`World::token`].
-    fn answer(&mut self, world: &mut World, asked: &Asked) -> Reply;
+    fn answer(&mut self, world: &mut World, asked: &ApiRequest) -> Reply;
 
     /// An error in the provider's form, for a [`Fault`].
     fn error(&self, status: u16) -> Reply;
@@ -94,7 +94,8 @@ pub struct World {
     pub skew: TimeDelta,
     /// Shortens the pages, if it is below what was asked for.
     pub longest_page: usize,
-    /// The numbers of the events that the API was asked to send again. A fake adds to it, and [`Served`] sends them.
+    /// The numbers of the events that the API was asked to send again. A fake adds to it, and
+    /// [`FakeServer`] sends them.
     pub resends: Vec<usize>,
 }
 
@@ -209,7 +210,7 @@ impl Emit {
         }
     }
 
-    /// The API shows it only after [`Served::list`].
+    /// The API shows it only after [`FakeServer::list`].
     pub fn unlisted(self) -> Self {
         Self {
             unlisted: true,

@@ -4,7 +4,7 @@
 use hookgate_providers::Headers;
 use serde_json::json;
 
-use super::{Asked, Event, Fake, Reply, SOURCE, Served, World};
+use super::{ApiRequest, Event, Fake, FakeServer, Reply, SOURCE, World};
 
 #[derive(Debug, Default)]
 pub struct Mollie {
@@ -12,7 +12,7 @@ pub struct Mollie {
     pub redirect_to: Option<String>,
 }
 
-impl Served<Mollie> {
+impl FakeServer<Mollie> {
     /// The source [`SOURCE`] with this path in `object_url`. More options of `api` can follow.
     pub fn api_source_toml(&self, path: &str) -> String {
         format!(
@@ -47,7 +47,7 @@ impl Fake for Mollie {
         (headers, body.to_string().into())
     }
 
-    fn answer(&mut self, world: &mut World, asked: &Asked) -> Reply {
+    fn answer(&mut self, world: &mut World, asked: &ApiRequest) -> Reply {
         if let Some(url) = &self.redirect_to {
             return self.error(307).header("location", url);
         }

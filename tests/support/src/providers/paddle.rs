@@ -7,7 +7,7 @@ use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
 use hookgate_providers::Headers;
 use serde_json::{Value, json};
 
-use super::{Asked, Event, Fake, Reply, World};
+use super::{ApiRequest, Event, Fake, Reply, World};
 
 pub const DESTINATION: &str = "ntfset_01hv6scjn6ex5bej5bdy4w9ax3";
 /// It gets every event, by e-mail.
@@ -59,7 +59,7 @@ impl Fake for Paddle {
         )
     }
 
-    fn answer(&mut self, world: &mut World, asked: &Asked) -> Reply {
+    fn answer(&mut self, world: &mut World, asked: &ApiRequest) -> Reply {
         match asked.bearer() {
             None => {
                 return refusal(
@@ -172,7 +172,7 @@ impl Paddle {
             .collect()
     }
 
-    fn list(&self, world: &World, asked: &Asked) -> Reply {
+    fn list(&self, world: &World, asked: &ApiRequest) -> Reply {
         let time = |name| {
             asked
                 .param(name)
@@ -269,7 +269,7 @@ fn notifications(world: &World) -> Vec<Notification<'_>> {
 /// <https://developer.paddle.com/api-reference/about/pagination>
 fn paged<T>(
     world: &World,
-    asked: &Asked,
+    asked: &ApiRequest,
     mut all: Vec<(String, T)>,
     show: impl Fn(&T) -> Value,
 ) -> Reply {

@@ -8,7 +8,7 @@ use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
 use hookgate_providers::{Headers, Secret, Unsigned, find, sign};
 use serde_json::{Value, json};
 
-use super::{Asked, Event, Fake, Reply, World};
+use super::{ApiRequest, Event, Fake, Reply, World};
 
 const CLIENT_ID: &str = "AeA1QIZXiflr1_fake_client";
 const WEBHOOK: &str = "5AC65160LJ3247703";
@@ -69,7 +69,7 @@ yQIDAQAB
         sign(find("paypal").expect("PayPal"), webhook, &key).expect("sign")
     }
 
-    fn answer(&mut self, world: &mut World, asked: &Asked) -> Reply {
+    fn answer(&mut self, world: &mut World, asked: &ApiRequest) -> Reply {
         if (asked.method.as_str(), asked.path.as_str()) == ("POST", "/v1/oauth2/token") {
             return self.grant(world, asked);
         }
@@ -158,7 +158,7 @@ yQIDAQAB
 
 impl Paypal {
     /// <https://developer.paypal.com/api/rest/authentication/>
-    fn grant(&mut self, world: &World, asked: &Asked) -> Reply {
+    fn grant(&mut self, world: &World, asked: &ApiRequest) -> Reply {
         if asked.basic() != Some((CLIENT_ID.to_owned(), world.token.clone())) {
             let error = json!({ "error": "invalid_client", "error_description": "Client Authentication failed" });
             return Reply::json(401, &error);
@@ -172,7 +172,7 @@ impl Paypal {
         Reply::ok(&json!({ "access_token": token, "token_type": "Bearer", "expires_in": 32_400 }))
     }
 
-    fn list(&mut self, world: &World, asked: &Asked) -> Reply {
+    fn list(&mut self, world: &World, asked: &ApiRequest) -> Reply {
         let time = |name, default| {
             asked
                 .param(name)

@@ -5,7 +5,7 @@ use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
 use hookgate_providers::Headers;
 use serde_json::{Value, json};
 
-use super::{Asked, Event, Fake, Reply, World};
+use super::{ApiRequest, Event, Fake, Reply, World};
 
 pub const SUBSCRIPTION: &str = "wbhk_b35f6b3145074cf9ad513610786c19d5";
 pub const API_VERSION: &str = "2026-01-22";
@@ -133,7 +133,7 @@ impl Square {
 }
 
 /// Another application's subscription comes first.
-fn subscriptions(world: &World, asked: &Asked) -> Value {
+fn subscriptions(world: &World, asked: &ApiRequest) -> Value {
     let hook = &world.hook;
     let mut all = vec![json!({
         "id": "wbhk_0", "enabled": true, "event_types": Square::TYPES, "api_version": API_VERSION,
@@ -179,7 +179,7 @@ impl Fake for Square {
         (headers, format!("{:#}", body(event)).into())
     }
 
-    fn answer(&mut self, world: &mut World, asked: &Asked) -> Reply {
+    fn answer(&mut self, world: &mut World, asked: &ApiRequest) -> Reply {
         if asked.bearer() != Some(&world.token) {
             return self.error(401);
         }

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use self::endpoints::{Written, shown};
 use self::events::{account, events, is_thin, listed, rendered, visible};
-use super::{Asked, Event, Fake, Hook, Reply, World};
+use super::{ApiRequest, Event, Fake, Hook, Reply, World};
 
 /// The account's default API version, in which events are listed.
 pub const VERSION: &str = "2025-03-31.basil";
@@ -83,7 +83,7 @@ impl Fake for Stripe {
         (headers, serde_json::to_vec_pretty(&body).expect("JSON"))
     }
 
-    fn answer(&mut self, world: &mut World, asked: &Asked) -> Reply {
+    fn answer(&mut self, world: &mut World, asked: &ApiRequest) -> Reply {
         if let Err(refusal) = self.admit(world, asked) {
             return refusal;
         }
@@ -150,13 +150,13 @@ fn missing(id: &str) -> Reply {
     refusal(404, "resource_missing", &format!("No such object: '{id}'"))
 }
 
-fn acting_as(asked: &Asked) -> Option<&str> {
+fn acting_as(asked: &ApiRequest) -> Option<&str> {
     asked
         .header("stripe-account")
         .or(asked.header("stripe-context"))
 }
 
-fn is_v2(asked: &Asked) -> bool {
+fn is_v2(asked: &ApiRequest) -> bool {
     asked.path.starts_with("/v2/")
 }
 
@@ -180,7 +180,7 @@ fn only<'a>(mut names: impl Iterator<Item = &'a String>, known: &[&str]) -> Resu
 /// One page of `all`. <https://docs.stripe.com/api/pagination>
 fn page<T>(
     world: &World,
-    asked: &Asked,
+    asked: &ApiRequest,
     filters: &[&str],
     all: &[T],
     id: impl Fn(&T) -> String,
@@ -239,7 +239,7 @@ impl Stripe {
             .collect()
     }
 
-    fn admit(&self, world: &World, asked: &Asked) -> Result<(), Reply> {
+    fn admit(&self, world: &World, asked: &ApiRequest) -> Result<(), Reply> {
         let key = asked
             .bearer()
             .map(str::to_owned)
@@ -280,7 +280,7 @@ impl Stripe {
         }
     }
 
-    fn route(&mut self, world: &mut World, asked: &Asked) -> Answer {
+    fn route(&mut self, world: &mut World, asked: &ApiRequest) -> Answer {
         if let Some(kind) = objects::requested_type(asked) {
             return objects::respond(self, world, asked, kind);
         }

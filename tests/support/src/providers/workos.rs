@@ -5,7 +5,7 @@ use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
 use hookgate_providers::Headers;
 use serde_json::{Value, json};
 
-use super::{Allowance, Asked, Event, Fake, Reply, World};
+use super::{Allowance, ApiRequest, Event, Fake, Reply, World};
 
 const KEEPS: TimeDelta = TimeDelta::days(30);
 
@@ -39,7 +39,7 @@ fn body(event: &Event) -> Value {
 /// One page of `all`, which is oldest first, and of which the request asks for those that are `wanted`.
 fn list(
     world: &World,
-    asked: &Asked,
+    asked: &ApiRequest,
     mut all: Vec<(Value, bool)>,
     polls: bool,
 ) -> Result<Value, Reply> {
@@ -68,7 +68,7 @@ fn list(
     Ok(json!({ "object": "list", "data": page, "list_metadata": { "after": after } }))
 }
 
-fn events(world: &World, asked: &Asked) -> Result<Value, Reply> {
+fn events(world: &World, asked: &ApiRequest) -> Result<Value, Reply> {
     let types = asked
         .query
         .iter()
@@ -117,7 +117,7 @@ fn events(world: &World, asked: &Asked) -> Result<Value, Reply> {
 }
 
 /// Another application's endpoint comes first.
-fn endpoints(world: &World, asked: &Asked) -> Result<Value, Reply> {
+fn endpoints(world: &World, asked: &ApiRequest) -> Result<Value, Reply> {
     let hook = &world.hook;
     let own = json!({
         "object": "webhook_endpoint", "id": "we_01K7OWN", "endpoint_url": hook.url, "secret": hook.secret,
@@ -150,7 +150,7 @@ impl Fake for Workos {
         (headers, format!("{:#}", body(event)).into())
     }
 
-    fn answer(&mut self, world: &mut World, asked: &Asked) -> Reply {
+    fn answer(&mut self, world: &mut World, asked: &ApiRequest) -> Reply {
         if asked.bearer() != Some(&world.token) {
             return self.error(401);
         }

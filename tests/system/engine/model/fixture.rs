@@ -67,7 +67,7 @@ const CHEAP: [(&str, &str); 2] = [
     ("synchronous_commit", "off"),
 ];
 
-pub(super) struct Stage {
+pub(super) struct ModelFixture {
     options: PgConnectOptions,
     pub(super) pool: PgPool,
     /// Each process's connection pool for the worker's own queries. It has the same small size as in production, so a
@@ -150,7 +150,7 @@ impl Names {
     }
 }
 
-impl Stage {
+impl ModelFixture {
     pub(super) async fn set(options: PgConnectOptions) -> sqlx::Result<Self> {
         let options = options
             .disable_statement_logging()

@@ -24,14 +24,14 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use sqlx::{AssertSqlSafe, Executor};
 
-use super::fixture::{self, Stage};
+use super::fixture::{self, ModelFixture};
 use super::operation::{End, Subscribers};
 use super::process::{Command, PLACES, Process, Started};
 use super::{SEED, from_environment};
 use reference::{HANDLERS, Job, OBJECTIONS, Reference, TWISTS};
 
 struct World<'a> {
-    stage: &'a mut Stage,
+    fixture: &'a mut ModelFixture,
     seed: u64,
     reference: Reference,
     process: Process,
@@ -51,7 +51,7 @@ impl World<'_> {
     }
 
     async fn execute(&mut self, sql: &str) {
-        self.stage
+        self.fixture
             .observer
             .execute(AssertSqlSafe(sql))
             .await
@@ -82,7 +82,7 @@ impl World<'_> {
     /// name from `TWISTS`, "stop" for a worker that is shutting down, or "" for an ordinary event.
     async fn send(&mut self, key: u8, twist: &'static str) {
         let arrival = |_| {
-            self.stage
+            self.fixture
                 .arrival(
                     &uuid::Uuid::new_v4().to_string(),
                     key,
@@ -103,7 +103,7 @@ impl World<'_> {
             _ => {}
         }
 
-        let table = registry::load(&self.stage.pool).await.unwrap();
+        let table = registry::load(&self.fixture.pool).await.unwrap();
         let mut rows = NewRows::default();
         arrivals
             .iter()
@@ -154,12 +154,12 @@ impl World<'_> {
         }
 
         let objections = self.reference.objections(key, twist);
-        let reservation = self.stage.wakes[0]
+        let reservation = self.fixture.wakes[0]
             .eager_claimer()
             .unwrap()
             .reserve(&rows, &table);
         let offer = reservation.as_ref().map(|reservation| reservation.offer());
-        let written = record::record(&mut self.stage.observer, table.generation, &rows, offer)
+        let written = record::record(&mut self.fixture.observer, table.generation, &rows, offer)
             .await
             .unwrap();
         let is_taken = !written.taken.is_empty();
@@ -203,9 +203,11 @@ impl World<'_> {
                     .await;
             }
         }
-        sweep(&self.process.worker, &self.stage.pool).await.unwrap();
+        sweep(&self.process.worker, &self.fixture.pool)
+            .await
+            .unwrap();
         if written.has_queued {
-            self.stage.wakes[0].notify();
+            self.fixture.wakes[0].notify();
         }
         self.settle().await;
     }
@@ -233,7 +235,7 @@ impl World<'_> {
     }
 
     async fn search_if_told(&mut self) {
-        if self.stage.wakes[0].notified().now_or_never().is_some() {
+        if self.fixture.wakes[0].notified().now_or_never().is_some() {
             self.search().await;
         }
     }
@@ -280,12 +282,15 @@ impl World<'_> {
         .await;
         for is_first in [true, false] {
             let arrival = self
-                .stage
+                .fixture
                 .arrival(&is_first.to_string(), 0, Subscribers::Ordered, 0)
                 .unwrap();
             self.reference
                 .note([Job::new(arrival.id, 0)].into_iter(), "");
-            self.stage.send(&self.stage.gateway, arrival).await.unwrap();
+            self.fixture
+                .send(&self.fixture.gateway, arrival)
+                .await
+                .unwrap();
             self.settle().await;
             self.demand(
                 self.running.is_empty(),
@@ -357,7 +362,7 @@ impl World<'_> {
 
 #[tokio::test]
 async fn a_job_is_handed_over_exactly_if_nothing_speaks_against_it() {
-    let mut stage = Stage::set(hookgate_testkit::postgres::database().await.options())
+    let mut fixture = ModelFixture::set(hookgate_testkit::postgres::database().await.options())
         .await
         .unwrap();
     let first = from_environment("HOOKGATE_MODEL_SEED", SEED);
@@ -374,16 +379,16 @@ async fn a_job_is_handed_over_exactly_if_nothing_speaks_against_it() {
             .unwrap_or(("", seed % 3 > 0));
         let reference = Reference::new(option, has_lanes);
         let handler = reference.handler();
-        registry::declare(&stage.pool, &[fixture::source()], &[handler.row()], 1)
+        registry::declare(&fixture.pool, &[fixture::source()], &[handler.row()], 1)
             .await
             .unwrap();
-        let Stage {
+        let ModelFixture {
             pool,
             engines,
             table,
             wakes,
             ..
-        } = &stage;
+        } = &fixture;
         let mut process = Process::new(
             pool.clone(),
             engines[0].clone(),
@@ -397,7 +402,7 @@ async fn a_job_is_handed_over_exactly_if_nothing_speaks_against_it() {
         introduce(&process.worker, pool).await.unwrap();
         wakes[0].set_eager_claimer(&process.worker);
         World {
-            stage: &mut stage,
+            fixture: &mut fixture,
             seed,
             reference,
             process,
@@ -406,7 +411,7 @@ async fn a_job_is_handed_over_exactly_if_nothing_speaks_against_it() {
         }
         .run()
         .await;
-        stage.clear().await.unwrap();
+        fixture.clear().await.unwrap();
     }
     assert!(
         histories < 40 || decisive.len() == OBJECTIONS + 1,

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use sqlx::postgres::PgConnectOptions;
 
 use super::count::Ledger;
-use super::fixture::Stage;
+use super::fixture::ModelFixture;
 use super::operation::{Operation, Random};
 use super::reference::{Policy, Violation};
 use super::world::World;
@@ -48,12 +48,12 @@ impl fmt::Display for Failure {
 }
 
 /// Generates a random sequence of operations from `seed`, and runs it.
-pub(super) async fn run(stage: &mut Stage, seed: u64) -> Result<Ledger, Box<Failure>> {
+pub(super) async fn run(fixture: &mut ModelFixture, seed: u64) -> Result<Ledger, Box<Failure>> {
     let mut operations = Vec::new();
-    match drawn(stage, seed, &mut operations).await {
+    match drawn(fixture, seed, &mut operations).await {
         Ok(ledger) => Ok(ledger),
         Err(violation) => Err(Box::new(
-            shrink(stage.options(), seed, operations, violation).await,
+            shrink(fixture.options(), seed, operations, violation).await,
         )),
     }
 }
@@ -82,13 +82,13 @@ fn comes_to_its_end(seed: u64) -> bool {
 
 /// Generates and runs random operations. Appends them to `operations`, so that the caller can shrink a failure.
 async fn drawn(
-    stage: &mut Stage,
+    fixture: &mut ModelFixture,
     seed: u64,
     operations: &mut Vec<Operation>,
 ) -> Result<Ledger, Violation> {
     let mut random = Random::new(seed);
     let length = MIN_OPERATIONS + random.below(16);
-    let mut world = World::begin(stage, polls(seed), policy(seed)).await?;
+    let mut world = World::begin(fixture, polls(seed), policy(seed)).await?;
     let mut happened = 0;
     while happened < length {
         operations.push(random.operation());
@@ -106,11 +106,11 @@ async fn drawn(
 
 /// Runs the given operations.
 pub(super) async fn run_operations(
-    stage: &mut Stage,
+    fixture: &mut ModelFixture,
     seed: u64,
     operations: &[Operation],
 ) -> Result<Ledger, Violation> {
-    let mut world = World::begin(stage, polls(seed), policy(seed)).await?;
+    let mut world = World::begin(fixture, polls(seed), policy(seed)).await?;
     for operation in operations {
         world.step(operation).await?;
     }
@@ -129,7 +129,7 @@ fn ledger(mut world: World<'_>, happened: usize) -> Ledger {
 }
 
 /// Shrinks a failing history by removing operations, as long as the same rule is still broken. Tries large chunks first
-/// and single operations last. Each try uses a new `Stage`, because a failed run may still hold locks.
+/// and single operations last. Each try uses a new `ModelFixture`, because a failed run may still hold locks.
 async fn shrink(
     options: PgConnectOptions,
     seed: u64,
@@ -145,10 +145,10 @@ async fn shrink(
         while at < operations.len() && began.elapsed() < SHRINKING {
             let mut fewer = operations.clone();
             fewer.drain(at..(at + size).min(fewer.len()));
-            let Ok(mut stage) = Stage::set(options.clone()).await else {
+            let Ok(mut fixture) = ModelFixture::set(options.clone()).await else {
                 break;
             };
-            match run_operations(&mut stage, seed, &fewer).await {
+            match run_operations(&mut fixture, seed, &fewer).await {
                 Err(other) if rule(&other) == rule(&found) => {
                     (operations, violation, shorter) = (fewer, other, true)
                 }

@@ -35,7 +35,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use count::Ledger;
-use fixture::Stage;
+use fixture::ModelFixture;
 use history::Failure;
 
 /// The first random seed, unless `HOOKGATE_MODEL_SEED` is set. It is fixed, so that runs are reproducible.
@@ -105,9 +105,9 @@ impl Run {
     /// Runs random test cases until the limit on cases, time or failures is reached.
     #[tokio::main(flavor = "current_thread")]
     async fn work(&self) {
-        let mut stage = Stage::set(hookgate_testkit::postgres::database().await.options())
+        let mut fixture = ModelFixture::set(hookgate_testkit::postgres::database().await.options())
             .await
-            .expect("a stage");
+            .expect("a fixture");
         let mut own = Ledger::default();
         let began = Instant::now();
         loop {
@@ -120,7 +120,7 @@ impl Run {
             if n >= self.histories || is_over || failed {
                 break;
             }
-            match history::run(&mut stage, self.seed.wrapping_add(n)).await {
+            match history::run(&mut fixture, self.seed.wrapping_add(n)).await {
                 Ok(ledger) => own.add(&ledger),
                 Err(failure) => {
                     self.failures
@@ -128,13 +128,14 @@ impl Run {
                         .expect("no thread panicked")
                         .push(*failure);
                     // The failed case may still hold locks, so continue in a new database.
-                    stage = Stage::set(hookgate_testkit::postgres::database().await.options())
-                        .await
-                        .expect("a stage");
+                    fixture =
+                        ModelFixture::set(hookgate_testkit::postgres::database().await.options())
+                            .await
+                            .expect("a fixture");
                 }
             }
             if own.histories.is_multiple_of(VACUUM_EVERY) {
-                stage.vacuum().await.expect("a vacuum");
+                fixture.vacuum().await.expect("a vacuum");
             }
         }
         self.ledger.lock().expect("no thread panicked").add(&own);

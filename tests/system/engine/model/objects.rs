@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
-use super::fixture::{self, Stage};
+use super::fixture::{self, ModelFixture};
 use super::operation::End;
 use super::process::{self, Command, LEASE, PLACES, Process, Started};
 use super::reference::Violation;
@@ -64,7 +64,7 @@ struct Reference {
 }
 
 struct World<'a> {
-    stage: &'a mut Stage,
+    fixture: &'a mut ModelFixture,
     table: RoutingTable,
     process: Process,
     traffic: &'a [Traffic],
@@ -140,10 +140,10 @@ impl World<'_> {
                 events: Events::Each("/events"),
                 ..*stripe
             };
-            self.stage
+            self.fixture
                 .verified(&batching, json!({"events": events}).to_string())?
         } else {
-            self.stage.verified(stripe, events[0].to_string())?
+            self.fixture.verified(stripe, events[0].to_string())?
         };
 
         let mut rows = NewRows::default();
@@ -154,9 +154,14 @@ impl World<'_> {
         } else if !is_batch && self.random.random_bool(0.2) {
             rows.jobs[0].object = None;
         }
-        record::record(&mut self.stage.observer, self.table.generation, &rows, None)
-            .await
-            .unwrap();
+        record::record(
+            &mut self.fixture.observer,
+            self.table.generation,
+            &rows,
+            None,
+        )
+        .await
+        .unwrap();
         self.reference.sent.insert(arrival.id, states);
         Ok(())
     }
@@ -200,15 +205,15 @@ impl World<'_> {
     }
 
     async fn end_waits(&mut self) -> Result<(), Violation> {
-        self.stage.run("update hookgate.jobs set due = now(), snoozed_until = null where state = 'waiting'").await?;
-        self.stage
+        self.fixture.run("update hookgate.jobs set due = now(), snoozed_until = null where state = 'waiting'").await?;
+        self.fixture
             .run("update hookgate.lanes set due = now() where state = 'ready'")
             .await
     }
 
     async fn has_jobs(&mut self) -> bool {
         let query = sqlx::query_scalar("select exists (select from hookgate.jobs)");
-        query.fetch_one(&mut self.stage.observer).await.unwrap()
+        query.fetch_one(&mut self.fixture.observer).await.unwrap()
     }
 
     async fn run(mut self) -> Result<(), Violation> {
@@ -251,21 +256,21 @@ async fn histories(
     traffic: &[Traffic],
     rule: Rule,
 ) -> Result<(), Violation> {
-    let mut stage = Stage::set(hookgate_testkit::postgres::database().await.options())
+    let mut fixture = ModelFixture::set(hookgate_testkit::postgres::database().await.options())
         .await
         .unwrap();
-    registry::declare(&stage.pool, &[fixture::source()], &[handler().row()], 1)
+    registry::declare(&fixture.pool, &[fixture::source()], &[handler().row()], 1)
         .await
         .unwrap();
 
     for seed in seeds {
-        let table = registry::load(&stage.pool).await.unwrap();
-        let Stage {
+        let table = registry::load(&fixture.pool).await.unwrap();
+        let ModelFixture {
             pool,
             engines,
             wakes,
             ..
-        } = &stage;
+        } = &fixture;
         let process = Process::new(
             pool.clone(),
             engines[0].clone(),
@@ -280,7 +285,7 @@ async fn histories(
         unused_versions.shuffle(&mut random);
         let (running, reference, handled_alone) = Default::default();
         let world = World {
-            stage: &mut stage,
+            fixture: &mut fixture,
             table,
             process,
             traffic,
@@ -295,7 +300,7 @@ async fn histories(
             .run()
             .await
             .map_err(|violation| format!("history {seed}: objects: {violation}"))?;
-        stage.clear().await?;
+        fixture.clear().await?;
     }
     Ok(())
 }

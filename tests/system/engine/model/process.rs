@@ -45,7 +45,7 @@ pub(super) struct Started {
 }
 
 /// The channel on which handlers report their start.
-struct Stage(UnboundedSender<Started>);
+struct StartChannel(UnboundedSender<Started>);
 
 /// A worker's running task, together with the claim and jobs that the reference model expects the task to have.
 pub(super) struct Slot {
@@ -80,7 +80,7 @@ impl Process {
     ) -> Self {
         let (told, started) = unbounded_channel();
         let mut state = SharedState::default();
-        state.insert(Stage(told));
+        state.insert(StartChannel(told));
         let settings = Settings {
             poll: LEASE,
             heartbeat: LEASE,
@@ -281,7 +281,7 @@ async fn obey(handler: reference::Handler, cx: &mut Context) -> Result<(), Handl
         attempt: cx.attempt() as i32,
         commands,
     };
-    let told = cx.state::<Stage>()?.0.send(started);
+    let told = cx.state::<StartChannel>()?.0.send(started);
     told.map_err(|_| HandlerError::because("the history has ended"))?;
     loop {
         match given.recv().await {

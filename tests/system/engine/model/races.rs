@@ -49,7 +49,7 @@ impl World<'_> {
             if self.is_done(doing) {
                 return Ok(true);
             }
-            if self.stage.waiting().await? >= waiting {
+            if self.fixture.waiting().await? >= waiting {
                 return Ok(self.is_done(doing));
             }
         }
@@ -83,7 +83,7 @@ impl World<'_> {
                 ran = Overlap::After;
             }
         }
-        self.stage.hold(GO_ON).await?;
+        self.fixture.hold(GO_ON).await?;
         for doing in going_on {
             let observed = self.finish(doing).await?;
             self.judge(observed, &Beside::default()).await?;
@@ -100,8 +100,8 @@ impl World<'_> {
     ) -> Result<bool, Violation> {
         let prepared = self.prepare(held)?;
         let (messages, arrivals): (Vec<Message>, Vec<Arrival>) = prepared.into_iter().unzip();
-        self.stage.hold("begin").await?;
-        write(&mut self.stage.holder, &self.stage.table, &arrivals).await?;
+        self.fixture.hold("begin").await?;
+        write(&mut self.fixture.holder, &self.fixture.table, &arrivals).await?;
         let keys = messages
             .iter()
             .map(|message| &self.reference.events[message.event]);
@@ -127,14 +127,14 @@ impl World<'_> {
                     },
                 )
                 .await?;
-                self.stage.hold("commit").await?;
+                self.fixture.hold("commit").await?;
                 self.judge_new(&messages).await?;
                 self.reference
                     .ledger
                     .hit("beside a recording, without waiting");
             }
             Some((doing, false)) => {
-                self.stage.hold("commit").await?;
+                self.fixture.hold("commit").await?;
                 let observed = self.finish(doing).await?;
                 self.judge_new(&messages).await?;
                 self.judge(observed, &Beside::default()).await?;
@@ -145,12 +145,12 @@ impl World<'_> {
                 });
             }
             None => {
-                self.stage.hold("commit").await?;
+                self.fixture.hold("commit").await?;
                 self.judge_new(&messages).await?;
             }
         }
         // Notify the workers of the new jobs, as the real gateway does after a commit.
-        self.stage.wakes[0].notify();
+        self.fixture.wakes[0].notify();
         Ok(true)
     }
 
@@ -181,7 +181,7 @@ impl World<'_> {
             }
             self.silence(work.token.worker).await?;
         }
-        self.stage.hold(STOP_AT_ATTEMPTS).await?;
+        self.fixture.hold(STOP_AT_ATTEMPTS).await?;
         let Some(storing) = self.start(&Operation::Store(slot, end)).await? else {
             return Ok(false);
         };
@@ -207,7 +207,7 @@ impl World<'_> {
             return Ok(None);
         }
         self.silence(work.token.worker).await?;
-        self.stage.hold(STOP_AT_ATTEMPTS).await?;
+        self.fixture.hold(STOP_AT_ATTEMPTS).await?;
         self.start(&Operation::Rescue).await
     }
 
@@ -229,12 +229,12 @@ impl World<'_> {
             return Ok(false);
         };
         self.until_it_waits(&storing, 2).await?;
-        self.stage.hold(GO_ON).await?;
+        self.fixture.hold(GO_ON).await?;
         let rescued = self.finish(rescue).await?;
         let stored = self.finish(storing).await?;
 
         // The attempt's outcome shows which transaction won, because crash recovery records it as lost.
-        let subscription = self.stage.names.subscription(work.job.handler);
+        let subscription = self.fixture.names.subscription(work.job.handler);
         let outcome: Option<String> = sqlx::query_scalar(
             "select outcome from hookgate.attempts
               where delivery = $1 and subscription = $2 and run = $3 and attempt = $4",
@@ -243,7 +243,7 @@ impl World<'_> {
         .bind(subscription)
         .bind(work.job.run)
         .bind(attempt)
-        .fetch_optional(&mut self.stage.observer)
+        .fetch_optional(&mut self.fixture.observer)
         .await
         .map_err(text)?;
         if outcome.as_deref() == Some("lost") {
@@ -281,7 +281,7 @@ impl World<'_> {
         {
             self.silence(token.worker).await?;
         }
-        self.stage.hold(STOP_AT_AUDIT).await?;
+        self.fixture.hold(STOP_AT_AUDIT).await?;
         let acting = self
             .start(&Operation::Lane(key, act))
             .await?
@@ -333,7 +333,7 @@ impl World<'_> {
         let Some(event) = dead.map(|(id, _)| self.nth_recorded(id.event)) else {
             return Ok(false);
         };
-        self.stage.hold(STOP_AT_JOBS).await?;
+        self.fixture.hold(STOP_AT_JOBS).await?;
         let replay = self
             .start(&Operation::Replay {
                 event,
@@ -347,7 +347,7 @@ impl World<'_> {
             .await?
             .ok_or("nothing to store")?;
         self.until_it_waits(&storing, 2).await?;
-        self.stage.hold(GO_ON).await?;
+        self.fixture.hold(GO_ON).await?;
         let (replayed, stored) = (self.finish(replay).await?, self.finish(storing).await?);
         self.judge(replayed, &Beside::default()).await?;
         self.judge(stored, &Beside::default()).await?;
@@ -376,26 +376,26 @@ impl World<'_> {
         let (held, first): (Vec<Message>, Vec<Arrival>) = held.into_iter().unzip();
         let (there, second): (Vec<Message>, Vec<Arrival>) = there.into_iter().unzip();
         let (back, third): (Vec<Message>, Vec<Arrival>) = back.into_iter().unzip();
-        self.stage.hold("begin").await?;
-        write(&mut self.stage.holder, &self.stage.table, &first).await?;
+        self.fixture.hold("begin").await?;
+        write(&mut self.fixture.holder, &self.fixture.table, &first).await?;
         let mut tasks = Vec::new();
         for arrivals in [second, third] {
             let (table, mut conn) = (
-                self.stage.table.clone(),
-                self.stage.crossing.pop().ok_or("no connection is left")?,
+                self.fixture.table.clone(),
+                self.fixture.crossing.pop().ok_or("no connection is left")?,
             );
             tasks.push(tokio::spawn(async move {
                 write(&mut conn, &table, &arrivals).await.map(|()| conn)
             }));
             // Wait until the transaction that was just spawned blocks or finishes. It has then taken its locks before
             // the loop starts the next transaction.
-            while self.stage.waiting().await? < tasks.len() as i64
+            while self.fixture.waiting().await? < tasks.len() as i64
                 && !tasks.iter().any(|task| task.is_finished())
             {}
         }
-        self.stage.hold("commit").await?;
+        self.fixture.hold("commit").await?;
         for task in tasks {
-            self.stage.crossing.push(task.await.map_err(text)??);
+            self.fixture.crossing.push(task.await.map_err(text)??);
         }
 
         // The sequence numbers in lane `m` show which of the two transactions committed first.
@@ -416,7 +416,7 @@ impl World<'_> {
             self.judge_new(&messages).await?;
         }
         self.reference.ledger.hit("two T1s in opposite order");
-        self.stage.wakes[0].notify();
+        self.fixture.wakes[0].notify();
         Ok(())
     }
 
@@ -467,7 +467,7 @@ impl World<'_> {
             "select coalesce(sum(failures), 0)::bigint from hookgate.jobs where delivery = $1",
         )
         .bind(self.reference.events[event].delivery)
-        .fetch_one(&mut self.stage.observer)
+        .fetch_one(&mut self.fixture.observer)
         .await
         .map_err(text)?;
         let jobs: Vec<_> = self

@@ -6,7 +6,7 @@ use chrono::Utc;
 use sqlx::postgres::PgConnectOptions;
 use sqlx::{Connection, PgConnection};
 
-use super::fixture::Stage;
+use super::fixture::ModelFixture;
 use super::operation::{End, Operation, Sending, Subscribers};
 use super::reference::Policy;
 use super::world::World;
@@ -23,9 +23,9 @@ use hookgate_testkit::postgres;
 #[tokio::test]
 async fn the_writes_of_a_lost_claim_are_rolled_back_while_its_job_runs_elsewhere() {
     for subscribers in [Subscribers::Free, Subscribers::Ordered] {
-        let mut stage = Stage::set(postgres::database().await.options())
+        let mut fixture = ModelFixture::set(postgres::database().await.options())
             .await
-            .expect("a stage");
+            .expect("a fixture");
         let history = [
             Operation::Receive(vec![Sending::New {
                 key: 0,
@@ -40,7 +40,7 @@ async fn the_writes_of_a_lost_claim_are_rolled_back_while_its_job_runs_elsewhere
             Operation::Write(1),
             Operation::Store(0, End::Ok),
         ];
-        let ran = history::run_operations(&mut stage, 1, &history).await;
+        let ran = history::run_operations(&mut fixture, 1, &history).await;
         // `tests/long/mutants/run` looks for a line of this form.
         let ledger = ran.unwrap_or_else(|violation| panic!("history of a lost claim: {violation}"));
         let reached = ["fenced, and its effect rolled back", "done, with an effect"]
@@ -52,9 +52,9 @@ async fn the_writes_of_a_lost_claim_are_rolled_back_while_its_job_runs_elsewhere
 /// Regression test: when a job was marked dead as poison, the snoozed jobs in its lane were not woken.
 #[tokio::test]
 async fn a_snoozed_job_comes_back_when_another_job_of_its_lane_ends_as_poison() {
-    let mut stage = Stage::set(postgres::database().await.options())
+    let mut fixture = ModelFixture::set(postgres::database().await.options())
         .await
-        .expect("a stage");
+        .expect("a fixture");
     let new = Sending::New {
         key: 0,
         subscribers: Subscribers::Ordered,
@@ -67,7 +67,7 @@ async fn a_snoozed_job_comes_back_when_another_job_of_its_lane_ends_as_poison() 
     for _ in 0..reference::Handler::RESCUES {
         history.extend([Operation::Poll(0), Operation::Crash(0), Operation::Rescue]);
     }
-    history::run_operations(&mut stage, 1, &history)
+    history::run_operations(&mut fixture, 1, &history)
         .await
         .expect("as the reference says");
 }
@@ -76,9 +76,9 @@ async fn a_snoozed_job_comes_back_when_another_job_of_its_lane_ends_as_poison() 
 /// returned only more such jobs, so it postponed them. It then slept until the next poll, although other jobs were due.
 #[tokio::test]
 async fn a_poll_that_only_put_suspects_off_polls_again_for_what_stands_behind_them() {
-    let mut stage = Stage::set(postgres::database().await.options())
+    let mut fixture = ModelFixture::set(postgres::database().await.options())
         .await
-        .expect("a stage");
+        .expect("a fixture");
     let new = |key| Sending::New {
         key,
         subscribers: Subscribers::Ordered,
@@ -104,7 +104,7 @@ async fn a_poll_that_only_put_suspects_off_polls_again_for_what_stands_behind_th
         Operation::Receive(vec![new(2)]),
         Operation::Poll(0),
     ]);
-    history::run_operations(&mut stage, 1, &history)
+    history::run_operations(&mut fixture, 1, &history)
         .await
         .expect("as the reference says");
 }
@@ -113,9 +113,9 @@ async fn a_poll_that_only_put_suspects_off_polls_again_for_what_stands_behind_th
 /// snooze had expired.
 #[tokio::test]
 async fn a_lane_rests_as_long_as_its_head_whoever_is_back_behind_it() {
-    let mut stage = Stage::set(postgres::database().await.options())
+    let mut fixture = ModelFixture::set(postgres::database().await.options())
         .await
-        .expect("a stage");
+        .expect("a fixture");
     let new = Sending::New {
         key: 0,
         subscribers: Subscribers::Ordered,
@@ -134,7 +134,7 @@ async fn a_lane_rests_as_long_as_its_head_whoever_is_back_behind_it() {
         Operation::Receive(vec![new]),
         Operation::Poll(0),
     ];
-    history::run_operations(&mut stage, 1, &history)
+    history::run_operations(&mut fixture, 1, &history)
         .await
         .expect("as the reference says");
 }
@@ -143,9 +143,9 @@ async fn a_lane_rests_as_long_as_its_head_whoever_is_back_behind_it() {
 /// cancelled and requeued a job, the stale count made the job dead after a single failure.
 #[tokio::test]
 async fn a_job_that_was_redriven_while_its_claim_ran_another_has_a_fresh_budget() {
-    let mut stage = Stage::set(postgres::database().await.options())
+    let mut fixture = ModelFixture::set(postgres::database().await.options())
         .await
-        .expect("a stage");
+        .expect("a fixture");
     let new = Sending::New {
         key: 0,
         subscribers: Subscribers::Ordered,
@@ -174,14 +174,14 @@ async fn a_job_that_was_redriven_while_its_claim_ran_another_has_a_fresh_budget(
         Operation::Store(0, End::Ok),
         Operation::Store(0, End::Panic),
     ]);
-    history::run_operations(&mut stage, 1, &history)
+    history::run_operations(&mut fixture, 1, &history)
         .await
         .expect("as the reference says");
 }
 
 /// Creates a lane with `jobs` new jobs, and claims the lane.
-async fn claimed(stage: &mut Stage, jobs: usize) -> (World<'_>, Claim) {
-    let mut world = World::begin(stage, false, Policy::Block)
+async fn claimed(fixture: &mut ModelFixture, jobs: usize) -> (World<'_>, Claim) {
+    let mut world = World::begin(fixture, false, Policy::Block)
         .await
         .expect("a world");
     let new = Operation::Receive(vec![
@@ -228,15 +228,15 @@ async fn store_first(worker: &Worker, mut claim: Claim) -> Applied {
 /// and the worker slept until the next poll.
 #[tokio::test]
 async fn a_result_that_lost_its_claim_while_it_waited_leaves_nothing_locked() {
-    let mut stage = Stage::set(postgres::database().await.options())
+    let mut fixture = ModelFixture::set(postgres::database().await.options())
         .await
-        .expect("a stage");
-    let (world, claim) = claimed(&mut stage, 1).await;
+        .expect("a fixture");
+    let (world, claim) = claimed(&mut fixture, 1).await;
     let lost = "begin; update hookgate.lanes set worker = null, claim = null, state = 'ready'";
-    world.stage.hold(lost).await.expect("a row");
+    world.fixture.hold(lost).await.expect("a row");
 
     let worker = Arc::clone(&world.processes[0].worker);
-    let options = world.stage.options();
+    let options = world.fixture.options();
     let storing = tokio::spawn(async move {
         let stored = store_first(&worker, claim).await;
         assert!(matches!(stored, Applied::Fenced), "{stored:?}");
@@ -244,8 +244,8 @@ async fn a_result_that_lost_its_claim_while_it_waited_leaves_nothing_locked() {
         // in a background task could release the lock first, and hide the bug.
         std::thread::spawn(|| lanes_free(options)).join()
     });
-    while world.stage.waiting().await.expect("a count") == 0 {}
-    world.stage.hold("commit").await.expect("a commit");
+    while world.fixture.waiting().await.expect("a count") == 0 {}
+    world.fixture.hold("commit").await.expect("a commit");
     assert_eq!(storing.await.expect("no panic").expect("a count"), 1);
 }
 
@@ -253,19 +253,19 @@ async fn a_result_that_lost_its_claim_while_it_waited_leaves_nothing_locked() {
 /// therefore start the next job even though an earlier job had been requeued during the wait.
 #[tokio::test]
 async fn a_job_that_came_back_while_the_one_after_it_was_to_be_started_is_not_overtaken() {
-    let mut stage = Stage::set(postgres::database().await.options())
+    let mut fixture = ModelFixture::set(postgres::database().await.options())
         .await
-        .expect("a stage");
-    let (world, claim) = claimed(&mut stage, 2).await;
+        .expect("a fixture");
+    let (world, claim) = claimed(&mut fixture, 2).await;
     let came_back = "begin; update hookgate.lanes set pending = pending + 1;
         insert into hookgate.jobs (delivery, event, subscription, run, retention, class, lane, seq)
         select delivery, event, subscription, 1, retention, class, lane, seq - 1 from hookgate.jobs where state = 'running'";
-    world.stage.hold(came_back).await.expect("a row");
+    world.fixture.hold(came_back).await.expect("a row");
 
     let worker = Arc::clone(&world.processes[0].worker);
     let storing = tokio::spawn(async move { store_first(&worker, claim).await });
-    while world.stage.waiting().await.expect("a count") == 0 {}
-    world.stage.hold("commit").await.expect("a commit");
+    while world.fixture.waiting().await.expect("a count") == 0 {}
+    world.fixture.hold("commit").await.expect("a commit");
     let stored = storing.await.expect("no panic");
     assert!(
         matches!(stored, Applied::Unclaimed | Applied::Emptied),
@@ -293,9 +293,9 @@ async fn a_fresh_lane_without_a_runnable_job_does_not_hide_the_backlog() {
     use End::{Long, Snooze};
     use Operation::{Beat, BesideRescue, PassTime, Poll, Purge, Receive, Replay, Rescue, Store};
 
-    let mut stage = Stage::set(postgres::database().await.options())
+    let mut fixture = ModelFixture::set(postgres::database().await.options())
         .await
-        .expect("a stage");
+        .expect("a fixture");
     let both = |key| Sending::New {
         key,
         subscribers: Subscribers::Both,
@@ -340,7 +340,7 @@ async fn a_fresh_lane_without_a_runnable_job_does_not_hide_the_backlog() {
         Store(46, Snooze),
         Poll(0),
     ];
-    history::run_operations(&mut stage, 5346, &history)
+    history::run_operations(&mut fixture, 5346, &history)
         .await
         .expect("as the reference says");
 }
@@ -354,9 +354,9 @@ async fn the_snooze_of_the_next_job_ends_even_if_that_job_does_not_start() {
         Beat, BesideRedrive, PassTime, Poll, Receive, Replay, Stop, Store, TwoCopies, Write,
     };
 
-    let mut stage = Stage::set(postgres::database().await.options())
+    let mut fixture = ModelFixture::set(postgres::database().await.options())
         .await
-        .expect("a stage");
+        .expect("a fixture");
     let ordered = |key| Sending::New {
         key,
         subscribers: Subscribers::Ordered,
@@ -396,7 +396,7 @@ async fn the_snooze_of_the_next_job_ends_even_if_that_job_does_not_start() {
         },
         BesideRedrive(9),
     ];
-    history::run_operations(&mut stage, 6426, &history)
+    history::run_operations(&mut fixture, 6426, &history)
         .await
         .expect("as the reference says");
 }
@@ -407,9 +407,9 @@ async fn the_snooze_of_the_next_job_ends_even_if_that_job_does_not_start() {
 async fn a_lane_whose_next_job_was_cancelled_is_released_with_the_result() {
     use Operation::{BesideStore, Lane, Poll, Receive};
 
-    let mut stage = Stage::set(postgres::database().await.options())
+    let mut fixture = ModelFixture::set(postgres::database().await.options())
         .await
-        .expect("a stage");
+        .expect("a fixture");
     let new = Sending::New {
         key: 1,
         subscribers: Subscribers::Ordered,
@@ -424,7 +424,7 @@ async fn a_lane_whose_next_job_was_cancelled_is_released_with_the_result() {
             beside: Box::new(Lane(1, LaneAction::Skip)),
         },
     ];
-    history::run_operations(&mut stage, 11597, &history)
+    history::run_operations(&mut fixture, 11597, &history)
         .await
         .expect("as the reference says");
 }
@@ -433,9 +433,9 @@ async fn a_lane_whose_next_job_was_cancelled_is_released_with_the_result() {
 async fn a_skip_cancels_the_job_that_halted_the_lane_and_not_one_that_snoozed_before_it() {
     use Operation::{Lane, PassTime, Poll, Receive, Store};
     for has_failed_before in [false, true] {
-        let mut stage = Stage::set(postgres::database().await.options())
+        let mut fixture = ModelFixture::set(postgres::database().await.options())
             .await
-            .expect("a stage");
+            .expect("a fixture");
         let mut history = vec![Receive(vec![
             Sending::New {
                 key: 0,
@@ -454,7 +454,7 @@ async fn a_skip_cancels_the_job_that_halted_the_lane_and_not_one_that_snoozed_be
             PassTime,
         ]);
         history.push(Lane(0, LaneAction::Skip));
-        let ledger = history::run_operations(&mut stage, 4, &history)
+        let ledger = history::run_operations(&mut fixture, 4, &history)
             .await
             .expect("as the reference says");
         assert_eq!(ledger.count("queued → dead, cancelled by an operator"), 1);

@@ -317,10 +317,10 @@ struct FoundAttempt {
 }
 
 /// A stored attempt: `((job, attempt number), (details, outcome))`.
-type Told = ((JobId, i32), (Attempt, String));
+type StoredAttempt = ((JobId, i32), (Attempt, String));
 
 /// Reads all recorded attempts from the database.
-async fn attempts(conn: &mut PgConnection, names: &Names) -> Result<Vec<Told>, Violation> {
+async fn attempts(conn: &mut PgConnection, names: &Names) -> Result<Vec<StoredAttempt>, Violation> {
     let rows: Vec<FoundAttempt> = sqlx::query_as(
         "select delivery, subscription, run, attempt, outcome, out_of_order, seq from hookgate.attempts_standard",
     )

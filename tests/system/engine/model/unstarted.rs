@@ -7,24 +7,24 @@ use hookgate_test_support::work::execute;
 use hookgate_testkit::postgres::database;
 use sqlx::Executor;
 
-use super::fixture::Stage;
+use super::fixture::ModelFixture;
 use super::operation::Subscribers;
 use super::process::Process;
 
-async fn with_one_job(subscribers: Subscribers) -> (Stage, Process) {
-    let stage = Stage::set(database().await.options()).await.unwrap();
-    stage
+async fn with_one_job(subscribers: Subscribers) -> (ModelFixture, Process) {
+    let fixture = ModelFixture::set(database().await.options()).await.unwrap();
+    fixture
         .send(
-            &stage.gateway,
-            stage.arrival("evt_1", 0, subscribers, 0).unwrap(),
+            &fixture.gateway,
+            fixture.arrival("evt_1", 0, subscribers, 0).unwrap(),
         )
         .await
         .unwrap();
-    let process = stage.process(0);
-    (stage, process)
+    let process = fixture.process(0);
+    (fixture, process)
 }
 
-async fn returns_untried(Stage { pool, .. }: &Stage, process: &Process) {
+async fn returns_untried(ModelFixture { pool, .. }: &ModelFixture, process: &Process) {
     eventually("the claim has committed", 1, async || {
         count(pool, "jobs where state = 'running'").await
     })
@@ -42,31 +42,31 @@ async fn returns_untried(Stage { pool, .. }: &Stage, process: &Process) {
 #[tokio::test]
 async fn a_claim_that_commits_after_its_timeout_costs_no_attempt() {
     for subscribers in [Subscribers::Free, Subscribers::Ordered] {
-        let (mut stage, mut process) = with_one_job(subscribers).await;
+        let (mut fixture, mut process) = with_one_job(subscribers).await;
         let slow_commit = "
             create function wait() returns trigger language plpgsql as 'begin perform pg_advisory_xact_lock(7); return null; end';
             create constraint trigger fault after update on hookgate.jobs initially deferred for each row execute function wait();
             select pg_advisory_lock(7)";
-        stage.holder.execute(slow_commit).await.unwrap();
+        fixture.holder.execute(slow_commit).await.unwrap();
         let poll = process.poll().await.unwrap().unwrap();
-        while stage.waiting().await.unwrap() == 0 {
+        while fixture.waiting().await.unwrap() == 0 {
             assert!(!poll.is_finished());
         }
         poll.abort();
         assert!(poll.await.is_err());
-        stage
+        fixture
             .holder
             .execute("select pg_advisory_unlock(7)")
             .await
             .unwrap();
-        returns_untried(&stage, &process).await;
+        returns_untried(&fixture, &process).await;
     }
 }
 
 #[tokio::test]
 async fn a_claim_that_could_not_be_handed_back_costs_no_attempt() {
     for subscribers in [Subscribers::Free, Subscribers::Ordered] {
-        let (stage, mut process) = with_one_job(subscribers).await;
+        let (fixture, mut process) = with_one_job(subscribers).await;
         let claim = process
             .poll()
             .await
@@ -78,7 +78,7 @@ async fn a_claim_that_could_not_be_handed_back_costs_no_attempt() {
             .claims
             .remove(0);
         execute(
-            &stage.pool,
+            &fixture.pool,
             "alter table hookgate.jobs add constraint fault check (false) not valid",
         )
         .await;
@@ -88,10 +88,10 @@ async fn a_claim_that_could_not_be_handed_back_costs_no_attempt() {
             .set_handlers(Vec::new(), &[].into(), 1, String::new());
         process.worker.start(claim).await.unwrap();
         execute(
-            &stage.pool,
+            &fixture.pool,
             "alter table hookgate.jobs drop constraint fault",
         )
         .await;
-        returns_untried(&stage, &process).await;
+        returns_untried(&fixture, &process).await;
     }
 }

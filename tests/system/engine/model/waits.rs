@@ -21,7 +21,7 @@ use tokio::sync::mpsc::UnboundedSender;
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
-use super::fixture::{self, Stage};
+use super::fixture::{self, ModelFixture};
 use super::operation::{End, Subscribers};
 use super::process::{self, Command, LEASE, PLACES, Process, Started};
 use super::{SEED, from_environment};
@@ -218,7 +218,7 @@ struct Task {
 }
 
 struct World<'a> {
-    stage: &'a mut Stage,
+    fixture: &'a mut ModelFixture,
     reference: Reference,
     processes: Vec<Process>,
     tasks: Vec<Task>,
@@ -228,13 +228,13 @@ struct World<'a> {
 
 impl World<'_> {
     async fn process(&self, n: usize) -> Process {
-        let Stage {
+        let ModelFixture {
             pool,
             engines,
             table,
             wakes,
             ..
-        } = &*self.stage;
+        } = &*self.fixture;
         let handlers = vec![self.reference.options.handler()];
         let process = Process::new(
             pool.clone(),
@@ -248,7 +248,7 @@ impl World<'_> {
     }
 
     async fn execute(&mut self, sql: String) {
-        self.stage
+        self.fixture
             .observer
             .execute(AssertSqlSafe(sql))
             .await
@@ -257,11 +257,16 @@ impl World<'_> {
 
     async fn send(&mut self, step: usize, tenant: usize, key: u8) {
         let arrival = self
-            .stage
+            .fixture
             .arrival(&format!("evt_{step}"), key, Subscribers::Ordered, tenant)
             .unwrap();
         let (delivery, sent_at) = (arrival.id, self.reference.now);
-        assert!(self.stage.send(&self.stage.gateway, arrival).await.is_ok());
+        assert!(
+            self.fixture
+                .send(&self.fixture.gateway, arrival)
+                .await
+                .is_ok()
+        );
         let due = sent_at + self.reference.options.delay;
         let job = Job {
             delivery,
@@ -387,14 +392,19 @@ impl World<'_> {
             "update hookgate.workers set heartbeat_at = now() - interval '2 hours' where id = '{id}'"
         ))
         .await;
-        rescue::rescue(&self.stage.pool, LEASE, 3, &mut rescue::Contact::default())
-            .await
-            .unwrap();
+        rescue::rescue(
+            &self.fixture.pool,
+            LEASE,
+            3,
+            &mut rescue::Contact::default(),
+        )
+        .await
+        .unwrap();
         self.processes[n] = self.process(n).await;
     }
 
     async fn toggle_pause(&mut self, tenant: usize) {
-        let (conn, name) = (&mut self.stage.observer, tenant.to_string());
+        let (conn, name) = (&mut self.fixture.observer, tenant.to_string());
         if self.reference.paused.remove(&tenant) {
             assert!(pauses::lift(conn, Scope::Tenant(&name)).await.unwrap());
         } else {
@@ -441,13 +451,13 @@ impl World<'_> {
         }
         self.execute("delete from hookgate.tenant_buckets".to_owned())
             .await;
-        self.stage.clear().await.unwrap();
+        self.fixture.clear().await.unwrap();
     }
 }
 
 #[tokio::test]
 async fn jobs_start_when_waits_and_tenants_limits_allow_it() {
-    let mut stage = Stage::set(hookgate_testkit::postgres::database().await.options())
+    let mut fixture = ModelFixture::set(hookgate_testkit::postgres::database().await.options())
         .await
         .unwrap();
     let first = from_environment("HOOKGATE_MODEL_SEED", SEED);
@@ -463,7 +473,7 @@ async fn jobs_start_when_waits_and_tenants_limits_allow_it() {
             tenant_from: vec!["json:/body".to_owned()],
             ..fixture::source()
         };
-        registry::declare(&stage.pool, &[source], &[options.handler().row()], 1)
+        registry::declare(&fixture.pool, &[source], &[options.handler().row()], 1)
             .await
             .unwrap();
         let reference = Reference {
@@ -475,7 +485,7 @@ async fn jobs_start_when_waits_and_tenants_limits_allow_it() {
         };
         let (processes, tasks) = (Vec::new(), Vec::new());
         let world = World {
-            stage: &mut stage,
+            fixture: &mut fixture,
             reference,
             processes,
             tasks,

@@ -16,7 +16,7 @@ use futures_util::FutureExt;
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
-use super::fixture::Stage;
+use super::fixture::ModelFixture;
 use super::operation::{End, Operation, Sending, Subscribers};
 use super::process::{Command, LEASE, PLACES, Polled, Process, Slot, Started};
 use super::reference::{
@@ -38,7 +38,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(120);
 const MAX_ROUNDS: usize = 200;
 
 pub(super) struct World<'s> {
-    pub(super) stage: &'s mut Stage,
+    pub(super) fixture: &'s mut ModelFixture,
     pub(super) processes: [Process; 2],
     pub(super) reference: Reference,
     /// The workers whose lease has expired because they sent no heartbeats.
@@ -133,24 +133,24 @@ pub(super) struct Beside {
 
 impl<'s> World<'s> {
     pub(super) async fn begin(
-        stage: &'s mut Stage,
+        fixture: &'s mut ModelFixture,
         polls: bool,
         policy: Policy,
     ) -> Result<Self, Violation> {
-        stage.clear().await?;
-        stage.declare(policy).await.map_err(text)?;
-        for wake in &stage.wakes {
+        fixture.clear().await?;
+        fixture.declare(policy).await.map_err(text)?;
+        for wake in &fixture.wakes {
             while wake.notified().now_or_never().is_some() {}
         }
-        let processes = [0, 1].map(|n: usize| stage.process(n));
+        let processes = [0, 1].map(|n: usize| fixture.process(n));
         for process in &processes {
-            introduce(&process.worker, &stage.pool)
+            introduce(&process.worker, &fixture.pool)
                 .await
                 .map_err(|error| error.to_string())?;
         }
         let (reference, lapsed) = (Reference::new(policy), BTreeSet::new());
         Ok(Self {
-            stage,
+            fixture,
             processes,
             reference,
             lapsed,
@@ -180,13 +180,13 @@ impl<'s> World<'s> {
     }
 
     pub(super) async fn rows(&mut self) -> Result<Rows, Violation> {
-        Rows::read(&mut self.stage.observer, &self.stage.names).await
+        Rows::read(&mut self.fixture.observer, &self.fixture.names).await
     }
 
     /// Records which processes were notified of new jobs. Fails if an expected notification is missing.
     fn hear(&mut self) -> Result<(), Violation> {
         let notified =
-            [0, 1].map(|n: usize| self.stage.wakes[n].notified().now_or_never().is_some());
+            [0, 1].map(|n: usize| self.fixture.wakes[n].notified().now_or_never().is_some());
         for n in [0, 1] {
             if std::mem::take(&mut self.owed[n]) && !notified[n] {
                 return Err(format!(
@@ -228,11 +228,11 @@ impl<'s> World<'s> {
             Operation::Purge => {
                 // A purge skips locked lanes. A refused action returns before its rollback frees the lane, so wait.
                 sqlx::query("select from hookgate.lanes where state = 'idle' for update")
-                    .execute(&mut self.stage.observer)
+                    .execute(&mut self.fixture.observer)
                     .await
                     .map_err(text)?;
                 store::queue::lanes::purge_idle(
-                    &mut self.stage.observer,
+                    &mut self.fixture.observer,
                     0..1 << 20,
                     (Duration::ZERO, Duration::ZERO),
                     100,
@@ -321,8 +321,12 @@ impl<'s> World<'s> {
             let _ = slot.task.await;
         }
         self.pause_handler(false).await?;
-        rows::compare_what_was_done(&mut self.stage.observer, &self.stage.names, &self.reference)
-            .await?;
+        rows::compare_what_was_done(
+            &mut self.fixture.observer,
+            &self.fixture.names,
+            &self.reference,
+        )
+        .await?;
         self.nothing_lost()
     }
 

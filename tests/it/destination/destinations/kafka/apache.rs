@@ -7,25 +7,25 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use serde_json::{Value, json};
 
 use super::{NOT_ENOUGH_REPLICAS, PATIENT, Record, errors};
-use crate::destination::destinations::faulty_proxy::Line;
-use crate::destination::destinations::fixture::{Stage, forward};
+use crate::destination::destinations::faulty_proxy::FaultyProxy;
+use crate::destination::destinations::fixture::{DestinationFixture, forward};
 use crate::destination::destinations::rejected_settings::{DELIVERS, try_each};
 use crate::destination::destinations::{Fault, Received, SECRET, Server};
 use crate::support::eventually::eventually;
 use crate::support::gateway::Signed;
 use crate::support::kafka::{Front, apache};
 use crate::support::postgres::database;
-use crate::support::work::{attempts, tried};
+use crate::support::work::{attempts, numbered_attempts};
 
 crate::destination::destinations::conformance::conformance!(
     #[ignore = "system: needs a broker"]
     Topic
 );
 
-/// A topic of the test's own, behind lines and a front that pass everything on unless there is a fault.
+/// A topic of the test's own, behind proxies and a front that pass everything on unless there is a fault.
 struct Topic {
     front: Front,
-    lines: Vec<Line>,
+    proxies: Vec<FaultyProxy>,
     address: Value,
     name: String,
 }
@@ -39,17 +39,17 @@ impl Server for Topic {
 
     async fn with(fault: Fault) -> Option<Self> {
         let front = Front::before_apache().await?;
-        let of_lines = if fault == Fault::Unreachable {
+        let of_proxies = if fault == Fault::Unreachable {
             fault
         } else {
             Fault::None
         };
-        let lines: Vec<_> = front
+        let proxies: Vec<_> = front
             .ports
             .iter()
-            .map(|port| Line::to(([127, 0, 0, 1], *port).into(), of_lines))
+            .map(|port| FaultyProxy::to(([127, 0, 0, 1], *port).into(), of_proxies))
             .collect();
-        let ports: Vec<_> = lines.iter().map(|line| line.addr.port()).collect();
+        let ports: Vec<_> = proxies.iter().map(|proxy| proxy.addr.port()).collect();
         let refusal = if fault == Fault::Refusing {
             NOT_ENOUGH_REPLICAS
         } else {
@@ -61,27 +61,27 @@ impl Server for Topic {
         let name = created(3, json!({ "max.message.bytes": "300000" })).await;
         Some(Self {
             front,
-            lines,
+            proxies,
             address: apache(json!(["address"])).await,
             name,
         })
     }
 
     async fn recover(&mut self) {
-        self.lines.iter_mut().for_each(Line::open);
+        self.proxies.iter_mut().for_each(FaultyProxy::open);
         self.front.change(json!({ "refusal": 0 })).await;
     }
 
     fn settings(&self) -> String {
-        let to = self.at(self.lines[0].addr.port(), &self.name);
+        let to = self.at(self.proxies[0].addr.port(), &self.name);
         format!(
             "{to}\nconnect_timeout = '20s'\n{}",
             login("scram-sha-512", SECRET)
         )
     }
 
-    fn lines(&self) -> &[Line] {
-        &self.lines
+    fn proxies(&self) -> &[FaultyProxy] {
+        &self.proxies
     }
 
     async fn received(&self) -> Vec<Received> {
@@ -188,15 +188,15 @@ async fn each_mechanism_logs_in_and_a_refused_token_is_replaced() {
     ];
     let cases =
         cases.map(|(lines, result)| (format!("{}\n{lines}", topic.direct(&topic.name)), result));
-    let stage = try_each(topic, &cases).await;
-    assert_eq!(ids(&stage.server).await.len(), 3);
+    let fixture = try_each(topic, &cases).await;
+    assert_eq!(ids(&fixture.server).await.len(), 3);
     *expires.lock().unwrap() = 9_000_000_000;
-    stage.send("evt_2").await;
+    fixture.send("evt_2").await;
     eventually("the new token works", 7, async || {
-        ids(&stage.server).await.len()
+        ids(&fixture.server).await.len()
     })
     .await;
-    stage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test]
@@ -242,7 +242,7 @@ async fn records_are_compressed_as_asked_or_as_needed_and_null_is_a_tombstone() 
         ),
         (Some(413), "`max_request`"),
     ));
-    let stage = try_each(topic, &forwards).await;
+    let fixture = try_each(topic, &forwards).await;
     for (name, (option, size, codec)) in names.iter().zip(cases) {
         let [Record { body, key, .. }] = &records(name).await[..] else {
             panic!("not one record")
@@ -257,7 +257,7 @@ async fn records_are_compressed_as_asked_or_as_needed_and_null_is_a_tombstone() 
             "{option} {size:?}"
         );
     }
-    stage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test]
@@ -272,30 +272,30 @@ async fn a_later_attempt_is_recognised_and_a_batch_that_was_given_up_is_fenced()
         "*",
         "attempts = 50\nretry = ['1h']\nbreaker = false\ntimeout = '4s'",
     );
-    let stage = Stage::with_forwards(
+    let fixture = DestinationFixture::with_forwards(
         topic,
         database().await,
         &forward.replace("scram-sha-512", "plain"),
     )
     .await;
-    let front = &stage.server.front;
+    let front = &fixture.server.front;
     let send_with = async |id: &str, fault: Value| {
         front.change(fault).await;
-        let count = attempts(&stage.pool).await.len();
-        stage.send(id).await;
-        let error = errors(&stage, count + 1).await.remove("app").unwrap();
+        let count = attempts(&fixture.pool).await.len();
+        fixture.send(id).await;
+        let error = errors(&fixture, count + 1).await.remove("app").unwrap();
         front.change(json!({ "hangs_up": 0, "keeps": false })).await;
         error
     };
-    stage.send("evt_1").await;
-    stage.settle().await;
+    fixture.send("evt_1").await;
+    fixture.settle().await;
     assert!(
         send_with("evt_2", json!({ "hangs_up": 1000 }))
             .await
             .contains("did not confirm")
     );
-    stage.settle().await;
-    assert_eq!(ids(&stage.server).await, ["evt_1", "evt_2"]);
+    fixture.settle().await;
+    assert_eq!(ids(&fixture.server).await, ["evt_1", "evt_2"]);
 
     assert!(
         send_with("evt_3", json!({ "keeps": true }))
@@ -304,8 +304,8 @@ async fn a_later_attempt_is_recognised_and_a_batch_that_was_given_up_is_fenced()
     );
     assert_eq!(send_with("evt_4", json!({})).await, "");
     front.release().await;
-    assert_eq!(ids(&stage.server).await, ["evt_1", "evt_2", "evt_4"]);
-    stage.settle().await;
+    assert_eq!(ids(&fixture.server).await, ["evt_1", "evt_2", "evt_4"]);
+    fixture.settle().await;
 
     // Under the number of an unconfirmed record, another would be taken for a repeat.
     assert!(
@@ -314,32 +314,32 @@ async fn a_later_attempt_is_recognised_and_a_batch_that_was_given_up_is_fenced()
             .contains("did not confirm")
     );
     assert_eq!(send_with("evt_6", json!({})).await, "");
-    assert_eq!(ids(&stage.server).await[3..], ["evt_3", "evt_5", "evt_6"]);
-    stage.gateway.shutdown().await;
+    assert_eq!(ids(&fixture.server).await[3..], ["evt_3", "evt_5", "evt_6"]);
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test]
 #[ignore = "system: needs a broker"]
 async fn a_leader_that_fails_after_storing_causes_no_second_record() {
-    let Some(stage) = Stage::<Topic>::with(Fault::None, PATIENT).await else {
+    let Some(fixture) = DestinationFixture::<Topic>::with(Fault::None, PATIENT).await else {
         return;
     };
     // No longer the leader, timed out, and too few replicas after the append.
     for (count, error) in (1..).zip([6, 7, 20]) {
-        stage
+        fixture
             .server
             .front
             .change(json!({ "late_error": error }))
             .await;
-        stage.send(&format!("evt_{count}")).await;
-        assert_eq!(errors(&stage, count).await["app"], "");
+        fixture.send(&format!("evt_{count}")).await;
+        assert_eq!(errors(&fixture, count).await["app"], "");
     }
     assert_eq!(
-        attempts(&stage.pool).await,
-        [(); 3].map(|()| tried(&["ok"])).concat()
+        attempts(&fixture.pool).await,
+        [(); 3].map(|()| numbered_attempts(&["ok"])).concat()
     );
-    assert_eq!(ids(&stage.server).await, ["evt_1", "evt_2", "evt_3"]);
-    stage.gateway.shutdown().await;
+    assert_eq!(ids(&fixture.server).await, ["evt_1", "evt_2", "evt_3"]);
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test]
@@ -355,30 +355,30 @@ async fn a_new_connection_gets_a_new_producer_id_and_a_slow_broker_its_time() {
         "*",
         "attempts = 50\nretry = ['1h']\nbreaker = false\ntimeout = '6s'",
     );
-    let stage = Stage::with_forwards(
+    let fixture = DestinationFixture::with_forwards(
         topic,
         database().await,
         &forward.replace("scram-sha-512", "plain"),
     )
     .await;
-    stage.send("evt_1").await;
-    stage.settle().await;
-    stage
+    fixture.send("evt_1").await;
+    fixture.settle().await;
+    fixture
         .server
         .front
         .change(json!({ "down": [1, 2, 3] }))
         .await;
-    stage
+    fixture
         .server
         .front
         .change(json!({ "down": [], "takes": 3.2 }))
         .await;
-    stage.send("evt_2").await;
-    stage.settle().await;
-    assert_eq!(ids(&stage.server).await, ["evt_1", "evt_2"]);
-    let producers = apache(json!(["producers", stage.server.name])).await;
+    fixture.send("evt_2").await;
+    fixture.settle().await;
+    assert_eq!(ids(&fixture.server).await, ["evt_1", "evt_2"]);
+    let producers = apache(json!(["producers", fixture.server.name])).await;
     assert_ne!(producers[0], producers[1]);
-    stage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test]
@@ -387,7 +387,7 @@ async fn killed_leaders_lose_and_double_nothing_and_each_key_stays_in_order() {
     let topic = Topic::with(Fault::None).await.unwrap();
     let (to, login) = (topic.direct(&topic.name), login("scram-sha-512", SECRET));
     let more = "order = 'lane'\nattempts = 1000\nretry = ['200ms']\nbreaker = false";
-    let stage = Stage::with_forwards(
+    let fixture = DestinationFixture::with_forwards(
         topic,
         database().await,
         &format!("[[forward]]\nname = 'app'\nfrom = '*'\n{to}\n{login}\n{more}\n"),
@@ -397,7 +397,7 @@ async fn killed_leaders_lose_and_double_nothing_and_each_key_stays_in_order() {
     let killing = async {
         for _ in 0..3 {
             tokio::time::sleep(Duration::from_secs(3)).await;
-            apache(json!(["kill_leader", stage.server.name])).await;
+            apache(json!(["kill_leader", fixture.server.name])).await;
         }
         is_over.set(true);
     };
@@ -405,7 +405,7 @@ async fn killed_leaders_lose_and_double_nothing_and_each_key_stays_in_order() {
         let mut sent = Vec::new();
         while !is_over.get() {
             let id = format!("evt_{key}_{}", sent.len());
-            stage
+            fixture
                 .post(&Signed::stripe_event(&id, "a.b", &format!("in_{key}")))
                 .await;
             sent.push(id);
@@ -417,8 +417,8 @@ async fn killed_leaders_lose_and_double_nothing_and_each_key_stays_in_order() {
         futures_util::future::join_all((0..10).map(sending)),
         killing
     );
-    stage.settle().await;
-    let stored = ids(&stage.server).await;
+    fixture.settle().await;
+    let stored = ids(&fixture.server).await;
     for (key, sent) in sent.iter().enumerate() {
         assert_eq!(
             Vec::from_iter(
@@ -432,7 +432,7 @@ async fn killed_leaders_lose_and_double_nothing_and_each_key_stays_in_order() {
     eprintln!(
         "{} events in {} attempts",
         stored.len(),
-        attempts(&stage.pool).await.len()
+        attempts(&fixture.pool).await.len()
     );
-    stage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }

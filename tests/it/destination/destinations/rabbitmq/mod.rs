@@ -13,15 +13,15 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Mutex, oneshot};
 
-use super::faulty_proxy::Line;
-use super::fixture::Stage;
+use super::faulty_proxy::FaultyProxy;
+use super::fixture::DestinationFixture;
 use super::rejected_settings::{DELIVERS, results, try_each};
 use super::{Fault, Received, SECRET, Server};
 use crate::support::eventually::eventually;
 use crate::support::gateway::Signed;
 use crate::support::postgres::database;
 use crate::support::rabbitmq::{Broker, FRAME_MAX, MAX_MESSAGE_SIZE};
-use crate::support::work::{deaths, last_error};
+use crate::support::work::{dead_reasons, last_error};
 
 super::conformance::conformance!(
     #[ignore = "system: needs a broker"]
@@ -31,11 +31,11 @@ super::conformance::conformance!(
 /// A message's routing key, properties and body.
 type Taken = (String, BasicProperties, Vec<u8>);
 
-/// A queue, and a topic exchange of the same name, behind a line that can fail.
+/// A queue, and a topic exchange of the same name, behind a proxy that can fail.
 struct Queue {
     broker: &'static Broker,
     name: String,
-    line: Line,
+    proxy: FaultyProxy,
     channel: Channel,
     _connection: Connection,
     /// What has been fetched from the queue.
@@ -58,20 +58,20 @@ impl Server for Queue {
     }
 
     async fn recover(&mut self) {
-        self.line.open();
+        self.proxy.open();
         self.bind("#").await;
     }
 
     fn settings(&self) -> String {
         format!(
             "{}\nexchange = '{}'",
-            to(&format!("amqp://{}", self.line.addr)),
+            to(&format!("amqp://{}", self.proxy.addr)),
             self.name
         )
     }
 
-    fn lines(&self) -> &[Line] {
-        std::slice::from_ref(&self.line)
+    fn proxies(&self) -> &[FaultyProxy] {
+        std::slice::from_ref(&self.proxy)
     }
 
     async fn received(&self) -> Vec<Received> {
@@ -113,11 +113,11 @@ impl Queue {
             )
             .await
             .unwrap();
-        let line = Line::to(([127, 0, 0, 1], broker.port).into(), fault);
+        let proxy = FaultyProxy::to(([127, 0, 0, 1], broker.port).into(), fault);
         Some(Self {
             broker,
             name,
-            line,
+            proxy,
             channel,
             _connection: connection,
             taken: Mutex::default(),
@@ -148,10 +148,10 @@ impl Queue {
         taken.clone()
     }
 
-    async fn stage(self, more: &str) -> Stage<Self> {
+    async fn start_gateway(self, more: &str) -> DestinationFixture<Self> {
         let forward =
             super::fixture::forward(&self, "app", "*", &format!("retry = ['1h']\n{more}"));
-        Stage::with_forwards(self, database().await, &forward).await
+        DestinationFixture::with_forwards(self, database().await, &forward).await
     }
 }
 
@@ -172,7 +172,7 @@ async fn each_form_of_address_delivers_and_each_refusal_names_its_remedy() {
         format!("amqp://127.0.0.1:{port}"),
         format!("amqps://127.0.0.1:{tls_port}"),
     );
-    let down = Line::to(queue.line.addr, Fault::Unreachable);
+    let down = FaultyProxy::to(queue.proxy.addr, Fault::Unreachable);
     let at = |url: &str| format!("{}\nrouting_key = '{name}'", to(url));
     let in_url =
         |login: &str| format!("to = 'amqp://{login}@127.0.0.1:{port}'\nrouting_key = '{name}'");
@@ -218,9 +218,9 @@ async fn each_form_of_address_delivers_and_each_refusal_names_its_remedy() {
             (Some(404), "the default exchange has no queue `no.a.b`"),
         ),
     ];
-    let stage = try_each(queue, &cases).await;
-    assert_eq!(stage.server.received().await.len(), 6);
-    stage.gateway.shutdown().await;
+    let fixture = try_each(queue, &cases).await;
+    assert_eq!(fixture.server.received().await.len(), 6);
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test]
@@ -229,31 +229,31 @@ async fn a_message_has_its_properties_and_its_sender_does_not_steer_the_broker()
     let Some(queue) = Queue::with(Fault::None).await else {
         return;
     };
-    let stage = queue
-        .stage("routing_key = '{source}'\nheaders = { x-delay = '5' }")
+    let fixture = queue
+        .start_gateway("routing_key = '{source}'\nheaders = { x-delay = '5' }")
         .await;
     let (long_name, long_type) = ("n".repeat(256), "t".repeat(256));
     let event = Signed::github("evt_1", "push", "{}")
         .with(&long_name, "v")
         .with("x-long", &long_type);
     let steering = ["CC", "BCC", "x-delay", "x-death", "x-stream-filter-value"];
-    stage
+    fixture
         .post(
             &steering
                 .iter()
                 .fold(event, |event, name| event.with(name, "theirs")),
         )
         .await;
-    stage.settle().await;
-    stage
+    fixture.settle().await;
+    fixture
         .post(&Signed::github("evt_2", &long_type, "{ }"))
         .await;
-    stage.settle().await;
+    fixture.settle().await;
 
-    let [(key, properties, _), (_, without_type, _)] = &stage.server.messages().await[..] else {
+    let [(key, properties, _), (_, without_type, _)] = &fixture.server.messages().await[..] else {
         panic!("not two")
     };
-    let [Received { headers, .. }, second] = &stage.server.received().await[..] else {
+    let [Received { headers, .. }, second] = &fixture.server.received().await[..] else {
         panic!("not two")
     };
     assert_eq!(
@@ -293,17 +293,17 @@ async fn a_message_has_its_properties_and_its_sender_does_not_steer_the_broker()
         (None, &long_type)
     );
 
-    stage
+    fixture
         .post(&Signed::github("evt_3", "push", "{  }").with("x-huge", &"h".repeat(FRAME_MAX)))
         .await;
-    stage.settle().await;
+    fixture.settle().await;
     assert!(
-        last_error(&stage.pool)
+        last_error(&fixture.pool)
             .await
             .contains("`frame_max` is 8192 bytes")
     );
-    assert_eq!(deaths(&stage.pool).await.len(), 1);
-    stage.gateway.shutdown().await;
+    assert_eq!(dead_reasons(&fixture.pool).await.len(), 1);
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test]
@@ -313,15 +313,15 @@ async fn a_script_chooses_the_routing_key_and_may_steer_the_broker() {
         return;
     };
     let script = "transform = 'e => ({ [e.type]: `by.${e.type}`, headers: { ...e.headers, \"x-delay\": \"7\" } })'";
-    let stage = queue.stage(script).await;
+    let fixture = queue.start_gateway(script).await;
     for field in ["subject", "key"] {
         let event = Signed::github(&format!("evt_{field}"), field, format!("[\"{field}\"]"));
-        stage
+        fixture
             .post(&event.with("x-delay", "theirs").with("x-death", "theirs"))
             .await;
-        stage.settle().await;
+        fixture.settle().await;
     }
-    let keys: Vec<String> = stage
+    let keys: Vec<String> = fixture
         .server
         .messages()
         .await
@@ -332,14 +332,14 @@ async fn a_script_chooses_the_routing_key_and_may_steer_the_broker() {
         keys,
         ["by.subject", "by.key"],
         "{}",
-        last_error(&stage.pool).await
+        last_error(&fixture.pool).await
     );
-    let headers = stage.server.received().await.remove(0).headers;
+    let headers = fixture.server.received().await.remove(0).headers;
     assert_eq!(
         (headers["x-delay"].as_str(), headers.get("x-death")),
         ("7", None)
     );
-    stage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test]
@@ -350,7 +350,7 @@ async fn of_many_messages_in_flight_each_gets_its_own_answer() {
     };
     queue.bind("good").await;
     let name = queue.name.clone();
-    let stage = queue.stage("concurrency = 20").await;
+    let fixture = queue.start_gateway("concurrency = 20").await;
     let event = |n: usize| {
         let (kind, size) = match n % 10 {
             3 => ("good".to_owned(), MAX_MESSAGE_SIZE),
@@ -365,13 +365,13 @@ async fn of_many_messages_in_flight_each_gets_its_own_answer() {
         )
     };
     let events: Vec<Signed> = (0..30).map(event).collect();
-    join_all(events.iter().map(|event| stage.post(event))).await;
+    join_all(events.iter().map(|event| fixture.post(event))).await;
     eventually("an attempt of each", 30, async || {
-        results(&stage).await.len()
+        results(&fixture).await.len()
     })
     .await;
 
-    let results = results(&stage).await;
+    let results = results(&fixture).await;
     let count = |words: &str| {
         results
             .iter()
@@ -384,8 +384,8 @@ async fn of_many_messages_in_flight_each_gets_its_own_answer() {
         [3, 6, 3],
         "{results:?}"
     );
-    assert_eq!(deaths(&stage.pool).await.len(), 6);
-    let mut bodies: Vec<Vec<u8>> = stage
+    assert_eq!(dead_reasons(&fixture.pool).await.len(), 6);
+    let mut bodies: Vec<Vec<u8>> = fixture
         .server
         .received()
         .await
@@ -400,7 +400,7 @@ async fn of_many_messages_in_flight_each_gets_its_own_answer() {
         bodies.iter().eq(innocent),
         "each other message arrives once"
     );
-    stage.gateway.shutdown().await;
+    fixture.gateway.shutdown().await;
 }
 
 #[tokio::test]
@@ -414,23 +414,23 @@ async fn a_full_queue_is_an_outage_until_it_has_room() {
         return;
     };
     queue.bind("#").await;
-    let stage = queue.stage("").await;
-    stage.send("evt_1").await;
-    stage.settle().await;
-    stage.send("evt_2").await;
+    let fixture = queue.start_gateway("").await;
+    fixture.send("evt_1").await;
+    fixture.settle().await;
+    fixture.send("evt_2").await;
     eventually("an attempt of each", 2, async || {
-        results(&stage).await.len()
+        results(&fixture).await.len()
     })
     .await;
-    let (status, error) = results(&stage).await.remove(1);
+    let (status, error) = results(&fixture).await.remove(1);
     assert!(
         status == Some(503) && error.contains("it is full"),
         "{error}"
     );
-    assert_eq!(stage.server.received().await.len(), 1);
-    stage.settle().await;
-    assert_eq!(stage.server.received().await.len(), 2);
-    stage.gateway.shutdown().await;
+    assert_eq!(fixture.server.received().await.len(), 1);
+    fixture.settle().await;
+    assert_eq!(fixture.server.received().await.len(), 2);
+    fixture.gateway.shutdown().await;
 }
 
 /// Does to one connection what RabbitMQ does during an alarm, which would stop the other tests: at the first event, it
@@ -475,30 +475,30 @@ async fn an_alarm_is_an_outage_that_leaves_no_copies_and_the_connection_ends_wit
         return;
     };
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let broker = std::mem::replace(&mut queue.line.addr, listener.local_addr().unwrap());
+    let broker = std::mem::replace(&mut queue.proxy.addr, listener.local_addr().unwrap());
     let ((begin, began), (end, ends)) = (oneshot::channel(), oneshot::channel());
     let relay = tokio::spawn(raise_alarm(listener, broker, begin, ends));
-    let stage = queue.stage("timeout = '2m'").await;
-    stage.send("evt_1").await;
+    let fixture = queue.start_gateway("timeout = '2m'").await;
+    fixture.send("evt_1").await;
     began.await.unwrap();
-    stage.send("evt_2").await;
+    fixture.send("evt_2").await;
     assert_eq!(
-        stage.first_attempt().await,
+        fixture.first_attempt().await,
         ("failed".to_owned(), Some(503))
     );
     assert!(
-        last_error(&stage.pool)
+        last_error(&fixture.pool)
             .await
             .contains("blocks all publishers (low on memory)")
     );
     end.send(()).unwrap();
     eventually("the first is confirmed", 2, async || {
-        results(&stage).await.len()
+        results(&fixture).await.len()
     })
     .await;
-    stage.settle().await;
-    assert_eq!(stage.server.received().await.len(), 2);
-    stage.gateway.shutdown().await;
+    fixture.settle().await;
+    assert_eq!(fixture.server.received().await.len(), 2);
+    fixture.gateway.shutdown().await;
     eventually("the connection has ended", true, async || {
         relay.is_finished()
     })

@@ -10,7 +10,7 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::{GITHUB_SECRET, Signed};
 use crate::support::operator::{get, post};
 use crate::support::rows::count;
-use crate::support::work::let_time_pass;
+use crate::support::work::make_jobs_due;
 
 const SCRIPT: &str = "e => ({ body: { id: e.body.id } })";
 
@@ -119,7 +119,7 @@ async fn a_batch_that_may_have_arrived_whole_is_split_only_after_an_approval() {
         app.has_outcomes(outcomes).await;
     }
     app.reload(SCRIPT).await;
-    let_time_pass(&app.pool).await;
+    make_jobs_due(&app.pool).await;
     assert_eq!(
         keys(&mut app, 2).await.into_keys().collect::<Vec<_>>(),
         ["a1", "b1"]

@@ -7,7 +7,7 @@ use crate::support::endpoints::{Customer, SHOP, start};
 use crate::support::eventually::eventually;
 use crate::support::postgres::{database, use_fresh_databases};
 use crate::support::proxy::Proxy;
-use crate::support::recording_handler::witness;
+use crate::support::recording_handler::recording_handler;
 use crate::support::rows::count;
 use crate::support::s3::S3;
 use crate::support::work::execute;
@@ -53,7 +53,7 @@ async fn another_gateway_accepts_at_once_what_is_new_and_soon_refuses_what_is_go
 async fn an_outage_stops_no_known_endpoint_and_calls_none_unknown() {
     let (database, folder) = (database().await, tempfile::tempdir().unwrap());
     let (proxy, through) = Proxy::before(&database).await;
-    let (handler, mut runs) = witness(on("shop", &["*"]).name("book"));
+    let (handler, mut runs) = recording_handler(on("shop", &["*"]).name("book"));
     let direct = start(&database, SHOP, vec![]).await;
     // More than one page, so the last is known only if the start has read them all.
     let many = "\

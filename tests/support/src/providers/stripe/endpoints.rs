@@ -4,7 +4,7 @@ use chrono::Utc;
 use serde_json::{Value, json};
 
 use super::{Answer, Shape, Stripe, invalid, is_v2, only, refusal, rfc3339, values};
-use crate::providers::{Asked, Hook, Reply, World};
+use crate::providers::{ApiRequest, Hook, Reply, World};
 
 /// Types of previews and of old versions, which this account can't subscribe to.
 const UNOFFERED: [&str; 2] = [
@@ -13,7 +13,7 @@ const UNOFFERED: [&str; 2] = [
 ];
 
 /// An endpoint in the form of the API that was asked. `/v2` shows only what is `included`.
-pub(super) fn shown(shape: &Shape, hook: &Hook, asked: &Asked, included: &[&str]) -> Value {
+pub(super) fn shown(shape: &Shape, hook: &Hook, asked: &ApiRequest, included: &[&str]) -> Value {
     let status = if hook.enabled { "enabled" } else { "disabled" };
     let has = |field: &str| included.contains(&field);
     if is_v2(asked) {
@@ -46,7 +46,7 @@ pub(super) struct Written {
 }
 
 impl Written {
-    pub(super) fn of(asked: &Asked, is_new: bool) -> Result<Self, Reply> {
+    pub(super) fn of(asked: &ApiRequest, is_new: bool) -> Result<Self, Reply> {
         if !is_v2(asked) {
             let form = asked.form();
             let own: &[&str] = if is_new {
@@ -127,7 +127,7 @@ impl Written {
     }
 
     /// Changes the endpoint, and returns it as the answer shows it.
-    pub(super) fn apply(&self, shape: &Shape, hook: &mut Hook, asked: &Asked) -> Answer {
+    pub(super) fn apply(&self, shape: &Shape, hook: &mut Hook, asked: &ApiRequest) -> Answer {
         let is_offered = |name: &String| {
             let is_thin = name.starts_with("v1.") || name.starts_with("v2.");
             is_thin == shape.is_thin
@@ -152,7 +152,7 @@ impl Written {
 }
 
 impl Stripe {
-    pub(super) fn create(&mut self, world: &mut World, asked: &Asked) -> Answer {
+    pub(super) fn create(&mut self, world: &mut World, asked: &ApiRequest) -> Answer {
         let written = Written::of(asked, true)?;
         if written.url.is_none() || written.events.is_empty() {
             return Err(refusal(

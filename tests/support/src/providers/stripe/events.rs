@@ -4,7 +4,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 use serde_json::{Value, json};
 
 use super::{Answer, VERSION, acting_as, invalid, is_v2, page, rfc3339, values};
-use crate::providers::{Asked, Event, World};
+use crate::providers::{ApiRequest, Event, World};
 
 pub(super) fn is_thin(event: &Event) -> bool {
     event.event_type.starts_with("v1.") || event.event_type.starts_with("v2.")
@@ -52,7 +52,7 @@ pub(super) fn listed(event: &Event) -> Value {
 }
 
 /// The events that this request can see, newest first.
-pub(super) fn visible<'a>(world: &'a World, asked: &Asked) -> Vec<&'a Event> {
+pub(super) fn visible<'a>(world: &'a World, asked: &ApiRequest) -> Vec<&'a Event> {
     let (oldest, owner, wants_thin) = (
         Utc::now() - TimeDelta::days(30),
         acting_as(asked),
@@ -65,7 +65,7 @@ pub(super) fn visible<'a>(world: &'a World, asked: &Asked) -> Vec<&'a Event> {
     events
 }
 
-pub(super) fn events(world: &World, asked: &Asked) -> Answer {
+pub(super) fn events(world: &World, asked: &ApiRequest) -> Answer {
     let mut events = visible(world, asked);
     let time = |at: DateTime<Utc>| {
         if is_v2(asked) {

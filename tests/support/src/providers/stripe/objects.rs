@@ -6,7 +6,7 @@
 use serde_json::{Value, json};
 
 use super::{Answer, Stripe, acting_as, missing, page, refusal};
-use crate::providers::{Asked, Emit, Fake, PUBLIC_URL, SOURCE, Served, World};
+use crate::providers::{ApiRequest, Emit, Fake, FakeServer, PUBLIC_URL, SOURCE, World};
 
 const TYPES: [&str; 8] = [
     "charge",
@@ -21,7 +21,7 @@ const TYPES: [&str; 8] = [
 /// Stripe embeds only this many items of a nested list.
 const MAX_EMBEDDED_ITEMS: usize = 10;
 
-impl Served<Stripe> {
+impl FakeServer<Stripe> {
     /// The source [`SOURCE`] without repair. It ends in the table `api`, so that more of its options can follow.
     pub fn api_source_toml(&self) -> String {
         format!(
@@ -48,14 +48,14 @@ impl Served<Stripe> {
         });
     }
 
-    /// Creates or replaces an object. Returns its event, to pass to [`Served::emit`] or [`Served::miss`].
+    /// Creates or replaces an object. Returns its event, to pass to [`FakeServer::emit`] or [`FakeServer::miss`].
     pub fn change(&self, event_type: &str, object: Value) -> Emit {
         let event = event_about(event_type, &object);
         self.put(object);
         event
     }
 
-    /// Deletes an object. Returns its event, to pass to [`Served::emit`] or [`Served::miss`].
+    /// Deletes an object. Returns its event, to pass to [`FakeServer::emit`] or [`FakeServer::miss`].
     pub fn delete(&self, id: &str) -> Emit {
         self.with(|stripe, _| {
             let object = stripe
@@ -122,14 +122,14 @@ fn with_truncated_lists(object: &Value) -> Value {
     shown
 }
 
-pub(super) fn requested_type(asked: &Asked) -> Option<&str> {
+pub(super) fn requested_type(asked: &ApiRequest) -> Option<&str> {
     let collection = asked.path.strip_prefix("/v1/")?.split('/').next()?;
     collection
         .strip_suffix('s')
         .filter(|kind| TYPES.contains(kind))
 }
 
-pub(super) fn respond(stripe: &Stripe, world: &World, asked: &Asked, kind: &str) -> Answer {
+pub(super) fn respond(stripe: &Stripe, world: &World, asked: &ApiRequest, kind: &str) -> Answer {
     let is_visible = |object: &&Value| {
         object["object"] == kind && object["metadata"]["account"].as_str() == acting_as(asked)
     };
@@ -165,7 +165,7 @@ pub(super) fn respond(stripe: &Stripe, world: &World, asked: &Asked, kind: &str)
     )
 }
 
-fn list(world: &World, asked: &Asked, mut objects: Vec<&Value>) -> Answer {
+fn list(world: &World, asked: &ApiRequest, mut objects: Vec<&Value>) -> Answer {
     objects.retain(|object| match text(object, "object") {
         _ if object["deleted"] == true => false,
         "subscription" => object["status"] != "canceled" || asked.param("status") == Some("all"),

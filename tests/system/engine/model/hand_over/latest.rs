@@ -14,7 +14,7 @@ use sqlx::{AssertSqlSafe, Executor, PgConnection};
 use uuid::Uuid;
 
 use super::reference::Reference;
-use crate::model::fixture::{self, Stage};
+use crate::model::fixture::{self, ModelFixture};
 use crate::model::operation::Subscribers;
 
 const VERSION: i64 = 5;
@@ -63,19 +63,21 @@ struct Fixture {
 }
 
 impl Fixture {
-    async fn new() -> (Self, Stage, hookgate_testkit::postgres::TestDatabase) {
+    async fn new() -> (Self, ModelFixture, hookgate_testkit::postgres::TestDatabase) {
         let database = hookgate_testkit::postgres::database().await;
-        let stage = Stage::set(database.options()).await.unwrap();
+        let fixture = ModelFixture::set(database.options()).await.unwrap();
         let handler = Reference::new("latest", true).handler();
-        registry::declare(&stage.pool, &[fixture::source()], &[handler.row()], 1)
+        registry::declare(&fixture.pool, &[fixture::source()], &[handler.row()], 1)
             .await
             .unwrap();
 
         let fixture = Self {
-            table: registry::load(&stage.pool).await.unwrap(),
-            arrival: stage.arrival("evt_1", 0, Subscribers::Ordered, 0).unwrap(),
+            table: registry::load(&fixture.pool).await.unwrap(),
+            arrival: fixture
+                .arrival("evt_1", 0, Subscribers::Ordered, 0)
+                .unwrap(),
         };
-        (fixture, stage, database)
+        (fixture, fixture, database)
     }
 
     fn rows(&self, object: ObjectKey) -> NewRows<'_> {
@@ -192,8 +194,8 @@ async fn execute(conn: &mut PgConnection, sql: &str) {
 
 #[tokio::test]
 async fn a_job_is_claimed_eagerly_only_if_it_is_newer_than_every_watermark() {
-    let (fixture, mut stage, _database) = Fixture::new().await;
-    let conn = &mut stage.observer;
+    let (fixture, mut fixture, _database) = Fixture::new().await;
+    let conn = &mut fixture.observer;
 
     for by_lane in Handled::ALL {
         let lane = fixture.insert_idle_lane(by_lane);
@@ -215,28 +217,32 @@ async fn a_job_is_claimed_eagerly_only_if_it_is_newer_than_every_watermark() {
 
 #[tokio::test]
 async fn a_job_is_queued_if_its_lane_has_a_watermark_of_an_earlier_release() {
-    let (fixture, mut stage, _database) = Fixture::new().await;
+    let (fixture, mut fixture, _database) = Fixture::new().await;
     let setup =
         fixture.insert_idle_lane(Handled::Older) + "update hookgate.lanes set assigned_seq = null;";
 
     fixture
-        .check(&mut stage.observer, &setup, INVOICE, false)
+        .check(&mut fixture.observer, &setup, INVOICE, false)
         .await;
 }
 
 #[tokio::test]
 async fn a_job_is_queued_if_a_newer_one_finishes_while_it_is_recorded() {
-    let (fixture, mut stage, _database) = Fixture::new().await;
-    let mut recorder = stage.crossing.pop().unwrap();
-    execute(&mut stage.holder, &fixture.insert_idle_lane(Handled::Older)).await;
+    let (fixture, mut fixture, _database) = Fixture::new().await;
+    let mut recorder = fixture.crossing.pop().unwrap();
+    execute(
+        &mut fixture.holder,
+        &fixture.insert_idle_lane(Handled::Older),
+    )
+    .await;
 
     let watermark = fixture.insert_watermark(INVOICE, Handled::Newer);
     let finish = format!("begin; update hookgate.lanes set touched_at = now(); {watermark}");
-    execute(&mut stage.holder, &finish).await;
+    execute(&mut fixture.holder, &finish).await;
 
     let commit_once_the_recorder_waits = async {
-        while stage.waiting().await.unwrap() == 0 {}
-        execute(&mut stage.holder, "commit").await;
+        while fixture.waiting().await.unwrap() == 0 {}
+        execute(&mut fixture.holder, "commit").await;
     };
     let (is_claimed, ()) = tokio::join!(
         fixture.is_claimed_eagerly(&mut recorder, INVOICE),

@@ -51,11 +51,11 @@ impl World<'_> {
             };
             let body = if kind == Kind::Fresh { 0 } else { body };
             let arrival = self
-                .stage
+                .fixture
                 .arrival(&format!("evt_{event}"), key, subscribers, body)?;
             if kind == Kind::Fresh {
                 self.reference.events[event].state = EventState::InFlight;
-                self.stage.names.events.insert(arrival.id, event);
+                self.fixture.names.events.insert(arrival.id, event);
             }
             prepared.push((
                 Message {
@@ -141,10 +141,10 @@ impl World<'_> {
         let Some((message, arrival)) = self.prepare(&[sending])?.pop() else {
             return Ok(false);
         };
-        let answer = self.stage.send(&self.stage.read_only, arrival).await;
+        let answer = self.fixture.send(&self.fixture.read_only, arrival).await;
         if message.kind == Kind::Fresh {
             self.reference.events[message.event].state = EventState::Sent;
-            self.stage.names.events.remove(&message.delivery);
+            self.fixture.names.events.remove(&message.delivery);
         }
         self.reference.ledger.hit("refused, and not acknowledged");
         match answer {
@@ -273,7 +273,7 @@ impl World<'_> {
         let put_off = if suspects.is_empty() {
             Vec::new()
         } else {
-            self.stage.settle_half_seconds().await?
+            self.fixture.settle_half_seconds().await?
         };
         for key in &put_off {
             if !suspects.contains(&Held::Lane(*key)) {
@@ -323,7 +323,7 @@ impl World<'_> {
         match (went, next) {
             (Went::Next(job, attempt), Some(started)) => {
                 let found = (
-                    self.stage.names.events.get(&started.delivery),
+                    self.fixture.names.events.get(&started.delivery),
                     started.handler,
                     started.attempt,
                 );
@@ -342,7 +342,7 @@ impl World<'_> {
                 return Err(format!("{job:?} should begin, and nothing did"));
             }
             (Went::Ended, Some(started)) => {
-                let next = self.stage.names.events.get(&started.delivery);
+                let next = self.fixture.names.events.get(&started.delivery);
                 let (handler, attempt) = (started.handler, started.attempt);
                 return Err(format!(
                     "order: nothing should begin, and {handler:?} did on event {next:?}, attempt {attempt}"

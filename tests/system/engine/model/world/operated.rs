@@ -11,7 +11,7 @@ impl World<'_> {
         if self.reference.paused == pauses {
             return Ok(false);
         }
-        let (pool, scope) = (&self.stage.pool, Scope::Handler("ordered"));
+        let (pool, scope) = (&self.fixture.pool, Scope::Handler("ordered"));
         let done = match pauses {
             true => pauses::pause(pool, scope, None, None, "model").await,
             false => pauses::resume(pool, scope, "model").await,
@@ -20,7 +20,7 @@ impl World<'_> {
             return Err(format!("pause: nothing changed by {pauses}"));
         }
         // Notify the workers, as the admin API does. They then reload the registry to see the change.
-        self.stage.wakes[0].notify();
+        self.fixture.wakes[0].notify();
         for process in &mut self.processes {
             process.read_registry().await?;
         }
@@ -71,9 +71,9 @@ impl World<'_> {
               where (delivery, subscription, run) = ($1, $2, $3) and decision is null",
         )
         .bind(self.reference.events[job.event].delivery)
-        .bind(self.stage.names.subscription(job.handler))
+        .bind(self.fixture.names.subscription(job.handler))
         .bind(job.run)
-        .fetch_one(&mut self.stage.observer)
+        .fetch_one(&mut self.fixture.observer)
         .await
         .map_err(text)?;
         let decision = if approves {
@@ -82,7 +82,7 @@ impl World<'_> {
             Decision::Reject
         };
         approval::decide(
-            &self.stage.pool,
+            &self.fixture.pool,
             id,
             decision,
             "model",
@@ -90,7 +90,7 @@ impl World<'_> {
         )
         .await
         .map_err(text)?;
-        self.stage.wakes[0].notify();
+        self.fixture.wakes[0].notify();
         if approves {
             self.reference.approve(job)
         } else {

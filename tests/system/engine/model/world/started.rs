@@ -22,7 +22,7 @@ impl World<'_> {
                 let send = |(message, arrival)| {
                     (
                         message,
-                        tokio::spawn(self.stage.send(&self.stage.gateway, arrival)),
+                        tokio::spawn(self.fixture.send(&self.fixture.gateway, arrival)),
                     )
                 };
                 let sent: Vec<_> = prepared.into_iter().map(send).collect();
@@ -51,7 +51,7 @@ impl World<'_> {
                 Doing::Store { process, slot, end }
             }),
             Operation::Rescue => {
-                let pool = self.stage.pool.clone();
+                let pool = self.fixture.pool.clone();
                 let rescues = Handler::RESCUES as u32;
                 Some(Doing::Rescue(tokio::spawn(async move {
                     rescue::rescue(&pool, LEASE, rescues, &mut rescue::Contact::default()).await
@@ -60,7 +60,7 @@ impl World<'_> {
             Operation::Replay { event, force } => self.recorded(*event).map(|event| {
                 let plan = self.reference.plan(event, *force);
                 let (pool, delivery) = (
-                    self.stage.pool.clone(),
+                    self.fixture.pool.clone(),
                     self.reference.events[event].delivery,
                 );
                 let request = ReplayRequest {
@@ -81,8 +81,8 @@ impl World<'_> {
             }),
             Operation::Lane(key, act) => self.reference.lanes.contains_key(key).then(|| {
                 let (pool, lane, key, act) = (
-                    self.stage.pool.clone(),
-                    self.stage.names.lane(*key),
+                    self.fixture.pool.clone(),
+                    self.fixture.names.lane(*key),
                     *key,
                     *act,
                 );
@@ -171,12 +171,12 @@ impl World<'_> {
             Doing::Replay { event, plan, task } => {
                 let done = task.await.map_err(text)?.map_err(text)?;
                 // Wake the workers, as the admin API does after a replay.
-                self.stage.wakes[0].notify();
+                self.fixture.wakes[0].notify();
                 Observed::Replayed { event, plan, done }
             }
             Doing::Lane { key, act, task } => {
                 let left = task.await.map_err(text)?;
-                self.stage.wakes[0].notify();
+                self.fixture.wakes[0].notify();
                 Observed::Lane { key, act, left }
             }
         })
@@ -184,16 +184,18 @@ impl World<'_> {
 
     pub(super) fn held(&self, held: store::ClaimTarget) -> Result<Held, Violation> {
         Ok(match held {
-            store::ClaimTarget::Lane(lane) => Held::Lane(self.stage.names.key(&hex::encode(lane))?),
-            store::ClaimTarget::Job(key) => Held::Job(self.stage.names.job_of(key)?),
+            store::ClaimTarget::Lane(lane) => {
+                Held::Lane(self.fixture.names.key(&hex::encode(lane))?)
+            }
+            store::ClaimTarget::Job(key) => Held::Job(self.fixture.names.job_of(key)?),
         })
     }
 
     /// Identifies the job that a handler has started. Handlers don't report the run number, so it is taken from the job
     /// that the model expects to run next.
     fn job(&self, started: &Started, held: Held) -> Result<JobId, Violation> {
-        let subscription = self.stage.names.subscription(started.handler);
-        let job = self.stage.names.job(started.delivery, subscription, 0)?;
+        let subscription = self.fixture.names.subscription(started.handler);
+        let job = self.fixture.names.job(started.delivery, subscription, 0)?;
         let meant = self
             .reference
             .first(held)

@@ -87,7 +87,7 @@ impl World<'_> {
             "update hookgate.workers set heartbeat_at = now() - interval '2 hours' where id = $1",
         )
         .bind(worker)
-        .execute(&mut self.stage.observer)
+        .execute(&mut self.fixture.observer)
         .await
         .map_err(text)?;
         Ok(())
@@ -96,11 +96,15 @@ impl World<'_> {
     pub(super) async fn beat(&mut self, process: usize) -> Result<(), Violation> {
         let (worker, pool) = (
             Arc::clone(&self.processes[process].worker),
-            self.stage.pool.clone(),
+            self.fixture.pool.clone(),
         );
-        if !workers::heartbeat(&mut self.stage.observer, worker.id, &worker.handler_names())
-            .await
-            .map_err(text)?
+        if !workers::heartbeat(
+            &mut self.fixture.observer,
+            worker.id,
+            &worker.handler_names(),
+        )
+        .await
+        .map_err(text)?
         {
             introduce(&worker, &pool).await.map_err(text)?;
             self.reference.register(worker.id);
@@ -136,8 +140,8 @@ impl World<'_> {
     }
 
     async fn replace(&mut self, process: usize) -> Result<(), Violation> {
-        self.processes[process] = self.stage.process(process);
-        introduce(&self.processes[process].worker, &self.stage.pool)
+        self.processes[process] = self.fixture.process(process);
+        introduce(&self.processes[process].worker, &self.fixture.pool)
             .await
             .map_err(text)?;
         self.reference.register(self.processes[process].id());
@@ -162,7 +166,7 @@ impl World<'_> {
         // A worker whose row crash recovery has deleted counts as new, as it would after its next heartbeat.
         let row = sqlx::query("select from hookgate.workers where id = $1").bind(worker.id);
         if row
-            .fetch_optional(&mut self.stage.observer)
+            .fetch_optional(&mut self.fixture.observer)
             .await
             .map_err(text)?
             .is_none()
@@ -175,7 +179,7 @@ impl World<'_> {
             let Work { held, token, .. } = slot.work;
             self.reference.stop(held, token);
         }
-        workers::deregister(&mut self.stage.observer, worker.id)
+        workers::deregister(&mut self.fixture.observer, worker.id)
             .await
             .map_err(text)?;
         // The stopped worker sends no more heartbeats, so crash recovery will revoke any claims left behind.
@@ -184,7 +188,7 @@ impl World<'_> {
     }
 
     pub(super) async fn pass_time(&mut self) -> Result<(), Violation> {
-        self.stage
+        self.fixture
             .run(
                 "with j as (update hookgate.jobs set due = case when state = 'held' then due else least(due, now()) end,
                                    snoozed_until = case when snoozed_until is not null then least(snoozed_until, now()) end)
