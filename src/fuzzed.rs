@@ -287,7 +287,7 @@ mod tests {
     });
 
     #[test]
-    fn the_fuzzers_seeds_pass_and_are_what_they_say() {
+    fn fuzzer_seeds_verify_only_if_marked_as_signed() {
         for (name, seed) in SEEDS.iter() {
             let is_signed = seed
                 .split(|byte| *byte == b'\n')

@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn steady_load_a_burst_and_another_container_each_spoil_a_run() {
+    fn steady_load_a_burst_or_another_container_invalidates_a_run() {
         assert!(during([[50, 0, 0]; 100]).valid);
         assert!(!during([[200, 0, 0]; 100]).valid);
         assert!(!during([[0, 200, 0]; 100]).valid);
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn stolen_time_is_reported_and_spoils_nothing() {
+    fn cpu_steal_is_reported_but_does_not_invalidate_a_run() {
         let disturbance = during([[0, 0, 500]; 10]);
         assert!(disturbance.valid && (disturbance.stolen - 0.5).abs() < 1e-9);
     }
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_the_shell_that_started_us_is_no_work_of_others() {
+    fn exit_of_the_parent_shell_adds_no_background_cpu_time() {
         let (init, terminal) = (
             (1, process("init", 0, 1, 0)),
             (5, process("terminal", 1, 2, 400)),
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn a_worker_that_outlives_its_server_stays_ours_but_its_pid_does_not() {
+    fn orphaned_worker_is_not_background_load_but_a_process_reusing_its_pid_is() {
         let with = |more: &[(u32, Process)]| {
             [
                 (1, process("init", 0, 1, 0)),
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn descendants_adopted_servers_and_orphans_are_not_others() {
+    fn background_cpu_time_excludes_descendants_and_adopted_servers() {
         let processes = BTreeMap::from([
             (1, process("init", 0, 1, 1000)),
             (10, process("bench", 1, 1000, 1000)),

@@ -227,7 +227,7 @@ mod tests {
     use super::Feed;
 
     #[test]
-    fn all_events_of_a_key_have_one_connection() {
+    fn all_events_of_a_key_use_the_same_connection() {
         let feed = Feed {
             keys: 30,
             connections: 7,

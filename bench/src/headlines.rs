@@ -147,7 +147,7 @@ mod tests {
     use super::table;
 
     #[test]
-    fn a_mark_holds_only_in_a_valid_run() {
+    fn target_is_reported_as_met_only_in_a_valid_run() {
         let idle = |rate: f64, valid: bool, ok: bool| {
             let outcome = json!({
                 "name": "idle", "ours": {"figures": {"statements_per_minute": rate}},

@@ -309,7 +309,7 @@ mod tests {
     use super::percentile;
 
     #[test]
-    fn percentiles_are_values_of_the_list() {
+    fn percentiles_are_not_interpolated() {
         let hundred: Vec<u32> = (1..=100).collect();
         assert_eq!(
             (percentile(&hundred, 50), percentile(&hundred, 99)),

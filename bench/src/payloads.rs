@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn examples_are_compact_distinct_and_no_pings() {
+    fn examples_are_minified_and_deduplicated_and_exclude_pings() {
         let index = r#"[{"name": "ping", "examples": [{"zen": 1}]}, {"name": "push", "examples": [{"a": 1}, {"a": 1}]}]"#;
         assert_eq!(
             examples(index).unwrap(),

@@ -131,7 +131,7 @@ mod tests {
     use super::draw;
 
     #[test]
-    fn a_bar_has_its_ratio_s_length_and_a_disturbed_run_says_so() {
+    fn bar_length_matches_the_ratio_and_a_disturbed_run_is_marked_invalid() {
         let picture = |valid: bool| {
             let outcome = json!({
                 "name": "drain", "ratios": {"graphile": {"median": 2.0, "min": 1.0, "max": 4.0}},

@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_a_repeated_and_an_overtaken_event_are_told_apart() {
+    fn missing_duplicate_and_reordered_events_are_counted_separately() {
         let tally = Tally::new(Expected {
             events: 4,
             keys: 2,

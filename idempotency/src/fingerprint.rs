@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn white_space_escapes_and_the_order_of_keys_do_not_count() {
+    fn fingerprint_ignores_whitespace_escapes_and_key_order() {
         assert!(same(
             r#"{"a":1,"b":[true,{"x":"é","y":null}]}"#,
             "{ \"b\" : [ true , {\"y\":null,\"x\":\"\\u00e9\"} ],\n\"a\":1 }\n"
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn anything_else_that_differs_makes_another_request() {
+    fn different_bodies_have_different_fingerprints() {
         let bodies = [
             "",
             "{}",
@@ -389,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn only_chosen_pointers_and_headers_count() {
+    fn fingerprint_covers_the_path_and_only_the_selected_pointers_and_headers() {
         let covers = Covers {
             headers: Vec::new(),
             pointers: vec!["/order/id".into(), "/lines/1/a~1b".into()],

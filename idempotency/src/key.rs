@@ -156,14 +156,14 @@ mod tests {
     }
 
     #[test]
-    fn the_quoted_and_the_plain_form_are_one_key() {
+    fn quoted_and_unquoted_keys_are_equal() {
         assert_eq!(key("k").unwrap(), "k");
         assert_eq!(key("\"k\"").unwrap(), "k");
         assert_eq!(key(r#""a\"b\\c""#).unwrap(), r#"a"b\c"#);
     }
 
     #[test]
-    fn empty_long_and_malformed_keys_are_refused() {
+    fn empty_overlong_and_malformed_keys_are_rejected() {
         let long = "k".repeat(256);
         for bad in ["", "\"\"", "\"k", "\"k\"x", r#""\k""#, &long] {
             assert!(matches!(key(bad), Err(Problem::KeyInvalid(_))), "{bad}");
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_of_a_scope_do_not_run_into_each_other() {
+    fn scope_id_keeps_tenant_operation_and_key_separate() {
         let id = |tenant: &str, operation: &str, key: &str| {
             Scope {
                 tenant: tenant.into(),

@@ -71,7 +71,7 @@ mod tests {
     use super::preferred;
 
     #[test]
-    fn the_wait_is_found_among_other_preferences() {
+    fn wait_is_parsed_from_the_prefer_header() {
         for (value, seconds) in [
             ("wait=5", 5),
             ("respond-async, Wait = 7", 7),

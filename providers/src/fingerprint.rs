@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn retries_that_differ_in_a_declared_counter_are_copies() {
+    fn retries_that_differ_only_in_a_volatile_counter_have_the_same_fingerprint() {
         let first = r#"{"id":"1","attempt":1,"data":{"a":[1,2]}}"#;
         let retry = r#"{"attempt": 2, "data":{"a":[1,2]}, "id":"1"}"#;
         assert!(same(first, retry));
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn volatile_members_are_left_out_wherever_they_are_and_whatever_they_hold() {
+    fn volatile_fields_are_ignored_at_any_depth_and_with_any_value() {
         let deep = &["/a/0/b~1c", "/x"][..];
         let one = br#"{"a":[{"b/c":{"n":[1,{}]},"k":1}],"x":null}"#;
         let other = br#"{"a":[{"b\/c":"gone","k":1}]}"#;
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn anything_else_that_differs_makes_a_conflict() {
+    fn different_bodies_have_different_fingerprints() {
         let bodies = [
             r#"{"a":1}"#,
             r#"{"a":"1"}"#,
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_count_as_they_are_written() {
+    fn different_notations_of_a_number_have_different_fingerprints() {
         let numbers = [
             "1",
             "1.0",
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn white_space_escapes_and_the_order_of_keys_do_not_count() {
+    fn fingerprint_ignores_whitespace_escapes_and_key_order() {
         assert!(same(
             r#"{"b":[1,{"y":"A","x":2}],"a":null}"#,
             "{ \"a\" : null,\n\"b\":[ 1 ,{\"x\":2,\"y\":\"\\u0041\"} ]\t}"
@@ -161,14 +161,14 @@ mod tests {
     }
 
     #[test]
-    fn of_a_repeated_key_the_last_counts() {
+    fn fingerprint_uses_the_last_value_of_a_duplicate_key() {
         assert!(same(r#"{"a":1,"\u0061":2}"#, r#"{"a":2}"#));
         assert!(same(r#"{"attempt":1,"a":1,"attempt":2}"#, r#"{"a":1}"#));
         assert!(!same(r#"{"a":1,"a":2}"#, r#"{"a":1}"#));
     }
 
     #[test]
-    fn what_is_not_json_counts_byte_for_byte() {
+    fn non_json_body_is_fingerprinted_byte_for_byte() {
         for text in ["", "{", "{\"attempt\":1", "[1,]", "a=1", "{\"a\":1} x"] {
             assert_eq!(
                 compute(text.as_bytes(), ATTEMPT),
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hundred_thousand_brackets_are_no_reason_to_stop_leaving_out_what_is_volatile() {
+    fn volatile_fields_are_ignored_even_in_deeply_nested_json() {
         let nested =
             |open: &str, close: &str| format!("{}1{}", open.repeat(100_000), close.repeat(100_000));
         for deep in [

@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pinned_host_is_that_host_and_nothing_that_looks_like_it() {
+    fn pinned_host_accepts_sns_urls_and_rejects_lookalikes() {
         let target = |url| Hosts::Sns.target(url);
         assert_eq!(
             target("https://sns.us-east-1.amazonaws.com/a.pem"),

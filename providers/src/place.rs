@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_is_looked_into_at_every_place() {
+    fn ordering_key_and_version_are_extracted_for_each_set_of_locations() {
         let (customer, id, at_version) = (at("/data/customer"), at("/id"), at("/rev"));
         let places = [
             Places {
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_json_has_nothing_and_harms_nothing() {
+    fn non_json_body_has_no_ordering_key_or_version() {
         let key = at("/id");
         assert_eq!(
             locate_in(

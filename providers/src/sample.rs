@@ -74,7 +74,7 @@ mod tests {
     use super::number;
 
     #[test]
-    fn an_id_gives_one_number_and_a_number_gives_itself() {
+    fn sample_id_maps_to_a_stable_number_and_numeric_ids_are_kept() {
         assert_eq!(number("118027"), "118027");
         for id in ["", "0", "007", "5b6f0d6e-77aa", "99999999999999999999"] {
             let found: u64 = number(id).parse().expect("a number");

@@ -142,12 +142,12 @@ mod tests {
     };
 
     #[test]
-    fn a_signature_over_everything_leaves_nothing_to_warn_of() {
+    fn provider_that_signs_everything_has_no_warnings() {
         assert_eq!(ALL_COVERED.warnings(), []);
     }
 
     #[test]
-    fn each_part_left_open_is_warned_of_by_its_name() {
+    fn each_unsigned_part_has_its_own_warning() {
         let covers = ALL_COVERED.covers;
         for (covers, warning) in [
             (
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_there_cannot_be_forged() {
+    fn absent_id_and_type_cause_no_unsigned_warning() {
         let covers = Coverage {
             id: false,
             event_type: false,
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_that_travels_is_warned_of_though_another_way_of_signing_covers_everything() {
+    fn secret_sent_in_the_request_causes_a_warning_even_as_a_fallback_scheme() {
         const TOKEN: Scheme = Scheme::Token(Token::at(Locate::Header("x-token")));
         let either = Provider {
             scheme: Scheme::FirstCarried(&[Scheme::Undeclared, TOKEN]),

@@ -150,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn warnings_are_refused_only_when_asked_and_notes_never() {
+    fn check_fails_on_warnings_only_with_strict_and_never_on_notes() {
         let of = |severity| {
             [Problem {
                 severity,

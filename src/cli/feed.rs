@@ -219,7 +219,7 @@ mod tests {
     use hookgate_operations::deliveries::samples;
 
     #[test]
-    fn each_delivery_comes_once_in_the_order_received_also_one_that_appears_late() {
+    fn feed_yields_each_delivery_once_in_order_including_late_ones() {
         let delivery = |second: u32| -> ApiResponse<DeliverySummary> {
             let at = format!("2026-01-31T12:00:{second:02}Z");
             let ms = DateTime::parse_from_rfc3339(&at)

@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_help_fits_one_screen_and_its_examples_parse() {
+    fn top_level_help_fits_one_screen_and_its_examples_parse() {
         let help = printed("hookgate --help");
         assert!(
             help.lines().count() < 24 && help.lines().all(|line| line.len() < 80),
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn the_definition_of_the_command_line_holds_together() {
+    fn clap_definition_passes_its_debug_assertions() {
         definition().debug_assert();
     }
 }

@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn help_text_stays_text() {
+    fn help_text_is_escaped_for_roff() {
         let mut page = Page(String::new());
         page.text(".env isn't read\n  a \\n →");
         let typed: String = page.0.chars().map(as_typed).collect();

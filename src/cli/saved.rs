@@ -191,7 +191,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_file_counts_as_saved_when_its_content_has_changed_and_rests() {
+    async fn file_counts_as_saved_once_its_changed_content_is_stable() {
         let folder = tempfile::tempdir().unwrap();
         let [config, script] = ["hookgate.toml", "a.js"].map(|name| folder.path().join(name));
         let text = "\u{feff}[[forward]]\r\ntransform = { file = 'a.js' }\r\n";

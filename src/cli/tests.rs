@@ -137,7 +137,7 @@ fn a_source_or_an_id_may_be_named_like_a_subcommand() {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused_before_anything_is_done() {
+fn invalid_command_lines_fail_to_parse() {
     for line in [
         "hookgate",
         "hookgate dev --exit",
@@ -201,7 +201,7 @@ fn a_listener_on_every_address_is_reached_on_loopback() {
 }
 
 #[test]
-fn an_erasure_by_the_provider_s_id_says_which_id_it_takes() {
+fn erase_with_a_provider_event_id_explains_how_to_find_the_delivery_id() {
     let refused = parsed("hookgate erase --id evt_12")
         .unwrap_err()
         .to_string();

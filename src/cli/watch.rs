@@ -396,7 +396,7 @@ mod tests {
     use hookgate_operations::deliveries::samples::{self, ID};
 
     #[test]
-    fn a_delivery_is_told_once_and_its_copy_too() {
+    fn watch_prints_a_delivery_once_and_then_its_duplicate() {
         let mut watch = Watch::default();
         let delivery = |copies: i64| -> DeliverySummary {
             samples::delivery(json!({"state": "unhandled", "copies": copies}))
@@ -465,7 +465,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_are_told_in_the_order_they_came() {
+    fn watch_prints_rejected_requests_once_in_arrival_order() {
         let mut watch = Watch::default();
         let refusal = |source: &str, reason: &str, at: &str| json!({"source": source, "reason": reason, "at": at, "size": 0, "headers": [], "released": false});
         let answer = json!({"counts": [{"reason": "signature_missing", "refusals": 2}], "items": [
@@ -490,7 +490,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_of_gateways_that_answer_in_turn_are_told_once() {
+    fn watch_prints_rejected_requests_once_when_polls_alternate_between_gateways() {
         let answer = |source: &str, refusals: usize| -> RecentRefusals {
             let reason = "signature_missing";
             let item = json!({"source": source, "reason": reason, "at": "2026-01-31T12:00:01Z", "size": 0, "headers": [], "released": false});
@@ -509,7 +509,7 @@ mod tests {
     }
 
     #[test]
-    fn a_parked_delivery_is_told_with_its_own_reason() {
+    fn parked_delivery_is_shown_with_its_specific_reason() {
         let other = "01998f6e-7a11-7c3e-9d0b-2f4c1a7be503";
         for (with, repeats, reason) in [
             (other, Some(other), "since its signed content"),

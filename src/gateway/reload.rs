@@ -425,7 +425,7 @@ mod tests {
     use super::{EntryKind, left_behind};
 
     #[test]
-    fn only_a_removed_handler_is_to_be_retired() {
+    fn reload_suggests_retire_only_for_a_removed_handler() {
         assert!(
             left_behind(EntryKind::Forward, "app")
                 .unwrap()

@@ -422,7 +422,7 @@ mod tests {
     use hookgate_config::{Mode, Settings};
 
     #[tokio::test]
-    async fn a_role_that_panics_is_told_to_the_program() {
+    async fn panic_in_a_role_makes_the_gateway_report_that_it_stopped() {
         let settings = Settings::from_toml("", &Default::default(), Mode::Dev)
             .unwrap()
             .database;

@@ -96,7 +96,7 @@ fn a_source_made_by_init_passes_check_with_the_secret_init_wrote() {
 }
 
 #[test]
-fn what_only_the_provider_knows_is_left_blank_and_refused_until_it_is_filled_in() {
+fn init_leaves_a_provider_issued_secret_blank_and_check_rejects_it() {
     let folder = folder();
     assert_eq!(code(&run(folder.path(), "init stripe")), 0);
     let checked = hookgate(folder.path())
@@ -109,7 +109,7 @@ fn what_only_the_provider_knows_is_left_blank_and_refused_until_it_is_filled_in(
 }
 
 #[test]
-fn init_refuses_to_touch_a_source_that_is_there() {
+fn init_does_not_overwrite_an_existing_source() {
     let folder = folder();
     assert_eq!(code(&run(folder.path(), "init github")), 0);
     let read = || {
@@ -149,7 +149,7 @@ fn check_refuses_a_contradiction_and_names_both_settings() {
 }
 
 #[test]
-fn a_wrong_command_line_ends_with_2_and_nobody_at_home_with_3() {
+fn a_usage_error_exits_with_2_and_an_unreachable_gateway_with_3() {
     let folder = folder();
     assert_eq!(code(&run(folder.path(), "check --sternly")), 2);
     assert_eq!(code(&run(folder.path(), "--help")), 0);
@@ -250,7 +250,7 @@ impl Served {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_send_sends_is_listed_shown_and_its_body_comes_back_byte_for_byte() {
+async fn an_event_from_send_is_listed_and_shown_and_its_body_is_returned_byte_for_byte() {
     let database = database().await;
     let served = Served::start(&database, "").await;
     let data = served.folder.path().join("data.json");
@@ -316,7 +316,7 @@ async fn a_file_is_stored_under_the_id_that_send_prints() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn copies_are_told_from_deliveries_and_forgeries_are_refused() {
+async fn send_same_id_produces_duplicates_and_send_tamper_gets_401() {
     let database = database().await;
     let served = Served::start(&database, "").await;
 
@@ -362,7 +362,7 @@ async fn copies_are_told_from_deliveries_and_forgeries_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_is_accepted_and_its_forgery_refused_wherever_the_provider_puts_it() {
+async fn send_authenticates_token_providers_and_a_tampered_token_gets_401() {
     const TOKEN: &str = "a plain token, not a signing key";
     let providers = [
         "docker-hub",
@@ -398,7 +398,7 @@ async fn a_token_is_accepted_and_its_forgery_refused_wherever_the_provider_puts_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn replay_redrives_what_is_dead_and_leaves_alone_what_is_done() {
+async fn replay_reruns_dead_jobs_and_skips_finished_ones_unless_forced() {
     let database = database().await;
     let served = Served::start(&database, "").await;
     let sent = |output: &Output| {
@@ -437,7 +437,7 @@ async fn replay_redrives_what_is_dead_and_leaves_alone_what_is_done() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_token_that_may_do_it_the_exit_code_is_4() {
+async fn a_missing_or_insufficient_token_exits_with_4() {
     let database = database().await;
     let tokens = "[[operator.token]]\nname = \"eyes\"\nrole = \"read\"\nsecret = { literal = \"only-looking-around\" }\n";
     let served = Served::start(&database, tokens).await;
@@ -534,7 +534,7 @@ fn the_api_is_described_without_a_gateway() {
 
 #[test]
 #[ignore = "slow: .ci/long slow"]
-fn the_demo_happens_as_told_twice_on_the_same_data() {
+fn the_demo_matches_its_script_twice_on_the_same_data() {
     let folder = fresh_folder();
     let _watchdog = Watchdog::over(&folder);
     for time in ["first", "second"] {

@@ -145,7 +145,7 @@ async fn two_gateways_starting_at_once_share_one_server_and_the_last_to_leave_st
 
 #[tokio::test]
 #[ignore = "system: starts or restores a Postgres of its own"]
-async fn as_root_a_folder_the_server_cannot_reach_is_replaced_and_stays_replaced() {
+async fn as_root_an_unreachable_data_folder_is_permanently_replaced_by_the_fallback() {
     if !is_root() {
         return skipped("only root runs the server as another user");
     }
@@ -187,7 +187,7 @@ async fn as_root_a_folder_the_server_cannot_reach_is_replaced_and_stays_replaced
 
 #[tokio::test]
 #[ignore = "system: starts or restores a Postgres of its own"]
-async fn a_restored_folder_is_used_or_refused_but_never_passed_over() {
+async fn a_restored_data_folder_is_used_or_rejected_but_never_silently_replaced() {
     if !is_root() {
         return skipped("only root runs the server as another user");
     }
@@ -265,7 +265,7 @@ async fn as_root_the_server_runs_as_the_owner_of_its_data() {
 }
 
 #[tokio::test]
-async fn a_folder_too_deep_for_a_socket_address_gets_a_short_one() {
+async fn a_data_folder_too_deep_for_a_unix_socket_gets_a_short_socket_path() {
     let place = Place::new();
     let mut options = place.options();
     options.data = place.folder.join("d".repeat(100));
@@ -286,7 +286,7 @@ async fn a_folder_too_deep_for_a_socket_address_gets_a_short_one() {
 }
 
 #[tokio::test]
-async fn a_cluster_of_another_major_version_is_refused_by_its_number() {
+async fn a_cluster_of_another_major_version_is_rejected_with_the_version_to_install() {
     let place = Place::new();
     let cluster = place.folder.join("data/postgres");
     fs::create_dir_all(&cluster).expect("make");
@@ -302,7 +302,7 @@ async fn a_cluster_of_another_major_version_is_refused_by_its_number() {
 }
 
 #[tokio::test]
-async fn files_that_are_no_cluster_are_left_alone() {
+async fn a_data_folder_that_is_not_a_postgres_cluster_is_rejected_and_left_intact() {
     let place = Place::new();
     let cluster = place.folder.join("data/postgres");
     fs::create_dir_all(&cluster).expect("make");
@@ -318,7 +318,7 @@ async fn files_that_are_no_cluster_are_left_alone() {
 }
 
 #[tokio::test]
-async fn without_a_server_one_error_names_every_way_out() {
+async fn without_postgres_binaries_one_error_lists_every_fix() {
     let place = Place::new();
     let mut options = place.options();
     options.pg_bin = Some(place.folder.clone());

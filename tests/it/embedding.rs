@@ -28,7 +28,7 @@ fn without_url(database: &TestDatabase) -> Config {
 }
 
 #[tokio::test]
-async fn a_program_serves_the_gateway_on_its_own_router_and_its_pools_database() {
+async fn a_program_embeds_the_gateway_with_its_own_router_and_pool() {
     let database = database().await;
     let pool = database.pool().await;
     let builder = Gateway::builder()
@@ -96,7 +96,7 @@ async fn a_program_serves_the_gateway_on_its_own_router_and_its_pools_database()
 }
 
 #[tokio::test]
-async fn what_would_leave_the_database_or_the_api_unclear_is_refused_with_what_to_do() {
+async fn start_rejects_both_a_pool_and_a_url_and_an_embedded_api_without_a_token() {
     let database = database().await;
     let pool = database.pool().await;
     let both = Gateway::builder()

@@ -54,7 +54,7 @@ fn utf16(text: &str) -> Vec<u8> {
 }
 
 #[test]
-fn a_file_that_other_programs_share_is_read_wherever_the_option_stands() {
+fn a_shared_env_file_is_read_with_the_option_before_or_after_the_command() {
     let text = format!(
         "NOW=$(date)\r\nPORT=`port`\r\nMOTD=\"open\r\nexport STRIPE = '{SECRET}' # live\r\n"
     );
@@ -77,7 +77,7 @@ fn a_file_that_other_programs_share_is_read_wherever_the_option_stands() {
 }
 
 #[test]
-fn a_file_that_nobody_named_supplies_missing_secrets_and_nothing_else() {
+fn an_implicit_dotenv_file_supplies_only_missing_secrets() {
     let others = "DATABASE_URL=postgres://127.0.0.1:1/app\nHOOKGATE_CONFIG=gone\nHOOKGATE__LOG__FORMAT=$(odd)\n";
     let folder = Folder::with(SOURCE, format!("{others}STRIPE={SECRET}\n"));
     folder.expect(
@@ -216,7 +216,7 @@ async fn an_operators_command_takes_address_and_token_from_the_file() {
 }
 
 #[test]
-fn init_writes_what_a_shell_reads_alike_and_names_the_file_in_its_commands() {
+fn init_writes_a_shell_compatible_env_file_and_names_it_in_suggested_commands() {
     let folder = Folder::with("", "");
     folder.expect(
         "hookgate --env-file 'my vars' init github --name 2nd",
@@ -239,14 +239,14 @@ fn init_writes_what_a_shell_reads_alike_and_names_the_file_in_its_commands() {
 }
 
 #[test]
-fn utf_16_is_named_where_it_is_not_read() {
+fn a_config_or_env_file_in_an_unsupported_encoding_gets_a_clear_error() {
     Folder::with(utf16(SOURCE), "").expect("hookgate check", 1, "it is UTF-16");
     Folder::with(b"\n# caf\xe9", "").expect("hookgate check", 1, "line 2 is not UTF-8");
     Folder::with("", utf16("A=1\n")).expect("hookgate init github", 1, ".env is UTF-16");
 }
 
 #[test]
-fn check_prints_what_is_set_and_the_rest_on_request() {
+fn check_prints_explicit_settings_and_defaults_only_with_all() {
     let config = format!(
         "[forward_defaults]\nconnect_timeout = '2s'\n[handler_defaults]\ntimeout = '9s'\n[worker.shares]\nlive = 6\n\
          {SOURCE}[[forward]]\nname = 'app'\nfrom = 'stripe'\nto = {{ env = 'TO' }}\nsign = 'provider'\nsecret = '{SECRET}'"

@@ -15,7 +15,7 @@ use crate::support::postgres::{database, fresh_folder};
 use crate::support::work::{execute, number};
 
 #[test]
-fn the_tutorial_shows_the_quickstart_as_it_is() {
+fn the_tutorial_contains_the_current_quickstart_code() {
     let code = include_str!("../../examples/quickstart.rs");
     let code = code.split_once("\n\n").expect("code after the head").1;
     assert!(
@@ -25,7 +25,7 @@ fn the_tutorial_shows_the_quickstart_as_it_is() {
 }
 
 #[test]
-fn every_test_that_a_page_names_is_there() {
+fn every_test_named_in_the_reliability_docs_exists() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let crates = fs::read_dir(root.join("crates"))
         .unwrap()
@@ -101,7 +101,7 @@ fn every_file_that_the_architecture_and_design_pages_name_exists() {
 /// Checks that each mutation patch still applies. The full `tests/long/mutants/run` takes minutes, and runs too rarely to
 /// catch outdated patches.
 #[test]
-fn every_mutant_fits_the_code_as_it_is() {
+fn every_mutation_patch_applies_to_the_current_code() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     for patch in fs::read_dir(root.join("tests/long/mutants"))
         .unwrap()
@@ -129,7 +129,7 @@ fn every_mutant_fits_the_code_as_it_is() {
 
 #[tokio::test]
 #[ignore = "system: builds and runs an example"]
-async fn the_quickstart_credits_an_invoice_once_however_often_it_comes() {
+async fn the_quickstart_credits_an_invoice_once_despite_a_duplicate_webhook() {
     let database = database().await;
     let pool = database.pool().await;
     execute(&pool, "create table credit (customer text, amount bigint)").await;

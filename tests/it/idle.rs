@@ -170,7 +170,7 @@ async fn rests_and_finds_work_that_nobody_announces(pooler: bool) {
 
 #[tokio::test]
 #[ignore = "system: measures an idle process"]
-async fn an_idle_gateway_makes_one_transaction_a_second_and_finds_work_that_nobody_announces() {
+async fn an_idle_gateway_makes_one_transaction_a_second_and_finds_work_by_polling() {
     tokio::join!(
         rests_and_finds_work_that_nobody_announces(false),
         rests_and_finds_work_that_nobody_announces(true)
@@ -179,7 +179,7 @@ async fn an_idle_gateway_makes_one_transaction_a_second_and_finds_work_that_nobo
 
 #[tokio::test]
 #[ignore = "system: measures an idle process"]
-async fn a_lookout_that_keeps_failing_says_so() {
+async fn a_poller_that_keeps_failing_logs_the_cause() {
     let (database, pool) = database_with_ledger().await;
     let gateway = Ledger::start(&database);
     // Without an archive, no background task of its own reads this table each second.

@@ -61,7 +61,7 @@ async fn render_schema(pool: &PgPool) -> String {
 }
 
 #[tokio::test]
-async fn the_migrations_make_the_schema_that_is_committed() {
+async fn the_migrations_produce_the_committed_schema_sql() {
     let pool = database().await.pool().await;
     let schema = render_schema(&pool).await;
 

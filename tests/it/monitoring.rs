@@ -317,7 +317,7 @@ async fn alerts_and_panels_use_only_metrics_and_labels_that_a_gateway_exports() 
 }
 
 #[test]
-fn the_page_about_metrics_has_the_alerts_of_the_rules() {
+fn the_metrics_page_documents_the_alert_rules() {
     let page =
         std::fs::read_to_string(deploy().join("../docs/reference/alerts-metrics.md")).unwrap();
     for alert in alerts()

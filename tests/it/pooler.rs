@@ -49,7 +49,7 @@ async fn get(gateway: &Running, path: &str) -> (u16, Value) {
 
 #[tokio::test]
 #[ignore = "system: needs PgBouncer"]
-async fn a_pooler_that_is_not_said_to_be_one_is_told_by_its_option() {
+async fn an_undeclared_pooler_gets_an_error_that_names_database_pooler() {
     let (database, _) = database_with_effects().await;
     let Some(through) = before(&database) else {
         return;
@@ -74,7 +74,7 @@ async fn a_pooler_that_is_not_said_to_be_one_is_told_by_its_option() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: needs PgBouncer"]
-async fn a_pooler_that_drops_the_limits_must_be_declared_and_then_they_hold() {
+async fn a_pooler_that_drops_session_timeouts_must_be_declared_and_then_they_apply() {
     let (database, _) = database_with_effects().await;
     for mode in ["session", "transaction"] {
         let more = format!(
@@ -212,7 +212,7 @@ async fn two_gateways_run_each_key_in_order_while_many_sessions_are_shared() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: needs PgBouncer"]
-async fn what_fails_is_tried_again_and_what_is_dead_comes_back_by_redelivery_and_by_replay() {
+async fn failed_jobs_are_retried_and_dead_jobs_run_again_after_a_resend_or_replay() {
     for order in [Order::None, Order::Lane] {
         let handler = on("stripe", &["*"]).name("book").order(order).attempts(2);
         let Some((gateway, mut calls, _, pool)) =
@@ -283,7 +283,7 @@ async fn what_fails_is_tried_again_and_what_is_dead_comes_back_by_redelivery_and
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: needs PgBouncer"]
-async fn the_work_of_a_worker_that_vanished_is_rescued_and_its_result_refused() {
+async fn a_vanished_workers_job_is_rescued_and_its_late_result_is_rejected() {
     for order in [Order::None, Order::Lane] {
         let Some((gateway, mut calls, _, pool)) =
             start_fixture(on("stripe", &["*"]).name("book").order(order)).await
@@ -323,7 +323,7 @@ async fn the_work_of_a_worker_that_vanished_is_rescued_and_its_result_refused() 
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: needs PgBouncer"]
-async fn operators_are_answered_and_maintenance_keeps_the_days() {
+async fn the_admin_api_and_partition_maintenance_work_behind_a_pooler() {
     let (database, pool) = database_with_effects().await;
     let Some(through) = before(&database) else {
         return;
@@ -388,8 +388,7 @@ async fn operators_are_answered_and_maintenance_keeps_the_days() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: needs PgBouncer"]
-async fn a_burst_through_two_gateways_is_handled_once_each_and_no_statement_meets_another_clients()
-{
+async fn a_burst_through_two_pooled_gateways_handles_each_event_once_without_errors() {
     let Some((first, mut calls, through, pool)) =
         start_fixture(on("stripe", &["*"]).name("book").concurrency(8)).await
     else {

@@ -127,7 +127,7 @@ async fn answer(mut request: TcpStream) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_secret_works_at_once_and_the_old_one_no_more() {
+async fn a_reloaded_secret_works_at_once_and_the_old_one_is_rejected() {
     let gateway = Reloaded::start("").await;
     assert_eq!(gateway.send(&push("1")).await, 202);
     assert_eq!(gateway.send(&push_with("the new one", "2")).await, 401);
@@ -148,7 +148,7 @@ async fn a_new_secret_works_at_once_and_the_old_one_no_more() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_source_comes_and_goes_and_the_others_keep_their_limits() {
+async fn adding_or_removing_a_source_does_not_reset_other_sources_rate_limits() {
     let shop = "[source.shop]\nprovider = 'github'\nsecrets = [\"It's a Secret to Everybody\"]\n";
     let limited = "[source.few]\nprovider = 'github'\nsecrets = [\"It's a Secret to Everybody\"]\nrate = '1/h'\n";
     let gateway = Reloaded::start(limited).await;
@@ -174,7 +174,7 @@ async fn a_source_comes_and_goes_and_the_others_keep_their_limits() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_forward_is_added_changed_and_removed_and_what_runs_ends_as_it_began() {
+async fn a_reload_adds_changes_and_removes_a_forward_without_affecting_running_jobs() {
     let gateway = Reloaded::start("").await;
     let pool = gateway.pool().await;
     let first = TcpListener::bind("127.0.0.1:0").await.expect("a port");
@@ -242,7 +242,7 @@ async fn a_forward_is_added_changed_and_removed_and_what_runs_ends_as_it_began()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refused_configuration_changes_nothing_and_is_explained_as_by_check() {
+async fn an_invalid_reload_changes_nothing_and_gives_the_same_error_as_check() {
     let tokens = "[[operator.token]]\nname = 'me'\nrole = 'operate'\nsecret = 'may-change-things'\n\
                   [[operator.token]]\nname = 'eyes'\nrole = 'read'\nsecret = 'only-looking-around'\n";
     let gateway = Reloaded::start(tokens).await;
@@ -314,7 +314,7 @@ async fn a_refused_configuration_changes_nothing_and_is_explained_as_by_check() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_two_reloads_at_once_one_finds_nothing_left_to_do() {
+async fn only_one_of_two_concurrent_reloads_applies_the_change() {
     let gateway = Reloaded::start("").await;
     let destination = Destination::answering(&[]).await;
     gateway.write(&forward("app", &destination.url()));
@@ -334,7 +334,7 @@ async fn of_two_reloads_at_once_one_finds_nothing_left_to_do() {
 }
 
 #[tokio::test]
-async fn a_program_that_built_its_configuration_itself_says_so() {
+async fn reload_without_reload_with_returns_an_error_that_names_it() {
     let database = database().await;
     let running = crate::support::gateway::start(&database, "", Vec::new()).await;
     let refused = running

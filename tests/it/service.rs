@@ -84,7 +84,7 @@ fn the_manual_page_is_shown_without_warnings() {
 }
 
 #[test]
-fn a_reader_that_has_gone_is_no_failure() {
+fn a_closed_stdout_pipe_is_not_an_error() {
     for line in [&["man"][..], &["completions", "zsh"], &["--version"]] {
         let (reader, writer) = std::io::pipe().unwrap();
         drop(reader);
@@ -179,7 +179,7 @@ impl Drop for Service {
 #[cfg(target_os = "linux")]
 #[test]
 #[ignore = "system: kills processes"]
-fn the_service_manager_hears_of_start_reloads_and_end_and_only_from_the_gateway() {
+fn systemd_is_notified_of_start_reload_and_stop_only_by_the_gateway() {
     use std::os::linux::net::SocketAddrExt;
 
     let folder = fresh_folder();
@@ -214,7 +214,7 @@ fn the_service_manager_hears_of_start_reloads_and_end_and_only_from_the_gateway(
 }
 
 #[tokio::test]
-async fn a_gateway_is_ready_only_if_it_starts() {
+async fn systemd_gets_ready_only_if_the_gateway_starts_successfully() {
     let (folder, database) = (
         tempfile::tempdir().unwrap(),
         crate::support::postgres::database().await,

@@ -24,7 +24,7 @@ const NOBODY_IS_TAKEN_FOR_DEAD: (&str, &str) = ("HOOKGATE__WORKER__LEASE", "60s"
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
-async fn each_role_in_a_process_of_its_own_does_its_part() {
+async fn ingest_worker_and_operator_roles_work_in_separate_processes() {
     // With LISTEN, the poll interval is so long that only a notification can wake the workers in time. Without LISTEN,
     // they find new jobs by polling.
     for (listen, poll) in [("true", "60s"), ("false", "200ms")] {

@@ -20,7 +20,7 @@ async fn a_signed_webhook_is_stored_acknowledged_and_handled() {
 }
 
 #[tokio::test]
-async fn so_it_is_over_a_unix_socket() {
+async fn a_webhook_is_handled_with_postgres_on_a_unix_socket() {
     use_fresh_databases();
     enable_housekeeping();
     assert_eq!(

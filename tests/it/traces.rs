@@ -173,7 +173,7 @@ async fn a_webhook_and_its_attempts_in_another_gateway_are_one_trace() {
 }
 
 #[tokio::test]
-async fn the_senders_trace_goes_on_and_its_other_trace_headers_end_here() {
+async fn the_senders_traceparent_is_continued_and_its_other_trace_headers_are_dropped() {
     let database = database().await;
     let (mut collector, mut app) = (
         Destination::answering(&[]).await,
@@ -226,7 +226,7 @@ async fn the_senders_trace_goes_on_and_its_other_trace_headers_end_here() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: builds and runs an example"]
-async fn a_collector_that_refuses_is_logged_once_and_delays_nothing() {
+async fn a_collector_that_rejects_spans_is_logged_once_and_delays_nothing() {
     let (database, pool) = database_with_ledger().await;
     let mut collector = Destination::answering(&[400, 400]).await;
     let url = collector.url();
@@ -250,7 +250,7 @@ async fn a_collector_that_refuses_is_logged_once_and_delays_nothing() {
 }
 
 #[tokio::test]
-async fn an_unreachable_collector_holds_up_neither_jobs_nor_the_end() {
+async fn an_unreachable_collector_delays_neither_jobs_nor_shutdown() {
     let (database, mut app) = (database().await, Destination::answering(&[]).await);
     // The socket is bound but not listening, so it refuses connections and no other program can take the port.
     let closed = tokio::net::TcpSocket::new_v4().unwrap();

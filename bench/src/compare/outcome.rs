@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ratios_are_taken_round_by_round() {
+    fn ratios_are_calculated_per_round() {
         let mut outcome = Outcome {
             ours: Side::rates("jobs/s", vec![10.0, 30.0, 20.0]),
             ..Outcome::default()

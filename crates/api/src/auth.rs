@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_that_only_looks_like_loopback_is_not() {
+    fn hosts_that_only_resemble_loopback_are_not_loopback() {
         for host in ["localhost", "127.0.0.1", "127.8.8.8", "[::1]"] {
             assert!(is_loopback(host), "{host}");
         }

@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_names_the_member() {
+    fn invalid_body_error_names_the_field_and_shows_an_example() {
         assert_eq!(
             Search::read(Search::EXAMPLE.as_bytes()).unwrap().filter.ids,
             [1]

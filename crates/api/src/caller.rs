@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_exact_secret_opens() {
+    fn only_the_exact_token_secret_authenticates() {
         let tokens = [token("a", "one"), token("b", "two"), token("blank", "")];
         assert_eq!(
             holder(&tokens, b"two").map(|token| token.name.as_str()),
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hash_opens_for_its_token_and_not_for_itself() {
+    fn hashed_token_accepts_the_token_but_not_the_hash() {
         let hash = TokenHash::from_token(b"one").to_string();
         let tokens = [token("a", &hash)];
         assert!(holder(&tokens, b"one").is_some());

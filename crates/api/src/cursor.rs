@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cursor_leads_back_to_its_key_and_no_other_text_does() {
+    fn cursor_round_trips_and_invalid_cursors_are_rejected() {
         let key = JobKey {
             delivery: Uuid::from_u128(7),
             event: -1,

@@ -283,7 +283,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_database_said_is_not_shown() {
+    fn database_error_maps_to_503_or_500_without_exposing_its_message() {
         let inside = sqlx::Error::Protocol("password of role hookgate".to_owned());
         let problem = ApiError::from(inside).problem();
         assert_eq!(problem.status, StatusCode::SERVICE_UNAVAILABLE);

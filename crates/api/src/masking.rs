@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_provider_vouches_with_is_masked_whatever_it_is_called() {
+    fn every_providers_token_header_or_query_parameter_is_masked() {
         for provider in ALL {
             let Scheme::Token(token) = provider.scheme else {
                 continue;

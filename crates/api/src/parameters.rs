@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_parameter_is_named_with_the_known_ones() {
+    fn unknown_or_repeated_query_parameter_is_rejected() {
         let error = of("sate=dead", &[SOURCE, LIMIT]).err().unwrap();
         assert!(
             error.contains("'sate'") && error.contains("source, limit"),
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_has_a_longest_length() {
+    fn limit_defaults_to_50_and_must_be_between_1_and_200() {
         let limit = |query| of(query, &[LIMIT]).unwrap().limit();
         assert_eq!(limit("").unwrap(), 50);
         assert_eq!(limit("limit=200").unwrap(), 200);
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_bounds_the_ids_of_its_millisecond() {
+    fn after_accepts_an_id_or_a_timestamp_with_an_offset() {
         let bound = |query| of(query, &[AFTER]).unwrap().bound("after").ok().flatten();
         let id = bound("after=2026-11-30T00:00:00%2B00:00").unwrap();
         assert_eq!(id.as_u128() >> 80, 1_795_996_800_000);

@@ -34,7 +34,7 @@ fn records() -> [Record; 3] {
 }
 
 #[test]
-fn format_1_opens_whole_with_nothing_but_the_sealing_key() {
+fn format_1_archive_can_be_read_with_only_the_sealing_key() {
     let (manifest, [plain, sealed, erased]) = (manifest(), records());
     assert_eq!(
         manifest.contents.sha256,
@@ -93,7 +93,7 @@ fn format_1_opens_whole_with_nothing_but_the_sealing_key() {
 }
 
 #[test]
-fn only_an_unchanged_manifest_of_a_known_key_and_format_is_believed() {
+fn manifest_is_rejected_if_modified_or_its_key_or_format_is_unknown() {
     assert_eq!(manifest().authenticate(&sealing(0)), Some(Ok(())));
     assert!(matches!(manifest().authenticate(&sealing(1)), Some(Err(_))));
     let mut forged = manifest();
@@ -106,7 +106,7 @@ fn only_an_unchanged_manifest_of_a_known_key_and_format_is_believed() {
 }
 
 #[test]
-fn erased_content_is_gone_and_no_merge_brings_it_back() {
+fn merge_does_not_restore_erased_content() {
     let [plain, ..] = records();
     let mut line = plain.clone();
     assert!(!line.merge(&plain));
@@ -119,7 +119,7 @@ fn erased_content_is_gone_and_no_merge_brings_it_back() {
 }
 
 #[test]
-fn a_cut_or_foreign_object_is_an_error_that_quotes_nothing() {
+fn truncated_or_foreign_object_fails_without_quoting_its_content() {
     let whole = sample("format-1.ndjson.zst");
     let foreign = zstd::encode_all(&b"{\"id\": \"alice\"}\n"[..], 1).unwrap();
     for bytes in [

@@ -206,8 +206,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_wait_ends_by_the_answer_the_deadline_the_stop_or_for_want_of_a_place_and_leaves_nothing_behind()
-     {
+    async fn wait_ends_on_response_deadline_shutdown_or_capacity_and_frees_its_slot() {
         let stop = CancellationToken::new();
         let answers = Arc::new(Answers::new(2, stop.clone()));
         let until = Instant::now() + Duration::from_secs(3);

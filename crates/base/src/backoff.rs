@@ -97,7 +97,7 @@ mod tests {
         }
 
         #[test]
-        fn jitter_stays_between_nothing_and_the_delay(backoff in backoffs(), earlier in counts(), jitter in -0.5..1.5) {
+        fn jittered_delay_is_between_zero_and_the_full_delay(backoff in backoffs(), earlier in counts(), jitter in -0.5..1.5) {
             let delay = backoff.delay(earlier);
             let jittered = backoff.jittered(earlier, jitter);
             prop_assert!(jittered <= delay);

@@ -121,7 +121,7 @@ mod tests {
     use super::queue;
 
     #[tokio::test]
-    async fn what_has_room_is_taken_in_order_and_in_batches_even_after_the_batcher_is_gone() {
+    async fn queued_items_are_batched_in_order_after_the_batcher_is_dropped() {
         let (batcher, mut batches) = queue(3, 2);
         assert_eq!(
             [1, 2, 3, 4].map(|n| batcher.push(|| n).is_ok()),
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_batch_is_topped_up_with_the_items_of_ready_tasks_as_far_as_it_has_room() {
+    async fn top_up_adds_items_from_ready_tasks_until_the_batch_is_full() {
         let (batcher, mut batches) = queue(9, 3);
         tokio::spawn(async move { [2, 3, 4].map(|n| batcher.push(|| n)) });
         let mut batch = vec![1];

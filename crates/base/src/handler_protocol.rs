@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn each_bit_of_the_mask_stands_for_one_job() {
+    fn each_bit_of_the_unhandled_mask_maps_to_a_batch_position() {
         assert_eq!(unhandled_positions("1"), [0]);
         assert_eq!(unhandled_positions("1A"), [1, 3, 4]);
         assert_eq!(unhandled_positions("100000000000000000"), [68]);

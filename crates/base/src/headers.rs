@@ -168,7 +168,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_is_read_back(pairs in proptest::collection::vec(("[a-z-]{1,20}", any::<Vec<u8>>()), 0..20)) {
+        fn headers_round_trip_through_encode_and_decode(pairs in proptest::collection::vec(("[a-z-]{1,20}", any::<Vec<u8>>()), 0..20)) {
             let mut headers = Headers::new();
             for (name, value) in &pairs {
                 headers.push(name, value.as_slice());
@@ -178,7 +178,7 @@ mod tests {
         }
 
         #[test]
-        fn damage_never_panics(bytes in any::<Vec<u8>>()) {
+        fn decoding_arbitrary_bytes_never_panics(bytes in any::<Vec<u8>>()) {
             decode(&bytes);
         }
     }

@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_most_that_is_said_counts_and_nonsense_does_not() {
+    fn hop_count_is_the_highest_valid_header_value() {
         let said = |values: &[&'static str]| {
             hop_count(values.iter().map(|value| (HEADER, value.as_bytes())))
         };
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_circle_of_many_events_is_told_once_a_minute() {
+    fn forwarding_loop_warning_is_logged_at_most_once_a_minute() {
         let (alarm, start) = (LoopWarning::default(), Instant::now());
         let due = [0, 1, 59, 60, 61, 120].map(|s| alarm.is_due(start + Duration::from_secs(s)));
         assert_eq!(due, [true, false, false, true, false, true]);

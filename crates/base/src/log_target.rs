@@ -142,7 +142,7 @@ mod tests {
     use super::{RENAMED, Target};
 
     #[test]
-    fn a_target_names_no_crate() {
+    fn module_paths_map_to_log_targets_without_crate_names() {
         for (module, target) in [
             ("hookgate_deliver", "hookgate::deliver"),
             (
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn no_row_is_hidden_by_an_earlier_one() {
+    fn no_renamed_prefix_is_shadowed_by_an_earlier_one() {
         for (index, (prefix, _)) in RENAMED.iter().enumerate() {
             for (earlier, _) in &RENAMED[..index] {
                 assert!(!prefix.starts_with(earlier), "{earlier} hides {prefix}");

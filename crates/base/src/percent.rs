@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_set_keeps_its_bytes_and_no_others() {
+    fn each_percent_encoding_set_leaves_only_its_own_characters_unescaped() {
         const SIGNS: &str = "!\"#$&'()*+,-./:;<=>?@[\\]^_`{|}~";
         for (set, kept) in [
             (RESERVED, "-._~"),

@@ -144,7 +144,7 @@ mod tests {
 
     /// <https://www.rfc-editor.org/rfc/rfc7677#section-3>
     #[test]
-    fn the_example_of_the_standard_is_answered_and_a_false_server_is_noticed() {
+    fn rfc_7677_example_passes_and_an_invalid_server_message_is_rejected() {
         let scram = Scram {
             nonce: "rOprNGfwEbeRWgbNEkqO".into(),
             ..Scram::new(Hash::sha256(), Binding::Unable, "user", [0; 18])

@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_opens_in_its_own_row_under_its_own_key_and_nowhere_else() {
+    fn sealed_secret_decrypts_only_unmodified_with_its_own_key_and_row() {
         let secret = Secret::new("from-a-handshake").unwrap();
         let sealed = keys(1, &[]).seal(&secret, "asana/100").unwrap();
         assert_eq!(
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn only_32_bytes_in_base64_are_a_key() {
+    fn sealing_key_must_be_32_bytes_in_base64() {
         for text in [
             "",
             "secret",

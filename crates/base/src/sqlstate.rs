@@ -190,7 +190,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_single_code_goes_before_its_class() {
+    fn specific_sqlstate_takes_precedence_over_its_class() {
         let table = [
             ("22021", ErrorClass::Character),
             ("22P05", ErrorClass::Character),
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_that_needs_a_person_does_not_pass() {
+    fn authentication_and_configuration_errors_are_not_transient() {
         let pooler = |message| is_transient_rejection("08P01", message);
         assert!(
             pooler("no more connections allowed (max_client_conn)")
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn an_outage_is_never_final() {
+    fn outage_sqlstates_are_not_permanent_errors() {
         for code in ["08006", "25006", "53300", "57P01", "58030"] {
             let refusal = ErrorClass::from_code(code);
             assert!(refusal.is_outage() && !refusal.is_final(), "{code}");

@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_of_a_newer_release_is_passed_on_unchanged() {
+    fn unknown_state_from_a_newer_release_round_trips_unchanged() {
         let json = r#"["open","half_open","locked"]"#;
         let doors: Vec<Door> = serde_json::from_str(json).unwrap();
         assert_eq!(

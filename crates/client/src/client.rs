@@ -482,7 +482,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_refusal_has_its_exit_code() {
+    fn http_error_statuses_map_to_exit_codes() {
         let exits = [
             (StatusCode::UNAUTHORIZED, Exit::NotAllowed),
             (StatusCode::FORBIDDEN, Exit::NotAllowed),
@@ -501,7 +501,7 @@ mod tests {
     }
 
     #[test]
-    fn advice_about_http_is_left_out() {
+    fn cli_error_omits_advice_about_http_requests() {
         let advice = |action: &str| {
             problem_to_failure(StatusCode::CONFLICT, json!({"action": action})).advice
         };
@@ -520,7 +520,7 @@ mod tests {
     }
 
     #[test]
-    fn a_problem_is_told_in_the_gateway_s_own_words() {
+    fn cli_error_shows_the_detail_from_the_gateway() {
         let problem = json!({"title": "Not found", "detail": "no delivery has the id x"});
         let failure = problem_to_failure(StatusCode::NOT_FOUND, problem);
         assert_eq!(failure.to_string(), "error: no delivery has the id x");

@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn exit_codes_are_distinct_and_in_the_order_of_the_table() {
+    fn exit_codes_are_0_to_5_and_all_appear_in_the_table() {
         let codes: Vec<u8> = Exit::ALL.iter().map(|exit| exit.code()).collect();
         assert_eq!(codes, [0, 1, 2, 3, 4, 5]);
         let table = Exit::table();
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_is_one_sentence_and_what_to_do() {
+    fn failure_prints_the_error_followed_by_advice() {
         let failure = Failure::no("the port is taken").advise("choose another");
         assert_eq!(
             failure.to_string(),

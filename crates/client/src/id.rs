@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_means_one_delivery_or_is_refused() {
+    fn id_resolves_to_one_delivery_and_an_ambiguous_id_is_rejected() {
         let (first, second) = (
             "01998f6e-7a11-7c3e-9d0b-2f4c1a7be502",
             "01998f6e-7a11-7c3e-9d0b-2f4c1a7be503",
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_blank_id_is_refused() {
+    fn blank_id_is_rejected() {
         assert!(
             "".parse::<Id>().is_err()
                 && " ".parse::<Id>().is_err()

@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn text_from_outside_cannot_steer_the_terminal() {
+    fn control_characters_in_cells_are_replaced_with_spaces() {
         let mut table = Table::new(["EVENT"]);
         table.row(["a\u{1b}[2Jb\nc\u{202e}d".into()]);
         assert_eq!(table.lines(None)[1], "a [2Jb c d");

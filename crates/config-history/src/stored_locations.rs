@@ -92,7 +92,7 @@ mod tests {
 
     /// Earlier releases stored the `Debug` output. If that changes, replace it here with its former text.
     #[test]
-    fn the_format_is_that_of_earlier_releases() {
+    fn stored_location_format_matches_earlier_releases() {
         let mut locations = vec![
             Locate::parse("slack:organization").unwrap(),
             Locate::Json("/\"é'\\\te\u{301}"),

@@ -89,7 +89,7 @@ mod tests {
     use crate::{Mode, Settings};
 
     #[test]
-    fn waits_that_contradict_other_options_are_refused() {
+    fn invalid_delay_and_debounce_options_are_rejected() {
         for (options, refusal) in [
             ("delay = '14d'", None),
             ("[handler_defaults]\ndebounce = {}", None),

@@ -120,7 +120,7 @@ mod tests {
     use crate::ScriptSource;
 
     #[test]
-    fn an_unreadable_file_is_the_source_and_is_said_once() {
+    fn unreadable_file_error_keeps_its_io_cause_without_repeating_it() {
         let folder = tempfile::tempdir().unwrap();
         let error = ScriptSource::written("gone.js", folder.path()).unwrap_err();
         let cause = error

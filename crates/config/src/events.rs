@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_that_matches_nothing_names_what_was_meant() {
+    fn unmatched_event_pattern_suggests_the_intended_one() {
         let misspelt = |meant: &str| Some(PatternProblem::Misspelt(meant.to_owned()));
         let short = |meant: &str| Some(PatternProblem::TooShort(meant.to_owned()));
         for (provider, pattern, expected) in [
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_speaks_against_what_events_are_called() {
+    fn valid_event_patterns_cause_no_warning() {
         for (provider, patterns) in [
             (
                 "stripe",
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn every_sample_of_every_provider_is_an_event_that_is_known() {
+    fn every_sample_has_a_known_event_type() {
         for provider in hookgate_providers::ALL {
             let (names, _) = catalog::events(provider);
             for sample in provider.samples {
@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_part_of_a_type_stands_for_all_of_them() {
+    fn event_type_without_an_action_expands_to_all_its_actions() {
         let wide = |name: &str, pattern: &str| {
             widened(
                 &[pattern.to_owned()],

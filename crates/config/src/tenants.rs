@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn providers_know_their_tenant_and_whether_it_is_signed() {
+    fn provider_tenant_is_extracted_and_flagged_if_unsigned() {
         for (provider, body) in [
             ("shopify", "{}"),
             ("github", r#"{"installation": {"id": 7}}"#),
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tenant_that_cannot_be_read_is_refused() {
+    fn invalid_tenant_from_is_rejected() {
         for (options, why) in [
             ("tenant_from = 'provider'", "name a location"),
             ("tenant_from = 'account'", "cannot be read"),

@@ -282,7 +282,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_body_is_one_value_on_one_line_or_no_json() {
+    fn json_body_is_joined_into_one_line_and_other_bodies_are_rejected() {
         let pretty = b"{\r\n\"a\": \"x\\ny\",\n\"n\": 12345678901234567890123\n}\n";
         assert_eq!(
             one_line(pretty).as_deref(),

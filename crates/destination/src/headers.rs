@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn ours_tell_what_the_work_is() {
+    fn hookgate_headers_describe_the_delivery_attempt_and_lane() {
         let id = sample().id().to_string();
         let lane = Delivery::from_facts(DeliveryFacts {
             sequence: Some(41),

@@ -40,7 +40,7 @@ mod tests {
     }
 
     #[test]
-    fn runs_are_joined() {
+    fn consecutive_indexes_are_formatted_as_ranges() {
         assert_eq!(ranges(&[0, 1, 2, 5, 7, 8]), "0-2,5,7-8");
         assert_eq!(ranges(&(0..10_000).collect::<Vec<_>>()), "0-9999");
     }

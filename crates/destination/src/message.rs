@@ -218,7 +218,7 @@ mod tests {
     use hookgate_deliver::internal::*;
 
     #[test]
-    fn an_events_type_and_source_are_put_into_its_place() {
+    fn event_and_source_placeholders_are_filled_in_a_template() {
         let of = |template: &str, event: Option<&str>| {
             filled(
                 template,

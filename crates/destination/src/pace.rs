@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_is_what_was_asked_for_and_grows_while_nothing_is_accepted() {
+    fn rate_limit_pause_honours_retry_after_and_grows_until_a_request_is_accepted() {
         assert_eq!(pauses(None, HOUR, 8), [1, 2, 4, 8, 16, 32, 60, 60]);
         assert_eq!(
             pauses(Some(secs(1)), HOUR, 4),
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_that_are_refused_together_make_one_pause() {
+    fn concurrent_rate_limited_requests_share_one_pause() {
         let (mut pace, now) = (Pace::default(), Instant::now());
         assert_eq!(pace.limited(None, HOUR, now).wait, secs(1));
         let soon = now + Duration::from_millis(400);
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn an_accepted_request_starts_afresh_and_the_log_is_told_once_a_minute() {
+    fn accepted_request_resets_the_backoff_and_pauses_are_logged_once_a_minute() {
         let (mut pace, now) = (Pace::default(), Instant::now());
         let mut told = Vec::new();
         for n in 0..100 {

@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_loaders_message_gets_advice() {
+    fn dynamic_loader_errors_get_installation_advice() {
         let cases = [
             (
                 "postgres: error while loading shared libraries: libxml2.so.2: cannot open",

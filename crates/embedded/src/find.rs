@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_supported_server_is_chosen_and_the_first_of_equals() {
+    fn newest_supported_server_is_chosen_and_ties_go_to_the_first_found() {
         let found = [
             server("/a", 15),
             server("/b", 17),
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_is_run_by_its_own_major_only() {
+    fn existing_cluster_requires_a_server_of_the_same_major_version() {
         let found = [server("/a", 15), server("/b", 17)];
         assert_eq!(choose(&found, Some(15)), Some(server("/a", 15)));
         assert_eq!(choose(&found, Some(16)), None);

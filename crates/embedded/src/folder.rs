@@ -317,7 +317,7 @@ mod tests {
     };
 
     #[test]
-    fn the_first_class_that_fits_decides() {
+    fn folder_access_uses_the_first_matching_class_of_owner_group_and_other() {
         let cases = [
             (0o700, 0, 0, false),
             (0o755, 0, 0, true),
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn two_wanted_folders_of_one_name_get_two_fallbacks() {
+    fn data_folders_with_the_same_name_get_different_fallbacks() {
         let (one, two) = (
             subfolder_for(Path::new("/a/data")),
             subfolder_for(Path::new("/b/data")),

@@ -344,7 +344,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pid_file_tells_where_to_connect_and_a_half_written_one_nothing() {
+    fn pid_file_gives_the_port_and_socket_unless_it_is_incomplete() {
         let whole = "12\n/d/postgres\n1700000000\n5432\n/d/socket\n\n 1 2\nready   \n";
         assert_eq!(
             parse(whole),
@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lock_of_a_server_that_was_just_killed_is_waited_for() {
+    fn leftover_lock_file_is_distinguished_from_a_permission_error() {
         assert!(held_by_leftovers(
             "FATAL:  lock file \"postmaster.pid\" already exists\n"
         ));
@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn a_zombie_or_another_program_is_no_server() {
+    fn zombie_or_other_program_is_not_recognised_as_postgres() {
         assert!(is_server_program(b"/usr/lib/postgresql/15/bin/postgres"));
         assert!(is_server_program(b"postgres: checkpointer "));
         assert!(!is_server_program(b""));

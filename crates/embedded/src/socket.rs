@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_that_no_socket_address_can_hold_moves_to_tmp() {
+    fn socket_path_that_is_too_long_falls_back_to_tmp() {
         let name = "/.s.PGSQL.5432".len() + "/socket".len();
         let fits = PathBuf::from(format!("/{}", "d".repeat(PATH_MAX - name - 1)));
         assert_eq!(place(&fits), fits.join("socket"));

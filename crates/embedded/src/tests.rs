@@ -139,7 +139,7 @@ async fn a_library_that_pg_restore_needs_is_not_blamed_on_the_backup() {
 }
 
 #[tokio::test]
-async fn other_reasons_why_a_server_does_not_run_are_given() {
+async fn other_server_startup_failures_are_explained() {
     let folder = TestFolder::new().await;
     let cases = [
         (

@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_clock_that_was_set_is_told_from_one_that_goes_on() {
+    fn clock_jumps_are_distinguished_from_normal_drift() {
         let (then, queried_at) = (
             DateTime::from_timestamp(1_800_000_000, 0).expect("a time"),
             Instant::now(),

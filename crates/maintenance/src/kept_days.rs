@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_handler_is_named_once_a_day_however_many_days_it_keeps() {
+    fn handler_that_blocks_retention_is_warned_about_once_a_day() {
         let day = |of_month| Day {
             class: "short",
             day: chrono::NaiveDate::from_ymd_opt(2026, 1, of_month).expect("a day"),

@@ -206,7 +206,7 @@ mod tests {
     use hookgate_testkit::postgres::database;
 
     #[tokio::test]
-    async fn a_lost_key_is_put_back_by_who_seals_with_it_and_its_number_is_not_given_again() {
+    async fn lost_data_key_is_restored_by_its_gateway_and_its_number_is_not_reused() {
         let pool = database().await.pool().await;
         let sealing = || {
             SealingKeys::new(

@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_step_follows_the_time_that_the_last_one_took() {
+    fn sweep_batch_size_adapts_to_the_duration_of_the_last_batch() {
         let after = |rows, ms| resized(rows, Duration::from_millis(ms));
         assert_eq!(
             [after(1000, 0), after(1000, 200), after(1000, 500)],
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_earns_its_time_by_deleting() {
+    fn sweep_time_budget_grows_with_the_rows_deleted() {
         let seconds = |deleted| {
             Run {
                 deleted,

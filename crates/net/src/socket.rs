@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_a_connection_that_has_its_answer_closes_in_the_ordinary_way() {
+    async fn connection_closes_gracefully_only_after_a_response_and_is_otherwise_reset() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         for end in ["answered", "unanswered", "reset", "given up"] {
             let (mut near, reset) = Socket::new(

@@ -59,7 +59,7 @@ mod tests {
     use super::Secrets;
 
     #[test]
-    fn no_part_of_a_value_is_shown() {
+    fn secrets_are_masked_in_excerpts_even_when_truncated() {
         let mut secrets = Secrets::default();
         secrets.add("SHORT", "tok");
         secrets.add("LONG", "a\"token\"");

@@ -94,7 +94,7 @@ mod tests {
     use super::Target;
 
     #[test]
-    fn only_this_machine_needs_no_permission() {
+    fn non_loopback_target_requires_allow_host() {
         for here in [
             "http://127.0.0.1:4000",
             "http://localhost/api/",
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_url_is_a_base_and_nothing_more() {
+    fn target_must_be_an_http_base_url_without_credentials_or_query() {
         for (url, part) in [
             ("127.0.0.1:4000", "http://"),
             ("ftp://127.0.0.1", "http://"),

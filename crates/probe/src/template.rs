@@ -86,7 +86,7 @@ mod tests {
     use super::Template;
 
     #[test]
-    fn only_known_places_are_filled_and_no_value_is_read_again() {
+    fn only_known_placeholders_are_filled_and_values_are_not_expanded_again() {
         let fill =
             |text: &str| Template::new(text, |name| name == "key").fill(|_| "{key}".to_owned());
         assert_eq!(fill("a{key}b{key}"), "a{key}b{key}");

@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn it_opens_after_so_many_failures_in_a_row() {
+    fn breaker_opens_after_the_configured_number_of_consecutive_failures() {
         let two = Breaker::default()
             .after(FAILED, claim(1), at(0), &POLICY)
             .after(FAILED, claim(2), at(1), &POLICY);
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn who_says_when_to_come_back_is_left_alone_until_then() {
+    fn retry_after_sets_the_open_duration_up_to_the_maximum() {
         let unavailable = |s| HealthReport::Failed {
             unavailable_for: Some(Duration::from_secs(s)),
         };
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn of_all_who_come_when_its_time_is_over_one_tries() {
+    fn half_open_breaker_allows_one_probe_at_a_time() {
         let breaker = open();
         assert_eq!(breaker.probed(claim(9), at(40), at(29)), None, "too early");
         let tried = breaker.probed(claim(9), at(65), at(30)).unwrap();
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn the_try_decides_and_nobody_else() {
+    fn only_the_probe_result_changes_a_half_open_breaker() {
         let tried = open().probed(claim(9), at(65), at(30)).unwrap();
         for late in [HealthReport::Succeeded, FAILED, HealthReport::Unclear] {
             assert_eq!(
@@ -404,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn each_try_that_fails_doubles_the_time_up_to_the_longest() {
+    fn each_failed_probe_doubles_the_open_duration_up_to_the_maximum() {
         let mut breaker = open();
         let mut lengths = vec![seconds_open(breaker)];
         for n in 0..4 {
@@ -424,7 +424,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_event_is_to_blame_for_does_not_count_against_its_destination() {
+    fn failures_caused_by_the_event_do_not_count_against_the_destination() {
         let failed = |after| Outcome::Failed { retry_after: after };
         let table = [
             (Outcome::Ok, Some(204), HealthReport::Succeeded),
@@ -485,7 +485,7 @@ mod tests {
     }
 
     #[test]
-    fn no_length_is_too_long_and_no_count_overflows() {
+    fn maximum_durations_and_counts_do_not_overflow() {
         let endless = Policy {
             open_for: Duration::MAX,
             longest: Duration::MAX,

@@ -182,7 +182,7 @@ mod tests {
     use hookgate_testkit::postgres::database;
 
     #[tokio::test]
-    async fn the_engine_plans_by_index_and_nothing_of_its_is_compiled() {
+    async fn engine_transactions_disable_seqscan_and_jit() {
         let database = database().await;
         for pooler in [false, true] {
             let toml = format!("[database]\nurl = {:?}\npooler = {pooler}", database.url());
@@ -250,7 +250,7 @@ mod tests {
     /// A connection in constant use is never idle long enough for the check before use. So it must be checked when it
     /// returns to the pool. Otherwise it would stay connected to a read-only server after a failover.
     #[tokio::test]
-    async fn a_connection_that_leads_to_a_standby_is_used_once() {
+    async fn read_only_connection_is_closed_when_it_returns_to_the_pool() {
         let database = database().await;
         let alter = async |change: &str| {
             let sql = format!(

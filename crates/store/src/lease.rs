@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_holder_that_was_frozen_changes_nothing_once_another_has_taken_over() {
+    async fn expired_lease_holder_is_fenced_after_a_takeover() {
         let database = database().await;
         let pool = database.pool().await;
         pool.execute(ROWS).await.unwrap();
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn work_ends_when_its_lease_is_lost_it_is_stuck_or_renewals_fail() {
+    async fn leased_work_stops_if_the_lease_is_lost_or_it_stalls_or_renewals_fail() {
         let database = database().await;
         let pool = database.pool().await;
         pool.execute(ROWS).await.unwrap();

@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn an_outage_of_three_minutes_is_told_of_four_times() {
+    fn three_minute_outage_is_logged_every_minute_and_when_it_ends() {
         let (mut outages, began) = (Outages::default(), Instant::now());
         let mut lines = Vec::new();
         for second in 0..180 {
@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn a_step_that_fails_by_itself_is_over_when_it_works_itself() {
+    fn step_outage_ends_only_when_that_step_succeeds() {
         let (mut outages, now) = (Outages::default(), Instant::now());
         assert_eq!(
             outages.failed(OutageCause::Step("partitions"), now),
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn a_database_that_refuses_the_login_is_not_back() {
+    fn login_failure_keeps_the_database_outage_open() {
         let (mut outages, now) = (Outages::default(), Instant::now());
         outages.failed(OutageCause::Database, now);
         assert_eq!(
@@ -389,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn a_database_that_says_nothing_is_away() {
+    fn timeout_is_classified_as_a_database_outage() {
         assert_eq!(
             OutageCause::classify(
                 "claim",
@@ -400,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pool_that_handlers_used_up_is_no_outage_of_the_database() {
+    fn exhausted_handler_pool_is_not_a_database_outage() {
         let (mut outages, now) = (Outages::default(), Instant::now());
         let cause = OutageCause::classify("transaction", &sqlx::Error::PoolTimedOut);
         assert_eq!(outages.failed(cause, now), Some(LogEvent::Begins));
@@ -425,7 +425,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_key_is_no_outage_of_the_database() {
+    fn missing_sealing_key_is_not_a_database_outage() {
         for why in [UnsealError::KeyUnknown([0; 8]), UnsealError::Forgotten(1)] {
             assert_eq!(
                 OutageCause::classify("payload", &why.into()),

@@ -299,7 +299,7 @@ mod tests {
     /// lock in shared mode, so under load the lock is never free. The gateway would wait for ever, unless transactions
     /// that ask for the lock later queue up behind it.
     #[tokio::test]
-    async fn who_wants_to_change_the_registry_waits_for_those_before_him_only() {
+    async fn registry_change_is_not_starved_by_later_shared_locks() {
         let pool = database().await.pool().await;
         let mut recording = begin(&pool).await.unwrap();
         store::lock_shared(&mut recording).await.unwrap();

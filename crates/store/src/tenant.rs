@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn rust_and_sql_agree_whose_a_request_is() {
+    async fn rust_and_sql_compute_the_same_tenant_key() {
         let pool = hookgate_testkit::postgres::database().await.pool().await;
         let [a, b, odd] = ["a", "b", "Café\0 & Co"].map(Some);
         for (values, has_one) in [
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn any_value_gets_a_name_of_its_own() {
+    fn arbitrary_values_map_to_distinct_valid_tenant_names() {
         let long = "x".repeat(200);
         let names = ["a b", "a/b", "a_b", "日本", &long, &long[1..]].map(name);
         assert!(names.iter().all(|name| check_tenant(name).is_ok()));

@@ -266,7 +266,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hints_reach_other_processes_in_a_payload_that_fits() {
+    fn queue_hints_reach_other_processes_within_the_notify_payload_limit() {
         let (sender, other) = (Wake::default(), Wake::default());
         let queues: HashSet<Queue> = Queue::for_subscription(i32::MAX)
             .flat_map(|it| [None, Some(0), Some(-7)].map(|tenant_key| Queue { tenant_key, ..it }))

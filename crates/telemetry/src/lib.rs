@@ -489,7 +489,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_filter_is_named_with_the_setting() {
+    fn invalid_log_filter_error_names_log_level() {
         let error = init(Format::Text, "hookgate=loud").unwrap_err().to_string();
         assert!(
             error.contains("log.level") && error.contains("hookgate=loud"),

@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn a_share_of_the_deliveries_is_sampled_and_every_process_chooses_the_same() {
+    fn sampling_selects_the_configured_share_deterministically() {
         let ids: Vec<Uuid> = (0..10_000).map(|_| Uuid::now_v7()).collect();
         let chosen = |sample| {
             ids.iter()
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn the_senders_decision_counts_more_than_the_share() {
+    fn senders_sampling_decision_overrides_the_sample_rate() {
         let sender = SpanContext::parse(VALID.as_bytes()).unwrap();
         let recorded = tracer(0.0).recorded(Uuid::now_v7(), Some(sender));
         assert!(recorded.is_sampled && recorded.trace_id == sender.trace_id);

@@ -199,7 +199,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_byte_is_written_as_stored_fingerprints_have_it() {
+    fn form_encoding_of_every_byte_matches_stored_fingerprints() {
         for byte in 0..=u8::MAX {
             let expected = match byte {
                 b' ' => "+".to_owned(),

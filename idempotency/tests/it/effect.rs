@@ -154,7 +154,7 @@ async fn service(memory: Duration) -> (Service, Arc<Mutex<Plan>>) {
 }
 
 #[tokio::test]
-async fn the_owner_dies_before_its_effect() {
+async fn retry_runs_after_a_crash_before_the_effect() {
     let (service, _) = service(Duration::ZERO).await;
     service.crash(Plan::HangBefore).await;
     service.let_the_lease_pass().await;
@@ -168,7 +168,7 @@ async fn the_owner_dies_before_its_effect() {
 }
 
 #[tokio::test]
-async fn purging_takes_abandoned_claims_and_leaves_uncertain_ones() {
+async fn purge_removes_abandoned_claims_and_keeps_uncertain_ones() {
     for (plan, left) in [(Plan::HangBefore, 0), (Plan::HangAfter, 1)] {
         let (service, _) = service(Duration::ZERO).await;
         service.crash(plan).await;
@@ -184,7 +184,7 @@ async fn purging_takes_abandoned_claims_and_leaves_uncertain_ones() {
 }
 
 #[tokio::test]
-async fn a_caller_that_disconnects_finds_the_answer_later() {
+async fn retry_after_a_client_disconnect_gets_the_stored_response() {
     let (service, plan) = service(Duration::ZERO).await;
     *plan.lock().unwrap() = Plan::WaitAfter;
     let router = service.router.clone();
@@ -208,7 +208,7 @@ async fn a_caller_that_disconnects_finds_the_answer_later() {
 }
 
 #[tokio::test]
-async fn the_owner_dies_after_its_effect() {
+async fn crash_after_the_effect_leaves_the_key_uncertain_until_an_operator_settles_it() {
     let (service, _) = service(Duration::ZERO).await;
     service.crash(Plan::HangAfter).await;
     service.let_the_lease_pass().await;
@@ -307,7 +307,7 @@ async fn a_failure_frees_the_key_before_the_effect_and_not_after_it() {
 }
 
 #[tokio::test]
-async fn an_owner_whose_lease_is_over_stores_no_answer() {
+async fn owner_with_an_expired_lease_cannot_store_its_response() {
     let pool = database(6).await;
     let (calls, plan) = (Calls::default(), Arc::new(Mutex::new(Plan::WaitAfter)));
     // Simulate two processes that share a database.

@@ -38,7 +38,7 @@ async fn service() -> Router {
 }
 
 #[tokio::test]
-async fn a_retry_with_another_boundary_or_order_of_fields_gets_the_first_answer() {
+async fn retry_with_another_boundary_or_field_order_gets_the_stored_response() {
     let router = service().await;
     let fields = |body| request("fields", FIELDS, body);
     for [first, again, other] in [
@@ -52,7 +52,7 @@ async fn a_retry_with_another_boundary_or_order_of_fields_gets_the_first_answer(
 }
 
 #[tokio::test]
-async fn a_form_whose_bytes_an_earlier_release_hashed_is_still_known() {
+async fn form_fingerprint_from_an_earlier_release_still_matches() {
     let router = service().await;
     // Earlier releases hashed a form as text is hashed.
     assert_eq!(

@@ -67,7 +67,7 @@ async fn a_message_whose_transaction_was_rolled_back_is_new() {
 }
 
 #[tokio::test]
-async fn of_two_at_the_same_time_the_second_waits_for_the_first() {
+async fn concurrent_claim_waits_for_the_first_and_is_then_a_duplicate() {
     let pool = consumer().await;
     let mut first = pool.begin().await.expect("begin");
     assert!(

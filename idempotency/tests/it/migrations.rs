@@ -6,7 +6,7 @@ use sqlx::{ConnectOptions, Executor};
 use crate::support::postgres::{database, new_database, pool_on};
 
 #[tokio::test]
-async fn it_outwaits_its_time_limits_and_leaves_the_sessions_as_they_were() {
+async fn migrate_retries_after_a_lock_timeout_and_keeps_session_settings() {
     let options = new_database().await;
     let mut other = options.connect().await.expect("connect");
     other.lock().await.expect("lock as sqlx's migrator does");

@@ -37,7 +37,7 @@ async fn pass(pool: &PgPool, hours: u32) {
 }
 
 #[tokio::test]
-async fn a_late_retry_after_the_answer_is_gone_and_after_the_record_is() {
+async fn late_retry_gets_410_after_the_response_expires_and_runs_after_the_key_expires() {
     for purged in [false, true] {
         let (pool, router) = month().await;
         let retry = async || {
@@ -70,7 +70,7 @@ async fn a_late_retry_after_the_answer_is_gone_and_after_the_record_is() {
 }
 
 #[tokio::test]
-async fn purging_takes_what_is_due_and_nothing_else() {
+async fn purge_removes_only_expired_responses_and_keys() {
     let (pool, router) = month().await;
     send(&router, request("/payments", "k", "{}")).await;
     sqlx::query(
@@ -92,7 +92,7 @@ async fn purging_takes_what_is_due_and_nothing_else() {
 }
 
 #[tokio::test]
-async fn a_record_without_its_answer_is_under_400_bytes() {
+async fn record_without_its_response_is_under_400_bytes() {
     let (pool, router) = month().await;
     // The key and the tenant name together exceed this test's limit of 400 bytes per record. So the test passes only if
     // a finished record does not store them.
@@ -119,7 +119,7 @@ async fn a_record_without_its_answer_is_under_400_bytes() {
 }
 
 #[tokio::test]
-async fn of_a_large_answer_only_the_location_is_kept() {
+async fn oversized_response_is_not_stored_except_for_its_location() {
     let pool = database(3).await;
     table(&pool).await;
     let router = service(&pool, Idempotency::new(pool.clone()).longest_answer(4));

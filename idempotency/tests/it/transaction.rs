@@ -132,7 +132,7 @@ pub(crate) async fn payments(pool: &PgPool) -> i64 {
 }
 
 #[tokio::test]
-async fn the_server_commits_and_the_answer_never_arrives() {
+async fn retry_after_a_lost_response_gets_the_stored_response() {
     let (pool, router) = simple().await;
     // Pretend that the caller never received this first response.
     let lost = send(&router, request("/payments", "k", r#"{"cents":5}"#)).await;
@@ -145,7 +145,7 @@ async fn the_server_commits_and_the_answer_never_arrives() {
 }
 
 #[tokio::test]
-async fn the_replayed_answer_means_the_same_after_the_resource_changed() {
+async fn replayed_response_is_unchanged_after_the_resource_is_deleted() {
     let (pool, router) = simple().await;
     let first = send(&router, request("/payments", "k", r#"{"cents":5}"#)).await;
     sqlx::query("delete from payments")
@@ -158,7 +158,7 @@ async fn the_replayed_answer_means_the_same_after_the_resource_changed() {
 }
 
 #[tokio::test]
-async fn two_identical_requests_race() {
+async fn concurrent_identical_requests_run_once_and_the_other_gets_409() {
     let options = new_database().await;
     let (one, other) = (pool_on(&options, 3).await, pool_on(&options, 3).await);
     // Two processes of the service migrate at once.
@@ -189,7 +189,7 @@ async fn two_identical_requests_race() {
 }
 
 #[tokio::test]
-async fn a_rival_does_not_wait_for_the_first_ones_commit() {
+async fn concurrent_request_is_rejected_without_waiting_for_the_first_commit() {
     let options = new_database().await;
     let (one, other) = (pool_on(&options, 3).await, pool_on(&options, 3).await);
     hookgate_idempotency::migrate(&one).await.expect("migrate");
@@ -229,7 +229,7 @@ async fn a_rival_does_not_wait_for_the_first_ones_commit() {
 }
 
 #[tokio::test]
-async fn same_key_other_payload() {
+async fn same_key_with_a_different_body_gets_422() {
     let (pool, router) = simple().await;
     send(&router, request("/payments", "k", r#"{"cents":5}"#)).await;
     let other = send(&router, request("/payments", "k", r#"{"cents":6}"#)).await;
@@ -312,7 +312,7 @@ async fn a_success_that_was_not_committed_is_not_reported() {
 }
 
 #[tokio::test]
-async fn a_commit_that_fails_for_a_passing_reason_asks_for_a_retry() {
+async fn transient_commit_failure_returns_503_and_a_permanent_one_500() {
     let (pool, router) = simple().await;
     let refuse = "create function refuse() returns trigger language plpgsql as
                       $$ begin raise exception using errcode = new.cents::text; end $$;
@@ -336,7 +336,7 @@ async fn a_commit_that_fails_for_a_passing_reason_asks_for_a_retry() {
 }
 
 #[tokio::test]
-async fn requests_without_a_usable_key_are_refused() {
+async fn requests_without_a_valid_key_are_rejected() {
     let (pool, router) = simple().await;
     let missing = Request::post("/payments")
         .extension(Tenant::new("acme"))
@@ -405,7 +405,7 @@ async fn where_keys_are_optional_a_request_without_one_runs_every_time() {
 }
 
 #[tokio::test]
-async fn without_the_database_nothing_runs() {
+async fn unavailable_database_returns_503_with_retry_after() {
     let (pool, router) = simple().await;
     pool.close().await;
     let answer = send(&router, request("/payments", "k", "{}")).await;

@@ -22,7 +22,7 @@ async fn patient(router: &Router, body: &str) -> Answer {
 }
 
 #[tokio::test]
-async fn a_request_that_prefers_to_wait_gets_the_first_ones_answer() {
+async fn request_with_prefer_wait_gets_the_response_of_the_running_request() {
     let pool = database(5).await;
     table(&pool).await;
     let router = service(&pool, Idempotency::new(pool.clone()));
@@ -65,7 +65,7 @@ async fn waiting_is_bounded_in_time_and_number() {
 }
 
 #[tokio::test]
-async fn a_hundred_agents_hammer_one_key_through_two_processes() {
+async fn hundred_concurrent_clients_with_one_key_cause_one_effect_across_two_processes() {
     let options = new_database().await;
     let pools = [pool_on(&options, 4).await, pool_on(&options, 4).await];
     hookgate_idempotency::migrate(&pools[0])

@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_surrounding_repository_is_not_named_but_a_published_crate_is() {
+    fn commit_comes_from_cargo_vcs_info_and_not_from_an_enclosing_repository() {
         let folder = repository();
         let package = folder.path().join("hookgate");
         fs::create_dir(&package).unwrap();
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn an_archive_is_named_even_in_a_new_repository() {
+    fn git_archive_keeps_its_commit_inside_another_repository() {
         let (source, copy) = (repository(), repository());
         fs::write(source.path().join(".git-commit"), "$Format:%H$\n").unwrap();
         fs::write(

@@ -203,7 +203,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_style_is_found_again() {
+    fn original_json_formatting_is_recovered_for_each_style() {
         let written = [
             r#"{"b":[1,{"ü/<":"é😀"}],"a":{},"c":[]}"#,
             r#"{"b": [1, {"ü/<": "é😀"}], "a": {}, "c": []}"#,
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn deep_documents_are_not_blown_up() {
+    fn reformatting_deeply_nested_json_has_bounded_output() {
         let deep = format!("{}{}", "[".repeat(50_000), "]".repeat(50_000));
         assert_eq!(
             styles(deep.as_bytes(), |text| text.len() > deep.len() * 4 + 5_000),

@@ -30,7 +30,7 @@ fn parts(parts: &[&[u8]]) -> Vec<u8> {
 }
 
 #[test]
-fn a_form_has_a_value_if_all_its_namesakes_agree() {
+fn repeated_form_field_has_a_value_only_if_all_occurrences_agree() {
     for (body, expected) in [
         ("a=x+y%21", "x y!"),
         ("a=1&A=1&%61=1", "1"),
@@ -56,7 +56,7 @@ fn a_form_has_a_value_if_all_its_namesakes_agree() {
 }
 
 #[test]
-fn json_has_a_value_if_all_its_namesakes_agree() {
+fn repeated_json_key_has_a_value_only_if_all_occurrences_agree() {
     for (body, expected) in [
         (r#"{"a":{"b":1},"\ud83d":2}"#, "1"),
         (r#"{"a":{"b":1,"B":1,"b":1}}"#, "1"),
@@ -91,7 +91,7 @@ fn json_has_a_value_if_all_its_namesakes_agree() {
 }
 
 #[test]
-fn a_part_is_what_stands_between_its_headers_and_the_next_boundary() {
+fn multipart_field_is_read_up_to_the_boundary_and_malformed_parts_are_rejected() {
     let table: [(&[&[u8]], &str); 10] = [
         (
             &[b"name=\"a\"\r\n\r\n1\r\n--bb\r\n+%41"],
@@ -177,7 +177,7 @@ fn text_is_read_in_the_declared_character_set() {
 
 proptest! {
     #[test]
-    fn a_pointer_finds_what_serde_finds(pointer in "(/(a|b|0|1|a~1b|~0)){1,4}") {
+    fn json_pointer_lookup_agrees_with_serde_json(pointer in "(/(a|b|0|1|a~1b|~0)){1,4}") {
         let document = serde_json::json!({"a": [{"b": 1, "a/b": "x"}, [null]], "b": {"0": true, "~": {}}});
         let (text, expected) = (document.to_string(), document.pointer(&pointer).map(ToString::to_string));
         let expected = expected.as_deref().map_or(Found::Absent, |json| Found::Value(Value::Json(json)));

@@ -7,7 +7,7 @@ fn text(document: &[u8], pointer: &str) -> Option<String> {
 }
 
 #[test]
-fn values_are_found_where_the_pointer_says() {
+fn json_pointer_finds_scalar_values() {
     let document = br#"{"a":{"b":[{"c":1},{"c":"two"}],"d/e":{"~":true}},"":"empty","z":null}"#;
     assert_eq!(text(document, "/a/b/0/c").as_deref(), Some("1"));
     assert_eq!(text(document, "/a/b/1/c").as_deref(), Some("two"));
@@ -29,7 +29,7 @@ fn values_are_found_where_the_pointer_says() {
 }
 
 #[test]
-fn a_value_and_something_inside_it_are_both_found() {
+fn scan_finds_both_a_value_and_its_nested_values() {
     let found = scan(br#"{"a":{"b":{"c":1}}}"#, &["/a", "/a/b/c", "/a/b"]);
     assert_eq!(
         found,
@@ -38,7 +38,7 @@ fn a_value_and_something_inside_it_are_both_found() {
 }
 
 #[test]
-fn of_a_repeated_key_the_last_counts_and_takes_nothing_from_the_first() {
+fn last_duplicate_key_replaces_the_first_entirely() {
     assert_eq!(text(br#"{"id":1,"id":2}"#, "/id").as_deref(), Some("2"));
     assert_eq!(text(br#"{"a":{"id":1},"a":{"x":2}}"#, "/a/id"), None);
     assert_eq!(text(br#"{"a":{"id":1},"a":3}"#, "/a/id"), None);
@@ -49,7 +49,7 @@ fn of_a_repeated_key_the_last_counts_and_takes_nothing_from_the_first() {
 }
 
 #[test]
-fn a_repeated_key_is_seen_anywhere_on_the_way_and_nowhere_else() {
+fn duplicate_key_is_detected_only_along_the_pointer_path() {
     for document in [
         r#"{"a":{"b":1,"\u0062":2}}"#,
         r#"{"a":{"b":1},"a":{"b":1}}"#,
@@ -81,7 +81,7 @@ fn numbers_keep_every_digit() {
 }
 
 #[test]
-fn strings_are_exact_and_those_no_text_can_hold_are_absent() {
+fn strings_are_unescaped_exactly_and_one_with_a_lone_surrogate_is_absent() {
     assert_eq!(
         text(br#"{"id":"a\u0000b"}"#, "/id").as_deref(),
         Some("a\0b")
@@ -98,7 +98,7 @@ fn strings_are_exact_and_those_no_text_can_hold_are_absent() {
 }
 
 #[test]
-fn a_key_or_a_value_that_is_no_valid_text_hides_nothing_beside_it() {
+fn invalid_unicode_does_not_hide_sibling_fields() {
     let beside: [&[u8]; 5] = [
         br#"{"\ud83d":1,"id":7,"a":{"id":8}}"#,
         br#"{"id":7,"a":{"x":{"\udc00\ud800":[]},"id":8}}"#,
@@ -125,7 +125,7 @@ fn a_byte_order_mark_is_not_part_of_the_document() {
 }
 
 #[test]
-fn what_is_not_json_to_its_end_yields_nothing() {
+fn malformed_json_or_trailing_data_yields_no_values() {
     let broken: [&[u8]; 6] = [
         b"{\"id\":1",
         b"{\"id\":1}}",
@@ -145,7 +145,7 @@ fn what_is_not_json_to_its_end_yields_nothing() {
 }
 
 #[test]
-fn a_hundred_thousand_brackets_neither_overflow_the_stack_nor_hide_what_stands_beside_them() {
+fn deep_nesting_does_not_overflow_the_stack_or_hide_sibling_fields() {
     let deep = format!(
         "{{\"x\":{}{},\"id\":7}}",
         "[".repeat(100_000),
@@ -158,7 +158,7 @@ fn a_hundred_thousand_brackets_neither_overflow_the_stack_nor_hide_what_stands_b
 }
 
 #[test]
-fn elements_of_an_array_are_its_texts() {
+fn array_is_split_into_raw_elements_up_to_a_limit() {
     assert_eq!(elements(r#"[{"a": 1}, 2]"#), Some(vec![r#"{"a": 1}"#, "2"]));
     assert_eq!(elements("[]"), Some(vec![]));
     assert_eq!(elements("{}"), None);
@@ -170,7 +170,7 @@ fn elements_of_an_array_are_its_texts() {
 }
 
 #[test]
-fn asking_only_for_presence_finds_the_same() {
+fn presence_only_scan_agrees_with_a_full_scan() {
     let values: [&[u8]; 11] = [
         b"null",
         b"false",

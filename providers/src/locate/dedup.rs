@@ -180,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_changes_on_every_attempt_is_refused() {
+    fn request_ids_and_attempt_counters_are_rejected_as_dedup_keys() {
         for header in [
             "x-request-id",
             "traceparent",
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_refused_alone_but_may_complete_a_composite() {
+    fn timestamp_is_rejected_as_a_dedup_key_unless_part_of_a_composite() {
         for pointer in [
             "/timestamp",
             "/data/createdAt",

@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_what_is_shown() {
+    fn location_round_trips_through_parse_and_display() {
         for text in [
             "header:x-event-id",
             "json:/data/id",
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_refused_with_what_to_write_instead() {
+    fn invalid_location_is_rejected_with_a_specific_error() {
         assert!(matches!(
             parse("x-event-id"),
             Err(LocateError::UnknownKind(_))

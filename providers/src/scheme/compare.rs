@@ -27,7 +27,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_texts_are_the_same_only_if_every_byte_is() {
+    fn comparison_detects_any_changed_bit_or_length() {
         let text: Vec<u8> = (0..71).collect();
         for length in 0..text.len() {
             let one = &text[..length];

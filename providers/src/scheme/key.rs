@@ -214,7 +214,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_secret_that_was_used_in_one_form_is_still_right_in_another() {
+    fn one_secret_gives_the_correct_key_in_each_key_form() {
         let secret = Secret::new("0a:0b0c").expect("a secret");
         let bytes = |form: KeyForm| form.held(&secret, "17").map(|key| key.bytes.to_vec());
         for _ in 0..2 {
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_prepared_for_one_hash_function_is_still_right_for_another() {
+    fn one_key_gives_the_correct_hmac_for_each_hash_function() {
         let key = Key::new(b"key".to_vec(), None);
         let message = [b"message"[..].into()];
         for hash in [
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_key_was_prepared_into_is_wiped_when_dropped() {
+    fn hmac_hash_states_implement_zeroize_on_drop() {
         // The only secret data in an `Hmac` is its inner and outer hash state. So it is enough to check that each hash
         // function zeroes its state on drop.
         const fn wiped<T: zeroize::ZeroizeOnDrop>() {}

@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn without_an_id_only_the_only_key_counts() {
+    fn missing_kid_is_accepted_only_if_the_set_has_one_key() {
         let one = r#"{"kty":"OKP","crv":"Ed25519","kid":"a","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}"#;
         let two = one.replace("\"a\"", "\"b\"");
         let verifies = |set: String, kid| {
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn more_keys_than_anybody_has_are_none() {
+    fn key_set_with_too_many_keys_or_bytes_is_rejected() {
         let set = |count| {
             format!(
                 r#"{{"keys":[{}]}}"#,

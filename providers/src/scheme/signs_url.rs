@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn schemes_over_the_url_say_so_and_others_do_not() {
+    fn signs_url_is_true_only_for_schemes_that_sign_the_url() {
         for name in [
             "twilio",
             "square",

@@ -364,7 +364,7 @@ mod tests {
 
     /// Checks signatures against the test vectors of the Standard Webhooks reference libraries.
     #[test]
-    fn the_published_vectors_come_out() {
+    fn signatures_match_the_published_test_vectors() {
         let vectors = [
             (
                 "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw",

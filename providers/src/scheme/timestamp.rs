@@ -324,7 +324,7 @@ mod tests {
 
     /// Serializers write 1700000001.0 as `1700000001`, so versions with and without a fraction must use the same unit.
     #[test]
-    fn numbers_with_and_without_a_fraction_are_of_one_scale() {
+    fn fractional_version_is_truncated_to_the_same_unit_as_an_integer() {
         assert_eq!(version("1700000000.5", true), Some(1_700_000_000));
         assert_eq!(version("1700000001", true), Some(1_700_000_001));
         assert_eq!(version("-1.25", true), Some(-1));

@@ -108,7 +108,7 @@ fn the_whole_document_may_be_the_batch_and_an_empty_batch_has_no_events() {
 }
 
 #[test]
-fn what_is_not_the_batch_it_should_be_is_one_event() {
+fn body_without_the_batch_array_is_one_event() {
     for body in [r#"{"events":{"id":"1"}}"#, r#"{"id":"1"}"#, "not json"] {
         let found = events(&batching("/events"), body);
         assert_eq!((found.len(), &found[0].pointer), (1, &None), "{body}");

@@ -233,7 +233,7 @@ fn each_element_has_its_own_id_type_key_version_fingerprint_and_place() {
 }
 
 #[test]
-fn an_element_repeated_in_a_batch_is_a_copy() {
+fn element_repeated_in_a_batch_is_a_duplicate() {
     for batch in BATCHES {
         let events = batch.send(&[batch.one, batch.other, batch.one]);
         assert_eq!(
@@ -246,7 +246,7 @@ fn an_element_repeated_in_a_batch_is_a_copy() {
 }
 
 #[test]
-fn an_honest_retry_in_another_batch_is_a_copy_and_a_changed_element_is_not() {
+fn retry_in_another_batch_is_a_duplicate_but_a_changed_element_is_not() {
     for batch in BATCHES {
         let first = &batch.send(&[batch.other, batch.one])[1];
         let retry = &batch.send(&[batch.again])[0];

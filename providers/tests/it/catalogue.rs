@@ -35,7 +35,7 @@ fn names_are_unique_sorted_and_plain_and_every_provider_cites_its_documentation(
 }
 
 #[test]
-fn no_provider_takes_a_request_id_an_attempt_or_a_time_for_its_delivery_id() {
+fn no_provider_uses_a_request_id_attempt_or_timestamp_as_its_delivery_id() {
     for provider in ALL {
         for locate in provider.delivery_id {
             assert_eq!(
@@ -49,7 +49,7 @@ fn no_provider_takes_a_request_id_an_attempt_or_a_time_for_its_delivery_id() {
 }
 
 #[test]
-fn whose_body_is_not_signed_warns_of_it_and_says_so_in_its_quirks_and_its_module() {
+fn provider_with_an_unsigned_body_has_a_warning_and_documents_it() {
     for provider in ALL {
         let warns = provider.warnings().contains(&Warning::BodyNotSigned);
         assert_eq!(warns, !provider.covers.body, "{}", provider.name);
@@ -86,7 +86,7 @@ fn says_unsigned(text: &str) -> bool {
 }
 
 #[test]
-fn a_provider_that_says_its_secret_travels_is_one_whose_scheme_lets_it() {
+fn providers_that_send_their_secret_in_the_request_have_a_warning() {
     let travels =
         |warning: &Warning| matches!(warning, Warning::SecretInRequest | Warning::SecretInUrl);
     let warns = |name: &str| find(name).map(|provider| provider.warnings().iter().any(travels));
@@ -124,7 +124,7 @@ fn module_doc(name: &str) -> String {
 }
 
 #[test]
-fn the_page_of_all_providers_is_what_the_catalogue_says() {
+fn providers_md_matches_the_catalogue() {
     let written =
         std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/PROVIDERS.md"))
             .unwrap();
@@ -154,7 +154,7 @@ fn every_module_of_the_catalogue_is_in_it() {
 }
 
 #[test]
-fn what_is_taken_is_answered_with_success_and_what_is_refused_is_not() {
+fn every_provider_gets_2xx_when_accepted_and_4xx_when_rejected() {
     for provider in ALL {
         assert!(
             (200..300).contains(&provider.reply.status),

@@ -44,7 +44,7 @@ fn encoding_headers(coding: &str) -> Headers {
 }
 
 #[test]
-fn each_coding_is_undone_and_damage_or_a_tail_is_not_guessed_at() {
+fn each_content_encoding_decodes_and_rejects_truncated_or_trailing_data() {
     for (name, body) in every_coding() {
         let coding = Coding::of(&encoding_headers(name)).unwrap();
         assert_eq!(coding.decode(&body, 1000).as_deref(), Some(PLAIN), "{name}");
@@ -86,7 +86,7 @@ fn each_coding_is_undone_and_damage_or_a_tail_is_not_guessed_at() {
 }
 
 #[test]
-fn no_coding_and_identity_are_the_same_and_what_is_unknown_or_stacked_is_refused() {
+fn missing_encoding_is_identity_and_unknown_or_stacked_encodings_are_rejected() {
     for nothing in ["", "identity", "Identity , identity", "utf-8", "UTF8"] {
         assert_eq!(
             Coding::of(&encoding_headers(nothing)),
@@ -129,7 +129,7 @@ fn bomb() -> Vec<u8> {
 }
 
 #[test]
-fn a_bomb_costs_what_is_allowed_and_not_what_it_claims() {
+fn decompression_bomb_is_rejected_with_bounded_memory() {
     let bomb = bomb();
     let cost = measure(|| assert_eq!(Coding::Zstd.decode(&bomb, 1 << 20), None));
     assert!(cost.bytes_max < 24 << 20, "{}", cost.bytes_max);
@@ -194,7 +194,7 @@ impl Compressed {
 }
 
 #[test]
-fn a_signature_is_over_the_form_the_provider_signs_and_the_event_is_read_decoded() {
+fn signature_covers_the_compressed_or_decoded_body_as_the_provider_declares() {
     for signed in [SignedForm::Received, SignedForm::Decoded] {
         let request = Compressed::new(signed, gzip(PLAIN));
         let event = request.judge(&request.provider, "s").unwrap();
@@ -221,7 +221,7 @@ fn a_signature_is_over_the_form_the_provider_signs_and_the_event_is_read_decoded
 }
 
 #[test]
-fn a_destination_gets_the_signature_over_the_form_its_provider_signs() {
+fn resigned_compressed_request_verifies_at_the_destination() {
     for signed in [SignedForm::Received, SignedForm::Decoded] {
         let received = Compressed::new(signed, gzip(PLAIN));
         let Compressed {
@@ -247,7 +247,7 @@ fn a_destination_gets_the_signature_over_the_form_its_provider_signs() {
 }
 
 #[test]
-fn a_retry_that_was_compressed_anew_is_a_copy() {
+fn recompressed_retry_has_the_same_fingerprint() {
     let slow = |level| {
         let mut encoder = flate2::GzBuilder::new()
             .mtime(level)
@@ -263,7 +263,7 @@ fn a_retry_that_was_compressed_anew_is_a_copy() {
 }
 
 #[test]
-fn what_was_signed_as_received_is_an_event_though_it_cannot_be_decoded() {
+fn undecodable_body_is_accepted_only_if_the_signature_covers_the_raw_bytes() {
     let damaged = Compressed::new(SignedForm::Received, gzip(PLAIN)[..20].to_vec());
     assert_eq!(
         damaged.judge(&damaged.provider, "s").unwrap().delivery_id,
@@ -287,7 +287,7 @@ fn what_was_signed_as_received_is_an_event_though_it_cannot_be_decoded() {
 }
 
 #[test]
-fn a_body_is_weighed_up_to_a_limit() {
+fn decoded_length_is_measured_up_to_a_limit() {
     assert_eq!(
         hookgate_providers::Coding::Zstd.decoded_len(&bomb(), 1 << 20),
         1 << 20
@@ -303,7 +303,7 @@ fn a_body_is_weighed_up_to_a_limit() {
 }
 
 #[test]
-fn a_strangers_body_is_not_opened_to_tell_that_he_is_one() {
+fn body_is_not_decompressed_if_its_signature_is_invalid() {
     // Sixteen times the memory that is allowed below.
     let large = Compressed::new(SignedForm::Received, gzip(&vec![b' '; 1 << 20]));
     let cost = measure(|| {

@@ -90,7 +90,7 @@ fn each_provider_with_versions_has_a_sample_that_shows_one() {
 }
 
 #[test]
-fn any_changed_missing_or_extra_byte_of_the_body_is_refused() {
+fn any_changed_missing_or_extra_byte_of_the_body_is_rejected() {
     for signed in Signed::every()
         .iter()
         .filter(|signed| signed.provider.covers.body)
@@ -122,7 +122,7 @@ fn any_changed_missing_or_extra_byte_of_the_body_is_refused() {
 }
 
 #[test]
-fn any_changed_or_missing_byte_of_an_authenticating_header_is_refused() {
+fn any_changed_or_missing_byte_of_an_authenticating_header_is_rejected() {
     for signed in Signed::every() {
         for (name, value) in signed.authenticating() {
             for index in sweep::share((0..value.len()).step_by(signed.stride()), 5, 0) {
@@ -162,7 +162,7 @@ fn any_changed_or_missing_byte_of_an_authenticating_header_is_refused() {
 }
 
 #[test]
-fn a_repeated_authenticating_header_is_refused() {
+fn repeated_authenticating_header_is_rejected() {
     for signed in Signed::every()
         .iter()
         .filter(|signed| !signed.is_one_of_many_lines())
@@ -181,7 +181,7 @@ fn a_repeated_authenticating_header_is_refused() {
 }
 
 #[test]
-fn a_repeated_id_or_type_header_is_refused() {
+fn repeated_id_or_type_header_is_rejected() {
     for signed in Signed::every() {
         for locators in [signed.provider.delivery_id, signed.provider.event_type] {
             let Some(Locate::Header(name)) = locators.first() else {
@@ -205,7 +205,7 @@ fn a_repeated_id_or_type_header_is_refused() {
 }
 
 #[test]
-fn a_header_that_depends_on_the_secret_is_known_to_vouch() {
+fn every_secret_dependent_header_is_declared_as_a_credential() {
     for signed in Signed::every() {
         let Some(other) = Signed::new(signed.provider, signed.sample, "other") else {
             continue;
@@ -230,7 +230,7 @@ fn a_header_that_depends_on_the_secret_is_known_to_vouch() {
 }
 
 #[test]
-fn any_live_secret_may_match_and_which_one_did_is_known() {
+fn any_live_secret_verifies_and_its_index_is_reported() {
     for signed in Signed::every() {
         let others = [
             secret(signed.provider, "other"),
@@ -266,7 +266,7 @@ fn any_live_secret_may_match_and_which_one_did_is_known() {
 }
 
 #[test]
-fn a_signed_time_is_accepted_up_to_the_tolerance_and_refused_beyond_it_on_both_sides() {
+fn timestamp_is_accepted_only_within_the_tolerance_in_both_directions() {
     for signed in Signed::every()
         .iter()
         .filter(|signed| signed.tolerance().is_some())
@@ -312,7 +312,7 @@ fn has_untimed_alternative(provider: &Provider) -> bool {
 }
 
 #[test]
-fn a_provider_says_it_covers_the_time_exactly_when_every_signature_has_a_time() {
+fn covers_time_is_set_exactly_when_every_signature_has_a_timestamp() {
     let is_timed =
         |signed: &Signed| signed.tolerance().is_some() && !has_untimed_alternative(signed.provider);
     let differing = Signed::every()
@@ -324,7 +324,7 @@ fn a_provider_says_it_covers_the_time_exactly_when_every_signature_has_a_time() 
 }
 
 #[test]
-fn each_provider_covers_the_id_and_type_it_says_it_covers_and_no_more() {
+fn forged_id_or_type_header_is_rejected_exactly_when_declared_as_signed() {
     for signed in Signed::every() {
         let covers = signed.provider.covers;
         for (locators, covered) in [
@@ -358,7 +358,7 @@ fn reads(provider: &Provider, locate: &Locate, header: &str) -> bool {
 }
 
 #[test]
-fn the_same_event_sent_again_is_a_copy_and_a_changed_one_is_not() {
+fn resent_event_is_a_duplicate_but_a_changed_one_is_not() {
     for signed in Signed::every() {
         let first = event(signed.judge_headers(&signed.headers)).unwrap();
         let again = Signed::new(signed.provider, signed.sample, "right").unwrap();
@@ -396,7 +396,7 @@ const HAVE_TIMES_AS_IDS: [&str; 9] = [
 ];
 
 #[test]
-fn where_times_serve_as_ids_the_body_counts_too() {
+fn events_with_a_timestamp_as_id_are_also_distinguished_by_their_body() {
     for signed in Signed::every()
         .iter()
         .filter(|signed| HAVE_TIMES_AS_IDS.contains(&signed.provider.name))

@@ -53,7 +53,7 @@ fn round_trip(
 }
 
 #[test]
-fn the_shortest_description_is_a_header_name() {
+fn minimal_custom_hmac_needs_only_a_header_name() {
     let provider = described(json!({"header": "X-Signature"})).unwrap();
     let (headers, verified) = round_trip(&provider, &[], b"body").unwrap();
     assert_eq!(
@@ -64,7 +64,7 @@ fn the_shortest_description_is_a_header_name() {
 }
 
 #[test]
-fn every_algorithm_and_encoding_signs_what_it_verifies() {
+fn every_algorithm_and_encoding_round_trips_through_sign_and_verify() {
     for algorithm in ["sha1", "sha256", "sha384", "sha512"] {
         for encoding in ["hex", "base64", "base64url"] {
             let description = json!({"header": "x-sig", "algorithm": algorithm, "encoding": encoding, "prefix": "mac "});
@@ -77,7 +77,7 @@ fn every_algorithm_and_encoding_signs_what_it_verifies() {
 }
 
 #[test]
-fn times_ids_and_headers_can_be_signed_and_ids_are_found_where_they_are_said_to_be() {
+fn custom_hmac_can_sign_timestamps_ids_and_headers_and_locate_event_fields() {
     let provider = described(json!({
         "header": "x-sig", "pair": "v1",
         "signs": ["id", ".", "timestamp", "literal:|v1|", "header:x-kind", "method", "url", "body"],
@@ -102,7 +102,7 @@ fn times_ids_and_headers_can_be_signed_and_ids_are_found_where_they_are_said_to_
 
 /// Without a separator, id "d-12" with body "3" has the same signature as id "d-1" with body "23".
 #[test]
-fn an_id_whose_end_is_not_signed_is_not_covered() {
+fn id_without_a_separator_in_the_signed_text_does_not_count_as_signed() {
     let covers_id = |signs: &[&str], id: &str| {
         described(json!({ "header": "x-sig", "signs": signs, "delivery_id": id }))
             .unwrap()
@@ -120,7 +120,7 @@ fn an_id_whose_end_is_not_signed_is_not_covered() {
 }
 
 #[test]
-fn nonsense_is_refused_with_a_sentence_that_names_the_setting() {
+fn invalid_custom_hmac_is_rejected_with_the_option_name() {
     let refused = |description: Value, says: &str| {
         let error = described(description.clone())
             .err()
@@ -187,7 +187,7 @@ fn nonsense_is_refused_with_a_sentence_that_names_the_setting() {
 }
 
 #[test]
-fn a_source_may_say_where_ids_are_but_not_use_what_changes_on_every_attempt() {
+fn delivery_id_can_be_overridden_but_not_with_a_request_id() {
     let one = |text: &str| Some(OneOrMore::One(text.into()));
     let stripe = find("stripe").unwrap();
     let overridden = stripe

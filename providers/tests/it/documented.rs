@@ -20,7 +20,7 @@ fn in_one_lane(name: &str, first: &str, second: &str) -> bool {
 
 /// <https://docs.slack.dev/apis/events-api/>
 #[test]
-fn a_slack_workspace_is_rate_limited_once_a_minute() {
+fn slack_app_rate_limited_events_are_deduplicated_per_minute() {
     let limited = |minute: u32| {
         let body = format!(
             r#"{{"token":"t","type":"app_rate_limited","team_id":"T1","minute_rate_limited":{minute},"api_app_id":"A1"}}"#
@@ -73,7 +73,7 @@ fn the_events_of_a_square_order_have_types_of_their_own_and_one_lane() {
 
 /// <https://zoom.github.io/rivet-javascript/types/Users.UserUpdatedEvent.html>
 #[test]
-fn zoom_names_users_and_calls_otherwise_than_meetings() {
+fn zoom_user_call_and_meeting_events_have_dedup_and_ordering_keys() {
     let sent = |event: &str, object: &str, time: u64| {
         format!(
             r#"{{"event":"{event}","event_ts":{time},"payload":{{"account_id":"a","object":{{{object}}}}}}}"#
@@ -162,7 +162,7 @@ fn the_events_of_a_discord_entitlement_have_one_lane() {
 
 /// <https://developers.intercom.com/docs/references/webhooks/webhook-models>
 #[test]
-fn a_tag_in_intercom_is_about_its_contact() {
+fn intercom_tag_event_is_ordered_by_its_contact() {
     let tagged = |topic: &str, id: &str| {
         format!(
             r#"{{"type":"notification_event","id":"{id}","topic":"{topic}","created_at":1392731331,"delivery_attempts":1,
@@ -179,7 +179,7 @@ fn a_tag_in_intercom_is_about_its_contact() {
 
 /// <https://github.com/MicrosoftDocs/azure-devops-docs/blob/main/docs/service-hooks/events.md>
 #[test]
-fn azure_devops_names_the_update_before_the_work_item() {
+fn azure_devops_events_are_ordered_by_work_item_pull_request_or_ref() {
     let sent = |id: u32, resource: &str| {
         let body = format!(
             r#"{{"subscriptionId":"s","notificationId":{id},"eventType":"x","resource":{{{resource}}}}}"#
@@ -207,7 +207,7 @@ fn azure_devops_names_the_update_before_the_work_item() {
 
 /// <https://developers.webflow.com/data/reference/all-events>
 #[test]
-fn a_webflow_order_has_an_id_of_its_own() {
+fn webflow_events_are_ordered_by_order_id_or_item_id() {
     let order = |kind: &str, status: &str| {
         format!(
             r#"{{"triggerType":"{kind}","payload":{{"orderId":"dfa-3f1","status":"{status}","comment":""}}}}"#
@@ -263,7 +263,7 @@ fn a_paystack_transfer_is_recognised_and_a_refund_follows_its_payment() {
 
 /// <https://github.com/PagerDuty/developer-docs/blob/main/docs/webhooks/02-Behavior.md>
 #[test]
-fn a_note_in_pagerduty_is_about_its_incident() {
+fn pagerduty_note_is_ordered_by_its_incident() {
     let sent = |data: &str| {
         json(
             "pagerduty",
@@ -280,7 +280,7 @@ fn a_note_in_pagerduty_is_about_its_incident() {
 /// Delayed Events setting is on. Twilio's applies to its Event Streams product, and Intercom's after a 429 response.
 /// For the other providers, the period is the sum of the documented retry delays.
 #[test]
-fn receipts_must_outlive_the_last_retry_that_a_page_names() {
+fn retry_horizon_covers_each_providers_documented_retry_period() {
     let last_retries = [
         ("slack", 24),
         ("twilio", 4),
@@ -354,7 +354,7 @@ fn a_deletion_in_strapi_is_newer_than_the_last_update_and_in_its_lane() {
 
 /// <https://mailchimp.com/developer/transactional/docs/webhooks/>
 #[test]
-fn a_retry_of_mandrill_s_inbound_mail_is_a_copy_unless_it_is_the_test_mail() {
+fn mandrill_inbound_mail_retry_is_a_duplicate_unless_it_is_the_test_mail() {
     let key = |id: &str| {
         let mail = format!(
             r#"{{"event":"inbound","ts":1764500000,"msg":{{"headers":{{"Message-Id":"<{id}>"}}}}}}"#
@@ -383,7 +383,7 @@ fn a_retry_of_mandrill_s_inbound_mail_is_a_copy_unless_it_is_the_test_mail() {
 /// These providers document no retries, so an event that they send while hookgate is down may be lost. `hookgate check`
 /// warns about that if `resends_automatically` is false.
 #[test]
-fn providers_whose_pages_name_no_retries_are_not_expected_to_retry() {
+fn providers_without_documented_retries_are_not_expected_to_retry() {
     for name in [
         "bitbucket-server",
         "buildkite",

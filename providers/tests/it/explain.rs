@@ -81,7 +81,7 @@ impl Case {
 }
 
 #[test]
-fn a_secret_that_should_be_read_another_way_is_recognised() {
+fn secret_with_the_wrong_encoding_quoting_or_prefix_is_diagnosed() {
     const TEXT: &str = "MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIzNDU2Nzg5MDE=";
     let bytes = "01234567890123456789012345678901";
     let hex = "3031323334353637383930313233343536373839303132333435363738393031";
@@ -277,7 +277,7 @@ fn other_changes_of_the_body_are_recognised() {
 }
 
 #[test]
-fn a_bomb_is_not_unpacked() {
+fn explain_does_not_unpack_a_decompression_bomb() {
     use std::io::Write;
     let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::best());
     (0..512).for_each(|_| gzip.write_all(&[0; 1 << 16]).unwrap());
@@ -369,7 +369,7 @@ fn a_url_or_method_that_a_proxy_changed_is_recognised() {
 }
 
 #[test]
-fn headers_of_another_family_or_name_or_in_another_writing_are_recognised() {
+fn renamed_or_reencoded_signature_headers_are_diagnosed() {
     let rename = |case: &Case, from: &str, to: &str| -> Headers {
         case.headers
             .iter()
@@ -452,7 +452,7 @@ fn another_providers_request_is_recognised_with_the_right_secret_and_without() {
 }
 
 #[test]
-fn test_and_live_mode_are_told_where_the_event_says_so() {
+fn wrong_secret_finding_mentions_the_events_test_mode() {
     let found = Case::signed("stripe", "s3cret-key", &[], "{\"livemode\":false}")
         .with_secret("another-key")
         .first();
@@ -467,7 +467,7 @@ fn test_and_live_mode_are_told_where_the_event_says_so() {
 }
 
 #[test]
-fn what_is_not_refused_or_cannot_be_judged_is_said() {
+fn explain_reports_an_accepted_request_and_a_missing_or_unusable_secret() {
     let mut case = Case::signed("stripe", "s3cret-key", &[], "{}");
     assert_eq!(case.all(), [Finding::Accepted]);
     case.secrets = Vec::new();
@@ -483,7 +483,7 @@ fn what_is_not_refused_or_cannot_be_judged_is_said() {
 
 /// Every refusal gets an explanation, even if the secret is malformed or belongs to another of the provider's schemes.
 #[test]
-fn of_whatever_is_refused_something_is_said() {
+fn every_rejected_request_gets_an_explanation() {
     let no_headers = Headers::new();
     for (index, signed) in Signed::swept().enumerate() {
         let mut requests = vec![(&signed.headers, &signed.body[..])];

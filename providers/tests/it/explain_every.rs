@@ -62,7 +62,7 @@ fn for_every_provider_an_old_secret_is_recognised() {
 }
 
 #[test]
-fn for_every_provider_a_secret_that_is_just_wrong_is_called_wrong() {
+fn for_every_provider_a_wrong_secret_is_reported() {
     for signed in Signed::swept().filter(|signed| signed.is_cheap()) {
         let live = [
             secret(signed.provider, "other"),
@@ -194,7 +194,7 @@ fn for_every_provider_with_shared_keys_a_line_break_behind_the_secret_is_recogni
 }
 
 #[test]
-fn for_every_provider_that_signs_the_url_another_url_is_told_of() {
+fn for_every_provider_that_signs_the_url_a_changed_url_is_reported() {
     let mut names = Vec::new();
     // Skip google-pubsub. Its token's audience is normally compared with the URL, but the test secret sets a fixed
     // audience, so the URL does not matter. `provider_keys.rs` tests a changed URL for this provider.

@@ -51,7 +51,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 96, failure_persistence: None, rng_seed: proptest::test_runner::RngSeed::Fixed(3), ..ProptestConfig::default() })]
 
     #[test]
-    fn nothing_printed_holds_a_piece_of_a_secret_a_signature_or_the_body(
+    fn explanation_never_prints_part_of_a_secret_signature_or_body(
         provider in provider(), secret in gibberish(16..40), configured in gibberish(16..40), text in gibberish(16..60),
         spoil in 0..6_u8, age in -100_000..100_000_i64,
     ) {
@@ -93,7 +93,7 @@ proptest! {
     }
 
     #[test]
-    fn whatever_is_given_an_explanation_comes_back(
+    fn arbitrary_request_always_gets_an_explanation(
         provider in provider(), lines in proptest::collection::vec(("[a-z_-]{0,20}", proptest::collection::vec(any::<u8>(), 0..60)), 0..6),
         body in proptest::collection::vec(any::<u8>(), 0..200), url in any::<String>(), method in "[A-Z]{0,7}", now in any::<i64>(),
     ) {

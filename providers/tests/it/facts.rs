@@ -49,7 +49,7 @@ pub(crate) fn event_of(
 
 /// <https://developers.klaviyo.com/en/docs/working_with_system_webhooks>
 #[test]
-fn klaviyo_writes_the_time_as_a_date_and_names_its_events() {
+fn klaviyo_request_with_an_http_date_timestamp_verifies_and_has_an_event_id() {
     let klaviyo = provider("klaviyo");
     let body = br#"{"data":[{"external_id":"evt-7","topic":"event:klaviyo.sent_sms"}]}"#;
     let date = "Thu, 04 Jan 2024 18:05:25 GMT";
@@ -80,7 +80,7 @@ fn klaviyo_writes_the_time_as_a_date_and_names_its_events() {
 
 /// The payload follows `BalancePlatformTransferNotification` in <https://github.com/Adyen/adyen-openapi>.
 #[test]
-fn updates_of_one_adyen_transfer_are_events_of_their_own_in_their_order() {
+fn adyen_transfer_updates_are_distinct_events_ordered_by_sequence_number() {
     let update = |number: u32| {
         let body = format!(
             r#"{{"type":"balancePlatform.transfer.updated","data":{{"id":"TR1","sequenceNumber":{number}}},"timestamp":"2026-01-02T03:04:05Z"}}"#
@@ -100,7 +100,7 @@ fn updates_of_one_adyen_transfer_are_events_of_their_own_in_their_order() {
 
 /// <https://shopify.dev/docs/apps/build/webhooks/delivery-structure>
 #[test]
-fn shopify_s_webhook_id_tells_copies_and_its_event_id_does_not() {
+fn shopify_duplicates_are_detected_by_webhook_id_and_not_event_id() {
     let sent = |webhook: &str| {
         let headers = [
             ("x-shopify-topic", "orders/updated"),
@@ -118,7 +118,7 @@ fn shopify_s_webhook_id_tells_copies_and_its_event_id_does_not() {
 /// opening of an email under the same id. An id is also reused when a user withdraws an Instagram message, or when a
 /// ticket changes.
 #[test]
-fn where_an_id_names_an_object_the_provider_says_so() {
+fn providers_whose_ids_identify_objects_are_declared_as_such() {
     let objects = [
         "postmark",
         "meta",
@@ -150,7 +150,7 @@ fn where_an_id_names_an_object_the_provider_says_so() {
 /// If the body is not fully signed, a request with a known id but a different body must count as a conflict, not as a
 /// new event. Otherwise, an attacker could reuse a captured signature to get any body handled.
 #[test]
-fn where_a_signature_leaves_the_body_open_its_id_names_the_event() {
+fn providers_with_a_partly_unsigned_body_treat_ids_as_event_ids() {
     for name in [
         "adyen",
         "dropbox-sign",
@@ -187,7 +187,7 @@ fn times_without_a_zone_and_with_a_named_one_are_versions() {
 
 /// <https://core.telegram.org/bots/api#update>
 #[test]
-fn telegram_s_update_id_orders_nothing() {
+fn telegram_version_comes_from_the_date_and_not_update_id() {
     let update = |id: u32, date: u32| {
         event(
             "telegram",
@@ -200,7 +200,7 @@ fn telegram_s_update_id_orders_nothing() {
 }
 
 #[test]
-fn monday_and_chargebee_want_200_and_line_an_answer_within_two_seconds() {
+fn monday_and_chargebee_get_200_and_line_has_a_two_second_deadline() {
     for name in ["monday", "chargebee"] {
         assert_eq!(provider(name).reply.status, 200, "{name}");
     }
@@ -209,7 +209,7 @@ fn monday_and_chargebee_want_200_and_line_an_answer_within_two_seconds() {
 
 /// <https://developers.pandadoc.com/docs/webhook-deduplication>
 #[test]
-fn pandadoc_s_id_is_in_a_header() {
+fn pandadoc_event_id_comes_from_a_header() {
     let pandadoc = provider("pandadoc");
     let sample = pandadoc.samples[0];
     let (headers, _) = sample.render("550e8400", NOW);
@@ -241,7 +241,7 @@ fn a_contentful_entry_that_is_published_is_newer_than_its_draft() {
 }
 
 #[test]
-fn what_changes_between_tries_of_one_event_makes_no_other_event() {
+fn fields_that_change_between_retries_do_not_affect_the_fingerprint() {
     let tries = [
         (
             "stripe",
@@ -276,7 +276,7 @@ fn what_changes_between_tries_of_one_event_makes_no_other_event() {
 }
 
 #[test]
-fn what_a_test_button_sends_is_never_a_copy() {
+fn provider_test_events_are_never_deduplicated() {
     let stripe = |id: &str| {
         event(
             "stripe",
@@ -300,7 +300,7 @@ fn what_a_test_button_sends_is_never_a_copy() {
 }
 
 #[test]
-fn a_type_that_the_signed_body_can_t_have_is_told_of() {
+fn unsigned_event_type_that_contradicts_the_signed_body_is_flagged() {
     let is_wrong = |name: &str, headers: &[(&str, &str)], body: &str| {
         event(name, "secret", headers, body).type_contradicted
     };
@@ -353,7 +353,7 @@ fn bitbucket_data_center_names_event_and_repository_in_the_signed_body() {
 
 /// <https://github.com/supabase/auth>
 #[test]
-fn a_retry_of_a_supabase_hook_has_another_webhook_id_and_is_a_copy() {
+fn supabase_retry_with_a_new_webhook_id_is_a_duplicate() {
     let body = r#"{"metadata":{"uuid":"8b34dcdd","time":"2025-04-29T13:13:24.755552-07:00","name":"send-sms"},"user":{"id":"u"}}"#;
     let secret = "v1,whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
     let (first, again) = (
@@ -367,7 +367,7 @@ fn a_retry_of_a_supabase_hook_has_another_webhook_id_and_is_a_copy() {
 }
 
 #[test]
-fn mandrill_s_test_events_are_never_copies() {
+fn mandrill_test_event_ids_are_recognised() {
     let mandrill = provider("mandrill");
     assert!(mandrill.is_test_id("exampleaaaaaaaaaaaaaaaaaaaaaaaaa/send/1580762074"));
     assert!(!mandrill.is_test_id("7761629d118b4e0c9c1f/send/1580762074"));
@@ -410,7 +410,7 @@ fn postmark_s_inbound_mail_has_an_id_and_a_type() {
 }
 
 #[test]
-fn a_telegram_update_has_the_name_of_its_member_as_its_type() {
+fn telegram_event_type_is_the_name_of_the_update_field() {
     for name in [
         "edited_channel_post",
         "business_message",
@@ -429,7 +429,7 @@ fn a_telegram_update_has_the_name_of_its_member_as_its_type() {
 }
 
 #[test]
-fn mailchimp_is_judged_by_its_token_or_else_by_its_signature() {
+fn mailchimp_is_verified_by_its_url_token_or_its_signature() {
     // This value was computed with Python's `hmac` module.
     let signature =
         "t=1700000000,v1=a64f29c51b61dc1b5d90877a85097efa74aee86f46b9b9b9a15ebb4b309b8cda";

@@ -7,7 +7,7 @@ use crate::signed::NOW;
 use crate::signed::secret_for;
 
 #[test]
-fn a_signed_ping_or_challenge_is_answered_and_an_unsigned_one_is_not() {
+fn signed_handshake_gets_a_response_and_an_unsigned_one_is_rejected() {
     let secret = Secret::new("s").unwrap();
     let challenge = br#"{"type":"url_verification","challenge":"c\"1"}"#;
     let ping: &[_] = &[("x-github-event", "ping")];
@@ -49,7 +49,7 @@ fn a_signed_ping_or_challenge_is_answered_and_an_unsigned_one_is_not() {
 }
 
 #[test]
-fn an_unsigned_ssl_check_is_answered_with_nothing_and_carries_nothing() {
+fn unsigned_slack_ssl_check_gets_an_empty_200_and_creates_no_event() {
     let form: Headers = [("content-type", "application/x-www-form-urlencoded")]
         .into_iter()
         .collect();
@@ -281,7 +281,7 @@ const LINKEDIN: &str = r#"{"challengeCode":"c-1","challengeResponse":"7324737e12
 const GRID: &str = r#"[{"id":"1","eventType":"Microsoft.EventGrid.SubscriptionValidationEvent","data":{"validationCode":"512d38b6"}}]"#;
 
 #[test]
-fn each_handshake_is_answered_to_the_letter() {
+fn each_handshake_gets_the_exact_expected_response() {
     for asked in ASKED {
         let (status, headers, body) = asked.wants;
         match asked.answered() {
@@ -308,7 +308,7 @@ fn each_handshake_is_answered_to_the_letter() {
 }
 
 #[test]
-fn both_pings_of_discord_are_answered_each_in_its_way() {
+fn each_discord_ping_type_gets_its_own_response() {
     for (body, status, answer) in [
         (r#"{"type":1}"#, 200, r#"{"type":1}"#),
         (r#"{"type":0}"#, 204, ""),
@@ -340,7 +340,7 @@ fn both_pings_of_discord_are_answered_each_in_its_way() {
 }
 
 #[test]
-fn a_handshake_with_a_wrong_token_signature_or_secret_is_refused() {
+fn handshake_with_a_wrong_token_signature_or_secret_is_rejected() {
     let wrong: &[Asked] = &[
         Asked::get(
             "meta",

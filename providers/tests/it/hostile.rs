@@ -59,7 +59,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: if crate::sweep::is_exhaustive() { 512 } else { 24 }, failure_persistence: None, rng_seed: proptest::test_runner::RngSeed::Fixed(7), ..ProptestConfig::default() })]
 
     #[test]
-    fn no_request_makes_verify_panic_and_none_is_authentic(
+    fn arbitrary_request_never_panics_or_verifies(
         lines in proptest::collection::vec((name(), value()), 0..8), body in body(), method in "[A-Z]{0,7}", url in any::<String>(), now in any::<i64>(),
     ) {
         let headers: Headers = lines.into_iter().collect();
@@ -71,7 +71,7 @@ proptest! {
     }
 
     #[test]
-    fn whatever_the_body_is_a_right_signature_makes_it_a_delivery_or_a_handshake(
+    fn validly_signed_arbitrary_body_passes_signature_verification(
         lines in proptest::collection::vec((name(), value()), 0..4), body in body(), now in 0..4_000_000_000_i64,
     ) {
         let secrets = [Secret::new(SECRET).unwrap()];

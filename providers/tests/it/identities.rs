@@ -148,7 +148,7 @@ fn may_share_ids(provider: &Provider) -> bool {
 }
 
 #[test]
-fn each_provider_whose_ids_may_be_shared_has_one_reason_why_its_events_are_told_apart() {
+fn each_provider_with_shared_ids_is_listed_with_how_its_events_differ() {
     let mut recurring = RECURRING.map(|case| case.provider).to_vec();
     recurring.dedup();
     let reasons = [NEW_FOR_EACH_EVENT, BODY_HAS_A_TIME, HAPPENS_ONCE];
@@ -170,7 +170,7 @@ fn each_provider_whose_ids_may_be_shared_has_one_reason_why_its_events_are_told_
 }
 
 #[test]
-fn a_time_that_tells_events_apart_is_part_of_what_is_compared() {
+fn timestamp_that_distinguishes_events_is_part_of_the_fingerprint() {
     for provider in BODY_HAS_A_TIME
         .split_whitespace()
         .map(|name| find(name).unwrap())
@@ -187,7 +187,7 @@ fn a_time_that_tells_events_apart_is_part_of_what_is_compared() {
 }
 
 #[test]
-fn a_later_event_with_the_id_and_body_of_an_earlier_one_is_no_copy() {
+fn recurring_event_with_the_same_id_and_body_is_not_a_duplicate() {
     let mut lost = Vec::new();
     for Recurring {
         provider,
@@ -212,7 +212,7 @@ fn a_later_event_with_the_id_and_body_of_an_earlier_one_is_no_copy() {
 }
 
 #[test]
-fn a_retry_of_such_an_event_is_a_copy_if_the_request_shows_it() {
+fn retry_of_a_recurring_event_is_a_duplicate_if_its_header_or_time_matches() {
     for Recurring {
         provider,
         body,
@@ -305,7 +305,7 @@ fn events_that_cannot_recur_keep_their_keys() {
 }
 
 #[test]
-fn a_sample_that_is_signed_again_later_is_a_copy_if_it_has_an_id_and_otherwise_runs() {
+fn sample_signed_again_later_is_a_duplicate_only_if_it_has_an_id() {
     for signed in Signed::every() {
         let (headers, body) = signed.sample.render(ID, NOW);
         let again = Signed::at(

@@ -8,7 +8,7 @@ use crate::request::{NOW, event, judge, provider, signed, value};
 
 /// WorkOS' Python library splits the signature header at `", "`, while its Node library splits it at `","`.
 #[test]
-fn workos_pairs_are_written_with_a_space_and_read_without_one_too() {
+fn workos_signature_is_written_with_a_space_and_accepted_with_or_without_it() {
     let (workos, secret, body) = (
         provider("workos"),
         Secret::new("w").unwrap(),
@@ -26,7 +26,7 @@ fn workos_pairs_are_written_with_a_space_and_read_without_one_too() {
 }
 
 #[test]
-fn a_token_that_is_signed_for_a_request_carries_its_id_which_messagebird_s_own_library_demands() {
+fn messagebird_jwt_includes_a_jti_claim() {
     let (messagebird, secret) = (provider("messagebird"), Secret::new("m").unwrap());
     let token = value(
         &signed(messagebird, &secret, &[], b"{}"),
@@ -43,7 +43,7 @@ fn a_token_that_is_signed_for_a_request_carries_its_id_which_messagebird_s_own_l
 }
 
 #[test]
-fn a_livekit_token_from_a_clock_ten_seconds_ahead_is_accepted_and_from_one_further_ahead_is_not() {
+fn livekit_token_is_accepted_up_to_ten_seconds_in_the_future() {
     let (livekit, secret) = (provider("livekit"), Secret::new("API1:s").unwrap());
     let body = b"{\"event\":\"room_started\"}";
     let headers = signed(livekit, &secret, &[], body);

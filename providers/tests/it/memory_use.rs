@@ -66,7 +66,7 @@ fn bodies() -> Vec<(&'static str, String)> {
 }
 
 #[test]
-fn no_body_costs_more_memory_than_a_multiple_of_its_size() {
+fn verification_memory_is_linear_in_the_body_size() {
     for (index, (what, body)) in bodies().into_iter().enumerate() {
         for content_type in ["application/json", "application/x-www-form-urlencoded"] {
             for provider in sweep::share(ALL, 14, index) {
@@ -136,7 +136,7 @@ fn many_headers_and_long_ones_cost_no_more_than_their_size() {
 }
 
 #[test]
-fn sixteen_secrets_and_twenty_signatures_do_not_multiply_what_is_kept() {
+fn verification_memory_stays_small_with_16_secrets_and_20_signatures() {
     let one = Signed::every()
         .iter()
         .find(|signed| signed.provider.name == "stripe")

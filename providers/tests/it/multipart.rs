@@ -42,7 +42,7 @@ fn posted(provider: &Provider, boundary: &str, fields: &[(&str, &str)]) -> Resul
 }
 
 #[test]
-fn mailgun_signs_a_mail_with_attachments_like_any_other() {
+fn mailgun_multipart_mail_with_attachments_verifies() {
     let (mailgun, time) = (find("mailgun").unwrap(), NOW.to_string());
     let mac = Hmac::<Sha256>::new_from_slice(b"s")
         .unwrap()
@@ -91,7 +91,7 @@ fn mailgun_signs_a_mail_with_attachments_like_any_other() {
 }
 
 #[test]
-fn a_signature_of_an_encoded_form_does_not_vouch_for_a_multipart_body() {
+fn paddle_classic_signature_in_a_multipart_body_counts_as_missing() {
     let forged = posted(
         find("paddle-classic").unwrap(),
         "b",
@@ -101,7 +101,7 @@ fn a_signature_of_an_encoded_form_does_not_vouch_for_a_multipart_body() {
 }
 
 #[test]
-fn a_request_keeps_the_keys_and_the_fingerprint_that_it_had() {
+fn multipart_and_charset_parsing_keep_existing_keys_and_fingerprints() {
     let places = &[
         Locate::Form("id"),
         Locate::Json("/id"),

@@ -72,7 +72,7 @@ fn standard(key: &[u8], body: &str) -> Headers {
 }
 
 #[test]
-fn a_polar_secret_is_a_key_as_text_and_decoded() {
+fn polar_secret_verifies_both_as_text_and_base64_decoded() {
     let (key, body) = (
         b"thirty-two bytes of a random key",
         r#"{"type":"order.paid"}"#,
@@ -167,7 +167,7 @@ fn highlevel_is_verified_with_whichever_of_its_keys_the_source_has() {
 }
 
 #[test]
-fn the_published_key_of_mailersend_gets_its_ping_answered_and_signs_no_event() {
+fn mailersend_published_key_verifies_its_ping_but_no_events() {
     let sent = |body: &str| {
         let signature = hex::encode(mac(b"test_Am3L1GuOIc4blLUuHqAPxxwkZaJyEk8G", body));
         judge(
@@ -187,7 +187,7 @@ fn the_published_key_of_mailersend_gets_its_ping_answered_and_signs_no_event() {
 }
 
 #[test]
-fn the_verification_of_marketing_cloud_is_answered_and_unsigned_events_are_not() {
+fn marketing_cloud_accepts_unsigned_verification_but_not_unsigned_events() {
     let sent = |body: &str| judge("salesforce-mc-ens", &["later"], &Headers::new(), body);
     let verification = r#"{"callbackId":"65b885ab","verificationKey":"k"}"#;
     assert!(matches!(sent(verification), Ok(Verdict::Handshake(reply)) if reply.status == 200));
@@ -241,7 +241,7 @@ fn a_twitch_revocation_is_not_an_event_of_the_revoked_type() {
 }
 
 #[test]
-fn a_later_attempt_of_telnyx_is_a_copy_also_at_the_failover_url() {
+fn telnyx_retry_has_the_same_fingerprint_even_at_the_failover_url() {
     let telnyx = find("telnyx").unwrap();
     let sent = |text: &str, attempt: u8, to: &str| {
         let body = format!(

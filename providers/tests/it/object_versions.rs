@@ -92,7 +92,7 @@ fn check_samples(provider: &Provider) -> bool {
 }
 
 #[test]
-fn every_provider_with_objects_tells_a_new_version_from_a_second_object() {
+fn every_provider_with_objects_distinguishes_a_new_version_from_another_object() {
     let cases = Case::all();
     let has_case = |name: &str| {
         cases

@@ -83,7 +83,7 @@ fn payload(provider: &str, headers: &[(&str, &str)], body: &Value) -> Payload {
 }
 
 #[test]
-fn deletions_and_partial_payloads_are_told_from_whole_objects() {
+fn payloads_are_classified_as_whole_partial_deleted_or_preview() {
     use Payload::{Deleted, Partial, Preview, Whole};
 
     for (provider, event_type, expected) in [

@@ -178,7 +178,7 @@ fn is_delivery(verdict: &Result<Verdict, Reject>) -> bool {
 }
 
 #[test]
-fn a_key_is_asked_for_and_with_it_the_request_is_authentic() {
+fn request_needs_a_fetched_key_and_verifies_with_it() {
     for sent in Sent::every() {
         assert!(
             matches!(sent.judge(&Keys::new()), Ok(Verdict::NeedKey(_))),
@@ -191,7 +191,7 @@ fn a_key_is_asked_for_and_with_it_the_request_is_authentic() {
 }
 
 #[test]
-fn each_provider_asks_at_its_own_address_and_says_nothing_secret_about_it() {
+fn key_requests_use_the_providers_url_and_print_no_secrets() {
     let asked = |name| Sent::new(name).needs(&Keys::new());
     let url = asked("paypal");
     assert_eq!(
@@ -243,7 +243,7 @@ fn each_provider_asks_at_its_own_address_and_says_nothing_secret_about_it() {
 }
 
 #[test]
-fn nothing_is_fetched_for_a_request_that_is_refused_anyway() {
+fn no_key_is_fetched_for_an_expired_or_malformed_request() {
     let none = Keys::new();
     // A request that is too old causes no fetch. eBay is skipped, because its signature has no timestamp.
     for sent in Sent::every()
@@ -326,7 +326,7 @@ fn nothing_is_fetched_for_a_request_that_is_refused_anyway() {
 }
 
 #[test]
-fn a_certificate_is_fetched_from_paypals_own_hosts_and_nowhere_else() {
+fn paypal_certificate_url_outside_the_pinned_hosts_and_path_is_rejected() {
     for url in [
         "http://api.paypal.com/v1/notifications/certs/CERT-1",
         "https://api.paypal.com.evil.example/v1/notifications/certs/CERT-1",
@@ -380,7 +380,7 @@ fn a_url_that_a_proxy_changed_is_named_for_google_too() {
 }
 
 #[test]
-fn another_key_is_no_use_whatever_it_is_called() {
+fn wrong_unknown_unusable_or_expired_key_is_rejected() {
     let google = Sent::new("google-pubsub");
     let answer = |keys: Value| google.with_answer(&json!({ "keys": keys }).to_string());
     let other = rsa_jwk(1);
@@ -423,7 +423,7 @@ fn another_key_is_no_use_whatever_it_is_called() {
 }
 
 #[test]
-fn a_public_key_is_never_a_shared_one_and_no_algorithm_is_none() {
+fn jwt_algorithm_confusion_and_alg_none_are_rejected() {
     let google = Sent::new("google-pubsub");
     let token = String::from_utf8(
         google
@@ -480,7 +480,7 @@ fn a_public_key_is_never_a_shared_one_and_no_algorithm_is_none() {
 }
 
 #[test]
-fn a_key_that_is_given_is_used_and_none_fetched() {
+fn configured_public_key_is_used_without_a_fetch() {
     for sent in Sent::every() {
         let given = match sent.provider.name {
             "google-pubsub" | "plaid" => JWKS.to_string(),
@@ -508,7 +508,7 @@ fn a_key_that_is_given_is_used_and_none_fetched() {
 }
 
 #[test]
-fn what_is_fetched_and_is_no_key_is_said_to_be_none() {
+fn invalid_key_server_response_is_reported_as_an_unusable_key() {
     for sent in Sent::every() {
         for answer in [
             "",
@@ -531,7 +531,7 @@ fn what_is_fetched_and_is_no_key_is_said_to_be_none() {
 }
 
 #[test]
-fn secrets_that_mean_nothing_are_refused_with_what_to_write() {
+fn invalid_secrets_of_public_key_providers_are_rejected_with_a_fix() {
     let check = |name: &str, secret: &str| {
         provider(name)
             .check_secret(&Secret::new(secret).unwrap())
@@ -563,7 +563,7 @@ fn secrets_that_mean_nothing_are_refused_with_what_to_write() {
 
 /// In the test vectors, the PayPal certificate is valid from 2015 to 2043, and the SNS certificate from 2023 to 2043.
 #[test]
-fn a_certificate_counts_only_in_its_time_and_for_its_provider() {
+fn certificate_is_accepted_only_while_valid_and_for_its_own_provider() {
     let vectors = |file| serde_json::from_str::<Value>(file);
     let all = [
         include_str!("../vectors/paypal.json"),
@@ -662,7 +662,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn no_answer_makes_verify_panic_and_none_that_is_made_up_makes_a_request_authentic(
+    fn arbitrary_key_server_response_never_panics_or_verifies_a_request(
         bytes in proptest::collection::vec(any::<u8>(), 0..400), cut in 0..2_000_usize, label in "(CERTIFICATE|PUBLIC KEY|PRIVATE KEY)",
     ) {
         let pem = format!("-----BEGIN {label}-----\n{}\n-----END {label}-----", BASE64_STANDARD.encode(&bytes));

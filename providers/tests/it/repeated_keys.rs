@@ -44,7 +44,7 @@ fn mac(key: &[u8], message: &str) -> Vec<u8> {
 }
 
 #[test]
-fn located_values_are_the_last() {
+fn event_fields_use_the_last_duplicate_key() {
     let body = r#"{"id":"1","version":1,"data":{"type":"a","type":"b"},"account":"x","data":{"type":"c"},"id":"2","account":"y","version":2}"#;
     let verified = taken(&TOKEN, body).unwrap();
     let event = &verified.events()[0];
@@ -60,7 +60,7 @@ fn located_values_are_the_last() {
 }
 
 #[test]
-fn a_batch_is_the_last_array_and_its_elements_follow_the_rule_too() {
+fn batch_and_its_elements_use_the_last_duplicate_key() {
     let provider = Provider {
         events: Events::Each("/events"),
         ..TOKEN
@@ -87,7 +87,7 @@ fn a_batch_is_the_last_array_and_its_elements_follow_the_rule_too() {
 }
 
 #[test]
-fn a_fingerprint_without_what_is_volatile_is_of_the_last() {
+fn fingerprint_with_volatile_fields_uses_the_last_duplicate_key() {
     let provider = Provider {
         volatile: &["/attempt"],
         ..TOKEN
@@ -101,7 +101,7 @@ fn a_fingerprint_without_what_is_volatile_is_of_the_last() {
 }
 
 #[test]
-fn a_handshake_is_recognised_by_the_last_and_answered_with_the_last() {
+fn handshake_detection_and_response_use_the_last_duplicate_key() {
     let slack = provider("slack");
     let secret = Secret::new("s3cret").unwrap();
     let body = br#"{"type":"event_callback","challenge":"one","type":"url_verification","challenge":"two"}"#;
@@ -148,7 +148,7 @@ fn a_token_in_the_body_must_not_be_repeated() {
 }
 
 #[test]
-fn what_is_signed_in_the_body_must_not_be_repeated() {
+fn duplicate_mailgun_signature_fields_are_rejected() {
     let mailgun = find("mailgun").unwrap();
     let secret = Secret::new("s3cret").unwrap();
     let signature = hex::encode(mac(b"s3cret", &format!("{NOW}tok")));
@@ -207,7 +207,7 @@ fn adyens_signed_fields_must_not_be_repeated() {
 }
 
 #[test]
-fn of_a_tokens_claims_the_last_counts_and_its_header_names_one_algorithm() {
+fn jwt_claims_use_the_last_duplicate_and_a_duplicate_alg_is_rejected() {
     let provider = Provider {
         scheme: Scheme::Jwt(Jwt::hs256(TokenPlace::Body)),
         ..TOKEN

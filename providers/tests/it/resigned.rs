@@ -47,7 +47,7 @@ fn every() -> impl Iterator<Item = (&'static Signed, Secret)> {
 }
 
 #[test]
-fn days_later_it_is_fresh_for_the_destination_and_the_same_event() {
+fn request_resigned_days_later_verifies_as_the_same_event() {
     assert!(every().count() > 150);
     for (signed, secret) in every() {
         let headers =
@@ -75,7 +75,7 @@ fn days_later_it_is_fresh_for_the_destination_and_the_same_event() {
 }
 
 #[test]
-fn what_authenticates_is_replaced_and_every_other_header_stays() {
+fn resigning_replaces_only_the_signature_headers() {
     for (signed, secret) in every() {
         let headers = resigned(signed, &secret).unwrap();
         let replaced = signature_headers(signed.provider, &signed.headers);
@@ -112,7 +112,7 @@ fn what_authenticates_is_replaced_and_every_other_header_stays() {
 }
 
 #[test]
-fn a_request_is_signed_in_the_way_it_came() {
+fn resigning_keeps_the_signature_version_of_the_original_request() {
     let hubspot = find("hubspot").unwrap();
     let key = Secret::new("destination").unwrap();
     let old = [
@@ -137,7 +137,7 @@ fn a_request_is_signed_in_the_way_it_came() {
 }
 
 #[test]
-fn an_id_in_a_signed_header_is_kept_whatever_the_caller_would_call_it() {
+fn resigning_keeps_the_original_signed_id_header() {
     let svix = find("svix").unwrap();
     let secret = Secret::new("whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").unwrap();
     let headers: Headers = [
@@ -161,7 +161,7 @@ fn an_id_in_a_signed_header_is_kept_whatever_the_caller_would_call_it() {
 }
 
 #[test]
-fn who_cannot_be_signed_for_is_known_from_the_secret_before_any_request() {
+fn unsupported_resigning_is_detected_from_the_provider_and_secret_alone() {
     let refused = |name: &str, secret: &str| {
         find(name)
             .unwrap()

@@ -177,7 +177,7 @@ fn event(tries: &Tries, number: usize) -> Event {
 }
 
 #[test]
-fn a_retry_is_a_copy_whatever_its_provider_changes() {
+fn retry_is_a_duplicate_despite_provider_specific_changes() {
     for tries in TRIES {
         let (first, again) = (event(tries, 0), event(tries, 1));
         assert!(first.dedup_key.is_some(), "{}", tries.provider);
@@ -193,7 +193,7 @@ fn a_retry_is_a_copy_whatever_its_provider_changes() {
 /// Mailgun's signature is inside the body, so this test builds the requests itself. Mailgun's last retry comes after
 /// eight hours and reuses the original signature.
 #[test]
-fn a_retry_of_mailgun_is_a_copy() {
+fn mailgun_retry_after_eight_hours_is_a_duplicate() {
     let mailgun = find("mailgun").unwrap();
     let event = |now| {
         let (headers, body) = mailgun.sample("delivered").unwrap().render(ID, NOW);
@@ -225,7 +225,7 @@ fn a_retry_of_mailgun_is_a_copy() {
 
 /// Braintree's signature is inside the form body, so this test builds the requests itself instead of calling `sign`.
 #[test]
-fn a_retry_of_braintree_with_the_same_notification_is_a_copy() {
+fn braintree_retry_with_the_same_notification_is_a_duplicate() {
     let braintree = find("braintree").unwrap();
     let event = |notification: &str| {
         let payload = format!("{}\n", BASE64_STANDARD.encode(notification));
@@ -279,7 +279,7 @@ fn a_retry_of_braintree_with_the_same_notification_is_a_copy() {
 
 /// For some providers, a retry can't be distinguished from a new event with the same content.
 #[test]
-fn a_retry_of_these_can_t_be_recognised() {
+fn providers_with_undetectable_retries_have_no_delivery_id() {
     for name in ["dropbox", "woocommerce", "bitbucket-server", "netlify"] {
         assert!(find(name).unwrap().delivery_id.is_empty(), "{name}");
     }

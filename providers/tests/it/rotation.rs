@@ -122,7 +122,7 @@ impl Second {
 }
 
 #[test]
-fn where_a_sender_lists_several_signatures_the_old_and_the_new_secret_are_both_enough() {
+fn request_with_old_and_new_signatures_verifies_with_either_secret() {
     let mut tried: Vec<&str> = Vec::new();
     for old in Signed::every() {
         let Some(second) = second(&old.provider.scheme) else {
@@ -159,7 +159,7 @@ fn where_a_sender_lists_several_signatures_the_old_and_the_new_secret_are_both_e
 }
 
 #[test]
-fn more_signatures_than_any_honest_sender_lists_are_refused_before_any_is_computed() {
+fn too_many_signatures_are_rejected_for_every_provider_that_lists_them() {
     for signed in Signed::every() {
         let Some(Second::Joined(separator)) = second(&signed.provider.scheme) else {
             continue;
@@ -176,7 +176,7 @@ fn more_signatures_than_any_honest_sender_lists_are_refused_before_any_is_comput
 }
 
 #[test]
-fn where_a_sender_writes_one_signature_two_are_none() {
+fn single_signature_scheme_rejects_two_signatures() {
     let one = |provider: &Provider| {
         matches!(provider.scheme, Scheme::Signed(_)) && second(&provider.scheme).is_none()
     };

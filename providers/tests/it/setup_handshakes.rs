@@ -12,7 +12,7 @@ fn reply(verdict: Result<Verdict, Reject>) -> Reply {
 }
 
 #[test]
-fn a_secret_that_is_offered_is_handed_over_and_echoed_where_the_provider_wants_it() {
+fn handshake_secret_is_captured_and_echoed_if_the_provider_requires_it() {
     let headers: Headers = [("x-hook-secret", "b537207f20cbfa02")]
         .into_iter()
         .collect();
@@ -33,7 +33,7 @@ fn a_secret_that_is_offered_is_handed_over_and_echoed_where_the_provider_wants_i
 }
 
 #[test]
-fn what_no_provider_would_choose_is_not_taken_for_a_secret() {
+fn blank_malformed_or_overlong_handshake_secret_is_rejected() {
     for secret in [" ", "verify:token", "two words", &"x".repeat(513)] {
         let body = format!(r#"{{"verification_token":"{secret}"}}"#);
         let verdict = judge(provider("notion"), &[], &Headers::new(), body.as_bytes());
@@ -42,7 +42,7 @@ fn what_no_provider_would_choose_is_not_taken_for_a_secret() {
 }
 
 #[test]
-fn an_event_that_names_a_token_offers_nothing() {
+fn event_with_a_verification_token_field_is_not_a_pairing_handshake() {
     let body = br#"{"id":"1","type":"page.created","verification_token":"secret_x"}"#;
     assert_eq!(
         judge(provider("notion"), &[], &Headers::new(), body),
@@ -51,7 +51,7 @@ fn an_event_that_names_a_token_offers_nothing() {
 }
 
 #[test]
-fn an_origin_is_granted_if_it_is_one_of_the_sources_and_told_the_rate_it_may_have() {
+fn cloudevents_handshake_allows_only_configured_origins_and_returns_a_rate() {
     let cloudevents = provider("cloudevents");
     let ask = |secrets: &[&str], headers: &[(&str, &str)]| {
         let secrets: Vec<Secret> = secrets
@@ -116,7 +116,7 @@ fn an_origin_is_granted_if_it_is_one_of_the_sources_and_told_the_rate_it_may_hav
 }
 
 #[test]
-fn the_token_in_two_places_is_refused() {
+fn token_in_both_header_and_query_is_rejected() {
     let cloudevents = provider("cloudevents");
     let secrets = [Secret::new("t0ken").unwrap()];
     let ask = |url, headers: &[(&str, &str)]| {

@@ -8,7 +8,7 @@ use hookgate_providers::{
 use crate::request::{NOW, event, judge, provider, signed, value};
 
 #[test]
-fn a_stripe_time_written_twice_is_refused_in_either_order() {
+fn duplicate_stripe_timestamp_is_rejected_in_either_order() {
     let (stripe, secret) = (provider("stripe"), Secret::new("whsec_a").unwrap());
     let signature = value(&signed(stripe, &secret, &[], b"{}"), "stripe-signature");
     for header in [format!("t=1,{signature}"), format!("{signature},t=1")] {
@@ -19,7 +19,7 @@ fn a_stripe_time_written_twice_is_refused_in_either_order() {
 }
 
 #[test]
-fn a_stripe_signature_of_a_rolled_secret_counts_wherever_it_stands_in_the_list() {
+fn stripe_signature_of_a_rotated_secret_verifies_at_any_position() {
     let (stripe, old, new, body) = (
         provider("stripe"),
         Secret::new("whsec_old").unwrap(),
@@ -52,7 +52,7 @@ fn a_stripe_signature_of_a_rolled_secret_counts_wherever_it_stands_in_the_list()
 }
 
 #[test]
-fn more_signatures_than_any_sender_makes_are_refused_unread() {
+fn more_than_max_signatures_are_rejected_even_if_one_is_valid() {
     let (stripe, secret, body) = (provider("stripe"), Secret::new("whsec_a").unwrap(), b"{}");
     let right = value(&signed(stripe, &secret, &[], body), "stripe-signature");
     let with = |extra| {
@@ -270,7 +270,7 @@ fn a_retried_slack_event_has_the_id_of_the_first() {
 }
 
 #[test]
-fn a_blank_id_is_no_id() {
+fn blank_or_unreadable_event_id_is_treated_as_missing() {
     let (stripe, secret) = (provider("stripe"), Secret::new("s").unwrap());
     for body in [
         &br#"{"id":""}"#[..],
@@ -291,7 +291,7 @@ fn a_blank_id_is_no_id() {
 }
 
 #[test]
-fn secrets_that_cannot_work_are_refused_with_what_to_change() {
+fn invalid_secrets_are_rejected_with_a_specific_error() {
     assert_eq!(Secret::new("").err(), Some(SecretError::Empty));
     assert_eq!(Secret::new(" \n\t").err(), Some(SecretError::Blank));
     let check = |name: &str, secret: &str| {
@@ -330,7 +330,7 @@ fn secrets_that_cannot_work_are_refused_with_what_to_change() {
 }
 
 #[test]
-fn nothing_that_is_printed_holds_a_secret_a_body_or_a_header_value() {
+fn debug_output_contains_no_secret_body_or_header_value() {
     let secret = Secret::new("hush-hush").unwrap();
     let headers: Headers = [("authorization", "hush-hush")].into_iter().collect();
     let request = Request {
@@ -349,7 +349,7 @@ fn nothing_that_is_printed_holds_a_secret_a_body_or_a_header_value() {
 }
 
 #[test]
-fn messagebirds_older_signature_and_birds_new_one_are_told_by_what_they_cover() {
+fn messagebird_accepts_both_its_older_and_its_newer_signature_scheme() {
     use base64::Engine;
     use sha2::Digest;
     let bird = provider("messagebird");
@@ -399,8 +399,7 @@ fn messagebirds_older_signature_and_birds_new_one_are_told_by_what_they_cover() 
 }
 
 #[test]
-fn a_batch_of_cloud_events_is_told_by_its_content_type_and_a_list_that_is_one_events_data_is_not_one()
- {
+fn cloudevents_array_is_a_batch_only_with_the_batch_content_type() {
     let cloudevents = provider("cloudevents");
     let secret = Secret::new("token").unwrap();
     let body = br#"[{"id":"1","source":"/a","type":"x"},{"id":"2","source":"/a","type":"y"}]"#;
@@ -432,7 +431,7 @@ fn a_batch_of_cloud_events_is_told_by_its_content_type_and_a_list_that_is_one_ev
 }
 
 #[test]
-fn a_dropbox_sign_event_sent_again_between_other_boundaries_is_the_same() {
+fn dropbox_sign_retry_with_another_multipart_boundary_is_a_duplicate() {
     let dropbox = provider("dropbox-sign");
     let secret = Secret::new("api-key").unwrap();
     let hash = {

@@ -23,7 +23,7 @@ fn is_url(part: &Part) -> bool {
 }
 
 #[test]
-fn any_changed_or_missing_byte_of_a_signed_url_or_method_is_refused() {
+fn any_changed_or_missing_byte_of_a_signed_url_or_method_is_rejected() {
     let mut tried = 0;
     for signed in Signed::every() {
         let scheme = &signed.provider.scheme;
@@ -82,7 +82,7 @@ fn any_changed_or_missing_byte_of_a_signed_url_or_method_is_refused() {
 const NAMES_UNUSED: &[(&str, &str)] = &[];
 
 #[test]
-fn any_changed_byte_of_a_shared_secret_makes_it_another() {
+fn changing_any_byte_of_a_shared_secret_fails_verification() {
     for signed in Signed::every().iter().filter(|signed| signed.stride() == 1) {
         let text = crate::signed::secret_for(signed.provider, "right")
             .unwrap()

@@ -175,7 +175,7 @@ impl Case {
 }
 
 #[test]
-fn a_request_with_its_body_replaced_added_or_removed_is_refused() {
+fn request_with_its_body_replaced_added_or_removed_is_rejected() {
     let mut accepted = Vec::new();
     for provider in ALL.iter().filter(|provider| provider.covers.body) {
         let layouts = Case::of(provider).layouts();

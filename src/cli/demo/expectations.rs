@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_as_told_has_no_differences() {
+    fn expected_demo_run_has_no_differences() {
         assert_eq!(
             differences(&as_told(), 1, &repaired()),
             Vec::<String>::new()
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn each_thing_that_goes_otherwise_is_named() {
+    fn each_deviation_from_the_expected_demo_run_is_reported() {
         type Change = fn(&mut Vec<Sent>);
         let changes: [(Change, &str); 8] = [
             (|s| s[0].status = 503, "answered 503"),

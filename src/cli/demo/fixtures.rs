@@ -134,7 +134,7 @@ mod tests {
     use hookgate_config::{LoadOptions, Severity};
 
     #[test]
-    fn the_demo_has_a_sender_for_each_of_its_providers_and_one_described() {
+    fn demo_has_a_sender_for_each_built_in_provider_and_one_custom_provider() {
         let stage = DemoEnvironment::new(&LoadOptions::default(), None).expect("the defaults");
         let config = stage
             .resolve(&(stage.configuration(stage.wanted) + &sources()))
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn every_run_has_secrets_of_its_own() {
+    fn demo_secrets_are_random() {
         assert_ne!(secret(), secret());
     }
 }

@@ -306,7 +306,7 @@ mod tests {
     use hookgate_operations::deliveries::samples;
 
     #[test]
-    fn an_attempt_is_told_with_its_number_and_its_error() {
+    fn attempt_line_shows_its_number_and_error() {
         let ok =
             samples::attempt(json!({"handler": "a", "attempt": 2, "outcome": "ok", "error": null}));
         assert_eq!(describe_attempt(&ok), "a: attempt 2 ok");

@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_is_as_long_as_it_says_and_doubts_are_told() {
+    fn body_follows_content_length_and_a_mismatch_gets_a_note() {
         let sized = |length: &str, rest: &str| {
             body_of(&format!(
                 "POST / HTTP/1.1\nContent-Length: {length}\n\n{rest}"
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn chunks_are_put_together_and_what_only_says_chunked_is_taken_as_it_is() {
+    fn chunked_body_is_decoded_and_invalid_chunking_is_kept_as_is() {
         let chunked = |rest: &str| {
             body_of(&format!(
                 "POST / HTTP/1.1\r\nTransfer-Encoding: gzip, chunked\r\n\r\n{rest}"
@@ -262,13 +262,13 @@ mod tests {
     }
 
     #[test]
-    fn a_whole_url_in_the_request_line_is_its_path() {
+    fn absolute_url_in_the_request_line_is_reduced_to_path_and_query() {
         let captured = read(b"POST https://a.example/in/x?y HTTP/2\n\n").expect("a request");
         assert_eq!(captured.target, "/in/x?y");
     }
 
     #[test]
-    fn what_is_no_request_is_told_what_it_is() {
+    fn input_that_is_not_an_http_request_gets_a_specific_error() {
         let table = [
             ("", NotARequest::Empty),
             ("\n \n", NotARequest::Empty),
@@ -296,7 +296,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn nothing_panics(bytes in "(POST / HTTP/1.1\r?\n)?([a-z-]{1,12}: ?[0-9a-z]{0,9}\r?\n){0,3}\r?\n?[0-9a-f\r\n;]{0,40}") {
+        fn captured_request_parser_never_panics(bytes in "(POST / HTTP/1.1\r?\n)?([a-z-]{1,12}: ?[0-9a-z]{0,9}\r?\n){0,3}\r?\n?[0-9a-f\r\n;]{0,40}") {
             let _ = read(bytes.as_bytes());
         }
     }

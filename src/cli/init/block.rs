@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_commented_out_would_be_accepted_too() {
+    fn commented_out_options_are_valid_when_uncommented() {
         for provider in ["stripe", "hmac", "api"] {
             let text: String = block("shop", provider)
                 .lines()

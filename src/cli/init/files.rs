@@ -243,7 +243,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_variable_that_is_set_is_kept_and_a_new_one_is_private() {
+    fn existing_variable_is_kept_and_a_new_env_file_has_mode_600() {
         let folder = tempfile::tempdir().expect("a folder");
         let file = folder.path().join(".env");
         assert_eq!(
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_in_the_file_stays_whether_it_ended_in_a_newline_or_not() {
+    fn append_keeps_existing_content_with_or_without_a_final_newline() {
         let folder = tempfile::tempdir().expect("a folder");
         for before in ["", "a = 1", "a = 1\n"] {
             let file = folder.path().join("hookgate.toml");

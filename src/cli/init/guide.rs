@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_guide_is_for_a_provider_there_is() {
+    fn every_guide_is_for_a_known_provider() {
         for guide in GUIDES {
             assert!(
                 guide.name == "hmac" || hookgate_providers::find(guide.name).is_some(),

@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_peculiar_about_a_provider_is_said_and_nothing_about_a_plain_one() {
+    fn init_prints_notes_only_for_providers_that_need_special_setup() {
         assert_eq!(noted("github"), "");
         for (name, said) in [
             ("twilio", "public_url"),

@@ -289,7 +289,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_gateway_hides_and_what_belongs_to_a_connection_is_left_out() {
+    fn masked_connection_and_hookgate_headers_are_not_copied() {
         let shown = json!([
             {"name": "host", "value": "hooks.example.com"}, {"name": "x-github-event", "value": "push"},
             {"name": "x-hub-signature-256", "value": "***"}, {"name": "x", "value_base64": "/w=="},

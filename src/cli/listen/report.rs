@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_packages_failure_keeps_its_stack() {
+    fn handler_failure_report_keeps_its_stack_trace() {
         let nack = report(500, &[("hookgate-failure", "handler")], "KeyError\nat paid");
         assert_eq!(nack["reason"], "KeyError\nat paid");
         assert_eq!(nack["failure"], "handler");

@@ -90,7 +90,7 @@ mod tests {
     use hookgate_config::{Config, Mode};
 
     #[test]
-    fn the_example_is_accepted_and_every_option_is_one() {
+    fn hmac_example_is_valid_and_every_listed_option_exists() {
         let env = BTreeMap::from([("SHOP_SECRET".to_owned(), "s3cret".to_owned())]);
         assert!(Config::from_toml(EXAMPLE, &env, Mode::Serve).is_ok());
         for (option, ..) in OPTIONS {

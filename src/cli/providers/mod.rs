@@ -165,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slip_in_a_name_names_the_one_meant() {
+    fn misspelled_provider_name_suggests_the_intended_one() {
         for (slip, meant) in [
             ("strpie", "stripe"),
             ("Github", "github"),

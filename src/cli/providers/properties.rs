@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_shown_whether_events_supersede_each_other() {
+    fn provider_details_show_whether_events_supersede_each_other() {
         for (name, supersedes) in [("github", true), ("telegram", false)] {
             let provider = find(name).expect("built in");
             assert_eq!(value(provider)["supersedes"], supersedes);
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_forger_could_do_is_told() {
+    fn provider_details_warn_about_an_unsigned_body() {
         let shown = facts(find("mailgun").expect("built in"));
         let warned = shown.iter().any(|(label, text)| {
             *label == "warning" && text.starts_with("body_not_signed: Anyone")
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn handshakes_are_told_in_words() {
+    fn handshakes_are_described_in_readable_text() {
         let of = |name: &str| handshake(&find(name).expect("built in").handshake[0]);
         assert_eq!(
             of("meta"),

@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn each_handshake_is_taken_for_one_and_answered() {
+    fn generated_handshake_requests_verify_as_handshakes() {
         let texts = [
             "whsec_aG9va2dhdGUgdGVzdCBrZXksIDI0IGJ5dGVz",
             "name:aG9va2dhdGUgdGVzdCBrZXksIDI0IGJ5dGVz",

@@ -461,7 +461,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_source_is_found_below_whatever_path_the_listener_is_published_at() {
+    fn ingest_url_keeps_the_path_prefix_of_the_base_url() {
         let url = |base: &str| {
             ingest_url(base.parse().expect("a URL"), "x")
                 .expect("a URL")
@@ -475,7 +475,7 @@ mod tests {
     }
 
     #[test]
-    fn the_answer_is_told_in_one_word_whatever_the_provider_demands() {
+    fn gateway_response_is_summarized_in_one_word() {
         let word = |status: u16, body: &str| {
             let status = StatusCode::from_u16(status).expect("a status");
             GatewayResponse {

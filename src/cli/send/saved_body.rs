@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_form_is_changed_and_utf16_is_named() {
+    fn trailing_newline_is_stripped_only_from_forms_and_utf_16_gets_a_note() {
         let prepared = |provider: &str, file: &[u8]| {
             let mut body = file.to_vec();
             let is_noted =

@@ -169,7 +169,7 @@ fn forward(to: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn dev_tells_what_becomes_of_each_event() {
+async fn dev_prints_the_outcome_of_each_event() {
     let database = database().await;
     let destination = Destination::answering(&[200, 500]).await;
     let mut gateway = Gateway::start(&database, &forward(&destination.url()), HEEDED, None);
@@ -203,7 +203,7 @@ async fn dev_tells_what_becomes_of_each_event() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn dev_applies_what_is_saved_and_keeps_what_a_broken_file_lacks() {
+async fn dev_reloads_saved_files_and_keeps_its_config_if_a_file_is_incomplete() {
     let database = database().await;
     let destination = Destination::answering(&[200]).await;
     let shop = "[source.shop]\nprovider = 'github'\nsecrets = [{ env = 'SHOP' }]\n";
@@ -284,7 +284,7 @@ async fn held(listener: TcpListener) -> TcpStream {
 /// When the terminal closes, the gateway may get SIGHUP from both the kernel and the shell, and nothing reads its
 /// output any more. It must still shut down gracefully.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_closed_terminal_ends_it_as_ctrl_c_does_and_what_runs_may_finish() {
+async fn closing_the_terminal_shuts_dev_down_gracefully() {
     let database = database().await;
     let pool = database.pool().await;
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
@@ -319,7 +319,7 @@ async fn a_closed_terminal_ends_it_as_ctrl_c_does_and_what_runs_may_finish() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_that_was_started_to_outlive_its_terminal_does() {
+async fn a_gateway_started_with_sighup_ignored_keeps_running_after_sighup() {
     let database = database().await;
     let mut gateway = Gateway::start(&database, "", IGNORED, Some(&Terminal::open()));
     gateway.signal(Signal::HUP);

@@ -89,7 +89,7 @@ fn codes(answer: &Value) -> Vec<&str> {
 const BODY: &str = r#"{"id": "evt_1", "type": "invoice.paid", "data": {"object": {"id": "in_1"}}}"#;
 
 #[test]
-fn each_kind_of_mistake_is_named_and_nothing_secret_is_printed() {
+fn explain_names_each_kind_of_mistake_and_prints_no_secret() {
     let folder = configured();
     let stripe = |secret| signed("stripe", secret, "", BODY);
     let without = |headers: Headers, name: &str| -> Headers {
@@ -187,7 +187,7 @@ fn each_kind_of_mistake_is_named_and_nothing_secret_is_printed() {
 }
 
 #[test]
-fn the_time_is_that_of_receipt_whoever_says_it() {
+fn explain_takes_the_time_of_receipt_from_at_the_date_header_or_the_clock() {
     let folder = configured();
     let headers = signed("stripe", LIVE, "", BODY);
     let request = http("/in/stripe", &headers, BODY);
@@ -224,7 +224,7 @@ fn the_time_is_that_of_receipt_whoever_says_it() {
 }
 
 #[test]
-fn line_ends_chunks_and_standard_input_make_no_difference() {
+fn explain_accepts_lf_line_endings_chunked_bodies_and_stdin() {
     let folder = configured();
     let headers = signed("github", LIVE, "", BODY);
     let line_feeds = String::from_utf8(http("/in/github", &headers, BODY))
@@ -263,7 +263,7 @@ fn line_ends_chunks_and_standard_input_make_no_difference() {
 }
 
 #[test]
-fn a_handshake_is_told_from_an_event() {
+fn explain_recognises_a_handshake() {
     let folder = configured();
     let answer = explained(
         &folder,
@@ -277,7 +277,7 @@ fn a_handshake_is_told_from_an_event() {
 }
 
 #[test]
-fn what_is_no_request_or_no_source_is_said_with_its_own_exit_code() {
+fn explain_exits_with_2_for_invalid_input_and_5_for_an_unknown_source() {
     let folder = configured();
     let curl = explained(
         &folder,
@@ -302,7 +302,7 @@ fn what_is_no_request_or_no_source_is_said_with_its_own_exit_code() {
 }
 
 #[test]
-fn a_wrong_description_of_a_sender_is_told_from_a_wrong_secret() {
+fn explain_distinguishes_wrong_hmac_settings_from_a_wrong_secret() {
     let folder = folder();
     let toml = "[source.shop]\nprovider = \"hmac\"\nsecrets = [{ env = \"LIVE\" }]\nhmac = { header = \"x-sig\" }\n";
     std::fs::write(folder.path().join("hookgate.toml"), toml).expect("written");
@@ -344,7 +344,7 @@ fn a_wrong_description_of_a_sender_is_told_from_a_wrong_secret() {
 }
 
 #[test]
-fn a_forgotten_prefix_or_encoding_is_blamed_on_the_description() {
+fn explain_suggests_a_missing_hmac_prefix_or_encoding_setting() {
     let folder = folder();
     let toml = "[source.shop]\nprovider = \"hmac\"\nsecrets = [{ env = \"LIVE\" }]\nhmac = { header = \"x-sig\" }\n";
     std::fs::write(folder.path().join("hookgate.toml"), toml).expect("written");

@@ -9,7 +9,7 @@ use crate::support::postgres::database;
 use crate::support::rows::count;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replay_takes_either_id_and_says_what_keeps_it_from_running() {
+async fn replay_accepts_an_event_id_and_mentions_a_pause_that_blocks_it() {
     let database = database().await;
     let served = Served::start(&database, "").await;
     let sent = served.run("send github issues.opened --id gh-1").await;
@@ -106,7 +106,7 @@ async fn many_deliveries_are_counted_and_then_replayed_by_one_command() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replay_of_what_no_handler_takes_says_so() {
+async fn replay_reports_that_no_handler_subscribes_to_the_event() {
     let database = database().await;
     let served = Served::start(&database, "").await;
     assert_eq!(
@@ -124,7 +124,7 @@ async fn a_replay_of_what_no_handler_takes_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lists_are_narrowed_by_age_and_turned_for_a_replay_in_order() {
+async fn deliveries_list_supports_since_and_oldest_first() {
     let database = database().await;
     let pool = database.pool().await;
     let served = Served::start(&database, "").await;
@@ -168,7 +168,7 @@ async fn lists_are_narrowed_by_age_and_turned_for_a_replay_in_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_erasure_reaches_no_further_back_than_asked() {
+async fn erase_since_selects_only_deliveries_in_its_time_range() {
     let database = database().await;
     let served = Served::start(&database, "").await;
     assert_eq!(code(&served.run("send github release.published").await), 0);
@@ -184,7 +184,7 @@ async fn an_erasure_reaches_no_further_back_than_asked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn refusals_are_listed_with_what_to_do() {
+async fn the_refusals_command_lists_rejected_requests_with_advice() {
     let database = database().await;
     let served = Served::start(&database, "").await;
     assert!(out(&served.run("refusals").await).contains("rejected nothing"));
@@ -227,7 +227,7 @@ async fn commands_reach_a_gateway_whose_secrets_are_not_set_here() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_look_says_what_needs_an_operator_and_the_next_one_why() {
+async fn status_reports_dead_jobs_and_failures_shows_their_cause() {
     let database = database().await;
     let pool = database.pool().await;
     let forward = "[[forward]]\nname = \"app\"\nfrom = \"stripe\"\nto = \"http://127.0.0.1:1/\"\nsign = \"none\"\n";

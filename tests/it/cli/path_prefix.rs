@@ -56,7 +56,7 @@ async fn proxy(served: &Served) -> (String, Arc<Mutex<Vec<String>>>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn commands_stay_below_the_prefix_and_name_what_else_answers() {
+async fn commands_keep_the_api_path_prefix_and_explain_responses_from_a_reverse_proxy() {
     let database = database().await;
     let served = Served::start(&database, "").await;
     let (url, others) = proxy(&served).await;
@@ -113,7 +113,7 @@ async fn commands_stay_below_the_prefix_and_name_what_else_answers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn listen_leaves_out_what_a_proxy_wrote() {
+async fn listen_drops_headers_added_by_a_reverse_proxy() {
     let database = database().await;
     let (served, mut program) = (
         Served::start(&database, "").await,

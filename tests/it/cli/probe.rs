@@ -86,7 +86,7 @@ fn the_mock_passes_every_check_and_ends_with_ctrl_c() {
 }
 
 #[test]
-fn a_second_record_ends_with_1_and_says_what_happened() {
+fn probe_exits_with_1_and_explains_when_a_repeat_creates_a_second_record() {
     let folder = folder();
     let mock = Mock::start(folder.path());
     // Make the scenario post to `/notes` without its idempotency key header, so that the mock creates a new record for
@@ -107,7 +107,7 @@ fn a_second_record_ends_with_1_and_says_what_happened() {
 }
 
 #[test]
-fn a_scenario_that_cannot_be_run_ends_with_2() {
+fn probe_exits_with_2_if_a_scenario_cannot_be_run() {
     let folder = folder();
     let closed = free_address();
     for (name, text, part) in [

@@ -5,7 +5,7 @@ use std::path::Path;
 use super::{code, err, folder, hookgate, json, out, run};
 
 #[test]
-fn a_variable_that_only_stands_in_env_is_told_with_the_command_that_loads_it() {
+fn a_variable_set_only_in_dotenv_gets_an_error_that_suggests_env_file() {
     let folder = folder();
     std::fs::write(folder.path().join(".env"), "GITHUB_SECRET='p4$$w0rd'\n").expect("written");
     assert_eq!(code(&run(folder.path(), "init github")), 0);
@@ -23,7 +23,7 @@ fn a_variable_that_only_stands_in_env_is_told_with_the_command_that_loads_it() {
 }
 
 #[test]
-fn a_secret_from_env_is_what_was_written_between_its_quotes() {
+fn a_single_quoted_secret_in_dotenv_is_read_literally() {
     let folder = folder();
     assert_eq!(code(&run(folder.path(), "init stripe")), 0);
     let file = folder.path().join(".env");
@@ -101,7 +101,7 @@ fn init_shows_where_the_url_key_goes_but_not_the_key() {
 }
 
 #[test]
-fn a_sender_of_ones_own_is_shown_and_sent_for_by_the_name_of_its_source() {
+fn a_custom_hmac_sender_works_with_providers_show_and_send_by_source_name() {
     let folder = folder();
     let shown = run(folder.path(), "providers show hmac");
     assert!(
@@ -133,7 +133,7 @@ fn a_sender_of_ones_own_is_shown_and_sent_for_by_the_name_of_its_source() {
 
 /// `openapi` writes its bytes as `deliveries body` does, and more of them than a pipe holds.
 #[test]
-fn a_reader_that_stops_early_is_no_error() {
+fn a_closed_stdout_pipe_is_not_an_error() {
     let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_hookgate"));
     let mut child = command
         .arg("openapi")

@@ -12,7 +12,7 @@ use crate::support::gateway::{GITHUB_SECRET, Signed, gateway_builder, toml};
 use crate::support::postgres::database;
 
 #[test]
-fn a_forwards_script_is_tried_on_a_sample_and_no_secret_is_shown() {
+fn transform_runs_a_forwards_script_on_a_sample_and_shows_no_secret() {
     let folder = folder();
     let config = "[source.shop]\nprovider = 'stripe'\nsecrets = ['whsec_1']\n\
                   [[forward]]\nname = 'chat'\nfrom = 'shop'\nto = { env = 'URL' }\nsign = 'none'\n\
@@ -65,7 +65,7 @@ fn a_forwards_script_is_tried_on_a_sample_and_no_secret_is_shown() {
 }
 
 #[test]
-fn a_function_is_tried_on_each_event_of_standard_input_and_sees_no_token_in_them() {
+fn transform_runs_an_inline_script_on_each_event_from_stdin_with_tokens_masked() {
     let folder = folder();
     let script = "e => e.body.n == 1 ? null : { body: e.text, key: 'k' }";
     let mut command = hookgate(folder.path());
@@ -96,7 +96,7 @@ fn a_function_is_tried_on_each_event_of_standard_input_and_sees_no_token_in_them
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stored_delivery_gives_what_the_forward_sent() {
+async fn transform_on_a_stored_delivery_reproduces_what_the_forward_sent() {
     let (database, mut to, folder) = (
         database().await,
         Destination::answering(&[]).await,

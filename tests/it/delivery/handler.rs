@@ -61,7 +61,7 @@ async fn outcome(handler: &Handler, pool: &PgPool) -> Outcome {
 }
 
 #[tokio::test]
-async fn what_a_handler_wrote_can_be_inspected_and_is_rolled_back() {
+async fn run_and_inspect_shows_a_handlers_writes_and_rolls_them_back() {
     let pool = pool().await;
     let (report, seen) = testing::run_and_inspect(&stripe().run(credit), paid(), &pool, credited)
         .await
@@ -72,7 +72,7 @@ async fn what_a_handler_wrote_can_be_inspected_and_is_rolled_back() {
 }
 
 #[tokio::test]
-async fn a_handler_that_ends_the_lent_transaction_is_found_out() {
+async fn a_handler_that_commits_or_rolls_back_cx_tx_has_the_outcome_escaped() {
     async fn commits(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
         sqlx::query("commit").execute(cx.tx().await?).await?;
         Ok(())
@@ -113,7 +113,7 @@ async fn a_nested_transaction_is_a_savepoint() {
 }
 
 #[tokio::test]
-async fn an_idle_transaction_is_bounded_and_the_bound_goes_with_it() {
+async fn the_idle_in_transaction_timeout_applies_only_to_the_handlers_transaction() {
     async fn looks(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
         let limit: String = sqlx::query_scalar("show idle_in_transaction_session_timeout")
             .fetch_one(cx.tx().await?)
@@ -134,7 +134,7 @@ async fn an_idle_transaction_is_bounded_and_the_bound_goes_with_it() {
 }
 
 #[tokio::test]
-async fn a_failed_statement_is_tried_again_and_told_with_its_causes() {
+async fn a_failed_statement_is_a_retryable_failure_with_the_database_error() {
     async fn fails(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
         sqlx::query("insert into nowhere values (1)")
             .execute(cx.tx().await?)
@@ -149,7 +149,7 @@ async fn a_failed_statement_is_tried_again_and_told_with_its_causes() {
 }
 
 #[tokio::test]
-async fn a_payload_that_does_not_fit_never_reaches_the_handler() {
+async fn a_payload_of_the_wrong_type_is_undecodable_and_names_the_field() {
     let pool = pool().await;
     let event = paid().body("application/json", r#"{"customer": 7}"#);
     let report = testing::run(&stripe().run(credit), event, &pool)

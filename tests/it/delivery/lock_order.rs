@@ -67,7 +67,7 @@ async fn while_held<T: Send + 'static>(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replay_touches_no_job_before_it_has_every_lane() {
+async fn a_replay_locks_all_its_lanes_before_any_job() {
     let (database, pool) = database_with_effects().await;
     let (gateway, mut one, mut other) = two_handlers(&database).await;
     let answer = Signed::stripe_event("evt_1", "a.b", "in_1")

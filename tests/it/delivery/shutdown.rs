@@ -31,7 +31,7 @@ fn credit(told: UnboundedSender<u32>, ends: bool) -> Handler {
 }
 
 #[tokio::test]
-async fn a_job_that_outlives_the_grace_of_its_gateway_is_rescued_by_another() {
+async fn a_job_that_outlasts_shutdown_grace_runs_again_on_another_gateway() {
     let database = database().await;
     let (told, mut attempts) = unbounded_channel();
     let mut impatient = config(&database, "");
@@ -72,7 +72,7 @@ async fn a_gateway_that_is_dropped_takes_no_more_requests() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
-async fn a_gateway_that_stops_does_not_wait_for_a_database_that_is_away() {
+async fn a_shutdown_does_not_wait_for_an_unavailable_database() {
     let database = database().await;
     let (proxy, through) = Proxy::before(&database).await;
     let mut patient = config(&through, "");
@@ -113,7 +113,7 @@ async fn block(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_handler_that_blocks_its_thread_does_not_keep_its_gateway_from_ending() {
+async fn a_handler_that_blocks_its_thread_does_not_block_the_shutdown() {
     let database = database().await;
     let (told, mut begun) = unbounded_channel();
     let (release, released) = std::sync::mpsc::channel();

@@ -136,7 +136,7 @@ async fn neither_a_pull_request_nor_a_shortened_issue_is_stored_as_an_issue() {
 }
 
 #[tokio::test]
-async fn a_table_that_names_its_own_objects_keeps_them_once_the_providers_are_defined() {
+async fn a_table_with_custom_objects_keeps_them_when_the_provider_has_built_in_ones() {
     let api =
         ScriptedServer::start(
             |request| async move { json!({ "path": request.target }).to_string() },

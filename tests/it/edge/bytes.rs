@@ -26,7 +26,7 @@ async fn found(
 
 /// An event that contains NUL characters is still stored and searchable (B11 in docs/CASES.md).
 #[tokio::test]
-async fn a_nul_anywhere_loses_neither_the_event_nor_a_search_for_it() {
+async fn an_event_with_nul_characters_is_stored_and_a_search_with_nul_gets_4xx() {
     let mut fixture = PassThroughFixture::open(SHOP).await;
     let bodies = [
         r#"{"id":"1\u0000","type":"a\u0000b","key":"x\u0000y","text":"\u0000"}"#,
@@ -63,7 +63,7 @@ async fn a_nul_anywhere_loses_neither_the_event_nor_a_search_for_it() {
 
 /// Bodies that are not valid UTF-8 pass through unchanged (B13 in docs/CASES.md).
 #[tokio::test]
-async fn bytes_that_are_no_text_come_out_as_they_went_in() {
+async fn bodies_that_are_not_utf8_are_forwarded_unchanged() {
     let mut fixture = PassThroughFixture::open(SHOP).await;
     let utf16 = |bom: &str| {
         format!("{bom}{{\"id\":\"a\"}}")
@@ -116,7 +116,7 @@ async fn bytes_that_are_no_text_come_out_as_they_went_in() {
 /// JSON numbers keep every digit. If an object has a duplicate key, the last value wins, including for event ids
 /// (B14 in docs/CASES.md).
 #[tokio::test]
-async fn json_keeps_every_digit_and_a_repeated_key_has_one_meaning_everywhere() {
+async fn json_numbers_keep_every_digit_and_the_last_duplicate_key_wins() {
     let mut fixture = PassThroughFixture::open(&format!(
         "when = [{{ json = \"/go\", equals = 1 }}]\n{SHOP}"
     ))
@@ -155,7 +155,7 @@ async fn json_keeps_every_digit_and_a_repeated_key_has_one_meaning_everywhere() 
 /// Very deeply nested JSON must not crash the gateway (B15 in docs/CASES.md).
 #[tokio::test]
 #[ignore = "system: puts the gateway under load"]
-async fn a_hundred_thousand_brackets_harm_nobody() {
+async fn deeply_nested_json_is_accepted_without_a_crash() {
     let mut fixture = PassThroughFixture::open(&format!(
         "when = [{{ json = \"/id\", exists = false }}]\n{SHOP}"
     ))
@@ -195,7 +195,7 @@ async fn a_hundred_thousand_brackets_harm_nobody() {
 /// A correctly signed request is accepted even if its body is empty, not JSON, or missing fields
 /// (B16 in docs/CASES.md).
 #[tokio::test]
-async fn odd_bodies_are_events_too() {
+async fn empty_non_json_and_incomplete_bodies_are_accepted() {
     let mut fixture = PassThroughFixture::open("order = \"lane\"\n").await;
     let bodies = [
         "",
@@ -248,7 +248,7 @@ async fn odd_bodies_are_events_too() {
 
 /// Fields are still extracted from JSON that starts with a byte order mark (B16 in docs/CASES.md).
 #[tokio::test]
-async fn a_byte_order_mark_is_kept_and_read_over() {
+async fn a_byte_order_mark_is_kept_and_fields_are_still_extracted() {
     let mut fixture = PassThroughFixture::open(SHOP).await;
     let marked = "\u{feff}{\"id\":\"a\",\"type\":\"t\",\"key\":\"k\"}";
     assert_eq!(
@@ -261,7 +261,7 @@ async fn a_byte_order_mark_is_kept_and_read_over() {
 /// An event with no matching handler still gets a 2xx response, because providers disable endpoints that keep returning
 /// errors (B17 in docs/CASES.md).
 #[tokio::test]
-async fn an_event_that_nobody_wants_is_taken_all_the_same() {
+async fn an_event_without_a_matching_handler_still_gets_2xx() {
     let woo =
         "[source.woo]\nprovider = \"woocommerce\"\nsecrets = [{ literal = \"woo-secret\" }]\n";
     let mut fixture = PassThroughFixture::open(&format!(

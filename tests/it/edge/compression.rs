@@ -63,7 +63,7 @@ fn encoded(coding: &str, body: Vec<u8>) -> Signed {
 /// By default, the compressed bytes are signed, stored and forwarded. The event's type, id and ordering key are read
 /// from the decompressed body (B05 in docs/CASES.md).
 #[tokio::test]
-async fn a_compressed_body_is_passed_on_as_it_came_and_its_type_id_and_key_are_found() {
+async fn a_compressed_body_is_forwarded_unchanged_and_its_type_id_and_key_are_extracted() {
     let mut fixture =
         PassThroughFixture::open("when = [{ json = \"/data/object/paid\", equals = true }]\n")
             .await;
@@ -120,7 +120,7 @@ struct Invoice {
 /// A handler receives the decompressed payload, and its custom ordering key is read from that payload too
 /// (B05 in docs/CASES.md).
 #[tokio::test]
-async fn a_handler_gets_the_payload_decoded_and_its_place_from_it() {
+async fn a_handler_gets_the_decompressed_payload_and_its_ordering_key() {
     let database = database().await;
     let (told, mut runs) = unbounded_channel();
     let handler = on("stripe", &["*"])
@@ -168,7 +168,7 @@ fn signed_before(source: &'static str, plain: &str, coding: &str, body: Vec<u8>)
 
 /// With `signed = "decoded"`, only a signature over the decompressed body is accepted (B05 in docs/CASES.md).
 #[tokio::test]
-async fn a_source_may_sign_what_it_compresses_afterwards() {
+async fn with_signed_decoded_only_a_signature_of_the_decompressed_body_is_accepted() {
     let source = format!(
         "[source.before]\nprovider = \"stripe\"\nsigned = \"decoded\"\nsecrets = [{{ literal = {STRIPE_SECRET:?} }}]\n"
     );
@@ -223,7 +223,7 @@ async fn a_source_may_sign_what_it_compresses_afterwards() {
 /// delay other senders (B05 in docs/CASES.md).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "system: puts the gateway under load"]
-async fn whoever_has_bombs_opened_keeps_nobody_else_waiting() {
+async fn decompression_bombs_do_not_delay_other_senders() {
     let database = database().await;
     let source = format!(
         "[source.before]\nprovider = \"stripe\"\nsigned = \"decoded\"\nsecrets = [{{ literal = {STRIPE_SECRET:?} }}]\n"
@@ -262,7 +262,7 @@ async fn whoever_has_bombs_opened_keeps_nobody_else_waiting() {
 
 /// If the compressed bytes are signed, a body that can't be decompressed is still authentic (B05 in docs/CASES.md).
 #[tokio::test]
-async fn a_damaged_body_and_a_bomb_are_kept_and_noted_as_not_parsed() {
+async fn a_damaged_body_or_decompression_bomb_is_stored_and_marked_as_not_parsed() {
     let mut fixture = PassThroughFixture::open("").await;
     let damaged = gzip(r#"{"id":"evt_1","type":"a.b"}"#)[..20].to_vec();
     for (what, coding, body) in [
@@ -283,7 +283,7 @@ async fn a_damaged_body_and_a_bomb_are_kept_and_noted_as_not_parsed() {
 /// A request with an unsupported `Content-Encoding` is refused before its body arrives. The response lists the
 /// supported encodings (B05 in docs/CASES.md).
 #[tokio::test]
-async fn an_unknown_coding_and_one_on_top_of_another_are_415() {
+async fn an_unknown_or_stacked_content_encoding_gets_415() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(&database, "", vec![]).await;
@@ -336,7 +336,7 @@ fn padded(id: &str, megabytes: usize) -> Signed {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "system: puts the gateway under load"]
-async fn limits_on_memory_count_a_body_as_large_as_it_is_unpacked() {
+async fn memory_limits_count_the_decompressed_size_of_a_body() {
     let database = database().await;
     let pool = database.pool().await;
     let mut config = config(&database, "");

@@ -23,7 +23,7 @@ async fn repeated(pool: &PgPool, delivery: &str) -> Option<String> {
 /// In Zendesk, users write the template for the webhook's body themselves, and many put the ticket's number in the id
 /// field. So two different events may have the same id.
 #[tokio::test]
-async fn another_body_under_the_id_of_an_object_is_another_event_and_runs() {
+async fn zendesk_events_with_the_same_id_and_different_bodies_all_run() {
     let database = database().await;
     let pool = database.pool().await;
     let zendesk = format!(
@@ -117,7 +117,7 @@ async fn a_receipt_from_before_schema_0012_still_recognises_its_event() {
 }
 
 #[tokio::test]
-async fn each_press_of_a_test_button_reaches_the_handler() {
+async fn each_test_event_with_a_placeholder_id_reaches_the_handler() {
     let database = database().await;
     let (handler, mut ran) = recording_handler(on("stripe", &["*"]).name("billing"));
     let gateway = start(&database, "", vec![handler]).await;
@@ -133,7 +133,7 @@ async fn each_press_of_a_test_button_reaches_the_handler() {
 }
 
 #[tokio::test]
-async fn a_retry_that_counts_fewer_pending_webhooks_is_a_copy() {
+async fn a_stripe_retry_with_fewer_pending_webhooks_is_a_duplicate() {
     let database = database().await;
     let (handler, mut ran) = recording_handler(on("stripe", &["*"]).name("billing"));
     let gateway = start(&database, "", vec![handler]).await;
@@ -160,7 +160,7 @@ fn sources() -> String {
 }
 
 #[tokio::test]
-async fn signed_content_under_a_fresh_id_is_linked_to_the_first_and_runs() {
+async fn a_repeated_body_with_a_new_id_runs_and_is_linked_to_the_original() {
     let database = database().await;
     let pool = database.pool().await;
     let (handler, mut ran) = recording_handler(on("github", &["*"]).name("build"));
@@ -204,7 +204,7 @@ async fn signed_content_under_a_fresh_id_is_linked_to_the_first_and_runs() {
 }
 
 #[tokio::test]
-async fn a_guarded_source_keeps_it_from_the_handlers_until_it_is_released() {
+async fn a_guarded_source_parks_a_repeated_body_with_a_new_id_until_it_is_replayed() {
     let database = database().await;
     let pool = database.pool().await;
     let (handler, mut ran) = recording_handler(on("*", &["*"]).name("build"));
@@ -278,7 +278,7 @@ async fn a_guarded_source_keeps_it_from_the_handlers_until_it_is_released() {
 
 /// GitHub does not sign the event type header, so an attacker could resend a captured review event as a push.
 #[tokio::test]
-async fn a_type_that_the_signed_body_can_t_have_reaches_no_handler() {
+async fn an_event_type_header_that_contradicts_the_signed_body_is_parked() {
     let database = database().await;
     let pool = database.pool().await;
     let (handler, mut ran) = recording_handler(on("github", &["*"]).name("build"));
@@ -304,7 +304,7 @@ async fn a_type_that_the_signed_body_can_t_have_reaches_no_handler() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: builds and runs an example"]
-async fn the_log_names_the_command_that_runs_what_is_parked() {
+async fn the_conflict_warning_names_the_replay_command() {
     let (database, _pool) = database_with_ledger().await;
     let gateway = Ledger::start(&database);
     Signed::github("same", "push", "{}")

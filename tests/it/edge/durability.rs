@@ -149,7 +149,7 @@ async fn at_once(to: SocketAddr, events: Range<usize>) -> Vec<(GatewayResponse, 
 /// (C03 in docs/CASES.md).
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: puts the gateway under load"]
-async fn each_of_a_burst_is_recorded_or_refused_whatever_workers_and_dashboards_do() {
+async fn each_request_of_a_burst_is_stored_or_rejected_under_worker_and_dashboard_load() {
     const BURST: usize = 2_000;
     const FEWER: usize = 200;
     let database = database().await;
@@ -235,7 +235,7 @@ async fn each_of_a_burst_is_recorded_or_refused_whatever_workers_and_dashboards_
 /// (C05 in docs/CASES.md).
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: puts the gateway under load"]
-async fn a_stop_amid_requests_and_forwards_loses_none_and_repeats_only_what_it_cut() {
+async fn a_shutdown_under_load_loses_no_event_and_resends_only_interrupted_forwards() {
     let database = database().await;
     let pool = database.pool().await;
     let (url, got) = flaky_destination().await;
@@ -300,7 +300,7 @@ async fn a_stop_amid_requests_and_forwards_loses_none_and_repeats_only_what_it_c
 /// If recording the attempt fails after the destination responded with 200, the event must not be forwarded again
 /// (E07 in docs/CASES.md).
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_that_can_not_be_written_does_not_have_a_delivery_sent_again() {
+async fn a_forward_is_not_resent_if_its_attempt_row_cannot_be_written() {
     let database = database().await;
     let pool = database.pool().await;
     let (url, got) = flaky_destination().await;
@@ -327,7 +327,7 @@ async fn a_log_that_can_not_be_written_does_not_have_a_delivery_sent_again() {
 
 /// A request whose body is still arriving when the gateway stops is recorded and acknowledged (C05 in docs/CASES.md).
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stop_answers_those_whose_bodies_are_still_on_their_way() {
+async fn a_shutdown_acknowledges_requests_whose_bodies_are_still_arriving() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(&database, "", Vec::new()).await;

@@ -12,7 +12,7 @@ use crate::support::rows::{count, duplicate_actions, every_count};
 
 /// A request that Slack marks as a retry is a new event if hookgate never received the original (D02 in docs/CASES.md).
 #[tokio::test]
-async fn a_retry_whose_first_try_never_came_is_new() {
+async fn a_providers_retry_is_a_new_event_if_the_original_never_arrived() {
     let database = database().await;
     let slack =
         "[source.slack]\nprovider = \"slack\"\nsecrets = [{ literal = \"slack-secret\" }]\n";
@@ -30,7 +30,7 @@ async fn a_retry_whose_first_try_never_came_is_new() {
 
 /// Ids are compared byte by byte. If a sender writes an id in two ways, it has sent two events (D05 in docs/CASES.md).
 #[tokio::test]
-async fn ids_that_differ_in_a_letter_s_case_or_a_blank_are_different() {
+async fn event_ids_that_differ_in_case_or_whitespace_are_not_duplicates() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(&database, "", vec![]).await;
@@ -70,7 +70,7 @@ async fn ids_that_differ_in_a_letter_s_case_or_a_blank_are_different() {
 /// (D05 in docs/CASES.md).
 #[tokio::test]
 #[ignore = "system: builds and runs an example"]
-async fn an_id_that_every_event_has_raises_an_alarm_and_floods_no_log() {
+async fn one_id_reused_for_every_event_logs_a_warning_without_flooding_the_log() {
     let (database, _pool) = database_with_ledger().await;
     let gateway = Ledger::start(&database);
     for n in 0..70 {
@@ -95,7 +95,7 @@ async fn an_id_that_every_event_has_raises_an_alarm_and_floods_no_log() {
 /// A sender without ids may send an empty string, spaces or null. Such events are not duplicates of each other
 /// (D06 in docs/CASES.md).
 #[tokio::test]
-async fn a_blank_id_is_none() {
+async fn events_with_a_blank_id_are_not_deduplicated() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(&database, "", vec![]).await;
@@ -128,7 +128,7 @@ async fn a_blank_id_is_none() {
 /// A refused request must not cause a later valid request with the same id to count as a duplicate
 /// (D07 in docs/CASES.md).
 #[tokio::test]
-async fn a_forged_an_oversize_and_a_cut_request_reserve_no_id() {
+async fn a_forged_or_oversized_request_does_not_reserve_its_event_id() {
     let database = database().await;
     let pool = database.pool().await;
     let small = "[source.small]\nprovider = \"github\"\nmax_body = \"1kB\"\nsecrets = [{ literal = \"It's a Secret to Everybody\" }]\n";
@@ -163,7 +163,7 @@ async fn a_forged_an_oversize_and_a_cut_request_reserve_no_id() {
 /// (D08 in docs/CASES.md).
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
-async fn a_copy_after_a_kill_and_at_another_gateway_is_a_copy() {
+async fn duplicates_are_detected_after_a_crash_and_across_gateways() {
     let (database, pool) = database_with_ledger().await;
     let mut first = Ledger::start(&database);
     let event = Signed::stripe(r#"{"id":"evt_1","type":"nobody.cares"}"#);

@@ -220,7 +220,7 @@ pub(crate) fn ran_as_sent(runs: &mut Runs, sent: &[Vec<(String, bool)>]) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
-async fn once_the_database_is_known_to_be_away_nobody_waits_to_find_out_again() {
+async fn after_an_outage_is_detected_requests_are_spooled_without_waiting() {
     let site = Site::new().await;
     let gateway = site.start("", Vec::new()).await;
     let to = gateway.ingest_addr().expect("an address");
@@ -265,7 +265,7 @@ impl Drop for SmallDisk<'_> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
-async fn a_full_disk_is_503_and_keeps_nobody_from_emptying_the_log() {
+async fn a_full_intake_disk_gives_503_and_the_log_still_drains() {
     let site = Site::new().await;
     let Some(_disk) = SmallDisk::at(&site.folder) else {
         println!("not tried: it takes root to make a small disk");
@@ -307,7 +307,7 @@ async fn a_full_disk_is_503_and_keeps_nobody_from_emptying_the_log() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_gateways_share_no_log() {
+async fn a_second_gateway_cannot_use_the_same_intake_folder() {
     let site = Site::new().await;
     let gateway = site.start("", Vec::new()).await;
     let second = config(&site.through, &site.settings(""));
@@ -325,7 +325,7 @@ async fn two_gateways_share_no_log() {
 }
 
 #[tokio::test]
-async fn a_source_whose_provider_never_sends_again_is_a_reason_for_the_log() {
+async fn a_provider_that_never_retries_causes_a_warning_without_an_intake_log() {
     let site = Site::new().await;
     let warned = |settings: &str| {
         let found = config(&site.database, settings).contradictions();
@@ -338,8 +338,7 @@ async fn a_source_whose_provider_never_sends_again_is_a_reason_for_the_log() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_comes_late_from_a_gateway_that_was_cut_off_is_told_by_its_time_and_is_not_the_latest()
-{
+async fn an_older_event_drained_late_from_the_intake_log_does_not_run_after_a_newer_one() {
     let site = Site::new().await;
     let (handler, mut runs) =
         recording_handler(on("stripe", &["*"]).name("newest").order(Order::Latest));
@@ -373,7 +372,7 @@ async fn what_comes_late_from_a_gateway_that_was_cut_off_is_told_by_its_time_and
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_waited_longer_than_days_are_made_ahead_gets_its_day() {
+async fn an_event_that_waited_ten_days_in_the_intake_log_gets_its_partition() {
     let site = Site::new().await;
     let id = site.left_in_log().await;
     // Backdate the event by subtracting ten days from the timestamp in its UUID.

@@ -25,7 +25,7 @@ pub(super) async fn send(gateway: &Running, key: &str, n: i64) -> GatewayRespons
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
-async fn gateways_that_take_a_keys_events_in_turn_keep_their_order_until_direct_writes_resume() {
+async fn events_spooled_by_alternating_gateways_keep_their_order_until_direct_writes_resume() {
     const KEYS: usize = 4;
     let site = Site::with(Log::Bucket).await;
     let (handler, mut runs) =
@@ -71,7 +71,7 @@ async fn gateways_that_take_a_keys_events_in_turn_keep_their_order_until_direct_
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
-async fn a_gateway_that_is_cut_off_from_the_database_keeps_its_place_in_the_order() {
+async fn events_from_a_gateway_without_database_access_keep_their_order() {
     let site = Site::with(Log::Bucket).await;
     let (handler, mut runs) =
         recording_handler(on("stripe", &["*"]).name("all").order(Order::Lane));
@@ -100,7 +100,7 @@ async fn a_gateway_that_is_cut_off_from_the_database_keeps_its_place_in_the_orde
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
-async fn a_bucket_that_is_slow_to_store_is_not_passed_by() {
+async fn a_slow_bucket_does_not_let_a_later_event_overtake_a_spooled_one() {
     let site = Site::with(Log::Bucket).await;
     let (handler, mut runs) =
         recording_handler(on("stripe", &["*"]).name("all").order(Order::Lane));
@@ -137,7 +137,7 @@ fn millis(millis: u64) -> std::time::Duration {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_is_refused_only_if_the_bucket_and_the_database_are_both_away() {
+async fn a_request_gets_503_only_if_both_the_bucket_and_the_database_are_unavailable() {
     const UNCHECKED: &str = "hookgate_intake_order_unchecked_total";
     counting();
     let site = Site::with(Log::Bucket).await;
@@ -204,7 +204,7 @@ async fn an_object_whose_write_was_not_confirmed_makes_the_retry_a_duplicate() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_write_that_hangs_refuses_no_request() {
+async fn a_request_is_still_spooled_if_one_bucket_write_hangs() {
     let site = Site::with(Log::Bucket).await;
     let gateway = site
         .start_on(
@@ -226,7 +226,7 @@ async fn one_write_that_hangs_refuses_no_request() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
-async fn requests_that_wait_together_share_objects_which_any_gateway_counts() {
+async fn concurrent_requests_share_bucket_objects_and_any_gateway_can_count_them() {
     let site = Site::with(Log::Bucket).await;
     let gateways = [
         site.start("", Vec::new()).await,
@@ -249,7 +249,7 @@ async fn requests_that_wait_together_share_objects_which_any_gateway_counts() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
-async fn an_object_that_cannot_be_deleted_holds_up_nothing_and_goes_later() {
+async fn an_object_that_cannot_be_deleted_does_not_block_the_drain_and_is_deleted_later() {
     let site = Site::with(Log::Bucket).await;
     let gateway = site.start("", Vec::new()).await;
     site.s3().fault(|request| {
@@ -294,7 +294,7 @@ async fn a_gateway_behind_a_pooler_empties_the_bucket_and_keeps_no_lock() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lasting_fault_of_the_bucket_stops_the_start_and_its_absence_does_not() {
+async fn a_versioned_bucket_prevents_startup_but_an_unavailable_one_does_not() {
     let site = Site::with(Log::Bucket).await;
     site.s3().quirk(Quirk::Versioning);
     let starting = gateway_builder()

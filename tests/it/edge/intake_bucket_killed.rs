@@ -132,13 +132,13 @@ async fn another_gateway_runs_each_event_once(end: End) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
-async fn what_a_killed_gateway_has_spooled_arrives() {
+async fn another_gateway_runs_the_events_that_a_killed_gateway_spooled() {
     another_gateway_runs_each_event_once(End::KilledBeforeTheDatabaseIsBack).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
-async fn a_drain_that_is_killed_between_commit_and_delete_doubles_nothing() {
+async fn a_drain_killed_between_commit_and_delete_causes_no_duplicates() {
     another_gateway_runs_each_event_once(End::KilledBetweenCommitAndDelete).await;
 }
 

@@ -27,7 +27,7 @@ fn earlier(name: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_damaged_forged_or_foreign_is_set_aside_and_holds_up_nothing() {
+async fn damaged_forged_and_foreign_objects_are_set_aside_without_blocking_the_drain() {
     let site = Site::with(Log::Bucket).await;
     let id = site.left_in_log().await;
     let (s3, name) = (site.s3(), site.waiting().remove(0));
@@ -78,7 +78,7 @@ async fn what_is_damaged_forged_or_foreign_is_set_aside_and_holds_up_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
-async fn what_one_gateway_cannot_record_is_kept_for_one_that_can() {
+async fn an_object_that_one_gateway_cannot_record_is_kept_for_one_that_can() {
     let site = Site::with(Log::Bucket).await;
     let (new_key, old_keys) = (
         format!("{}A=", "B".repeat(42)),

@@ -16,7 +16,7 @@ use crate::support::s3::{Action, Fault};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
-async fn direct_writes_resume_everywhere_before_anything_is_deleted_and_without_reading_twice() {
+async fn direct_writes_resume_even_if_a_gateway_cannot_read_or_delete_objects() {
     let site = Site::with(Log::Bucket).await;
     let (handler, _runs) = recording_handler(on("stripe", &["*"]).name("all").order(Order::Lane));
     let reader = site.start("", vec![handler]).await;

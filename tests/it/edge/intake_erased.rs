@@ -14,7 +14,7 @@ use crate::support::rows::count;
 use crate::support::work::execute;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_waited_in_a_log_is_erased_once_it_is_recorded() {
+async fn an_erasure_also_covers_a_request_recorded_later_from_the_intake_log() {
     let site = Site::new().await;
     let id = site.left_in_log().await;
     let operator = start(&site.database, "", Vec::new()).await;
@@ -30,7 +30,7 @@ async fn what_waited_in_a_log_is_erased_once_it_is_recorded() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
-async fn an_erasure_that_a_log_restarts_counts_a_held_delivery_once() {
+async fn an_erasure_restarted_by_the_intake_log_counts_a_delivery_under_legal_hold_once() {
     let site = Site::new().await;
     let id = site.left_in_log().await;
     let operator = start(&site.database, "", Vec::new()).await;
@@ -63,7 +63,7 @@ async fn an_erasure_that_a_log_restarts_counts_a_held_delivery_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
-async fn what_was_set_aside_goes_at_the_next_start_if_an_erasure_covers_it() {
+async fn a_set_aside_request_covered_by_an_erasure_is_deleted_at_the_next_start() {
     let site = Site::new().await;
     let gateway = site.start("", Vec::new()).await;
     execute(
@@ -117,7 +117,7 @@ fn is_in(folder: &Path, text: &str) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
-async fn what_was_recorded_is_in_no_file_of_the_log_and_what_was_set_aside_stays() {
+async fn recorded_requests_are_scrubbed_from_the_log_files_and_set_aside_ones_are_kept() {
     let site = Site::new().await;
     let gateway = site.start("", Vec::new()).await;
     let to = gateway.ingest_addr().expect("an address");

@@ -104,8 +104,7 @@ async fn spool(to: &Ledger, ids: impl Iterator<Item = String>) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
-async fn killed_with_a_full_log_and_killed_again_between_the_commit_and_what_it_takes_out_it_books_each_once()
- {
+async fn a_kill_between_commit_and_removal_from_the_intake_log_runs_each_event_once() {
     let site = Site::new().await;
     let mut gateway = site.start();
     site.proxy.cut();
@@ -144,8 +143,7 @@ async fn killed_with_a_full_log_and_killed_again_between_the_commit_and_what_it_
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
-async fn killed_at_any_moment_while_it_appends_and_while_it_empties_the_log_it_loses_and_doubles_nothing()
- {
+async fn kills_while_appending_to_or_draining_the_intake_log_lose_and_duplicate_nothing() {
     let site = Site::new().await;
     let mut acknowledged = Vec::new();
     let mut gateway = site.start();

@@ -109,7 +109,7 @@ fn aside(site: &Site) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_process_that_receives_nothing_shows_the_backlog_while_the_database_is_away() {
+async fn an_operator_only_process_shows_the_bucket_backlog_during_a_database_outage() {
     let site = Site::with(Log::Bucket).await;
     let operator = site
         .start_on(&site.through, "", &OPERATOR, Vec::new())
@@ -154,7 +154,7 @@ async fn a_process_that_receives_nothing_shows_the_backlog_while_the_database_is
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
-async fn a_gateway_is_ready_while_either_store_takes_requests() {
+async fn a_gateway_is_ready_while_either_the_database_or_the_bucket_is_available() {
     let site = Site::with(Log::Bucket).await;
     let gateway = site.start("", Vec::new()).await;
     site.s3().stop();
@@ -180,7 +180,7 @@ async fn a_gateway_is_ready_while_either_store_takes_requests() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_set_aside_is_explained_and_can_be_retried_or_discarded() {
+async fn set_aside_objects_are_listed_and_can_be_retried_or_discarded() {
     let site = Site::with(Log::Bucket).await;
     let (gateway, ids) = with_refused(&site, &["in_retried", "in_held"]).await;
     site.s3().put("intake/aside/foreign/notes.txt", "mine");
@@ -268,7 +268,7 @@ async fn what_was_set_aside_is_explained_and_can_be_retried_or_discarded() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
-async fn an_erasure_ends_only_when_nothing_of_it_waits_in_the_bucket() {
+async fn an_erasure_waits_for_matching_requests_that_are_still_in_the_bucket() {
     let site = Site::with(Log::Bucket).await;
     let id = site.left_in_log().await;
     let operator = site
@@ -325,7 +325,7 @@ async fn an_erasure_ends_only_when_nothing_of_it_waits_in_the_bucket() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_erasure_deletes_what_it_covers_of_the_set_aside_unless_it_is_held() {
+async fn an_erasure_deletes_matching_set_aside_objects_unless_they_are_under_legal_hold() {
     let site = Site::with(Log::Bucket).await;
     let (gateway, _) = with_refused(&site, &["in_erased", "in_held", "in_other"]).await;
     let names = aside(&site);
@@ -418,8 +418,7 @@ async fn after_a_rewrap_the_new_key_alone_opens_the_log() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_gateway_without_a_local_log_records_what_its_folder_still_holds_or_says_that_it_cannot()
-{
+async fn with_the_intake_log_off_leftover_requests_are_recorded_or_reported_as_stranded() {
     let site = Site::new().await;
     let id = site.left_in_log().await;
     let off = site.settings("").replace("\"local\"", "\"off\"");
@@ -462,7 +461,7 @@ async fn a_gateway_with_the_bucket_log_takes_over_the_folder_of_one_that_stops_l
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn check_names_the_bucket_log_for_ordered_handlers_and_for_platforms() {
+async fn check_recommends_the_bucket_log_for_ordered_handlers_and_for_platforms() {
     let (local, bucket) = (Site::new().await, Site::with(Log::Bucket).await);
     let forward =
         "[[forward]]\nname = 'f'\nfrom = 'stripe'\nto = 'https://app.example/'\nsign = 'none'\n";

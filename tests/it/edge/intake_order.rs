@@ -36,7 +36,7 @@ fn ran(runs: &mut Runs) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
-async fn events_from_two_logs_that_have_not_run_yet_take_their_places() {
+async fn queued_events_from_two_intake_logs_run_in_arrival_order() {
     let site = Site::new().await;
     start(&site.database, "", vec![handler("all", Order::Lane).0])
         .await
@@ -87,8 +87,7 @@ async fn events_from_two_logs_that_have_not_run_yet_take_their_places() {
 /// A silent line keeps the write that the gateway gave up, and passes it on before the log's copy comes.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
-async fn an_overtaken_event_is_marked_or_stale_whether_it_comes_from_the_log_or_from_a_write_that_was_given_up()
- {
+async fn an_overtaken_spooled_event_is_marked_out_of_order_or_stale() {
     for is_silent in [false, true] {
         let site = Site::new().await;
         let ((all, mut runs), (newest, mut newest_runs)) = (
@@ -133,7 +132,7 @@ async fn an_overtaken_event_is_marked_or_stale_whether_it_comes_from_the_log_or_
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
-async fn an_event_that_repair_asked_for_is_late_although_it_waited_in_the_log() {
+async fn a_spooled_resend_requested_by_repair_is_stale_if_a_newer_event_has_run() {
     let site = Site::new().await;
     let (newest, mut runs) = handler("newest", Order::Latest);
     let near = start(&site.database, "", vec![newest]).await;
@@ -168,7 +167,7 @@ async fn an_event_that_repair_asked_for_is_late_although_it_waited_in_the_log() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_write_that_was_given_up_stays_ahead_of_what_its_gateway_spooled_next() {
+async fn a_timed_out_write_stays_ahead_of_the_events_spooled_after_it() {
     let site = Site::new().await;
     let (all, mut runs) = handler("all", Order::Lane);
     let worker = start(&site.database, "", vec![all]).await;
@@ -193,7 +192,7 @@ async fn a_write_that_was_given_up_stays_ahead_of_what_its_gateway_spooled_next(
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
-async fn after_a_long_wait_an_event_is_marked_only_if_a_forgotten_lane_may_have_run_a_newer_one() {
+async fn a_long_spooled_event_is_out_of_order_only_if_its_lane_may_have_been_purged() {
     let site = Site::new().await;
     start(&site.database, "", vec![handler("all", Order::Lane).0])
         .await

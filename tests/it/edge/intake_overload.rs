@@ -16,8 +16,7 @@ const EVENTS: i64 = 10;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: puts the gateway under load"]
-async fn what_the_recorder_has_no_place_for_waits_on_disk_where_that_is_wanted_and_is_recorded_in_order()
- {
+async fn with_intake_overload_a_full_recorder_spools_requests_and_keeps_their_order() {
     for overload in [false, true] {
         let site = Site::new().await;
         // Slow down inserts, but not enough to cause timeouts. Eight concurrent senders then overload the recorder,
@@ -74,7 +73,7 @@ async fn what_the_recorder_has_no_place_for_waits_on_disk_where_that_is_wanted_a
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: puts the gateway under load"]
-async fn large_events_that_wait_in_vain_keep_no_small_one_out() {
+async fn large_events_that_time_out_do_not_block_small_ones() {
     for log in [false, true] {
         let site = Site::new().await;
         execute(

@@ -52,11 +52,11 @@ async fn restart_during_a_scrub(variables: &[(&str, &str)]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stop_waits_for_the_disk_of_its_own_log() {
+async fn a_shutdown_waits_for_a_scrub_of_its_intake_log() {
     restart_during_a_scrub(&[]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stop_waits_for_the_disk_of_a_leftover_log() {
+async fn a_shutdown_waits_for_a_scrub_of_a_leftover_intake_log() {
     restart_during_a_scrub(&[("HOOKGATE__INTAKE__LOG", "off")]).await;
 }

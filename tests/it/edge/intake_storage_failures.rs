@@ -81,7 +81,7 @@ async fn a_bucket_that_stops_writing_reading_or_deleting_causes_an_alert_before_
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
-async fn any_process_names_a_disk_that_fails_and_its_gateway_is_ready_only_with_the_database() {
+async fn a_failing_intake_disk_is_reported_and_readiness_then_depends_on_the_database() {
     let site = Site::new().await;
     let disk = SmallDisk::at(&site.folder);
     let gateway = site.start("", Vec::new()).await;
@@ -127,7 +127,7 @@ async fn any_process_names_a_disk_that_fails_and_its_gateway_is_ready_only_with_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bucket_that_demands_an_encryption_header_gets_it_or_the_option_is_named() {
+async fn a_bucket_that_requires_encryption_works_with_s3_encryption_and_fails_without() {
     enable_housekeeping();
     let site = Site::with(Log::Bucket).await;
     let demanded = ["aws:kms", "the-key"].map(|value| Some(value.to_owned()));

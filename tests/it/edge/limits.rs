@@ -12,7 +12,7 @@ use crate::support::rows::deliveries;
 
 /// A body of exactly `max_body` bytes is accepted, and one more byte results in 413 (B01 in docs/CASES.md).
 #[tokio::test]
-async fn bodies_are_taken_up_to_the_limit_and_a_byte_more_is_413() {
+async fn a_body_within_max_body_is_accepted_and_one_byte_more_gets_413() {
     metric::counting();
     let database = database().await;
     let limited = format!(
@@ -66,7 +66,7 @@ async fn bodies_are_taken_up_to_the_limit_and_a_byte_more_is_413() {
 /// Bodies count against `server.bytes_in_flight` even before their signature is verified. The memory is released when
 /// the request ends (B03 in docs/CASES.md).
 #[tokio::test]
-async fn a_body_that_the_memory_for_all_has_no_room_for_is_503_until_there_is() {
+async fn a_body_that_exceeds_bytes_in_flight_gets_503_until_memory_is_free() {
     let mut config = config(&database().await, "");
     (config.server.max_body, config.server.bytes_in_flight) = (32 << 10, 64 << 10);
     let gateway = start_with(config, vec![]).await;

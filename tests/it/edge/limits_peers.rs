@@ -54,7 +54,7 @@ async fn last_refusal(gateway: &Running) -> (String, String) {
 /// When a peer reaches its connection limit, its idle connections are closed to make room for new requests
 /// (B04 in docs/CASES.md).
 #[tokio::test]
-async fn idle_connections_of_a_peer_give_way_and_its_requests_do_not() {
+async fn the_per_peer_connection_limit_closes_idle_connections_but_not_active_ones() {
     let mut config = config(&database().await, "");
     config.server.connections_per_peer = 3;
     let gateway = start_with(config, vec![]).await;
@@ -91,7 +91,7 @@ async fn idle_connections_of_a_peer_give_way_and_its_requests_do_not() {
 }
 
 #[tokio::test]
-async fn a_peer_that_asks_too_often_is_429_and_others_are_not() {
+async fn a_peer_over_peer_rate_gets_429_and_other_peers_do_not() {
     let (gateway, to) = gateway("peer_rate = \"2/h\"").await;
     let forged = |client: &str| {
         let head = format!(
@@ -130,7 +130,7 @@ async fn a_peer_that_asks_too_often_is_429_and_others_are_not() {
 /// Only verified requests count against a source's rate limit. Otherwise anyone who knows the URL could exhaust the
 /// limit and block the provider.
 #[tokio::test]
-async fn a_sources_rate_counts_what_is_authentic() {
+async fn a_sources_rate_limit_counts_only_verified_requests() {
     let (gateway, to) = gateway("rate = \"2/h\"").await;
     let forged = event("forged", "198.51.100.1").with("x-hub-signature-256", "sha256=00");
     for _ in 0..5 {
@@ -148,7 +148,7 @@ async fn a_sources_rate_counts_what_is_authentic() {
 /// `allow_from` checks the address that the trusted proxy appends to the header, and ignores addresses that the sender
 /// supplied (A13 in docs/CASES.md).
 #[tokio::test]
-async fn to_an_address_that_is_not_listed_a_source_does_not_exist() {
+async fn an_address_outside_allow_from_gets_the_same_404_as_an_unknown_source() {
     let (gateway, to) = gateway("allow_from = [\"192.0.2.0/24\", \"2001:db8::/32\"]").await;
     let unknown = Signed::github("unknown", "push", "{}")
         .to("nobody")
@@ -197,7 +197,7 @@ async fn to_an_address_that_is_not_listed_a_source_does_not_exist() {
 /// If the forwarding headers are ambiguous, the request is refused. Falling back to the proxy's address would admit
 /// anyone when `allow_from` includes the proxy.
 #[tokio::test]
-async fn whoever_makes_it_doubtful_who_sends_has_no_address_that_is_listed() {
+async fn ambiguous_forwarding_headers_do_not_pass_allow_from() {
     let (gateway, to) = gateway("allow_from = [\"127.0.0.0/8\"]").await;
     let stranger = event("stranger", "198.51.100.1");
     assert_eq!(

@@ -163,7 +163,7 @@ impl OutageFixture {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
-async fn a_server_that_restarts_crashes_hangs_or_is_full_costs_503_in_time_and_nothing_else() {
+async fn a_postgres_restart_crash_freeze_or_full_disk_causes_only_timely_503s() {
     let folder = fresh_folder();
     let _watchdog = Watchdog::over(&folder);
     let server = Arc::new(Database::start(&folder).await);
@@ -297,7 +297,7 @@ impl Drop for SmallDisk {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
-async fn a_locked_table_a_slow_disk_and_one_that_refuses_cost_503_in_time_and_nothing_else() {
+async fn a_locked_table_slow_disk_or_write_error_causes_only_timely_503s() {
     let database = database().await;
     let mut fixture = OutageFixture::over(&database).await;
     let pool = fixture.pool.clone();
@@ -350,7 +350,7 @@ async fn a_locked_table_a_slow_disk_and_one_that_refuses_cost_503_in_time_and_no
 /// gateway must reconnect to reach the new primary.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
-async fn connections_that_lead_to_a_standby_are_given_up_for_the_new_primary() {
+async fn connections_to_a_read_only_standby_are_replaced_to_reach_the_new_primary() {
     for order in [Order::None, Order::Lane] {
         let database = database().await;
         let pool = database.pool().await;
@@ -401,7 +401,7 @@ async fn connections_that_lead_to_a_standby_are_given_up_for_the_new_primary() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
-async fn an_outage_is_told_of_when_it_begins_and_when_it_is_over_and_not_at_every_failure() {
+async fn a_database_outage_is_logged_at_its_start_and_end_and_not_for_every_failure() {
     let (database, _) = database_with_ledger().await;
     let (proxy, through) = Proxy::before(&database).await;
     let gateway = Ledger::start(&through);

@@ -79,7 +79,7 @@ fn quoting() -> Handler {
 }
 
 #[tokio::test]
-async fn a_sealed_payload_stands_nowhere_in_clear_and_is_read_answered_and_found_as_before() {
+async fn a_sealed_payload_is_never_stored_in_plaintext_but_stays_readable_and_searchable() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(&database, &sealing(&[KEY]), vec![quoting()]).await;
@@ -140,7 +140,7 @@ async fn a_sealed_payload_stands_nowhere_in_clear_and_is_read_answered_and_found
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
-async fn what_waits_in_the_intake_log_is_sealed_there_and_where_it_is_recorded() {
+async fn a_spooled_request_is_sealed_in_the_intake_log_and_in_the_database() {
     let site = Site::new().await;
     let gateway = site.start(&sealing(&[KEY]), vec![]).await;
     site.proxy.cut();
@@ -171,7 +171,7 @@ async fn what_waits_in_the_intake_log_is_sealed_there_and_where_it_is_recorded()
 }
 
 #[tokio::test]
-async fn a_query_is_sealed_like_a_body_and_shown_like_one() {
+async fn a_query_string_is_sealed_in_storage_and_shown_by_the_api() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(&database, &sealing(&[KEY]), vec![]).await;
@@ -199,7 +199,7 @@ async fn a_query_is_sealed_like_a_body_and_shown_like_one() {
 }
 
 #[tokio::test]
-async fn what_was_stored_before_sealing_began_or_ended_is_read_all_the_same() {
+async fn payloads_stay_readable_when_sealing_is_turned_on_or_off() {
     let database = database().await;
     let pool = database.pool().await;
     let off = sealing(&[KEY]).replace("true", "false");
@@ -322,7 +322,7 @@ async fn a_job_whose_payload_needs_another_key_waits_and_uses_up_no_attempt() {
 }
 
 #[tokio::test]
-async fn after_a_rewrap_the_new_key_alone_opens_what_the_old_one_sealed() {
+async fn after_a_rewrap_the_new_key_alone_decrypts_old_payloads() {
     let database = database().await;
     let gateway = start(&database, &sealing(&[KEY]), vec![]).await;
     let id = send(&gateway, "one", MARK).await.id().to_owned();
@@ -338,7 +338,7 @@ async fn after_a_rewrap_the_new_key_alone_opens_what_the_old_one_sealed() {
 }
 
 #[tokio::test]
-async fn a_lost_key_is_given_up_only_on_demand_and_then_the_gateway_starts_without_its_payloads() {
+async fn only_rewrap_forget_discards_a_lost_key_and_lets_the_gateway_start() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start_receiving(&database, &sealing(&[KEY])).await;
@@ -366,7 +366,7 @@ async fn a_lost_key_is_given_up_only_on_demand_and_then_the_gateway_starts_witho
 /// A gateway behind a connection pooler must commit its data key, just as it does on a direct connection. Otherwise the
 /// next gateway could not decrypt the payload.
 #[tokio::test]
-async fn the_key_of_what_is_sealed_is_kept_behind_a_pooler_too() {
+async fn a_data_key_is_committed_behind_a_pooler_too() {
     let database = database().await;
     let gateway = start_with(pooled(&database, &sealing(&[KEY])), Vec::new()).await;
     let id = send(&gateway, "one", MARK).await.id().to_owned();

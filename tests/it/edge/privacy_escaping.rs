@@ -8,7 +8,7 @@ use crate::support::postgres::database;
 const SCRIPT: &str = "</script><script>alert(1)</script><img src=x onerror=alert(1)>";
 
 #[tokio::test]
-async fn f05_a_payload_that_is_a_script_is_never_more_than_data() {
+async fn f05_a_script_in_a_payload_is_served_only_as_data_with_safe_headers() {
     enable_housekeeping();
     let database = database().await;
     let gateway = start(&database, "", vec![]).await;

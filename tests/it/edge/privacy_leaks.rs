@@ -363,7 +363,7 @@ async fn receive_everything(gateway: &VerboseGateway) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn h01_no_secret_and_no_payload_gets_into_logs_metrics_answers_command_lines_or_tables() {
+async fn h01_no_secret_or_payload_leaks_into_logs_metrics_responses_the_cli_or_tables() {
     let database = database().await;
     let pool = database.pool().await;
     refuse_with_a_quotation(&pool).await;
@@ -505,7 +505,7 @@ async fn h01_no_secret_and_no_payload_gets_into_logs_metrics_answers_command_lin
 
 /// Even without encryption at rest, a sender's credentials appear only in the stored request (H01 in docs/CASES.md).
 #[tokio::test]
-async fn h01_without_sealing_credentials_stand_in_the_stored_request_alone() {
+async fn h01_without_encryption_sender_credentials_are_only_in_the_stored_request() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(&database, "", vec![]).await;

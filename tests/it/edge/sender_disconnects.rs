@@ -101,7 +101,7 @@ async fn all_balances(gateway: &Running, pool: &PgPool, sent: u32) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: puts the gateway under load"]
-async fn a_sender_that_hangs_up_leaves_a_whole_delivery_or_nothing() {
+async fn a_sender_that_disconnects_leaves_a_complete_delivery_or_none() {
     for order in [Order::None, Order::Lane] {
         let database = database().await;
         let pool = database.pool().await;
@@ -155,7 +155,7 @@ async fn a_sender_that_hangs_up_leaves_a_whole_delivery_or_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn senders_that_leave_while_they_are_recorded_are_recorded() {
+async fn an_event_is_stored_even_if_its_sender_disconnects_during_the_write() {
     let database = database().await;
     let pool = database.pool().await;
     start(
@@ -193,7 +193,7 @@ async fn senders_that_leave_while_they_are_recorded_are_recorded() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_operator_that_hangs_up_leaves_a_whole_replay_or_none_and_no_connection_dirty() {
+async fn a_disconnect_during_a_replay_leaves_no_partial_replay_or_open_transaction() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(
@@ -256,7 +256,7 @@ async fn an_operator_that_hangs_up_leaves_a_whole_replay_or_none_and_no_connecti
 }
 
 #[tokio::test]
-async fn what_a_handler_sets_and_locks_for_its_session_ends_with_its_run() {
+async fn a_handlers_session_settings_and_locks_are_reset_after_its_attempt() {
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) = controlled_handler(on("stripe", &["*"]).name("sets"));
     let mut config = config(&database, "");

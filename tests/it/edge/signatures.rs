@@ -28,7 +28,7 @@ fn github_with(signature: impl Into<Vec<u8>>) -> Signed {
 
 /// The signature is verified over the raw body, without parsing or normalising the JSON (A01 in docs/CASES.md).
 #[tokio::test]
-async fn a_body_is_judged_and_passed_on_by_its_own_bytes_however_its_json_is_written() {
+async fn json_is_verified_and_forwarded_as_raw_bytes_whatever_its_formatting() {
     let mut fixture = PassThroughFixture::open("").await;
     let bodies = [
         "{\n  \"type\": \"a\",\n  \"id\": \"1\"\n}",
@@ -52,7 +52,7 @@ async fn a_body_is_judged_and_passed_on_by_its_own_bytes_however_its_json_is_wri
 /// The same non-ASCII text can be encoded in several ways. A signature is valid only for the encoding that was signed
 /// (A02 in docs/CASES.md).
 #[tokio::test]
-async fn a_text_beyond_ascii_is_authentic_in_the_spelling_that_was_signed_and_in_no_other() {
+async fn non_ascii_text_verifies_only_in_the_encoding_that_was_signed() {
     let mut fixture = PassThroughFixture::open("").await;
     let spellings = [
         "{\"text\":\"😊 \u{2028}é @ < /\"}",
@@ -80,7 +80,7 @@ async fn a_text_beyond_ascii_is_authentic_in_the_spelling_that_was_signed_and_in
 /// Forms and unusual content types are verified over the raw body, and their event type and ordering key are still
 /// extracted (A03 in docs/CASES.md).
 #[tokio::test]
-async fn a_form_and_an_odd_content_type_hide_neither_type_nor_ordering_key() {
+async fn type_and_ordering_key_are_extracted_from_forms_and_unusual_content_types() {
     let mut fixture = PassThroughFixture::open("").await;
     let json = r#"{"ref":"refs/heads/™ a+b","repository":{"id":7,"full_name":"o/r"}}"#;
     let form = "payload=%7B%22ref%22%3A%22refs%2Fheads%2F%E2%84%A2+a%2Bb%22%2C%22repository%22%3A%7B%22id%22%3A7%2C%22full_name%22%3A%22o%2Fr%22%7D%7D";
@@ -112,7 +112,7 @@ async fn a_form_and_an_odd_content_type_hide_neither_type_nor_ordering_key() {
 
 /// Every malformed signature gets the same answer, and the gateway continues (A05, S02 in docs/CASES.md).
 #[tokio::test]
-async fn a_malformed_signature_is_refused_like_a_wrong_one() {
+async fn a_malformed_signature_gets_the_same_401_as_a_wrong_one() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(&database, "", vec![]).await;
@@ -168,7 +168,7 @@ async fn a_malformed_signature_is_refused_like_a_wrong_one() {
 /// Requests signed with an empty or blank key are refused (A06 in docs/CASES.md). `config::secrets` tests that
 /// configuring a blank secret fails at startup.
 #[tokio::test]
-async fn what_is_signed_with_no_key_or_a_blank_one_is_refused() {
+async fn a_request_signed_with_an_empty_or_blank_key_gets_401() {
     let database = database().await;
     let gateway = start(&database, "", vec![]).await;
     for key in ["", " ", "null", "undefined", "\0"] {
@@ -209,8 +209,7 @@ fn stripe(id: &str, entries: impl Fn(&dyn Fn(&str) -> String) -> String) -> Sign
 /// During secret rotation, a request is accepted only if at least one of its signatures matches an active secret
 /// (A08 in docs/CASES.md).
 #[tokio::test]
-async fn in_a_rotation_any_live_secret_and_any_listed_signature_count_until_the_old_one_is_taken_out()
- {
+async fn during_a_secret_rotation_any_signature_from_a_configured_secret_is_accepted() {
     let database = database().await;
     let pool = database.pool().await;
     let rotating = |secrets: &[&str]| {
@@ -285,7 +284,7 @@ async fn in_a_rotation_any_live_secret_and_any_listed_signature_count_until_the_
 /// A signed time must be within the tolerance, before or after now, and written as plain seconds
 /// (A09 in docs/CASES.md).
 #[tokio::test]
-async fn a_right_signature_over_a_wrong_time_is_refused() {
+async fn a_valid_signature_with_a_malformed_or_out_of_tolerance_timestamp_gets_401() {
     let database = database().await;
     let gateway = start(&database, "", vec![]).await;
     let (now, body) = (Utc::now().timestamp(), r#"{"id":"evt_1","type":"a.b"}"#);
@@ -378,7 +377,7 @@ fn livekit(header: &Value, claims: &Value, key: &str, body: &str) -> Signed {
 /// A JWT is valid only for the body whose hash it contains, and its `alg` header can't change the verification
 /// algorithm (A12 in docs/CASES.md).
 #[tokio::test]
-async fn a_token_fits_its_own_body_only_and_does_not_choose_its_algorithm() {
+async fn a_jwt_is_valid_only_for_its_own_body_and_cannot_choose_its_algorithm() {
     let database = database().await;
     let source = "[source.calls]\nprovider = \"livekit\"\nsecrets = [{ literal = \"APIkey:s3cret-of-livekit\" }]\n";
     let gateway = start(&database, source, vec![]).await;
@@ -445,7 +444,7 @@ async fn a_token_fits_its_own_body_only_and_does_not_choose_its_algorithm() {
 /// Mailgun signs a token instead of the body, so an attacker could attach a captured token and signature to any body. A
 /// second event with the same token therefore must not run (A12 in docs/CASES.md).
 #[tokio::test]
-async fn another_event_under_a_used_token_does_not_run() {
+async fn a_different_event_with_a_reused_mailgun_token_is_parked() {
     let mut fixture = PassThroughFixture::open(
         "[source.mail]\nprovider = \"mailgun\"\nsecrets = [{ literal = \"mailgun-key\" }]\n",
     )
@@ -479,7 +478,7 @@ async fn another_event_under_a_used_token_does_not_run() {
 /// Adyen joins its fields without escaping them, though its documentation once said that colons and backslashes are
 /// escaped (S03 in docs/CASES.md).
 #[tokio::test]
-async fn a_reference_with_a_colon_and_a_backslash_is_signed_unescaped() {
+async fn an_adyen_reference_with_a_colon_and_a_backslash_is_verified_unescaped() {
     let secret = "44782DEF547AAA06C910C43932B1EB0C71FC68D9D0C057550C48EC2ACF6BA056";
     let source =
         format!("[source.pay]\nprovider = \"adyen\"\nsecrets = [{{ literal = {secret:?} }}]\n");
@@ -512,7 +511,7 @@ async fn a_reference_with_a_colon_and_a_backslash_is_signed_unescaped() {
 /// With each signature scheme, a binary body is verified and forwarded unchanged. This generalises A01 to A03 in
 /// docs/CASES.md.
 #[tokio::test]
-async fn every_scheme_takes_bytes_that_are_no_text() {
+async fn every_signature_scheme_accepts_a_binary_body() {
     let secret = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
     let providers = ["shopify", "slack", "svix", "gitlab"];
     let sources: String = providers

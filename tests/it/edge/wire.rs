@@ -23,7 +23,7 @@ async fn gateway(more: &str) -> (PgPool, Running, SocketAddr) {
 
 /// A request with `Expect: 100-continue` gets either `100 Continue` or the final response (B06 in docs/CASES.md).
 #[tokio::test]
-async fn a_sender_that_waits_for_100_gets_it_or_the_final_answer() {
+async fn expect_100_continue_gets_100_or_the_final_response() {
     let (pool, gateway, to) = gateway("").await;
     let event = Signed::github("waits", "push", "{}");
     let mut sender = Connection::open(to).await;
@@ -61,7 +61,7 @@ async fn a_sender_that_waits_for_100_gets_it_or_the_final_answer() {
 
 /// Conflicting body lengths allow request smuggling: a proxy and the gateway could disagree about where the body ends.
 #[tokio::test]
-async fn a_body_with_two_lengths_is_refused_and_ends_the_connection() {
+async fn conflicting_body_lengths_are_rejected_and_close_the_connection() {
     let (pool, gateway, to) = gateway("").await;
     let event = Signed::github("smuggled", "push", "{}");
     let before = every_count(&pool).await;
@@ -141,7 +141,7 @@ async fn a_chunked_body_may_have_extensions_and_trailers() {
 
 /// Every form of request target either resolves to exactly one source or is refused (B08 in docs/CASES.md).
 #[tokio::test]
-async fn every_form_of_target_means_one_source_or_none() {
+async fn every_form_of_request_target_resolves_to_one_source_or_is_rejected() {
     let (pool, gateway, to) = gateway("").await;
     let before = every_count(&pool).await;
     let targets = [
@@ -183,7 +183,7 @@ async fn every_form_of_target_means_one_source_or_none() {
 }
 
 #[tokio::test]
-async fn http_1_0_is_answered_and_closed() {
+async fn an_http_1_0_request_is_accepted_and_its_connection_closed() {
     let (pool, gateway, to) = gateway("").await;
     let event = Signed::github("old", "push", "{}");
     let mut sender = Connection::open(to).await;
@@ -199,7 +199,7 @@ async fn http_1_0_is_answered_and_closed() {
 
 /// An oversized request head gets 431, regardless of which line makes it too large (A05 in docs/CASES.md).
 #[tokio::test]
-async fn two_hundred_headers_pass_and_a_head_without_end_does_not() {
+async fn two_hundred_headers_are_accepted_but_oversized_headers_get_431() {
     let (pool, gateway, to) = gateway("").await;
     let event = Signed::github("many", "push", "{}");
     let with = |more: &str| format!("{}{more}content-length: 2\r\n\r\n{{}}", event.head());
@@ -230,7 +230,7 @@ async fn two_hundred_headers_pass_and_a_head_without_end_does_not() {
 /// A request is refused if it repeats a header that hookgate relies on, regardless of the order of the values
 /// (B09 in docs/CASES.md).
 #[tokio::test]
-async fn a_repeated_header_that_counts_is_refused_in_any_order() {
+async fn a_repeated_signature_or_event_id_header_gets_401_in_any_order() {
     let (pool, gateway, to) = gateway("").await;
     let event = Signed::github("once", "push", "{}");
     let signature = |head: &str| {
@@ -278,7 +278,7 @@ async fn a_repeated_header_that_counts_is_refused_in_any_order() {
 }
 
 #[tokio::test]
-async fn header_values_may_be_any_bytes() {
+async fn header_values_may_have_non_utf8_bytes_but_no_control_characters() {
     let (pool, gateway, to) = gateway("").await;
     let event = Signed::github("latin", "push", "{}");
     let mut request = event.head().into_bytes();
@@ -297,7 +297,7 @@ async fn header_values_may_be_any_bytes() {
 /// A sender that half-closes the connection after its request must still get the response. Some libraries do this, as
 /// do scripts that pipe a request into a socket.
 #[tokio::test]
-async fn a_sender_that_closes_its_half_after_the_request_gets_its_answer() {
+async fn a_sender_that_half_closes_the_connection_still_gets_its_response() {
     let (pool, gateway, to) = gateway("").await;
     // A table lock delays storing the event, so that the sender half-closes the connection well before the response.
     for (n, coding) in [

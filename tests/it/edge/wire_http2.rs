@@ -54,7 +54,7 @@ async fn send(
 
 /// Signature headers must also be found over HTTP/2, where header names are always lower-case (B09 in docs/CASES.md).
 #[tokio::test]
-async fn events_come_over_http2_many_at_once() {
+async fn concurrent_webhooks_are_accepted_over_one_http2_connection() {
     let database = database().await;
     let gateway = start_receiving(&database, "").await;
     let (client, _connection) = client(gateway.ingest_addr().unwrap(), &Builder::new()).await;
@@ -77,7 +77,7 @@ async fn events_come_over_http2_many_at_once() {
 
 /// Over HTTP/2, oversized headers get 431, but 200 small headers are accepted (A05 in docs/CASES.md).
 #[tokio::test]
-async fn too_large_a_head_is_431_and_two_hundred_headers_are_not() {
+async fn oversized_http2_headers_get_431_but_two_hundred_small_ones_are_accepted() {
     let database = database().await;
     let gateway = start_receiving(&database, "").await;
     let (mut client, _connection) = client(gateway.ingest_addr().unwrap(), &Builder::new()).await;
@@ -101,7 +101,7 @@ async fn too_large_a_head_is_431_and_two_hundred_headers_are_not() {
 }
 
 #[tokio::test]
-async fn an_early_answer_needs_no_body_and_leaves_the_connection_alone() {
+async fn an_early_http2_error_response_needs_no_body_and_keeps_the_connection_open() {
     let database = database().await;
     let gateway = start_receiving(&database, "").await;
     let (mut client, _connection) = client(gateway.ingest_addr().unwrap(), &Builder::new()).await;
@@ -127,7 +127,7 @@ async fn an_early_answer_needs_no_body_and_leaves_the_connection_alone() {
 /// lets a sender repeat large headers almost for free (B03 in docs/CASES.md).
 #[tokio::test]
 #[ignore = "system: puts the gateway under load"]
-async fn heads_that_wait_for_their_bodies_are_counted_like_bodies() {
+async fn headers_of_pending_http2_requests_count_against_bytes_in_flight() {
     let mut config = config(&database().await, "");
     (config.server.max_body, config.server.bytes_in_flight) = (32 << 10, 512 << 10);
     let gateway = start_with(config, vec![]).await;
@@ -161,7 +161,7 @@ async fn heads_that_wait_for_their_bodies_are_counted_like_bodies() {
 /// A client that reads no responses or sends no requests must be disconnected. Pings can't detect such a client,
 /// because it still answers them.
 #[tokio::test]
-async fn a_client_that_takes_no_answer_or_asks_nothing_is_closed() {
+async fn a_client_that_reads_no_responses_or_sends_no_requests_is_disconnected() {
     let mut config = config(&database().await, "");
     (config.server.header_timeout, config.server.keep_alive) = (SOON, SOON);
     let gateway = start_with(config, vec![]).await;
@@ -204,7 +204,7 @@ async fn an_idle_client_is_closed_although_it_answers_pings() {
 /// The gateway must close a connection whose HTTP/2 header block never ends. While the block is incomplete, the
 /// protocol allows the client to send no other frame, not even a ping.
 #[tokio::test]
-async fn a_head_in_endless_parts_is_cut_off() {
+async fn an_unfinished_http2_header_block_closes_the_connection() {
     let mut config = config(&database().await, "");
     config.server.header_timeout = SOON;
     let gateway = start_with(config, vec![]).await;
@@ -227,7 +227,7 @@ async fn a_head_in_endless_parts_is_cut_off() {
 
 /// Tests the HTTP/2 Rapid Reset attack (CVE-2023-44487), in which a sender cheaply opens and cancels many requests.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flood_of_resets_keeps_nobody_out() {
+async fn an_http2_rapid_reset_flood_does_not_block_other_senders() {
     let database = database().await;
     let gateway = start_receiving(&database, "").await;
     let to = gateway.ingest_addr().unwrap();

@@ -38,7 +38,7 @@ async fn gateway(hurry: impl FnOnce(&mut Server)) -> (Running, SocketAddr) {
 /// Connections that don't send their headers in time are closed, without affecting other senders
 /// (B04 in docs/CASES.md).
 #[tokio::test]
-async fn a_head_that_does_not_come_ends_the_connection_and_nobody_elses() {
+async fn header_timeout_closes_slow_connections_without_affecting_others() {
     let (gateway, to) = gateway(|server| server.header_timeout = SOON).await;
     let mut slow = Vec::new();
     for begun in [
@@ -70,7 +70,7 @@ async fn a_head_that_does_not_come_ends_the_connection_and_nobody_elses() {
 /// `header_timeout` covers all headers together. A per-read timeout would never stop a sender that trickles single
 /// bytes (B04 in docs/CASES.md).
 #[tokio::test]
-async fn a_head_that_comes_byte_by_byte_is_cut_off_all_the_same() {
+async fn header_timeout_also_applies_to_headers_sent_byte_by_byte() {
     let (gateway, to) = gateway(|server| server.header_timeout = SOON).await;
     let mut sender = Connection::open(to).await;
     sender
@@ -83,7 +83,7 @@ async fn a_head_that_comes_byte_by_byte_is_cut_off_all_the_same() {
 }
 
 #[tokio::test]
-async fn a_second_head_has_its_own_deadline_and_an_idle_connection_another() {
+async fn header_timeout_applies_to_each_request_but_not_between_requests() {
     let (gateway, to) = gateway(|server| server.header_timeout = SOON).await;
     let get = "GET /in/nobody HTTP/1.1\r\nhost: x\r\n\r\n";
     let mut sender = Connection::open(to).await;
@@ -99,7 +99,7 @@ async fn a_second_head_has_its_own_deadline_and_an_idle_connection_another() {
 }
 
 #[tokio::test]
-async fn an_idle_connection_is_closed_in_the_end() {
+async fn an_idle_connection_is_closed_after_keep_alive() {
     let (gateway, to) = gateway(|server| server.keep_alive = SOON).await;
     let mut sender = Connection::open(to).await;
     sender
@@ -113,7 +113,7 @@ async fn an_idle_connection_is_closed_in_the_end() {
 /// A request whose body stalls or never finishes gets 408 (B04 in docs/CASES.md).
 #[tokio::test]
 #[ignore = "system: waits for real timeouts"]
-async fn a_body_that_stands_still_or_never_ends_is_408() {
+async fn a_stalled_or_unfinished_body_gets_408() {
     let stalls: fn(&mut Server) = |server| server.stall_timeout = SOON;
     let trickles: fn(&mut Server) = |server| server.body_timeout = SOON;
     for hurry in [stalls, trickles] {
@@ -133,7 +133,7 @@ async fn a_body_that_stands_still_or_never_ends_is_408() {
 
 #[tokio::test]
 #[ignore = "system: waits for real timeouts"]
-async fn a_client_that_never_reads_is_cut_off() {
+async fn a_client_that_never_reads_responses_is_disconnected() {
     let (gateway, to) = gateway(|server| server.stall_timeout = SOON).await;
     let mut sender = Connection::open(to).await;
     // When the answers fill the network's buffers, the gateway stops reading and then closes the connection.
@@ -145,7 +145,7 @@ async fn a_client_that_never_reads_is_cut_off() {
 /// The gateway must drain the body after an early response. Closing the connection while the client is still sending
 /// would reset the connection, and the client would lose the response.
 #[tokio::test]
-async fn an_early_answer_reaches_a_sender_that_sends_its_whole_body_first() {
+async fn an_early_error_response_reaches_a_sender_that_sends_its_whole_body_first() {
     let (gateway, to) = gateway(|_| {}).await;
     for (source, status) in [("nobody", 404), ("github", 413)] {
         let mut sender = Connection::open(to).await;
@@ -165,7 +165,7 @@ async fn an_early_answer_reaches_a_sender_that_sends_its_whole_body_first() {
 }
 
 #[tokio::test]
-async fn a_long_answer_may_take_longer_than_an_idle_connection_is_kept() {
+async fn keep_alive_does_not_cut_off_a_slow_response() {
     const LENGTH: usize = 20 << 20;
     let (gateway, to) = gateway(|server| server.keep_alive = SOON).await;
     let id = Signed::github("long", "push", vec![b'x'; LENGTH])
@@ -192,7 +192,7 @@ async fn a_long_answer_may_take_longer_than_an_idle_connection_is_kept() {
 /// `body_timeout` covers the whole body. A per-read timeout would never stop a sender that trickles single bytes
 /// (B04 in docs/CASES.md).
 #[tokio::test]
-async fn a_body_that_comes_byte_by_byte_is_cut_off_all_the_same() {
+async fn body_timeout_also_applies_to_a_body_sent_byte_by_byte() {
     // Each byte arrives within `stall_timeout`, so only `body_timeout` expires. After responding, the gateway discards
     // further bytes for at most `stall_timeout`. It then closes the connection, which ends the loop below.
     let (gateway, to) =

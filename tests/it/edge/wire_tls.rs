@@ -70,7 +70,7 @@ fn event(id: &str) -> String {
 }
 
 #[tokio::test]
-async fn events_come_over_tls_in_both_versions_of_http() {
+async fn the_tls_listener_serves_http1_and_http2() {
     let (_folder, trusted, gateway, to) = gateway().await;
     let mut sender = Connection::over(connect(to, &trusted, "http/1.1").await.unwrap());
     sender.send(event("one")).await;
@@ -96,7 +96,7 @@ async fn events_come_over_tls_in_both_versions_of_http() {
 }
 
 #[tokio::test]
-async fn a_renewed_certificate_is_shown_and_no_connection_dropped() {
+async fn a_renewed_certificate_is_served_without_dropping_connections() {
     let (folder, old, gateway, to) = gateway().await;
     let mut sender = Connection::over(connect(to, &old, "http/1.1").await.unwrap());
     sender.send(event("before")).await;
@@ -113,7 +113,7 @@ async fn a_renewed_certificate_is_shown_and_no_connection_dropped() {
 }
 
 #[tokio::test]
-async fn who_speaks_no_tls_or_does_not_finish_is_closed() {
+async fn a_plaintext_request_or_unfinished_tls_handshake_is_disconnected() {
     let (_folder, _, gateway, to) = gateway().await;
     for begun in [
         "GET /in/github HTTP/1.1\r\nhost: x\r\n\r\n",

@@ -141,7 +141,7 @@ async fn execute(options: &PgConnectOptions, statements: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: starts or restores a Postgres of its own"]
-async fn a_backup_of_a_running_gateway_comes_back_with_its_receipts_keys_and_the_users_tables() {
+async fn restoring_a_live_backup_keeps_receipts_downstream_keys_and_user_tables() {
     let (place, mut destination) = (Place::new(), Destination::answering(&[]).await);
     let toml = format!(
         "[server]\ningest = '127.0.0.1:0'\noperator = '127.0.0.1:0'\n\
@@ -213,7 +213,7 @@ async fn a_backup_of_a_running_gateway_comes_back_with_its_receipts_keys_and_the
 
 #[test]
 #[ignore = "slow: .ci/long slow"]
-fn without_a_database_of_its_own_nothing_is_created() {
+fn backup_and_restore_create_nothing_without_a_local_cluster_or_a_valid_dump() {
     let place = Place::new();
     place.refused("backup b.dump", "holds no database");
     fs::write(place.folder.join("notes"), "select 1;").unwrap();
@@ -230,7 +230,7 @@ fn without_a_database_of_its_own_nothing_is_created() {
 
 #[tokio::test]
 #[ignore = "slow: .ci/long slow"]
-async fn neither_a_file_nor_a_database_is_lost_to_a_mistake() {
+async fn an_existing_file_a_truncated_dump_or_a_killed_restore_loses_no_data() {
     let place = Place::with_a_row("select").await;
     fs::write(place.folder.join("b.dump"), "earlier").unwrap();
     place.refused("backup b.dump", "--overwrite");
@@ -313,7 +313,7 @@ async fn an_older_schema_is_backed_up_as_it_is_and_migrated_by_the_restore() {
 
 #[tokio::test]
 #[ignore = "slow: .ci/long slow"]
-async fn what_root_restores_into_a_users_folder_is_that_users() {
+async fn a_restore_by_root_into_a_users_folder_is_owned_by_that_user() {
     if !is_root() {
         return skipped("only root can act for another user");
     }

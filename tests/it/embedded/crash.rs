@@ -112,7 +112,7 @@ async fn a_killed_postmaster_is_recovered_with_its_data_while_its_backends_still
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
-async fn a_running_gateway_starts_its_killed_server_again_and_goes_on() {
+async fn a_running_gateway_restarts_its_killed_postgres_and_keeps_its_data() {
     let place = Place::new();
     let elsewhere = PgConnectOptions::new_without_pgpass().socket("/nowhere");
     let mut config = config(&TestDatabase::at("unused", elsewhere), "");
@@ -141,7 +141,7 @@ async fn a_running_gateway_starts_its_killed_server_again_and_goes_on() {
 
 #[tokio::test]
 #[ignore = "system: kills processes"]
-async fn a_pid_file_that_names_a_stranger_does_not_keep_the_server_from_starting() {
+async fn a_stale_pid_file_naming_another_process_does_not_prevent_startup() {
     let place = Place::new();
     let server = Embedded::start(&place.options()).await.expect("start");
     write_a_row(&server).await;
@@ -174,7 +174,7 @@ async fn a_pid_file_that_names_a_stranger_does_not_keep_the_server_from_starting
 
 #[tokio::test]
 #[ignore = "system: kills processes"]
-async fn an_initdb_cut_short_leaves_nothing_in_the_way() {
+async fn leftovers_of_an_interrupted_initdb_are_removed_at_startup() {
     let place = Place::new();
     let unfinished = place.folder.join("data/postgres.new-1");
     fs::create_dir_all(&unfinished).expect("make");

@@ -76,14 +76,14 @@ async fn keys_in_a_new_database() -> Vec<String> {
 }
 
 #[tokio::test]
-async fn what_is_resent_to_a_database_that_never_saw_it_has_the_same_keys() {
+async fn events_resent_to_a_new_database_get_the_same_downstream_keys() {
     let first = keys_in_a_new_database().await;
     assert_eq!(first.iter().collect::<BTreeSet<_>>().len(), 6, "{first:?}");
     assert_eq!(keys_in_a_new_database().await, first);
 }
 
 #[tokio::test]
-async fn different_work_has_different_keys_even_if_one_database_does_not_know_of_the_other() {
+async fn different_events_get_different_downstream_keys_even_across_databases() {
     let mut app = Destination::answering(&[]).await;
     let batches = format!(
         "[source.gocardless]\nprovider = 'gocardless'\nsecrets = [{{ literal = {GITHUB_SECRET:?} }}]\n"
@@ -201,7 +201,7 @@ async fn an_id_that_is_used_again_while_its_receipt_is_being_purged_has_a_new_ke
 }
 
 #[tokio::test]
-async fn a_delivery_without_origins_keeps_the_key_from_its_id() {
+async fn a_delivery_without_origins_keeps_the_downstream_key_derived_from_its_id() {
     let (database, mut app) = (database().await, Destination::answering(&[500]).await);
     let pool = database.pool().await;
     let gateway = start(&database, &forward("*", &app), vec![]).await;
@@ -243,7 +243,7 @@ async fn has_former_key_after(first_attempt: &str) -> bool {
 
 #[tokio::test]
 #[ignore = "system: waits for crash recovery"]
-async fn a_job_that_a_former_worker_began_keeps_that_workers_key() {
+async fn a_job_started_by_an_earlier_release_keeps_its_old_downstream_key() {
     let failed = "update hookgate.jobs set attempt = 1;
         insert into hookgate.attempts (retention, delivery, event, subscription, run, attempt, outcome, started_at, ended_at, worker)
         select retention, delivery, event, subscription, run, 1, 'failed', now(), now(), gen_random_uuid() from hookgate.jobs";

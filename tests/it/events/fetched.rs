@@ -102,7 +102,7 @@ async fn tell_mark(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
 }
 
 #[tokio::test]
-async fn a_fetched_event_is_signed_and_has_a_mark_that_no_sender_can_forge() {
+async fn a_fetched_event_is_signed_and_has_a_fetched_flag_that_senders_cannot_forge() {
     let [mut app, mut scripted, mut messages] = [
         Destination::answering(&[]).await,
         Destination::answering(&[]).await,
@@ -242,7 +242,7 @@ async fn a_fetched_event_that_loses_the_race_with_its_webhook_changes_nothing() 
 }
 
 #[tokio::test]
-async fn a_fetched_event_takes_the_place_of_its_time() {
+async fn a_fetched_event_is_ordered_by_the_time_it_happened() {
     let (all, mut runs) = recording_handler(on(SOURCE, &["*"]).name("all").order(Order::Lane));
     let (newest, mut newest_runs) =
         recording_handler(on(SOURCE, &["*"]).name("newest").order(Order::Latest));
@@ -271,8 +271,7 @@ async fn a_fetched_event_takes_the_place_of_its_time() {
 }
 
 #[tokio::test]
-async fn a_fetched_event_has_the_key_that_its_webhook_had_in_a_lost_database_at_a_gateway_with_an_older_file()
- {
+async fn a_fetched_event_has_the_same_downstream_key_as_its_webhook_in_a_lost_database() {
     let (mut app, lost, paddle) = (
         Destination::answering(&[]).await,
         database().await,
@@ -335,7 +334,7 @@ async fn an_event_with_a_placeholder_id_is_never_missing() {
 }
 
 #[tokio::test]
-async fn what_was_erased_or_has_expired_is_not_brought_back_and_what_was_only_refused_is() {
+async fn repair_recovers_a_rejected_event_but_not_an_erased_or_expired_one() {
     let sealing = format!(
         "[secrets]\nseal_payloads = true\nsealing_key = {{ literal = '{}=' }}\n",
         "A".repeat(43)

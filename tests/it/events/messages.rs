@@ -110,7 +110,7 @@ async fn a_forced_replay_sends_the_messages_that_are_new_and_no_others() {
 }
 
 #[tokio::test]
-async fn so_does_the_replay_of_a_job_whose_messages_were_numbered_by_position() {
+async fn a_forced_replay_sends_only_new_messages_if_they_were_numbered_by_position() {
     run_and_replay(true).await;
 }
 

@@ -100,7 +100,7 @@ async fn a_resent_event_never_overrides_a_newer_one_and_does_override_an_older_o
 
 /// Without a legal hold, the whole day is dropped. With one, its other rows are deleted.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_resent_event_is_marked_if_a_newer_delivery_has_expired() {
+async fn a_resent_event_is_marked_out_of_order_if_a_newer_delivery_has_expired() {
     enable_housekeeping();
     for has_hold in each_case([false, true]) {
         let database = database().await;
@@ -144,7 +144,7 @@ async fn a_resent_event_is_marked_if_a_newer_delivery_has_expired() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_webhook_that_shares_a_commit_with_a_resent_one_keeps_the_place_of_its_own_time() {
+async fn a_webhook_committed_together_with_a_resent_event_is_ordered_by_its_own_time() {
     let database = database().await;
     let handler = recording_handler(on("github", &["*"]).name("all").order(Order::Lane)).0;
     start(&database, "", vec![handler]).await.shutdown().await;
@@ -176,7 +176,7 @@ async fn a_webhook_that_shares_a_commit_with_a_resent_one_keeps_the_place_of_its
 }
 
 #[tokio::test]
-async fn only_an_event_that_repair_asked_for_is_a_duplicate_whatever_its_bytes() {
+async fn a_different_body_is_a_duplicate_only_if_repair_requested_the_event() {
     let (database, mut app) = (database().await, Destination::answering(&[]).await);
     let more = forward("github", &app) + "[source_defaults]\non_conflict = 'process'\n";
     let (gateway, pool) = (start(&database, &more, vec![]).await, database.pool().await);
@@ -228,7 +228,7 @@ async fn key(since: &str, is_missed: bool, text: &str) -> Option<String> {
 }
 
 #[tokio::test]
-async fn an_event_has_the_key_that_it_had_before_a_backup_was_restored_whenever_repair_was_added() {
+async fn a_resent_event_keeps_its_key_after_a_restore_whenever_repair_was_enabled() {
     let (early, late) = ("now() - interval '1 hour'", "now() - interval '1 minute'");
     let (with, without) = (
         key(early, false, "whole").await,

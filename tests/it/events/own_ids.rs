@@ -50,8 +50,7 @@ async fn keys(app: &mut Destination) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_body_that_returns_after_another_is_a_new_event_with_a_key_of_its_own_and_its_retry_is_not()
- {
+async fn a_body_that_recurs_after_another_is_a_new_event_but_its_retry_is_a_duplicate() {
     let mut of_each_database = Vec::new();
     for _ in each_case(0..2) {
         let (database, mut app) = (database().await, Destination::answering(&[]).await);
@@ -82,7 +81,7 @@ async fn a_body_that_returns_after_another_is_a_new_event_with_a_key_of_its_own_
 }
 
 #[tokio::test]
-async fn where_conflicts_are_parked_the_first_body_still_stands_for_the_id() {
+async fn with_on_conflict_park_a_recurring_first_body_is_a_duplicate() {
     let gateway = start(
         &database().await,
         &desk("github", "on_conflict = 'park'"),
@@ -95,7 +94,7 @@ async fn where_conflicts_are_parked_the_first_body_still_stands_for_the_id() {
 }
 
 #[tokio::test]
-async fn a_batch_that_holds_several_states_of_an_object_is_new_only_once() {
+async fn the_retry_of_a_batch_with_several_states_of_an_object_runs_nothing() {
     let (database, mut app) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
     let gateway = start(

@@ -18,7 +18,7 @@ fn vectors() -> Value {
 }
 
 #[test]
-fn the_shared_patterns_match_as_in_a_handlers_events() {
+fn event_patterns_and_aliases_match_the_shared_test_vectors() {
     for vector in vectors()["patterns"].as_array().unwrap() {
         let provider = hookgate_providers::find(text(&vector["provider"])).unwrap();
         let event_type = text(&vector["type"]);
@@ -38,7 +38,7 @@ fn the_shared_patterns_match_as_in_a_handlers_events() {
 }
 
 #[test]
-fn the_shared_vectors_hold() {
+fn signatures_and_keys_match_the_shared_test_vectors() {
     let vectors = vectors();
     let key = SharedKey::parse(text(&vectors["secret"]).as_bytes()).unwrap();
     for request in vectors["requests"].as_array().unwrap() {

@@ -126,7 +126,7 @@ async fn events_by_get_that_share_an_id_differ_by_their_queries() {
 }
 
 #[tokio::test]
-async fn a_document_in_the_query_is_what_conditions_and_typed_handlers_read() {
+async fn conditions_and_typed_handlers_read_a_json_document_from_the_query() {
     let (seen, mut documents) = unbounded_channel();
     let typed = on("in", &["*"])
         .name("typed")
@@ -240,7 +240,7 @@ fn ordering_keys_are_read_from_a_document_in_the_query() {
 }
 
 #[tokio::test]
-async fn a_command_comes_with_its_query_caller_and_tenant_whatever_its_headers_claim() {
+async fn a_command_has_its_real_query_caller_and_tenant_despite_forged_headers() {
     let (database, mut app) = (database().await, Destination::answering(&[]).await);
     let more = source("in", "api", "tenant = 'acme'") + &forward("in", &app) + PULL;
     let (seen, mut deliveries) = unbounded_channel();
@@ -298,7 +298,7 @@ async fn a_command_comes_with_its_query_caller_and_tenant_whatever_its_headers_c
 
 #[tokio::test]
 #[ignore = "system: waits through an outage"]
-async fn a_sealed_request_from_the_intake_log_is_whole_and_has_no_credentials_in_replays_too() {
+async fn a_sealed_spooled_request_keeps_its_path_and_query_but_not_its_credentials() {
     let (database, mut app, folder) = (
         database().await,
         Destination::answering(&[]).await,
@@ -345,7 +345,7 @@ async fn a_sealed_request_from_the_intake_log_is_whole_and_has_no_credentials_in
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn listen_posts_what_a_forward_would() {
+async fn listen_posts_the_same_request_as_a_forward() {
     let database = database().await;
     let gateway = start(
         &database,

@@ -12,7 +12,7 @@ use crate::support::postgres::database;
 use crate::support::proxy::Proxy;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_public_port_says_whether_it_is_ready_and_not_why() {
+async fn the_public_port_reports_readiness_without_the_reason() {
     let database = database().await;
     let (proxy, through) = Proxy::before(&database).await;
     let running = start(&through, "", Vec::new()).await;

@@ -109,7 +109,7 @@ async fn several_gateways_migrate_an_empty_database_at_once_and_receive() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_operator_side_needs_a_token_and_goes_with_the_last_one() {
+async fn on_a_shared_port_operator_routes_need_a_token_and_return_404_if_none_is_configured() {
     let database = database().await;
     let next = Arc::new(Mutex::new(settings(&database, TOKEN)));
     let read = Arc::clone(&next);
@@ -243,7 +243,7 @@ async fn a_long_poll_outlasts_the_deadlines_gets_its_job_and_ends_with_the_gatew
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_sender_is_the_one_that_the_router_reports() {
+async fn allow_from_uses_the_client_address_from_the_platforms_header() {
     let database = database().await;
     let listed = "allow_from = ['192.0.2.0/24']\n";
     let by_header = format!("{listed}[server]\nsender_header = 'Fly-Client-IP'\n");

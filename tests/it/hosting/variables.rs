@@ -80,7 +80,7 @@ fn single_variables_add_sources_handlers_and_tokens() {
 }
 
 #[test]
-fn a_variable_that_cannot_be_used_is_named_with_the_remedy() {
+fn an_invalid_environment_variable_is_reported_with_its_fix() {
     for (variables, expected) in [
         (
             &[ON, ("PORT", "$PORT")][..],
@@ -110,7 +110,7 @@ fn a_variable_that_cannot_be_used_is_named_with_the_remedy() {
 }
 
 #[tokio::test]
-async fn nothing_is_kept_on_a_disk_that_does_not_last() {
+async fn embedded_postgres_and_a_local_intake_log_are_rejected_on_an_ephemeral_disk() {
     for command in ["check", "migrate", "serve", "dev"] {
         for (variable, expected) in [
             (ON, "set DATABASE_URL"),
@@ -125,7 +125,7 @@ async fn nothing_is_kept_on_a_disk_that_does_not_last() {
 }
 
 #[tokio::test]
-async fn the_defaults_of_a_platform_agree_with_each_other_and_leave_the_operator_port_free() {
+async fn platform_defaults_pass_check_strict_and_leave_the_operator_port_free() {
     let file = "[source.a]\nprovider = 'stripe'\nsecrets = [{ env = 'A' }]\n\
                 [[forward]]\nname = 'app'\nfrom = 'a'\nto = 'http://127.0.0.1:8081/'\nsign = 'provider'\nsecret = { env = 'A' }";
     let (code, said) = run(

@@ -52,7 +52,7 @@ async fn shadowed() -> (TestDatabase, PgPool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn after_a_sleep_fresh_signatures_are_good_again_though_nothing_was_recorded_meanwhile() {
+async fn fresh_signatures_are_accepted_after_the_machine_wakes_from_sleep() {
     use_fresh_databases();
     let (database, pool) = shadowed().await;
     let gateway = start_receiving(&database, "").await;
@@ -74,7 +74,7 @@ async fn after_a_sleep_fresh_signatures_are_good_again_though_nothing_was_record
 /// Shifts the database's clock ten days forward or back, which exceeds any retry delay, and then corrects it.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits for real timeouts"]
-async fn a_clock_that_was_wrong_and_is_set_right_keeps_no_work_waiting_and_no_gateway_unready() {
+async fn jobs_and_readiness_recover_after_the_database_clock_is_corrected() {
     for ahead in ["10 days", "-10 days"] {
         let (database, pool) = shadowed().await;
         execute(&pool, &format!("update shadow.clock set ahead = '{ahead}'")).await;

@@ -90,7 +90,7 @@ async fn batches_of_the_same_events_and_keys_in_opposite_order_never_deadlock() 
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
-async fn a_database_that_refuses_writes_costs_503_and_when_it_takes_them_again_all_goes_on() {
+async fn a_read_only_database_causes_503_and_processing_resumes_once_it_is_writable() {
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;
         let (handler, mut calls) =
@@ -158,7 +158,7 @@ fn faketime() -> Option<PathBuf> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: needs libfaketime"]
-async fn gateways_an_hour_ahead_and_behind_take_fresh_signatures_and_keep_their_leases() {
+async fn gateways_with_an_hour_of_clock_skew_accept_fresh_signatures_and_keep_their_leases() {
     let Some(library) = faketime() else { return };
     let (database, pool) = database_with_ledger().await;
     let start = |shift: &str| {
@@ -217,7 +217,7 @@ async fn gateways_an_hour_ahead_and_behind_take_fresh_signatures_and_keep_their_
 /// If a request gets an error while it waits in the write queue, it must not be stored later. Otherwise it could be
 /// ordered after a newer event.
 #[tokio::test]
-async fn what_was_refused_before_its_turn_came_leaves_no_trace() {
+async fn a_request_that_times_out_in_the_write_queue_is_not_stored_later() {
     let (database, pool) = database_with_effects().await;
     let mut config = config(&database, "");
     config.recorder.writers = 1;
@@ -250,7 +250,7 @@ async fn what_was_refused_before_its_turn_came_leaves_no_trace() {
 }
 
 #[tokio::test]
-async fn a_look_that_fails_is_not_repeated_at_once() {
+async fn a_failing_claim_query_is_retried_with_backoff() {
     counting();
     let (database, pool) = database_with_effects().await;
     let (handler, _calls) = controlled_handler(on("stripe", &["*"]).name("book"));

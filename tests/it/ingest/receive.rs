@@ -74,7 +74,7 @@ async fn an_unknown_source_is_404_before_its_body_is_read() {
 }
 
 #[tokio::test]
-async fn an_oversize_body_is_413_by_its_length_and_by_what_comes() {
+async fn an_oversized_body_gets_413_by_content_length_or_while_streaming() {
     let (pool, gateway, to) = gateway().await;
     let answer = post(to, "/in/small", "content-length: 1025\r\n\r\n").await;
     assert_eq!(answer.status, 413, "before a byte of it came");
@@ -102,7 +102,7 @@ async fn an_oversize_body_is_413_by_its_length_and_by_what_comes() {
 }
 
 #[tokio::test]
-async fn a_body_that_does_not_come_in_time_is_408() {
+async fn a_body_that_arrives_too_slowly_gets_408() {
     let (pool, gateway, to) = gateway_waiting(Duration::from_millis(250)).await;
     let before = every_count(&pool).await;
     assert_eq!(
@@ -126,7 +126,7 @@ async fn a_body_that_does_not_come_in_time_is_408() {
 }
 
 #[tokio::test]
-async fn broken_framing_and_endless_headers_are_refused() {
+async fn invalid_framing_gets_400_and_oversized_headers_get_431() {
     let (pool, gateway, to) = gateway().await;
     let before = every_count(&pool).await;
     assert_eq!(
@@ -255,7 +255,7 @@ async fn header_names_are_read_in_any_case() {
 /// Unauthenticated senders that announce large bodies but never send them must not use up the memory for other requests
 /// (B03 in docs/CASES.md).
 #[tokio::test(flavor = "multi_thread")]
-async fn strangers_who_only_promise_bytes_cost_nobody_an_answer() {
+async fn clients_that_announce_bodies_but_never_send_them_do_not_block_other_requests() {
     let database = database().await;
     let mut config = config(&database, "");
     config.server.max_body = 32 * 1024;

@@ -63,7 +63,7 @@ async fn slow_down(pool: &PgPool, table: &str, seconds: u32) {
 
 #[tokio::test]
 #[ignore = "system: waits for real timeouts"]
-async fn several_at_once_outlast_every_time_limit_also_behind_a_pooler() {
+async fn several_concurrent_migrations_succeed_despite_timeouts_and_a_pooler() {
     for is_pooled in [false, true] {
         let database = database().await;
         let pool = database.pool().await;
@@ -99,7 +99,7 @@ async fn several_at_once_outlast_every_time_limit_also_behind_a_pooler() {
 }
 
 #[tokio::test]
-async fn it_says_that_it_waits_for_a_release_that_migrates_with_sqlx() {
+async fn migrate_waits_for_an_older_release_that_holds_the_sqlx_lock_and_says_so() {
     let database = database().await;
     let mut older = database.options().connect().await.unwrap();
     older.lock().await.unwrap();
@@ -112,7 +112,7 @@ async fn it_says_that_it_waits_for_a_release_that_migrates_with_sqlx() {
 #[cfg(target_os = "linux")]
 #[tokio::test]
 #[ignore = "system: kills processes"]
-async fn it_goes_on_when_the_other_is_killed_in_a_long_statement() {
+async fn migrate_continues_when_another_migrating_process_is_killed_mid_statement() {
     let database = database().await;
     let pool = database.pool().await;
     execute(&pool, UNDO).await;
@@ -171,7 +171,7 @@ async fn webhooks_are_stored_while_a_migration_waits_for_their_table() {
 }
 
 #[tokio::test]
-async fn a_newer_schema_is_accepted_and_another_history_is_not() {
+async fn a_newer_schema_is_accepted_but_a_diverging_migration_history_is_rejected() {
     let cases = [
         ("select", None),
         (
@@ -203,7 +203,7 @@ async fn a_newer_schema_is_accepted_and_another_history_is_not() {
 }
 
 #[tokio::test]
-async fn an_approval_of_the_previous_release_outlasts_neither_the_upgrade_nor_a_later_restore() {
+async fn a_proxy_approval_of_the_previous_release_is_voided_by_an_upgrade_or_restore() {
     use_fresh_databases();
     let pool = database().await.pool().await;
     execute(

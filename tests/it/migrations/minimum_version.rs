@@ -238,7 +238,7 @@ async fn data_that_a_gateway_with_schema_84_wrote_on_a_newer_schema_is_migrated(
 }
 
 #[tokio::test]
-async fn a_gateway_registers_its_version_and_the_flags_that_the_previous_release_reads() {
+async fn a_gateway_registers_its_schema_version() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(&database, "", Vec::new()).await;

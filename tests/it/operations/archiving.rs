@@ -291,7 +291,7 @@ async fn picky(raw: Raw, _: &mut Context) -> Result<(), HandlerError> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_line_says_what_the_api_said_and_has_the_whole_request() {
+async fn an_archived_line_matches_the_api_and_contains_the_whole_request() {
     let (database, s3) = (database().await, S3::start().await);
     let pool = database.pool().await;
     let first = gateway(
@@ -424,7 +424,7 @@ async fn two_gateways_cut_a_large_day_into_bounded_objects_and_copy_the_keys_of_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_changes_while_a_day_is_written_or_after_it_has_left_is_archived_once() {
+async fn changes_during_or_after_archiving_a_day_are_archived_without_duplicates() {
     let (database, s3) = (database().await, S3::start().await);
     let pool = database.pool().await;
     empty_day(&pool, day(1)).await;

@@ -7,7 +7,7 @@ use crate::support::postgres::database;
 use crate::support::work::execute;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_line_names_its_object_in_words_that_outlast_it_and_hold_no_key() {
+async fn audit_entries_describe_their_object_without_ordering_keys_even_after_deletion() {
     let database = database().await;
     let gateway = start(
         &database,

@@ -62,7 +62,7 @@ async fn gateways_record_and_run_events_without_multixacts_of_shared_locks() {
 }
 
 #[tokio::test]
-async fn recording_holds_off_a_change_of_the_registry_and_sees_one_that_it_waited_for() {
+async fn recording_locks_the_registry_and_sees_a_change_that_it_waited_for() {
     let database = database().await;
     let pool = database.pool().await;
     let (handler, _) = recording_handler(on("stripe", &["*"]).name("bill"));

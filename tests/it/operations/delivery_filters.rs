@@ -60,7 +60,7 @@ pub(crate) async fn forwards() -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_list_its_count_and_its_replay_select_the_same_also_of_sealed_deliveries() {
+async fn list_count_and_replay_select_the_same_deliveries_even_when_sealed() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(&database, &(forwards().await + SEALED), Vec::new()).await;
@@ -205,7 +205,7 @@ async fn the_state_failing_selects_what_failures_lists() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_job_is_selected_by_its_own_event_and_not_by_another_of_its_request() {
+async fn job_filters_match_the_jobs_own_event_and_not_others_in_its_batch() {
     let source = "[source.gocardless]\nprovider = 'gocardless'\nsecrets = [\"It's a Secret to Everybody\"]\n";
     let handler = hookgate::on("gocardless", &["*"]).name("app");
     let database = database().await;
@@ -282,7 +282,7 @@ async fn the_jobs_of_a_lane_are_cancelled_together_so_that_none_starts_in_betwee
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_handler_takes_the_sources_in_its_list_and_no_other() {
+async fn a_handler_subscribes_only_to_the_sources_in_its_from_list() {
     let database = database().await;
     let pull = "[[pull]]\nname = 'both'\nfrom = ['stripe', 'git*']\n";
     let gateway = start(&database, pull, Vec::new()).await;

@@ -238,7 +238,7 @@ async fn unsure(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
 }
 
 #[tokio::test]
-async fn nothing_of_it_is_left_in_compensations_and_holds() {
+async fn an_erasure_removes_content_from_compensations_and_held_jobs() {
     let (database, pool) = database_with_effects().await;
     let (undo, mut compensations) = controlled_handler(compensation("undo"));
     let handlers = vec![
@@ -317,7 +317,7 @@ async fn a_skipped_compensation_counts_once_even_if_it_is_in_a_later_batch() {
 }
 
 #[tokio::test]
-async fn unfinished_work_is_left_alone_unless_it_is_asked_for() {
+async fn an_erasure_skips_unfinished_jobs_unless_unfinished_is_set() {
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) = controlled_handler(
         on("stripe", &["*"])
@@ -372,7 +372,7 @@ async fn unfinished_work_is_left_alone_unless_it_is_asked_for() {
 }
 
 #[tokio::test]
-async fn messages_that_wait_are_unfinished_work_too() {
+async fn queued_outbox_messages_are_erased_only_if_unfinished_is_set() {
     let (database, pool) = database_with_effects().await;
     let gateway = start(
         &database,
@@ -409,7 +409,7 @@ async fn messages_that_wait_are_unfinished_work_too() {
 }
 
 #[tokio::test]
-async fn a_large_erasure_wants_its_count_and_a_bad_one_says_why() {
+async fn a_large_erasure_requires_a_count_and_an_invalid_filter_gets_400() {
     let (database, pool) = database_with_effects().await;
     let gateway = start(&database, "", Vec::new()).await;
     many(&pool, 1_001).await;
@@ -520,7 +520,7 @@ async fn the_recheck_of_an_erasure_counts_a_skipped_delivery_once() {
 }
 
 #[tokio::test]
-async fn the_lanes_of_a_retired_handler_lose_their_names() {
+async fn an_erasure_removes_the_lane_keys_of_a_retired_handler() {
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) =
         controlled_handler(on("stripe", &["*"]).name("old").order(Order::Lane));
@@ -554,7 +554,7 @@ async fn many(pool: &sqlx::PgPool, deliveries: i64) {
 
 #[tokio::test]
 #[ignore = "system: kills processes"]
-async fn a_gateway_killed_in_the_middle_leaves_the_rest_to_the_next() {
+async fn another_gateway_finishes_an_erasure_after_a_crash() {
     const DELIVERIES: i64 = 4_000;
     let (database, pool) = database_with_ledger().await;
     let mut killed = Ledger::start(&database);

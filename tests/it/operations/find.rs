@@ -62,7 +62,7 @@ pub(crate) async fn found(running: &Running, query: &[(&str, &str)]) -> (Vec<Str
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_value_in_the_json_is_found_also_in_sealed_bodies_and_batches() {
+async fn a_json_pointer_search_also_covers_sealed_bodies_and_batches() {
     const YEAR: (&str, &str) = ("after", "2020-01-01T00:00:00Z");
     let gocardless = "[source.gocardless]\nprovider = 'gocardless'\nsecrets = [\"It's a Secret to Everybody\"]\n";
     for more in each_case([gocardless.to_owned(), format!("{gocardless}{SEALED}")]) {
@@ -130,7 +130,7 @@ async fn a_value_in_the_json_is_found_also_in_sealed_bodies_and_batches() {
 }
 
 #[tokio::test]
-async fn a_search_says_what_is_wrong_with_it() {
+async fn an_invalid_search_gets_400_with_an_explanation() {
     let gateway = start(&database().await, "", Vec::new()).await;
     let after = ("after", "2020-01-01T00:00:00Z");
     for (query, part) in [
@@ -149,7 +149,7 @@ async fn a_search_says_what_is_wrong_with_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_delivery_tells_its_history_in_one_list() {
+async fn a_deliverys_timeline_lists_attempts_duplicates_and_replays_in_order() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(&database, "", vec![credit()]).await;
@@ -236,7 +236,7 @@ async fn with_one_delivery(database: &TestDatabase) -> Running {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_developers_program_gets_what_comes_signed_for_it_and_no_handler_notices() {
+async fn listen_sends_signed_deliveries_to_a_local_program_without_affecting_handlers() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = with_one_delivery(&database).await;

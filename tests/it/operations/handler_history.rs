@@ -162,7 +162,7 @@ async fn samples_and_response_times_add_up_and_expire() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_handler_that_is_down_is_retried_at_once_and_shows_its_progress() {
+async fn retrying_a_handler_that_is_down_starts_recovery_and_reports_progress() {
     let database = database().await;
     let pool = database.pool().await;
     let is_fixed = Arc::new(AtomicBool::new(false));

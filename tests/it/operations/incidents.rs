@@ -79,7 +79,7 @@ async fn incident_types(pool: &PgPool) -> BTreeSet<String> {
 }
 
 #[tokio::test]
-async fn ten_refusals_are_one_event_however_many_gateways_see_them() {
+async fn a_burst_of_rejected_requests_sends_one_alert_across_gateways() {
     let database = database().await;
     let pool = database.pool().await;
     let mut destination = Destination::answering(&[]).await;
@@ -144,7 +144,7 @@ async fn a_wrong_secret_is_alerted_at_a_source_with_little_traffic() {
 
 #[tokio::test]
 #[ignore = "system: waits for real timeouts"]
-async fn a_handler_that_does_not_name_the_source_gets_none_and_then_nothing_is_written() {
+async fn alerts_are_created_only_for_handlers_that_explicitly_subscribe_to_them() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(
@@ -174,7 +174,7 @@ async fn a_handler_that_does_not_name_the_source_gets_none_and_then_nothing_is_w
 
 #[tokio::test]
 #[ignore = "system: waits for real timeouts"]
-async fn a_reader_that_dies_starts_no_chain() {
+async fn a_dead_alert_job_does_not_trigger_another_alert() {
     let database = database().await;
     let pool = database.pool().await;
     let (billing, mut calls) = controlled_handler(on("stripe", &["*"]).name("billing"));
@@ -208,7 +208,7 @@ async fn a_reader_that_dies_starts_no_chain() {
 }
 
 #[tokio::test]
-async fn each_problem_is_found() {
+async fn each_kind_of_problem_triggers_its_alert() {
     enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;

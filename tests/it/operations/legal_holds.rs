@@ -77,7 +77,7 @@ async fn an_erasure_leaves_held_deliveries_alone_until_the_hold_is_released() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_hold_survives_retention_and_the_rest_of_its_day_goes() {
+async fn a_held_delivery_survives_retention_while_the_rest_of_its_day_is_deleted() {
     enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;

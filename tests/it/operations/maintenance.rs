@@ -29,7 +29,7 @@ async fn unfinished(pool: &PgPool, class: &str, delivery: Uuid) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn days_past_their_horizon_go_and_their_dead_jobs_with_them() {
+async fn expired_partitions_are_dropped_with_their_dead_jobs() {
     enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
@@ -52,7 +52,7 @@ async fn days_past_their_horizon_go_and_their_dead_jobs_with_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_day_that_unfinished_work_points_into_stays_until_the_work_is_done() {
+async fn an_expired_partition_is_kept_until_its_jobs_are_finished() {
     enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
@@ -84,7 +84,7 @@ async fn a_day_that_unfinished_work_points_into_stays_until_the_work_is_done() {
 /// If a forward is removed from the configuration but not retired, its jobs stay queued. They keep old partitions from
 /// being dropped. This must cause a single warning that names the forward.
 #[tokio::test(flavor = "multi_thread")]
-async fn days_that_a_handler_keeps_are_one_warning_that_names_it() {
+async fn partitions_kept_by_unfinished_jobs_log_one_warning_that_names_the_handler() {
     enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
@@ -125,7 +125,7 @@ async fn days_that_a_handler_keeps_are_one_warning_that_names_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_broken_off_half_way_is_finished() {
+async fn maintenance_cleans_up_after_an_interrupted_partition_detach() {
     enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
@@ -195,7 +195,7 @@ async fn what_was_broken_off_half_way_is_finished() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn neither_ingest_nor_a_reader_waits_for_a_day_that_goes() {
+async fn detaching_a_partition_blocks_neither_ingest_nor_reads() {
     enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
@@ -232,7 +232,7 @@ async fn neither_ingest_nor_a_reader_waits_for_a_day_that_goes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn receipts_past_their_horizon_go_with_the_conflicts_under_their_keys() {
+async fn expired_receipts_are_deleted_with_their_conflicts() {
     enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
@@ -274,7 +274,7 @@ async fn receipts_past_their_horizon_go_with_the_conflicts_under_their_keys() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lane_that_lost_count_of_its_jobs_is_found_told_of_and_runs_again() {
+async fn a_lane_with_a_wrong_job_count_is_repaired_counted_and_runs_again() {
     enable_housekeeping();
     counting();
     let repaired = || counter("hookgate_lanes_repaired_total");
@@ -321,7 +321,7 @@ async fn a_lane_that_lost_count_of_its_jobs_is_found_told_of_and_runs_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn days_are_made_three_ahead_while_somebody_records() {
+async fn partitions_are_created_three_days_ahead_despite_an_open_ingest_transaction() {
     use_fresh_databases();
     enable_housekeeping();
     let database = database().await;
@@ -358,7 +358,7 @@ async fn days_are_made_three_ahead_while_somebody_records() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_gateways_that_drop_the_same_days_keep_what_is_wanted_and_no_more() {
+async fn two_gateways_drop_expired_partitions_concurrently_and_keep_those_in_use() {
     enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;

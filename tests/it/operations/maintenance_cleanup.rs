@@ -64,7 +64,7 @@ async fn outlasting(pool: &PgPool) -> uuid::Uuid {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deleted_endpoint_goes_once_nothing_refers_to_it_and_can_be_made_again() {
+async fn a_deleted_endpoint_is_purged_once_unreferenced_and_can_be_recreated() {
     enable_housekeeping();
     let database = database().await;
     let (pool, file) = (database.pool().await, format!("{SHOP}{PULL}"));
@@ -160,7 +160,7 @@ async fn a_deleted_endpoint_goes_once_nothing_refers_to_it_and_can_be_made_again
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_source_goes_long_after_the_last_file_had_it_unless_a_process_may_need_it() {
+async fn a_long_removed_source_is_purged_unless_a_process_may_still_need_it() {
     enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
@@ -230,7 +230,7 @@ async fn a_source_goes_long_after_the_last_file_had_it_unless_a_process_may_need
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn records_of_replays_go_with_their_deliveries_and_uses_with_their_secrets() {
+async fn replay_records_and_secret_usage_are_purged_with_their_deliveries_and_secrets() {
     enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;

@@ -48,7 +48,7 @@ async fn migrate(database: &TestDatabase) {
 }
 
 #[tokio::test]
-async fn tables_of_another_role_are_refused_at_the_start_until_migrate_hands_them_over() {
+async fn startup_rejects_tables_owned_by_another_role_until_migrate_transfers_them() {
     use_fresh_databases();
     enable_housekeeping();
     let administrator = database().await;
@@ -153,7 +153,7 @@ async fn every_table_but_copies_has_a_primary_key() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_day_that_can_not_be_dropped_is_reported_with_its_cause_and_the_other_days_go() {
+async fn an_undroppable_partition_is_logged_with_its_cause_and_others_are_dropped() {
     enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
@@ -234,7 +234,7 @@ async fn status_names_a_lost_privilege_and_missing_partitions_while_webhooks_sti
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn status_names_expiry_that_can_not_delete_until_it_works_again() {
+async fn status_reports_failing_expiry_until_it_succeeds_again() {
     enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;

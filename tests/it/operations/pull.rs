@@ -124,7 +124,7 @@ fn about(job: &Value) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_claim_is_repeated_after_a_lost_answer() {
+async fn repeating_a_claim_with_the_same_id_returns_the_same_jobs() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(&database, AGENT, Vec::new()).await;
@@ -203,7 +203,7 @@ async fn a_claim_is_repeated_after_a_lost_answer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_job_that_cannot_be_read_keeps_no_other_from_its_worker() {
+async fn an_unreadable_job_does_not_block_the_other_jobs_of_a_claim() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(&database, AGENT, Vec::new()).await;
@@ -232,7 +232,7 @@ async fn a_job_that_cannot_be_read_keeps_no_other_from_its_worker() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lease_is_outlived() {
+async fn an_expired_lease_passes_the_job_to_another_worker_and_late_acks_get_409() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start_short(&database).await;
@@ -367,7 +367,7 @@ async fn job_states(pool: &sqlx::PgPool) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_workers_token_claims_jobs_and_changes_nothing_else() {
+async fn a_work_token_can_claim_jobs_but_not_replay_or_cancel_them() {
     let tokens = format!(
         r#"{AGENT}
 [[operator.token]]
@@ -498,7 +498,7 @@ async fn the_example_worker_is_killed_and_another_one_does_its_job() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_caller_of_a_command_gets_what_a_worker_found() {
+async fn a_pull_workers_result_is_returned_to_the_caller_of_the_command() {
     let commands = format!(
         r#"
 [source.tasks]

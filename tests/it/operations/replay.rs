@@ -41,7 +41,7 @@ async fn deliver(gateway: &Running, id: &str, key: &str) -> String {
 
 /// Without `force`, a replay runs only the handlers that have not succeeded (F01 in docs/CASES.md).
 #[tokio::test]
-async fn by_default_only_what_is_not_done_runs() {
+async fn a_replay_without_force_runs_only_handlers_that_have_not_succeeded() {
     for order in each_case([Order::None, Order::Lane]) {
         let (database, pool) = database_with_effects().await;
         let named = |name: &str| controlled_handler(on("stripe", &["*"]).name(name).order(order));
@@ -85,8 +85,7 @@ async fn by_default_only_what_is_not_done_runs() {
 }
 
 #[tokio::test]
-async fn by_force_a_finished_job_runs_again_as_a_replay_with_the_same_downstream_key_at_its_place()
-{
+async fn a_forced_replay_reruns_a_finished_job_with_the_same_key_and_sequence_number() {
     for order in each_case([Order::None, Order::Lane]) {
         let (database, pool) = database_with_effects().await;
         let (handler, mut calls) =
@@ -142,7 +141,7 @@ async fn by_force_a_finished_job_runs_again_as_a_replay_with_the_same_downstream
 }
 
 #[tokio::test]
-async fn two_clicks_make_one() {
+async fn concurrent_replay_requests_queue_only_one_run() {
     for order in each_case([Order::None, Order::Lane]) {
         let (database, pool) = database_with_effects().await;
         let (handler, mut calls) =
@@ -197,7 +196,7 @@ async fn two_clicks_make_one() {
 }
 
 #[tokio::test]
-async fn a_handler_that_was_added_later_is_back_filled_by_replay_once() {
+async fn a_replay_backfills_a_later_handler_only_once() {
     for order in each_case([Order::None, Order::Lane]) {
         let (database, pool) = database_with_effects().await;
         let before = start(&database, "", vec![]).await;
@@ -276,7 +275,7 @@ async fn a_conflict_runs_when_an_operator_releases_it() {
 }
 
 #[tokio::test]
-async fn a_replay_by_hand_uses_up_no_automatic_retry() {
+async fn a_manual_replay_does_not_use_up_automatic_retries() {
     for order in each_case([Order::None, Order::Lane]) {
         let (database, pool) = database_with_effects().await;
         let hour = std::time::Duration::from_secs(3600);

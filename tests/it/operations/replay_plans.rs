@@ -43,7 +43,7 @@ async fn finish_replay(gateway: &Running, pool: &PgPool) -> (i64, i64, i64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_fails_later_is_left_alone() {
+async fn a_bulk_replay_skips_jobs_that_fail_after_it_was_counted() {
     use_fresh_databases();
     let forced = json!({"filter": {"state": "dead"}, "force": true, "count": 1});
     for (asked, queued) in [
@@ -84,7 +84,7 @@ async fn what_fails_later_is_left_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_counted_delivery_takes_no_later_cancellation_and_no_new_handler_along() {
+async fn a_bulk_replay_skips_jobs_cancelled_and_handlers_added_after_it_was_counted() {
     use_fresh_databases();
     let file = |handlers: &[&str]| {
         let pulls = handlers

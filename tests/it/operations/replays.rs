@@ -87,7 +87,7 @@ async fn deliver_dead(
 }
 
 #[tokio::test]
-async fn a_plan_counts_and_the_replay_runs_what_failed_in_its_order_below_live_work() {
+async fn a_bulk_replay_matches_its_plan_and_runs_dead_jobs_in_order_in_the_replay_class() {
     for order in each_case([Order::None, Order::Lane]) {
         let (database, pool) = database_with_effects().await;
         let (handler, mut calls) =
@@ -159,7 +159,7 @@ async fn a_plan_counts_and_the_replay_runs_what_failed_in_its_order_below_live_w
 }
 
 #[tokio::test]
-async fn two_operators_at_once_start_one_replay_and_a_key_starts_one_for_good() {
+async fn concurrent_or_repeated_requests_start_only_one_bulk_replay() {
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) = controlled_handler(on("stripe", &["*"]).name("billing"));
     let gateway = start(&database, "", vec![handler]).await;
@@ -399,7 +399,7 @@ async fn batches_share_a_transaction_and_keep_the_order_of_each_key() {
 }
 
 #[tokio::test]
-async fn conflicts_are_released_only_when_they_are_asked_for() {
+async fn a_bulk_replay_releases_conflicts_only_with_state_conflict() {
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) = controlled_handler(on("stripe", &["*"]).name("billing"));
     let gateway = start(&database, "", vec![handler]).await;
@@ -430,7 +430,7 @@ async fn conflicts_are_released_only_when_they_are_asked_for() {
 }
 
 #[tokio::test]
-async fn bad_requests_are_refused_by_the_field_and_force_wants_its_count() {
+async fn an_invalid_bulk_replay_names_the_field_and_force_requires_a_count() {
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) = controlled_handler(on("stripe", &["*"]).name("billing"));
     let gateway = start(&database, "", vec![handler]).await;
@@ -482,7 +482,7 @@ async fn bad_requests_are_refused_by_the_field_and_force_wants_its_count() {
 
 #[tokio::test]
 #[ignore = "system: kills processes"]
-async fn a_gateway_killed_in_the_middle_leaves_the_rest_to_the_next_and_each_runs_once() {
+async fn another_gateway_finishes_a_bulk_replay_after_a_crash_without_duplicates() {
     const DELIVERIES: i64 = 40;
     let (database, pool) = database_with_ledger().await;
     let mut killed = Ledger::start(&database);

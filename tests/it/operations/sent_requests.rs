@@ -70,7 +70,7 @@ async fn sent(gateway: &Running, id: &str, handler: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_sent_is_shown_after_the_script_was_mended_and_after_the_forward_is_gone() {
+async fn the_sent_request_is_still_shown_after_the_script_changes_or_the_forward_is_removed() {
     let (database, mut to) = (database().await, Destination::answering(&[500]).await);
     let pool = database.pool().await;
     let script = "(event, env) => ({ method: 'PUT', path: '/' + env.CHANNEL, query: { n: '1' },
@@ -152,7 +152,7 @@ async fn what_was_sent_is_shown_after_the_script_was_mended_and_after_the_forwar
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_shown_exactly_is_said_plainly() {
+async fn the_sent_view_marks_requests_as_skipped_inexact_unavailable_or_erased() {
     let (database, to) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
     let forwards = [
@@ -226,7 +226,7 @@ async fn what_cannot_be_shown_exactly_is_said_plainly() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn arguments_that_were_refused_are_not_shown_as_sent() {
+async fn rejected_command_arguments_are_not_shown_as_sent() {
     let database = database().await;
     let gateway = start(
         &database,

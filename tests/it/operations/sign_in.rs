@@ -117,7 +117,7 @@ async fn ask(request: RequestBuilder) -> Answer {
 }
 
 #[test]
-fn a_sign_in_that_cannot_work_or_lets_anybody_in_is_refused() {
+fn a_broken_or_insecure_sign_in_configuration_is_rejected() {
     let proxy = "[operator.proxy]\npeers = ['10.0.0.7']\nuser_header = 'a'\ngroups_header = 'b'\n";
     let oidc = oidc::file("https://login.example.com");
     let errors = |toml: &str| {

@@ -26,7 +26,7 @@ async fn send_test(gateway: &Running) -> (u16, String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn its_429_is_its_own_failure_and_pauses_no_real_event() {
+async fn a_429_for_a_test_event_does_not_pause_real_events() {
     let answer = async |headers: HeaderMap| {
         let page = format!(
             "<!DOCTYPE html><style>{}</style><pre>TypeError: no",

@@ -19,7 +19,7 @@ async fn post(gateway: &Running, path: &str, body: Value) -> (u16, Value) {
 }
 
 #[tokio::test]
-async fn no_resend_handover_or_bulk_replay_repeats_them_unasked() {
+async fn uncertain_jobs_are_not_repeated_by_a_resend_redrive_or_default_bulk_replay() {
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) = controlled_handler(on("stripe", &["*"]).name("book"));
     let gateway = start(&database, "", vec![handler.clone()]).await;
@@ -136,7 +136,7 @@ async fn no_resend_handover_or_bulk_replay_repeats_them_unasked() {
 }
 
 #[tokio::test]
-async fn nor_a_program_that_timed_out_or_a_job_that_was_cancelled_after_a_lost_run() {
+async fn a_timed_out_local_command_and_a_job_cancelled_after_a_lost_attempt_are_uncertain() {
     let (database, pool) = database_with_effects().await;
     let deploy = "[[forward]]\nname = 'deploy'\nfrom = 'github'\ncommand = ['/bin/sleep', '60']\nattempts = 1\ntimeout = '1s'\n";
     let text = crate::support::gateway::toml(&database, deploy);
@@ -186,7 +186,7 @@ async fn nor_a_program_that_timed_out_or_a_job_that_was_cancelled_after_a_lost_r
 }
 
 #[tokio::test]
-async fn a_program_that_a_signal_ended_is_uncertain_and_one_that_failed_is_not() {
+async fn a_local_command_killed_by_a_signal_is_uncertain_but_a_failed_one_is_not() {
     let sealed = format!(
         "[secrets]\nseal_payloads = true\nsealing_key = {{ literal = '{}=' }}\n",
         "A".repeat(43)

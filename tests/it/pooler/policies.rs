@@ -57,7 +57,7 @@ async fn opens_and_closes(pool: &PgPool, name: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: needs PgBouncer"]
-async fn forwards_breakers_rates_versions_answers_and_pauses_are_as_they_are_without_it() {
+async fn breakers_rates_ordering_responses_and_pauses_work_behind_a_pooler() {
     let (database, pool) = database_with_effects().await;
     let Some(through) = before(&database) else {
         return;
@@ -171,7 +171,7 @@ async fn forwards_breakers_rates_versions_answers_and_pauses_are_as_they_are_wit
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: needs PgBouncer"]
-async fn what_waited_in_the_intake_log_while_it_was_away_is_recorded_in_order() {
+async fn events_spooled_during_a_pooler_outage_are_recorded_in_order() {
     let (database, pool) = database_with_effects().await;
     let Some(pooler) = before(&database) else {
         return;

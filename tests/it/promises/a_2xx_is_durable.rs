@@ -112,12 +112,12 @@ async fn nothing_stays_of_a_delivery_whose_job_fails(order: Order) {
 /// If inserting a job fails, the whole delivery is rolled back, and the provider's retry counts as a new event
 /// (C01 in docs/CASES.md).
 #[tokio::test]
-async fn a_delivery_whose_job_cannot_be_made_leaves_nothing_and_its_retry_is_new() {
+async fn a_failed_job_insert_rolls_back_the_delivery_and_its_retry_is_a_new_event() {
     nothing_stays_of_a_delivery_whose_job_fails(Order::None).await;
 }
 
 #[tokio::test]
-async fn and_neither_does_one_whose_job_is_of_a_lane() {
+async fn a_failed_lane_job_insert_rolls_back_the_delivery_and_its_retry_is_a_new_event() {
     nothing_stays_of_a_delivery_whose_job_fails(Order::Lane).await;
 }
 
@@ -178,7 +178,7 @@ async fn asked_promptly(to: SocketAddr, n: i64) -> GatewayResponse {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_postgres_away_it_is_503_in_time_and_when_it_is_back_all_goes_on_by_itself() {
+async fn requests_get_a_timely_503_while_postgres_is_unavailable_and_202_afterwards() {
     let database = database().await;
     let pool = database.pool().await;
     let (proxy, through) = Proxy::before(&database).await;
@@ -202,7 +202,7 @@ async fn with_postgres_away_it_is_503_in_time_and_when_it_is_back_all_goes_on_by
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_postgres_silent_it_is_503_in_time_too() {
+async fn requests_get_a_timely_503_while_postgres_is_unresponsive() {
     let database = database().await;
     let pool = database.pool().await;
     let (proxy, through) = Proxy::before(&database).await;
@@ -230,7 +230,7 @@ async fn with_postgres_silent_it_is_503_in_time_too() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
-async fn with_connections_silent_for_good_it_goes_on_by_itself_once_new_ones_work() {
+async fn ingest_recovers_when_its_pooled_connections_stop_responding_permanently() {
     let database = database().await;
     let pool = database.pool().await;
     let (proxy, through) = Proxy::before(&database).await;
@@ -262,7 +262,7 @@ async fn with_connections_silent_for_good_it_goes_on_by_itself_once_new_ones_wor
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
-async fn connections_killed_in_mid_flight_lose_nothing_acknowledged_and_double_nothing() {
+async fn killing_database_connections_loses_and_duplicates_no_acknowledged_event() {
     const SENT: i64 = 200;
     let database = database().await;
     let pool = database.pool().await;
@@ -333,7 +333,7 @@ async fn waiting_session(pool: &PgPool) -> Option<i32> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_connection_lost_while_recording_costs_the_sender_nothing() {
+async fn a_request_still_gets_202_if_its_database_connection_is_lost_while_recording() {
     use_fresh_databases();
     let database = database().await;
     let pool = database.pool().await;
@@ -400,13 +400,13 @@ async fn missing_partitions_are_made(of: &str, expected: usize) {
 }
 
 #[tokio::test]
-async fn a_day_without_partitions_gets_them_when_a_delivery_needs_them() {
+async fn a_delivery_creates_the_partitions_of_a_day_that_has_none() {
     use_fresh_databases();
     missing_partitions_are_made("%", 9).await;
 }
 
 #[tokio::test]
-async fn and_so_does_one_that_lacks_only_some() {
+async fn a_delivery_creates_the_missing_partitions_of_a_day_that_has_only_some() {
     use_fresh_databases();
     missing_partitions_are_made("deliveries", 3).await;
 }

@@ -57,7 +57,7 @@ async fn blocked(pool: &PgPool, text: &str) {
 
 #[tokio::test]
 #[ignore = "system: kills processes"]
-async fn killed_before_it_committed_it_acknowledged_nothing_and_the_next_try_is_handled_once() {
+async fn a_kill_before_the_commit_acknowledges_nothing_and_the_retry_is_handled_once() {
     // Postgres may or may not finish a statement after its client is killed, so test both cases.
     for (kind, server_goes_on) in KINDS
         .into_iter()
@@ -119,7 +119,7 @@ async fn killed_before_it_committed_it_acknowledged_nothing_and_the_next_try_is_
 
 #[tokio::test]
 #[ignore = "system: kills processes"]
-async fn killed_after_it_acknowledged_and_before_the_handler_ran_another_runs_it() {
+async fn after_a_kill_between_the_acknowledgement_and_the_handler_another_gateway_runs_it() {
     for kind in KINDS {
         let (database, pool) = database_with_ledger().await;
         let mut killed = Ledger::start(&database);
@@ -147,7 +147,7 @@ async fn killed_after_it_acknowledged_and_before_the_handler_ran_another_runs_it
 
 #[tokio::test]
 #[ignore = "system: kills processes"]
-async fn killed_in_the_handler_before_or_after_its_write_another_books_it_once() {
+async fn a_kill_inside_the_handler_applies_its_write_exactly_once() {
     for kind in KINDS {
         for step in ["called", "booked"] {
             let (database, pool) = database_with_ledger().await;
@@ -200,7 +200,7 @@ async fn stop_settles(pool: &PgPool) -> Transaction<'static, Postgres> {
 
 #[tokio::test]
 #[ignore = "system: kills processes"]
-async fn killed_in_the_middle_of_settling_another_books_it_once() {
+async fn a_kill_while_storing_a_result_applies_the_handlers_write_exactly_once() {
     for kind in KINDS {
         let (database, pool) = database_with_ledger().await;
         let lock = stop_settles(&pool).await;
@@ -221,7 +221,7 @@ async fn killed_in_the_middle_of_settling_another_books_it_once() {
 
 #[tokio::test]
 #[ignore = "system: kills processes"]
-async fn stopped_in_the_middle_of_settling_it_holds_up_neither_ingest_nor_rescue() {
+async fn a_worker_frozen_while_storing_a_result_blocks_neither_ingest_nor_rescue() {
     for kind in KINDS {
         let (database, pool) = database_with_ledger().await;
         let lock = stop_settles(&pool).await;
@@ -267,7 +267,7 @@ async fn stopped_in_the_middle_of_settling_it_holds_up_neither_ingest_nor_rescue
 
 #[tokio::test]
 #[ignore = "system: kills processes"]
-async fn the_result_of_a_worker_that_was_taken_for_dead_is_refused() {
+async fn a_frozen_workers_result_is_fenced_after_its_job_was_rescued() {
     for kind in KINDS {
         // Test both with and without an open transaction in the handler.
         for (step, drill) in [
@@ -321,7 +321,7 @@ async fn the_result_of_a_worker_that_was_taken_for_dead_is_refused() {
 
 #[tokio::test]
 #[ignore = "system: kills processes"]
-async fn a_gateway_that_stood_still_alone_goes_on_with_its_jobs_after_its_lease() {
+async fn a_lone_gateway_frozen_beyond_its_lease_keeps_its_jobs() {
     for kind in KINDS {
         let (database, pool) = database_with_ledger().await;
         let alone = Ledger::start(&database);
@@ -354,7 +354,7 @@ async fn a_gateway_that_stood_still_alone_goes_on_with_its_jobs_after_its_lease(
 
 #[tokio::test]
 #[ignore = "system: kills processes"]
-async fn the_result_is_refused_too_while_the_other_worker_still_runs_the_job() {
+async fn a_frozen_workers_result_is_fenced_while_another_worker_still_runs_the_job() {
     for kind in KINDS {
         let (database, pool) = database_with_ledger().await;
         // A process uses its own `worker.lease` to decide whether other workers are dead. The process `other` has a

@@ -18,7 +18,7 @@ use crate::support::work::number;
 
 /// Fifty concurrent duplicates, sent to two gateways, must run the handler only once (D01 in docs/CASES.md).
 #[tokio::test(flavor = "multi_thread")]
-async fn fifty_copies_at_once_through_two_gateways_are_one_set_of_jobs_and_one_run() {
+async fn fifty_concurrent_duplicates_through_two_gateways_run_the_handler_once() {
     let database = database().await;
     let pool = database.pool().await;
     let (first, mut ran_here) = recording_handler(on("github", &["*"]).name("build"));
@@ -60,7 +60,7 @@ async fn fifty_copies_at_once_through_two_gateways_are_one_set_of_jobs_and_one_r
 /// Simulates a provider that missed the gateway's responses and resends everything at once.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: puts the gateway under load"]
-async fn thousands_of_copies_at_once_are_all_acknowledged_and_noted() {
+async fn thousands_of_concurrent_duplicates_are_all_acknowledged_and_recorded() {
     const CONNECTIONS: usize = 300;
     const EACH: usize = 10;
     const ALL: i64 = (CONNECTIONS * EACH) as i64;
@@ -115,7 +115,7 @@ async fn thousands_of_copies_at_once_are_all_acknowledged_and_noted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn copies_whose_senders_gave_up_keep_no_later_one_waiting() {
+async fn duplicates_that_timed_out_are_dropped_and_do_not_delay_later_ones() {
     let database = database().await;
     let pool = database.pool().await;
     let mut config = config(&database, "");
@@ -180,7 +180,7 @@ async fn copies_whose_senders_gave_up_keep_no_later_one_waiting() {
 /// A duplicate of a finished event is recorded for operators, but does not run the handler again
 /// (D03 in docs/CASES.md).
 #[tokio::test]
-async fn a_copy_of_finished_work_is_visible_and_does_not_run_again() {
+async fn a_duplicate_of_a_finished_event_is_recorded_and_does_not_run_again() {
     let database = database().await;
     let pool = database.pool().await;
     let (handler, mut ran) = recording_handler(on("github", &["*"]).name("build"));

@@ -116,7 +116,7 @@ async fn two_gateways_run_two_hundred_events_of_one_key_in_order_and_one_at_a_ti
 
 #[tokio::test]
 #[ignore = "system: puts the gateway under load"]
-async fn events_that_come_at_the_same_moment_are_run_in_the_order_in_which_they_were_recorded() {
+async fn concurrent_events_of_one_key_run_in_the_order_they_were_recorded() {
     let (database, pool) = database_with_effects().await;
     let log = Arc::new(Mutex::new(Log::default()));
     let first = start(&database, "", vec![erratic(&log)]).await;
@@ -149,7 +149,7 @@ async fn events_that_come_at_the_same_moment_are_run_in_the_order_in_which_they_
 }
 
 #[tokio::test]
-async fn a_recording_that_began_earlier_and_commits_later_stands_later_in_its_lane() {
+async fn a_lanes_order_follows_commit_order_even_if_a_recording_began_earlier() {
     use_fresh_databases();
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) =
@@ -211,7 +211,7 @@ async fn a_recording_that_began_earlier_and_commits_later_stands_later_in_its_la
 }
 
 #[tokio::test]
-async fn a_lane_whose_head_takes_long_holds_up_no_other() {
+async fn a_slow_head_blocks_no_other_lane() {
     let (database, _pool) = database_with_effects().await;
     let (handler, mut calls) = controlled_handler(
         on("stripe", &["*"])
@@ -250,7 +250,7 @@ async fn a_lane_whose_head_takes_long_holds_up_no_other() {
 }
 
 #[tokio::test]
-async fn a_failing_head_lets_nothing_of_its_lane_overtake_it() {
+async fn no_job_overtakes_the_failing_head_of_its_lane() {
     let (database, pool) = database_with_effects().await;
     let named = on("stripe", &["*"]).name("stubborn").order(Order::Lane);
     let (handler, mut calls) =

@@ -9,7 +9,7 @@ use crate::support::recording_handler::recording_handler;
 use crate::support::rows::{count, deliveries};
 
 #[tokio::test]
-async fn an_older_gateway_that_only_receives_makes_jobs_for_a_handler_declared_after_it_started() {
+async fn an_older_ingest_only_gateway_creates_jobs_for_a_handler_added_later() {
     let database = database().await;
     let pool = database.pool().await;
     let receiving = start_receiving(&database, "").await;
@@ -37,7 +37,7 @@ async fn an_older_gateway_that_only_receives_makes_jobs_for_a_handler_declared_a
 }
 
 #[tokio::test]
-async fn what_nobody_handles_is_stored_and_acknowledged() {
+async fn an_unhandled_event_is_stored_and_acknowledged() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(

@@ -83,12 +83,12 @@ async fn dead_work_comes_back_once(handler: fn() -> Named) {
 }
 
 #[tokio::test]
-async fn ten_redeliveries_at_once_of_dead_work_requeue_it_once() {
+async fn ten_concurrent_redeliveries_requeue_a_dead_job_once() {
     dead_work_comes_back_once(build).await;
 }
 
 #[tokio::test]
-async fn and_in_a_lane_too() {
+async fn concurrent_redeliveries_requeue_a_dead_job_in_a_lane_once() {
     dead_work_comes_back_once(|| build().order(Order::Lane)).await;
 }
 
@@ -120,17 +120,17 @@ async fn waiting_work_becomes_due(handler: Named) {
 }
 
 #[tokio::test]
-async fn a_redelivery_of_waiting_work_makes_it_due_now() {
+async fn a_redelivery_makes_a_waiting_job_due_now() {
     waiting_work_becomes_due(build()).await;
 }
 
 #[tokio::test]
-async fn and_of_a_lane_that_waits_for_its_head() {
+async fn a_redelivery_makes_the_waiting_head_of_a_lane_due_now() {
     waiting_work_becomes_due(build().order(Order::Lane)).await;
 }
 
 #[tokio::test]
-async fn a_redelivery_of_waiting_work_tells_its_worker_which_may_not_look_for_an_hour() {
+async fn a_redelivery_of_a_waiting_job_wakes_the_worker_before_its_next_poll() {
     let database = database().await;
     let pool = database.pool().await;
     let later = || HandlerError::because("later").retry_after(Duration::from_secs(600));
@@ -154,7 +154,7 @@ async fn a_redelivery_of_waiting_work_tells_its_worker_which_may_not_look_for_an
 /// Duplicates of finished, dead, waiting and conflicting events arrive together. Each must be treated as if it had
 /// arrived alone.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_crowd_of_copies_does_to_each_event_what_one_copy_would() {
+async fn concurrent_duplicates_of_done_dead_and_waiting_jobs_each_act_as_if_alone() {
     const EVENTS: i64 = 10;
     const COPIES: i64 = 3;
     let database = database().await;

@@ -151,8 +151,7 @@ fn raw(request: &Signed) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn missing_malformed_wrong_stale_and_repeated_signatures_are_answered_alike_and_leave_no_row()
-{
+async fn every_kind_of_bad_signature_gets_the_same_401_and_stores_no_row() {
     metric::counting();
     let database = database().await;
     let pool = database.pool().await;

@@ -18,7 +18,7 @@ fn source(name: &str, more: &str) -> String {
 /// A request with a known id but a different body is stored as a separate, parked delivery and raises an alert
 /// (D05 in docs/CASES.md).
 #[tokio::test]
-async fn it_is_parked_as_a_delivery_of_its_own_with_an_alert() {
+async fn a_conflicting_body_is_parked_as_its_own_delivery_with_an_alert() {
     metric::counting();
     let database = database().await;
     let pool = database.pool().await;
@@ -84,7 +84,7 @@ async fn it_is_parked_as_a_delivery_of_its_own_with_an_alert() {
 
 /// Sends 100 different bodies with the same event id. Each response must name a stored delivery (D05 in docs/CASES.md).
 #[tokio::test]
-async fn an_answer_names_a_stored_delivery_however_many_bodies_come() {
+async fn every_response_to_many_conflicting_bodies_names_a_stored_delivery() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(&database, "", vec![]).await;
@@ -113,7 +113,7 @@ async fn an_answer_names_a_stored_delivery_however_many_bodies_come() {
 }
 
 #[tokio::test]
-async fn a_source_may_have_conflicts_processed_as_deliveries_of_their_own() {
+async fn with_on_conflict_process_a_conflicting_body_runs_as_its_own_delivery() {
     let database = database().await;
     let (handler, mut ran) = recording_handler(on("eager", &["*"]).name("build"));
     let gateway = start(
@@ -134,7 +134,7 @@ async fn a_source_may_have_conflicts_processed_as_deliveries_of_their_own() {
 }
 
 #[tokio::test]
-async fn it_never_revives_the_dead() {
+async fn a_conflicting_body_does_not_requeue_a_dead_job() {
     let database = database().await;
     let pool = database.pool().await;
     let (handler, _ran) = crate::support::recording_handler::failing_first(

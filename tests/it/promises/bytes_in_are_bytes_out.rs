@@ -58,7 +58,7 @@ fn bodies() -> Vec<(&'static str, Vec<u8>)> {
 }
 
 #[tokio::test]
-async fn whatever_the_bytes_they_are_stored_and_forwarded_as_received() {
+async fn any_body_is_stored_and_forwarded_byte_for_byte() {
     let database = database().await;
     let pool = database.pool().await;
     let mut destination = Destination::answering(&[]).await;
@@ -119,7 +119,7 @@ fn verified_id(arrived: &ForwardedRequest, secret: &str) -> Option<String> {
 }
 
 #[tokio::test]
-async fn a_forward_says_what_it_carries_and_its_signature_verifies() {
+async fn a_forward_has_its_metadata_headers_and_a_valid_signature() {
     let database = database().await;
     let mut destination = Destination::answering(&[]).await;
     let gateway = start(

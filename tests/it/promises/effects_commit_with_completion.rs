@@ -45,7 +45,7 @@ async fn start_fixture(order: Order, options: impl FnOnce(Named) -> Named) -> Co
 }
 
 #[tokio::test]
-async fn an_effect_is_seen_by_nobody_until_its_job_is_done_and_then_by_all() {
+async fn a_handlers_writes_become_visible_together_with_its_jobs_completion() {
     for order in each_case(ORDERS) {
         let CommitFixture {
             gateway,
@@ -125,7 +125,7 @@ async fn write_and_end(pool: &PgPool, calls: &mut Calls, outcome: &str) {
 }
 
 #[tokio::test]
-async fn whatever_a_failed_run_wrote_is_rolled_back() {
+async fn a_failed_attempts_writes_are_rolled_back() {
     for order in each_case(ORDERS) {
         let second = Duration::from_secs(1);
         let no_wait = |handler: Named| {
@@ -238,7 +238,7 @@ async fn a_failed_statement_that_the_handler_swallowed_fails_the_run() {
 }
 
 #[tokio::test]
-async fn an_effect_that_the_database_refuses_at_commit_uses_up_the_retry_budget_like_any_failure() {
+async fn a_write_rejected_at_commit_counts_as_a_failed_attempt() {
     for order in each_case(ORDERS) {
         let options = |handler: Named| {
             handler
@@ -316,7 +316,7 @@ async fn an_attempt_row_that_cannot_be_written_neither_undoes_nor_repeats_a_succ
 }
 
 #[tokio::test]
-async fn a_handlers_open_transaction_makes_no_later_event_of_its_key_wait() {
+async fn a_handlers_open_transaction_does_not_block_receiving_events_of_its_key() {
     let CommitFixture {
         gateway,
         pool,

@@ -262,7 +262,7 @@ async fn person(bank: Arc<Bank>, operators: [SocketAddr; 2]) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
-async fn no_order_is_made_twice_and_nobody_is_told_what_is_not_so() {
+async fn no_order_is_created_twice_and_every_response_matches_the_ledger() {
     let number = |name: &str, default: u64| {
         std::env::var(name).map_or(default, |text| text.parse().unwrap())
     };

@@ -13,7 +13,7 @@ use crate::support::providers::chargebee::{Chargebee, ENDPOINT};
 use crate::support::providers::{Emit, Fake, FakeServer, Fault, SOURCE};
 
 #[tokio::test]
-async fn a_call_that_failed_is_recovered_and_one_that_was_never_meant_is_left_alone() {
+async fn the_webhook_status_decides_whether_an_event_is_recovered_in_doubt_or_ignored() {
     let fixture = RepairFixture::<Chargebee>::new().await;
     let miss = |status: &str| {
         fixture.fake.miss(
@@ -32,7 +32,7 @@ async fn a_call_that_failed_is_recovered_and_one_that_was_never_meant_is_left_al
 }
 
 #[tokio::test]
-async fn an_event_has_the_endpoints_version_and_no_card_whichever_version_the_address_has() {
+async fn a_fetched_event_follows_the_endpoints_api_version_and_card_setting() {
     let fixture = RepairFixture::<Chargebee>::new().await;
     fixture
         .fake
@@ -74,7 +74,7 @@ async fn an_event_has_the_endpoints_version_and_no_card_whichever_version_the_ad
 }
 
 #[tokio::test]
-async fn a_key_that_may_not_list_endpoints_needs_the_endpoint_and_its_events_named() {
+async fn a_key_that_cannot_list_endpoints_needs_repair_endpoint_and_repair_events() {
     let fixture = RepairFixture::<Chargebee>::new().await;
     fixture
         .fake
@@ -95,7 +95,7 @@ async fn a_key_that_may_not_list_endpoints_needs_the_endpoint_and_its_events_nam
 }
 
 #[tokio::test]
-async fn a_site_is_a_name_and_cannot_choose_the_host() {
+async fn a_site_option_that_is_a_host_name_or_url_is_rejected() {
     let fake = FakeServer::<Chargebee>::start().await;
     for site in ["acme.chargebee.com", "example.test/"] {
         let text = format!("{}site = \"{site}\"", fake.source_toml());

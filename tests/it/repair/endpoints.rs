@@ -134,7 +134,7 @@ async fn an_endpoint_fetches_what_it_missed_with_its_own_key_also_while_its_url_
 }
 
 #[tokio::test]
-async fn an_endpoint_has_its_own_method_and_events_and_keeps_the_rate_between_turns() {
+async fn an_endpoint_has_its_own_repair_method_and_events_and_obeys_the_rate_limit() {
     let fixture = RepairFixture::<GitHub>::new().await;
     let gateway = paced(&fixture, "").await;
     sign_up(&fixture, &gateway).await;
@@ -160,7 +160,7 @@ async fn an_endpoint_has_its_own_method_and_events_and_keeps_the_rate_between_tu
 }
 
 #[tokio::test]
-async fn an_endpoint_has_events_sent_again_with_the_credentials_of_its_template() {
+async fn an_endpoint_requests_resends_with_its_templates_credentials() {
     let fixture = RepairFixture::<GitHub>::new().await;
     let gateway = gateway(
         &fixture,
@@ -211,7 +211,7 @@ async fn an_endpoint_can_neither_redirect_requests_nor_read_the_gateways_secrets
 
 #[tokio::test]
 #[ignore = "system: puts the gateway under load"]
-async fn many_failing_endpoints_are_one_finding_and_keep_no_other_from_its_turn() {
+async fn many_failing_endpoints_are_one_finding_and_do_not_block_the_repair_of_others() {
     let fixture = RepairFixture::<Stripe>::new().await;
     let gateway = gateway(&fixture, "method = 'fetch'").await;
     let revoked = |n| json!({"name": format!("shop.{n}"), "repair": {"token": "sk_test_revoked"}});
@@ -274,7 +274,7 @@ async fn many_failing_endpoints_are_one_finding_and_keep_no_other_from_its_turn(
 }
 
 #[tokio::test]
-async fn the_endpoints_of_a_template_that_nobody_repairs_leave_the_front_of_the_schedule() {
+async fn endpoints_of_a_template_without_repair_are_no_longer_due() {
     let fixture = RepairFixture::<Stripe>::new().await;
     gateway(&fixture, "").await.shutdown().await;
     // `shop.acme` is in another gateway's turn.

@@ -251,7 +251,7 @@ async fn events_are_fetched_while_only_redelivery_is_down() {
 }
 
 #[tokio::test]
-async fn an_event_that_is_sent_again_in_vain_says_why_it_is_not_fetched() {
+async fn an_event_whose_resend_never_arrives_says_why_it_is_not_fetched() {
     let fixture = RepairFixture::<GitHub>::new().await;
     fixture.miss(1);
     let small = fixture
@@ -287,7 +287,7 @@ async fn an_event_that_is_sent_again_in_vain_says_why_it_is_not_fetched() {
 }
 
 #[tokio::test]
-async fn a_hook_with_another_url_is_repaired_as_the_failure_advises() {
+async fn a_hook_with_another_url_is_repaired_once_repair_endpoint_names_it() {
     let fake = FakeServer::<GitHub>::start().await;
     let missed = fake.miss(minutes_ago(5));
     fake.move_endpoint();
@@ -341,7 +341,7 @@ async fn only_first_attempts_within_the_window_are_events() {
 }
 
 #[tokio::test]
-async fn nothing_is_asked_beyond_either_rate_limit() {
+async fn requests_stop_at_githubs_primary_and_secondary_rate_limits() {
     // The last request within the primary limit says so. The secondary one is found out by a refusal.
     for (github, minutes, requests) in [
         (
@@ -386,7 +386,7 @@ async fn a_revoked_installation_token_is_replaced() {
 }
 
 #[tokio::test]
-async fn lost_access_is_not_taken_for_a_lost_event() {
+async fn a_404_from_lost_access_leaves_the_event_missing_and_makes_no_gap() {
     let fake = FakeServer::<GitHub>::start().await;
     fake.miss(minutes_ago(5));
     fake.fail(Fault::status(404).on("/deliveries").after(1).lasting());
@@ -400,7 +400,7 @@ async fn lost_access_is_not_taken_for_a_lost_event() {
 }
 
 #[test]
-fn options_that_cannot_work_are_refused_and_a_key_is_read_however_it_was_pasted() {
+fn invalid_options_are_rejected_and_the_private_key_is_read_in_any_pasted_form() {
     let refusal = |options: &str, key: &str| {
         let text = format!(
             "[source.s]\nprovider = 'github'\nsecrets = ['a secret of some length']\npublic_url = '{PUBLIC_URL}'\n\
@@ -463,7 +463,7 @@ fn options_that_cannot_work_are_refused_and_a_key_is_read_however_it_was_pasted(
 
 #[tokio::test]
 #[ignore = "system: needs npm packages"]
-async fn octokit_reads_the_fake() {
+async fn octokit_works_against_the_fake_github_api() {
     let repository = FakeServer::start_with(GitHub {
         other_hooks: 3,
         ..GitHub::default()

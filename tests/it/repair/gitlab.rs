@@ -18,7 +18,7 @@ async fn start_fixture(gitlab: Gitlab) -> RepairFixture<Gitlab> {
 }
 
 #[tokio::test]
-async fn the_log_is_read_only_as_far_as_the_window_and_a_redacted_resend_is_the_same_event() {
+async fn the_log_is_read_only_within_the_window_and_a_redacted_resend_is_the_same_event() {
     let fixture = start_fixture(Gitlab::default()).await;
     // The first comparison looks back a day.
     for _ in 0..60 {
@@ -42,8 +42,7 @@ async fn the_log_is_read_only_as_far_as_the_window_and_a_redacted_resend_is_the_
 }
 
 #[tokio::test]
-async fn a_groups_hook_with_a_secret_token_is_found_on_a_later_page_of_an_instance_named_by_its_root()
- {
+async fn a_group_hook_with_a_secret_token_is_found_on_a_later_page_from_the_root_url() {
     let fixture = start_fixture(Gitlab {
         of_group: true,
         unsigned: true,
@@ -86,7 +85,7 @@ async fn a_log_that_is_oldest_first_and_lacks_times_is_read_to_its_end() {
 }
 
 #[tokio::test]
-async fn what_gitlab_cannot_send_again_is_a_gap_and_holds_up_nothing() {
+async fn an_event_that_gitlab_cannot_resend_is_a_gap_and_blocks_no_others() {
     let fixture = start_fixture(Gitlab::default()).await;
     fixture.fake.miss(
         Emit::default()
@@ -116,7 +115,7 @@ async fn what_gitlab_cannot_send_again_is_a_gap_and_holds_up_nothing() {
 }
 
 #[tokio::test]
-async fn one_failed_resend_ends_the_turn_and_its_row_does_not_make_the_event_newer() {
+async fn a_failed_resend_stops_further_resends_and_does_not_change_the_events_time() {
     let fixture = start_fixture(Gitlab {
         unreachable: true,
         ..Gitlab::default()
@@ -151,7 +150,7 @@ async fn one_failed_resend_ends_the_turn_and_its_row_does_not_make_the_event_new
 }
 
 #[tokio::test]
-async fn five_resends_a_minute_go_to_the_types_that_handlers_take() {
+async fn gitlabs_limit_of_five_resends_a_minute_is_spent_on_handled_types() {
     let [taken, other] = Gitlab::TYPES;
     let fixture = start_fixture(Gitlab {
         limits_resends: true,
@@ -213,7 +212,7 @@ async fn a_log_without_keys_is_a_failure_and_not_a_complete_source() {
 }
 
 #[tokio::test]
-async fn options_that_cannot_work_are_refused() {
+async fn invalid_gitlab_repair_options_are_rejected() {
     let fake = FakeServer::<Gitlab>::start().await;
     for (options, words) in [
         ("", "set `project` or `group`"),

@@ -93,7 +93,7 @@ async fn ask(gateway: &Running, token: &str, path: &str, body: Option<Value>) ->
 }
 
 #[tokio::test]
-async fn a_plan_lists_what_the_command_then_recovers() {
+async fn repair_plan_lists_the_events_that_repair_then_recovers() {
     let fixture = RepairFixture::<GitHub>::new().await;
     let gateway = fixture.started(&with_tokens("")).await;
     let arrived = fixture.fake.emit(Emit::default().at(ago(600))).await;
@@ -151,7 +151,7 @@ async fn a_plan_lists_what_the_command_then_recovers() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_repaired_is_refused_with_its_cause() {
+async fn invalid_or_unauthorized_repair_requests_are_rejected_with_the_reason() {
     let fixture = RepairFixture::<Stripe>::new().await;
     let gateway = fixture.started(&with_tokens("")).await;
     for (line, code, part) in [

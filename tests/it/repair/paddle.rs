@@ -55,8 +55,7 @@ async fn the_original_is_replayed_although_a_replay_of_it_is_listed() {
 }
 
 #[tokio::test]
-async fn a_key_that_may_only_read_notifications_fetches_for_the_named_destination_after_one_refusal()
- {
+async fn a_read_only_key_falls_back_to_fetching_after_one_rejected_replay() {
     let fixture = RepairFixture::<Paddle>::new().await;
     fixture.fake.with(|paddle, _| paddle.read_only = true);
     fixture
@@ -75,7 +74,7 @@ async fn a_key_that_may_only_read_notifications_fetches_for_the_named_destinatio
 }
 
 #[tokio::test]
-async fn a_revoked_key_is_told_from_a_missing_permission_though_both_get_403() {
+async fn a_403_error_distinguishes_a_revoked_key_from_a_missing_permission() {
     let fixture = RepairFixture::<Paddle>::new().await;
     fixture.fake.with(|paddle, _| paddle.read_only = true);
     fixture.miss(1);

@@ -14,7 +14,7 @@ use crate::support::rows::tables_with;
 use crate::support::work::execute;
 
 #[tokio::test]
-async fn escaped_links_and_an_empty_page_lose_nothing_and_only_this_webhook_is_sent_anything() {
+async fn escaped_links_and_an_empty_page_lose_no_events_and_resends_target_one_webhook() {
     let fixture = RepairFixture::<Paypal>::new().await;
     fixture.fake.with(|paypal, world| {
         (paypal.escapes_links, paypal.empty_at, world.longest_page) = (true, Some(2), 2)
@@ -79,7 +79,7 @@ async fn an_event_whose_resend_paypal_ignores_is_fetched_in_the_webhooks_shape_w
 }
 
 #[tokio::test]
-async fn a_revoked_access_token_is_replaced_and_refused_credentials_name_the_sandbox() {
+async fn a_revoked_access_token_is_replaced_and_a_401_error_mentions_the_sandbox() {
     let fixture = RepairFixture::<Paypal>::new().await;
     let _gateway = fixture.started(FAST).await;
     fixture.fake.with(|paypal, _| paypal.granted.clear());

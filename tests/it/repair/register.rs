@@ -158,7 +158,7 @@ fn pull(name: &str, from: &str, events: &str) -> String {
 }
 
 #[tokio::test]
-async fn an_empty_folder_gets_an_endpoint_its_secret_and_repair_and_a_second_run_changes_nothing() {
+async fn register_creates_an_endpoint_secret_and_repair_config_and_is_idempotent() {
     let desk = RegisterFixture::new(Stripe::default()).await;
     let first = desk.register("").await;
     assert_eq!(
@@ -249,7 +249,7 @@ async fn init_sync_uses_the_existing_source_and_adds_its_forward_only_once() {
 }
 
 #[tokio::test]
-async fn the_blank_of_a_plain_init_is_filled_in_and_the_events_follow_the_handlers() {
+async fn register_fills_in_a_blank_secret_and_subscribes_to_the_handlers_events() {
     let desk = RegisterFixture::new(Stripe::default()).await;
     desk.write(".env", "\u{feff}OTHER=1\r\n");
     assert_eq!(desk.run("init stripe --name shop").await.0, 0);
@@ -293,7 +293,7 @@ async fn the_blank_of_a_plain_init_is_filled_in_and_the_events_follow_the_handle
 
 #[tokio::test]
 #[ignore = "system: builds and runs an example"]
-async fn a_programs_own_handlers_name_the_events() {
+async fn register_subscribes_to_the_events_of_a_programs_rust_handlers() {
     let desk = RegisterFixture {
         program: example("quickstart"),
         ..RegisterFixture::new(Stripe::default()).await
@@ -308,7 +308,7 @@ async fn a_programs_own_handlers_name_the_events() {
 }
 
 #[tokio::test]
-async fn a_secret_that_is_there_stays_beside_the_new_one() {
+async fn register_keeps_an_existing_secret_beside_the_new_one() {
     let desk = RegisterFixture::new(Stripe::default()).await;
     desk.write(
         "hookgate.toml",
@@ -329,7 +329,7 @@ async fn a_secret_that_is_there_stays_beside_the_new_one() {
 }
 
 #[tokio::test]
-async fn a_source_with_repair_has_its_own_credentials_and_its_secret_may_be_a_file() {
+async fn register_uses_a_sources_repair_credentials_and_can_write_its_secret_file() {
     let desk = RegisterFixture::new(Stripe::default()).await;
     let toml = desk
         .served
@@ -373,7 +373,7 @@ async fn no_endpoint_is_created_unless_its_secret_can_be_stored() {
 }
 
 #[tokio::test]
-async fn a_refusal_leaves_the_files_as_they_were() {
+async fn a_failed_register_leaves_the_files_unchanged() {
     let desk = RegisterFixture::new(Stripe::default()).await;
     let url = format!("--public-url {PUBLIC_URL}");
     desk.refuses("", "--public-url").await;
@@ -403,8 +403,7 @@ async fn a_refusal_leaves_the_files_as_they_were() {
 }
 
 #[tokio::test]
-async fn neither_a_signal_nor_a_second_run_nor_a_crash_leaves_an_endpoint_without_its_secret_unnoticed()
- {
+async fn a_signal_concurrent_run_or_crash_never_silently_loses_an_endpoints_secret() {
     let desk = RegisterFixture::new(Stripe::default()).await;
     let flags = format!("--public-url {PUBLIC_URL} --events invoice.paid");
     // The destinations are listed last before the endpoint is created.
@@ -459,7 +458,7 @@ async fn neither_a_signal_nor_a_second_run_nor_a_crash_leaves_an_endpoint_withou
 }
 
 #[tokio::test]
-async fn github_gets_a_secret_of_ours_and_later_more_events_and_a_url_key() {
+async fn register_generates_a_github_secret_and_later_adds_events_and_a_url_key() {
     let desk = RegisterFixture::new(GitHub::default()).await;
     desk.refuses(&format!("--public-url {PUBLIC_URL}"), "--repository")
         .await;
@@ -509,7 +508,7 @@ async fn github_gets_a_secret_of_ours_and_later_more_events_and_a_url_key() {
 }
 
 #[tokio::test]
-async fn a_hook_keeps_a_secret_that_is_not_here_until_it_is_to_be_replaced() {
+async fn an_existing_hooks_unknown_secret_is_replaced_only_with_replace_secret() {
     let desk = RegisterFixture::new(GitHub {
         owner: Owner::Organization,
         ..GitHub::default()
@@ -530,7 +529,7 @@ async fn a_hook_keeps_a_secret_that_is_not_here_until_it_is_to_be_replaced() {
 }
 
 #[tokio::test]
-async fn the_only_hook_of_an_app_is_moved_only_if_it_is_named() {
+async fn a_github_apps_hook_is_moved_only_if_repair_endpoint_names_it() {
     let desk = RegisterFixture::new(GitHub {
         owner: Owner::App,
         ..GitHub::default()

@@ -27,7 +27,7 @@ async fn disabled_events_are_enabled(refuses_while_disabled: bool) {
 }
 
 #[tokio::test]
-async fn events_are_enabled_once_whether_a_search_is_refused_or_finds_nothing() {
+async fn the_events_api_is_enabled_once_whether_a_search_fails_or_finds_nothing() {
     tokio::join!(
         disabled_events_are_enabled(true),
         disabled_events_are_enabled(false)
@@ -35,7 +35,7 @@ async fn events_are_enabled_once_whether_a_search_is_refused_or_finds_nothing() 
 }
 
 #[tokio::test]
-async fn a_refusal_to_enable_events_is_remarked_on_until_one_is_listed() {
+async fn a_failure_to_enable_events_is_reported_until_an_event_is_listed() {
     const REMARKED: &str =
         "hookgate.repair_sources where problems::text like '%could not be enabled%403%'";
     let fixture = RepairFixture::<Square>::new().await;
@@ -51,8 +51,7 @@ async fn a_refusal_to_enable_events_is_remarked_on_until_one_is_listed() {
 }
 
 #[tokio::test]
-async fn errors_with_the_status_200_and_an_expired_cursor_lose_nothing_and_events_have_squares_headers()
- {
+async fn errors_in_a_200_and_an_expired_cursor_lose_no_events_or_square_headers() {
     let fixture = RepairFixture::<Square>::new().await;
     fixture.fake.with(|square, world| {
         (

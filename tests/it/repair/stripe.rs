@@ -164,7 +164,7 @@ async fn stripe(shape: Shape, accounts: &[&str]) -> FakeServer<Stripe> {
 }
 
 #[tokio::test]
-async fn snapshot_events_are_fetched_by_the_page_and_none_is_invented() {
+async fn snapshot_events_are_fetched_by_page_and_only_for_subscribed_types() {
     let shop = Shop::start(stripe(Shape::default(), &["acct_a"]).await, "").await;
     let missed: Vec<Event> = (0..7).map(|_| shop.stripe.miss(Emit::default())).collect();
     // `*` takes none of these.
@@ -322,7 +322,7 @@ async fn a_resend_has_the_endpoints_version() {
 }
 
 #[tokio::test]
-async fn a_restricted_key_needs_no_v2_and_is_told_which_permission_it_lacks() {
+async fn a_restricted_key_needs_no_v2_access_and_a_missing_permission_is_reported() {
     let served = stripe(Shape::default(), &[]).await;
     served.with(|fake, _| fake.forbidden = vec!["/v2"]);
     // Stripe names no wait at its limit.

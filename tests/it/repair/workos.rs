@@ -8,8 +8,7 @@ use crate::support::providers::{Emit, Fake, Fault};
 use crate::support::rows::tables_with;
 
 #[tokio::test]
-async fn a_disabled_endpoints_events_are_in_doubt_and_the_cursor_is_not_followed_beyond_the_window()
-{
+async fn a_disabled_endpoints_events_are_in_doubt_and_paging_stops_at_the_window() {
     let fixture = RepairFixture::<Workos>::new().await;
     fixture.fake.with(|_, world| world.longest_page = 2);
     fixture.fake.disable_endpoint();
@@ -30,7 +29,7 @@ async fn a_disabled_endpoints_events_are_in_doubt_and_the_cursor_is_not_followed
 }
 
 #[tokio::test]
-async fn the_options_stand_in_for_a_list_of_endpoints_that_is_not_there() {
+async fn the_endpoint_and_events_options_replace_an_unavailable_endpoint_list() {
     let [taken, other] = Workos::TYPES;
     let fixture = RepairFixture::<Workos>::new().await;
     fixture

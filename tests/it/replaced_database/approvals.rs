@@ -54,7 +54,7 @@ async fn warns_the_approver(gateway: &Running) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: starts or restores a Postgres of its own"]
-async fn a_snapshot_revives_no_approval_although_no_gateway_saw_the_restore() {
+async fn a_snapshot_restore_invalidates_approvals_even_if_no_gateway_was_running() {
     let site = PostgresClusters::new().await;
     let port = server(&site, "main");
     let mut bank = Destination::answering(&[]).await;
@@ -89,7 +89,7 @@ async fn a_snapshot_revives_no_approval_although_no_gateway_saw_the_restore() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
-async fn a_gateway_that_sees_a_snapshot_come_back_tells_of_holds_and_keys() {
+async fn a_running_gateway_warns_about_holds_and_proxy_keys_after_a_snapshot_restore() {
     let site = PostgresClusters::new().await;
     let port = server(&site, "main");
     let mut bank = Destination::answering(&[]).await;
@@ -116,7 +116,7 @@ async fn a_gateway_that_sees_a_snapshot_come_back_tells_of_holds_and_keys() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: starts or restores a Postgres of its own"]
-async fn a_proxy_that_starts_on_a_dump_says_that_it_may_lack_keys() {
+async fn a_proxy_started_on_a_restored_dump_reports_that_keys_may_be_missing() {
     let site = PostgresClusters::new().await;
     let port = server(&site, "main");
     let text = toml(&live(&site, port).await, PROXY);
@@ -136,7 +136,7 @@ async fn a_proxy_that_starts_on_a_dump_says_that_it_may_lack_keys() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: starts or restores a Postgres of its own"]
-async fn a_snapshot_from_a_moment_ago_revives_no_approval_although_one_gateway_lost_nothing() {
+async fn restoring_a_recent_snapshot_invalidates_approvals_even_if_one_gateway_lost_nothing() {
     let site = PostgresClusters::new().await;
     let port = server(&site, "main");
     let mut bank = Destination::answering(&[]).await;

@@ -55,7 +55,7 @@ async fn take_over(gateway: &Running, plan: bool) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: starts or restores a Postgres of its own"]
-async fn a_drill_takes_nothing_until_a_person_says_that_it_is_none() {
+async fn a_database_copy_does_not_use_the_buckets_until_an_operator_takes_them_over() {
     let (site, s3) = (PostgresClusters::new().await, S3::start().await);
     let port = server(&site, "main");
     let (proxy, through) = Proxy::before(&live(&site, port).await).await;
@@ -102,7 +102,7 @@ async fn a_drill_takes_nothing_until_a_person_says_that_it_is_none() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
-async fn a_promoted_standby_is_a_copy_while_the_primary_goes_on() {
+async fn a_promoted_standby_counts_as_a_copy_while_the_primary_is_running() {
     let (site, s3) = (PostgresClusters::new().await, S3::start().await);
     let port = server(&site, "main");
     let real = owner(&site, port, &s3, &live(&site, port).await).await;
@@ -115,7 +115,7 @@ async fn a_promoted_standby_is_a_copy_while_the_primary_goes_on() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
-async fn a_restore_at_the_same_address_gets_the_log_once_the_former_gateways_are_gone() {
+async fn a_restore_at_the_same_address_drains_the_intake_log_once_old_gateways_stop() {
     let (site, s3) = (PostgresClusters::new().await, S3::start().await);
     let port = server(&site, "main");
     let database = live(&site, port).await;
@@ -148,7 +148,7 @@ async fn a_restore_at_the_same_address_gets_the_log_once_the_former_gateways_are
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
-async fn a_gateway_that_starts_during_an_outage_keeps_the_log_from_a_snapshot() {
+async fn a_gateway_started_during_an_outage_protects_the_intake_log_from_a_snapshot() {
     let (site, s3) = (PostgresClusters::new().await, S3::start().await);
     let port = server(&site, "main");
     let database = live(&site, port).await;
@@ -198,7 +198,7 @@ async fn a_gateway_that_starts_during_an_outage_keeps_the_log_from_a_snapshot() 
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
-async fn a_gateway_with_a_new_url_is_not_ready_beside_the_former_ones_and_spools_after_them() {
+async fn a_gateway_with_a_new_database_url_is_ready_and_spools_only_after_old_ones_stop() {
     let (site, s3) = (PostgresClusters::new().await, S3::start().await);
     let port = server(&site, "main");
     let former = owner(&site, port, &s3, &live(&site, port).await).await;
@@ -218,7 +218,7 @@ async fn a_gateway_with_a_new_url_is_not_ready_beside_the_former_ones_and_spools
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
-async fn a_snapshot_at_the_same_address_takes_nothing_while_a_real_gateway_runs() {
+async fn a_snapshot_at_the_same_address_does_not_drain_the_intake_log_of_a_live_gateway() {
     let (site, s3) = (PostgresClusters::new().await, S3::start().await);
     let port = server(&site, "main");
     let database = live(&site, port).await;
@@ -260,7 +260,7 @@ async fn a_snapshot_at_the_same_address_takes_nothing_while_a_real_gateway_runs(
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
-async fn a_local_log_waits_for_its_own_database_unless_it_is_empty() {
+async fn a_local_intake_log_stays_bound_to_its_database_unless_it_is_empty() {
     let site = PostgresClusters::new().await;
     let port = server(&site, "main");
     let (proxy, real) = Proxy::before(&live(&site, port).await).await;

@@ -97,7 +97,7 @@ const SWAP: &str = "createdb new; pg_restore -d new night; dropdb --force live; 
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: starts or restores a Postgres of its own"]
-async fn a_new_database_gets_the_key_and_the_file_before_its_first_delivery() {
+async fn a_restored_database_gets_the_data_key_and_config_before_its_first_delivery() {
     let fixture = RestoreFixture::direct(DUMP).await;
     fixture.run(SWAP);
     // The loss is still known after a second try.
@@ -113,7 +113,7 @@ async fn a_new_database_gets_the_key_and_the_file_before_its_first_delivery() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
-async fn so_does_one_that_is_restored_in_place_with_all_connections_open() {
+async fn the_gateway_recovers_from_an_in_place_restore_with_open_connections() {
     let fixture = RestoreFixture::direct(DUMP).await;
     // A deadlock with the gateway's statements may end a try.
     fixture.run(
@@ -125,7 +125,7 @@ async fn so_does_one_that_is_restored_in_place_with_all_connections_open() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: needs PgBouncer"]
-async fn so_does_one_behind_a_pooler() {
+async fn the_gateway_recovers_from_a_restore_behind_a_pooler() {
     let mut kept = None;
     let reach = |database: &TestDatabase| {
         // A login during the swap would stop all others for 15 seconds: <https://www.pgbouncer.org/config.html#server_login_retry>.
@@ -141,7 +141,7 @@ async fn so_does_one_behind_a_pooler() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
-async fn so_does_a_base_backup_with_the_same_ids() {
+async fn the_gateway_recovers_from_a_base_backup_restore_with_the_same_ids() {
     let fixture = RestoreFixture::direct("pg_basebackup -D night -c fast --no-sync").await;
     fixture.run("pg_ctl -D main -m immediate stop; pg_ctl -D night -l night.log -w start");
     fixture.goes_on(0).await;
@@ -176,7 +176,7 @@ async fn nothing_is_written_until_the_restore_is_complete() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: starts or restores a Postgres of its own"]
-async fn a_restart_of_the_server_is_no_restore() {
+async fn a_postgres_restart_is_not_mistaken_for_a_restore() {
     let fixture = RestoreFixture::direct("true").await;
     let declared = "psql -XAtc 'select generation from hookgate.registry'";
     let before = fixture.run(declared);
@@ -189,7 +189,7 @@ async fn a_restart_of_the_server_is_no_restore() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
-async fn a_gateway_that_starts_first_on_the_backup_takes_no_number_of_another_key() {
+async fn a_gateway_that_starts_first_on_a_backup_does_not_reuse_a_data_key_number() {
     let fixture = RestoreFixture::direct(DUMP).await;
     fixture.run("createdb new; pg_restore -d new night");
     let first = start(
@@ -206,7 +206,7 @@ async fn a_gateway_that_starts_first_on_the_backup_takes_no_number_of_another_ke
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
-async fn a_worker_that_returns_late_gets_what_was_recorded_by_the_backups_handlers() {
+async fn a_worker_that_starts_late_after_a_restore_gets_the_events_recorded_meanwhile() {
     let fixture = RestoreFixture::direct(DUMP).await;
     let forward = "[[forward]]\nname = 'app'\nfrom = 'github'\nsign = 'none'\nto = ";
     let mut destination = Destination::answering(&[]).await;

@@ -118,7 +118,7 @@ async fn neither_a_request_nor_its_retry_is_acknowledged_even_after_the_primary_
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
-async fn duplicates_conflicts_commands_secrets_answers_and_the_drain_all_need_the_standby() {
+async fn every_kind_of_acknowledgement_and_the_intake_drain_wait_for_the_standby() {
     let pair = Pair::new().await;
     let sources = format!(
         "secrets.sealing_key = {{ literal = '{}=' }}\n\
@@ -302,7 +302,7 @@ async fn a_proxy_sends_nothing_under_a_key_that_only_the_primary_has() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
-async fn an_operators_change_says_that_it_waits_for_a_standby_and_status_misses_no_process() {
+async fn without_a_standby_admin_changes_get_503_and_status_reports_no_missing_process() {
     let pair = Pair::new().await;
     let (handler, _calls) = controlled_handler(on("stripe", &["*"]).name("all"));
     let gateway = builder(&pair.toml(""))

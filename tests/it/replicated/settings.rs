@@ -11,7 +11,7 @@ use crate::support::pgbouncer::PgBouncer;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
-async fn a_setting_that_skips_the_standby_is_named_and_refused_until_it_is_mended() {
+async fn a_setting_that_skips_the_standby_is_reported_and_causes_503_until_fixed() {
     let pair = Pair::new().await;
     let (handler, mut calls) = controlled_handler(on("stripe", &["*"]).name("book"));
     let gateway = builder(&pair.toml(""))
@@ -89,7 +89,7 @@ async fn a_setting_that_skips_the_standby_is_named_and_refused_until_it_is_mende
 }
 
 #[test]
-fn check_refuses_the_option_for_hookgates_own_postgres() {
+fn check_rejects_replicated_with_the_embedded_postgres() {
     let worst = builder("database.replicated = true").check().remove(0);
     assert_eq!(worst.severity, Severity::Error);
     assert!(

@@ -75,7 +75,7 @@ async fn spool(gateway: &Running, event: Signed) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_buffered_stays_sealed_and_reaches_every_handler_in_order() {
+async fn events_buffered_at_startup_stay_sealed_and_reach_every_handler_in_order() {
     const MARK: &str = "a-customers-private-words";
     let outage = Outage::new().await;
     let sealing = format!(
@@ -182,7 +182,7 @@ async fn a_platforms_first_gateway_buffers_in_a_bucket_and_then_makes_the_schema
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_only_the_database_can_answer_gets_503() {
+async fn requests_that_need_the_database_get_503_while_startup_waits_for_it() {
     let outage = Outage::new().await;
     let sources = format!(
         "[source.payments]\nprovider = 'api'\nsecrets = [{{ name = 'acme', literal = 'token-of-acme-01' }}]\n\
@@ -229,7 +229,7 @@ async fn what_only_the_database_can_answer_gets_503() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_log_a_program_gets_an_error_unless_it_asks_to_wait() {
+async fn without_an_intake_log_start_fails_in_an_outage_unless_wait_for_database_is_set() {
     let outage = Outage::new().await;
     let builder = || gateway_builder().config(config(&outage.through, ""));
     assert!(builder().start().await.unwrap_err().is_database());
@@ -261,7 +261,7 @@ async fn without_a_log_a_program_gets_an_error_unless_it_asks_to_wait() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lasting_fault_ends_the_start_and_the_next_start_records_what_was_buffered() {
+async fn a_schema_error_aborts_startup_and_the_next_start_records_buffered_events() {
     let outage = Outage::new().await;
     let gateway = start_with(outage.with_log(""), Vec::new()).await;
     let id = spool(&gateway, Signed::stripe_event("evt_1", "a.b", "in_1")).await;

@@ -94,7 +94,7 @@ async fn hanging_up() -> u16 {
 
 #[tokio::test]
 #[ignore = "system: waits through an outage"]
-async fn it_waits_unready_names_the_host_once_and_stops_when_asked() {
+async fn serve_waits_unready_for_the_database_logs_the_host_once_and_stops_on_sigterm() {
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     for port in [1, hanging_up().await, silent.local_addr().unwrap().port()] {
         let url = format!("postgres://app@127.0.0.1:{port}/app?connect_timeout=2");
@@ -149,7 +149,7 @@ async fn dev_and_migrate_do_not_wait() {
 
 #[tokio::test]
 #[ignore = "system: waits through an outage"]
-async fn with_a_log_it_is_ready_and_a_fault_that_is_found_later_ends_it_as_at_once() {
+async fn with_an_intake_log_serve_is_ready_at_once_and_exits_with_3_on_a_later_fatal_error() {
     let outage = Outage::new().await;
     let url = outage
         .through
@@ -177,7 +177,7 @@ async fn with_a_log_it_is_ready_and_a_fault_that_is_found_later_ends_it_as_at_on
 
 #[tokio::test]
 #[ignore = "system: waits through an outage"]
-async fn on_a_platform_it_waits_for_a_connection_and_for_writes_and_then_migrates() {
+async fn on_a_platform_serve_waits_for_a_connection_and_for_writes_and_then_migrates() {
     let administrator = database().await;
     let (pool, name) = (administrator.pool().await, administrator.name());
     let role = format!("role_{name}");

@@ -57,7 +57,7 @@ async fn traced(
 }
 
 #[test]
-fn the_variables_choose_collector_and_share_unless_the_file_does() {
+fn otel_variables_set_the_collector_and_sample_rate_unless_the_config_file_does() {
     let file = "[traces]\notlp = 'http://file.test/'\nsample = 1.0";
     let ratio = [
         AT,
@@ -111,7 +111,7 @@ fn the_variables_choose_collector_and_share_unless_the_file_does() {
 }
 
 #[test]
-fn a_variable_that_is_of_no_use_gets_a_warning_that_shows_no_secret() {
+fn an_invalid_otel_variable_gets_a_warning_that_shows_no_secret() {
     for (name, value, said) in [
         (ENDPOINT, "collector:4317", "nothing is traced"),
         (
@@ -162,7 +162,7 @@ fn a_variable_that_is_of_no_use_gets_a_warning_that_shows_no_secret() {
 }
 
 #[tokio::test]
-async fn the_variables_shape_the_request() {
+async fn otel_variables_set_export_headers_compression_attributes_and_batch_size() {
     let (database, mut collector) = (database().await, Destination::answering(&[]).await);
     let variables = [
         ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", &*collector.url()),
@@ -213,7 +213,7 @@ async fn the_variables_shape_the_request() {
 }
 
 #[tokio::test]
-async fn the_key_of_one_collector_does_not_go_to_another() {
+async fn otel_headers_are_not_sent_to_a_different_collector_from_the_config_file() {
     let (database, mut collector) = (database().await, Destination::answering(&[]).await);
     let file = format!("[traces]\notlp = '{}'", collector.url());
     let gateway = traced(&database, &file, &[AT, (HEADERS, "x-key=swordfish")], false).await;
@@ -222,7 +222,7 @@ async fn the_key_of_one_collector_does_not_go_to_another() {
 }
 
 #[tokio::test]
-async fn a_collector_that_takes_no_json_gets_protobuf() {
+async fn a_collector_that_rejects_json_with_415_gets_protobuf() {
     let (database, mut collector) = (database().await, Destination::answering(&[415]).await);
     let gateway = traced(&database, "", &[(ENDPOINT, &collector.url())], false).await;
     assert_eq!(
@@ -242,7 +242,7 @@ async fn a_collector_that_takes_no_json_gets_protobuf() {
 }
 
 #[tokio::test]
-async fn spans_come_again_after_503_but_not_after_500() {
+async fn span_exports_are_retried_after_503_but_not_after_500() {
     let (database, mut collector) = (database().await, Destination::answering(&[500, 503]).await);
     let variables = [
         (ENDPOINT, &*collector.url()),
@@ -258,7 +258,7 @@ async fn spans_come_again_after_503_but_not_after_500() {
 }
 
 #[tokio::test]
-async fn the_collectors_certificate_and_the_gateways_own_are_used() {
+async fn the_exporter_uses_the_configured_ca_and_client_certificate() {
     use rustls::pki_types::PrivateKeyDer;
 
     let (database, folder) = (database().await, tempfile::tempdir().unwrap());
@@ -417,7 +417,7 @@ async fn rejected_spans_are_logged_with_the_collectors_reason_and_without_the_ke
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_collector_that_asks_for_a_pause_gets_it_even_at_the_end() {
+async fn a_collectors_retry_after_is_respected_even_at_shutdown() {
     let database = database().await;
     let (url, got) = always(429, ("retry-after", "200"), b"").await;
     let variables = [(ENDPOINT, &*url), ("OTEL_BSP_EXPORT_TIMEOUT", "0"), AT_ONCE];

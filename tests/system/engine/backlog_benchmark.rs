@@ -246,7 +246,7 @@ async fn stage(pool: &PgPool) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "figures, for a release build on a quiet machine"]
-async fn a_blocked_key_and_a_hundred_thousand_others_cost_a_claim_nearly_nothing() {
+async fn claims_stay_fast_with_a_hundred_thousand_blocked_jobs_or_keys() {
     let (server, _watchdog, database) = server_of_its_own().await;
     let pool = database.pool().await;
     stage(&pool).await;
@@ -281,8 +281,7 @@ async fn a_blocked_key_and_a_hundred_thousand_others_cost_a_claim_nearly_nothing
 /// row versions. The test alternates between the servers, so that other load on the machine affects both equally.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "figures, for a release build on a quiet machine"]
-async fn a_snapshot_that_is_held_while_a_hundred_thousand_jobs_are_done_slows_them_by_a_tenth_at_most()
- {
+async fn a_held_snapshot_slows_a_hundred_thousand_jobs_by_at_most_a_tenth() {
     const TURN: u64 = 1_000;
     const TURNS: u64 = CROWD / TURN;
     let (free, held) = (Crowded::start().await, Crowded::start().await);
@@ -380,7 +379,7 @@ async fn one_after_another(pool: &PgPool, jobs: u64, takes: Duration) -> f64 {
 /// which takes about 1 ms more. A wait for a poll between jobs or claims would exceed the limit.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "figures, for a release build on a quiet machine"]
-async fn a_key_with_a_thousand_jobs_is_worked_off_without_gaps() {
+async fn a_thousand_jobs_of_one_key_run_without_waiting_for_polls() {
     const JOBS: u64 = 1_000;
     const TAKES: Duration = Duration::from_millis(5);
     let (server, _watchdog, database) = server_of_its_own().await;

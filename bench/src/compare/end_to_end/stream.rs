@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_repeat_that_reaches_the_destination_is_a_fault() {
+    async fn duplicate_that_reaches_the_destination_is_a_fault() {
         assert_eq!(fault_with(0).await, None);
         assert!(fault_with(20).await.is_some());
     }

@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn each_fault_is_counted_under_its_own_name() {
+    fn rejected_lost_reordered_and_duplicate_events_are_counted_separately() {
         let sent = sent(&[(0, Direct), (0, Spooled), (1, Direct)]);
         assert_eq!(faults(&sent, &[0, 1, 2], &[2, 0, 1]), [0, 0, 0, 0]);
         assert_eq!(faults(&sent, &[0, 2], &[0, 2]), [0, 1, 0, 0]);
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_event_may_be_missing_or_late_but_not_doubled() {
+    fn rejected_event_may_be_missing_or_late_but_not_duplicated() {
         let sent = sent(&[(0, Refused), (0, Direct)]);
         assert_eq!(faults(&sent, &[1], &[1]), [1, 0, 0, 0]);
         assert_eq!(faults(&sent, &[0, 1], &[1, 0]), [1, 0, 0, 0]);
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_single_direct_write_is_no_resumption() {
+    fn direct_writes_count_as_resumed_only_after_several_in_a_row() {
         let answers = [
             Direct, Direct, Direct, Spooled, Direct, Spooled, Direct, Direct, Direct,
         ];

@@ -290,7 +290,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_snapshot_held_for_minutes_is_told_of_once() {
+    fn snapshot_held_for_minutes_causes_one_warning_per_holder() {
         let mut sampler = Sampler::default();
         let mut hears = |seconds, holder: &str| {
             let oldest = OldestSnapshot {

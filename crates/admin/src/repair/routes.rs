@@ -265,7 +265,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_range_is_given_by_durations_or_times_and_ends_by_now() {
+    fn since_and_until_accept_durations_or_times_and_are_capped_at_now() {
         let at = |seconds| DateTime::from_timestamp(seconds, 0);
         let of = |since: Option<&str>, until: Option<&str>| {
             let request = RepairRequest {

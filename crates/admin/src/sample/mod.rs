@@ -423,7 +423,7 @@ mod tests {
     }
 
     #[test]
-    fn the_samples_of_the_best_known_providers_verify_and_tampering_with_them_is_noticed() {
+    fn samples_of_major_providers_verify_unless_tampered_with() {
         // This test checks only a few providers. The conformance test in `providers/` checks the samples of all
         // providers, each with a secret in that provider's format.
         for name in ["github", "shopify", "slack", "standard-webhooks", "stripe"] {
@@ -450,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn a_described_provider_gets_id_and_type_where_it_looks_for_them() {
+    fn custom_hmac_sample_has_its_id_and_type_at_the_configured_locations() {
         for (id_at, type_at) in [
             ("header:x-id", "header:x-type"),
             ("json:/meta/id", "json:/meta/kind"),
@@ -469,7 +469,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_event_names_the_known_ones() {
+    fn error_for_an_unknown_sample_event_lists_the_known_events() {
         let stripe = find("stripe").expect("built in");
         let Err(failure) = signed(&wish(stripe, "invoice.payed"), &secret()) else {
             panic!("no such sample");
@@ -478,7 +478,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_in_the_body_or_the_url_is_put_there_and_a_forger_guesses_another() {
+    fn samples_of_token_providers_verify_unless_tampered_with() {
         for name in [
             "aircall",
             "figma",
@@ -512,7 +512,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_is_put_where_a_pointer_points_through_objects_and_arrays() {
+    fn put_creates_the_objects_and_arrays_along_a_json_pointer() {
         let mut document = Value::Null;
         for (pointer, text) in [
             ("/0/type", "a"),

@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_saved_sample_of_any_provider_with_plain_ids_is_sent_under_another() {
+    fn saved_sample_can_be_sent_with_a_new_event_id() {
         let mut tried = 0;
         for (provider, sample) in ALL
             .iter()
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_but_the_id_is_changed() {
+    fn sending_a_custom_body_changes_only_its_event_id() {
         for (provider, body, sent) in [
             (
                 "stripe",

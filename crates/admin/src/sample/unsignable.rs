@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_signature_lacks_may_be_a_field() {
+    fn signing_error_says_that_a_field_or_header_is_missing() {
         let said = failure(
             find("mailgun").expect("built in"),
             SignError::SignedHeaderMissing,
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn who_signs_with_a_private_key_is_tried_with_one_of_ones_own() {
+    fn advice_for_an_unsignable_provider_names_the_key_type_or_a_test_event() {
         let advised = |name: &str| advice(find(name).expect("built in"));
         assert!(advised("discord").contains("ed25519"));
         assert!(advised("sendgrid").contains("P-256"));

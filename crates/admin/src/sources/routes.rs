@@ -267,7 +267,7 @@ mod tests {
     use hookgate_api::RequestBody;
 
     #[test]
-    fn a_window_is_neither_endless_nor_over_at_once() {
+    fn pairing_window_has_a_default_and_rejects_invalid_lengths() {
         let length = |body: &[u8]| PairRequest::read(body).and_then(length);
         assert_eq!(length(b"").ok(), Some(DEFAULT_PAIRING_WINDOW));
         assert_eq!(

@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read_as_it_was_tried() {
+    fn generated_settings_parse_back_to_the_same_filter_and_script() {
         let tried = read_when("{ not = { json = '/a', in = [1, 2.5, true, 'x\"'] } }").unwrap();
         assert_eq!(
             read_when(&settings(&tried, true, "").unwrap()).unwrap(),
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_is_named_with_its_line() {
+    fn filter_error_includes_the_line_number() {
         let error = read_when("[\n{ json = '/a', equal = 1 }]").unwrap_err();
         assert!(
             error.starts_with("when, line 2: unknown field `equal`"),

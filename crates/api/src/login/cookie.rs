@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_ends_at_its_time_and_with_its_token() {
+    fn session_cookie_is_rejected_if_expired_or_forged_or_its_token_is_removed() {
         let hash = TokenHash::from_token(b"three").to_string();
         let tokens = vec![
             token("a", "one"),

@@ -133,7 +133,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_moves_the_point_and_the_exponent_alike_changes_nothing(number in any::<i64>(), zeros in 0_usize..20) {
+        fn trailing_zeros_with_a_matching_exponent_parse_to_the_same_number(number in any::<i64>(), zeros in 0_usize..20) {
             let written = format!("{number}{}e-{zeros}", "0".repeat(zeros));
             prop_assert_eq!(Decimal::read(&written), Decimal::read(&number.to_string()));
         }
@@ -145,7 +145,7 @@ mod tests {
         }
 
         #[test]
-        fn no_text_panics(text in "[-0-9.eE+]{0,12}") {
+        fn decimal_parser_never_panics(text in "[-0-9.eE+]{0,12}") {
             Decimal::read(&text);
         }
     }

@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_star_matches_any_run_and_the_rest_matches_itself() {
+    fn star_matches_any_substring_and_other_characters_match_literally() {
         let table = [
             ("*", "", true),
             ("*", "invoice.paid", true),
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_of_sources_matches_what_one_of_them_matches() {
+    fn source_list_matches_if_any_of_its_patterns_matches() {
         let list = Pattern::parse_sources("stripe,shop-*, stripe").unwrap();
         assert_eq!(list.as_str(), "shop-*, stripe");
         assert!(list.matches("stripe") && list.matches("shop-eu") && !list.matches("github"));
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn empty_and_spaced_patterns_are_refused() {
+    fn empty_overlong_and_whitespace_patterns_are_rejected() {
         for bad in ["", "a b", "a\n", &"x".repeat(257)] {
             assert!(bad.parse::<Pattern>().is_err(), "{bad:?}");
         }
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_selects_from_a_map_what_it_matches() {
+    fn pattern_selects_the_matching_entries_of_a_map() {
         let map: BTreeMap<String, &str> = ["a", "ab", "abc", "b", "bc"]
             .map(|name| (name.to_owned(), name))
             .into();

@@ -24,7 +24,7 @@ fn filled(to: &str, body: &str) -> Result<String, String> {
 }
 
 #[test]
-fn each_kind_of_field_goes_where_it_is_written() {
+fn url_placeholders_are_filled_from_json_headers_query_and_key() {
     let to = "https://a.example/{json:/o/0/id}/{key}?s={header:X-Shop}&n={query:n}&f={other}";
     let expected = "https://a.example/9007199254740993/k-1?s=a%20b&n=7&f={other}";
     assert_eq!(
@@ -53,7 +53,7 @@ proptest! {
     #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(36), ..ProptestConfig::default() })]
 
     #[test]
-    fn a_value_stays_in_its_segment_and_its_parameter(value in "([/.?#&=%+{}\\\\ é\"]|%2e|\\{key\\}|a){1,8}") {
+    fn placeholder_value_cannot_escape_its_path_segment_or_query_parameter(value in "([/.?#&=%+{}\\\\ é\"]|%2e|\\{key\\}|a){1,8}") {
         let body = serde_json::json!({ "id": value }).to_string();
         match filled("https://a.example/o/{json:/id}/x?id={json:/id}&z=1", &body) {
             Ok(text) => {

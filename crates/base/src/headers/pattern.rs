@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_closer_pattern_decides() {
+    fn more_specific_header_pattern_decides_between_keep_and_drop() {
         let list = |texts: &[&str]| {
             texts
                 .iter()

@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn a_vendors_proxy_is_told_from_its_webhooks() {
+    fn proxy_headers_are_dropped_but_the_same_vendors_webhook_headers_are_kept() {
         for name in [
             "via",
             "x-forwarded-host",
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_header_that_a_request_lists_as_signed_is_the_senders() {
+    fn proxy_header_is_kept_if_the_request_lists_it_as_signed() {
         for (provider, line) in [
             (
                 "contentful",

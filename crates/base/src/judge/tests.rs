@@ -45,7 +45,7 @@ fn rules(written: serde_json::Value) -> Result<AnswerRules, String> {
 }
 
 #[test]
-fn the_manuals_table_is_what_the_judge_does() {
+fn default_response_classification_matches_the_table_in_the_manual() {
     let manual = include_str!("../../../../docs/reference/responses.md");
     let rows = manual
         .lines()
@@ -134,7 +134,7 @@ fn a_lookup_finds_a_record_in_any_state_but_no_empty_result() {
 }
 
 #[test]
-fn errors_and_routers_are_known_in_other_words_and_encodings() {
+fn error_and_router_responses_are_classified_across_wordings_and_encodings() {
     for (request, answer, meaning) in [
         (CALL, r#"200 {"errcode":0,"errmsg":"ok"}"#, Done),
         (CALL, "200 <br /><b>Fatal error</b>", Unknown),
@@ -253,7 +253,7 @@ fn a_complete_2xx_is_final_and_only_an_explicit_error_is_reported() {
 }
 
 #[test]
-fn a_404_that_speaks_of_the_way_to_the_api_is_a_routers() {
+fn routing_404_from_a_proxy_is_retryable_unlike_a_404_from_the_api() {
     for said in [
         r#"{"error_msg":"404 Route Not Found"}"#,
         r#"{"code":404,"message":"Application not found"}"#,
@@ -273,7 +273,7 @@ fn a_404_that_speaks_of_the_way_to_the_api_is_a_routers() {
 }
 
 #[test]
-fn a_redirect_proves_little() {
+fn redirect_counts_as_done_only_if_it_points_to_the_created_resource() {
     for (location, meaning) in [
         ("/accounts/login/?next=/orders", NotNow),
         (
@@ -303,7 +303,7 @@ fn a_redirect_proves_little() {
 }
 
 #[test]
-fn rules_come_first_and_never_guess() {
+fn response_rules_override_defaults_but_do_not_decide_on_a_partial_body() {
     let own = rules(json!([
         {"status": [409, "3xx"], "means": "done"},
         {"each": "/items", "when": {"json": "/status", "above": 299}, "means": "not_now"},
@@ -364,7 +364,7 @@ fn rules_come_first_and_never_guess() {
 }
 
 #[test]
-fn what_a_page_or_an_error_lacks_proves_nothing() {
+fn missing_field_rule_is_inconclusive_for_html_and_ambiguous_responses() {
     let lacking = |means: &str| {
         rules(json!([{"when": {"json": "/a", "exists": false}, "means": means}])).unwrap()
     };
@@ -396,7 +396,7 @@ fn what_a_page_or_an_error_lacks_proves_nothing() {
 }
 
 #[test]
-fn ordinary_things_need_no_person() {
+fn lookup_with_a_null_field_is_uncertain_only_if_it_could_be_the_record() {
     assert_eq!(
         by_default(
             RequestKind::Lookup,
@@ -414,7 +414,7 @@ fn ordinary_things_need_no_person() {
 }
 
 #[test]
-fn a_rule_that_can_not_work_is_named() {
+fn invalid_response_rule_is_rejected_with_the_reason() {
     for (rule, said) in [
         (json!({"means": "done"}), "add `status` or `when`"),
         (
@@ -445,7 +445,7 @@ proptest! {
     #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(55), ..ProptestConfig::default() })]
 
     #[test]
-    fn a_body_that_broke_off_settles_no_call(status in 100..600u16, body in "[ -~]{0,40}|\\{\"(ok|id|data)\":(false|1|\\[\\])\\}") {
+    fn truncated_response_never_decides_a_call_or_lookup(status in 100..600u16, body in "[ -~]{0,40}|\\{\"(ok|id|data)\":(false|1|\\[\\])\\}") {
         let body = if (300..400).contains(&status) { "" } else { &body };
         for request in [CALL, RequestKind::Lookup] {
             let meaning = judged(request, &format!("{status} {body}"), Extent::Cut, AnswerRules::NONE);

@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_the_internet_routes_is_public() {
+    fn internet_routable_addresses_are_public() {
         are(
             HostKind::Public,
             &[
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_and_its_network_are_private() {
+    fn loopback_and_local_network_addresses_are_private() {
         are(
             HostKind::Private,
             &[
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_webhook_is_for_is_special_in_every_form() {
+    fn metadata_unspecified_wrapped_and_reserved_addresses_are_special() {
         are(
             METADATA,
             &[

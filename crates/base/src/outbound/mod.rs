@@ -213,7 +213,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_is_the_operators_where_no_stranger_can_own_it() {
+    fn only_internal_host_names_count_as_operator_controlled() {
         for own in [
             "localhost",
             "app",
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn private_addresses_are_for_the_operators_word_and_special_ones_for_his_list() {
+    fn private_addresses_need_an_operator_host_and_special_ones_the_allow_list() {
         let list = [
             "10.0.0.0/8".parse().unwrap(),
             "169.254.169.254".parse().unwrap(),
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn of_a_names_addresses_only_the_right_ones_are_connected_to() {
+    async fn resolver_drops_private_addresses_of_public_host_names() {
         let names = Names {
             lead: Arc::new(|_| vec!["10.0.0.1".parse().unwrap(), "1.1.1.1".parse().unwrap()]),
             recheck: RECHECK,

@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_network_holds_its_addresses_however_they_arrive() {
+    fn network_contains_its_addresses_including_ipv4_mapped_ones() {
         let network: Network = "10.1.2.3/8".parse().unwrap();
         assert_eq!(network.to_string(), "10.0.0.0/8");
         for inside in ["10.0.0.0", "10.255.255.255", "::ffff:10.1.1.1"] {
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_network_is_refused_with_an_example() {
+    fn invalid_network_is_rejected_with_an_example() {
         for text in ["", "10.0.0.0/33", "10.0.0/8", "proxy.internal", "*"] {
             assert!(
                 text.parse::<Network>()

@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn every_url_is_below_the_prefix() {
+    fn api_urls_stay_under_the_base_path() {
         for end in [
             "",
             "/",

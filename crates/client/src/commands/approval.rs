@@ -446,7 +446,7 @@ mod tests {
     use crate::samples::{ID, TIME, answer, cells};
 
     #[test]
-    fn a_row_tells_what_happened_or_who_decided() {
+    fn approval_row_shows_the_hold_reason_or_the_decision() {
         let job = json!({"id": 1, "delivery": ID, "event": 0, "run": 0, "source": "shop", "handler": "pay",
                          "event_type": "order", "state": "waiting", "held_at": TIME, "why": "no answer came"});
         let decided = answer(

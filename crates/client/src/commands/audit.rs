@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_tells_who_changed_what_from_what_to_what() {
+    fn audit_row_shows_the_actor_object_and_old_and_new_values() {
         let pause = json!({"id": 1, "at": "2026-01-31T12:00:00.000001Z", "actor": "anna", "action": "pause", "object": "handler mail",
             "detail": {"reason": "a migration", "before": "running", "after": "paused", "was": "x", "force": false}});
         let line = &table(&[serde_json::from_value(pause).unwrap()]).lines(None)[1];

@@ -111,7 +111,7 @@ mod tests {
     use crate::samples::{TIME, answer, cells};
 
     #[test]
-    fn a_row_tells_until_when_it_is_left_alone() {
+    fn breaker_row_shows_times_only_while_it_is_open() {
         let open = json!({"name": "http://a:80#app", "state": "open", "failures": 10, "openings": 1, "opened_at": TIME, "open_until": TIME});
         let closed = answer(
             open.clone(),

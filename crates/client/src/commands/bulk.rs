@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_bar_is_full_when_all_is_done() {
+    fn progress_bar_is_full_when_all_items_are_done() {
         assert_eq!(bar(3, 3), format!("[{}] 3 of 3", "#".repeat(BAR_WIDTH)));
         assert!(bar(0, 3).starts_with("[ "));
         assert!(bar(0, 0).ends_with("0 of 0"));

@@ -322,7 +322,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_same_command_within_a_minute_asks_for_the_same() {
+    fn relative_time_is_rounded_down_to_the_whole_minute() {
         for now in ["2026-11-30T12:00:01Z", "2026-11-30T12:00:59Z"] {
             assert_eq!(
                 whole_minute(now.parse().unwrap(), Duration::from_secs(3600)).unwrap(),

@@ -421,7 +421,7 @@ mod tests {
     }
 
     #[test]
-    fn refused_requests_are_named_and_so_is_the_reason_for_erasing_nothing() {
+    fn erasure_summary_counts_rejected_requests_and_explains_an_empty_result() {
         let said = summary(
             &ErasurePlan {
                 refusals: 2,
@@ -450,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_says_what_is_left_alone_and_how_to_go_on() {
+    fn erasure_plan_shows_skipped_deliveries_and_the_next_command() {
         let plan = |deliveries: i64| ErasurePlan {
             deliveries,
             unfinished: 2,

@@ -324,7 +324,7 @@ mod tests {
     use crate::samples::{TIME, answer};
 
     #[test]
-    fn the_gravest_that_is_known_of_a_handler_is_its_state() {
+    fn handler_state_shows_its_most_severe_condition() {
         let handler = json!({"name": "mail", "kind": "forward", "from": "*", "events": [], "order": "none", "when": [],
                              "respond": false, "release": 0, "sources": ["a", "b"], "paused": [], "live_workers": 1});
         let of = |changes| state(&answer(handler.clone(), changes), &[]);

@@ -421,7 +421,7 @@ mod tests {
     use crate::samples::{ID, TIME, answer, cells};
 
     #[test]
-    fn a_job_that_a_pause_holds_says_so() {
+    fn ready_job_is_shown_as_paused_but_a_running_job_is_not() {
         let job = json!({"delivery": ID, "event": 0, "run": 0, "source": "stripe", "handler": "mail", "paused": true,
                          "attempt": 2, "failures": 2, "rescues": 0, "due": TIME, "out_of_order": false});
         assert_eq!(

@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_tells_what_holds_the_lane_up() {
+    fn lane_row_shows_its_state_failures_and_next_retry() {
         let unapplied =
             halted(json!({"state": "idle", "pending": 0, "unapplied": ID, "head": null}));
         assert_eq!(
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn the_details_name_the_head_and_what_is_missing() {
+    fn lane_details_show_the_head_job_and_missing_events() {
         let lines = details(&halted(json!({}))).join("\n");
         assert!(
             lines.contains(&format!("head       {ID}  attempt 2, 2 failures")),
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_done_is_told_in_a_sentence() {
+    fn lane_actions_print_their_result_and_the_lane_state() {
         let line = |action, changes| {
             result_line(
                 action,

@@ -220,7 +220,7 @@ mod tests {
     use crate::samples::{TIME, cells};
 
     #[test]
-    fn every_pause_in_force_is_shown_with_who_and_why() {
+    fn active_pauses_are_listed_with_their_author_and_reason() {
         let pauses = serde_json::json!([
             {"scope": "all", "paused_at": TIME, "paused_by": "ops", "reason": "migration", "paused_until": TIME},
             {"scope": "subscription", "source": "stripe", "handler": "mail", "paused_at": TIME, "paused_by": "ops"},

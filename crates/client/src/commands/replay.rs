@@ -220,7 +220,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_handler_is_listed_with_what_was_done_about_it() {
+    fn replay_table_shows_the_result_for_each_handler() {
         let done = json!({
             "run": 4, "queued": ["a"], "redriven": ["b"], "hastened": ["c"],
             "skipped": [{"handler": "d", "why": "done"}],
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_delivery_that_no_handler_takes_is_told_from_one_whose_handlers_are_done() {
+    fn replay_distinguishes_no_matching_handler_from_finished_handlers() {
         let done = |skipped: Value| Replayed {
             skipped: from_value(skipped).unwrap(),
             ..Replayed::default()

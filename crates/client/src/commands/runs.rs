@@ -78,13 +78,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_task_is_one_segment_whatever_is_in_it() {
+    fn task_name_is_percent_encoded_as_one_path_segment() {
         assert_eq!(segment("refund-7"), "refund-7");
         assert_eq!(segment("a/b c?%"), "a%2Fb%20c%3F%25");
     }
 
     #[test]
-    fn calls_are_listed_with_what_they_made() {
+    fn calls_are_listed_with_their_outcome_and_delivery() {
         let id = "01998f6e-7a11-7c3e-9d0b-2f4c1a7be502";
         let call = |outcome: &str, delivery: Option<&str>| {
             let call = json!({"id": id, "called_at": "2026-01-31T12:00:00Z", "step": "charge", "tenant": "acme",

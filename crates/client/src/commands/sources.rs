@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_tells_what_is_signed_and_whether_it_is_paired() {
+    fn source_row_shows_signed_parts_and_pairing_state() {
         let waiting = json!({"name": "n", "provider": "notion", "paired_secrets": 0, "paired_at": null, "secret_uses": [],
                              "signed": {"body": false, "id": false, "event_type": false, "time": false}});
         assert_eq!(

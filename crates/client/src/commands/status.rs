@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn each_handler_with_work_is_a_row() {
+    fn backlog_row_shows_a_handlers_job_counts_and_delay() {
         let backlog = json!({"handler": "mail", "jobs": {"ready": 3, "running": 1}, "failing": 0, "dead": 2, "cancelled": 0, "overdue_seconds": 90.5});
         assert_eq!(
             cells(&table(&[answer(backlog, json!({}))]))[1],

@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_blank_value_changes() {
+    fn filling_a_variable_leaves_the_rest_of_the_env_file_unchanged() {
         for (before, after) in [
             ("", "S=v\n"),
             ("A=1", "A=1\nS=v\n"),
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn any_value_is_read_back_as_it_was() {
+    fn filled_value_with_special_characters_round_trips() {
         for value in ["", "a b", "$HOME", "it's", "a\nB=2", "#"] {
             let filled = filled(b"S=\n", "S", value, Some("a comment")).unwrap();
             assert_eq!(value_in(&filled, "S").as_deref(), Some(value));

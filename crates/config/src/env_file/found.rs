@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_supplies_only_what_is_named_and_missing_and_is_forgotten_when_read_again() {
+    fn env_file_supplies_only_referenced_unset_variables_and_resets_on_reload() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, "SET=file\nMISSING=file\nODD=$(date)\n").unwrap();
         let mut env = Env::from([("SET".to_owned(), "real".to_owned())]);

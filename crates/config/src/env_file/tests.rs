@@ -55,7 +55,7 @@ fn the_usual_ways_to_write_a_value_are_read() {
 }
 
 #[test]
-fn a_value_that_programs_read_differently_is_refused_with_its_line_and_cause() {
+fn ambiguous_value_is_rejected_with_its_line_and_cause() {
     for (text, cause) in [
         ("S=hunter2$$a", "has a `$`"),
         ("S=hunter2$HOME", "has a `$`"),
@@ -84,7 +84,7 @@ fn a_value_that_programs_read_differently_is_refused_with_its_line_and_cause() {
 }
 
 #[test]
-fn a_refused_line_that_two_options_need_is_named_once() {
+fn invalid_line_used_by_two_options_is_reported_once() {
     let source =
         |name: &str| format!("[source.{name}]\nprovider = 'stripe'\nsecrets = [{{ env = 'S' }}]\n");
     let text = [source("a"), source("b")].concat();
@@ -100,7 +100,7 @@ fn a_refused_line_that_two_options_need_is_named_once() {
 }
 
 #[test]
-fn a_line_that_was_meant_to_set_a_variable_explains_why_it_is_missing() {
+fn missing_variable_error_points_to_the_malformed_line() {
     for (text, said) in [
         (
             "\nset TOKEN=a",
@@ -121,7 +121,7 @@ fn a_line_that_was_meant_to_set_a_variable_explains_why_it_is_missing() {
 }
 
 #[test]
-fn lines_of_other_programs_do_not_disturb() {
+fn unparsable_lines_do_not_affect_other_variables() {
     for other in [
         "A=\"open",
         "A='open",
@@ -140,7 +140,7 @@ fn lines_of_other_programs_do_not_disturb() {
 }
 
 #[test]
-fn utf_16_is_read_and_other_encodings_cost_only_their_values() {
+fn utf_16_is_supported_and_invalid_utf_8_fails_only_its_own_variable() {
     for text in ["\u{feff}S=é\r\n", "S=é\r\n"] {
         for unit in [u16::to_le_bytes, u16::to_be_bytes] {
             assert_eq!(
@@ -217,7 +217,7 @@ fn in_a_shell(text: &str) -> Option<String> {
 }
 
 #[test]
-fn what_a_shell_reads_too_has_the_same_value() {
+fn parsed_values_match_those_of_a_shell() {
     let compared = Cell::new(0);
     let files = (
         select(&["", "'", "\""][..]),

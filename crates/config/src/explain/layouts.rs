@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn the_usual_layouts_are_found() {
+    fn common_hmac_signature_layouts_are_detected() {
         for (description, said) in [
             (
                 "header = 'x-hub'\nprefix = 'sha256='",

@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn the_credentials_in_a_secret_url_become_the_login_and_never_show() {
+    fn credentials_in_a_secret_url_are_used_for_login_and_never_printed() {
         let password = |user: &str, password: &str| Login::Password {
             user: user.into(),
             password: password.into(),
@@ -414,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn what_can_not_work_is_refused_without_quoting_it() {
+    fn invalid_address_is_rejected_without_quoting_its_credentials() {
         for (to, url, why) in [
             (
                 "'nats://me:hunter2@a'",

@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_class_holds_all_but_what_says_later() {
+    fn permanent_4xx_excludes_408_425_and_429() {
         let permanent = listed(&["4xx"]);
         for status in [400, 401, 404, 409, 410, 422, 499] {
             assert!(permanent.holds(status), "{status}");
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_always_retried_cannot_be_listed() {
+    fn retryable_and_invalid_statuses_cannot_be_listed_as_permanent() {
         for text in [
             "429", "408", "425", "500", "503", "5xx", "200", "2xx", "100", "600", "99999999", "-1",
             "4XX", "",
@@ -190,7 +190,7 @@ mod tests {
 
     /// A user may write `-404` to mean "except 404". Reading it as 404 would do the opposite.
     #[test]
-    fn a_negative_status_is_refused() {
+    fn negative_permanent_status_is_rejected() {
         for value in ["-404", "[-404]", "['4xx', -404]"] {
             let read = toml::from_str::<std::collections::BTreeMap<String, Permanent>>(&format!(
                 "permanent = {value}"

@@ -154,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_key_goes_where_it_is_written() {
+    fn key_placeholder_is_filled_in_the_path_or_query() {
         let url = |text: &str| with_key(&Url::parse(text).unwrap(), "k-1");
         assert_eq!(
             url("https://a.example/charges/{key}"),

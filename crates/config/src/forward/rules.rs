@@ -152,7 +152,7 @@ mod tests {
     use crate::Group;
 
     #[test]
-    fn a_setting_of_another_kind_is_refused_and_a_common_one_is_not() {
+    fn option_for_another_destination_kind_is_rejected() {
         let all = ForwardSettings::declared();
         let permit = |to, name: &str| {
             Rules::for_scheme(to)
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn an_option_for_some_kinds_names_known_schemes_and_is_not_inherited_by_the_others() {
+    fn kind_specific_options_use_known_schemes_and_are_not_inherited() {
         for OptionSpec {
             name,
             only,

@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_forward_signs_as_the_one_provider_it_takes_from_with_the_destinations_secret() {
+    fn sign_provider_uses_the_scheme_of_the_matching_sources() {
         let config = loaded("from = 'shop*'\nsecret = 'whsec_of_the_app'").expect("accepted");
         let Signing::Provider { provider, .. } = &config.forwards[0].signing else {
             panic!("another signature")
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_signed_is_refused_by_name_with_what_to_write_instead() {
+    fn unusable_sign_provider_config_is_rejected_with_a_fix() {
         let table = [
             (
                 "from = '*o*'\nsecret = 'x'",
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_with_a_source_is_said_once() {
+    fn invalid_source_is_reported_once_despite_a_forward_that_signs_for_it() {
         let text = "[source.shop]\nprovider = 'strpie'\nsecrets = ['x']\n[[forward]]\nname = 'app'\nfrom = 'shop'\n\
                     to = 'http://127.0.0.1:3000/'\nsign = 'provider'\nsecret = 'x'\n";
         let refused = Config::from_toml(text, &BTreeMap::new(), Mode::Dev)

@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_is_read_as_sql_reads_it() {
+    fn table_name_follows_sql_quoting_and_case_rules() {
         let read = |text| TableName::parse(text).map(|name| name.to_string()).ok();
         assert_eq!(read("App.Events").as_deref(), Some(r#""app"."events""#));
         assert_eq!(

@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_method_and_a_lookup_that_can_not_work_are_refused_with_what_to_write() {
+    fn invalid_method_or_lookup_url_is_rejected_with_a_fix() {
         assert!(checked("https://a.example/c/{key}", Method::Put, None).is_ok());
         assert!(
             checked(

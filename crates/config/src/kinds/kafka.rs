@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn what_can_not_work_is_refused_with_what_to_write() {
+    fn invalid_kafka_options_are_rejected_with_a_fix() {
         let basic = "auth.basic = { user = 'me', password = { literal = 'hunter2' } }";
         for (lines, why) in [
             ("to = 'kafka://a/hooks'".to_owned(), "the topic into"),

@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_server_has_a_port_and_nothing_else() {
+    fn nats_url_gets_a_default_port_and_rejects_a_path_or_query() {
         let read = |text: &str| server("forward.a", text).map(|url| url.to_string());
         assert_eq!(
             read("nats://127.0.0.1").as_deref(),

@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_entry_is_about_a_provider_there_is() {
+    fn wrong_credential_hints_apply_only_to_their_own_known_provider() {
         for (name, ..) in MISTAKES {
             assert!(hookgate_providers::find(name).is_some(), "{name}");
         }

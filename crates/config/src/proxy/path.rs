@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn patterns_that_would_match_nothing_are_refused() {
+    fn invalid_proxy_path_patterns_are_rejected() {
         for text in [
             "orders",
             "/orders/:id",

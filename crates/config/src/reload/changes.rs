@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn each_change_is_one_line_without_values() {
+    fn reload_summary_has_one_line_per_change_without_values() {
         type Edits = &'static [(&'static str, &'static str)];
         let table: [(Edits, &[&str]); 11] = [
             (&[], &[]),
@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_built_from_a_changed_section_is_built_anew() {
+    fn changing_a_shared_section_rebuilds_dependent_sources_and_forwards() {
         let server =
             replaced(&[("[source.shop]", "[server]\nmax_body = '1MB'\n[source.shop]")]).unwrap();
         assert_eq!(
@@ -410,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn what_needs_a_restart_is_refused_by_name_all_at_once() {
+    fn reload_error_lists_every_option_that_needs_a_restart() {
         let more = "[server]\ningest = '127.0.0.1:1'\nmax_body = '1MB'\n[database]\nurl = 'postgres://a:b@h/d'\n\
                     [worker]\nlease = '40s'\n[source.shop]";
         let refused = replaced(&[("[source.shop]", more)]).unwrap_err();
@@ -448,7 +448,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_of_allow_says_what_it_does_not_reach() {
+    fn reload_of_outbound_allow_notes_that_the_archive_needs_a_restart() {
         let load = |allow: &str| {
             let text = format!("archive.url = 's3://hooks'\noutbound.allow = [{allow}]");
             Settings::from_toml(&text, &BTreeMap::new(), Mode::Dev).unwrap()
@@ -480,7 +480,7 @@ mod tests {
     }
 
     #[test]
-    fn a_password_of_the_same_length_is_another_database_url() {
+    fn changed_database_password_of_the_same_length_needs_a_restart() {
         let load = |password: &str| {
             let text = format!("[database]\nurl = 'postgres://a:{password}@h/d'\n");
             Settings::from_toml(&text, &BTreeMap::new(), Mode::Dev).unwrap()

@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_way_to_paste_a_secret_wrongly_is_named() {
+    fn common_paste_mistakes_in_secrets_are_detected() {
         let table = [
             ("\"hunter2\"", "quotes"),
             ("'hunter2'", "quotes"),
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_with_odd_characters_of_its_own_is_left_alone() {
+    fn valid_secret_with_unusual_characters_is_not_flagged() {
         for secret in [
             "It's a Secret to Everybody",
             "p4$$w0rd",

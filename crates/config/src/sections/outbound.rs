@@ -79,7 +79,7 @@ mod tests {
     use crate::{Mode, Settings};
 
     #[test]
-    fn only_what_can_be_on_the_internet_and_is_not_exempt_goes_through_the_proxy() {
+    fn outbound_proxy_is_used_only_for_public_hosts_not_in_no_proxy() {
         let text = "[outbound]\nproxy = 'http://proxy.internal:3128'\nno_proxy = ['Corp.example.com', '1.1.1.1']";
         let outbound = Settings::from_toml(text, &Default::default(), Mode::Dev)
             .unwrap()
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slip_is_named() {
+    fn invalid_outbound_proxy_options_are_rejected() {
         for (line, words) in [
             (
                 "proxy = 'http://169.254.1.1'",

@@ -50,7 +50,7 @@ fn a_newer_option_comes_from_its_default_the_file_or_the_environment() {
 }
 
 #[test]
-fn the_frozen_view_refuses_a_newer_option_unless_it_has_its_default() {
+fn frozen_config_struct_rejects_a_newer_option_unless_it_has_its_default() {
     for (more, option) in [
         (LIMIT, "forward.app.transform_limits"),
         (
@@ -71,7 +71,7 @@ fn the_frozen_view_refuses_a_newer_option_unless_it_has_its_default() {
 }
 
 #[test]
-fn a_changed_view_converts_with_its_change_and_the_defaults_of_newer_options() {
+fn modified_config_struct_converts_to_settings_with_defaults_for_newer_options() {
     let mut config = view("").unwrap();
     config.breaker.failures = 77;
     assert_eq!(
@@ -112,7 +112,7 @@ fn a_newer_option_is_printed_and_checked() {
 }
 
 #[test]
-fn a_declaration_alone_refuses_a_wrong_type_a_wrong_value_and_another_kind_of_destination() {
+fn declared_option_rejects_a_wrong_type_value_or_destination_kind() {
     let redis = FORWARD.replace("http://127.0.0.1:3000/", "redis://127.0.0.1") + "stream = 'a'\n";
     for (forward, length, why) in [
         (
@@ -134,7 +134,7 @@ fn a_declaration_alone_refuses_a_wrong_type_a_wrong_value_and_another_kind_of_de
 }
 
 #[test]
-fn a_reload_applies_a_newer_option_only_if_it_is_declared_so() {
+fn reload_applies_a_newer_option_unless_it_is_declared_to_need_a_restart() {
     let changes = load("", &[])
         .changes_to(&load(&format!("{LIMIT}{LINKS}"), &[]))
         .unwrap();

@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn a_duration_without_a_unit_or_with_a_strange_one_is_refused() {
+    fn invalid_duration_is_rejected_with_an_example() {
         for text in [
             "",
             "30",

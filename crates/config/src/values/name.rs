@@ -158,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_keep_to_the_characters_that_need_no_escaping() {
+    fn names_allow_up_to_64_lowercase_letters_digits_dashes_and_underscores() {
         for good in ["a", "stripe", "git_hub-2", &"x".repeat(64)] {
             assert!(good.parse::<Name>().is_ok(), "{good}");
         }

@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn a_size_without_a_unit_or_with_a_strange_one_is_refused() {
+    fn invalid_size_is_rejected_with_an_example() {
         for text in [
             "",
             "25",

@@ -65,7 +65,7 @@ const SECRETS: [(&str, &str); 2] = [
 ];
 
 #[test]
-fn a_source_and_a_forward_inherit_what_they_do_not_say() {
+fn sources_and_forwards_inherit_defaults_for_unset_options() {
     let config = load(&format!("{STRIPE}{BILLING}"), &SECRETS).unwrap();
     let source = &config.sources["stripe"];
     assert_eq!(source.name.as_str(), "stripe");
@@ -128,7 +128,7 @@ fn a_file_overrides_defaults_and_the_environment_overrides_the_file() {
 }
 
 #[test]
-fn the_environment_reaches_names_with_dashes_and_makes_sources_of_its_own() {
+fn environment_variables_override_dashed_names_and_define_new_sources() {
     let text = "[source.my-shop]\nprovider = \"shopify\"\nsecrets = [{ env = \"S\" }]";
     let variables = [
         ("S", "hush hush"),
@@ -146,7 +146,7 @@ fn the_environment_reaches_names_with_dashes_and_makes_sources_of_its_own() {
 }
 
 #[test]
-fn the_named_file_is_read_and_a_missing_one_is_refused_by_the_name_of_who_named_it() {
+fn config_path_comes_from_flag_or_variable_and_a_missing_file_error_says_which() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("gate.toml");
     std::fs::write(&path, "[worker]\npoll = \"9s\"").unwrap();
@@ -182,7 +182,7 @@ fn the_named_file_is_read_and_a_missing_one_is_refused_by_the_name_of_who_named_
 }
 
 #[test]
-fn the_fingerprint_follows_what_processes_must_agree_on_and_nothing_else() {
+fn fingerprint_changes_with_shared_settings_but_not_the_listen_address() {
     let base = load(STRIPE, &SECRETS).unwrap().fingerprint();
     let same = load(
         &format!("[server]\ningest = \"127.0.0.1:9\"\n{STRIPE}"),

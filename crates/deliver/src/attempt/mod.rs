@@ -222,7 +222,7 @@ mod tests {
 
     /// The future must stay small: it is copied into a new task up to ten thousand times a second.
     #[test]
-    fn a_claims_future_is_small() {
+    fn run_claim_future_is_smaller_than_8_kb() {
         fn size<'a, F: Future>(_: impl FnOnce(&'a Worker, &'a mut Claim) -> F) -> usize {
             size_of::<F>()
         }

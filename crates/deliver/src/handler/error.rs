@@ -317,7 +317,7 @@ mod tests {
     const MINUTE: Duration = Duration::from_secs(60);
 
     #[test]
-    fn a_question_mark_means_try_again() {
+    fn error_propagated_with_question_mark_is_retryable() {
         fn handler() -> Result<(), HandlerError> {
             "x".parse::<i32>()?;
             Ok(())
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_without_a_type_of_their_own_work_like_any_other() {
+    fn boxed_and_anyhow_errors_convert_to_handler_errors() {
         fn boxed() -> Result<(), Box<dyn Error + Send + Sync>> {
             Err(Box::new(refused()))
         }
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_texts_and_results_all_take_a_meaning() {
+    fn errors_strings_and_results_can_be_marked_permanent_retry_after_or_snoozed() {
         let permanent: [HandlerError; 4] = [
             "text".permanent(),
             String::from("text").permanent(),
@@ -386,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn the_description_keeps_the_whole_chain_once() {
+    fn error_description_includes_each_cause_once() {
         assert_eq!(
             HandlerError::from(refused()).permanent().describe(),
             "the ledger said no: invalid digit found in string",

@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_of_a_batch_is_its_own_element() {
+    fn batch_event_is_deserialized_from_its_own_element() {
         let mut batch = delivery(
             "application/json",
             r#"[{"id":"a","amount":1},{"id":"b","amount":2}]"#,
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn the_providers_own_field_of_a_form_is_read() {
+    fn json_is_read_from_the_provider_specific_form_field() {
         let mandrill = Delivery::from_facts(DeliveryFacts {
             provider: hookgate_providers::find("mandrill").expect("known"),
             element: Some("/0".to_owned()),
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_repeated_key_the_last_counts_in_a_struct_too() {
+    fn duplicate_json_key_deserializes_to_its_last_value() {
         let repeated = delivery(
             "",
             r#"{"id":"no","amount":"no","x":[{"id":1,"id":2}],"id":"a","\u0061mount":7}"#,
@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn raw_takes_the_bytes_whatever_they_are() {
+    fn raw_extractor_accepts_arbitrary_bytes() {
         let odd = Delivery::from_facts(DeliveryFacts {
             body: Bytes::from_static(b"\0\xff{"),
             ..sample().into_facts()
@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn a_misfit_names_its_place_and_never_the_content() {
+    fn deserialization_error_shows_the_location_but_not_the_value() {
         let wrong = describe_mismatch(&delivery(
             "application/json",
             r#"{"id": "x", "amount": "s3cret"}"#,
@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pointer_leads_through_lists_and_maps_and_stays_one_short_line() {
+    fn error_pointer_covers_lists_and_maps_and_is_one_short_line() {
         let at = |json: &str| {
             pointer::<std::collections::BTreeMap<String, Vec<Invoice>>>(json.as_bytes())
         };

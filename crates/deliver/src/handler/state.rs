@@ -44,7 +44,7 @@ mod tests {
     use hookgate_store::job::Outcome;
 
     #[test]
-    fn a_value_is_found_by_its_type_and_a_missing_one_is_a_permanent_error_that_says_what_to_do() {
+    fn state_is_looked_up_by_type_and_a_missing_type_is_a_permanent_error() {
         let mut state = SharedState::default();
         state.insert(7u32);
         assert_eq!(*state.get::<u32>().expect("inserted above"), 7);

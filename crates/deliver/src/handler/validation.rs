@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_work_is_refused_with_a_sentence_that_names_the_handler() {
+    fn invalid_handler_options_are_rejected_with_the_handler_name() {
         let second = Duration::from_secs(1);
         let too_long = "x".repeat(65);
         let refused = [
@@ -388,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn every_order_takes_the_options_it_has_a_use_for() {
+    fn each_order_accepts_its_applicable_options() {
         let fine = [
             named("a")
                 .order(Order::Lane)
@@ -409,7 +409,7 @@ mod tests {
     }
 
     #[test]
-    fn two_handlers_that_would_answer_one_event_are_refused_by_name() {
+    fn two_responding_handlers_for_the_same_event_are_rejected() {
         let responds = |name: &str, from: &str, events: &str| {
             on(from, &["other", events])
                 .name(name)
@@ -434,7 +434,7 @@ mod tests {
     }
 
     #[test]
-    fn a_handler_in_rust_has_the_defaults_of_the_configuration() {
+    fn rust_handler_defaults_match_the_config_defaults() {
         let defaults = hookgate_config::Config::dev_defaults()
             .unwrap()
             .handler_defaults;

@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn a_burst_is_a_seconds_worth_unless_it_is_said_and_never_less_than_one() {
+    fn burst_defaults_to_one_second_of_the_rate_and_at_least_one() {
         assert_eq!(limit("100/s", None).full(), 100.0);
         assert_eq!(limit("600/m", None).full(), 10.0);
         assert_eq!(limit("1000/h", None).full(), 1.0);
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn it_fills_with_time_up_to_the_burst() {
+    fn token_bucket_refills_over_time_up_to_the_burst() {
         let limit = limit("10/s", Some(5));
         let filled = |tokens, ms| Bucket::filled(tokens, Duration::from_millis(ms), limit).whole();
         assert_eq!(
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn the_wait_is_that_for_the_next_token() {
+    fn wait_is_the_time_until_the_next_token() {
         let limit = limit("600/m", None);
         let bucket = |tokens| Bucket::filled(tokens, Duration::ZERO, limit);
         assert_eq!(bucket(0.5).wait(), Duration::from_millis(50));
@@ -121,7 +121,7 @@ mod tests {
     proptest! {
         /// The number of started jobs never exceeds the burst plus the tokens refilled so far.
         #[test]
-        fn no_sequence_of_searches_starts_more_than_the_rate(gaps in prop::collection::vec(0u64..2_000, 1..200), jobs in 1u32..500) {
+        fn started_jobs_never_exceed_the_burst_plus_the_rate(gaps in prop::collection::vec(0u64..2_000, 1..200), jobs in 1u32..500) {
             let limit = Limit::new(Rate { jobs, per: Duration::from_secs(60) }, Some(7));
             let (mut tokens, mut started, mut passed) = (limit.full(), 0, Duration::ZERO);
             for gap in gaps {

@@ -545,7 +545,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn full_slots_have_room_only_while_runs_keep_ending() {
+    fn full_slots_allow_prefetch_only_while_runs_keep_finishing() {
         let (slots, before) = (Slots::new(1, None), Instant::now());
         slots.record_run(Duration::ZERO);
         let later = Instant::now() + PREFETCH_WINDOW;
@@ -555,7 +555,7 @@ mod tests {
     }
 
     #[test]
-    fn only_short_runs_are_claimed_ahead_and_one_long_run_ends_it() {
+    fn short_runs_enable_prefetch_and_one_long_run_disables_it() {
         let slots = Slots::new(4, None);
         (0..MIN_RUNS_FOR_PREFETCH).for_each(|_| slots.record_run(Duration::from_millis(1)));
         assert_eq!(
@@ -601,7 +601,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn neither_three_busy_endpoints_nor_any_number_of_troubled_ones_take_the_last_slot() {
+    async fn busy_or_timing_out_endpoints_leave_a_slot_for_others() {
         for (endpoints, outcome, most) in [(3, Outcome::Ok, 9), (20, Outcome::Timeout, 7)] {
             let (slots, stop) = (Slots::new(10, None), CancellationToken::new());
             let mut running = Vec::new();
@@ -638,7 +638,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn no_job_is_claimed_for_a_further_slot_that_an_endpoints_last_job_still_has() {
+    async fn extra_slot_is_not_claimed_while_another_endpoints_job_still_holds_it() {
         let (slots, stop) = (Slots::new(3, None), CancellationToken::new());
         let own = slots.for_endpoint(1);
         let first = slots

@@ -354,7 +354,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_start_that_waited_for_the_database_gives_workers_one_lease() {
+    fn crash_detection_waits_one_lease_after_a_startup_that_waited_for_the_database() {
         let mut contact = Contact::new(true);
         let blames_at = |seconds: i64| {
             let now = DateTime::from_timestamp(1_000_000 + seconds, 0).expect("a time");
@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn leases_end_only_after_gateways_could_take_reports_for_one_lease() {
+    fn leases_expire_only_after_one_lease_of_database_contact() {
         let mut contact = Contact::default();
         let mut ends_at = |seconds: i64| {
             let now = DateTime::from_timestamp(1_000_000 + seconds, 0).expect("a time");
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_blamed_for_an_outage_that_the_rescuer_had_too() {
+    fn workers_are_not_presumed_crashed_after_the_rescuers_own_outage() {
         let mut contact = Contact::default();
         let mut blames_at = |seconds: i64| {
             let now = DateTime::from_timestamp(1_000_000 + seconds, 0).expect("a time");

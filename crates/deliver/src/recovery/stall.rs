@@ -221,7 +221,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_handler_whose_code_runs_in_every_place_waits_for_nobody_else() {
+    fn stall_reason_lists_waiting_stages_unless_all_slots_run_handler_code() {
         let stages = Stages::default();
         assert_eq!(stages.why_waiting(1).as_deref(), Some("none is claimed"));
         let running = stages.enter(Stage::Running);

@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn the_scout_keeps_searches_from_the_front_only_while_it_reports_a_slow_one() {
+    fn searches_skip_the_front_only_while_the_head_scan_is_slow() {
         let (mut marks, start) = (LowWater::default(), Instant::now());
         search(&mut marks, at(100), start, TOOK);
         assert_eq!(marks.take_skipped(start), []);
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn the_scout_leaves_a_queue_that_has_run_dry() {
+    fn head_scan_stops_for_a_queue_that_stays_empty() {
         let (mut marks, start) = (LowWater::default(), Instant::now());
         search(&mut marks, at(100), start, TOOK);
         for (now, skipped) in [(start + MAX_SCAN_PAUSE / 2, 1), (start + MAX_SCAN_PAUSE, 0)] {
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_search_that_was_under_way_does_not_undo_what_the_scout_found() {
+    fn concurrent_search_does_not_overwrite_the_head_scan_result() {
         let (mut marks, start) = (LowWater::default(), Instant::now());
         search(&mut marks, at(100), start, TOOK);
         let from = marks.scan_start(QUEUE, start).unwrap();
@@ -224,8 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn searches_begin_where_the_last_one_found_something_and_at_the_front_in_a_small_part_of_the_time()
-     {
+    fn searches_start_at_the_low_water_mark_and_occasionally_at_the_front() {
         let (mut marks, start) = (LowWater::default(), Instant::now());
         assert_eq!(marks.scan_start(QUEUE, start), None);
         assert_eq!(search(&mut marks, at(100), start, TOOK), None);
@@ -236,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn one_search_that_the_server_kept_waiting_keeps_none_from_the_front_for_long() {
+    fn one_very_slow_search_delays_the_next_front_search_by_at_most_10_seconds() {
         let (mut marks, start) = (LowWater::default(), Instant::now());
         let took = Duration::from_secs(9);
         search(&mut marks, at(100), start, took);
@@ -247,14 +246,14 @@ mod tests {
     }
 
     #[test]
-    fn while_nothing_is_in_the_way_every_search_begins_at_the_front() {
+    fn searches_start_at_the_front_while_they_are_fast() {
         let (mut marks, start) = (LowWater::default(), Instant::now());
         search(&mut marks, at(100), start, QUICK_SCAN);
         assert_eq!(marks.scan_start(QUEUE, start), None);
     }
 
     #[test]
-    fn a_search_that_began_at_a_mark_and_found_nothing_says_when_to_search_from_the_front() {
+    fn empty_search_from_the_mark_schedules_a_search_from_the_front() {
         let (mut marks, start) = (LowWater::default(), Instant::now());
         search(&mut marks, at(100), start, TOOK);
         assert_eq!(
@@ -265,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn a_search_from_the_front_that_found_nothing_keeps_the_mark_of_an_earlier_one() {
+    fn empty_search_from_the_front_keeps_the_low_water_mark() {
         let (mut marks, start) = (LowWater::default(), Instant::now());
         search(&mut marks, at(100), start, TOOK);
         let later = start + TOOK * 30;

@@ -147,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn headers_are_joined_and_bounded_and_cannot_pass_for_others() {
+    fn header_variables_are_joined_size_limited_and_not_spoofable() {
         let (long, too_long) = (
             "a".repeat(MAX_VARIABLE_BYTES),
             "a".repeat(MAX_VARIABLE_BYTES + 1),

@@ -211,7 +211,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_path_leaves_that_of_the_forward(path in "([/.@\\\\?#:; aé]|%2e|%2f|%5c|%){1,12}", query in "\\PC{0,12}") {
+        fn custom_path_cannot_escape_the_forwards_base_url(path in "([/.@\\\\?#:; aé]|%2e|%2f|%5c|%){1,12}", query in "\\PC{0,12}") {
             static FORWARD: std::sync::LazyLock<ForwardSettings> =
                 std::sync::LazyLock::new(|| settings("https://a.example/v1", UNSIGNED));
             if let Ok(text) = sent_to(&FORWARD, &path, &query) {

@@ -177,7 +177,7 @@ async fn a_redirect_is_not_followed() {
 }
 
 #[tokio::test]
-async fn a_busy_destination_is_heard() {
+async fn retry_after_of_a_503_sets_the_retry_delay() {
     let (address, _requests) =
         destination(b"HTTP/1.1 503 Busy\r\nretry-after: 90\r\ncontent-length: 9\r\n\r\ncome back")
             .await;
@@ -200,7 +200,7 @@ async fn a_busy_destination_is_heard() {
 }
 
 #[tokio::test]
-async fn after_a_429_nothing_is_sent_for_as_long_as_it_asks() {
+async fn after_a_429_no_request_is_sent_until_retry_after_has_passed() {
     let (address, mut requests) =
         destination(b"HTTP/1.1 429 Slow\r\nretry-after: 90\r\ncontent-length: 5\r\n\r\nlater")
             .await;
@@ -237,7 +237,7 @@ async fn after_a_429_nothing_is_sent_for_as_long_as_it_asks() {
 }
 
 #[tokio::test]
-async fn a_credential_that_is_quoted_without_its_scheme_is_not_repeated() {
+async fn bearer_token_echoed_without_its_scheme_is_masked() {
     let (address, _requests) =
         destination(b"HTTP/1.1 401 No\r\ncontent-length: 30\r\n\r\nno Bearer has the token t0k3n!")
             .await;
@@ -257,7 +257,7 @@ async fn a_credential_that_is_quoted_without_its_scheme_is_not_repeated() {
 }
 
 #[tokio::test]
-async fn what_a_destination_repeats_of_its_url_and_of_its_tokens_is_not_shown() {
+async fn url_secrets_and_tokens_echoed_by_the_destination_are_masked() {
     let answer = b"HTTP/1.1 404 No\r\ncontent-length: 49\r\n\r\nCannot POST /hooks/T0KEN?key=letters with own-key";
     let (address, _requests) = destination(answer).await;
     let settings = settings(
@@ -275,7 +275,7 @@ async fn what_a_destination_repeats_of_its_url_and_of_its_tokens_is_not_shown() 
 }
 
 #[tokio::test]
-async fn an_answer_without_end_does_not_undo_its_status() {
+async fn status_200_is_a_success_even_if_the_body_never_completes() {
     let (address, _requests) =
         destination(b"HTTP/1.1 200 OK\r\ncontent-length: 999999999\r\n\r\nok").await;
     forward_to(address)
@@ -285,7 +285,7 @@ async fn an_answer_without_end_does_not_undo_its_status() {
 }
 
 #[tokio::test]
-async fn a_kept_connection_that_dies_after_the_request_is_one_failed_attempt() {
+async fn reused_connection_that_closes_after_the_request_fails_without_a_resend() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("bound");
     let destination = tokio::spawn(async move {
@@ -334,7 +334,7 @@ async fn a_kept_connection_that_dies_after_the_request_is_one_failed_attempt() {
 }
 
 #[test]
-fn what_cannot_be_forwarded_to_is_refused_with_what_to_change() {
+fn url_with_an_unsupported_scheme_or_a_password_is_rejected() {
     let refused = |url: &str| {
         let mut changed = settings("http://example.com/", UNSIGNED);
         changed.to = url.parse().expect("a URL");
@@ -345,7 +345,7 @@ fn what_cannot_be_forwarded_to_is_refused_with_what_to_change() {
 }
 
 #[tokio::test]
-async fn a_secure_destination_can_be_set_up() {
+async fn https_forward_builds_or_reports_missing_ca_certificates() {
     if let Err(error) = forwarder(&settings("https://example.com/", UNSIGNED)) {
         // On a machine without CA certificates, the error must say that the certificates are missing.
         assert!(error.to_string().contains("CA certificates"), "{error}");

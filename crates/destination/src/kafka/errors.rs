@@ -146,7 +146,7 @@ mod tests {
     use crate::retry_safety::is_unclear;
 
     #[test]
-    fn a_record_that_the_leader_may_have_written_is_not_called_unsent() {
+    fn record_that_the_leader_may_have_written_has_an_uncertain_outcome() {
         let of = |error, is_appended| {
             is_unclear(&failure(
                 "t",

@@ -394,7 +394,7 @@ mod tests {
     proptest! {
         /// Most bytes are 0 or 1, because random lengths would end the reading at once.
         #[test]
-        fn no_response_panics(bytes in vec(prop_oneof![12 => Just(0_u8), 3 => Just(1_u8), 1 => Just(255_u8), 1 => any::<u8>()], 0..200)) {
+        fn parsing_arbitrary_kafka_responses_never_panics(bytes in vec(prop_oneof![12 => Just(0_u8), 3 => Just(1_u8), 1 => Just(255_u8), 1 => any::<u8>()], 0..200)) {
             read_in_every_version::<ApiVersions>(&bytes);
             read_in_every_version::<SaslHandshake>(&bytes);
             read_in_every_version::<SaslAuthenticate<'_>>(&bytes);
@@ -406,7 +406,7 @@ mod tests {
     }
 
     #[test]
-    fn each_version_of_a_confirmation_is_read_and_no_part_of_one() {
+    fn produce_response_parses_in_each_version_unless_truncated() {
         for (version, middle) in [(3, &[0; 8][..]), (5, &[0; 16]), (8, &[0; 22])] {
             let start = [
                 0, 0, 0, 9, 0, 0, 0, 1, 0, 1, b't', 0, 0, 0, 1, 0, 0, 0, 2, 0, 6, 0, 0, 0, 0, 0, 0,

@@ -163,7 +163,7 @@ mod tests {
 
     /// The values of `UtilsTest.testMurmur2` in <https://github.com/apache/kafka>.
     #[test]
-    fn a_key_has_the_hash_that_java_clients_give_it() {
+    fn murmur2_key_hash_matches_the_java_client() {
         for (key, hash) in [
             ("21", -973_932_308),
             ("foobar", -790_332_482),
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_is_no_larger_than_its_records_say() {
+    fn encoded_batch_is_no_larger_than_the_sum_of_its_record_sizes() {
         for (count, length) in [(1, 0), (1, 3_000_000), (300, 60)] {
             let (value, headers) = (Some(vec![7; length].into()), vec![("a".into(), "b".into())]);
             let record = Arc::new(Record {

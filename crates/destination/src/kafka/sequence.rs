@@ -72,7 +72,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_number_stands_for_one_batch_and_a_repeat_keeps_it(batches in vec((btree_set("[ab]", 1..3), any::<bool>()), 0..20)) {
+        fn sequence_number_is_reused_only_to_retry_the_same_unconfirmed_batch(batches in vec((btree_set("[ab]", 1..3), any::<bool>()), 0..20)) {
             let mut sequencer = Sequencer::from(SequenceNumber { producer: 1, epoch: 0, sequence: 0 });
             let (mut used, mut stored, mut open) = (BTreeMap::new(), BTreeMap::new(), None);
             for (ids, is_confirmed) in batches {

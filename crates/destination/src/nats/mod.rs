@@ -356,7 +356,7 @@ mod tests {
     use hookgate_config::Reference;
 
     #[test]
-    fn an_event_or_a_script_chooses_no_subject_that_is_invalid_or_the_servers_own() {
+    fn dynamic_subject_is_rejected_if_invalid_or_reserved_by_the_server() {
         assert!(
             check_subject("hooks.a", "{event}").is_ok()
                 && check_subject("$KV.a.b", "$KV.a.{event}").is_ok()
@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_streams_confirmation_counts() {
+    fn only_a_jetstream_ack_counts_as_stored() {
         let read = |reply: &str| Reply::read(reply.as_bytes());
         assert_eq!(read(r#"{"stream":"S","seq":7}"#), Reply::Stored);
         assert_eq!(

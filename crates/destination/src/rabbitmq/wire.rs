@@ -371,7 +371,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_frame_is_taken_when_its_last_byte_has_arrived() {
+    fn frame_is_parsed_only_after_its_last_byte_arrives() {
         let frame =
             b"\x01\x00\x07\x00\x00\x00\x0d\x00\x14\x00\x28\x01\x94\x02no\x00\x3c\x00\x28\xce";
         let mut input = BytesMut::new();
@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn other_protocols_and_endless_frames_are_refused() {
+    fn other_protocols_and_oversized_frames_are_rejected() {
         for answer in [
             &b"HTTP/1.1 400"[..],
             b"AMQP\0\x01\0\0",
@@ -404,7 +404,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_method_of_any_bytes_is_taken_whole_or_refused(
+        fn arbitrary_method_frame_is_fully_consumed_or_rejected(
             class in prop::sample::select(vec![CONNECTION, CHANNEL]),
             number in prop::sample::select(vec![10_u16, 30, 40, 50, 60]),
             bytes in prop::collection::vec(prop_oneof![0_u8..4, any::<u8>()], 0..16),

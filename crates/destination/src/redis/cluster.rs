@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_redirection_names_a_host_an_address_or_only_a_port() {
+    fn moved_redirect_accepts_a_host_an_address_or_only_a_port() {
         let read = |text| {
             moved_to(text, &"rediss://seed:1".parse().unwrap())
                 .map(String::from)

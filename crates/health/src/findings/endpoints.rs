@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_customer_can_mend_needs_attention_at_one_endpoint() {
+    fn gateway_side_rejection_is_a_warning_even_at_a_single_endpoint() {
         assert_eq!(
             judged(vec![refused("shop.0", "key_unavailable")], 100),
             "request.refused warning false"

@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_pass_by_itself_causes_an_alert_only_if_it_lasts() {
+    fn transient_repair_problems_alert_only_if_they_persist() {
         let missing = |minutes| Completeness {
             missing: 2,
             missing_since: ago(minutes),
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recovery_is_an_event_for_an_hour_and_needs_no_attention() {
+    fn recovery_is_reported_as_info_for_one_hour() {
         let recovered = |minutes| Completeness {
             missed_at: ago(minutes),
             ..Completeness::default()

@@ -501,7 +501,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_look_for_the_endpoints_of_one_source_reads_none_of_another() {
+    async fn endpoint_queries_for_one_source_do_not_scan_other_sources() {
         let database = database().await;
         let pool = database.pool().await;
         let mut tx = pool.begin().await.unwrap();

@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn one_statement_is_enough_for_a_healthy_database() {
+    async fn fast_readiness_check_matches_the_full_diagnosis_on_a_healthy_database() {
         let database = hookgate_testkit::postgres::database().await;
         let pool = database.pool().await;
         database::migrate(&pool).await.unwrap();

@@ -362,7 +362,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_run_ends_at_its_first_limit_and_takes_a_large_delivery_alone() {
+    fn archive_batch_ends_at_the_first_limit_and_holds_an_oversized_delivery_alone() {
         let limit = Limit {
             deliveries: 4,
             bytes: 100,

@@ -150,7 +150,7 @@ async fn objects_are_written_listed_read_and_deleted_under_the_prefix() {
 }
 
 #[tokio::test]
-async fn a_listing_leaves_out_folder_markers_probes_and_names_that_cannot_be_asked_for() {
+async fn listing_omits_folder_markers_probes_and_unaddressable_names() {
     let s3 = S3::start().await;
     s3.quirk(Quirk::ShortPages);
     for name in [
@@ -169,7 +169,7 @@ async fn a_listing_leaves_out_folder_markers_probes_and_names_that_cannot_be_ask
 }
 
 #[tokio::test]
-async fn gateways_examine_at_once_and_remove_only_their_own_and_abandoned_probes() {
+async fn concurrent_bucket_checks_delete_only_their_own_and_abandoned_probes() {
     let s3 = S3::start().await;
     s3.put_at(
         "ours/_hookgate-probe/abandoned",
@@ -186,7 +186,7 @@ async fn gateways_examine_at_once_and_remove_only_their_own_and_abandoned_probes
 }
 
 #[tokio::test]
-async fn a_wrong_bucket_key_region_or_server_is_named() {
+async fn wrong_bucket_key_region_or_endpoint_gets_a_specific_error() {
     let s3 = S3::start().await;
     assert_fault(
         &open_with(&s3.section(), "s3://hoks/ours", &[]),
@@ -262,7 +262,7 @@ async fn each_missing_permission_is_named() {
 }
 
 #[tokio::test]
-async fn an_unfit_store_is_named_and_left_empty() {
+async fn unsuitable_store_fails_the_check_and_is_left_empty() {
     for (quirk, words) in [
         (Quirk::Versioning, "versioning is on"),
         (Quirk::ListsBackwards, "does not list in name order"),
@@ -327,7 +327,7 @@ async fn a_certificate_must_come_from_the_authority_that_is_named() {
 
 #[tokio::test]
 #[ignore = "system: needs SeaweedFS"]
-async fn seaweedfs_is_fit_and_its_refusals_are_understood() {
+async fn seaweedfs_passes_the_bucket_check_and_its_errors_are_explained() {
     let Some(weed) = Seaweed::start().await else {
         return;
     };

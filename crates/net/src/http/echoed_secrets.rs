@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_url_may_keep_strangers_out_with_is_masked_and_names_are_not() {
+    fn token_like_url_parts_are_masked_but_ordinary_names_are_not() {
         let table = [
             (
                 "https://a.test/webhooks/stripe",

@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn every_refusal_names_its_status_and_is_retried() {
+    fn non_2xx_response_is_retryable_and_its_error_includes_the_status() {
         for status in [
             101, 300, 301, 302, 304, 307, 308, 400, 401, 404, 409, 410, 429, 500, 503,
         ] {
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wait_asked_for_is_heard_and_nonsense_is_not() {
+    fn retry_after_accepts_seconds_or_a_date_and_ignores_invalid_values() {
         let seconds = |s| Some(Duration::from_secs(s));
         let table = [
             ("120", seconds(120)),
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn a_429_is_a_limit_and_names_its_wait() {
+    fn status_429_pauses_for_the_retry_after_duration() {
         let limited = judged(429, &[("retry-after", "7")], b"slow down");
         let why = "the destination answered 429 Too Many Requests: slow down".to_owned();
         assert_eq!(
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn a_redirect_is_a_failure_that_names_the_host_and_no_more() {
+    fn redirect_error_names_the_host_without_the_query() {
         let (why, _) = refused(judged(
             302,
             &[("location", "https://evil.example.net/x?token=s3cret")],
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_destination_says_is_kept_short_and_on_one_line() {
+    fn response_body_in_an_error_is_truncated_to_one_sanitized_line() {
         let (why, _) = refused(judged(500, &[], b"no\r\n\x1b[31mtable\0 \xff here\n"));
         assert_eq!(
             why,

@@ -80,7 +80,7 @@ mod tests {
     use super::text;
 
     #[test]
-    fn a_page_is_what_a_person_reads() {
+    fn html_page_is_reduced_to_its_readable_text() {
         for (page, expected) in [
             (
                 "<!DOCTYPE html><title>Error</title><pre>TypeError: &#39;&lt;b&gt;&#39;<br> &nbsp; &nbsp;at app.js:3</pre>",

@@ -229,8 +229,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn each_request_forgets_what_came_before_and_takes_another_connection_after_a_failed_write()
-     {
+    async fn new_request_clears_recorded_bytes_and_fails_on_a_broken_connection() {
         for method in ["POST", "PUT", "GET"] {
             let head = format!("{method} /a HTTP/1.1\r\nhost: a\r\n\r\n");
             let (near, mut far) = tokio::io::duplex(1024);

@@ -124,7 +124,7 @@ mod tests {
     use hookgate_api::RequestBody;
 
     #[test]
-    fn a_breaker_is_opened_for_a_while_and_by_a_name() {
+    fn open_breaker_request_validates_its_duration_and_normalizes_its_name() {
         let parse = |body: &[u8]| BreakerRequest::read(body).and_then(BreakerRequest::into_target);
         assert_eq!(length(None).ok(), Some(DEFAULT_OPEN_DURATION));
         assert_eq!(length(Some("90s")).ok(), Some(Duration::from_secs(90)));

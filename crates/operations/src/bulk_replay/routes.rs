@@ -245,7 +245,7 @@ mod tests {
     use hookgate_api::RequestBody;
 
     #[test]
-    fn large_and_forced_replays_want_their_count() {
+    fn large_and_forced_replays_require_a_matching_count() {
         let is_confirmed = |expected, force, count| confirm(expected, force, count).is_ok();
         assert!(is_confirmed(1_000, false, None) && is_confirmed(0, false, None));
         assert!(!is_confirmed(1_001, false, None) && !is_confirmed(1, true, None));

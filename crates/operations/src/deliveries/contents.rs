@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_is_compared_as_people_write_it() {
+    fn body_search_accepts_dotted_paths_and_unquoted_values() {
         let json = br#"{"a": {"id": "cus_1", "n": 5, "b": true, "z": null, "t": "5"}, "l": [{"n": 1}], "f[x]": ""}"#;
         let is = |pointer: &str, equals: Option<&str>| {
             BodyCondition::parse(Some(pointer), equals)

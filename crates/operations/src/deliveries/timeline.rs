@@ -166,7 +166,7 @@ mod tests {
     use crate::deliveries::samples;
 
     #[test]
-    fn a_job_dies_after_its_last_failure() {
+    fn timeline_lists_the_dead_entry_after_the_last_failed_attempt() {
         let job: Value = samples::job(
             json!({"state": "dead", "reason": "exhausted", "ended_at": "2026-01-31T12:00:02Z"}),
         );

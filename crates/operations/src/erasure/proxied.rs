@@ -274,7 +274,7 @@ pub(super) async fn erase(
 #[cfg(test)]
 mod tests {
     #[test]
-    fn a_key_is_found_as_a_word_of_its_own() {
+    fn erasure_key_matches_only_as_a_whole_word() {
         for content in [
             r#"{"customer":"cus_1"}"#,
             "/customers/cus_1/cards",

@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_cancelled_that_was_not_named() {
+    fn cancel_request_requires_a_handler_or_delivery_filter() {
         let job_filter = |body: &str| job_filter(&CancelRequest::read(body.as_bytes())?);
         assert!(job_filter(r#"{"handler": "billing"}"#).is_ok());
         assert!(

@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn every_act_in_every_state() {
+    fn each_lane_action_has_the_expected_effect_in_each_state() {
         const STATES: [&str; 5] = ["idle", "ready", "claimed", "halted", "paused"];
         let of = |act| STATES.map(|state| change_for(act, state, false));
         let (nothing, resume) = (Some(Change::Nothing), Some(Change::Resume));

@@ -179,7 +179,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_is_its_bytes_in_hex_and_nothing_else_is_one() {
+    fn lane_id_must_be_32_hex_digits() {
         let lane = [0, 1, 2, 250, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 255];
         assert_eq!(Id::read(&hex::encode(lane)).unwrap(), Id(lane));
         for bad in [

@@ -107,7 +107,7 @@ mod tests {
     use hookgate_api::RequestBody;
 
     #[test]
-    fn everything_is_paused_only_when_it_is_asked_for_by_name() {
+    fn pausing_everything_requires_an_explicit_all() {
         let scoped = |body: &str| {
             PauseRequest::read(body.as_bytes())
                 .and_then(|asked| scope(&asked).map(|scope| format!("{scope:?}")))

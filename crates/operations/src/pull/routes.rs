@@ -548,7 +548,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_ticket_is_read_as_it_was_written() {
+    fn pull_ticket_round_trips_and_invalid_tickets_are_rejected() {
         let key = JobKey {
             delivery: Uuid::from_u128(7),
             event: 1,

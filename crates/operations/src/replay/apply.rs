@@ -324,7 +324,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_bulk_replay_runs_only_what_it_was_asked_for() {
+    fn bulk_replay_options_select_which_job_states_run() {
         let runs = |request: &ReplayRequest, only, conflicts| {
             states_to_run(request, only, conflicts)
                 .iter()

@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_step_is_between_a_second_and_a_day() {
+    fn traffic_step_must_be_whole_seconds_up_to_one_day() {
         assert_eq!(step(None).ok(), Some(DEFAULT_STEP));
         assert_eq!(step(Some("15m")).ok(), Some(Duration::from_secs(900)));
         for bad in ["0s", "1500ms", "2d", "hourly"] {

@@ -72,7 +72,7 @@ mod tests {
     use super::Lose;
 
     #[test]
-    fn a_rate_loses_its_share_and_the_same_answers_each_time() {
+    fn loss_rate_drops_its_share_of_responses_deterministically_per_seed() {
         let lost = |rate, seed| {
             let tries = (0..1000).map(|key| Lose::Rate(rate).loses(seed, &key.to_string(), 1));
             tries.collect::<Vec<_>>()

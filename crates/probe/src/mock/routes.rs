@@ -242,7 +242,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_finds_its_route_and_its_variable_parts() {
+    fn route_matches_method_and_path_and_extracts_parameters() {
         let routes = "[[route]]\npath = '/orders/{order}/payments'\n[[route]]\nmethod = 'GET'\npath = '/orders/{order}'\n";
         let routes = Routes::read(routes).unwrap();
         let find = |method: Method, path: &str| {
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn a_route_that_cannot_work_is_refused_by_name() {
+    fn invalid_mock_route_is_rejected_with_the_reason() {
         for (route, part) in [
             ("path = 'x'", "begin with /"),
             ("path = '/mock/state'", "reserved by the mock"),

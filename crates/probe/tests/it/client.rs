@@ -28,7 +28,7 @@ async fn probed(arguments: &str, timeout: &str) -> Result<Report, Trouble> {
 }
 
 #[tokio::test]
-async fn a_key_made_anew_at_each_try_is_caught() {
+async fn client_that_generates_a_new_key_for_each_retry_fails() {
     let report = probed(r#""{url}""#, "").await.expect("it runs");
     let (outcome, detail) = found(&report, "lost_answer");
     assert_eq!(outcome, Outcome::Failed);
@@ -54,7 +54,7 @@ async fn a_client_with_one_key_for_all_tries_passes() {
 }
 
 #[tokio::test]
-async fn a_client_that_shows_nothing_is_no_success() {
+async fn probe_returns_an_error_if_the_client_gave_it_nothing_to_check() {
     // Point the client at a path that the mock does not serve, so that no response is dropped and nothing can be
     // checked.
     let trouble = probed(r#""{url}/other""#, "")

@@ -34,7 +34,7 @@ async fn a_race_between_check_and_act_is_caught() {
 }
 
 #[tokio::test]
-async fn a_put_that_publishes_at_each_try_is_caught() {
+async fn put_that_publishes_on_every_retry_fails_the_repeat_check() {
     let report = probed("put_that_publishes", &[]).await;
     assert_eq!(
         found(&report, "repeat"),
@@ -61,7 +61,7 @@ async fn a_service_with_one_transaction_passes_every_check() {
 }
 
 #[test]
-fn the_page_shows_the_scenarios_that_are_tested() {
+fn testing_guide_contains_the_tested_scenarios() {
     let page = include_str!("../../../../docs/apis/testing.md");
     for example in ["check_then_act", "new_key_each_try"] {
         let scenario = read_to_string(folder(example).join("probe.toml")).expect("the scenario");

@@ -21,7 +21,7 @@ fn refusal(scenario: &str) -> String {
 }
 
 #[test]
-fn a_scenario_that_cannot_work_is_refused_with_the_names_in_it() {
+fn invalid_scenario_is_rejected_with_the_offending_option() {
     let url = "url = 'http://127.0.0.1:4000'\n";
     for (scenario, part) in [
         (String::new(), "nothing to check"),
@@ -130,13 +130,13 @@ fn a_scenario_that_cannot_work_is_refused_with_the_names_in_it() {
 }
 
 #[test]
-fn everything_wrong_is_told_at_once() {
+fn all_scenario_errors_are_reported_together() {
     let refusal = refusal("url = 'ftp://x'\n[request]\npath = 'x'\nmethod = 'get'\n");
     assert_eq!(refusal.lines().count(), 5, "{refusal}");
 }
 
 #[test]
-fn a_host_is_allowed_by_its_name() {
+fn allowed_host_is_accepted_as_a_target() {
     let scenario = format!("url = 'https://shop.example/v1'\n{REQUEST}{STATE}");
     let surroundings = Surroundings {
         allowed_hosts: vec!["shop.example".to_owned()],

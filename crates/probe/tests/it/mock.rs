@@ -61,7 +61,7 @@ body    = '{"id": {id}, "order": "{order}", "key": "{key}", "cents": {/cents}, "
 "#;
 
 #[tokio::test]
-async fn the_same_request_gets_the_same_answer_and_another_one_is_refused() {
+async fn mock_replays_an_identical_request_and_rejects_a_reused_key() {
     let mock = mock(PAYMENTS).await;
     let line = "POST /orders/7/payments";
     let (status, headers, first) = send(&mock, line, r#"a"b"#, r#"{"cents": 5, "note": "x\"y"}"#)
@@ -119,7 +119,7 @@ async fn the_same_request_gets_the_same_answer_and_another_one_is_refused() {
 }
 
 #[tokio::test]
-async fn while_a_request_runs_its_copies_are_refused_or_wait() {
+async fn concurrent_duplicate_gets_409_or_waits_for_the_response() {
     let mock = mock("[[route]]\npath = '/payments'\ndelay = '300ms'\nbody = '{id}'\n").await;
     for (key, statuses) in [("k", [200, 409]), ("patient", [200, 200])] {
         let (one, other) = tokio::join!(
@@ -160,7 +160,7 @@ async fn a_caller_that_disconnects_does_not_stop_its_request() {
 }
 
 #[tokio::test]
-async fn a_lost_answer_has_had_its_effect() {
+async fn request_with_a_dropped_response_takes_effect_and_its_retry_is_replayed() {
     let mock = mock("[[route]]\npath = '/payments'\nlose = 'first'\nbody = '{id}'\n").await;
     for (key, id) in [("a", 1), ("b", 2)] {
         let lost = send(&mock, "POST /payments", key, "").await;

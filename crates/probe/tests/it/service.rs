@@ -78,7 +78,7 @@ async fn a_service_that_ignores_keys_fails_every_check() {
 }
 
 #[tokio::test]
-async fn a_request_that_the_service_dropped_does_not_count_as_a_lost_answer() {
+async fn request_dropped_by_the_service_does_not_count_as_a_lost_response() {
     // This service ignores keys. It also closes the connection at every second request, without making a record.
     let url = orders(|request| {
         if request % 2 == 0 {
@@ -100,7 +100,7 @@ async fn a_request_that_the_service_dropped_does_not_count_as_a_lost_answer() {
 }
 
 #[tokio::test]
-async fn the_answers_count_too() {
+async fn wrong_status_or_id_fails_a_check_even_without_a_duplicate_record() {
     // This service creates no duplicate, but responds to a repeated request with 500 and a different id.
     let url = orders(|request| if request == 0 { (201, 1) } else { (500, 0) }).await;
     let report = probe(
@@ -137,7 +137,7 @@ async fn the_answers_count_too() {
 }
 
 #[tokio::test]
-async fn if_one_request_has_a_wrong_effect_nothing_is_compared_with_it() {
+async fn later_checks_are_skipped_if_one_request_does_not_create_exactly_one_record() {
     for (made, detail) in [
         (0, "one request made no record: /orders stayed at 0"),
         (2, "one request made 2 records: /orders went from 0 to 2"),
@@ -262,7 +262,7 @@ async fn no_redirect_is_followed() {
 }
 
 #[tokio::test]
-async fn secrets_reach_the_service_and_no_report() {
+async fn secrets_are_sent_to_the_service_but_masked_in_errors() {
     let echo = async |headers: HeaderMap| {
         let sent = headers
             .get("authorization")
@@ -288,7 +288,7 @@ async fn secrets_reach_the_service_and_no_report() {
 }
 
 #[tokio::test]
-async fn a_service_that_is_away_or_hangs_is_named() {
+async fn unreachable_or_hanging_service_gets_a_specific_error() {
     // A socket that is bound but not listening refuses connections, and keeps other tests off its port.
     let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
     socket.bind(([127, 0, 0, 1], 0).into()).expect("a port");

@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn each_keyword_refuses_with_what_to_change() {
+    fn each_schema_keyword_rejects_invalid_arguments_with_the_reason() {
         for (schema, fits, unfit, fault) in [
             (
                 json!({"type": "integer"}),
@@ -476,7 +476,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_means_what_it_does_in_ecma_262_unless_it_has_rust_syntax() {
+    fn schema_pattern_follows_ecma_262_unless_it_has_rust_syntax() {
         let long = format!("{}!", "a".repeat(10_000));
         for (pattern, fits, unfit) in [
             (r"^A-\d+$", "A-1001", "A-１００１"),
@@ -514,7 +514,7 @@ mod tests {
     /// A dependency that switches on `float_roundtrip` or `arbitrary_precision` of `serde_json` fails this. The repeat of
     /// an earlier call would then have another key, or another fingerprint.
     #[test]
-    fn a_long_fraction_is_read_as_in_stored_keys() {
+    fn high_precision_fraction_is_rounded_the_same_way_as_in_stored_keys() {
         assert_eq!(
             read(json!({}), r#"{"a": 90.42225290942383}"#)
                 .unwrap()
@@ -528,7 +528,7 @@ mod tests {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(36), ..ProptestConfig::default() })]
 
         #[test]
-        fn order_and_spelling_do_not_change_the_form(members in prop::collection::btree_map("[a-z]{1,3}", any::<i32>(), 0..6)) {
+        fn canonical_json_ignores_key_order_and_number_notation(members in prop::collection::btree_map("[a-z]{1,3}", any::<i32>(), 0..6)) {
             let plain: Vec<String> = members.iter().map(|(name, n)| format!("\"{name}\":{n}")).collect();
             let other: Vec<String> = members.iter().rev().map(|(name, n)| format!(" \"{name}\" : {n}.0e0")).collect();
             let nested = |members: Vec<String>| format!("{{\"a\":[{{{}}}]}}", members.join(","));

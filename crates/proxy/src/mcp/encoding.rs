@@ -83,7 +83,7 @@ mod tests {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(36), ..ProptestConfig::default() })]
 
         #[test]
-        fn a_value_stays_in_its_place(text in "[a./?#&=%; ä\\\\]{0,4}") {
+        fn argument_cannot_escape_its_path_segment_or_query_parameter(text in "[a./?#&=%; ä\\\\]{0,4}") {
             let given = serde_json::from_value(json!({"id": text, "more": {"a": [text]}})).unwrap();
             let arguments = Arguments::validate(given, &Default::default()).unwrap();
             let Ok((path, rest)) = path("/orders/{id}/refunds", &arguments) else { return Ok(()) };

@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_follows_the_named_values_however_they_are_written() {
+    fn idempotency_key_depends_only_on_the_normalized_key_arguments() {
         let seven = key(&["a", "b"], r#"{"a": 7, "b": "x"}"#).unwrap();
         assert_eq!(
             seven,

@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_result_keeps_its_digits() {
+    fn oversized_integer_in_a_result_becomes_a_string_to_keep_its_digits() {
         let read = exact(r#"{"ids": [7, 123456789012345678901], "sum": 1.5}"#);
         assert_eq!(
             read,
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_number_with_other_digits_is_found() {
+    fn only_numbers_that_lose_digits_are_reported_as_rounded() {
         let found = |value: &str| {
             let message = format!(
                 r#"{{"id": 0.12345678901234567890, "params": {{"arguments": {{"a": {value}}}}}}}"#

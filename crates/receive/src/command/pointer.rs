@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn an_asked_key_is_the_last_segment_however_it_is_written() {
+    fn status_path_key_is_the_decoded_last_segment() {
         for (path, operation, key) in [
             ("/charge/k", "charge", "k"),
             ("/k", "", "k"),
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_do_not_run_into_each_other() {
+    fn command_identity_keeps_tenant_operation_and_key_separate() {
         let identity = |tenant, operation, key| pointer(tenant, operation, key).identity();
         assert_eq!(identity("acme", "charge", "order-7"), "acme/charge/order-7");
         assert_ne!(identity("a", "b/c", "d"), identity("a", "b", "c/d"));
@@ -166,7 +166,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_key_is_found_under_its_url_and_no_other_key_is(key in "[ -~]{1,255}", other in "[ -~]{1,255}") {
+        fn command_key_round_trips_through_its_status_url_without_collisions(key in "[ -~]{1,255}", other in "[ -~]{1,255}") {
             let (one, another) = (pointer("a", "b", &key), pointer("a", "b", &other));
             let segment = one.segment();
             prop_assert!(segment.bytes().all(|byte| is_plain(byte) || byte == b'='));
@@ -176,7 +176,7 @@ mod tests {
         }
 
         #[test]
-        fn no_path_panics(path in "\\PC{0,50}") {
+        fn command_path_parsers_never_panic(path in "\\PC{0,50}") {
             let _ = parse_status_path(&path);
             let _ = operation(&path);
         }

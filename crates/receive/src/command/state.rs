@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_is_settled_when_none_of_its_handlers_goes_on() {
+    fn command_state_is_derived_from_the_states_of_its_handlers() {
         let state = |states: &[&str]| {
             status(states.iter().map(|state| work(state, None)).collect()).state()
         };
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_definite_rejection_of_the_command_is_the_callers_business() {
+    fn command_counts_as_rejected_only_if_a_permanent_failure_concerns_the_command() {
         let is_rejected = |state: &str, reason: &str, code: Option<i16>| {
             status(vec![HandlerProgress {
                 reason: Some(reason.into()),
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_result_is_shown_as_what_it_is() {
+    fn command_result_is_encoded_as_json_text_or_base64() {
         let render = |content_type, body| {
             let pointer = CommandId {
                 tenant: "a".into(),

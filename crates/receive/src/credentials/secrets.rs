@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn paired_ones_stand_behind_the_configured_ones_and_keep_their_numbers() {
+    fn paired_secrets_follow_configured_secrets_and_keep_their_numbers() {
         let live = LiveSecrets::new(vec![secret(0), secret(1)]);
         let before = live.current();
         assert!(live.pair(vec![(101, secret(101)), (100, secret(100))]));
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn never_more_are_live_than_verification_tries() {
+    fn live_secrets_are_capped_at_max_secrets() {
         let live = LiveSecrets::new(vec![secret(0)]);
         live.pair((100..130).rev().map(|n| (n, secret(n))).collect());
         let now = live.current();

@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reserved_times_rise_although_the_clock_is_set_back() {
+    fn reserved_times_increase_even_if_the_clock_is_set_back() {
         let start = DateTime::parse_from_rfc3339("2031-05-06T07:08:09Z")
             .unwrap()
             .to_utc();
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_go_on_from_a_guess_unless_it_was_far_ahead() {
+    fn ids_keep_increasing_after_clock_sync_unless_the_estimate_was_far_ahead() {
         let now = Utc::now();
         for (ahead, goes_on) in [(TimeDelta::seconds(20), true), (TimeDelta::days(5), false)] {
             let clock = DatabaseClock::new(now + ahead);
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_rise_and_carry_database_time() {
+    fn ids_increase_and_contain_the_database_time() {
         let start = DateTime::parse_from_rfc3339("2031-05-06T07:08:09Z")
             .unwrap()
             .to_utc();
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_answer_does_not_set_the_clock_back_and_a_quick_one_does() {
+    fn only_a_fast_database_response_can_set_the_clock_back() {
         let start = DateTime::parse_from_rfc3339("2031-05-06T07:08:09Z")
             .unwrap()
             .to_utc();

@@ -105,7 +105,7 @@ mod tests {
         clippy::await_holding_lock,
         reason = "the lock stands for a disk that does not respond"
     )]
-    async fn what_waits_for_a_disk_takes_memory_when_its_sender_has_given_up_too() {
+    async fn timed_out_append_holds_its_memory_while_it_waits_for_the_disk() {
         let (all, mut tasks) = (Arc::new(Semaphore::new(1)), Supervisor::default());
         let counts = Arc::new(Counts::new(100, Contents::default()));
         let folder = tempfile::tempdir().unwrap();

@@ -264,7 +264,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_batch_that_failed_is_not_tried_again_in_the_same_size() {
+    fn transfer_batch_size_halves_after_a_failure_and_doubles_after_a_success() {
         let mut limit = TransferLimit::new((256, 1 << 20));
         let sizes =
             [(1, 0), (30, 0), (15, 0), (7, 7), (2, 0), (1, 0), (1, 1)].map(|(tried, done)| {

@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_that_outgrows_the_heap_has_the_same_bytes() {
+    fn large_body_is_buffered_intact_beyond_the_heap_limit() {
         for size in [0, 1, MAX_HEAP_BYTES, MAX_HEAP_BYTES + 1, 3 * MAX_HEAP_BYTES] {
             let sent: Vec<u8> = (0..size).map(|n| (n % 251) as u8).collect();
             let mut body = BodyBuffer::Small(Vec::new());
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn half_of_the_memory_is_one_bodys_to_have() {
+    fn one_body_can_use_at_most_half_of_the_memory_limit() {
         let limits = BodyLimits::new(1 << 20, SECOND, SECOND);
         let held = limits.reserve(1 << 18, 0).unwrap();
         assert!(limits.reserve((1 << 18) + 1, held.num_permits()).is_err());

@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_minutes_worth_is_taken_at_once_and_then_one_each_interval() {
+    fn rate_limiter_allows_a_burst_and_then_one_request_per_interval() {
         let paced = RateLimiter::new(Rate::parse("60/m").unwrap().into());
         let start = Instant::now();
         assert_eq!((0..70).filter(|_| paced.take(start).is_ok()).count(), 60);
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn peers_are_counted_apart_and_most_of_them_forgotten() {
+    fn peers_are_limited_separately_and_tracked_in_bounded_memory() {
         let paced = PeerRateLimiter::new(Rate::parse("1/h").unwrap().into(), MAX_PEERS);
         let now = Instant::now();
         for number in 0..MAX_PEERS as u32 {

@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_process_takes_a_store_only_for_the_owner_or_its_successor() {
+    fn new_process_takes_over_a_store_only_for_the_owner_database_or_its_successor() {
         let owners = new_record(3, database(1, "one", "db"));
         for (what, here, is_behind, while_renewed, once_silent) in [
             (
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_restart_need_not_wait_after_the_last_gateway_has_stopped() {
+    fn after_a_clean_stop_only_the_same_cluster_takes_over_without_waiting() {
         let left = OwnerRecord {
             has_left: true,
             ..new_record(1, database(1, "one", "db"))
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn clusters_that_can_not_be_read_are_not_the_same() {
+    fn unreadable_cluster_ids_are_not_treated_as_equal() {
         let unread = |started| Database {
             cluster: None,
             ..database(started, "", "db")

@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_own_event_has_its_id_and_type() {
+    fn built_in_event_has_its_id_and_type() {
         let provider = find(PROVIDER).unwrap();
         let (_, verified) = signed(
             provider,

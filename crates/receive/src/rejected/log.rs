@@ -246,7 +246,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_flood_at_endpoints_hides_no_other_refusal_and_takes_bounded_memory() {
+    fn flood_at_endpoints_does_not_evict_other_rejections_and_uses_bounded_memory() {
         let refusals = Refusals::default();
         let at = DateTime::from_timestamp(1_700_000_000, 0).unwrap();
         let of = |name: &str| {
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_bounded_and_counts_go_on() {
+    fn rejection_log_is_bounded_but_counts_every_request() {
         let refusals = Refusals::default();
         let at = DateTime::from_timestamp(1_700_000_000, 0).unwrap();
         let long = "x".repeat(10_000);
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn a_release_marks_its_own_refusal() {
+    fn release_marks_only_the_matching_rejected_request() {
         let refusals = Refusals::default();
         let at = |nanos| DateTime::from_timestamp(1_700_000_000, nanos).unwrap();
         for (source, nanos) in [("stripe", 1_999), ("github", 1_999), ("stripe", 2_000)] {

@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_request_is_no_webhook_of_any_provider() {
+    fn empty_request_is_classified_as_a_visitor_for_every_provider() {
         let headers: Headers = [("user-agent", "curl/8.5.0"), ("x-request-id", "1")]
             .into_iter()
             .collect();
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn misconfigured_webhooks_are_the_providers() {
+    fn misconfigured_webhooks_are_attributed_to_the_provider() {
         let cases = [
             (
                 "a wrong secret",

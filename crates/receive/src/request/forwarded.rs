@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stranger_is_who_it_is_whatever_it_writes() {
+    fn forwarded_headers_from_an_untrusted_peer_are_ignored() {
         let lies = [
             ("x-forwarded-for", "1.1.1.1"),
             ("x-forwarded-proto", "https"),
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn the_client_is_the_rightmost_hop_that_is_not_ours() {
+    fn client_is_the_rightmost_untrusted_hop() {
         let table = [
             ("1.1.1.1", "1.1.1.1"),
             // The sender can forge entries such as 6.6.6.6, but only to the left of the entry that our proxy appends.
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proxy_is_not_the_sender_that_it_does_not_name() {
+    fn proxy_that_hides_the_client_address_is_not_treated_as_the_sender() {
         let table = [
             ("x-forwarded-for", "1.1.1.1, 10.0.0.2", "1.1.1.1", true),
             (
@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn the_url_is_the_one_that_hop_called() {
+    fn base_url_uses_the_forwarded_proto_and_host_of_the_clients_hop() {
         let proto = ("x-forwarded-proto", "https");
         let host = ("x-forwarded-host", "hooks.test");
         assert_eq!(of("10.0.0.1", &[]), seen_as("10.0.0.1", "http://own.test"));
@@ -433,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn the_standard_header_says_the_same() {
+    fn standard_forwarded_header_gives_the_client_and_base_url() {
         let one = "for=\"[2001:db8::1]:4711\";Proto=https;host=\"hooks.test:8443\";by=_secret";
         assert_eq!(
             of("10.0.0.1", &[("forwarded", one)]),
@@ -448,7 +448,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_that_reads_like_another_hop_is_none() {
+    fn forwarded_host_value_cannot_inject_another_hop() {
         let table = [
             (
                 r#"for=1.1.1.1;host="x,for=6.6.6.6;host=evil.test;b=""#,
@@ -468,7 +468,7 @@ mod tests {
     }
 
     #[test]
-    fn two_families_that_disagree_count_for_nothing() {
+    fn conflicting_forwarded_and_x_forwarded_values_are_ignored() {
         let custom = [
             ("x-forwarded-for", "1.1.1.1"),
             ("x-forwarded-proto", "https"),

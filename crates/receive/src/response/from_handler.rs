@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_has_to_be_there_a_while_before_the_provider_gives_up() {
+    fn response_wait_ends_before_the_providers_deadline() {
         let table = [(3_000, 2_500), (15_000, 12_500), (1_000, 500), (300, 0)];
         for (deadline, expected) in table {
             assert_eq!(

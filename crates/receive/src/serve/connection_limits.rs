@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_waiting_gives_way_and_a_request_does_not() {
+    fn longest_idle_connection_is_evicted_but_an_active_one_is_not() {
         let slots = slots(3, 3);
         let [busy, first, second] = [ONE, OTHER, ONE].map(|address| slots.take(address).unwrap());
         assert_eq!(slots.take(OTHER).unwrap_err(), "crowded", "nobody waits");
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_pushes_out_only_its_own() {
+    fn peer_at_its_limit_evicts_only_its_own_connections() {
         let slots = slots(10, 2);
         let other = slots.take(OTHER).unwrap();
         let _other_waits = other.wait();
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_kept_of_who_has_left() {
+    fn closed_connections_leave_no_state() {
         let slots = slots(2, 2);
         drop([ONE, OTHER].map(|address| slots.take(address).unwrap()));
         let inner = locked(&slots.inner);

@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn only_bodies_are_answers_however_the_frames_are_cut() {
+    fn only_data_frames_count_as_responses_however_the_bytes_are_split() {
         let [headers, settings, ping, window_update] = [1, 4, 6, 8];
         let idle = [
             frame(settings, 0),

@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn both_lengths_are_seen_in_any_order_and_case_and_only_in_the_head() {
+    fn content_length_with_transfer_encoding_is_detected_only_in_the_head() {
         let both = [
             "POST / HTTP/1.1\r\ncontent-length: 1\r\ntransfer-encoding: chunked\r\n\r\n",
             "POST / HTTP/1.1\r\nTransfer-Encoding: chunked\r\nhost: x\r\nCONTENT-LENGTH:1\r\n\r\n",
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn the_size_is_that_of_the_head_wherever_the_bytes_are_split() {
+    fn head_size_is_the_same_wherever_the_bytes_are_split() {
         let head = "\r\nPOST /in/a-long-name HTTP/1.1\r\nhost: x\r\n\r\n";
         let request = format!("{head}a body\nof two lines");
         for at in 0..=request.len() {
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chunked_request_that_was_not_seen_is_in_doubt() {
+    fn chunked_request_with_an_unobserved_head_has_an_ambiguous_length() {
         assert!(Framing::default().has_ambiguous_length("POST", true));
         assert!(!Framing::default().has_ambiguous_length("POST", false));
         for rest in [

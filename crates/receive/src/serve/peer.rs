@@ -23,7 +23,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_network_of_one_customer_is_one_peer() {
+    fn addresses_in_one_ipv6_64_network_are_one_peer() {
         let peer = |text: &str| Peer::from(text.parse::<IpAddr>().unwrap());
         assert_eq!(peer("2001:db8:0:1::1"), peer("2001:db8:0:1:ffff::2"));
         assert_ne!(peer("2001:db8:0:1::1"), peer("2001:db8:0:2::1"));

@@ -101,7 +101,7 @@ mod tests {
     use hookgate_config::PemFile;
 
     #[test]
-    fn broken_files_change_nothing_and_are_named() {
+    fn invalid_tls_files_are_reported_and_the_old_certificate_is_kept() {
         let folder = tempfile::tempdir().unwrap();
         let [cert, key] = ["cert", "key"].map(|name| folder.path().join(name));
         let renew = || {

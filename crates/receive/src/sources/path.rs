@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_is_read_as_it_is_written() {
+    fn source_path_is_parsed_without_decoding_or_normalizing() {
         let read = |path| SourcePath::parse(path).map(|address| (address.name, address.remainder));
         assert_eq!(read("/in/a"), Some(("a", None)));
         assert_eq!(read("/in/a/"), Some(("a", Some(""))));
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_wanted_where_there_is_one_and_never_kept() {
+    fn url_key_must_match_exactly_and_is_masked_in_the_stored_path() {
         let rules = PathRules::new(Some(KEY), false);
         assert_eq!(
             check(&rules, "/in/a/0123456789abcdef?b=1").unwrap(),
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn what_follows_is_taken_where_subpaths_are() {
+    fn subpath_is_accepted_only_if_subpaths_are_enabled() {
         let (closed, open) = (PathRules::new(None, false), PathRules::new(None, true));
         for target in [
             "/in/a/b",
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_that_leaves_its_source_is_nobodys() {
+    fn path_traversal_is_rejected_in_any_encoding() {
         let open = PathRules::new(None, true);
         let climbing = [
             "/in/a/.",

@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_window_overlaps_the_last_and_never_passes_its_floor() {
+    fn window_overlaps_the_previous_one_but_never_starts_before_its_lower_bound() {
         assert_eq!(window(None, Cursor::At(hour(90)), 1), (89, true));
         assert_eq!(window(None, Cursor::Enrolled(hour(90)), 1), (65, true));
         assert_eq!(window(None, Cursor::At(hour(90)), 95), (95, true));
@@ -241,14 +241,14 @@ mod tests {
     }
 
     #[test]
-    fn a_window_that_leaves_a_hole_does_not_move_the_cursor() {
+    fn window_that_leaves_a_gap_does_not_move_the_cursor() {
         assert_eq!(window(Some(90), Cursor::At(hour(90)), 1), (90, true));
         assert_eq!(window(Some(91), Cursor::At(hour(90)), 1), (91, false));
         assert_eq!(window(Some(80), Cursor::Enrolled(hour(90)), 1), (80, false));
     }
 
     #[test]
-    fn only_time_that_was_the_sources_and_was_never_compared_is_lost() {
+    fn lost_range_is_the_uncompared_time_between_source_creation_and_retention() {
         let retention = Bound::from_retention(hour(100), 72 * HOUR, hour(0));
         let lost = |cursor, created| {
             Cursor::At(hour(cursor)).lost(
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_clock_that_surely_differs_widens_a_range() {
+    fn only_a_definite_and_plausible_clock_skew_widens_a_range() {
         let shifts = |ahead: i64| {
             let (now, seconds) = (hour(9), TimeDelta::seconds);
             let skew = Skew::measure(now + seconds(ahead)..now + seconds(ahead + 2), now);
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_whole_second_is_in_a_window_that_begins_within_it() {
+    fn second_precision_timestamp_matches_a_window_that_starts_within_that_second() {
         let ms = TimeDelta::milliseconds;
         let window = Window {
             since: hour(1) + ms(700),

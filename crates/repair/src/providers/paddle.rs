@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn the_key_says_whether_it_is_the_sandbox() {
+    fn api_key_prefix_selects_the_sandbox_or_live_api() {
         assert_eq!(
             api_of("pdl_sdbx_apikey_01").unwrap(),
             "https://sandbox-api.paddle.com"

@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_sent_to_an_endpoint_that_leads_elsewhere() {
+    fn resend_is_not_used_if_the_endpoint_does_not_reach_this_gateway() {
         assert_eq!(
             Situation {
                 is_reachable: false,

@@ -346,7 +346,7 @@ mod tests {
     const HERE: &str = "https://a.test/x/in/s";
 
     #[test]
-    fn a_url_is_the_sources_however_it_is_spelt() {
+    fn equivalent_urls_match_the_source_url() {
         let (_, url) = source("stripe", PUBLIC);
         for own in [
             HERE,
@@ -366,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_providers_own_types_can_be_lacking() {
+    fn missing_subscriptions_include_only_the_providers_own_event_types() {
         let (source, _) = source("github", PUBLIC);
         let handled = texts(&[
             "*",

@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_pauses_all_only_when_several_endpoints_have_met_it() {
+    fn rate_limit_pauses_all_endpoints_only_after_several_hit_it() {
         let (mut endpoints, now, limited) = (
             Endpoints::default(),
             Instant::now(),

@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_forwards_breaker_is_its_own_and_no_dependency_can_have_its_name() {
+    fn forward_breaker_names_are_unique_and_distinct_from_dependency_names() {
         let (billing, mail) = (
             "https://app.example.com/hooks/billing?key=k",
             "https://app.example.com/hooks/mail",
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn an_operator_names_a_breaker_or_a_host() {
+    fn breaker_target_parses_as_one_breaker_or_a_whole_host() {
         let (one, host) = (
             |name: &str| BreakerTarget::One(name.to_owned()),
             |name: &str| BreakerTarget::Host(name.to_owned()),
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_host_and_the_longest_name_fit_a_row() {
+    fn longest_host_and_forward_name_fit_the_breaker_name_limit() {
         let host = [&"a".repeat(63); 3].map(String::as_str).join(".") + "." + &"b".repeat(61);
         let (to, forward) = (url(&format!("https://{host}/hooks")), "n".repeat(64));
         let name = for_forward(&forward, &to);

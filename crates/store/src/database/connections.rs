@@ -440,7 +440,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_sessions_that_are_lent_get_their_limits_with_every_transaction() {
+    async fn session_limits_are_set_per_transaction_only_behind_a_pooler() {
         let of = |limits: &SessionLimits, pooler| {
             let options = limits.connect_options(&PgConnectOptions::new_without_pgpass(), pooler);
             (

@@ -231,7 +231,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn standbys_are_behind_when_they_miss_an_old_position_and_not_when_they_trail_a_busy_primary() {
+    fn standbys_count_as_lagging_only_if_they_miss_an_old_position() {
         let (mut known, start) = (CachedStatus::default(), Instant::now());
         let mut keeps_up = |second, server, primary, standbys| {
             let (at, server) = (

@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_divides_at_its_first_dot() {
+    fn endpoint_name_splits_into_template_and_id_at_the_first_dot() {
         let name: EndpointName = "shopify.Acme.myshopify.com".parse().unwrap();
         assert_eq!(
             (name.template(), name.id()),

@@ -74,7 +74,7 @@ fn documented_transitions() -> Vec<(&'static str, &'static str)> {
 }
 
 #[test]
-fn the_table_tells_every_transition_and_the_database_knows_every_state() {
+fn every_transition_is_documented_and_every_state_is_in_the_schema() {
     let told = documented_transitions();
     assert_eq!(told.len(), 23);
     let wait = secs(1);
@@ -115,7 +115,7 @@ fn the_table_tells_every_transition_and_the_database_knows_every_state() {
 }
 
 #[test]
-fn the_wait_doubles_and_is_capped() {
+fn retry_delay_doubles_up_to_the_cap() {
     let policy = Policy::default();
     let waits: Vec<u64> = (0..11)
         .map(|failures| {
@@ -137,7 +137,7 @@ fn the_wait_doubles_and_is_capped() {
 }
 
 #[test]
-fn the_last_failure_of_the_budget_is_death() {
+fn job_is_dead_after_its_last_attempt_fails() {
     let policy = Policy {
         attempts: 12,
         give_up_after: None,
@@ -180,7 +180,7 @@ fn outage(policy: &Policy, jitter: f64) -> (Vec<u64>, DeadReason) {
 }
 
 #[test]
-fn by_default_a_job_outlives_a_weekend_and_is_given_up_after_three_days() {
+fn by_default_a_failing_job_is_retried_for_three_days() {
     let days = secs(3 * 86_400);
     for jitter in [0.1, 0.5, 1.0] {
         let (tries, death) = outage(&Policy::default(), jitter);
@@ -200,7 +200,7 @@ fn by_default_a_job_outlives_a_weekend_and_is_given_up_after_three_days() {
 }
 
 #[test]
-fn attempts_that_are_counted_take_as_long_as_they_take() {
+fn attempt_limit_without_give_up_after_has_no_time_limit() {
     let policy = Policy {
         attempts: 200,
         give_up_after: None,
@@ -212,7 +212,7 @@ fn attempts_that_are_counted_take_as_long_as_they_take() {
 }
 
 #[test]
-fn a_forwards_job_that_is_only_ever_deferred_is_given_up_in_time_and_a_functions_is_not() {
+fn deferred_job_hits_give_up_after_for_a_forward_but_not_for_a_function() {
     let deferred = |policy: &Policy, failing: Option<u64>| {
         let history = History {
             failures: 7,
@@ -270,7 +270,7 @@ fn a_forwards_job_that_is_only_ever_deferred_is_given_up_in_time_and_a_functions
 }
 
 #[test]
-fn a_longer_wait_asked_for_is_honoured_up_to_the_cap() {
+fn retry_after_extends_the_delay_up_to_the_cap() {
     let ask = |s| Outcome::Failed {
         retry_after: Some(secs(s)),
     };
@@ -288,7 +288,7 @@ fn a_longer_wait_asked_for_is_honoured_up_to_the_cap() {
 }
 
 #[test]
-fn a_list_of_waits_is_kept_to_and_its_last_one_repeats() {
+fn retry_list_is_followed_and_its_last_delay_repeats() {
     let policy = Policy {
         retry: vec![secs(5), secs(60), secs(36_000)],
         attempts: 6,
@@ -317,7 +317,7 @@ fn a_list_of_waits_is_kept_to_and_its_last_one_repeats() {
 }
 
 #[test]
-fn a_listed_wait_is_no_shorter_than_what_was_asked_for_up_to_the_cap() {
+fn retry_after_extends_a_listed_delay_up_to_the_cap() {
     let policy = Policy {
         retry: vec![secs(5), secs(7200)],
         ..Policy::default()
@@ -346,7 +346,7 @@ fn a_listed_wait_is_no_shorter_than_what_was_asked_for_up_to_the_cap() {
 }
 
 #[test]
-fn a_retry_that_would_come_after_the_horizon_is_given_up_now() {
+fn job_is_dead_at_once_if_its_next_retry_would_exceed_give_up_after() {
     let policy = Policy {
         retry: vec![secs(60)],
         give_up_after: Some(secs(600)),
@@ -384,7 +384,7 @@ fn a_retry_that_would_come_after_the_horizon_is_given_up_now() {
 }
 
 #[test]
-fn who_is_given_up_is_told_so_with_the_last_error() {
+fn expired_job_error_names_give_up_after_and_the_last_error() {
     let death = DeadReason::GivenUp {
         after: secs(259_200),
     };
@@ -424,7 +424,7 @@ fn a_head_that_would_block_its_lane_too_long_retries_outside_it() {
 }
 
 #[test]
-fn a_failing_head_leaves_at_once_where_it_is_skipped_and_stays_where_it_halts() {
+fn failing_head_leaves_the_lane_with_on_failure_skip_and_halts_it_with_halt() {
     let head = History {
         in_lane: true,
         ..Default::default()
@@ -462,7 +462,7 @@ fn a_failing_head_leaves_at_once_where_it_is_skipped_and_stays_where_it_halts() 
 }
 
 #[test]
-fn only_halt_stops_a_lane_and_a_dead_head_stops_it_too() {
+fn failed_or_dead_head_halts_the_lane_only_with_on_failure_halt() {
     let wait = secs(1);
     let lane = |transition, on_failure| decide_lane(transition, false, on_failure);
     let dead = Transition::Dead(DeadReason::Exhausted);
@@ -496,7 +496,7 @@ fn only_halt_stops_a_lane_and_a_dead_head_stops_it_too() {
 }
 
 #[test]
-fn a_snooze_of_no_time_takes_a_second_and_comes_to_its_limit() {
+fn zero_snooze_waits_one_second_and_is_subject_to_the_snooze_limit() {
     let snoozed = |so_far| {
         let history = History {
             snoozed: so_far,
@@ -539,7 +539,7 @@ fn snoozing_past_the_limit_counts_as_a_failure() {
 }
 
 #[test]
-fn no_wait_is_too_long_to_be_added_up() {
+fn maximum_snooze_and_backoff_durations_do_not_overflow() {
     let endless = Policy {
         backoff_base: Duration::MAX,
         backoff_cap: Duration::MAX,
@@ -571,7 +571,7 @@ fn no_wait_is_too_long_to_be_added_up() {
 }
 
 #[test]
-fn the_third_vanished_worker_makes_a_job_poison() {
+fn job_is_dead_as_poison_after_its_third_worker_crash() {
     assert_eq!(decide_rescue(0, 3), Transition::Rescued);
     assert_eq!(decide_rescue(1, 3), Transition::Rescued);
     assert_eq!(decide_rescue(2, 3), Transition::Dead(DeadReason::Poison));

@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_handler_without_options_has_the_row_it_always_had() {
+    fn default_routing_is_stored_as_an_empty_object() {
         assert_eq!(serde_json::to_string(&Routing::default()).unwrap(), "{}");
         assert_eq!(
             serde_json::from_str::<Routing>("{}").unwrap(),
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_newer_release_wrote_is_read_as_far_as_it_is_known() {
+    fn unknown_routing_options_from_a_newer_release_are_ignored() {
         let row = r#"{"ordering_key": ["json:/a", "moon:b"], "reorder_ms": 1500, "phase": "full"}"#;
         let routing: Routing = serde_json::from_str(row).unwrap();
         assert_eq!(routing.reorder_ms, 1500);

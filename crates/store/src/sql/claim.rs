@@ -316,7 +316,7 @@ mod tests {
     use hookgate_testkit::postgres::database;
 
     #[tokio::test]
-    async fn a_job_that_was_committed_a_moment_late_is_found_before_the_mark() {
+    async fn claim_finds_a_late_committed_job_just_before_the_low_water_mark() {
         let pool = database().await.pool().await;
         // Use a single transaction, so that `now()` returns the same time in every statement.
         let mut tx = pool.begin().await.unwrap();

@@ -81,7 +81,7 @@ mod tests {
     use super::storable;
 
     #[test]
-    fn text_is_cut_at_a_character_and_nul_becomes_visible() {
+    fn stored_text_is_cut_at_a_character_boundary_and_nul_is_replaced() {
         assert_eq!(storable("a\0b", 10), "a\u{2400}b");
         assert_eq!(storable("aé", 2), "a");
         assert_eq!(storable("", 0), "");

@@ -105,7 +105,7 @@ mod tests {
     use super::{Stamp, like};
 
     #[test]
-    fn only_the_star_of_a_pattern_is_special() {
+    fn like_pattern_treats_only_the_star_as_a_wildcard() {
         assert_eq!(like("invoice.*"), "invoice.%");
         assert_eq!(like(r"50%_a\b"), r"50\%\_a\\b");
     }

@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_work_counts_and_waiting_does_not() {
+    fn script_time_limit_counts_cpu_time_but_not_sleep() {
         let clock = Clock::new(Duration::from_millis(20));
         clock.start();
         std::thread::sleep(Duration::from_millis(40));

@@ -72,7 +72,7 @@ fn json_keeps_its_order_its_repeated_names_and_its_spellings() {
 }
 
 #[test]
-fn no_value_comes_from_an_item_that_the_script_left_out() {
+fn filtered_out_items_do_not_affect_the_digits_of_remaining_values() {
     let (zero, five) = (
         r#"{"id":"DE89370400440532013000","n":"007","a":0.00}"#,
         r#"{"id":"DE89370400440532013001","n":"7","a":5}"#,
@@ -298,7 +298,7 @@ fn new_text_is_written_in_the_received_character_set() {
 }
 
 #[test]
-fn bytes_that_are_no_text_stay() {
+fn invalid_utf_8_bytes_survive_an_edit() {
     edits(
         JSON,
         b"{\"\xe4\":\"M\xfcller\xe2\x82\",\"x\":1}",
@@ -349,7 +349,7 @@ fn a_script_can_ask_for_another_format() {
 }
 
 #[test]
-fn what_can_not_be_kept_fails_with_advice() {
+fn edit_that_would_corrupt_data_fails_with_advice() {
     for (input, code, advice) in [
         (
             typed(JSON, b"[\"\xfc\"]"),
@@ -435,7 +435,7 @@ fn what_can_not_be_kept_fails_with_advice() {
 }
 
 #[test]
-fn half_a_character_is_replaced_wherever_it_is_put() {
+fn lone_surrogate_is_replaced_in_every_output_field() {
     let code = "const h = b[0]; return { body: { [h]: b[1] }, headers: { h }, key: h, subject: h, path: h, args: [h], query: { [h]: h } }";
     let Output {
         body,
@@ -475,7 +475,7 @@ fn half_a_character_is_replaced_wherever_it_is_put() {
 }
 
 #[test]
-fn credentials_are_hidden_and_nothing_else() {
+fn only_credentials_are_hidden_from_the_script() {
     let figma = hookgate_providers::find("figma").unwrap();
     let masked = without_token(
         b"{\"a\":\"\xfc\",\"passcode\":\"hush\"}"[..].into(),

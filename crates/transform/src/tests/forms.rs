@@ -18,7 +18,7 @@ fn the_function_is_found_however_it_is_written() {
 }
 
 #[test]
-fn a_script_that_can_not_work_does_not_compile_and_is_told_what_to_write() {
+fn invalid_script_fails_to_compile_with_its_line_and_a_fix() {
     for (text, start, advice) in [
         (
             "function (event) {\n  return { body: 1 + }\n}",

@@ -24,7 +24,7 @@ fn an_endless_loop_fails_with_its_line_wherever_it_is() {
 }
 
 #[test]
-fn the_other_limits_are_named() {
+fn stack_memory_output_and_io_limits_have_specific_errors() {
     fails(
         "const f = n =>\n  f(n + 1) + 1;\nexport default f",
         LIMITS,
@@ -63,7 +63,7 @@ fn the_other_limits_are_named() {
 }
 
 #[test]
-fn a_body_that_is_too_large_or_too_deep_is_refused_and_not_taken_for_text() {
+fn oversized_or_deeply_nested_body_fails_instead_of_being_read_as_text() {
     let script = compile(
         "event => ({ body: typeof event.body })",
         Limits {

@@ -236,7 +236,7 @@ fn any_json_survives_a_script_that_passes_it_on_or_copies_it() {
 }
 
 #[test]
-fn damaged_json_is_read_as_something_or_other() {
+fn corrupted_json_body_never_panics() {
     let damaged = (any_json(), any::<prop::sample::Index>(), any::<u8>());
     let property = |(text, at, byte): (String, prop::sample::Index, u8)| {
         let mut bytes = text.into_bytes();

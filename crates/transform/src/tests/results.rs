@@ -13,7 +13,7 @@ fn headers(output: &Output) -> Vec<(&str, Option<&str>)> {
 }
 
 #[test]
-fn a_body_is_json_a_form_or_only_text_and_bytes() {
+fn event_body_is_parsed_as_json_or_a_form_and_is_otherwise_null() {
     let reading = script(
         "event => ({ body: [event.body, event.text.replace('\\ufffd', '?'), event.bytes.length] })",
     );
@@ -148,7 +148,7 @@ fn a_script_can_still_write_a_set_with_a_replacer() {
 }
 
 #[test]
-fn a_result_that_can_not_be_sent_is_told_what_to_write() {
+fn invalid_script_result_fails_with_a_fix() {
     for (result, advice) in [
         ("undefined", "needs parentheses"),
         ("'text'", "returned a string: return { body"),
@@ -191,7 +191,7 @@ fn a_result_that_can_not_be_sent_is_told_what_to_write() {
 }
 
 #[test]
-fn a_result_tells_how_its_headers_are_spelled_and_whether_its_body_is_null() {
+fn output_records_header_name_case_and_whether_the_body_is_null() {
     let of = |result: &str| output(&script(&format!("event => ({result})")), json("{}"));
     let spelled = of("{ headers: { ...event.headers, eventType: 1, __TypeId__: 2, Gone: null } }");
     assert_eq!(spelled.spellings, ["eventType", "__TypeId__"]);

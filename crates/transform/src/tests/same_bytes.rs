@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn the_clock_stands_still_in_utc() {
+fn script_clock_is_frozen_and_uses_utc() {
     let text = "event => ({ body: [Date.now(), performance.now(), Date(), new Date().toLocaleString(), new Date().getHours(),
         new Date(2024, 0, 15, 10), ...['2024-01-15T10:00', '2024-01-15 10:00', 'Jan 15 2024 11:00 +0100'].map(Date.parse),
     ].join('|') })";
@@ -13,7 +13,7 @@ fn the_clock_stands_still_in_utc() {
 }
 
 #[test]
-fn random_numbers_follow_from_the_seed() {
+fn random_numbers_are_determined_by_the_seed() {
     let script = script("const first = Math.random(); event => ({ body: [first, Math.random()] })");
     // A new version must send the bytes that the old one sent.
     let pinned = "[0.1726807425604715,0.034668111940791335]";
@@ -34,7 +34,7 @@ fn random_numbers_follow_from_the_seed() {
 }
 
 #[test]
-fn nothing_that_a_run_leaves_behind_reaches_the_next() {
+fn script_state_does_not_leak_between_runs() {
     for holder in [
         "outer",
         "transform",
@@ -71,7 +71,7 @@ fn nothing_that_a_run_leaves_behind_reaches_the_next() {
 }
 
 #[test]
-fn freezing_does_not_keep_a_script_from_using_the_names_of_built_in_properties() {
+fn script_can_shadow_properties_of_frozen_built_ins() {
     let text =
         "event => { try { const error = new Error(), copy = {}; error.name = 'Own'; copy.constructor = error.name;
         return { body: copy } } catch { return null } }";
@@ -79,7 +79,7 @@ fn freezing_does_not_keep_a_script_from_using_the_names_of_built_in_properties()
 }
 
 #[test]
-fn only_a_test_event_has_the_member_test() {
+fn only_a_test_event_has_the_test_property() {
     let script = script("e => ({ body: ['test' in e, e.test === true] })");
     assert_eq!(sent(&script, json("{}")), "[false,false]");
     assert_eq!(

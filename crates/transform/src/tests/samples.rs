@@ -130,7 +130,7 @@ fn request(
 }
 
 #[test]
-fn a_script_that_edits_one_field_leaves_all_else() {
+fn editing_one_field_of_any_sample_preserves_the_rest() {
     let editing = script(
         "e => {
             const [end, b] = [Number(e.id), Array.isArray(e.body) ? e.body[0] : e.body];

@@ -9,7 +9,7 @@ fn run(code: &str) -> Result<Option<Output>, ScriptError> {
 }
 
 #[test]
-fn a_script_for_svix_does_what_it_does_there() {
+fn svix_style_script_can_edit_the_payload_and_cancel() {
     let body = |code| run(code).unwrap().unwrap().body;
     assert_eq!(
         body("if (w.eventType === 'a.b') w.payload = { text: w.payload.comment.body }").unwrap(),
@@ -28,7 +28,7 @@ fn a_script_for_svix_does_what_it_does_there() {
 }
 
 #[test]
-fn otherwise_it_is_refused() {
+fn unsupported_svix_script_features_fail_with_an_error_naming_svix() {
     for code in [
         "w = { ...w }; if (w.eventType === 'a.b') w.cancel = true",
         "w = { ...w }; delete w.payload?.email",
@@ -47,7 +47,7 @@ fn otherwise_it_is_refused() {
 }
 
 #[test]
-fn a_copy_decides_neither_the_body_nor_whether_to_cancel() {
+fn svix_script_that_sets_payload_or_cancel_from_a_spread_copy_fails() {
     for code in [
         "w.payload = { inner: { ...w }.payload }",
         "w.cancel = !{ ...w }.payload",

@@ -24,7 +24,7 @@ fn expressions_have_the_results_that_node_recorded() {
 }
 
 #[test]
-fn what_the_engine_lacks_fails_even_inside_try() {
+fn unsupported_javascript_features_fail_even_inside_try() {
     for (code, advice) in [
         (
             "new Date().toLocaleDateString('en-GB')",

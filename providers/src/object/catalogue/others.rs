@@ -436,7 +436,7 @@ pub(super) const RULES: &[(&str, &[Rule])] = &[
 #[cfg(test)]
 mod tests {
     #[test]
-    fn every_entry_names_another_provider_of_the_catalogue() {
+    fn object_rules_are_sorted_unique_and_for_known_providers() {
         assert!(super::RULES.is_sorted_by(|one, other| one.0 < other.0));
         for (name, _) in super::RULES {
             assert!(crate::find(name).is_some(), "{name}");

@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_goes_first_or_nowhere() {
+    fn new_secret_is_prepended_and_an_array_of_tables_is_not_edited() {
         let added = |text: &str| with_secret(text, "s", "{ env = 'B' }");
         assert_eq!(
             added("[source.s]\nsecrets = []").unwrap(),

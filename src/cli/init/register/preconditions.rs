@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_server_of_ones_own_can_reach_a_private_address() {
+    fn private_webhook_url_is_accepted_only_for_a_self_hosted_provider() {
         let own: Url = "https://git.example.com/api/v3".parse().unwrap();
         for private in [
             "http://localhost:8080",

@@ -91,7 +91,7 @@ async fn after_a_crash_in_a_batch_each_event_takes_effect_once() {
 
 #[tokio::test]
 #[ignore = "system: waits through an outage"]
-async fn a_commit_or_its_answer_that_is_lost_doubles_no_effect() {
+async fn a_lost_batch_commit_or_commit_response_duplicates_no_writes() {
     for (order, limits) in both_kinds() {
         for has_committed in [true, false] {
             let (database, pool) = database_with_effects().await;

@@ -94,7 +94,7 @@ async fn a_request_is_signed_as_a_whole_and_its_items_hold_no_credentials() {
 }
 
 #[tokio::test]
-async fn a_refused_batch_is_split_until_the_bad_event_is_alone() {
+async fn a_rejected_batch_is_split_until_the_bad_event_is_alone() {
     let (forward, to) = start(422, "batch.events = 4\nsign = 'none'\nretry = ['1h']").await;
     for name in ["a", "b-wrong", "c", "d"] {
         forward.send(event(name)).await;
@@ -106,7 +106,7 @@ async fn a_refused_batch_is_split_until_the_bad_event_is_alone() {
 }
 
 #[tokio::test]
-async fn after_an_unclear_answer_the_last_attempt_is_alone_and_has_the_same_key() {
+async fn after_a_batch_gets_500_each_last_attempt_is_sent_alone_with_the_same_key() {
     let (forward, to) = start(500, "batch.events = 2\nsign = 'none'\nretry = ['1h']").await;
     forward.send(event("a")).await;
     forward.send(event("b-wrong")).await;
@@ -156,7 +156,7 @@ async fn an_event_that_always_fails_its_batch_is_alone_after_half_of_its_attempt
 }
 
 #[tokio::test]
-async fn a_script_shapes_skips_and_fails_each_event_by_itself() {
+async fn a_script_transforms_skips_or_fails_each_event_of_a_batch_separately() {
     let lines = "batch.events = 2\nbatch.format = 'ndjson'\nbatch.envelope = false\n\
         transform = \"e => e.id == 's' ? null : e.id == 'p' ? { path: '/p' } : { body: { id: e.id } }\"";
     let (forward, to) = start(200, lines).await;
@@ -177,7 +177,7 @@ async fn a_script_shapes_skips_and_fails_each_event_by_itself() {
 }
 
 #[test]
-fn options_that_are_about_one_request_are_refused() {
+fn options_that_conflict_with_batch_are_rejected() {
     let to = "to = 'http://127.0.0.1:1/'";
     for (lines, part) in [
         (

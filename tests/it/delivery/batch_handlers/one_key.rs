@@ -58,7 +58,7 @@ async fn a_busy_key_fills_batches_in_its_order() {
 }
 
 #[tokio::test]
-async fn a_bad_event_lets_those_before_it_end_and_stops_those_behind_it() {
+async fn events_before_a_bad_event_finish_and_those_after_it_stay_queued() {
     let fixture = start_fixture(Batch::new(), OnFailure::Halt).await;
     fixture
         .backlog(&[
@@ -87,7 +87,7 @@ async fn a_bad_event_lets_those_before_it_end_and_stops_those_behind_it() {
 }
 
 #[tokio::test]
-async fn after_a_shared_failure_only_the_first_counts_it_and_none_overtakes() {
+async fn a_whole_batch_failure_counts_only_for_the_first_job_and_keeps_the_order() {
     let fixture = start_fixture(Batch::new(), OnFailure::Block).await;
     fixture.backlog(&["a1", "a2", "a3-later"]).await;
     has_history(&fixture.pool, "a1:failed a2:failed a3-later:failed").await;
@@ -158,7 +158,7 @@ async fn every_job_of_the_batch_is_running_and_cancelling_one_rolls_all_back() {
 }
 
 #[tokio::test]
-async fn if_the_handler_commits_all_its_jobs_die_in_their_lane() {
+async fn a_handler_that_commits_makes_every_job_of_its_batch_dead() {
     let fixture = start_fixture(Batch::new(), OnFailure::Block).await;
     fixture.backlog(&["a1", "a2-commits", "a3"]).await;
     has_lane(&fixture, "idle", 0).await;
@@ -171,7 +171,7 @@ async fn if_the_handler_commits_all_its_jobs_die_in_their_lane() {
 }
 
 #[tokio::test]
-async fn a_shutdown_hands_back_the_whole_batch_and_reports_no_stray_claim() {
+async fn a_shutdown_returns_the_whole_batch_and_logs_no_orphaned_claim() {
     let log = Log::default();
     let _listening = log.listen(tracing::Level::WARN);
     let (database, pool) = database_with_effects().await;
@@ -206,7 +206,7 @@ async fn a_shutdown_hands_back_the_whole_batch_and_reports_no_stray_claim() {
 }
 
 #[tokio::test]
-async fn a_batch_that_every_gateway_cuts_off_ends_its_first_job_and_loses_none() {
+async fn a_batch_cut_off_by_three_gateways_has_a_poison_job_and_loses_none() {
     let (database, pool) = database_with_effects().await;
     for run in 1..=3 {
         let mut config = config(&database, "");

@@ -74,7 +74,7 @@ async fn bad_events_fail_alone_and_the_others_take_effect_once() {
 }
 
 #[tokio::test]
-async fn the_breaker_of_a_dependency_counts_a_batch_and_its_bad_event_but_no_half() {
+async fn a_dependencys_breaker_counts_a_failed_batch_and_its_bad_event_but_not_the_splits() {
     for order in each_case([Order::None, Order::Lane]) {
         let fixture = BatchFixture::new(when_full(8), |named| named.order(order)).await;
         fixture
@@ -111,7 +111,7 @@ async fn the_first_jobs_of_many_keys_share_a_batch_and_each_key_keeps_its_order(
 }
 
 #[tokio::test]
-async fn a_shared_failure_halts_no_lane_and_quotes_no_event_and_each_is_retried_alone() {
+async fn a_whole_batch_failure_halts_no_lane_and_each_event_is_retried_alone() {
     let fixture = BatchFixture::new(when_full(2), |named| {
         named.order(Order::Lane).on_failure(OnFailure::Halt)
     })
@@ -133,7 +133,7 @@ async fn a_shared_failure_halts_no_lane_and_quotes_no_event_and_each_is_retried_
 }
 
 #[tokio::test]
-async fn a_handler_that_commits_is_not_called_again() {
+async fn a_batch_handler_that_commits_makes_its_jobs_dead_without_a_retry() {
     let fixture = BatchFixture::new(when_full(2), |named| named).await;
     fixture.send(&["a", "b-commits"]).await;
     has_history(&fixture.pool, "a:permanent b-commits:permanent").await;
@@ -248,7 +248,7 @@ async fn a_pause_hands_back_an_event_that_waits_for_its_batch_so_that_it_can_be_
 }
 
 #[tokio::test]
-async fn an_event_that_waits_for_its_batch_is_cancelled_as_a_running_one_and_never_handled() {
+async fn an_event_waiting_for_its_batch_is_cancelled_only_with_the_running_flag() {
     let fixture = BatchFixture::new(when_full(3), |named| named).await;
     let ids = fixture.send(&["a", "b"]).await;
     let waiting = "jobs where state = 'running' and started_at < now() - interval '1 second'";
@@ -271,7 +271,7 @@ async fn an_event_that_waits_for_its_batch_is_cancelled_as_a_running_one_and_nev
 }
 
 #[tokio::test]
-async fn a_single_attempt_is_refused() {
+async fn a_batch_handler_with_only_one_attempt_is_rejected() {
     let (database, _pool) = database_with_effects().await;
     let handler = on("stripe", &["*"])
         .name("book")

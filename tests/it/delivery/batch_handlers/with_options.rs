@@ -113,7 +113,7 @@ async fn the_breaker_counts_a_batch_once() {
 }
 
 #[tokio::test]
-async fn after_a_429_the_batch_comes_again_and_no_failure_counts() {
+async fn after_a_429_the_batch_is_resent_and_no_failure_counts() {
     for lines in each_case([PAIRS, "order = 'lane'\nbatch.wait = '0s'"]) {
         let forward = Forward::start(&[429], lines).await;
         forward.backlog(["a1", "a2"].map(event)).await;
@@ -131,8 +131,7 @@ async fn after_a_429_the_batch_comes_again_and_no_failure_counts() {
 const EIGHT: [&str; 8] = ["a1", "a2", "a3", "a4", "a5", "a6", "a7", "a8"];
 
 #[tokio::test]
-async fn a_failed_batch_comes_due_together_and_regroups_apart_from_new_events_while_there_is_time()
-{
+async fn a_failed_batch_is_retried_in_smaller_batches_without_new_events() {
     for (more, retries) in each_case([("", vec![2; 4]), ("give_up_after = '2h'", vec![1; 8])]) {
         let forward = Forward::start(
             &[500],
@@ -166,7 +165,7 @@ async fn a_failed_batch_comes_due_together_and_regroups_apart_from_new_events_wh
 }
 
 #[tokio::test]
-async fn the_events_of_a_key_regroup_in_their_order() {
+async fn a_failed_batch_of_one_key_is_retried_in_smaller_batches_in_order() {
     let lines = "order = 'lane'\nblock_for = '1d'\nbatch = { events = 8, wait = '0s' }";
     let forward = Forward::start(&[500, 200, 500], lines).await;
     forward
@@ -193,7 +192,7 @@ async fn the_events_of_a_key_regroup_in_their_order() {
 }
 
 #[tokio::test]
-async fn a_rate_counts_events() {
+async fn a_rate_limit_counts_events_and_not_batches() {
     let forward = Forward::start(&[], &format!("{PAIRS}\nrate = '1/h'\nburst = 2")).await;
     forward.backlog(["a", "b", "c", "d"].map(event)).await;
     has_history(&forward.pool, "a:ok b:ok").await;
@@ -207,7 +206,7 @@ async fn a_rate_counts_events() {
 }
 
 #[tokio::test]
-async fn a_request_keeps_to_its_bytes_and_a_larger_event_goes_alone() {
+async fn a_batch_stays_within_its_byte_limit_and_a_larger_event_is_sent_alone() {
     let forward = Forward::start(
         &[],
         "batch = { bytes = '2500B', wait = '1m', envelope = false }",
@@ -302,7 +301,7 @@ async fn the_events_of_a_key_keep_their_order_and_keys_through_failures_and_a_re
 }
 
 #[tokio::test]
-async fn a_command_goes_alone_and_is_held_after_an_unclear_answer() {
+async fn an_api_command_is_sent_unbatched_and_is_held_after_a_500() {
     let token = "token-of-the-bot-01";
     let source = format!(
         "[source.pay]\nprovider = 'api'\nsecrets = [{{ name = 'bot', literal = '{token}' }}]"

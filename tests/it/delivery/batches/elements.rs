@@ -172,8 +172,7 @@ fn with_ids() -> Vec<Case> {
 }
 
 #[tokio::test]
-async fn each_element_runs_once_with_its_own_bytes_and_facts_and_an_overlapping_batch_adds_only_what_is_new()
- {
+async fn each_element_runs_once_and_an_overlapping_batch_adds_only_new_events() {
     for Case {
         batching,
         element,
@@ -232,7 +231,7 @@ async fn each_element_runs_once_with_its_own_bytes_and_facts_and_an_overlapping_
 }
 
 #[tokio::test]
-async fn a_batch_of_one_gives_its_element_too() {
+async fn a_batch_of_one_event_passes_that_element_to_the_handler() {
     for Case {
         batching, element, ..
     } in each_case(with_ids())
@@ -252,7 +251,7 @@ async fn a_batch_of_one_gives_its_element_too() {
 }
 
 #[tokio::test]
-async fn an_empty_one_is_acknowledged_and_stored_whoever_sends_it() {
+async fn an_empty_batch_is_acknowledged_and_stored_for_each_provider() {
     // Skip Adyen. It signs each item instead of the whole request, so an empty batch has no signature to verify.
     for Case { batching, .. } in each_case(
         with_ids()
@@ -282,7 +281,7 @@ async fn an_empty_one_is_acknowledged_and_stored_whoever_sends_it() {
 }
 
 #[tokio::test]
-async fn an_honest_retry_that_differs_in_a_counter_is_a_duplicate() {
+async fn a_batch_retry_that_differs_only_in_its_retry_field_is_a_duplicate() {
     let counters = [
         ("hubspot", r#""attemptNumber":0"#, r#""attemptNumber":1"#),
         ("line", r#""isRedelivery":false"#, r#""isRedelivery":true"#),
@@ -325,7 +324,7 @@ async fn an_honest_retry_that_differs_in_a_counter_is_a_duplicate() {
 }
 
 #[tokio::test]
-async fn events_without_an_id_are_all_new_and_each_still_runs_once() {
+async fn batch_events_without_an_id_each_reach_the_handler() {
     let asana = Batching {
         provider: "asana",
         secret: "hook-secret",
@@ -378,7 +377,7 @@ async fn book(payment: Payment, cx: &mut Context) -> Result<(), HandlerError> {
 }
 
 #[tokio::test]
-async fn one_bad_element_spoils_only_its_own_job() {
+async fn an_undecodable_element_fails_only_its_own_job() {
     let (database, pool) = database_with_effects().await;
     let batching = with_ids()
         .into_iter()

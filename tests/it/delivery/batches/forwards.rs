@@ -60,7 +60,7 @@ async fn replay(gateway: &Running, delivery: &str, force: bool) -> Value {
 }
 
 #[tokio::test]
-async fn a_batch_is_sent_once_as_received_with_the_events_it_is_about() {
+async fn a_batch_is_forwarded_once_unchanged_with_the_indexes_of_its_new_events() {
     let database = database().await;
     let pool = database.pool().await;
     let mut to = Destination::answering(&[]).await;
@@ -113,7 +113,7 @@ async fn a_batch_is_sent_once_as_received_with_the_events_it_is_about() {
 }
 
 #[tokio::test]
-async fn a_request_that_is_no_batch_has_no_indexes_and_a_batch_of_one_has() {
+async fn a_forwarded_batch_of_one_event_has_index_zero() {
     let database = database().await;
     let mut to = Destination::answering(&[]).await;
     let gateway = forwarding(
@@ -128,7 +128,7 @@ async fn a_request_that_is_no_batch_has_no_indexes_and_a_batch_of_one_has() {
 }
 
 #[tokio::test]
-async fn a_retry_and_a_forced_replay_are_about_the_same_events_under_the_same_id() {
+async fn a_forced_replay_of_a_batch_has_the_same_indexes_and_webhook_id() {
     for order in each_case(["none", "lane"]) {
         let database = database().await;
         let pool = database.pool().await;
@@ -167,7 +167,7 @@ async fn a_retry_and_a_forced_replay_are_about_the_same_events_under_the_same_id
 }
 
 #[tokio::test]
-async fn a_redelivery_of_any_of_its_events_revives_a_dead_one_once() {
+async fn a_redelivery_of_some_events_requeues_a_dead_batch_forward_once() {
     for order in each_case(["none", "lane"]) {
         let database = database().await;
         let pool = database.pool().await;
@@ -211,7 +211,7 @@ async fn a_redelivery_of_any_of_its_events_revives_a_dead_one_once() {
 }
 
 #[tokio::test]
-async fn it_stands_in_the_lane_of_the_first_event_that_is_new_to_it() {
+async fn a_forwarded_batch_joins_the_lane_of_its_first_new_matching_event() {
     let database = database().await;
     let pool = database.pool().await;
     let mut to = Destination::answering(&[]).await;
@@ -244,7 +244,7 @@ async fn it_stands_in_the_lane_of_the_first_event_that_is_new_to_it() {
 }
 
 #[tokio::test]
-async fn a_replay_runs_no_event_that_came_first_in_another_delivery() {
+async fn a_replay_skips_events_that_first_arrived_in_another_delivery() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(&database, &GOCARDLESS.source(""), vec![]).await;

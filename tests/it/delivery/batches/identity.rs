@@ -35,7 +35,7 @@ async fn queued(pool: &PgPool, delivery: &str) -> Vec<i32> {
 }
 
 #[tokio::test]
-async fn an_empty_one_is_acknowledged_and_stored() {
+async fn an_empty_batch_is_stored_as_an_unhandled_delivery() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start_receiving(&database, &source("")).await;
@@ -74,7 +74,7 @@ async fn two_elements_with_one_id_and_different_bodies_are_a_conflict_and_not_lo
 }
 
 #[tokio::test]
-async fn of_a_conflict_that_is_processed_only_the_conflicting_element_runs() {
+async fn with_on_conflict_process_only_the_conflicting_element_runs() {
     let database = database().await;
     let pool = database.pool().await;
     let (handler, _runs) = recording_handler(on("payments", &["*"]).name("book"));
@@ -104,7 +104,7 @@ async fn of_a_conflict_that_is_processed_only_the_conflicting_element_runs() {
 }
 
 #[tokio::test]
-async fn a_body_of_a_key_whose_receipt_expired_is_kept_again() {
+async fn a_conflicting_body_is_stored_again_after_its_receipt_expires() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start_receiving(&database, "").await;

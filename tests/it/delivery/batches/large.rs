@@ -18,7 +18,7 @@ const TRIES: u32 = 20;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
-async fn ten_thousand_events_are_answered_in_time_whenever_they_come_and_each_counts_once() {
+async fn a_batch_of_ten_thousand_events_is_accepted_deduplicated_and_requeued_in_time() {
     for order in [Order::None, Order::Lane] {
         let database = database().await;
         let pool = database.pool().await;
@@ -73,7 +73,7 @@ async fn ten_thousand_events_are_answered_in_time_whenever_they_come_and_each_co
 }
 
 #[tokio::test]
-async fn more_events_than_a_request_may_have_are_refused_and_the_answer_says_how_many_it_may() {
+async fn a_batch_with_too_many_events_gets_413_with_the_limit() {
     let database = database().await;
     let gateway = start_receiving(&database, &source("")).await;
     let answer = batch(&vec![event("EV1", "PM1"); MAX_EVENTS + 1])

@@ -13,7 +13,7 @@ use crate::support::postgres::each_case;
 use crate::support::work::{database_with_effects, dead_reasons, execute, number, unfinished};
 
 #[tokio::test]
-async fn a_handler_runs_no_more_at_once_than_its_concurrency_in_lanes_and_outside() {
+async fn a_handler_never_exceeds_its_concurrency_with_or_without_lanes() {
     for order in each_case([Order::None, Order::Lane]) {
         let (database, pool) = database_with_effects().await;
         let (narrow, mut narrow_calls) = controlled_handler(
@@ -58,7 +58,7 @@ async fn a_handler_runs_no_more_at_once_than_its_concurrency_in_lanes_and_outsid
 }
 
 #[tokio::test]
-async fn a_source_that_appears_later_has_the_handlers_that_match_it() {
+async fn a_source_added_later_gets_jobs_for_existing_wildcard_handlers() {
     let (database, _pool) = database_with_effects().await;
     let (handler, mut calls) = controlled_handler(on("*", &["*"]).name("all"));
     let first = start(&database, "", vec![handler]).await;
@@ -86,7 +86,7 @@ async fn a_source_that_appears_later_has_the_handlers_that_match_it() {
 }
 
 #[tokio::test]
-async fn a_paused_subscription_is_recorded_for_and_not_run() {
+async fn a_paused_subscription_queues_jobs_and_runs_them_after_resume() {
     for order in each_case([Order::None, Order::Lane]) {
         let (database, pool) = database_with_effects().await;
         let (paused, mut calls) =
@@ -110,7 +110,7 @@ async fn a_paused_subscription_is_recorded_for_and_not_run() {
 }
 
 #[tokio::test]
-async fn handlers_that_sit_on_every_connection_do_not_make_their_worker_look_dead() {
+async fn heartbeats_continue_while_handlers_hold_every_worker_connection() {
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) =
         controlled_handler(on("stripe", &["*"]).name("greedy").concurrency(8));
@@ -151,7 +151,7 @@ async fn handlers_that_sit_on_every_connection_do_not_make_their_worker_look_dea
 }
 
 #[tokio::test]
-async fn a_claim_whose_worker_is_not_registered_is_taken_back() {
+async fn a_job_claimed_by_an_unregistered_worker_is_rescued() {
     for order in each_case([Order::None, Order::Lane]) {
         let (database, pool) = database_with_effects().await;
         let (handler, mut calls) =
@@ -224,7 +224,7 @@ async fn two_sources_of_one_handler_take_turns() {
 }
 
 #[tokio::test]
-async fn a_statement_ends_with_its_job_and_gives_its_connection_back() {
+async fn a_handler_timeout_cancels_its_query_and_frees_its_connection() {
     let (database, pool) = database_with_effects().await;
     let brief = Duration::from_millis(300);
     let named = on("stripe", &["*"])
@@ -268,7 +268,7 @@ async fn a_statement_ends_with_its_job_and_gives_its_connection_back() {
 }
 
 #[tokio::test]
-async fn a_rescue_and_a_refused_result_are_counted() {
+async fn metrics_count_rescued_jobs_and_fenced_results() {
     counting();
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) = controlled_handler(on("stripe", &["*"]).name("counted"));

@@ -9,7 +9,7 @@ use crate::support::work::{attempts, database_with_effects, execute, number, unf
 
 #[tokio::test]
 #[ignore = "system: waits for crash recovery"]
-async fn a_row_that_cannot_be_moved_keeps_only_itself_from_being_rescued() {
+async fn a_job_that_cannot_be_rescued_does_not_block_the_rescue_of_others() {
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;
         let (handler, mut calls) =
@@ -69,7 +69,7 @@ async fn a_row_that_cannot_be_moved_keeps_only_itself_from_being_rescued() {
 
 #[tokio::test]
 #[ignore = "system: waits for crash recovery"]
-async fn an_attempt_row_that_cannot_be_written_keeps_nothing_from_being_rescued() {
+async fn a_rescue_succeeds_even_if_its_attempt_row_cannot_be_written() {
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;
         let (handler, mut calls) =

@@ -53,7 +53,7 @@ async fn until_handed_over(gateway: &Running, pool: &PgPool, calls: &mut Calls) 
 }
 
 #[tokio::test]
-async fn a_handler_gets_the_same_from_memory_as_from_the_database() {
+async fn a_handler_gets_the_same_delivery_from_memory_as_from_the_database() {
     let sealed = "[secrets]\nsealing_key = 'AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA='\nseal_payloads = true\n";
     for (order, file) in each_case([(Order::None, ""), (Order::Lane, sealed)]) {
         let database = database().await;
@@ -115,8 +115,7 @@ async fn a_handler_gets_the_same_from_memory_as_from_the_database() {
 }
 
 #[tokio::test]
-async fn a_job_whose_recording_was_not_confirmed_runs_before_the_next_heartbeat_and_loses_no_attempt()
- {
+async fn a_job_runs_as_its_first_attempt_when_the_response_to_its_recording_is_lost() {
     for order in each_case([Order::None, Order::Lane]) {
         let database = database().await;
         let pool = database.pool().await;
@@ -145,7 +144,7 @@ async fn a_job_whose_recording_was_not_confirmed_runs_before_the_next_heartbeat_
 }
 
 #[tokio::test]
-async fn new_events_do_not_keep_passing_a_retry_that_is_due() {
+async fn new_events_do_not_starve_a_retry_that_is_due() {
     let database = database().await;
     let pool = database.pool().await;
     let named = on("stripe", &["*"])
@@ -183,7 +182,7 @@ async fn new_events_do_not_keep_passing_a_retry_that_is_due() {
 }
 
 #[tokio::test]
-async fn a_pause_holds_for_a_job_whose_recording_was_waiting_for_a_lock() {
+async fn a_pause_applies_to_a_job_whose_recording_was_waiting_for_a_lock() {
     let database = database().await;
     let pool = database.pool().await;
     let (handler, mut calls) =
@@ -210,7 +209,7 @@ async fn a_pause_holds_for_a_job_whose_recording_was_waiting_for_a_lock() {
 }
 
 #[tokio::test]
-async fn a_job_that_an_unconfirmed_recording_has_queued_does_not_wait_for_the_poll() {
+async fn a_job_queued_by_an_unconfirmed_recording_does_not_wait_for_the_poll() {
     let database = database().await;
     let (proxy, through) = LossyProxy::to(&database).await;
     let (handler, mut calls) = controlled_handler(

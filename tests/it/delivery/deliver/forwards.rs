@@ -47,7 +47,7 @@ async fn recorded(head: &'static str, expected: &str) {
 }
 
 #[tokio::test]
-async fn an_accepted_forward_is_done_though_its_answer_never_ends() {
+async fn a_200_response_with_an_endless_body_completes_the_forward() {
     recorded(
         "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n",
         "ok 200",
@@ -56,7 +56,7 @@ async fn an_accepted_forward_is_done_though_its_answer_never_ends() {
 }
 
 #[tokio::test]
-async fn a_refused_forward_is_a_failure_and_no_timeout_though_its_explanation_never_ends() {
+async fn a_503_response_with_an_endless_body_is_a_failure_and_not_a_timeout() {
     recorded(
         "HTTP/1.1 503 Busy\r\ntransfer-encoding: chunked\r\n\r\n",
         "failed 503",

@@ -176,7 +176,7 @@ async fn the_destination_verifies_each_provider_as_if_it_had_sent_the_request_it
 }
 
 #[tokio::test]
-async fn a_replay_of_what_was_signed_long_ago_is_fresh() {
+async fn a_replay_of_an_old_webhook_gets_a_fresh_signature() {
     for provider in each_case(["stripe", "slack", "svix", "hubspot"]) {
         let database = database().await;
         let mut destination = Destination::answering(&[]).await;
@@ -274,7 +274,7 @@ async fn a_retry_is_signed_at_its_own_time() {
 }
 
 #[tokio::test]
-async fn a_request_that_lacks_what_its_provider_signs_is_dead_at_once_and_says_why() {
+async fn a_forward_that_cannot_be_signed_like_its_provider_is_dead_at_once() {
     let (database, pool) = database_with_effects().await;
     let mut destination = Destination::answering(&[]).await;
     let gateway = gateway(&database, "twilio", &destination.url(), "").await;

@@ -22,7 +22,7 @@ async fn impatient(database: &TestDatabase, handler: &Handler) -> Running {
 
 #[tokio::test]
 #[ignore = "system: waits through an outage"]
-async fn a_job_that_one_new_gateway_after_another_cuts_off_is_dead_and_halts_its_lane() {
+async fn a_job_cut_off_by_three_new_gateways_is_dead_and_halts_its_lane() {
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;
         let named = on("stripe", &["*"]).name("deploy").attempts(1).order(order);
@@ -57,7 +57,7 @@ async fn a_job_that_one_new_gateway_after_another_cuts_off_is_dead_and_halts_its
 
 #[tokio::test]
 #[ignore = "system: waits through an outage"]
-async fn a_rolling_deploy_ends_no_job_however_many_old_gateways_hand_it_on() {
+async fn a_job_interrupted_repeatedly_by_a_rolling_deploy_stays_ready() {
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) = controlled_handler(on("stripe", &["*"]).name("long").attempts(1));
     for run in 1..=4 {

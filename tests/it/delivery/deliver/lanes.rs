@@ -69,7 +69,7 @@ impl LaneFixture {
 }
 
 #[tokio::test]
-async fn a_failing_head_holds_up_its_own_key_and_no_other() {
+async fn a_failing_head_blocks_only_its_own_lane() {
     let (mut fixture, head) = LaneFixture::new(3, |handler| handler).await;
     let head_sequence = head.sequence;
     head.end(HandlerError::because("later").retry_after(FIVE_MINUTES));
@@ -101,7 +101,7 @@ async fn a_failing_head_holds_up_its_own_key_and_no_other() {
 }
 
 #[tokio::test]
-async fn a_head_that_blocked_its_lane_for_long_enough_retries_outside_it_and_is_marked() {
+async fn after_block_for_a_failing_head_retries_outside_its_lane_marked_out_of_order() {
     let (mut fixture, head) =
         LaneFixture::new(3, |handler| handler.block_for(Duration::from_secs(900))).await;
     let late = head.delivery;
@@ -163,7 +163,7 @@ async fn a_head_that_blocked_its_lane_for_long_enough_retries_outside_it_and_is_
 }
 
 #[tokio::test]
-async fn a_lane_with_much_to_do_leaves_its_place_to_another_when_its_turn_is_over() {
+async fn a_busy_lane_yields_its_slot_when_lane_turn_has_passed() {
     for (turn, next) in each_case([
         (Duration::from_secs(3600), "hot"),
         (Duration::ZERO, "other"),
@@ -199,7 +199,7 @@ async fn a_lane_with_much_to_do_leaves_its_place_to_another_when_its_turn_is_ove
 }
 
 #[tokio::test]
-async fn a_dead_head_lets_its_lane_go_on() {
+async fn a_lane_continues_after_its_head_is_dead() {
     let (mut fixture, head) = LaneFixture::new(2, |handler| handler).await;
     head.end(HandlerError::because("hopeless").permanent());
     fixture.calls.next().await.succeed();
@@ -209,8 +209,7 @@ async fn a_dead_head_lets_its_lane_go_on() {
 }
 
 #[tokio::test]
-async fn a_job_that_steps_aside_keeps_its_place_uses_no_failure_and_is_tried_again_when_another_ends()
- {
+async fn a_snoozed_job_counts_no_failure_and_retries_when_another_in_its_lane_ends() {
     let (mut fixture, first) = LaneFixture::new(4, |handler| handler).await;
     let order: Vec<_> = {
         let mut order = vec![first.delivery];
@@ -252,7 +251,7 @@ async fn a_job_that_steps_aside_keeps_its_place_uses_no_failure_and_is_tried_aga
 }
 
 #[tokio::test]
-async fn stepping_aside_counts_by_the_time_it_really_took() {
+async fn only_elapsed_snooze_time_counts_towards_the_snooze_limit() {
     let (mut fixture, first) = LaneFixture::new(20, |handler| handler).await;
     let aside = first.delivery;
     first.end(HandlerError::snooze(FIVE_MINUTES));
@@ -293,7 +292,7 @@ async fn stepping_aside_counts_by_the_time_it_really_took() {
 }
 
 #[tokio::test]
-async fn a_job_that_steps_aside_alone_comes_back_at_its_time_and_at_last_fails() {
+async fn a_job_that_keeps_snoozing_fails_at_the_snooze_limit() {
     for order in each_case([Order::Lane, Order::None]) {
         let (database, pool) = database_with_effects().await;
         let (handler, mut calls) =
@@ -329,7 +328,7 @@ async fn a_job_that_steps_aside_alone_comes_back_at_its_time_and_at_last_fails()
 }
 
 #[tokio::test]
-async fn a_revived_job_runs_next_at_its_original_place_and_is_marked_if_later_ones_are_done() {
+async fn a_requeued_dead_job_runs_next_in_its_lane_and_is_marked_out_of_order() {
     let (mut fixture, first) = LaneFixture::new(4, |handler| handler).await;
     let (revived, place) = (first.delivery, first.sequence);
     first.end(HandlerError::because("hopeless").permanent());

@@ -33,7 +33,7 @@ async fn log(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
 }
 
 #[tokio::test]
-async fn a_line_of_a_handler_has_its_source_delivery_handler_and_attempt() {
+async fn a_handlers_log_line_has_its_source_delivery_handler_and_attempt() {
     let lines = Log::default();
     // The spans must be present even when only warnings and errors are logged.
     let _log = lines.listen(Level::WARN);
@@ -56,7 +56,7 @@ async fn a_line_of_a_handler_has_its_source_delivery_handler_and_attempt() {
 }
 
 #[tokio::test]
-async fn a_line_about_a_request_has_its_source() {
+async fn a_log_line_about_a_request_has_its_source() {
     let lines = Log::default();
     let _log = lines.listen(Level::INFO);
 

@@ -30,7 +30,7 @@ async fn entries_read(pool: &PgPool) -> i64 {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
-async fn while_a_snapshot_is_held_looks_do_not_read_all_that_was_done_since() {
+async fn polls_do_not_rescan_finished_jobs_while_an_old_snapshot_is_held() {
     let (server, _watchdog, database) = server_of_its_own().await;
     let pool = database.pool().await;
     let done = Arc::new(AtomicI64::new(0));

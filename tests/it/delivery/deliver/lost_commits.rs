@@ -113,7 +113,7 @@ impl LostCommitFixture {
 
 #[tokio::test]
 #[ignore = "system: waits through an outage"]
-async fn a_settle_that_took_place_and_was_not_heard_of_is_not_done_again() {
+async fn a_job_does_not_run_again_when_the_response_to_its_commit_is_lost() {
     for order in [Order::None, Order::Lane] {
         for writes in [true, false] {
             let mut fixture = start_fixture(order).await;
@@ -148,7 +148,7 @@ async fn a_settle_that_took_place_and_was_not_heard_of_is_not_done_again() {
 
 #[tokio::test]
 #[ignore = "system: waits through an outage"]
-async fn a_settle_that_did_not_take_place_is_done_again_or_its_effects_are_written_again() {
+async fn after_a_lost_commit_a_job_runs_again_only_if_it_had_writes() {
     for order in [Order::None, Order::Lane] {
         // If the handler made no database writes, the worker only retries storing the result. If it made some, they
         // were rolled back together with the result, so the job runs again.
@@ -180,7 +180,7 @@ async fn a_settle_that_did_not_take_place_is_done_again_or_its_effects_are_writt
 
 #[tokio::test]
 #[ignore = "system: waits through an outage"]
-async fn a_failure_whose_settle_was_not_heard_of_counts_once() {
+async fn a_failure_counts_once_when_the_response_to_storing_it_is_lost() {
     for order in [Order::None, Order::Lane] {
         let mut fixture = start_fixture(order).await;
         let first = fixture.calls.next().await;
@@ -220,7 +220,7 @@ async fn a_failure_whose_settle_was_not_heard_of_counts_once() {
 
 #[tokio::test]
 #[ignore = "system: waits through an outage"]
-async fn a_connection_that_is_ended_while_it_commits_doubles_and_loses_nothing() {
+async fn a_connection_killed_during_commit_neither_loses_nor_duplicates_writes() {
     for order in [Order::None, Order::Lane] {
         let mut fixture = start_fixture(order).await;
         // This deferred trigger kills its own database session during the first attempt's COMMIT.
@@ -266,7 +266,7 @@ const QUIET: Duration = Duration::from_secs(60);
 
 #[tokio::test]
 #[ignore = "system: starts or restores a Postgres of its own"]
-async fn an_end_is_on_disk_before_the_next_job_of_its_key_starts() {
+async fn a_result_is_on_disk_before_the_next_job_of_its_key_starts() {
     let (server, _watchdog, database) = server_of_its_own().await;
     let pool = database.pool().await;
     // Slow down the WAL writer and the heartbeats, so that neither flushes the WAL. A commit then reaches the disk only
@@ -321,7 +321,7 @@ async fn an_end_is_on_disk_before_the_next_job_of_its_key_starts() {
 }
 
 #[tokio::test]
-async fn an_end_that_a_failover_undid_unnoticed_is_had_again_before_what_followed_it() {
+async fn a_job_whose_result_a_failover_lost_runs_again_before_its_successor() {
     let mut fixture = start_fixture(Order::Lane).await;
     let first = fixture.calls.next().await;
     execute(

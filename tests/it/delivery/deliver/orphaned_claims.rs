@@ -29,7 +29,7 @@ const PAUSE: &str = "update hookgate.subscriptions set paused = true";
 const RESUME: &str = "update hookgate.subscriptions set paused = false";
 
 #[tokio::test]
-async fn a_claim_whose_commit_was_not_heard_of_is_handed_back() {
+async fn a_job_whose_claim_was_committed_but_not_confirmed_is_requeued() {
     for order in each_case(ORDERS) {
         let (database, pool) = database_with_effects().await;
         let (handler, mut calls) =
@@ -104,7 +104,7 @@ async fn an_outage_shorter_than_the_lease_strands_no_claim_and_loses_no_result()
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
-async fn whoever_lives_through_an_outage_of_the_server_settles_what_it_ran_even_after_its_lease() {
+async fn a_worker_stores_its_results_after_a_database_outage_longer_than_its_lease() {
     const LEASE: Duration = Duration::from_secs(5);
     let folder = fresh_folder();
     let _watchdog = Watchdog::over(&folder);
@@ -168,8 +168,7 @@ async fn accepting(
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
-async fn a_forward_whose_result_an_outage_beyond_the_lease_swallowed_comes_again_under_its_key_and_in_its_place()
- {
+async fn a_forward_whose_result_is_lost_in_an_outage_is_resent_in_order_with_its_key() {
     for another in [false, true] {
         let (database, pool) = database_with_effects().await;
         let (proxy, through) = Proxy::before(&database).await;
@@ -240,7 +239,7 @@ async fn a_forward_whose_result_an_outage_beyond_the_lease_swallowed_comes_again
 }
 
 #[tokio::test]
-async fn a_job_whose_payload_cannot_be_read_is_left_alone_for_a_while_and_loses_no_attempt() {
+async fn a_job_whose_payload_cannot_be_read_is_postponed_without_using_an_attempt() {
     use_fresh_databases();
     for order in ORDERS {
         let (database, pool) = database_with_effects().await;

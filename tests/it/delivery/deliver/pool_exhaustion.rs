@@ -37,7 +37,7 @@ async fn all_end(pool: &PgPool) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: puts the gateway under load"]
-async fn handlers_end_however_many_run_at_once() {
+async fn all_jobs_finish_when_a_handler_runs_at_high_concurrency() {
     for order in [Order::Lane, Order::None] {
         let (database, pool) = database_with_effects().await;
         let (handler, mut calls) = controlled_handler(
@@ -77,7 +77,7 @@ fn writing(name: &str, order: Order) -> Handler {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: puts the gateway under load"]
-async fn handlers_that_write_take_turns_with_two_connections() {
+async fn handlers_that_write_finish_a_backlog_with_only_two_connections() {
     let (database, pool) = database_with_effects().await;
     let handlers = vec![writing("lane", Order::Lane), writing("alone", Order::None)];
     let mut config = config(&database, "");
@@ -112,7 +112,7 @@ async fn ordered_forwards_with_default_settings_work_off_a_backlog_beside_handle
 
 /// Jobs that a crash interrupted are retried concurrently, because usually none of them caused the crash.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_crash_interrupted_runs_again_side_by_side() {
+async fn jobs_interrupted_by_a_crash_are_retried_concurrently() {
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) = controlled_handler(on("stripe", &["*"]).name("slow").concurrency(8));
     let mut config = config(&database, "");
@@ -144,7 +144,7 @@ async fn what_a_crash_interrupted_runs_again_side_by_side() {
 
 #[tokio::test]
 #[ignore = "system: puts the gateway under load"]
-async fn what_just_came_does_not_wait_until_all_that_piled_up_is_done() {
+async fn a_new_event_does_not_wait_for_the_whole_backlog() {
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;
         let (handler, mut calls) =

@@ -198,7 +198,7 @@ fn length(log: &Path) -> usize {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
-async fn among_a_hundred_thousand_rows_each_statement_reads_its_own_whatever_was_analysed() {
+async fn query_plans_stay_efficient_on_large_tables_before_and_after_analyze() {
     let Some((server, _watchdog, database, pool)) = stage().await else {
         return;
     };
@@ -224,7 +224,7 @@ async fn among_a_hundred_thousand_rows_each_statement_reads_its_own_whatever_was
 /// rows.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
-async fn a_gateway_that_had_little_to_do_is_ready_for_a_hundred_thousand_rows() {
+async fn query_plans_cached_on_empty_tables_stay_efficient_on_large_ones() {
     let Some((server, _watchdog, database, pool)) = stage().await else {
         return;
     };

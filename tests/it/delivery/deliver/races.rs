@@ -23,8 +23,7 @@ async fn short_leased(database: &TestDatabase, order: Order) -> (Running, Calls)
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
-async fn a_worker_that_cannot_say_that_it_lives_starts_nothing_more_and_its_job_runs_once_elsewhere()
- {
+async fn a_worker_whose_heartbeats_are_blocked_starts_no_jobs_and_another_takes_over() {
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;
         let (mute, mut of_mute) = short_leased(&database, order).await;
@@ -73,7 +72,7 @@ async fn a_worker_that_cannot_say_that_it_lives_starts_nothing_more_and_its_job_
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
-async fn a_worker_that_cannot_say_that_it_lives_does_not_go_on_in_its_lane() {
+async fn a_worker_whose_heartbeats_are_blocked_releases_its_lane() {
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) =
         controlled_handler(on("stripe", &["*"]).name("book").order(Order::Lane));
@@ -117,7 +116,7 @@ async fn a_worker_that_cannot_say_that_it_lives_does_not_go_on_in_its_lane() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_completion_under_way_wins_over_the_rescue_that_meets_it() {
+async fn a_rescue_skips_a_job_whose_result_is_being_stored() {
     for order in each_case([Order::None, Order::Lane]) {
         let (database, pool) = database_with_effects().await;
         let (gateway, mut calls) = short_leased(&database, order).await;
@@ -193,7 +192,7 @@ async fn a_completion_under_way_wins_over_the_rescue_that_meets_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_job_recorded_while_its_lane_is_let_go_of_is_run() {
+async fn a_job_recorded_while_its_lane_is_being_released_still_runs() {
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) =
         controlled_handler(on("stripe", &["*"]).name("book").order(Order::Lane));
@@ -234,7 +233,7 @@ async fn a_job_recorded_while_its_lane_is_let_go_of_is_run() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn workers_of_one_host_name_are_told_apart() {
+async fn a_dead_workers_job_is_rescued_while_other_workers_share_a_host_name() {
     let (database, pool) = database_with_effects().await;
     let (before, mut calls) = short_leased(&database, Order::Lane).await;
     Signed::stripe_event("evt_1", "a.b", "in_1")

@@ -30,7 +30,7 @@ fn refusal(event: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_success_that_the_database_refuses_to_settle_is_a_failure_that_says_why() {
+async fn a_success_that_the_database_rejects_becomes_a_failure_with_that_error() {
     for order in each_case(ORDERS) {
         let (database, pool) = database_with_effects().await;
         // Set a long retry delay. The default backoff may be close to zero, so the test could miss the waiting job.
@@ -63,7 +63,7 @@ async fn a_success_that_the_database_refuses_to_settle_is_a_failure_that_says_wh
 
 #[tokio::test]
 #[ignore = "system: waits through an outage"]
-async fn a_job_that_can_be_settled_in_no_way_frees_its_place_and_runs_again() {
+async fn a_job_whose_result_cannot_be_stored_frees_its_slot_and_runs_again() {
     for order in ORDERS {
         let (database, pool) = database_with_effects().await;
         let (handler, mut calls) = controlled_handler(

@@ -55,7 +55,7 @@ async fn waits(pool: &PgPool, calls: &mut Calls) -> Vec<f64> {
 }
 
 #[tokio::test]
-async fn the_wait_is_drawn_below_a_bound_that_grows_and_is_capped() {
+async fn the_retry_delay_has_jitter_and_grows_up_to_the_backoff_cap() {
     for order in each_case(ORDERS) {
         let policy = |handler: Named| {
             handler.backoff(Duration::from_secs(1000), 2, Duration::from_secs(5000))
@@ -86,7 +86,7 @@ async fn the_wait_is_drawn_below_a_bound_that_grows_and_is_capped() {
 }
 
 #[tokio::test]
-async fn nothing_runs_before_its_time() {
+async fn a_retry_does_not_run_before_it_is_due() {
     for order in each_case(ORDERS) {
         let (gateway, pool, mut calls) = start_fixture(order, |handler| handler).await;
         let later = HandlerError::because("later").retry_after(Duration::from_secs(600));
@@ -111,7 +111,7 @@ async fn nothing_runs_before_its_time() {
 }
 
 #[tokio::test]
-async fn a_wait_that_was_asked_for_is_capped() {
+async fn a_handlers_retry_after_is_capped_at_one_hour() {
     for order in each_case(ORDERS) {
         let (gateway, pool, mut calls) = start_fixture(order, |handler| match order {
             Order::Lane => handler.block_for(HOUR * 2),
@@ -133,7 +133,7 @@ async fn a_wait_that_was_asked_for_is_capped() {
 }
 
 #[tokio::test]
-async fn a_used_up_budget_ends_in_a_dead_job_that_says_why_and_is_not_run_again() {
+async fn a_job_that_exhausts_its_attempts_is_dead_with_its_last_error() {
     for order in each_case(ORDERS) {
         let policy = |handler: Named| handler.attempts(3).backoff(Duration::ZERO, 1, HOUR);
         let (gateway, pool, mut calls) = start_fixture(order, policy).await;
@@ -232,7 +232,7 @@ async fn explodes_when_asked(_: Raw, _: &mut Context) -> Result<(), HandlerError
 }
 
 #[tokio::test]
-async fn a_panic_of_what_a_handler_leaves_behind_is_a_failure_like_any_other() {
+async fn a_panic_in_a_handlers_drop_or_error_display_is_a_failed_attempt() {
     let (database, pool) = database_with_effects().await;
     let named = |name: &'static str| {
         on("stripe", &["*"])
@@ -268,7 +268,7 @@ async fn a_panic_of_what_a_handler_leaves_behind_is_a_failure_like_any_other() {
 }
 
 #[tokio::test]
-async fn an_error_text_is_kept_as_far_as_postgres_can_hold_it() {
+async fn an_error_message_is_stored_truncated_and_with_nul_bytes_replaced() {
     let (gateway, pool, mut calls) = start_fixture(Order::None, |handler| handler).await;
     calls
         .next()
@@ -288,8 +288,7 @@ async fn an_error_text_is_kept_as_far_as_postgres_can_hold_it() {
 }
 
 #[tokio::test]
-async fn a_dead_job_that_its_sender_delivers_again_has_a_fresh_budget_and_goes_on_counting_attempts()
- {
+async fn a_redelivered_dead_job_gets_new_retries_and_continues_its_attempt_numbers() {
     for order in each_case(ORDERS) {
         let policy = |handler: Named| handler.attempts(2).backoff(Duration::ZERO, 1, HOUR);
         let (gateway, pool, mut calls) = start_fixture(order, policy).await;

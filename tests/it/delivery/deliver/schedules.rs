@@ -50,7 +50,7 @@ async fn waits_with(pool: &PgPool, failures: i32) -> f64 {
 }
 
 #[tokio::test]
-async fn a_list_of_waits_is_kept_to_and_ends_where_it_ends() {
+async fn a_job_follows_its_list_of_retry_delays_and_is_then_dead() {
     for order in each_case(ORDERS) {
         let listed = [secs(100), secs(5000), secs(20_000)];
         let (gateway, pool, mut calls) =
@@ -76,7 +76,7 @@ async fn a_list_of_waits_is_kept_to_and_ends_where_it_ends() {
 }
 
 #[tokio::test]
-async fn the_last_wait_repeats_where_there_are_more_attempts() {
+async fn the_last_retry_delay_repeats_if_there_are_more_attempts() {
     let options = |handler: Named| handler.retry(&[secs(100), secs(1000)]).attempts(5);
     let (gateway, pool, mut calls) = start_fixture(Order::None, options).await;
     for (failures, wait) in [(1, 100.0), (2, 1000.0), (3, 1000.0), (4, 1000.0)] {
@@ -108,7 +108,7 @@ async fn failing_for(pool: &PgPool, interval: &str) {
 }
 
 #[tokio::test]
-async fn a_job_is_dead_as_soon_as_its_next_try_would_come_after_the_horizon_and_says_so() {
+async fn a_job_is_dead_once_its_next_retry_would_exceed_give_up_after() {
     for order in ORDERS {
         // `give_up_after` applies whether or not the failing job still blocks its lane.
         for block_for in each_case([secs(100_000), secs(1)]) {
@@ -152,7 +152,7 @@ async fn a_job_is_dead_as_soon_as_its_next_try_would_come_after_the_horizon_and_
 }
 
 #[tokio::test]
-async fn a_wait_that_was_asked_for_beyond_the_horizon_is_not_waited_for() {
+async fn a_retry_after_beyond_give_up_after_makes_the_job_dead_at_once() {
     let (gateway, pool, mut calls) =
         start_fixture(Order::None, |handler| handler.give_up_after(secs(600))).await;
     calls
@@ -167,7 +167,7 @@ async fn a_wait_that_was_asked_for_beyond_the_horizon_is_not_waited_for() {
 }
 
 #[tokio::test]
-async fn a_redrive_gives_every_budget_afresh_and_keeps_what_happened() {
+async fn requeueing_a_dead_job_resets_its_limits_and_keeps_its_attempt_history() {
     for order in each_case(ORDERS) {
         let options = |handler: Named| {
             handler

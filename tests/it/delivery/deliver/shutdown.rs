@@ -16,7 +16,7 @@ use crate::support::work::{
 };
 
 #[tokio::test]
-async fn of_ten_claimed_jobs_the_running_one_ends_and_nine_go_back_untouched() {
+async fn a_shutdown_finishes_the_running_job_and_returns_the_other_claimed_jobs() {
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) =
         controlled_handler(on("stripe", &["*"]).name("lane").order(Order::Lane));
@@ -72,8 +72,7 @@ async fn of_ten_claimed_jobs_the_running_one_ends_and_nine_go_back_untouched() {
 
 #[tokio::test]
 #[ignore = "system: waits for real timeouts"]
-async fn what_does_not_end_within_the_grace_is_cut_off_rolled_back_and_ready_at_once_however_often()
-{
+async fn a_job_that_outlasts_shutdown_grace_is_rolled_back_and_requeued_every_time() {
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;
         let (handler, mut calls) =

@@ -9,7 +9,7 @@ use crate::support::work::number;
 
 #[tokio::test]
 #[ignore = "system: kills processes"]
-async fn a_worker_that_stands_still_names_the_handler_and_says_when_it_goes_on() {
+async fn a_stalled_worker_logs_the_handler_and_then_logs_its_recovery() {
     let (database, pool) = database_with_ledger().await;
     // Start and stop a worker just to register its handlers, so that received events get jobs.
     Ledger::start_worker(&database).terminate();

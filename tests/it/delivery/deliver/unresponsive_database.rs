@@ -26,7 +26,7 @@ async fn listening(database: &TestDatabase, handler: Handler) -> Running {
 
 #[tokio::test]
 #[ignore = "system: waits through an outage"]
-async fn a_worker_whose_connections_went_silent_goes_on_over_new_ones() {
+async fn a_worker_replaces_unresponsive_connections_and_finishes_its_jobs() {
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;
         let (proxy, through) = Proxy::before(&database).await;
@@ -80,7 +80,7 @@ async fn a_worker_whose_connections_went_silent_goes_on_over_new_ones() {
 
 #[tokio::test]
 #[ignore = "system: waits through an outage"]
-async fn a_listener_that_went_silent_hears_again_long_before_the_poll() {
+async fn a_silent_listen_connection_is_replaced_long_before_the_next_poll() {
     let (database, pool) = database_with_effects().await;
     let (proxy, through) = Proxy::before(&database).await;
     let (handler, mut calls) = controlled_handler(on("stripe", &["*"]).name("deaf"));
@@ -117,7 +117,7 @@ async fn a_listener_that_went_silent_hears_again_long_before_the_poll() {
 
 #[tokio::test]
 #[ignore = "system: waits through an outage"]
-async fn work_is_announced_while_handlers_hold_every_connection_of_the_workers() {
+async fn notifications_are_sent_while_handlers_hold_every_worker_connection() {
     let (database, _) = database_with_effects().await;
     let (greedy, mut held) = controlled_handler(on("github", &["*"]).name("greedy").concurrency(2));
     let mut short = config(&database, "");
@@ -148,7 +148,7 @@ async fn work_is_announced_while_handlers_hold_every_connection_of_the_workers()
 
 #[tokio::test]
 #[ignore = "system: waits through an outage"]
-async fn a_burst_is_announced_a_few_times_a_second() {
+async fn notifications_for_a_burst_of_events_are_throttled() {
     let (database, pool) = database_with_effects().await;
     let (handler, _calls) = controlled_handler(on("stripe", &["*"]).name("burst"));
     let gateway = start(&database, "", vec![handler]).await;

@@ -169,7 +169,7 @@ async fn a_step_that_another_job_relies_on_is_not_undone() {
 }
 
 #[tokio::test]
-async fn two_jobs_that_rely_on_one_step_and_end_badly_undo_it_once() {
+async fn two_dead_jobs_that_share_a_step_compensate_it_once() {
     let (database, pool) = database_with_effects().await;
     let (bank, mut calls) = bank();
     let handlers = vec![
@@ -250,7 +250,7 @@ async fn steps_of_a_job_that_ended_without_its_compensations_are_undone_later() 
 }
 
 #[tokio::test]
-async fn an_erasure_leaves_a_job_alone_whose_step_may_have_to_be_undone() {
+async fn an_erasure_skips_a_job_whose_step_may_need_compensation() {
     let (database, pool) = database_with_effects().await;
     let (bank, mut calls) = bank();
     let handlers = vec![
@@ -312,7 +312,7 @@ async fn a_job_that_relies_on_an_erased_step_is_dead_at_once() {
 }
 
 #[tokio::test]
-async fn a_step_whose_compensation_nobody_makes_is_refused_before_its_call() {
+async fn a_step_without_a_handler_for_its_compensation_fails_before_its_call() {
     let (database, pool) = database_with_effects().await;
     let (bank, calls) = bank();
     let gateway = start(

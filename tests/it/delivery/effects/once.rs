@@ -62,7 +62,7 @@ async fn a_business_key_counts_as_processed_only_once_its_effects_are_committed(
 /// A `cx.once` record is deleted only when its delivery can no longer run again. An old delivery keeps its records for
 /// as long as it has an unfinished job.
 #[tokio::test]
-async fn guards_go_when_no_payload_needs_them_any_more() {
+async fn once_and_step_records_are_purged_when_their_delivery_can_no_longer_run() {
     enable_housekeeping();
     let (database, pool) = database_with_effects().await;
     let id = |year: i64, n: u128| {

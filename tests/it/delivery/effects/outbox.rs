@@ -85,7 +85,7 @@ async fn a_handler_that_publishes_and_then_fails_sends_nothing() {
 }
 
 #[tokio::test]
-async fn a_message_goes_out_as_a_standard_webhook_and_names_the_delivery_that_it_began_with() {
+async fn a_message_is_forwarded_as_a_standard_webhook_with_its_operation_id() {
     let (database, pool) = database_with_effects().await;
     let mut destination = Destination::answering(&[500]).await;
     let forward = format!(
@@ -305,7 +305,7 @@ async fn a_message_is_sealed_like_a_payload_while_it_waits() {
 }
 
 #[tokio::test]
-async fn a_topic_has_no_spaces() {
+async fn publish_rejects_a_topic_with_spaces() {
     async fn misnamed(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
         cx.publish("order paid", json!({})).await
     }
@@ -340,7 +340,7 @@ async fn a_topic_has_no_spaces() {
 }
 
 #[tokio::test]
-async fn a_handler_that_takes_its_own_messages_comes_to_an_end() {
+async fn a_handler_that_consumes_its_own_messages_is_stopped_after_16() {
     async fn echo(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
         cx.publish("ping", json!({})).await
     }

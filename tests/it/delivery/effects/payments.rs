@@ -144,7 +144,7 @@ async fn paid_and_shipped(pool: &PgPool) -> (i64, i64) {
 
 #[tokio::test]
 #[ignore = "system: kills processes"]
-async fn an_external_call_ends_and_the_process_dies_before_writing_it_down() {
+async fn a_crash_before_a_steps_result_is_stored_repeats_the_call_with_the_same_key() {
     let ((database, pool), (bank, mut charges)) = (tables().await, bank().await);
     let port = free_port();
     let payments = Payments::start(&database, bank, port);
@@ -167,7 +167,7 @@ async fn an_external_call_ends_and_the_process_dies_before_writing_it_down() {
 
 #[tokio::test]
 #[ignore = "system: kills processes"]
-async fn the_process_dies_right_after_the_commit_and_the_message_is_sent() {
+async fn a_message_is_still_sent_after_a_crash_right_after_the_commit() {
     let ((database, pool), (bank, mut charges)) = (tables().await, bank().await);
     let port = free_port();
     let payments = Payments::start(&database, bank, port);

@@ -77,7 +77,7 @@ async fn paid_with(pool: &PgPool, charge: i64, times: i64) {
 }
 
 #[tokio::test]
-async fn another_amount_neither_gets_the_result_nor_is_sent_under_the_same_key() {
+async fn a_shared_step_with_a_different_input_fails_without_a_call() {
     for is_finished in each_case([true, false]) {
         let (_database, pool, gateway, mut calls) = shop().await;
         deliver(&gateway, "evt_1", "1200").await;

@@ -95,7 +95,7 @@ async fn charge(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
 }
 
 #[tokio::test]
-async fn an_unfinished_step_runs_again_with_the_same_key_while_the_other_side_remembers_it() {
+async fn an_unfinished_step_is_retried_with_the_same_idempotency_key() {
     let (database, pool) = database_with_effects().await;
     let (bank, mut charges) = bank();
     let gateway = gateway(&database, "", bank, quick("pay").run(charge)).await;
@@ -157,7 +157,7 @@ async fn charge_unremembered(_: Raw, cx: &mut Context) -> Result<(), HandlerErro
 }
 
 #[tokio::test]
-async fn a_person_decides_if_the_other_side_has_forgotten_the_key_of_an_unfinished_step() {
+async fn an_unfinished_step_whose_key_has_expired_is_held_for_approval() {
     let (database, pool) = database_with_effects().await;
     let (bank, mut charges) = bank();
     let gateway = gateway(&database, "", bank, quick("pay").run(charge_unremembered)).await;
@@ -220,7 +220,7 @@ async fn charge_verified(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
 }
 
 #[tokio::test]
-async fn a_forgotten_call_is_looked_up_and_made_only_if_it_had_no_effect() {
+async fn a_step_whose_key_has_expired_is_repeated_only_if_verify_finds_no_effect() {
     for found in each_case([7, 0]) {
         let (database, pool) = database_with_effects().await;
         let (bank, mut charges) = bank();
@@ -256,7 +256,7 @@ async fn refund(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
 }
 
 #[tokio::test]
-async fn two_deliveries_with_one_business_meaning_make_one_call() {
+async fn two_deliveries_that_share_a_step_make_one_call() {
     let (database, pool) = database_with_effects().await;
     let (bank, mut charges) = bank();
     let gateway = gateway(&database, "", bank, quick("refund").run(refund)).await;
@@ -289,7 +289,7 @@ async fn two_deliveries_with_one_business_meaning_make_one_call() {
 
 /// Two jobs share a step. When the first job's call fails, the second job makes the call with the same idempotency key.
 #[tokio::test]
-async fn a_failed_call_is_free_for_the_other_delivery_of_its_meaning() {
+async fn after_a_shared_step_fails_another_job_makes_the_call_with_the_same_key() {
     let (database, pool) = database_with_effects().await;
     let (bank, mut charges) = bank();
     let gateway = gateway(&database, "", bank, quick("refund").run(refund)).await;
@@ -360,7 +360,7 @@ async fn report(handler: hookgate::Handler, pool: &PgPool) -> (Outcome, String) 
 
 /// This test uses the `testing` module, which can run steps without hookgate's tables.
 #[tokio::test]
-async fn a_step_is_refused_after_the_transaction_and_under_a_name_that_is_taken() {
+async fn a_step_is_rejected_after_cx_tx_or_with_a_duplicate_or_empty_name() {
     use_fresh_databases();
     async fn works(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
         let one: u8 = cx.step("one", async |_| Ok(1)).await?;

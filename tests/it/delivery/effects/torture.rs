@@ -54,7 +54,7 @@ async fn pay(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
 }
 
 #[tokio::test]
-async fn a_handler_with_a_step_a_guard_and_a_message_passes() {
+async fn torture_passes_a_correct_handler_with_a_step_cx_once_and_a_message() {
     let pool = pool().await;
     // There are seven crash points: before and after the external call, after the step, at the start and end of the
     // transaction, at `cx.once`, and at `cx.publish`.
@@ -75,7 +75,7 @@ async fn broken(handler: Handler) -> String {
 }
 
 #[tokio::test]
-async fn a_broken_handler_is_caught_and_told_why() {
+async fn torture_catches_broken_handlers_and_explains_each_failure() {
     async fn unguarded(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
         book("x", cx).await
     }
@@ -118,7 +118,7 @@ async fn a_broken_handler_is_caught_and_told_why() {
 }
 
 #[tokio::test]
-async fn verify_must_find_a_call_whose_key_is_forgotten() {
+async fn torture_checks_that_verify_finds_a_call_whose_key_has_expired() {
     /// Runs a `charge` step whose `verify` callback always returns `found`.
     async fn verifies(found: Option<String>, cx: &mut Context) -> Result<(), HandlerError> {
         let charge = cx
@@ -154,7 +154,7 @@ async fn verify_must_find_a_call_whose_key_is_forgotten() {
 }
 
 #[tokio::test]
-async fn a_handler_that_leaves_the_work_to_its_fenced_rival_is_caught() {
+async fn torture_catches_a_handler_that_skips_work_while_a_fenced_attempt_runs() {
     static RUNNING: Mutex<()> = Mutex::const_new(());
     async fn skips(event: Raw, cx: &mut Context) -> Result<(), HandlerError> {
         let Ok(_running) = RUNNING.try_lock() else {
@@ -181,7 +181,7 @@ async fn a_handler_that_leaves_the_work_to_its_fenced_rival_is_caught() {
 }
 
 #[tokio::test]
-async fn a_late_write_of_a_fenced_attempt_is_caught() {
+async fn torture_catches_a_late_write_of_a_fenced_attempt() {
     async fn reports(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
         let status = if cx.once("payment", "order 17").await? {
             "paid"
@@ -240,7 +240,7 @@ async fn book_once(charge: &str, cx: &mut Context) -> Result<(), HandlerError> {
 }
 
 #[tokio::test]
-async fn a_step_that_makes_a_new_key_for_every_call_is_caught() {
+async fn torture_catches_a_step_that_makes_a_new_key_for_every_call() {
     async fn own_key(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
         let charge: String = cx
             .step("charge", async |_| {
@@ -273,7 +273,7 @@ async fn a_step_that_makes_a_new_key_for_every_call_is_caught() {
 }
 
 #[tokio::test]
-async fn counting_catches_a_new_key_that_no_result_shows() {
+async fn torture_with_counting_catches_duplicate_effects_that_no_result_shows() {
     async fn pays(plan: serde_json::Value, cx: &mut Context) -> Result<(), HandlerError> {
         let ledger = cx.state::<Ledger>()?;
         let charge = |key| drop(ledger.charge(key));
@@ -307,7 +307,7 @@ async fn counting_catches_a_new_key_that_no_result_shows() {
 }
 
 #[tokio::test]
-async fn a_step_may_be_declared_to_vary_but_its_input_may_not() {
+async fn torture_allows_a_step_declared_as_varying_but_not_a_varying_input() {
     async fn draws(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
         let lot: String = cx.step("draw", async |_| Ok(new_key())).await?;
         book_once(&lot, cx).await

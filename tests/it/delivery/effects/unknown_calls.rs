@@ -202,7 +202,7 @@ impl Shop {
 }
 
 #[tokio::test]
-async fn a_call_that_may_still_be_at_work_is_not_made_again() {
+async fn a_call_that_may_still_be_in_progress_is_not_repeated() {
     let mut shop = Shop::unanswered("verifies, forgets", 9).await;
     make_jobs_due(&shop.pool).await;
     shop.answer("looks up KEY", 0).await;
@@ -221,7 +221,7 @@ async fn a_call_that_may_still_be_at_work_is_not_made_again() {
 }
 
 #[tokio::test]
-async fn asking_does_not_prolong_the_wait_and_a_new_call_does() {
+async fn a_new_call_restarts_verify_wait_but_a_lookup_does_not() {
     let mut shop = Shop::unanswered("verifies, forgets", 9).await;
     let ended =
         "select (extract(epoch from busy_until) * 1000)::bigint from hookgate.durable_steps";
@@ -259,7 +259,7 @@ async fn asking_does_not_prolong_the_wait_and_a_new_call_does() {
 }
 
 #[tokio::test]
-async fn the_charge_of_a_dead_job_is_found_and_undone_and_the_job_goes_no_further() {
+async fn a_dead_jobs_uncertain_charge_is_verified_and_compensated() {
     let mut shop = Shop::unanswered("reserves, verifies", 1).await;
     // The finished step is undone at once, and the check has to get past it.
     let mut first = Vec::new();
@@ -301,7 +301,7 @@ async fn a_dead_job_whose_call_had_no_effect_undoes_nothing() {
 }
 
 #[tokio::test]
-async fn a_cancelled_job_keeps_its_charge_and_a_person_is_told() {
+async fn a_cancelled_job_keeps_its_charge_and_raises_an_alert() {
     let mut shop = Shop::unanswered("verifies", 9).await;
     shop.post("jobs/cancel", json!({ "delivery": shop.delivery }))
         .await;
@@ -317,7 +317,7 @@ async fn a_cancelled_job_keeps_its_charge_and_a_person_is_told() {
 }
 
 #[tokio::test]
-async fn a_person_is_told_of_a_call_that_nothing_can_verify() {
+async fn an_uncertain_call_without_verify_is_reported_to_the_operator() {
     let dead = Shop::unanswered("plain", 1).await;
     let rejected = Shop::unanswered("forgets", 9).await;
     make_jobs_due(&rejected.pool).await;
@@ -340,7 +340,7 @@ async fn a_person_is_told_of_a_call_that_nothing_can_verify() {
 }
 
 #[tokio::test]
-async fn a_person_is_told_if_verify_keeps_failing() {
+async fn a_permanent_error_in_verify_is_reported_to_the_operator() {
     let mut shop = Shop::unanswered("verifies", 1).await;
     shop.calls
         .next()
@@ -351,7 +351,7 @@ async fn a_person_is_told_if_verify_keeps_failing() {
 }
 
 #[tokio::test]
-async fn a_call_that_was_refused_at_once_is_not_in_doubt() {
+async fn a_call_that_fails_permanently_is_not_uncertain() {
     let shop = Shop::failing("plain", 1, "declined".permanent()).await;
     assert_eq!(
         (

@@ -66,7 +66,7 @@ fn healthy(other: &Destination) -> String {
 /// Jobs use no retry attempts while the circuit breaker is open, and one successful probe closes it
 /// (E09 in docs/CASES.md).
 #[tokio::test]
-async fn while_it_is_open_no_attempt_is_burned_and_one_success_closes_it() {
+async fn an_open_breaker_uses_no_attempts_and_one_successful_probe_closes_it() {
     let (database, pool) = database_with_effects().await;
     let destination = MockDestination::answering(500).await;
     let mut other = Destination::answering(&[]).await;
@@ -113,7 +113,7 @@ async fn while_it_is_open_no_attempt_is_burned_and_one_success_closes_it() {
 }
 
 #[tokio::test]
-async fn a_forward_goes_on_while_another_one_to_the_same_host_is_left_alone() {
+async fn an_open_breaker_does_not_stop_another_forward_to_the_same_host() {
     let (database, pool) = database_with_effects().await;
     let destination = MockDestination::answering(500).await;
     let toml = format!(
@@ -147,7 +147,7 @@ async fn a_forward_goes_on_while_another_one_to_the_same_host_is_left_alone() {
 }
 
 #[tokio::test]
-async fn a_try_that_fails_opens_it_again_for_longer() {
+async fn a_failed_probe_reopens_the_breaker_for_longer() {
     let (database, pool) = database_with_effects().await;
     let destination = MockDestination::answering(500).await;
     let gateway = start(
@@ -172,7 +172,7 @@ async fn a_try_that_fails_opens_it_again_for_longer() {
 /// The breaker's probe must run even if the only job's retry is an hour away, because the destination may recover much
 /// sooner.
 #[tokio::test]
-async fn a_try_does_not_wait_for_the_retry_of_the_only_job() {
+async fn a_breaker_probe_does_not_wait_for_the_only_jobs_retry_delay() {
     for order in each_case(["none", "lane"]) {
         let (database, pool) = database_with_effects().await;
         let destination = MockDestination::answering(500).await;
@@ -194,7 +194,7 @@ async fn a_try_does_not_wait_for_the_retry_of_the_only_job() {
 }
 
 #[tokio::test]
-async fn a_destination_with_too_few_events_to_open_it_is_tested_too_and_that_uses_up_no_retry() {
+async fn a_failing_destination_is_probed_for_free_even_if_its_breaker_is_closed() {
     for order in each_case(["none", "lane"]) {
         let (database, pool) = database_with_effects().await;
         let destination = MockDestination::answering(500).await;
@@ -226,7 +226,7 @@ async fn a_destination_with_too_few_events_to_open_it_is_tested_too_and_that_use
 }
 
 #[tokio::test]
-async fn what_an_event_is_to_blame_for_opens_nothing() {
+async fn responses_with_status_400_do_not_open_the_breaker() {
     let (database, pool) = database_with_effects().await;
     let destination = MockDestination::answering(400).await;
     let gateway = start(
@@ -247,7 +247,7 @@ async fn what_an_event_is_to_blame_for_opens_nothing() {
 }
 
 #[tokio::test]
-async fn a_503_that_says_when_to_come_back_keeps_it_open_until_then() {
+async fn a_503_with_retry_after_keeps_the_breaker_open_until_that_time() {
     let (database, pool) = database_with_effects().await;
     let destination = MockDestination::answering(503).await;
     destination.retry_after(7_200);
@@ -265,7 +265,7 @@ async fn a_503_that_says_when_to_come_back_keeps_it_open_until_then() {
 }
 
 #[tokio::test]
-async fn a_forward_may_do_without() {
+async fn a_forward_with_breaker_false_keeps_retrying_and_opens_no_breaker() {
     let (database, pool) = database_with_effects().await;
     let destination = MockDestination::answering(500).await;
     let gateway = start(
@@ -284,7 +284,7 @@ async fn a_forward_may_do_without() {
 }
 
 #[tokio::test]
-async fn of_two_gateways_one_job_tries_it() {
+async fn two_gateways_send_only_one_breaker_probe() {
     let (database, pool) = database_with_effects().await;
     let destination = MockDestination::answering(500).await;
     let mut other = Destination::answering(&[]).await;
@@ -344,7 +344,7 @@ async fn of_two_gateways_one_job_tries_it() {
 }
 
 #[tokio::test]
-async fn a_try_whose_worker_crashed_is_made_by_another() {
+async fn the_breaker_probe_of_a_crashed_worker_is_taken_over_when_it_expires() {
     let (database, pool) = database_with_effects().await;
     let destination = MockDestination::answering(204).await;
     let mut other = Destination::answering(&[]).await;
@@ -387,7 +387,7 @@ async fn a_try_whose_worker_crashed_is_made_by_another() {
 }
 
 #[tokio::test]
-async fn a_try_that_could_not_start_is_made_again_at_once() {
+async fn a_breaker_probe_that_could_not_start_is_retried_at_once() {
     use_fresh_databases();
     let (database, pool) = database_with_effects().await;
     let destination = MockDestination::answering(204).await;
@@ -423,7 +423,7 @@ async fn a_try_that_could_not_start_is_made_again_at_once() {
 }
 
 #[tokio::test]
-async fn what_waits_for_its_destination_keeps_its_order_and_blocks_nothing_by_that() {
+async fn jobs_behind_an_open_breaker_keep_their_order_beyond_block_for() {
     let (database, pool) = database_with_effects().await;
     let destination = MockDestination::answering(500).await;
     let lane = destination.forward("app", "order = 'lane'\nblock_for = '15m'");
@@ -490,7 +490,7 @@ async fn what_waits_for_its_destination_keeps_its_order_and_blocks_nothing_by_th
 }
 
 #[tokio::test]
-async fn a_success_after_failures_is_written_once_and_starts_the_count_afresh() {
+async fn a_success_resets_the_breakers_failure_count_with_one_write() {
     let (database, pool) = database_with_effects().await;
     let destination = MockDestination::answering(500).await;
     let forward = destination.forward("app", "").replace("'1ms'", "'1h'");
@@ -515,7 +515,7 @@ async fn a_success_after_failures_is_written_once_and_starts_the_count_afresh() 
 }
 
 #[tokio::test]
-async fn while_it_is_open_its_jobs_are_not_even_claimed() {
+async fn jobs_are_not_claimed_while_their_breaker_is_open() {
     let (database, pool) = database_with_effects().await;
     let destination = MockDestination::answering(500).await;
     let mut other = Destination::answering(&[]).await;

@@ -70,7 +70,7 @@ where
 }
 
 #[tokio::test]
-async fn a_call_that_is_refused_costs_no_attempt_and_keeps_its_place() {
+async fn a_call_blocked_by_a_dependencys_breaker_counts_no_failure_and_keeps_its_order() {
     for order in each_case([Order::None, Order::Lane]) {
         let (database, pool) = database_with_effects().await;
         let ledger = Ledger::default();
@@ -146,7 +146,7 @@ async fn a_call_that_is_refused_costs_no_attempt_and_keeps_its_place() {
 }
 
 #[tokio::test]
-async fn a_call_that_the_timeout_cuts_off_counts_as_failed_and_a_permanent_error_does_not() {
+async fn a_timeout_counts_against_a_dependencys_breaker_but_a_permanent_error_does_not() {
     let (database, pool) = database_with_effects().await;
     let named = |name: &str| {
         on("stripe", &["*"])

@@ -110,7 +110,7 @@ async fn a_breaker_is_opened_and_closed_by_hand_and_both_are_audited() {
 }
 
 #[tokio::test]
-async fn an_order_about_a_host_is_for_all_forwards_there_and_for_a_dependency_of_that_name() {
+async fn opening_or_closing_a_breaker_by_host_applies_to_all_its_forwards() {
     let (database, pool) = database_with_effects().await;
     let destination = MockDestination::answering(204).await;
     let gateway = start(
@@ -167,7 +167,7 @@ async fn an_order_about_a_host_is_for_all_forwards_there_and_for_a_dependency_of
 }
 
 #[tokio::test]
-async fn an_open_breaker_that_no_job_tries_is_forgotten() {
+async fn an_open_breaker_that_no_job_probes_is_eventually_deleted() {
     enable_housekeeping();
     let (database, pool) = database_with_effects().await;
     let open = "insert into hookgate.breakers (name, state, openings, opened_at, open_until) values
@@ -192,7 +192,7 @@ async fn an_open_breaker_that_no_job_tries_is_forgotten() {
 }
 
 #[test]
-fn what_would_let_nothing_through_is_refused_by_name() {
+fn invalid_rate_weight_share_and_breaker_options_are_rejected_by_name() {
     let forward = "[source.s]\nprovider = 'stripe'\nsecrets = [{ literal = 'whsec_x' }]\n[[forward]]\nname = 'app'\nfrom = 's'\n\
                    to = 'http://127.0.0.1:9'\nsign = 'none'\n";
     let refused = [

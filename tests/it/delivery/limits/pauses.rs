@@ -61,7 +61,7 @@ async fn take(
 }
 
 #[tokio::test]
-async fn everything_reaches_a_destination_with_a_limit_and_nothing_counts_as_failed() {
+async fn a_rate_limited_destination_gets_every_event_and_429s_count_no_failures() {
     let (database, pool) = database_with_effects().await;
     let ((guarded, of_guarded), (free, of_free)) = (limited().await, limited().await);
     let forward = |name: &str, to: SocketAddr, more: &str| {
@@ -98,7 +98,7 @@ async fn everything_reaches_a_destination_with_a_limit_and_nothing_counts_as_fai
 }
 
 #[tokio::test]
-async fn nothing_is_sent_before_the_time_that_a_429_names() {
+async fn a_429_pauses_the_forward_until_its_retry_after() {
     let (database, pool) = database_with_effects().await;
     let destination = MockDestination::answering(429).await;
     destination.retry_after(1800);
@@ -145,7 +145,7 @@ async fn nothing_is_sent_before_the_time_that_a_429_names() {
 }
 
 #[tokio::test]
-async fn a_destination_that_answers_nothing_but_429_is_given_up_in_the_end() {
+async fn a_job_that_only_gets_429_is_dead_once_give_up_after_has_passed() {
     enable_housekeeping();
     let (database, pool) = database_with_effects().await;
     let destination = MockDestination::answering(429).await;

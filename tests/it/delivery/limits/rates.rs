@@ -33,7 +33,7 @@ async fn since_empty(pool: &PgPool) -> (i64, i64) {
 
 /// The rate limit also applies to a backlog that built up while the destination was down (E09 in docs/CASES.md).
 #[tokio::test]
-async fn a_rate_holds_over_two_gateways_in_lanes_and_outside_for_first_runs_and_retries() {
+async fn a_rate_limit_applies_across_gateways_to_first_attempts_and_retries() {
     for order in each_case([Order::None, Order::Lane]) {
         let (database, pool) = database_with_effects().await;
         let handler = || {
@@ -81,7 +81,7 @@ async fn a_rate_holds_over_two_gateways_in_lanes_and_outside_for_first_runs_and_
 }
 
 #[tokio::test]
-async fn a_token_is_taken_by_what_starts_and_not_by_who_asks() {
+async fn a_rate_token_is_spent_only_when_a_job_starts() {
     let (database, pool) = database_with_effects().await;
     let named = on("stripe", &["*"])
         .name("limited")
@@ -117,7 +117,7 @@ async fn a_token_is_taken_by_what_starts_and_not_by_who_asks() {
 }
 
 #[tokio::test]
-async fn what_waits_for_a_token_starts_when_there_is_one_and_not_at_the_next_poll() {
+async fn a_rate_limited_job_starts_when_a_token_is_available_without_a_poll() {
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) = controlled_handler(
         on("stripe", &["*"])

@@ -89,7 +89,7 @@ async fn a_delayed_event_replaces_a_failing_one_when_it_is_due() {
 }
 
 #[tokio::test]
-async fn the_newest_runs_once_its_key_is_quiet_or_the_bound_is_reached() {
+async fn debounce_runs_the_newest_event_after_the_quiet_period_or_the_maximum_wait() {
     let mut fixture =
         OrderFixture::new(|handler| handler.order(Order::Latest).debounce(HOUR, 2 * HOUR)).await;
     let newest = fixture.send("evt_2", "a", 2).await;
@@ -154,7 +154,7 @@ async fn with_batch_each_keys_burst_is_one_request_in_the_order_of_versions() {
 }
 
 #[tokio::test]
-async fn a_burst_ends_when_it_is_quiet_although_the_option_is_gone() {
+async fn a_waiting_event_runs_after_its_quiet_period_even_if_debounce_is_removed() {
     let mut fixture =
         OrderFixture::new(|handler| handler.order(Order::Lane).debounce(HOUR, 9 * HOUR)).await;
     let waiting = fixture.send("evt_1", "a", 1).await;
@@ -228,7 +228,7 @@ async fn a_replay_ends_a_debounce() {
 }
 
 #[tokio::test]
-async fn a_job_that_an_operator_queues_for_the_first_time_waits_too() {
+async fn a_job_first_created_by_a_replay_still_waits_for_its_delay() {
     let mut fixture = OrderFixture::new(|handler| handler.delay(HOUR)).await;
     let sent = fixture.send("evt_1", "a", 1).await;
     execute(&fixture.pool, "delete from hookgate.jobs").await;
@@ -241,7 +241,7 @@ async fn a_job_that_an_operator_queues_for_the_first_time_waits_too() {
 }
 
 #[tokio::test]
-async fn older_events_behind_a_failed_burst_are_marked() {
+async fn older_events_behind_a_failed_burst_are_marked_out_of_order() {
     let mut app = Destination::answering(&[500]).await;
     let fixture = OrderFixture::forwarding(
         &app.url(),

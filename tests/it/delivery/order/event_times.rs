@@ -53,7 +53,7 @@ async fn wait_for_jobs(fixture: &OrderFixture) {
 }
 
 #[tokio::test]
-async fn a_watermark_with_an_events_time_hides_only_older_states() {
+async fn a_watermark_stored_as_an_event_time_makes_only_older_states_stale() {
     let mut fixture = start().await;
     let first = send(&fixture, 10, 15).await;
     fixture.runs(first).await;
@@ -70,7 +70,7 @@ async fn a_watermark_with_an_events_time_hides_only_older_states() {
 }
 
 #[tokio::test]
-async fn a_queued_job_with_an_events_time_does_not_supersede_a_newer_state() {
+async fn a_queued_job_versioned_by_event_time_does_not_supersede_a_newer_state() {
     let mut fixture = start().await;
     fixture.post("pause", json!({"all": true})).await;
     let older = send(&fixture, 10, 15).await;
@@ -84,7 +84,7 @@ async fn a_queued_job_with_an_events_time_does_not_supersede_a_newer_state() {
 }
 
 #[tokio::test]
-async fn the_events_time_decides_between_states_with_the_same_time_of_change() {
+async fn the_event_time_breaks_a_tie_between_states_with_the_same_update_time() {
     let mut fixture = start().await;
     let newer = send(&fixture, 10, 16).await;
     fixture.runs(newer).await;

@@ -83,7 +83,7 @@ async fn a_handler_orders_by_its_own_key_and_version_and_falls_back_to_its_sourc
 }
 
 #[tokio::test]
-async fn a_gateway_that_only_receives_orders_by_the_key_of_a_handler_it_does_not_contain() {
+async fn an_ingest_only_gateway_uses_the_ordering_key_of_a_handler_it_does_not_have() {
     let database = database().await;
     let pool = database.pool().await;
     let named = || {
@@ -128,7 +128,7 @@ async fn a_gateway_that_only_receives_orders_by_the_key_of_a_handler_it_does_not
 }
 
 #[tokio::test]
-async fn in_a_batch_each_element_has_its_own_place_by_the_handlers_key() {
+async fn each_element_of_a_batch_is_ordered_by_the_handlers_own_key() {
     let hubspot = Batching {
         provider: "hubspot",
         secret: "app-secret",
@@ -176,7 +176,7 @@ async fn in_a_batch_each_element_has_its_own_place_by_the_handlers_key() {
 }
 
 #[tokio::test]
-async fn a_forward_says_the_key_it_is_ordered_by() {
+async fn a_forward_sends_its_ordering_key_in_the_hookgate_lane_header() {
     let database = database().await;
     let mut destination = crate::support::destination::Destination::answering(&[200]).await;
     let forward = format!(

@@ -106,7 +106,7 @@ async fn an_older_version_that_comes_later_is_stale_and_never_applied() {
 }
 
 #[tokio::test]
-async fn what_was_not_handled_well_leaves_no_mark() {
+async fn a_failed_job_does_not_make_older_versions_stale() {
     let mut fixture = latest().await;
     let nine = fixture.send("evt_9", "hot", 9).await;
     let running = fixture.calls.next().await;
@@ -145,7 +145,7 @@ async fn what_was_not_handled_well_leaves_no_mark() {
 }
 
 #[tokio::test]
-async fn a_dead_one_that_is_older_than_what_was_handled_since_ends_stale_when_redriven() {
+async fn a_replayed_dead_job_is_stale_if_a_newer_version_has_run() {
     let mut fixture = latest().await;
     let three = fixture.send("evt_3", "hot", 3).await;
     fixture
@@ -174,7 +174,7 @@ async fn a_dead_one_that_is_older_than_what_was_handled_since_ends_stale_when_re
 }
 
 #[tokio::test]
-async fn of_equal_versions_the_later_wins_and_both_are_marked() {
+async fn with_equal_versions_the_later_event_wins_and_both_are_marked_ambiguous() {
     let mut fixture = latest().await;
     fixture.send("evt_0", "hot", 1).await;
     let running = fixture.calls.next().await;
@@ -195,7 +195,7 @@ async fn of_equal_versions_the_later_wins_and_both_are_marked() {
 }
 
 #[tokio::test]
-async fn a_newer_one_does_not_wait_for_the_retry_of_what_it_replaces_and_an_older_one_does() {
+async fn a_newer_event_supersedes_a_waiting_retry_but_an_older_event_waits() {
     let mut fixture = latest().await;
     let five = fixture.send("evt_5", "hot", 5).await;
     fixture
@@ -233,7 +233,7 @@ async fn a_newer_one_does_not_wait_for_the_retry_of_what_it_replaces_and_an_olde
 }
 
 #[tokio::test]
-async fn a_newer_one_that_came_while_it_ran_takes_the_place_of_a_failed_one_at_once() {
+async fn a_failed_job_is_superseded_at_once_by_a_newer_queued_event() {
     let mut fixture = latest().await;
     let five = fixture.send("evt_5", "hot", 5).await;
     let running = fixture.calls.next().await;
@@ -247,7 +247,7 @@ async fn a_newer_one_that_came_while_it_ran_takes_the_place_of_a_failed_one_at_o
 }
 
 #[tokio::test]
-async fn the_newest_never_leaves_its_lane_however_long_it_fails() {
+async fn a_failing_newest_event_stays_in_its_lane_however_long_it_fails() {
     enable_housekeeping();
     let mut fixture = latest().await;
     fixture.send("evt_5", "hot", 5).await;
@@ -282,7 +282,7 @@ async fn the_newest_never_leaves_its_lane_however_long_it_fails() {
 }
 
 #[tokio::test]
-async fn one_that_steps_aside_comes_back_with_whatever_comes_next_unless_that_is_newer() {
+async fn a_snoozed_job_is_superseded_by_a_newer_event_but_not_by_an_older_one() {
     let mut fixture = latest().await;
     let five = fixture.send("evt_5", "hot", 5).await;
     fixture
@@ -306,7 +306,7 @@ async fn one_that_steps_aside_comes_back_with_whatever_comes_next_unless_that_is
 }
 
 #[tokio::test]
-async fn an_older_event_replayed_by_force_runs_and_does_not_lower_the_mark() {
+async fn a_forced_replay_of_an_older_event_runs_and_does_not_lower_the_watermark() {
     let mut fixture = latest().await;
     let three = fixture.send("evt_3", "hot", 3).await;
     fixture.calls.next().await.succeed();
@@ -336,7 +336,7 @@ async fn an_older_event_replayed_by_force_runs_and_does_not_lower_the_mark() {
 }
 
 #[tokio::test]
-async fn what_comes_while_an_older_event_is_replayed_has_the_last_word() {
+async fn a_queued_newer_event_runs_after_the_forced_replay_of_an_older_one() {
     let mut fixture = latest().await;
     let three = fixture.send("evt_3", "hot", 3).await;
     fixture.calls.next().await.succeed();
@@ -366,7 +366,7 @@ async fn what_comes_while_an_older_event_is_replayed_has_the_last_word() {
 
 #[tokio::test]
 #[ignore = "system: waits through an outage"]
-async fn a_settle_that_would_put_something_older_over_something_newer_is_fenced() {
+async fn a_job_is_stale_and_rolled_back_if_the_watermark_passes_it_while_it_runs() {
     let mut fixture = latest().await;
     fixture.send("evt_5", "hot", 5).await;
     let running = fixture.calls.next().await;
@@ -393,7 +393,7 @@ async fn a_settle_that_would_put_something_older_over_something_newer_is_fenced(
 }
 
 #[tokio::test]
-async fn events_without_a_version_are_as_new_as_they_come() {
+async fn events_without_a_version_supersede_each_other_in_arrival_order() {
     let (handler, calls) = crate::support::controlled_handler::controlled_handler(
         hookgate::on("standard", &["*"])
             .name("ordered")
@@ -420,7 +420,7 @@ async fn events_without_a_version_are_as_new_as_they_come() {
 }
 
 #[tokio::test]
-async fn a_mark_outlives_an_idle_lane_by_as_long_as_receipts_are_kept() {
+async fn an_idle_lanes_watermark_is_kept_as_long_as_receipts() {
     enable_housekeeping();
     let mut fixture = latest().await;
     fixture.send("evt_9", "hot", 9).await;
@@ -472,7 +472,7 @@ async fn a_mark_outlives_an_idle_lane_by_as_long_as_receipts_are_kept() {
 
 /// Changes to patterns, conditions and order apply only to events that are recorded afterwards.
 #[tokio::test]
-async fn what_was_queued_while_every_event_counted_is_handled_after_the_order_changed() {
+async fn jobs_queued_before_a_change_to_order_latest_all_still_run() {
     let (database, pool) = database_with_effects().await;
     let ordered = |order| controlled_handler(on("stripe", &["*"]).name("ordered").order(order));
     let gateway = start(&database, "", vec![ordered(Order::Lane).0]).await;

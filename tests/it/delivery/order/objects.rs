@@ -90,7 +90,7 @@ impl OrderFixture {
 }
 
 #[tokio::test]
-async fn siblings_and_keyless_events_are_not_compared() {
+async fn events_of_different_objects_or_without_a_key_do_not_supersede_each_other() {
     let mut fixture = OrderFixture::new(latest).await;
     let siblings =
         [("a", 5), ("b", 5), ("a", 4), ("c", 1)].map(|(kind, at)| snapshot(kind, "x", at));
@@ -125,7 +125,7 @@ async fn siblings_and_keyless_events_are_not_compared() {
 }
 
 #[tokio::test]
-async fn a_failing_object_does_not_hold_up_its_siblings_and_its_death_is_listed() {
+async fn a_failing_object_does_not_block_others_in_its_lane_and_is_listed_as_unapplied() {
     let mut fixture = OrderFixture::new(latest).await;
     let failing = fixture.deliver(snapshot("a", "x", 1)).await;
     fixture
@@ -157,7 +157,7 @@ async fn a_failing_object_does_not_hold_up_its_siblings_and_its_death_is_listed(
 }
 
 #[tokio::test]
-async fn a_users_key_says_what_replaces_what() {
+async fn a_custom_ordering_key_decides_which_events_supersede_each_other() {
     let mut fixture =
         OrderFixture::new(|it| latest(it).ordering_key(&["json:/account", "json:/context"])).await;
     assert_eq!(
@@ -175,7 +175,7 @@ async fn a_users_key_says_what_replaces_what() {
 }
 
 #[tokio::test]
-async fn an_event_without_a_version_is_ambiguous_and_no_version_is_forgotten() {
+async fn an_event_without_a_version_is_ambiguous_and_keeps_the_watermark() {
     for key in each_case([&[][..], &["json:/data/object/id"]]) {
         let mut fixture = OrderFixture::new(|it| latest(it).ordering_key(key)).await;
         for (version, outcome) in [

@@ -81,7 +81,7 @@ async fn log(on_failure: OnFailure, attempts: u32) -> (Vec<usize>, usize) {
 }
 
 #[tokio::test]
-async fn the_order_is_the_policys_for_any_number_of_attempts() {
+async fn each_on_failure_policy_gives_its_order_with_one_or_several_attempts() {
     assert_eq!(log(OnFailure::Block, 1).await, (vec![1, 2, 3], 0));
     assert_eq!(log(OnFailure::Block, 3).await, (vec![1, 1, 1, 2, 3], 0));
     assert_eq!(log(OnFailure::Halt, 1).await, (vec![1, 2, 3], 1));
@@ -97,7 +97,7 @@ async fn the_order_is_the_policys_for_any_number_of_attempts() {
 }
 
 #[tokio::test]
-async fn a_head_that_is_skipped_retries_outside_its_lane_and_says_so() {
+async fn with_on_failure_skip_a_failed_head_retries_outside_its_lane_marked_out_of_order() {
     let mut fixture =
         OrderFixture::new(|handler| handler.order(Order::Lane).on_failure(OnFailure::Skip)).await;
     let first = fixture.send("evt_1", "hot", 1).await;
@@ -131,7 +131,7 @@ async fn a_head_that_is_skipped_retries_outside_its_lane_and_says_so() {
 }
 
 #[tokio::test]
-async fn a_halted_lane_is_listed_with_its_head_and_goes_on_with_it_when_resumed() {
+async fn a_halted_lane_is_listed_with_its_head_which_runs_first_on_resume() {
     let mut fixture =
         OrderFixture::new(|handler| handler.order(Order::Lane).on_failure(OnFailure::Halt)).await;
     let first = fixture.send("evt_1", "hot", 1).await;
@@ -191,7 +191,7 @@ async fn a_halted_lane_is_listed_with_its_head_and_goes_on_with_it_when_resumed(
 
 #[tokio::test]
 #[ignore = "system: waits for crash recovery"]
-async fn a_lane_that_halts_does_so_too_for_a_head_that_takes_its_workers_down() {
+async fn with_on_failure_halt_a_poison_job_halts_its_lane() {
     let mut fixture =
         OrderFixture::new(|handler| handler.order(Order::Lane).on_failure(OnFailure::Halt)).await;
     let first = fixture.send("evt_1", "hot", 1).await;
@@ -230,7 +230,7 @@ async fn a_lane_that_halts_does_so_too_for_a_head_that_takes_its_workers_down() 
 }
 
 #[tokio::test]
-async fn stepping_aside_is_no_failure_under_any_policy() {
+async fn a_snooze_is_not_a_failure_under_any_on_failure_policy() {
     for on_failure in each_case(POLICIES) {
         let mut fixture =
             OrderFixture::new(|handler| handler.order(Order::Lane).on_failure(on_failure)).await;
@@ -253,7 +253,7 @@ async fn stepping_aside_is_no_failure_under_any_policy() {
 }
 
 #[tokio::test]
-async fn a_lane_keeps_its_gap_in_sight_for_as_long_as_there_is_one() {
+async fn an_idle_lane_with_a_dead_job_is_not_purged() {
     enable_housekeeping();
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) = crate::support::controlled_handler::controlled_handler(

@@ -19,7 +19,7 @@ async fn lanes_fixture() -> OrderFixture {
 }
 
 #[tokio::test]
-async fn a_paused_lane_finishes_what_runs_takes_what_comes_and_starts_nothing_until_resumed() {
+async fn a_paused_lane_finishes_its_running_job_and_queues_new_ones_until_resumed() {
     let mut fixture = lanes_fixture().await;
     fixture.send("evt_1", "hot", 1).await;
     let running = fixture.calls.next().await;
@@ -63,7 +63,7 @@ async fn a_paused_lane_finishes_what_runs_takes_what_comes_and_starts_nothing_un
 
 #[tokio::test]
 #[ignore = "system: waits for crash recovery"]
-async fn a_pause_outlives_a_rescue_a_redelivery_and_a_recount() {
+async fn a_lane_stays_paused_through_a_rescue_a_redelivery_and_a_replay() {
     let mut fixture = lanes_fixture().await;
     let first = fixture.send("evt_1", "hot", 1).await;
     fixture
@@ -105,7 +105,7 @@ async fn a_pause_outlives_a_rescue_a_redelivery_and_a_recount() {
 }
 
 #[tokio::test]
-async fn an_idle_lane_can_be_paused_before_anything_comes() {
+async fn an_idle_lane_can_be_paused_before_its_next_event_arrives() {
     let mut fixture = lanes_fixture().await;
     fixture.send("evt_1", "hot", 1).await;
     fixture.calls.next().await.succeed();
@@ -125,7 +125,7 @@ async fn an_idle_lane_can_be_paused_before_anything_comes() {
 }
 
 #[tokio::test]
-async fn a_pause_outlives_the_cancellation_of_what_runs() {
+async fn a_lane_stays_paused_when_its_running_job_is_cancelled() {
     let mut fixture = lanes_fixture().await;
     let first = fixture.send("evt_1", "hot", 1).await;
     let _hangs = fixture.calls.next().await;
@@ -146,7 +146,7 @@ async fn a_pause_outlives_the_cancellation_of_what_runs() {
 }
 
 #[tokio::test]
-async fn what_nobody_has_tried_is_not_skipped_in_the_place_of_a_dead_head() {
+async fn skipping_a_dead_head_never_skips_a_job_that_has_not_run() {
     let mut fixture =
         OrderFixture::new(|handler| handler.order(Order::Lane).on_failure(OnFailure::Halt)).await;
     fixture.send("evt_1", "hot", 1).await;
@@ -240,7 +240,7 @@ async fn a_resume_does_not_repeat_a_job_whose_writes_may_have_committed() {
 }
 
 #[tokio::test]
-async fn a_skipped_head_is_among_the_dead_and_its_lane_goes_on_without_it() {
+async fn a_skipped_head_becomes_a_dead_job_and_its_lane_continues() {
     for on_failure in each_case([OnFailure::Block, OnFailure::Halt]) {
         let mut fixture =
             OrderFixture::new(|handler| handler.order(Order::Lane).on_failure(on_failure)).await;
@@ -307,7 +307,7 @@ async fn a_skipped_head_is_among_the_dead_and_its_lane_goes_on_without_it() {
 }
 
 #[tokio::test]
-async fn cancelling_a_lane_puts_what_is_queued_among_the_dead_and_leaves_what_runs() {
+async fn cancelling_a_lane_cancels_its_queued_jobs_but_not_the_running_one() {
     let mut fixture = lanes_fixture().await;
     let running_one = fixture.send("evt_0", "hot", 0).await;
     let running = fixture.calls.next().await;
@@ -349,7 +349,7 @@ async fn cancelling_a_lane_puts_what_is_queued_among_the_dead_and_leaves_what_ru
 }
 
 #[tokio::test]
-async fn an_unknown_lane_state_or_act_is_told_apart_and_readers_may_not_act() {
+async fn the_lanes_api_rejects_unknown_states_lanes_and_actions_and_read_only_tokens() {
     let (handler, calls) = crate::support::controlled_handler::controlled_handler(
         hookgate::on("stripe", &["*"])
             .name("ordered")
@@ -418,7 +418,7 @@ async fn an_unknown_lane_state_or_act_is_told_apart_and_readers_may_not_act() {
 
 #[tokio::test]
 #[ignore = "system: puts the gateway under load"]
-async fn a_search_examines_so_many_lanes_a_page_and_goes_on_from_there() {
+async fn a_lane_search_scans_a_limited_number_per_page_and_continues_by_cursor() {
     let mut fixture = lanes_fixture().await;
     fixture.send("evt_1", "hot", 1).await;
     fixture.calls.next().await.succeed();
@@ -469,7 +469,7 @@ async fn a_search_examines_so_many_lanes_a_page_and_goes_on_from_there() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_command_line_lists_shows_and_moves_a_lane() {
+async fn the_lanes_command_lists_shows_pauses_resumes_and_cancels_a_lane() {
     let mut fixture =
         OrderFixture::new(|handler| handler.order(Order::Lane).on_failure(OnFailure::Halt)).await;
     let first = fixture.send("evt_1", "hot", 1).await;

@@ -57,7 +57,7 @@ async fn check(sender: Batching, options: &str, requests: &[(&[Value], &str)]) {
 }
 
 #[tokio::test]
-async fn a_change_that_is_older_than_a_deletion_or_a_whole_batch_is_flagged() {
+async fn a_hubspot_change_older_than_a_deletion_or_a_whole_batch_is_ambiguous() {
     let event = |id: u32, action: &str, at: u32| {
         json!({
             "subscriptionId": 1, "eventId": at, "portalId": 1, "objectId": id, "occurredAt": at,
@@ -77,7 +77,7 @@ async fn a_change_that_is_older_than_a_deletion_or_a_whole_batch_is_flagged() {
 }
 
 #[tokio::test]
-async fn an_older_billing_issue_or_product_of_a_subscriber_is_flagged() {
+async fn an_older_revenuecat_billing_issue_or_product_event_is_ambiguous() {
     let event = |event_type: &str, product: &str, at: u32| {
         json!({
             "id": at, "type": event_type, "event_timestamp_ms": at, "app_user_id": "u",
@@ -94,7 +94,7 @@ async fn an_older_billing_issue_or_product_of_a_subscriber_is_flagged() {
 }
 
 #[tokio::test]
-async fn an_entry_with_several_statuses_is_never_replaced_and_flags_older_statuses() {
+async fn a_meta_entry_with_several_statuses_runs_and_makes_older_statuses_ambiguous() {
     let entry = |messages: &[&str], status: &str, at: i64| {
         let timestamp = (1_800_000_000 + at).to_string();
         let of_message = |id: &&str| json!({"id": id, "recipient_id": id, "status": status, "timestamp": timestamp});

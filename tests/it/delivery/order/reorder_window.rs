@@ -41,7 +41,7 @@ async fn after_window(order: Order, versions: &[i64]) -> (OrderFixture, Vec<Uuid
 }
 
 #[tokio::test]
-async fn what_comes_within_the_window_starts_by_version_and_ties_are_marked() {
+async fn events_within_reorder_window_run_by_version_and_ties_are_marked_ambiguous() {
     let (mut fixture, sent) = after_window(Order::Lane, &[30, 10, 20, 10]).await;
     let order = [1, 3, 2, 0];
     let mut sequence = 0;
@@ -73,7 +73,7 @@ async fn what_comes_within_the_window_starts_by_version_and_ties_are_marked() {
 }
 
 #[tokio::test]
-async fn what_waits_behind_a_running_job_is_sorted_too_and_never_put_before_what_has_begun() {
+async fn queued_jobs_are_sorted_by_version_but_never_overtake_a_started_job() {
     let mut fixture = OrderFixture::new(|handler| {
         handler
             .order(Order::Lane)
@@ -108,7 +108,7 @@ async fn what_waits_behind_a_running_job_is_sorted_too_and_never_put_before_what
 }
 
 #[tokio::test]
-async fn with_latest_a_window_spares_the_handler_what_is_replaced_within_it() {
+async fn with_order_latest_only_the_newest_event_in_the_reorder_window_runs() {
     let (mut fixture, sent) = after_window(Order::Latest, &[20, 30, 10]).await;
     let call = fixture.calls.next().await;
     assert_eq!(call.delivery, sent[1]);

@@ -121,7 +121,7 @@ async fn tenants_with_one_key_neither_wait_for_nor_replace_each_other() {
 }
 
 #[tokio::test]
-async fn receipts_and_downstream_keys_are_the_same_with_the_option() {
+async fn receipts_and_downstream_keys_are_unchanged_by_tenant_from() {
     let mut plain = OrderFixture::new(|it| it).await;
     let mut fixture = OrderFixture::new(|it| it)
         .await
@@ -143,7 +143,7 @@ async fn receipts_and_downstream_keys_are_the_same_with_the_option() {
 }
 
 #[tokio::test]
-async fn a_key_keeps_its_order_when_the_option_is_added() {
+async fn a_key_keeps_its_order_when_tenant_from_is_added() {
     let fixture = OrderFixture::new(|it| it.order(Order::Latest)).await;
     fixture.post("pause", json!({"all": true})).await;
     let before = fixture.send_for("a", 5).await;
@@ -170,7 +170,7 @@ async fn a_key_keeps_its_order_when_the_option_is_added() {
 }
 
 #[tokio::test]
-async fn holds_and_erasures_reach_deliveries_from_before_the_option() {
+async fn legal_holds_and_erasures_cover_deliveries_stored_before_tenant_from() {
     let mut fixture = OrderFixture::new(|it| it).await;
     for account in ["a", "b", "c"] {
         let sent = fixture.send_for(account, 1).await;
@@ -202,7 +202,7 @@ async fn holds_and_erasures_reach_deliveries_from_before_the_option() {
 }
 
 #[tokio::test]
-async fn a_pause_that_may_stop_nothing_says_so() {
+async fn a_tenant_pause_warns_of_an_unknown_tenant_or_a_removed_tenant_from() {
     let mut fixture = OrderFixture::new(|it| it)
         .await
         .with_tenants(Order::None, "")
@@ -234,7 +234,7 @@ async fn a_pause_that_may_stop_nothing_says_so() {
 }
 
 #[tokio::test]
-async fn however_many_tenants_get_429_or_500_the_forward_goes_on() {
+async fn a_forward_keeps_sending_however_many_tenants_get_429_or_500() {
     for status in each_case([429, 500]) {
         let mut app = Destination::answering(&[status; 50]).await;
         let forward = format!(
@@ -264,7 +264,7 @@ async fn however_many_tenants_get_429_or_500_the_forward_goes_on() {
 }
 
 #[tokio::test]
-async fn a_paused_lane_still_holds_its_key_when_the_option_is_added() {
+async fn a_paused_lane_still_blocks_its_key_when_tenant_from_is_added() {
     let mut fixture = OrderFixture::new(|it| it.order(Order::Lane)).await;
     let first = fixture.send_for("a", 1).await;
     fixture.runs(first).await;
@@ -285,7 +285,7 @@ async fn a_paused_lane_still_holds_its_key_when_the_option_is_added() {
 }
 
 #[tokio::test]
-async fn only_the_location_in_force_says_whose_a_delivery_is() {
+async fn the_current_tenant_from_decides_the_tenant_of_stored_deliveries() {
     let mut fixture = OrderFixture::new(|it| it).await;
     let sent = fixture.send_for("a", 1).await;
     fixture
@@ -330,7 +330,7 @@ async fn only_the_location_in_force_says_whose_a_delivery_is() {
 }
 
 #[tokio::test]
-async fn a_tenants_erasure_leaves_an_unhandled_request_that_it_shares() {
+async fn a_tenants_erasure_skips_an_unfinished_delivery_shared_with_another_tenant() {
     let fixture = OrderFixture::new(|it| it)
         .await
         .with_tenants(Order::None, "")

@@ -123,7 +123,7 @@ async fn every_permutation_of_a_subscriptions_life_ends_in_its_last_state() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_permutation_with_a_status_that_returns_ends_marked() {
+async fn tied_events_whose_status_repeats_are_marked_ambiguous_in_every_permutation() {
     let mut steps = LIFE;
     steps[4] = ("updated", "active", Some("unpaid"));
     assert_eq!(endings(Order::Latest, steps, true).await, [0, 120]);
@@ -147,7 +147,7 @@ async fn a_newer_event_that_is_recorded_late_is_not_stale() {
 }
 
 #[tokio::test]
-async fn a_forward_a_batch_and_a_script_get_both_marks() {
+async fn forwards_batches_and_scripts_get_the_ambiguous_and_out_of_order_flags() {
     let script = "transform = 'e => ({ body: [!!e.ambiguous, !!e.outOfOrder] })'";
     for options in [script, "batch = { envelope = false }"] {
         let mut app = Destination::answering(&[]).await;
@@ -169,7 +169,7 @@ async fn a_forward_a_batch_and_a_script_get_both_marks() {
 }
 
 #[tokio::test]
-async fn a_tie_with_a_dead_job_is_marked() {
+async fn an_event_that_ties_with_a_dead_job_is_marked_ambiguous() {
     let mut fixture = OrderFixture::new(|handler| handler.order(Order::Latest)).await;
     send(&fixture.gateway, 0, 1, LIFE[1]).await;
     fixture
@@ -191,7 +191,7 @@ async fn a_tie_with_a_dead_job_is_marked() {
 }
 
 #[tokio::test]
-async fn an_event_that_is_older_than_one_which_has_left_the_lane_is_marked() {
+async fn an_event_older_than_one_retried_outside_the_lane_is_marked_out_of_order() {
     let moment = Duration::from_millis(1);
     let skips = |handler: Named| {
         handler
@@ -215,7 +215,7 @@ async fn an_event_that_is_older_than_one_which_has_left_the_lane_is_marked() {
 }
 
 #[tokio::test]
-async fn status_tells_of_a_late_event_that_no_rule_places() {
+async fn status_reports_a_tied_event_that_was_skipped_as_stale() {
     let mut fixture = OrderFixture::new(|handler| handler.order(Order::Latest)).await;
     fixture.send("evt_1", "a", 1).await;
     let running = fixture.calls.next().await;
@@ -238,7 +238,7 @@ async fn status_tells_of_a_late_event_that_no_rule_places() {
 }
 
 #[tokio::test]
-async fn a_pull_worker_gets_both_marks() {
+async fn a_pull_worker_gets_the_ambiguous_and_out_of_order_flags() {
     let pull = "[[pull]]\nname = 'p'\nfrom = 'stripe'\norder = 'lane'\nreorder_window = '1ms'";
     let app = Destination::answering(&[]).await;
     let fixture = OrderFixture::forwarding(&app.url(), pull).await;
@@ -264,7 +264,7 @@ async fn a_pull_worker_gets_both_marks() {
 }
 
 #[tokio::test]
-async fn a_replay_keeps_the_mark_of_its_dead_job() {
+async fn a_replayed_dead_job_keeps_its_ambiguous_flag() {
     let mut fixture = OrderFixture::new(|handler| handler.order(Order::Latest)).await;
     fixture.post("pause", json!({"all": true})).await;
     fixture.send("evt_1", "a", 1).await;

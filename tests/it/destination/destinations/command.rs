@@ -223,7 +223,7 @@ async fn neither_a_large_body_nor_much_output_blocks_a_program() {
 }
 
 #[tokio::test]
-async fn a_failure_is_named_without_secrets_and_only_a_listed_status_is_final() {
+async fn a_programs_error_hides_secrets_and_only_permanent_exits_end_the_job() {
     let lines = "echo \"with $TOKEN\"; printf 'first\\nno luck with %s\\n\\n' $TOKEN >&2; exit $(cat status)";
     let mut fixture = running(lines, "permanent_exits = [65]").await;
     std::fs::write(fixture.server.file("status"), "3").unwrap();
@@ -275,7 +275,7 @@ async fn a_failure_is_named_without_secrets_and_only_a_listed_status_is_final() 
 }
 
 #[tokio::test]
-async fn a_timeout_ends_the_group_and_says_that_the_work_may_be_done() {
+async fn a_timeout_kills_the_process_group_and_warns_that_the_work_may_be_done() {
     let lines =
         "trap 'echo cleaned up; exit 0' TERM; sleep 600 >/dev/null 2>&1 & echo $! >child; wait";
     let fixture = running(lines, "timeout = '2s'").await;
@@ -294,7 +294,7 @@ async fn a_timeout_ends_the_group_and_says_that_the_work_may_be_done() {
 }
 
 #[tokio::test]
-async fn a_success_ends_what_holds_the_output_and_runs_do_not_overlap() {
+async fn background_processes_are_killed_after_a_success_and_runs_do_not_overlap() {
     let lines = "mkdir busy || exit\n\
                  [ $HOOKGATE_EVENT_ID = evt_0 ] && { sleep 600 & echo $! >child; }\n\
                  cat >/dev/null; rmdir busy";
@@ -346,7 +346,7 @@ const ENDLESS: &str =
 const WATCHED: &str = "cat >/dev/null";
 
 #[tokio::test]
-async fn a_shutdown_ends_the_group_and_keeps_its_output() {
+async fn a_shutdown_ends_the_process_group_and_keeps_its_output() {
     let script = Script::from_text(&format!("#!/bin/sh\n{ENDLESS}"), Fault::None);
     let (database, forward) = (database().await, forward(&script, "app", "*", ""));
     let text =
@@ -375,7 +375,7 @@ async fn a_shutdown_ends_the_group_and_keeps_its_output() {
 }
 
 #[tokio::test]
-async fn a_cancellation_ends_the_group_and_keeps_its_output() {
+async fn a_cancellation_ends_the_process_group_and_keeps_its_output() {
     let cancel = async |order: &str| {
         let fixture = running(ENDLESS, &format!("order = '{order}'")).await;
         let request = json!({ "delivery": fixture.send("evt_1").await, "running": true });
@@ -441,7 +441,7 @@ async fn program_running(
 
 #[tokio::test]
 #[ignore = "system: kills processes"]
-async fn the_group_ends_when_the_gateway_is_killed_and_paths_begin_at_the_file() {
+async fn the_process_group_ends_when_the_gateway_is_killed() {
     let (script, database) = (
         Script::from_text(&format!("#!/bin/sh\n{WATCHED}; {ENDLESS}"), Fault::None),
         database().await,
@@ -456,7 +456,7 @@ async fn the_group_ends_when_the_gateway_is_killed_and_paths_begin_at_the_file()
 }
 
 #[tokio::test]
-async fn a_program_that_outlasts_the_gateway_gets_one_term_and_then_kill() {
+async fn a_program_that_outlasts_the_gateway_gets_one_sigterm_and_then_sigkill() {
     let lines = "#!/bin/sh\ntrap 'echo TERM >>signals' TERM; echo $$ >child\n\
                  for _ in 1 2 3; do sleep 600 & wait; done";
     let (script, database) = (Script::from_text(lines, Fault::None), database().await);
@@ -477,7 +477,7 @@ async fn a_program_that_outlasts_the_gateway_gets_one_term_and_then_kill() {
 #[cfg(target_os = "linux")]
 #[tokio::test]
 #[ignore = "system: kills processes"]
-async fn no_run_begins_beside_that_of_a_killed_gateway() {
+async fn a_program_does_not_start_until_a_killed_gateways_run_has_ended() {
     let lines = "[ $HOOKGATE_EVENT_ID = evt_2 ] && { echo second >>order; exit; }\n\
                  trap 'sleep 1; echo first >>order; exit 1' TERM; sleep 600 & echo $! >child; wait";
     let lines = format!("#!/bin/sh\n{WATCHED}; {lines}");

@@ -160,7 +160,7 @@ async fn errors<S>(fixture: &DestinationFixture<S>, count: usize) -> BTreeMap<St
 
 #[tokio::test]
 #[ignore = "system: needs a broker"]
-async fn a_key_gets_the_partition_of_other_clients_and_events_without_one_are_spread() {
+async fn keys_get_the_same_partition_as_in_other_clients_and_keyless_events_are_spread() {
     let Some(topic) = Topic::new(PARTITIONS).await else {
         return;
     };
@@ -290,7 +290,7 @@ async fn added_partitions_are_used_and_an_advertised_broker_obeys_outbound() {
 
 #[tokio::test]
 #[ignore = "system: needs a broker"]
-async fn the_topics_own_limit_counts_and_a_record_above_it_fails_alone() {
+async fn only_a_record_above_the_topics_max_message_bytes_fails() {
     let Some(topic) = Topic::new(1).await else {
         return;
     };
@@ -356,7 +356,7 @@ async fn the_topics_own_limit_counts_and_a_record_above_it_fails_alone() {
 
 #[tokio::test]
 #[ignore = "system: needs a broker"]
-async fn a_template_or_a_script_names_the_topic_and_one_that_is_missing_or_invalid_is_named() {
+async fn a_template_or_script_chooses_the_topic_and_a_missing_or_invalid_one_is_reported() {
     let Some(topic) = Topic::new(1).await else {
         return;
     };
@@ -403,7 +403,7 @@ async fn a_template_or_a_script_names_the_topic_and_one_that_is_missing_or_inval
 
 #[tokio::test]
 #[ignore = "system: needs a broker"]
-async fn each_mechanism_logs_in_over_tls_and_what_is_wrong_is_named_without_the_password() {
+async fn each_sasl_mechanism_logs_in_over_tls_and_errors_hide_the_password() {
     let (ours, folder) = (Authority::new("ours"), tempfile::tempdir().unwrap());
     let (ca, client) = write(folder.path(), &ours, &ours);
     let (certificate, key) = ours.issue(ExtendedKeyUsagePurpose::ServerAuth);
@@ -491,7 +491,7 @@ async fn each_mechanism_logs_in_over_tls_and_what_is_wrong_is_named_without_the_
 
 #[tokio::test]
 #[ignore = "system: needs a broker"]
-async fn requests_stay_under_a_megabyte_and_a_producer_without_an_id_says_so() {
+async fn requests_stay_under_a_megabyte_and_a_missing_producer_id_logs_a_warning() {
     let log = crate::support::log::Log::default();
     let _listening = log.listen(tracing::Level::WARN);
     let Some(topic) = Topic::new(PARTITIONS).await else {

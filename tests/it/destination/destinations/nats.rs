@@ -271,7 +271,7 @@ async fn events_of_a_key_are_stored_in_order_though_the_server_restarts() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: needs a broker"]
-async fn a_name_that_has_moved_is_followed() {
+async fn the_nats_connection_follows_a_dns_change() {
     let (Some(old), Some(new)) = (Nats::start().await, Nats::start().await) else {
         return;
     };
@@ -411,7 +411,7 @@ impl DestinationFixture<Stream> {
 
 #[tokio::test]
 #[ignore = "system: needs a broker"]
-async fn a_list_fails_over_an_nkey_logs_in_and_what_is_not_permitted_is_named() {
+async fn server_failover_and_nkey_login_work_and_missing_permissions_are_reported() {
     let user = Identity::user();
     let limited = |name: &str, permissions: &str| {
         format!("{{ user: {name}, password: pw, permissions: {{ {permissions} }} }}")
@@ -493,7 +493,7 @@ async fn a_list_fails_over_an_nkey_logs_in_and_what_is_not_permitted_is_named() 
 
 #[tokio::test]
 #[ignore = "system: needs a broker"]
-async fn a_credentials_file_logs_in_and_the_streams_own_limit_is_named() {
+async fn a_credentials_file_logs_in_and_an_oversized_message_names_max_msg_size() {
     let login =
         || async_nats::ConnectOptions::with_credentials(&nats_identities::credentials()).unwrap();
     let Some(nats) = Nats::configured(&nats_identities::operator_mode(), login).await else {
@@ -525,7 +525,7 @@ async fn a_credentials_file_logs_in_and_the_streams_own_limit_is_named() {
 
 #[tokio::test]
 #[ignore = "system: needs a broker"]
-async fn a_script_chooses_the_subject_but_none_of_the_servers_own() {
+async fn a_script_can_choose_the_subject_but_not_a_system_subject() {
     let Some(server) = Stream::with(Fault::None).await else {
         return;
     };

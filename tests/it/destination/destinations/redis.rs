@@ -159,7 +159,7 @@ impl Redis {
 
 #[tokio::test]
 #[ignore = "system: needs a broker"]
-async fn each_form_of_address_delivers_and_each_refusal_names_its_remedy() {
+async fn each_address_form_delivers_and_each_error_suggests_a_fix() {
     let log = Log::default();
     let _listening = log.listen(Level::WARN);
     let Some(redis) = Redis::with(Fault::None).await else {
@@ -273,7 +273,7 @@ async fn the_stream_keeps_its_newest_entries_and_markers_last_for_key_ttl() {
 
 #[tokio::test]
 #[ignore = "system: needs a broker"]
-async fn a_server_that_withholds_its_limit_refuses_only_the_large_entry() {
+async fn without_config_permission_only_the_oversized_entry_fails() {
     let Some(fixture) = DestinationFixture::<Redis>::with(Fault::None, "retry = ['1h']").await
     else {
         return;
@@ -472,7 +472,7 @@ async fn a_job_is_done_only_when_a_replica_has_its_entry() {
 
 #[tokio::test]
 #[ignore = "system: needs a broker"]
-async fn a_certificates_fault_comes_with_its_remedy_for_every_kind() {
+async fn certificate_errors_suggest_a_fix_for_redis_kafka_rabbitmq_and_http() {
     let Some(redis) = Redis::with(Fault::None).await else {
         return;
     };

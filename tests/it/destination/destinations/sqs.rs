@@ -317,7 +317,7 @@ async fn a_group_is_the_ordering_key_or_its_hash_and_events_without_a_key_share_
 
 #[tokio::test]
 #[ignore = "system: needs a broker"]
-async fn requests_are_signed_and_each_answer_has_its_outcome_and_remedy() {
+async fn requests_are_signed_and_each_sqs_error_has_its_outcome_and_suggested_fix() {
     /// What SQS answers, and the attempt's outcome, status and error.
     type Case<'a> = (u16, &'a str, &'a str, &'a str, Option<i32>, &'a str);
     const CASES: [Case<'_>; 9] = [
@@ -419,7 +419,7 @@ async fn requests_are_signed_and_each_answer_has_its_outcome_and_remedy() {
 
 #[tokio::test]
 #[ignore = "system: needs a broker"]
-async fn a_port_without_tls_is_named_with_the_scheme_for_it() {
+async fn the_error_for_a_port_without_tls_suggests_the_sqs_http_scheme() {
     let Some(queue) = Queue::new("", Fault::None).await else {
         return;
     };

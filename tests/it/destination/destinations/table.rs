@@ -202,7 +202,7 @@ async fn two_gateways_write_a_row_for_each_event_of_a_batch_into_their_own_datab
 }
 
 #[tokio::test]
-async fn each_fault_of_a_table_names_the_statements_that_mend_it() {
+async fn each_table_error_includes_the_sql_that_fixes_it() {
     let mut server = Table::with(Fault::None).await.unwrap();
     server.user = format!("writer_{}", server.database.name());
     execute(
@@ -291,7 +291,7 @@ async fn no_body_is_lost_in_a_table_that_has_only_payload() {
 }
 
 #[tokio::test]
-async fn no_table_is_created_beside_one_whose_name_has_capitals() {
+async fn a_table_name_that_differs_only_in_case_fails_with_advice_to_quote_it() {
     let fixture = DestinationFixture::<Table>::with(Fault::None, PATIENT)
         .await
         .unwrap();
@@ -362,7 +362,7 @@ async fn a_table_keeps_its_own_columns_and_rules_and_a_replay_rewrites_the_row()
 }
 
 #[test]
-fn a_forward_that_cannot_work_is_refused_without_its_password() {
+fn an_invalid_table_forward_is_rejected_without_showing_its_password() {
     for (lines, expected) in [
         (
             "to = 'postgres://me:hunter2@db/app'",
@@ -398,7 +398,7 @@ fn a_forward_that_cannot_work_is_refused_without_its_password() {
 }
 
 #[tokio::test]
-async fn the_next_write_heeds_a_column_that_was_added_dropped_or_retyped() {
+async fn the_next_write_adapts_to_an_added_dropped_or_retyped_column() {
     let fixture =
         DestinationFixture::<Table>::with(Fault::None, &format!("{PATIENT}\nconcurrency = 1"))
             .await

@@ -22,7 +22,7 @@ async fn authorization(auth: &str) -> Option<String> {
 }
 
 #[tokio::test]
-async fn a_token_or_a_password_goes_out_in_place_of_what_the_sender_said() {
+async fn bearer_or_basic_auth_replaces_the_senders_authorization_header() {
     let bearer = authorization("auth = { bearer = { literal = 't0ken' } }").await;
     assert_eq!(bearer.as_deref(), Some("Bearer t0ken"));
     let basic = authorization(

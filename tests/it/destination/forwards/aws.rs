@@ -18,7 +18,7 @@ const VARIABLES: [(&str, &str); 4] = [
 
 #[tokio::test]
 #[ignore = "system: needs botocore"]
-async fn a_request_and_its_lookup_are_signed_as_botocore_signs_them_and_the_sender_adds_nothing() {
+async fn requests_and_lookups_are_signed_like_botocore_without_the_senders_aws_headers() {
     let destination =
         ScriptedServer::start(async |asked: ReceivedRequest| match asked.method.as_str() {
             "GET" => StatusCode::NOT_FOUND,
@@ -119,7 +119,7 @@ async fn expired_credentials_are_renewed_for_the_retry_and_are_not_shown() {
 }
 
 #[tokio::test]
-async fn a_reload_brings_new_variables() {
+async fn a_reload_picks_up_new_aws_credentials_from_the_environment() {
     let destination = ScriptedServer::start(async |_| StatusCode::OK).await;
     let lines = format!(
         "to = 'http://{}/'\nsign = 'none'\naws.service = 'lambda'",
@@ -161,7 +161,7 @@ async fn without_credentials_nothing_is_sent() {
 
 #[tokio::test]
 #[ignore = "system: needs botocore"]
-async fn the_signature_covers_what_a_script_made_of_the_request() {
+async fn the_aws_signature_covers_the_request_after_its_transformation() {
     let destination = ScriptedServer::start(async |_| StatusCode::OK).await;
     let script = "event => ({ method: 'PATCH', path: '/a b/100%', query: { b: ['2', '1 1'], a: 'é' }, body: { n: 1 }, \
                   headers: { 'x-amz-invocation-type': 'Event' } })";

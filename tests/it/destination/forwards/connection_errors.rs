@@ -22,7 +22,7 @@ async fn error_of(to: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_name_that_does_not_resolve_is_tried_again_and_told() {
+async fn a_dns_failure_is_retried_and_its_error_names_only_the_host() {
     let error = error_of("http://nowhere.invalid/hooks?token=s3cret").await;
     assert!(
         error.starts_with("the name of nowhere.invalid:80 could not be resolved"),

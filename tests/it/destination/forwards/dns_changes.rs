@@ -131,12 +131,12 @@ async fn follows(settings: impl Fn(u16) -> (String, String)) {
 }
 
 #[tokio::test]
-async fn http1_follows_a_name_and_outlasts_a_failure_of_dns() {
+async fn http1_follows_a_dns_change_and_survives_a_dns_failure() {
     follows(|port| (format!("http://app.test:{port}/"), String::new())).await;
 }
 
 #[tokio::test]
-async fn http2_follows_a_name_and_outlasts_a_failure_of_dns() {
+async fn http2_follows_a_dns_change_and_survives_a_dns_failure() {
     follows(|port| {
         (
             format!("http://app.test:{port}/"),
@@ -147,7 +147,7 @@ async fn http2_follows_a_name_and_outlasts_a_failure_of_dns() {
 }
 
 #[tokio::test]
-async fn a_proxys_own_name_is_followed() {
+async fn the_connection_to_a_proxy_follows_a_dns_change() {
     follows(|port| {
         (
             "http://127.0.0.1:9/".to_owned(),
@@ -158,7 +158,7 @@ async fn a_proxys_own_name_is_followed() {
 }
 
 #[tokio::test]
-async fn a_connection_is_kept_while_its_name_stays_unless_only_a_proxy_resolves_it() {
+async fn a_connection_is_reused_while_dns_is_unchanged_unless_a_proxy_resolves_the_host() {
     for is_proxied in each_case([false, true]) {
         let ((database, pool), servers) = (database_with_effects().await, Servers::start().await);
         let (name, at) = (FakeDns::new(), format!("http://app.test:{}", servers.port));
@@ -181,7 +181,7 @@ async fn a_connection_is_kept_while_its_name_stays_unless_only_a_proxy_resolves_
 }
 
 #[tokio::test]
-async fn traces_follow_their_collectors_name() {
+async fn trace_export_follows_a_dns_change_of_the_collector() {
     let ((database, _pool), servers, name) = (
         database_with_effects().await,
         Servers::start().await,

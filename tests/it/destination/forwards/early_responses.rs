@@ -59,7 +59,7 @@ async fn attempts(answer: Vec<u8>, events: usize, size: usize) -> PgPool {
 
 #[tokio::test]
 #[ignore = "system: puts the gateway under load"]
-async fn an_answer_that_comes_before_the_request_was_sent_counts() {
+async fn a_response_that_arrives_before_the_body_is_fully_sent_decides_the_outcome() {
     for (status, outcome) in [("413 Payload Too Large", "failed"), ("200 OK", "ok")] {
         let answer =
             format!("HTTP/1.1 {status}\r\ncontent-length: 9\r\nconnection: close\r\n\r\n8 MB most");
@@ -84,7 +84,7 @@ async fn an_answer_that_comes_before_the_request_was_sent_counts() {
 }
 
 #[tokio::test]
-async fn what_is_no_answer_is_quoted_with_what_is_wrong_with_it() {
+async fn an_invalid_http_response_is_quoted_and_explained_in_the_error() {
     let large = format!(
         "HTTP/1.1 200 OK\r\n{}\r\n",
         "x-filler: 0123456789\r\n".repeat(30_000)

@@ -6,7 +6,7 @@ use crate::support::gateway::{client, gateway_builder};
 use crate::support::one_forward::{OneForward, event};
 
 #[tokio::test]
-async fn rules_and_defaults_read_the_body_and_its_start_is_kept() {
+async fn the_response_body_decides_the_outcome_and_is_stored_without_secrets() {
     let api = Wire::doing(&[
         Does::AnswerAndClose("HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{\"ok\":false,\"error\":\"no_channel\"}"),
         Does::AnswerAndClose("HTTP/1.1 207 Some\r\nconnection: close\r\n\r\n[{\"status\":201},{\"status\":503}]"),
@@ -42,7 +42,7 @@ async fn rules_and_defaults_read_the_body_and_its_start_is_kept() {
 }
 
 #[tokio::test]
-async fn a_success_that_looks_like_a_failure_is_reported() {
+async fn a_2xx_response_whose_body_looks_like_an_error_is_reported() {
     let api = Wire::doing(&[
         Does::AnswerAndClose("HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{\"ok\":false}"),
         Does::AnswerAndClose("HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{\"ok\":true}"),
@@ -80,7 +80,7 @@ async fn a_success_that_looks_like_a_failure_is_reported() {
 }
 
 #[tokio::test]
-async fn a_conflict_that_counts_as_done_is_so_only_for_one_event_of_a_batch() {
+async fn a_batch_that_gets_409_is_split_even_if_409_means_done() {
     use crate::support::{destination::Destination, gateway, postgres::database};
     let (database, mut api) = (database().await, Destination::answering(&[409, 409]).await);
     let forward = format!(

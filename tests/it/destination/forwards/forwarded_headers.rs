@@ -43,7 +43,7 @@ fn event() -> Signed {
 }
 
 #[tokio::test]
-async fn what_a_proxy_wrote_is_left_out_unless_the_forward_keeps_it() {
+async fn proxy_headers_are_dropped_unless_keep_headers_lists_them() {
     assert_eq!(
         passed(event(), "").await,
         ["cf-webhook-auth", "x-request-id", "x-team", "cookie"]
@@ -65,7 +65,7 @@ async fn what_a_proxy_wrote_is_left_out_unless_the_forward_keeps_it() {
 }
 
 #[tokio::test]
-async fn what_a_sources_own_signature_covers_is_passed_on() {
+async fn headers_covered_by_a_sources_hmac_signature_are_forwarded() {
     let source = "[source.own]\nprovider = 'hmac'\nsecrets = ['key']\n\
                   hmac = { header = 'x-signature', signs = ['header:cf-ray', 'body'] }";
     let signature = Hmac::<sha2::Sha256>::new_from_slice(b"key")
@@ -92,7 +92,7 @@ async fn what_a_sources_own_signature_covers_is_passed_on() {
 }
 
 #[tokio::test]
-async fn a_name_that_can_have_no_effect_is_refused() {
+async fn invalid_or_reserved_names_in_keep_headers_and_drop_headers_are_rejected() {
     let database = database().await;
     for (line, said) in [
         ("drop_headers = ['a b']", "is not a header name"),

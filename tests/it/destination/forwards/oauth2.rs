@@ -41,7 +41,7 @@ async fn gateway(issuer: &ScriptedServer, destination: &ScriptedServer, more: &s
 }
 
 #[tokio::test]
-async fn jobs_that_wait_together_share_one_token_which_replaces_the_senders() {
+async fn concurrent_jobs_share_one_oauth2_token_which_replaces_the_senders_header() {
     let (open, gate) = watch::channel(false);
     let issuer = ScriptedServer::start(move |asked| {
         let mut gate = gate.clone();
@@ -87,7 +87,7 @@ async fn jobs_that_wait_together_share_one_token_which_replaces_the_senders() {
 }
 
 #[tokio::test]
-async fn the_secret_can_go_in_the_body_and_a_reload_brings_a_new_one() {
+async fn the_client_secret_can_be_sent_in_the_body_and_is_updated_by_a_reload() {
     let (issuer, destination) = (issuer().await, accepting().await);
     let gateway = gateway(&issuer, &destination, "oauth2.client_auth = 'body'").await;
     gateway.attempt(event(0)).await;

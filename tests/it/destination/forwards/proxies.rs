@@ -19,7 +19,7 @@ use crate::support::work::{attempts, database_with_effects, numbered_attempts};
 const SAID: &str = "proxy_auth = { user = 'gate', password = { literal = 'sesame' } }";
 
 #[tokio::test]
-async fn a_configured_proxy_is_asked_for_the_whole_address_and_told_who_asks() {
+async fn a_proxy_gets_the_absolute_url_and_proxy_authorization() {
     let (database, pool) = database_with_effects().await;
     let proxy = Wire::doing(&[]).await;
     // This name does not exist, so only a request through the proxy can succeed.
@@ -51,7 +51,7 @@ async fn a_configured_proxy_is_asked_for_the_whole_address_and_told_who_asks() {
 }
 
 #[tokio::test]
-async fn a_secure_destination_is_reached_through_a_tunnel_that_shows_the_proxy_nothing() {
+async fn an_https_destination_is_reached_by_connect_which_hides_the_url_from_the_proxy() {
     let (database, pool) = database_with_effects().await;
     let proxy = Wire::doing(
         &[Does::AnswerAndClose("HTTP/1.1 502 Bad Gateway\r\ncontent-length: 0\r\n\r\n"); 1000],
@@ -104,8 +104,7 @@ async fn a_secure_destination_is_reached_through_a_tunnel_that_shows_the_proxy_n
 }
 
 #[tokio::test]
-async fn a_proxys_demand_for_a_login_is_not_the_destinations_refusal_and_its_page_shows_no_password()
- {
+async fn a_proxys_407_is_retried_and_its_error_page_is_stored_without_the_password() {
     let (database, pool) = database_with_effects().await;
     let proxy = Wire::doing(&[
         Does::AnswerAndClose("HTTP/1.1 407 Who\r\nconnection: close\r\ncontent-length: 0\r\n\r\n"),
@@ -146,7 +145,7 @@ async fn a_proxys_demand_for_a_login_is_not_the_destinations_refusal_and_its_pag
 }
 
 #[tokio::test]
-async fn http2_without_tls_goes_through_a_tunnel_and_a_lookup_passes_every_cache() {
+async fn http2_without_tls_goes_through_a_tunnel_and_a_lookup_sends_no_cache() {
     let (database, _) = database_with_effects().await;
     let (seen, mut requests) = tokio::sync::mpsc::unbounded_channel();
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -186,7 +185,7 @@ async fn http2_without_tls_goes_through_a_tunnel_and_a_lookup_passes_every_cache
 }
 
 #[tokio::test]
-async fn a_404_that_may_be_the_proxys_own_does_not_let_a_call_go_out_again() {
+async fn a_lookups_404_that_may_come_from_the_proxy_does_not_allow_a_resend() {
     let (database, pool) = database_with_effects().await;
     let proxy = Wire::doing(&[
         Does::AnswerAndClose("HTTP/1.1 500 Oh\r\nconnection: close\r\ncontent-length: 0\r\n\r\n"),
@@ -222,7 +221,7 @@ async fn a_404_that_may_be_the_proxys_own_does_not_let_a_call_go_out_again() {
 }
 
 #[tokio::test]
-async fn a_proxys_own_limit_is_not_that_of_a_queue() {
+async fn a_proxys_413_is_not_mistaken_for_the_sqs_size_limit() {
     const PAGE: &str = "HTTP/1.1 413 Large\r\nconnection: close\r\ncontent-length: 6\r\n\r\n<html>";
     let proxy = Wire::doing(&[Does::AnswerAndClose(PAGE)]).await;
     let options = format!(

@@ -57,7 +57,7 @@ async fn events(script: &'static [Does], count: usize, padding: usize) -> (PgPoo
 }
 
 #[tokio::test]
-async fn a_connection_that_was_closed_after_an_answer_costs_nobody_a_doubled_request() {
+async fn a_connection_closed_after_a_response_causes_no_duplicate_request() {
     let (pool, seen) = events(
         &[Does::AnswerAndClose("HTTP/1.1 204 No Content\r\n\r\n")],
         3,
@@ -79,8 +79,7 @@ async fn a_connection_that_was_closed_after_an_answer_costs_nobody_a_doubled_req
 /// If a reused connection closes after the request headers were sent, the retry must be recorded as a new attempt
 /// (S05 in docs/CASES.md).
 #[tokio::test]
-async fn a_kept_connection_that_is_closed_on_a_requests_head_makes_a_second_attempt_and_no_hidden_one()
- {
+async fn a_reused_connection_that_closes_after_the_headers_is_retried_as_a_new_attempt() {
     let (pool, seen) = events(&[NO_CONTENT, Does::Vanish], 2, 0).await;
     assert_eq!(
         seen.iter().map(|seen| seen.connection).collect::<Vec<_>>(),
@@ -95,15 +94,14 @@ async fn a_kept_connection_that_is_closed_on_a_requests_head_makes_a_second_atte
 }
 
 #[tokio::test]
-async fn a_connection_that_is_reset_amid_a_requests_body_makes_a_second_attempt_and_no_hidden_one()
-{
+async fn a_connection_reset_during_the_request_body_is_retried_as_a_new_attempt() {
     let (_, seen) = events(&[NO_CONTENT, Does::Vanish, Does::Vanish], 2, 600_000).await;
     let numbers: Vec<String> = seen.iter().map(|seen| seen.label().1).collect();
     assert_eq!(numbers, ["1", "1", "2", "3"]);
 }
 
 #[tokio::test]
-async fn an_answer_that_is_cut_off_is_what_its_status_says_and_is_not_asked_for_again() {
+async fn a_truncated_200_response_is_a_success_and_is_not_retried() {
     const CUT: Does =
         Does::AnswerAndClose("HTTP/1.1 200 OK\r\ncontent-length: 100\r\n\r\nhalf of it");
     let (pool, seen) = events(&[CUT], 2, 0).await;
@@ -183,7 +181,7 @@ async fn speak(mut stream: TcpStream, refusal: Refusal, seen: &AtomicUsize) -> s
 }
 
 #[tokio::test]
-async fn what_an_http2_destination_turns_away_is_a_failed_attempt_and_no_hidden_resend() {
+async fn an_http2_goaway_or_refused_stream_is_retried_as_a_new_attempt() {
     for refusal in each_case([Refusal::GoAway, Refusal::Stream]) {
         let (database, pool) = database_with_effects().await;
         let (addr, seen) = http2(refusal).await;

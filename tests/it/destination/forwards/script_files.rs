@@ -14,7 +14,7 @@ fn forward(to: &str, lines: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_file_beside_the_configuration_is_read_again_by_a_reload_unless_it_is_broken() {
+async fn a_reload_rereads_the_script_file_and_keeps_the_old_script_if_it_is_broken() {
     let (database, folder) = (database().await, tempfile::tempdir().unwrap());
     let mut to = Destination::answering(&[]).await;
     let file = folder.path().join("hookgate.toml");
@@ -65,7 +65,7 @@ async fn a_file_beside_the_configuration_is_read_again_by_a_reload_unless_it_is_
 }
 
 #[test]
-fn an_option_that_can_not_work_is_refused_with_its_name() {
+fn an_invalid_transform_option_is_rejected_by_name() {
     for (lines, part) in [
         (
             "transform = 'missing.js'",

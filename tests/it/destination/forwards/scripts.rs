@@ -131,7 +131,7 @@ fn is_signed(arrived: &ForwardedRequest, provider: &str, url: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_body_is_signed_goes_without_what_the_sender_wrote_and_is_the_same_in_a_retry() {
+async fn a_transformed_body_is_signed_drops_sender_headers_and_is_the_same_in_a_retry() {
     let script =
         "e => ({ body: { saw: Object.keys(e.headers), at: Date.now(), luck: Math.random() },
                           headers: { 'x-own': '1', 'x-asked': e.headers['x-asked'] } })";
@@ -196,7 +196,7 @@ async fn an_event_that_is_returned_unchanged_is_sent_as_without_a_script() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_providers_signature_is_made_anew_for_the_new_body() {
+async fn a_providers_signature_is_recomputed_for_the_transformed_body() {
     let lines = format!("to = 'URL'\nsign = 'provider'\nsecret = '{STANDARD_SECRET}'");
     let (database, mut to) = (database().await, Destination::answering(&[]).await);
     let forward = "[[forward]]\nname = 'app'\nfrom = 'github'\ntransform = 'e => ({ body: { n: e.body.n + 1 } })'";
@@ -223,7 +223,7 @@ async fn a_providers_signature_is_made_anew_for_the_new_body() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_script_chooses_only_within_its_destination() {
+async fn a_script_can_change_the_request_only_within_its_configured_destination() {
     let lines = "to = 'URL?token=own'\nsign = 'none'\nheaders = { 'x-team' = 'a' }";
     let mut app = Scripted::start("e => e.body.result", lines, &[]).await;
     let returning = |n: usize, result: &Value| {
@@ -282,7 +282,7 @@ async fn a_script_chooses_only_within_its_destination() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_skip_frees_its_lane_is_shown_as_such_and_is_replayed_by_name() {
+async fn a_skipped_event_frees_its_lane_and_is_replayed_only_if_its_handler_is_named() {
     let mut app = Scripted::start(
         "e => e.id == 'evt_1' ? null : e",
         &format!("{PLAIN}\norder = 'lane'"),
@@ -321,7 +321,7 @@ async fn a_skip_frees_its_lane_is_shown_as_such_and_is_replayed_by_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failure_names_its_line_spares_the_breaker_and_is_mended_by_a_reload() {
+async fn a_script_error_names_its_line_opens_no_breaker_and_is_fixed_by_a_reload() {
     let lines = format!("{PLAIN}\n[breaker]\nfailures = 2");
     let mut app = Scripted::start(
         "e => {\n  return { body: e.body.nothing.id }\n}",
@@ -356,7 +356,7 @@ async fn a_failure_names_its_line_spares_the_breaker_and_is_mended_by_a_reload()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_loop_that_outlasts_its_attempt_is_still_dead_with_its_line() {
+async fn an_endless_script_that_outlasts_the_timeout_fails_permanently_with_its_line() {
     let lines = format!("timeout = '200ms'\ntransform_limits = {{ time = '300ms' }}\n{PLAIN}");
     let app = Scripted::start("e => {\n  for (;;) {}\n}", &lines, &[]).await;
     app.send(event(1)).await;
@@ -369,7 +369,7 @@ async fn a_loop_that_outlasts_its_attempt_is_still_dead_with_its_line() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_script_gives_a_silent_destination_no_more_time() {
+async fn a_forward_with_a_script_still_times_out_on_a_silent_destination() {
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let to = format!("http://{}", silent.local_addr().unwrap());
     let lines = format!(
@@ -387,7 +387,7 @@ async fn a_script_gives_a_silent_destination_no_more_time() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_event_that_only_waits_behind_loops_uses_up_no_retry() {
+async fn an_event_waiting_behind_busy_scripts_is_snoozed_and_uses_no_retry() {
     let lines = format!(
         "timeout = '400ms'\nattempts = 1\ntransform_limits = {{ time = '300ms' }}\n{PLAIN}"
     );
@@ -406,7 +406,7 @@ async fn an_event_that_only_waits_behind_loops_uses_up_no_retry() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_skip_after_an_unclear_attempt_says_that_the_event_may_have_arrived() {
+async fn a_skip_after_an_uncertain_attempt_says_that_the_event_may_have_arrived() {
     let app = Scripted::start("e => e", PLAIN, &[500]).await;
     app.send(event(1)).await;
     app.has_outcomes("failed").await;
@@ -421,7 +421,7 @@ async fn a_skip_after_an_unclear_attempt_says_that_the_event_may_have_arrived() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_command_that_was_not_sent_has_failed_and_needs_no_approval_once_its_script_is_mended() {
+async fn a_command_whose_script_failed_is_replayed_without_approval_after_a_fix() {
     let source = "[source.pay]\nprovider = 'api'\nsecrets = [{ name = 'shop', literal = 'a-token-of-the-shop-0123456789' }]";
     let script = "e => { if (e.id.includes('broken')) throw new Error('no'); return null }";
     let mut app = Scripted::start(

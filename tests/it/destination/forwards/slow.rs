@@ -35,7 +35,7 @@ async fn silent() -> (TcpListener, Vec<TcpStream>, String) {
 }
 
 #[tokio::test]
-async fn a_destination_that_never_accepts_is_given_up_after_the_connect_timeout_and_tried_again() {
+async fn a_connection_that_is_never_accepted_hits_connect_timeout_and_is_retried() {
     let (_listener, _filling, to) = silent().await;
     let (database, pool) = database_with_effects().await;
     let gateway = start(
@@ -85,7 +85,7 @@ async fn slow_header_server() -> String {
 }
 
 #[tokio::test]
-async fn headers_that_come_byte_by_byte_end_with_the_timeout_and_free_the_place_for_others() {
+async fn slow_response_headers_time_out_and_free_the_slot() {
     let (database, pool) = database_with_effects().await;
     let options = "timeout = '500ms'\nconcurrency = 1\nbackoff_base = '1h'\nbackoff_cap = '1h'";
     let forward = forward(&slow_header_server().await, "")

@@ -9,7 +9,7 @@ use crate::support::work::{
 };
 
 #[tokio::test]
-async fn an_answer_listed_as_permanent_ends_the_job_and_says_why() {
+async fn a_status_listed_in_permanent_makes_the_job_dead_and_says_why() {
     let (database, pool) = database_with_effects().await;
     let destination = Destination::answering(&[422]).await;
     let gateway = start(
@@ -32,7 +32,7 @@ async fn an_answer_listed_as_permanent_ends_the_job_and_says_why() {
 }
 
 #[tokio::test]
-async fn an_answer_that_says_later_is_tried_again_though_its_class_is_permanent() {
+async fn statuses_408_425_and_429_are_retried_even_if_4xx_is_permanent() {
     let (database, pool) = database_with_effects().await;
     let destination = Destination::answering(&[429, 408, 425, 500, 503]).await;
     let gateway = start(
@@ -52,7 +52,7 @@ async fn an_answer_that_says_later_is_tried_again_though_its_class_is_permanent(
 }
 
 #[tokio::test]
-async fn without_a_list_no_answer_is_permanent() {
+async fn no_status_is_permanent_by_default() {
     let (database, pool) = database_with_effects().await;
     let destination = Destination::answering(&[400, 404, 410, 422, 301]).await;
     let gateway = start(&database, &forward(&destination.url(), ""), vec![]).await;

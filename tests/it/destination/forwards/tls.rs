@@ -129,7 +129,7 @@ pub(crate) fn write(folder: &Path, authority: &Authority, trusted: &Authority) -
 }
 
 #[tokio::test]
-async fn a_certificate_of_its_own_opens_a_destination_and_http2_is_spoken_where_it_is_offered() {
+async fn a_client_certificate_is_accepted_and_http2_is_negotiated_unless_disabled() {
     let authority = Authority::new("ours");
     let folder = tempfile::tempdir().expect("a folder");
     let (ca, caller) = write(folder.path(), &authority, &authority);
@@ -174,7 +174,7 @@ async fn error_with(to: &str, tls: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_missing_or_unknown_certificate_is_told_by_the_option_that_is_missing() {
+async fn a_missing_client_certificate_or_unknown_ca_error_names_the_tls_option() {
     let (authority, other) = (Authority::new("ours"), Authority::new("another"));
     let folder = tempfile::tempdir().expect("a folder");
     let (to, _) = destination(&authority).await;
@@ -196,7 +196,7 @@ async fn a_missing_or_unknown_certificate_is_told_by_the_option_that_is_missing(
 /// A self-signed server certificate is accepted if `tls.ca` names it. This must work even if the certificate is marked
 /// as a CA, as those from `openssl req -x509` are.
 #[tokio::test]
-async fn a_self_signed_certificate_is_accepted_where_it_is_named_and_nowhere_else() {
+async fn a_self_signed_certificate_is_accepted_only_if_it_is_in_tls_ca_and_matches_the_host() {
     let certificate = |name: &str| {
         let mut params = CertificateParams::new(vec![name.to_owned()]).expect("parameters");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);

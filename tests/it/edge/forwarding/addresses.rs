@@ -28,7 +28,7 @@ async fn start(
 }
 
 #[test]
-fn g01_an_address_is_refused_in_disguise_and_where_no_webhook_is_for() {
+fn g01_disguised_reserved_and_metadata_addresses_are_rejected() {
     let non_standard = "use standard dotted-decimal notation";
     let table = [
         ("0x7f000001", non_standard),
@@ -95,7 +95,7 @@ fn g01_an_address_is_refused_in_disguise_and_where_no_webhook_is_for() {
 }
 
 #[test]
-fn what_the_operator_wrote_out_is_his_will() {
+fn explicit_private_and_loopback_destinations_are_allowed() {
     for host in [
         "127.0.0.1",
         "localhost",
@@ -116,7 +116,7 @@ fn what_the_operator_wrote_out_is_his_will() {
 }
 
 #[tokio::test]
-async fn g01_a_name_that_leads_inward_is_not_called_and_its_attempt_says_what_to_allow() {
+async fn g01_a_public_name_that_resolves_to_a_private_address_is_not_called() {
     let (database, pool) = database_with_effects().await;
     let inner = RawDestination::saying(ScriptedResponse::once(OK)).await;
     let port = inner.addr.port();
@@ -185,7 +185,7 @@ async fn g01_a_name_that_leads_inward_is_not_called_and_its_attempt_says_what_to
 }
 
 #[tokio::test]
-async fn g01_a_name_that_was_right_and_leads_inward_afterwards_is_not_followed() {
+async fn g01_dns_rebinding_to_a_private_address_is_blocked() {
     let (database, pool) = database_with_effects().await;
     let inner = RawDestination::saying(ScriptedResponse::once(OK)).await;
     let partner = RawDestination::at(

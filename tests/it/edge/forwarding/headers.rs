@@ -8,7 +8,7 @@ use crate::support::gateway::{Signed, start};
 use crate::support::work::database_with_effects;
 
 #[test]
-fn g05_a_configured_header_can_be_neither_two_nor_ours() {
+fn g05_a_configured_header_cannot_have_line_breaks_or_a_reserved_name() {
     let table = [
         (
             "x-team = \"a\\r\\nx-admin: 1\"",
@@ -45,7 +45,7 @@ fn g05_a_configured_header_can_be_neither_two_nor_ours() {
 }
 
 #[tokio::test]
-async fn g05_s04_what_a_sender_says_arrives_as_it_said_it_and_under_no_name_of_ours() {
+async fn g05_s04_sender_headers_are_forwarded_unchanged_but_cannot_forge_reserved_ones() {
     let (database, pool) = database_with_effects().await;
     let destination =
         RawDestination::saying(ScriptedResponse::once("HTTP/1.1 204 No Content\r\n\r\n")).await;

@@ -67,7 +67,7 @@ async fn g02_no_redirect_is_followed_and_the_attempt_names_where_it_pointed() {
 const BOMB: &str = "HTTP/1.1 500 No\r\ncontent-encoding: gzip\r\ncontent-length: 100000\r\nconnection: close\r\n\r\n";
 
 #[tokio::test]
-async fn whatever_a_destination_answers_ends_its_own_attempt_and_nothing_else() {
+async fn an_endless_or_malformed_response_affects_only_its_own_attempt() {
     let (database, pool) = database_with_effects().await;
     let (at_once, soon) = (Duration::ZERO, Duration::from_millis(20));
     let kilobyte = "x".repeat(1024);
@@ -204,7 +204,7 @@ async fn whatever_a_destination_answers_ends_its_own_attempt_and_nothing_else() 
 
 #[tokio::test]
 #[ignore = "system: puts the gateway under load"]
-async fn a_destination_that_answers_before_it_has_read_everything_is_heard() {
+async fn an_early_413_response_is_recorded_while_the_body_is_still_being_sent() {
     let (database, pool) = database_with_effects().await;
     let too_large = ScriptedResponse::endless(
         "HTTP/1.1 413 No\r\ncontent-length: 0\r\n\r\n",

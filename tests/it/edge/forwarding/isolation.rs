@@ -16,7 +16,7 @@ use crate::support::work::{database_with_effects, dead_reasons, number, unfinish
 
 #[tokio::test]
 #[ignore = "system: puts the gateway under load"]
-async fn e08_a_destination_that_hangs_holds_its_own_places_and_nobody_elses() {
+async fn e08_a_hanging_destination_occupies_only_its_own_slots() {
     let (database, _pool) = database_with_effects().await;
     let hanging =
         RawDestination::saying(ScriptedResponse::endless("", "", Duration::from_millis(50))).await;
@@ -55,8 +55,7 @@ fn hinting_without_end() -> (String, mpsc::Receiver<()>) {
 
 #[tokio::test]
 #[ignore = "system: puts the gateway under load"]
-async fn e08_destinations_that_never_come_to_the_point_cost_no_sender_its_answer_and_no_other_its_events()
- {
+async fn e08_endless_1xx_responses_delay_neither_senders_nor_other_destinations() {
     let (database, pool) = database_with_effects().await;
     let mut healthy = Destination::answering(&[]).await;
     let hinting: Vec<_> = (0..5).map(|_| hinting_without_end()).collect();
@@ -93,7 +92,7 @@ async fn e08_destinations_that_never_come_to_the_point_cost_no_sender_its_answer
 }
 
 #[tokio::test]
-async fn e09_what_piled_up_while_a_destination_was_away_comes_no_faster_than_it_is_let() {
+async fn e09_the_backlog_after_a_destination_outage_obeys_the_rate_limit() {
     let (database, pool) = database_with_effects().await;
     let mut destination = Destination::answering(&[503; 20]).await;
     let limits = "rate = '10/s'\nburst = 1\nbreaker = false";
@@ -167,8 +166,7 @@ async fn due_in(pool: &PgPool, handler: &str, failures: i32) -> Option<f64> {
 }
 
 #[tokio::test]
-async fn e10_a_destination_decides_when_it_is_asked_again_within_bounds_and_only_a_2xx_is_a_success()
- {
+async fn e10_retry_after_is_obeyed_up_to_a_cap_and_only_2xx_is_a_success() {
     let (database, pool) = database_with_effects().await;
     let date = httpdate::fmt_http_date(std::time::SystemTime::now() + Duration::from_secs(1200));
     // Each case has a status, a `Retry-After` value and the expected delay in seconds. A delay of 600 means that the

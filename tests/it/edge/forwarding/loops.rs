@@ -12,7 +12,7 @@ use crate::support::rows::count;
 use crate::support::work::{database_with_effects, dead_reasons, last_error, unfinished};
 
 #[test]
-fn g07_a_gateways_own_address_is_refused_in_every_spelling() {
+fn g07_a_forward_to_the_gateways_own_address_is_rejected_in_every_spelling() {
     let host = rustix::system::uname()
         .nodename()
         .to_string_lossy()
@@ -93,7 +93,7 @@ fn onwards(to: &str) -> String {
 }
 
 #[tokio::test]
-async fn g07_an_event_in_a_circle_of_two_gateways_ends_after_five_hops() {
+async fn g07_a_forwarding_loop_between_two_gateways_ends_after_five_hops() {
     counting();
     let (database, pool) = database_with_effects().await;
     let (other_database, other_pool) = database_with_effects().await;
@@ -137,7 +137,7 @@ async fn g07_an_event_in_a_circle_of_two_gateways_ends_after_five_hops() {
 }
 
 #[tokio::test]
-async fn who_can_not_sign_learns_nothing_from_hops_and_raises_no_alarm() {
+async fn too_many_hops_get_508_only_if_the_signature_is_valid() {
     let (database, pool) = database_with_effects().await;
     let gateway = start(&database, "", vec![]).await;
     // Use the `stripe` source instead of `standard`. All tests share the same metrics, so a refusal for `standard`

@@ -60,7 +60,7 @@ async fn run(program: &[&str], gateway: SocketAddr, arguments: [&str; 4]) -> Out
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: builds and runs an example"]
-async fn an_agents_tool_looks_after_a_lost_answer_and_has_one_effect() {
+async fn the_example_agent_tools_recover_from_a_lost_response_with_one_effect() {
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) = controlled_handler(pays());
     let gateway = start(&database, SOURCE, vec![handler]).await;

@@ -131,7 +131,7 @@ async fn a_refund_above_the_limit_waits_and_happens_once() {
 }
 
 #[tokio::test]
-async fn a_reload_holds_what_is_queued_and_releases_nothing() {
+async fn adding_hold_when_holds_queued_jobs_and_removing_it_releases_none() {
     let (database, mut bank) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
     let with = |more: &str| {
@@ -195,7 +195,7 @@ async fn a_reload_holds_what_is_queued_and_releases_nothing() {
 }
 
 #[tokio::test]
-async fn a_batch_waits_if_one_of_its_events_must_and_a_script_sees_none_of_that_event() {
+async fn one_held_event_holds_its_whole_batch_but_only_itself_with_a_transform() {
     let (mut whole, mut single) = (
         Destination::answering(&[]).await,
         Destination::answering(&[]).await,
@@ -291,7 +291,7 @@ async fn a_pull_worker_gets_a_job_only_once_it_is_approved() {
 }
 
 #[tokio::test]
-async fn a_gateway_with_an_outdated_file_heeds_the_condition_in_force() {
+async fn a_gateway_with_an_outdated_config_applies_the_active_hold_when() {
     let (database, mut bank) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
     let with = |more: &str| {
@@ -414,7 +414,7 @@ async fn each_hold_is_one_alert_with_a_link_however_many_gateways_run() {
 }
 
 #[tokio::test]
-async fn a_command_that_asks_for_approval_holds_a_handler_that_does_not() {
+async fn a_command_that_requires_approval_is_held_even_if_its_handler_has_no_hold() {
     let (database, mut bank) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
     let gateway = start(
@@ -449,7 +449,7 @@ async fn a_command_that_asks_for_approval_holds_a_handler_that_does_not() {
 }
 
 #[tokio::test]
-async fn when_takes_amounts_and_parameters_too_and_passes_over_what_it_cannot_read() {
+async fn when_compares_amounts_and_query_parameters_and_filters_events_without_them() {
     let (database, mut app) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
     let when = "when = { any = [{ json = '/n', above = 5 }, { query = 'n', below = 0 }] }";

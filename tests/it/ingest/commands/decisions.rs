@@ -97,7 +97,7 @@ async fn no_replay_approves_an_uncertain_call() {
 }
 
 #[tokio::test]
-async fn a_person_says_that_the_call_of_a_forward_did_happen() {
+async fn confirming_a_forwards_uncertain_call_completes_the_job_without_resending() {
     let (database, mut api) = (database().await, Destination::answering(&[500]).await);
     let pool = database.pool().await;
     let options = format!(
@@ -227,7 +227,7 @@ fn quick() -> hookgate::Named {
 }
 
 #[tokio::test]
-async fn a_person_says_that_the_call_of_a_step_did_happen() {
+async fn confirming_an_uncertain_step_stores_its_result_without_calling_again() {
     static CALLS: AtomicU32 = AtomicU32::new(0);
     async fn pay(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
         let charge = lost(cx, "charge", &CALLS).await?;

@@ -15,7 +15,7 @@ use crate::support::postgres::{database, each_case};
 use crate::support::work::{dead_reasons, execute, unfinished};
 
 #[tokio::test]
-async fn a_command_has_not_failed_if_one_of_its_handlers_completed() {
+async fn a_command_with_one_completed_and_one_failed_handler_is_uncertain() {
     let (database, bank, mail) = (
         database().await,
         Destination::answering(&[201, 402]).await,
@@ -45,7 +45,7 @@ async fn a_command_has_not_failed_if_one_of_its_handlers_completed() {
 }
 
 #[tokio::test]
-async fn a_pull_worker_refuses_a_command_only_with_a_permanent_failure() {
+async fn a_pulled_command_counts_as_failed_only_if_every_nack_was_permanent() {
     let database = database().await;
     let pull =
         format!("{SOURCE}[[pull]]\nname = 'pay'\nfrom = 'payments'\nattempts = 2\nretry = ['1ms']");
@@ -77,7 +77,7 @@ async fn a_pull_worker_refuses_a_command_only_with_a_permanent_failure() {
 }
 
 #[tokio::test]
-async fn a_handler_that_fails_after_it_took_its_downstream_key_may_have_called() {
+async fn a_command_is_uncertain_if_its_handler_fails_after_reading_the_downstream_key() {
     let database = database().await;
     let (handler, mut calls) = controlled_handler(pays().attempts(1));
     let gateway = start(&database, SOURCE, vec![handler]).await;
@@ -91,7 +91,7 @@ async fn a_handler_that_fails_after_it_took_its_downstream_key_may_have_called()
 }
 
 #[tokio::test]
-async fn a_step_counts_even_if_it_is_shared_or_its_compensation_was_asked_for() {
+async fn a_shared_or_compensated_step_makes_a_failed_command_uncertain() {
     async fn shares(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
         let _: i64 = cx
             .step("charge", async |_| Ok(7))
@@ -134,7 +134,7 @@ async fn a_step_counts_even_if_it_is_shared_or_its_compensation_was_asked_for() 
 }
 
 #[tokio::test]
-async fn an_attempt_without_a_record_may_have_had_an_effect() {
+async fn a_command_with_a_missing_attempt_record_is_uncertain() {
     let (database, api) = (database().await, Destination::answering(&[400, 400]).await);
     let pool = database.pool().await;
     let options = format!(
@@ -151,7 +151,7 @@ async fn an_attempt_without_a_record_may_have_had_an_effect() {
 }
 
 #[tokio::test]
-async fn a_command_that_was_never_sent_has_failed() {
+async fn a_command_that_never_reached_its_destination_is_failed_and_not_uncertain() {
     let database = database().await;
     // The socket is bound but does not listen. So connections are refused, and no other program can get the port.
     let refusing = TcpSocket::new_v4().unwrap();

@@ -28,7 +28,7 @@ async fn pass(pool: &PgPool, hours: u32) {
 }
 
 #[tokio::test]
-async fn an_uncertain_call_is_repeated_for_a_day_and_then_waits_for_a_person() {
+async fn an_uncertain_call_is_retried_for_a_day_and_then_held() {
     let (database, api) = (
         database().await,
         Destination::answering(&[500, 400, 500]).await,
@@ -56,7 +56,7 @@ async fn an_uncertain_call_is_repeated_for_a_day_and_then_waits_for_a_person() {
 }
 
 #[tokio::test]
-async fn a_call_that_had_no_effect_is_repeated_for_as_long_as_it_takes() {
+async fn a_call_that_had_no_effect_is_still_retried_after_key_ttl() {
     // The socket is bound but does not listen. So connections are refused, and no other program can get the port.
     let refusing = TcpSocket::new_v4().unwrap();
     refusing.bind("127.0.0.1:0".parse().unwrap()).unwrap();
@@ -82,7 +82,7 @@ async fn a_call_that_had_no_effect_is_repeated_for_as_long_as_it_takes() {
 }
 
 #[tokio::test]
-async fn neither_a_resend_nor_a_replay_repeats_a_call_whose_key_is_forgotten() {
+async fn after_key_ttl_a_resend_or_replay_holds_the_call_instead_of_repeating_it() {
     for (status, outcome, force) in each_case([
         (500, "failed", None),
         (500, "failed", Some(false)),
@@ -122,7 +122,7 @@ async fn neither_a_resend_nor_a_replay_repeats_a_call_whose_key_is_forgotten() {
 }
 
 #[tokio::test]
-async fn a_call_whose_key_is_forgotten_is_looked_up() {
+async fn after_key_ttl_a_call_is_looked_up_before_it_is_retried() {
     let (database, mut api) = (
         database().await,
         Destination::answering(&[500, 500, 404]).await,

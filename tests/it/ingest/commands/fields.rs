@@ -13,7 +13,7 @@ use crate::support::scripted_server::ScriptedServer;
 use crate::support::work::make_jobs_due;
 
 #[tokio::test]
-async fn a_lookup_asks_for_the_order_and_a_request_without_one_is_not_sent() {
+async fn a_lookup_url_uses_a_body_field_and_a_request_without_it_is_not_sent() {
     let shop = ScriptedServer::start(async |asked| match asked.method.as_str() {
         "POST" => (http::StatusCode::BAD_GATEWAY, axum::Json(json!({}))),
         _ => (http::StatusCode::OK, axum::Json(json!({"id": "ch_1"}))),
@@ -57,7 +57,7 @@ async fn a_lookup_asks_for_the_order_and_a_request_without_one_is_not_sent() {
 }
 
 #[tokio::test]
-async fn a_request_that_was_clearly_refused_is_not_taken_for_another_of_its_order() {
+async fn a_request_rejected_with_400_is_retried_without_a_lookup() {
     let (database, mut shop) = (database().await, Destination::answering(&[400]).await);
     let options = format!(
         "to = '{0}'\nlookup = '{0}/{{json:/order}}'\nretry = ['10ms']",
@@ -75,7 +75,7 @@ async fn a_request_that_was_clearly_refused_is_not_taken_for_another_of_its_orde
 }
 
 #[tokio::test]
-async fn each_event_of_a_batch_is_put_to_its_own_url() {
+async fn each_event_of_a_batch_is_sent_by_put_to_its_own_url() {
     let (database, mut app) = (database().await, Destination::answering(&[]).await);
     let bank = Batching {
         provider: "gocardless",

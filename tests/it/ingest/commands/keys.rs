@@ -8,7 +8,7 @@ use crate::support::raw_http::exchange;
 use crate::support::rows::{count, deliveries, recorded};
 
 #[tokio::test]
-async fn the_same_key_and_body_get_the_same_answer_and_another_body_gets_422_and_runs_nothing() {
+async fn a_repeated_command_gets_the_same_response_and_a_changed_body_gets_422() {
     let database = database().await;
     let pool = database.pool().await;
     let (handler, mut calls) = controlled_handler(pays());
@@ -70,7 +70,7 @@ async fn the_same_key_and_body_get_the_same_answer_and_another_body_gets_422_and
 }
 
 #[tokio::test]
-async fn two_tenants_with_one_key_never_meet() {
+async fn idempotency_keys_are_scoped_by_tenant_and_operation() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start_receiving(&database, SOURCE).await;
@@ -104,7 +104,7 @@ async fn two_tenants_with_one_key_never_meet() {
 }
 
 #[tokio::test]
-async fn an_unknown_token_gets_a_plain_401_and_a_known_one_gets_reasons() {
+async fn an_unknown_token_gets_a_plain_401_and_a_valid_one_gets_detailed_errors() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start_receiving(&database, SOURCE).await;
@@ -146,7 +146,7 @@ async fn an_unknown_token_gets_a_plain_401_and_a_known_one_gets_reasons() {
 }
 
 #[tokio::test]
-async fn a_key_of_any_printable_characters_has_a_url_that_leads_to_it() {
+async fn any_printable_idempotency_key_gets_a_working_location_url() {
     let database = database().await;
     let gateway = start_receiving(&database, SOURCE).await;
     let to = gateway.ingest_addr().unwrap();
@@ -188,7 +188,7 @@ async fn a_key_of_any_printable_characters_has_a_url_that_leads_to_it() {
 }
 
 #[tokio::test]
-async fn the_operation_is_the_event_type_and_without_one_the_body_names_it() {
+async fn the_event_type_is_the_operation_in_the_path_or_else_comes_from_the_body() {
     let database = database().await;
     let pool = database.pool().await;
     let source = format!("{SOURCE}url_key = {{ literal = '0123456789abcdef' }}\n");

@@ -14,7 +14,7 @@ use crate::support::rows::count;
 use crate::support::work::{database_with_effects, effects, unfinished};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_identical_requests_that_race_have_one_effect_and_one_answer() {
+async fn two_concurrent_identical_commands_have_one_effect_and_the_same_response() {
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) = controlled_handler(pays());
     let gateway = start(&database, SOURCE, vec![handler]).await;

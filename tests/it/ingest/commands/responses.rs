@@ -61,7 +61,7 @@ async fn the_caller_gets_the_destinations_response_unless_it_prefers_the_state()
 }
 
 #[tokio::test]
-async fn a_declined_card_is_an_error_and_an_unclear_answer_is_not_called_one() {
+async fn a_declined_card_gets_424_and_an_ambiguous_response_gets_202() {
     let bank = ScriptedServer::start(async |asked| match asked.index {
         0 => (
             http::StatusCode::PAYMENT_REQUIRED,

@@ -16,7 +16,7 @@ async fn charge(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
 }
 
 #[tokio::test]
-async fn a_caller_that_prefers_to_wait_gets_the_result_with_the_first_answer() {
+async fn prefer_wait_returns_the_commands_result_in_the_first_response() {
     let database = database().await;
     let gateway = start(&database, SOURCE, vec![pays().run(charge)]).await;
     let to = gateway.ingest_addr().unwrap();
@@ -42,7 +42,7 @@ async fn a_caller_that_prefers_to_wait_gets_the_result_with_the_first_answer() {
 }
 
 #[tokio::test]
-async fn a_wait_ends_with_the_result_or_with_its_time() {
+async fn prefer_wait_ends_when_the_result_arrives_or_the_time_runs_out() {
     let database = database().await;
     let (handler, mut calls) = controlled_handler(pays());
     let gateway = start(&database, SOURCE, vec![handler]).await;
@@ -71,7 +71,7 @@ async fn a_wait_ends_with_the_result_or_with_its_time() {
 }
 
 #[tokio::test]
-async fn a_forward_gets_the_callers_key_and_not_its_token_and_its_answer_is_the_result() {
+async fn a_forward_gets_the_callers_key_but_not_its_token_and_its_response_is_the_result() {
     let (database, mut destination) = (database().await, Destination::answering(&[204, 422]).await);
     let more = format!(
         "{SOURCE}[[forward]]\nname = 'app'\nfrom = 'payments'\nsign = 'none'\nto = '{}'\nidempotent = true\npermanent = [422]\n",

@@ -81,7 +81,7 @@ pub(super) fn forward(options: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_put_with_the_key_in_its_url_replaces_what_the_lost_one_made() {
+async fn a_put_with_the_key_in_its_url_is_retried_without_creating_a_duplicate() {
     let (database, (url, charges)) = (database().await, api().await);
     let pool = database.pool().await;
     let gateway = start(
@@ -121,7 +121,7 @@ async fn a_put_with_the_key_in_its_url_replaces_what_the_lost_one_made() {
 }
 
 #[tokio::test]
-async fn a_lookup_finds_what_the_lost_try_made_and_nothing_is_sent_again() {
+async fn after_a_lost_response_a_command_is_resent_only_if_the_lookup_finds_nothing() {
     let (database, (url, charges)) = (database().await, api().await);
     let pool = database.pool().await;
     let gateway = start(
@@ -179,7 +179,7 @@ async fn a_lookup_finds_what_the_lost_try_made_and_nothing_is_sent_again() {
 }
 
 #[tokio::test]
-async fn a_held_command_waits_for_a_person_after_a_try_that_may_have_worked() {
+async fn with_hold_an_uncertain_command_is_retried_only_after_approval() {
     let (database, (url, charges)) = (database().await, api().await);
     let pool = database.pool().await;
     let gateway = start(
@@ -284,7 +284,7 @@ async fn a_bulk_replay_does_not_send_a_rejected_command_again() {
 }
 
 #[tokio::test]
-async fn a_command_whose_result_the_database_refuses_waits_for_a_person() {
+async fn a_command_whose_result_cannot_be_stored_is_held_as_uncertain() {
     let (database, (url, charges)) = (database().await, api().await);
     let pool = database.pool().await;
     let gateway = start(
@@ -326,7 +326,7 @@ async fn a_command_whose_result_the_database_refuses_waits_for_a_person() {
 }
 
 #[tokio::test]
-async fn a_held_command_that_was_never_sent_is_tried_again() {
+async fn with_hold_a_command_that_was_never_sent_is_retried_without_approval() {
     let database = database().await;
     let pool = database.pool().await;
     // The socket is bound but does not listen. So connections are refused, and no other program can get the port.

@@ -9,7 +9,7 @@ use crate::support::gateway::{client, start_with};
 use crate::support::postgres::database;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_call_of_a_task_is_listed_in_order_with_what_it_made_and_refused_ones_too() {
+async fn runs_lists_all_calls_of_a_task_in_order_including_rejected_ones() {
     let database = database().await;
     let mut config = crate::support::gateway::config(&database, SOURCE);
     config.server.roles = [

@@ -21,7 +21,7 @@ fn errors(more: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_forward_of_commands_must_say_how_a_second_effect_is_prevented() {
+fn a_forward_of_commands_must_configure_how_duplicate_effects_are_prevented() {
     let forward = |more: &str| {
         format!(
             "[[forward]]\nname = 'pay'\nfrom = 'pay*'\nto = 'https://a.example/charges'\nsign = 'none'\n{more}\n"
@@ -62,7 +62,7 @@ fn a_forward_of_commands_must_say_how_a_second_effect_is_prevented() {
 }
 
 #[test]
-fn a_forward_that_leaves_commands_out_gets_a_warning() {
+fn a_forward_of_commands_with_order_latest_gets_a_warning() {
     for (order, warnings) in [("latest", 1), ("lane", 0)] {
         let options =
             format!("to = 'https://a.example/charges'\nidempotent = true\norder = '{order}'");

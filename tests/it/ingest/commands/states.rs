@@ -29,7 +29,7 @@ async fn post_and_hear_nothing(to: SocketAddr, operation: &str, key: &str) {
 }
 
 #[tokio::test]
-async fn after_a_lost_answer_every_state_can_be_seen_and_nothing_is_sent_twice() {
+async fn after_a_lost_response_a_caller_can_poll_every_state_and_nothing_runs_twice() {
     let database = database().await;
     let pool = database.pool().await;
     let (handler, mut calls) = controlled_handler(pays().attempts(1));
@@ -110,7 +110,7 @@ async fn after_a_lost_answer_every_state_can_be_seen_and_nothing_is_sent_twice()
 }
 
 #[tokio::test]
-async fn a_command_that_no_handler_takes_is_held_for_a_person() {
+async fn a_command_without_a_subscribed_handler_is_held() {
     let database = database().await;
     let gateway = start(
         &database,
@@ -132,7 +132,7 @@ async fn a_command_that_no_handler_takes_is_held_for_a_person() {
 }
 
 #[tokio::test]
-async fn a_late_retry_gets_its_pointer_while_there_is_a_record_and_runs_anew_after_that() {
+async fn a_late_retry_is_deduplicated_until_its_receipt_expires_and_then_runs_again() {
     enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;

@@ -85,7 +85,7 @@ pub(super) async fn until_tried(pool: &PgPool, outcomes: &[&str]) {
 }
 
 #[tokio::test]
-async fn a_later_attempt_that_sent_nothing_does_not_hide_a_lost_one() {
+async fn a_lost_attempt_still_needs_approval_after_a_later_attempt_that_sent_nothing() {
     enable_housekeeping();
     for later in each_case(["snoozed", "failed"]) {
         let (database, mut api) = (database().await, Destination::answering(&[400]).await);
@@ -122,7 +122,7 @@ async fn a_later_attempt_that_sent_nothing_does_not_hide_a_lost_one() {
 }
 
 #[tokio::test]
-async fn each_status_that_can_follow_an_effect_needs_its_own_approval() {
+async fn each_ambiguous_response_needs_its_own_approval_before_a_retry() {
     let (database, api) = (
         database().await,
         Destination::answering(&[302, 303, 408]).await,
@@ -144,7 +144,7 @@ async fn each_status_that_can_follow_an_effect_needs_its_own_approval() {
 }
 
 #[tokio::test]
-async fn a_command_has_failed_only_after_a_clear_refusal() {
+async fn a_command_is_failed_only_if_the_status_proves_that_it_had_no_effect() {
     let cases = [
         (302, "uncertain"),
         (303, "uncertain"),
@@ -173,7 +173,7 @@ async fn a_command_has_failed_only_after_a_clear_refusal() {
 }
 
 #[tokio::test]
-async fn a_key_that_the_destination_already_knows_makes_a_command_uncertain() {
+async fn a_409_or_410_from_the_destination_makes_a_command_uncertain() {
     let cases = [(409, "uncertain"), (410, "uncertain"), (402, "failed")];
     let (database, api) = (
         database().await,
@@ -244,7 +244,7 @@ fn dying(source: &str) -> Vec<Handler> {
 }
 
 #[tokio::test]
-async fn a_command_that_a_newer_one_replaces_has_not_completed() {
+async fn a_superseded_command_is_reported_as_failed() {
     let (database, api) = (database().await, Destination::answering(&[]).await);
     let options = "idempotent = true\norder = 'latest'\nordering_key = 'json:/customer'";
     let gateway = start(
@@ -293,7 +293,7 @@ async fn a_dead_job_with_an_unfinished_step_is_uncertain() {
 }
 
 #[tokio::test]
-async fn a_renamed_forward_repeats_a_command_only_if_it_is_named() {
+async fn a_renamed_forward_repeats_an_uncertain_command_only_if_the_replay_names_it() {
     let (database, api) = (database().await, Destination::answering(&[500, 400]).await);
     let config = forward(&format!(
         "to = '{}'\nidempotent = true\nattempts = 1",
@@ -335,7 +335,7 @@ async fn a_renamed_forward_repeats_a_command_only_if_it_is_named() {
 }
 
 #[tokio::test]
-async fn a_renamed_forward_repeats_an_undecided_call_only_if_it_is_named() {
+async fn a_renamed_forward_repeats_a_held_call_only_if_the_replay_names_it() {
     enable_housekeeping();
     let (database, api) = (database().await, Destination::answering(&[500]).await);
     let pool = database.pool().await;
@@ -389,7 +389,7 @@ async fn a_renamed_forward_repeats_an_undecided_call_only_if_it_is_named() {
 }
 
 #[tokio::test]
-async fn a_job_with_a_step_is_not_handed_over() {
+async fn a_redrive_does_not_move_a_job_that_has_run_a_step() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(&database, "", dying("stripe")).await;
@@ -416,7 +416,7 @@ fn looking_up(url: &str) -> String {
 
 #[tokio::test]
 #[ignore = "system: waits for real timeouts"]
-async fn a_404_of_a_lookup_counts_only_after_the_earlier_try_had_time_to_end() {
+async fn a_lookups_404_counts_only_after_the_earlier_attempt_had_time_to_finish() {
     for outcome in ["failed", "timeout", "lost"] {
         let (database, mut api) = (
             database().await,
@@ -453,7 +453,7 @@ async fn a_404_of_a_lookup_counts_only_after_the_earlier_try_had_time_to_end() {
 }
 
 #[tokio::test]
-async fn an_empty_result_of_a_lookup_waits_for_a_person() {
+async fn an_empty_lookup_result_holds_the_command_for_an_operator() {
     let empty = [
         "",
         "[]",
@@ -493,7 +493,7 @@ async fn an_empty_result_of_a_lookup_waits_for_a_person() {
 }
 
 #[tokio::test]
-async fn a_command_that_may_have_run_before_a_restore_has_not_failed_when_it_is_rejected() {
+async fn a_rejected_command_that_may_have_run_before_a_restore_is_uncertain() {
     use_fresh_databases();
     let (database, api) = (database().await, Destination::answering(&[]).await);
     let config = forward(&format!(

@@ -22,7 +22,7 @@ fn paid() -> Signed {
 }
 
 #[tokio::test]
-async fn a_forward_gets_what_its_conditions_say_and_nothing_else() {
+async fn a_forward_gets_only_events_that_match_its_when_conditions() {
     let table = [
         (r#"{ json = "/data/object/amount", equals = 1500 }"#, true),
         (r#"{ json = "/data/object/amount", in = [1, 2] }"#, false),
@@ -124,7 +124,7 @@ async fn a_gateway_that_only_receives_filters_too() {
 }
 
 #[tokio::test]
-async fn a_condition_changed_later_is_about_what_comes_later() {
+async fn a_changed_condition_applies_only_to_later_events() {
     let database = database().await;
     let pool = database.pool().await;
     let wanting = |currency: &'static str| {
@@ -157,7 +157,7 @@ async fn a_condition_changed_later_is_about_what_comes_later() {
 /// Some providers send a form, with the JSON in one of its fields. JSON conditions then read that field. If the field
 /// is missing, the conditions find no value.
 #[tokio::test]
-async fn the_json_of_a_form_is_where_its_provider_puts_it() {
+async fn json_conditions_read_the_providers_payload_field_of_a_form() {
     let database = database().await;
     let pool = database.pool().await;
     let opened = Condition::json("/action").equals("opened");
@@ -208,7 +208,7 @@ fn payment(n: u32, currency: &str) -> String {
 
 /// Each event in a batch is filtered separately, and JSON pointers are relative to that event.
 #[tokio::test]
-async fn of_a_batch_a_handler_gets_the_events_that_fulfil_its_conditions() {
+async fn conditions_filter_each_event_of_a_batch_separately() {
     let database = database().await;
     let pool = database.pool().await;
     let euros = Condition::json("/currency").equals("eur");
@@ -244,7 +244,7 @@ async fn of_a_batch_a_handler_gets_the_events_that_fulfil_its_conditions() {
 
 /// Filter conditions decide which handlers run, but have no effect on deduplication.
 #[tokio::test]
-async fn filters_never_decide_what_is_a_duplicate() {
+async fn filters_do_not_affect_deduplication() {
     let database = database().await;
     let pool = database.pool().await;
     let never = Condition::header("x-never").exists();

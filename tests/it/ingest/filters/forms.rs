@@ -26,7 +26,7 @@ fn forward(to: &Destination, more: &str) -> String {
 }
 
 #[tokio::test]
-async fn an_event_is_filtered_only_if_every_reading_of_its_form_fails() {
+async fn an_ambiguous_form_is_filtered_only_if_no_interpretation_matches() {
     let (database, app) = (database().await, Destination::answering(&[]).await);
     let when = "when = { form = 'subject', prefix = 'Bücher' }";
     let gateway = start(&database, &format!("{SOURCE}{}", forward(&app, when))).await;
@@ -82,7 +82,7 @@ async fn an_event_is_filtered_only_if_every_reading_of_its_form_fails() {
 }
 
 #[tokio::test]
-async fn a_token_counts_only_in_its_place_and_is_neither_stored_nor_forwarded() {
+async fn a_token_is_accepted_only_where_token_in_says_and_is_not_stored_or_forwarded() {
     let bearer = ("", "authorization", "Bearer tok-3f9a");
     let places = [
         bearer,
@@ -136,7 +136,7 @@ async fn a_token_counts_only_in_its_place_and_is_neither_stored_nor_forwarded() 
 }
 
 #[tokio::test]
-async fn calls_with_a_token_differ_also_by_their_query_and_no_proxy_leaves_the_token_behind() {
+async fn token_requests_with_another_query_conflict_and_proxy_headers_do_not_leak_the_token() {
     let (database, app) = (database().await, Destination::answering(&[]).await);
     let gateway = start(
         &database,

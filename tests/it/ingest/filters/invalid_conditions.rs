@@ -16,7 +16,7 @@ fn refused(when: &str) -> String {
 }
 
 #[test]
-fn what_is_wrong_with_a_condition_is_said_by_name() {
+fn an_invalid_condition_is_rejected_with_its_path_and_the_reason() {
     let table = [
         ("[]", "`forward.billing.when` is an empty list"),
         (

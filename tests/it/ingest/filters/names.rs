@@ -11,7 +11,7 @@ use crate::support::work::unfinished;
 /// GitHub's header `X-GitHub-Event` says `pull_request`, and hookgate appends the body's action to build the event
 /// type. The pattern `pull_request` must still match.
 #[tokio::test]
-async fn the_name_in_the_providers_own_header_takes_all_actions_of_the_event() {
+async fn a_github_event_name_without_an_action_matches_all_its_actions() {
     let database = database().await;
     let pool = database.pool().await;
     let (by_event, mut first) = recording_handler(on("github", &["pull_request"]).name("by-event"));

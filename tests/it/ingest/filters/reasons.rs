@@ -42,7 +42,7 @@ async fn with(database: &TestDatabase, conditions: Vec<(&str, Condition)>) -> Ru
 }
 
 #[tokio::test]
-async fn a_filtered_job_names_the_tests_that_failed_and_their_values() {
+async fn a_filtered_job_shows_the_conditions_that_failed_and_their_values() {
     let database = database().await;
     let when = Condition::all([
         Condition::json("/type").exists(),
@@ -88,7 +88,7 @@ async fn a_filtered_job_names_the_tests_that_failed_and_their_values() {
 }
 
 #[tokio::test]
-async fn a_condition_that_no_event_can_meet_is_a_finding_and_a_choosy_one_is_not() {
+async fn a_condition_that_can_never_match_is_a_finding_but_a_selective_one_is_not() {
     let database = database().await;
     let before = with(&database, Vec::new()).await;
     send(&before, 0, "").await;
@@ -136,7 +136,7 @@ async fn a_condition_that_no_event_can_meet_is_a_finding_and_a_choosy_one_is_not
 }
 
 #[test]
-fn check_warns_of_what_the_samples_refute() {
+fn check_warns_about_conditions_that_do_not_fit_the_providers_samples() {
     for (provider, when, expected) in [
         (
             "stripe",

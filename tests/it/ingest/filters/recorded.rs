@@ -59,7 +59,7 @@ fn row(handler: &str, event: i64, state: &str) -> (String, i64, String) {
 }
 
 #[tokio::test]
-async fn what_was_kept_back_is_shown_counted_and_runs_when_an_operator_names_it() {
+async fn a_filtered_job_is_shown_and_counted_and_runs_if_a_replay_names_its_handler() {
     counting();
     let database = database().await;
     let pool = database.pool().await;
@@ -118,7 +118,7 @@ async fn what_was_kept_back_is_shown_counted_and_runs_when_an_operator_names_it(
 }
 
 #[tokio::test]
-async fn a_delivery_that_every_handler_was_kept_from_is_in_a_state_of_its_own() {
+async fn a_delivery_filtered_by_every_handler_has_the_state_filtered() {
     let database = database().await;
     let never = Condition::json("/never").exists();
     let (shut, _) = recording_handler(on("stripe", &["a.*"]).name("shut").when(never));
@@ -151,7 +151,7 @@ const GOCARDLESS: Batching = Batching {
 };
 
 #[tokio::test]
-async fn of_a_batch_each_event_that_was_kept_back_is_shown_and_replayed_by_itself() {
+async fn filtered_events_of_a_batch_are_shown_and_replayed_individually() {
     let database = database().await;
     let pool = database.pool().await;
     let euros = Condition::json("/currency").equals("eur");

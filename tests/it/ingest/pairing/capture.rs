@@ -9,7 +9,7 @@ use super::{KEY, OFFERED, current, gateway, ingest, last_refusal, open, operate,
 use serde_json::json;
 
 #[tokio::test]
-async fn without_a_window_it_is_refused_like_anything_else_and_leaves_no_row() {
+async fn a_pairing_handshake_outside_a_window_gets_401_and_stores_nothing() {
     for case in each_case(pairable()) {
         let database = database().await;
         let pool = database.pool().await;
@@ -35,8 +35,7 @@ async fn without_a_window_it_is_refused_like_anything_else_and_leaves_no_row() {
 }
 
 #[tokio::test]
-async fn in_a_window_it_is_answered_exactly_and_what_follows_is_verified_with_it_in_every_gateway_and_after_a_restart()
- {
+async fn a_paired_secret_verifies_webhooks_on_every_gateway_and_after_a_restart() {
     for case in each_case(pairable()) {
         let database = database().await;
         let pool = database.pool().await;
@@ -94,7 +93,7 @@ async fn in_a_window_it_is_answered_exactly_and_what_follows_is_verified_with_it
 }
 
 #[tokio::test]
-async fn a_window_takes_one_secret_and_answers_its_repetition() {
+async fn a_pairing_window_accepts_one_secret_and_repeats_of_the_same_handshake() {
     for case in each_case(pairable()) {
         let database = database().await;
         let pool = database.pool().await;
@@ -124,7 +123,7 @@ async fn a_window_takes_one_secret_and_answers_its_repetition() {
 }
 
 #[tokio::test]
-async fn of_many_at_once_one_is_taken() {
+async fn only_one_of_concurrent_pairing_handshakes_is_accepted() {
     let case = pairable()[0];
     let database = database().await;
     let pool = database.pool().await;
@@ -146,7 +145,7 @@ async fn of_many_at_once_one_is_taken() {
 }
 
 #[tokio::test]
-async fn a_forgotten_one_is_wiped_and_refused_soon_and_its_number_is_not_given_out_again() {
+async fn a_forgotten_paired_secret_is_wiped_and_rejected_and_its_number_is_not_reused() {
     let case = pairable()[0];
     let database = database().await;
     let pool = database.pool().await;
@@ -181,7 +180,7 @@ async fn a_forgotten_one_is_wiped_and_refused_soon_and_its_number_is_not_given_o
 }
 
 #[tokio::test]
-async fn a_secret_of_the_configuration_stays_live_beside_it() {
+async fn a_configured_secret_stays_valid_alongside_a_paired_one() {
     let case = pairable()[0];
     let database = database().await;
     let pool = database.pool().await;

@@ -9,7 +9,7 @@ use crate::support::work::execute;
 use serde_json::json;
 
 #[tokio::test]
-async fn its_bytes_are_nowhere_in_the_database_and_in_no_answer() {
+async fn a_paired_secret_never_appears_in_plaintext_in_the_database_or_the_api() {
     for case in each_case(pairable()) {
         let database = database().await;
         let pool = database.pool().await;
@@ -49,7 +49,7 @@ async fn its_bytes_are_nowhere_in_the_database_and_in_no_answer() {
 }
 
 #[tokio::test]
-async fn with_another_key_the_source_waits_and_says_so_and_the_old_key_opens_it_again() {
+async fn a_paired_secret_is_unusable_after_a_key_change_until_sealing_key_old_is_set() {
     let case = pairable()[0];
     let database = database().await;
     let paired = gateway(&database, case).await;
@@ -86,7 +86,7 @@ async fn with_another_key_the_source_waits_and_says_so_and_the_old_key_opens_it_
 }
 
 #[tokio::test]
-async fn a_row_that_was_altered_or_moved_to_another_number_does_not_open() {
+async fn a_tampered_or_renumbered_paired_secret_cannot_be_unsealed() {
     let case = pairable()[0];
     let database = database().await;
     let pool = database.pool().await;
@@ -114,7 +114,7 @@ async fn a_row_that_was_altered_or_moved_to_another_number_does_not_open() {
 }
 
 #[tokio::test]
-async fn without_a_key_nothing_is_paired_and_the_operator_is_told_how_to_make_one() {
+async fn pairing_without_a_sealing_key_is_rejected_with_advice_on_creating_one() {
     let case = pairable()[0];
     let database = database().await;
     let pool = database.pool().await;
@@ -148,7 +148,7 @@ async fn without_a_key_nothing_is_paired_and_the_operator_is_told_how_to_make_on
 }
 
 #[tokio::test]
-async fn after_a_rewrap_the_secret_is_live_under_the_new_key_alone() {
+async fn after_a_rewrap_a_paired_secret_works_with_only_the_new_key() {
     let case = pairable()[0];
     let database = database().await;
     let paired = gateway(&database, case).await;

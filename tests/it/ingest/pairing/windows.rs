@@ -11,7 +11,7 @@ use crate::support::rows::count;
 use crate::support::work::execute;
 
 #[tokio::test]
-async fn it_is_over_by_the_databases_clock() {
+async fn a_pairing_window_expires_by_the_database_clock() {
     let case = pairable()[0];
     let database = database().await;
     let pool = database.pool().await;
@@ -37,7 +37,7 @@ async fn it_is_over_by_the_databases_clock() {
 }
 
 #[tokio::test]
-async fn it_is_recorded_who_opened_it_and_shown_until_when() {
+async fn opening_a_pairing_window_is_audited_and_its_end_time_is_shown() {
     let case = pairable()[0];
     let database = database().await;
     let pool = database.pool().await;
@@ -77,7 +77,7 @@ async fn it_is_recorded_who_opened_it_and_shown_until_when() {
 }
 
 #[tokio::test]
-async fn what_can_not_be_paired_is_refused_with_what_to_do() {
+async fn invalid_pair_and_forget_requests_are_rejected_with_an_explanation() {
     let database = database().await;
     let gateway = gateway(&database, pairable()[0]).await;
     for (path, body, status, says) in [
@@ -111,7 +111,7 @@ async fn what_can_not_be_paired_is_refused_with_what_to_do() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_command_waits_until_the_secret_is_there_and_shows_it_by_number() {
+async fn sources_pair_waits_for_the_secret_and_prints_only_its_number() {
     let case = pairable()[0];
     let database = database().await;
     let pool = database.pool().await;

@@ -12,7 +12,7 @@ use crate::support::rows::count;
 use crate::support::work::{dead_reasons, execute};
 
 #[tokio::test]
-async fn bad_input_is_refused_with_its_cause() {
+async fn publish_rejects_invalid_arguments_with_the_cause() {
     let database = database().await;
     let pool = database.pool().await;
     for (arguments, part) in [
@@ -49,7 +49,7 @@ async fn bad_input_is_refused_with_its_cause() {
 }
 
 #[tokio::test]
-async fn the_oddest_messages_that_it_takes_are_delivered_unchanged() {
+async fn unusual_but_valid_messages_are_delivered_unchanged() {
     let database = database().await;
     let (pool, mut destination) = (database.pool().await, Destination::answering(&[]).await);
     let settings = format!("{}ordering_key = ['json:/none']\n", forward(&destination));
@@ -82,7 +82,7 @@ async fn the_oddest_messages_that_it_takes_are_delivered_unchanged() {
 }
 
 #[tokio::test]
-async fn it_takes_the_topics_that_a_handler_may_publish() {
+async fn publish_accepts_the_same_topics_in_sql_and_in_rust() {
     async fn announce(raw: Raw, cx: &mut Context) -> Result<(), HandlerError> {
         let event: serde_json::Value = serde_json::from_slice(&raw.0)?;
         cx.publish(event["topic"].as_str().unwrap_or_default(), 1)

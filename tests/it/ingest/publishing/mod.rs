@@ -63,7 +63,7 @@ async fn all_done(pool: &PgPool) {
 
 #[tokio::test]
 #[ignore = "system: needs PgBouncer"]
-async fn only_what_commits_is_delivered_in_order_and_with_retries() {
+async fn only_committed_messages_are_delivered_in_order_and_with_retries() {
     let database = database().await;
     let (pool, mut destination) = (database.pool().await, Destination::answering(&[500]).await);
     let gateway = start(&database, &forward(&destination), Vec::new()).await;
@@ -109,7 +109,7 @@ async fn only_what_commits_is_delivered_in_order_and_with_retries() {
 }
 
 #[tokio::test]
-async fn an_open_transaction_holds_up_nobody_and_its_messages_follow_when_it_commits() {
+async fn an_open_transaction_blocks_no_other_publisher_and_delivers_on_commit() {
     let database = database().await;
     let mut destination = Destination::answering(&[]).await;
     let gateway = start(&database, &forward(&destination), Vec::new()).await;
@@ -135,7 +135,7 @@ async fn an_open_transaction_holds_up_nobody_and_its_messages_follow_when_it_com
 }
 
 #[tokio::test]
-async fn messages_that_wait_together_have_the_order_of_their_commits() {
+async fn messages_that_wait_in_the_outbox_are_delivered_in_commit_order() {
     let database = database().await;
     let mut destination = Destination::answering(&[]).await;
     let (mut slow, mut quick) = (connect(&database).await, connect(&database).await);
@@ -154,7 +154,7 @@ async fn messages_that_wait_together_have_the_order_of_their_commits() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rivals_for_one_row_are_delivered_in_the_order_of_their_changes_by_two_gateways() {
+async fn concurrent_updates_of_one_row_are_delivered_in_order_across_two_gateways() {
     let database = database().await;
     let (pool, mut destination) = (database.pool().await, Destination::answering(&[]).await);
     execute(

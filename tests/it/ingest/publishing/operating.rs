@@ -47,7 +47,7 @@ async fn stop_relays(pool: &PgPool) -> Transaction<'static, Postgres> {
 }
 
 #[tokio::test]
-async fn status_names_messages_that_wait_and_those_that_nobody_takes() {
+async fn status_reports_old_outbox_messages_and_those_without_a_subscriber() {
     let database = database().await;
     let (pool, destination) = (database.pool().await, Destination::answering(&[]).await);
     let gateway = start(&database, "", Vec::new()).await;

@@ -31,7 +31,7 @@ async fn answers(reply: &str) -> (u16, Option<String>, String) {
 }
 
 #[tokio::test]
-async fn a_source_may_have_its_own_words() {
+async fn the_reply_option_sets_the_status_body_and_content_type() {
     let own =
         answers("reply = { status = 200, body = \"<ok/>\", content_type = \"text/xml\" }").await;
     assert_eq!(own, (200, Some("text/xml".to_owned()), "<ok/>".to_owned()));
@@ -62,7 +62,7 @@ async fn a_source_may_have_its_own_words() {
 /// A 204 response must have no body or `Content-Length` (RFC 9110, 8.6). Otherwise some senders misread where the next
 /// response begins.
 #[tokio::test]
-async fn an_answer_without_content_has_neither_body_nor_length() {
+async fn a_204_reply_has_no_body_or_content_length() {
     let database = database().await;
     let own = source_with(
         "own",
@@ -87,7 +87,7 @@ async fn an_answer_without_content_has_neither_body_nor_length() {
 }
 
 #[tokio::test]
-async fn its_own_words_replace_the_providers() {
+async fn the_reply_option_overrides_the_providers_default_response() {
     let database = database().await;
     let url = "public_url = \"https://hooks.test\"\n";
     let sources = source("theirs", "twilio", url)
@@ -116,7 +116,7 @@ async fn its_own_words_replace_the_providers() {
 /// response without a body: <https://dev.fitbit.com/build/reference/web-api/developer-guide/using-subscriptions/>,
 /// <https://developer.xero.com/documentation/guides/webhooks/configuring-your-server/>.
 #[tokio::test]
-async fn a_refusal_is_one_to_its_provider() {
+async fn a_rejected_request_gets_the_response_that_its_provider_expects() {
     let database = database().await;
     let sources = source("steps", "fitbit", "")
         + &source("books", "xero", "")

@@ -24,7 +24,7 @@ fn push(target: &str) -> Call {
 }
 
 #[tokio::test]
-async fn a_source_with_a_key_is_found_by_it_and_is_otherwise_unknown() {
+async fn a_source_with_a_url_key_looks_like_an_unknown_source_without_the_exact_key() {
     metric::counting();
     let database = database().await;
     let sources = keyed("hidden", "") + &source("off", "github", "enabled = false");
@@ -81,7 +81,7 @@ async fn a_source_with_a_key_is_found_by_it_and_is_otherwise_unknown() {
 }
 
 #[tokio::test]
-async fn a_key_is_kept_nowhere() {
+async fn a_url_key_is_neither_stored_nor_shown_in_the_config() {
     let database = database().await;
     let gateway = start_receiving(&database, &keyed("hidden", "subpaths = true")).await;
     let to = gateway.ingest_addr().unwrap();
@@ -122,7 +122,7 @@ async fn a_key_is_kept_nowhere() {
 }
 
 #[tokio::test]
-async fn what_follows_is_the_sources_where_it_says_so_and_is_signed() {
+async fn subpaths_are_accepted_and_covered_by_the_signature_but_traversal_gets_404() {
     let database = database().await;
     let open = |name: &str, more: &str| {
         source(

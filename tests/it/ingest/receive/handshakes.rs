@@ -143,7 +143,7 @@ fn handshakes() -> Vec<(&'static str, Expected)> {
 
 /// Each provider's handshake gets exactly the expected response and stores nothing (B07 in docs/CASES.md).
 #[tokio::test]
-async fn each_is_answered_exactly_and_leaves_no_row() {
+async fn each_providers_handshake_gets_the_expected_response_and_stores_nothing() {
     metric::counting();
     let database = database().await;
     let mut providers: Vec<&str> = handshakes()
@@ -221,7 +221,7 @@ async fn each_is_answered_exactly_and_leaves_no_row() {
 }
 
 #[tokio::test]
-async fn a_wrong_one_is_refused_like_anything_else() {
+async fn an_invalid_handshake_gets_the_usual_401() {
     metric::counting();
     let database = database().await;
     let sources = source_with("face", "meta", VERIFY, "")
@@ -260,7 +260,7 @@ async fn a_wrong_one_is_refused_like_anything_else() {
 }
 
 #[tokio::test]
-async fn a_flood_of_them_is_told_to_wait_and_holds_no_event_up() {
+async fn a_flood_of_handshakes_gets_429_without_blocking_events() {
     let database = database().await;
     let gateway = start_receiving(
         &database,

@@ -82,7 +82,7 @@ async fn pass(time: Duration) {
 }
 
 #[tokio::test]
-async fn a_key_is_fetched_once_for_all_who_wait_and_then_kept() {
+async fn a_verification_key_is_fetched_once_for_concurrent_requests_and_cached() {
     let (database, host) = (database().await, KeyHost::start().await);
     let gateway = start(&database, &google("g"), &host).await;
     let to = gateway.ingest_addr().unwrap();
@@ -103,7 +103,7 @@ async fn a_key_is_fetched_once_for_all_who_wait_and_then_kept() {
 }
 
 #[tokio::test]
-async fn a_key_fetch_a_forward_and_traces_share_the_proxy_and_the_authority_of_outbound() {
+async fn key_fetches_forwards_and_traces_use_the_outbound_proxy_and_ca() {
     let (database, host) = (database().await, KeyHost::start().await);
     let targets = [
         "api.ebay.com:443",
@@ -158,7 +158,7 @@ async fn a_key_fetch_a_forward_and_traces_share_the_proxy_and_the_authority_of_o
 }
 
 #[tokio::test]
-async fn nothing_is_fetched_for_a_request_that_is_wrong_without_it() {
+async fn no_key_is_fetched_for_a_request_that_fails_other_checks() {
     let (database, host) = (database().await, KeyHost::start().await);
     let gateway = start(&database, &(google("g") + &sns_source()), &host).await;
     let to = gateway.ingest_addr().unwrap();
@@ -209,7 +209,7 @@ async fn nothing_is_fetched_for_a_request_that_is_wrong_without_it() {
 }
 
 #[tokio::test]
-async fn while_a_key_cannot_be_had_the_sender_is_told_to_come_again() {
+async fn senders_get_503_while_the_verification_key_cannot_be_fetched() {
     metric::counting();
     let (database, host) = (database().await, KeyHost::start().await);
     let gateway = start(&database, &google("later"), &host).await;
@@ -250,7 +250,7 @@ async fn while_a_key_cannot_be_had_the_sender_is_told_to_come_again() {
 }
 
 #[tokio::test]
-async fn a_host_that_fails_later_takes_ingestion_down_only_after_hours() {
+async fn a_cached_key_is_used_for_hours_while_its_host_is_unavailable() {
     let (database, host) = (database().await, KeyHost::start().await);
     let gateway = start(&database, &google("g"), &host).await;
     let to = gateway.ingest_addr().unwrap();
@@ -284,7 +284,7 @@ async fn a_host_that_fails_later_takes_ingestion_down_only_after_hours() {
 }
 
 #[tokio::test]
-async fn a_new_key_is_found_and_a_made_up_one_costs_a_fetch_a_minute_at_most() {
+async fn an_unknown_key_id_triggers_at_most_one_fetch_a_minute() {
     let (database, host) = (database().await, KeyHost::start().await);
     let gateway = start(&database, &google("g"), &host).await;
     let to = gateway.ingest_addr().unwrap();
@@ -311,7 +311,7 @@ async fn a_new_key_is_found_and_a_made_up_one_costs_a_fetch_a_minute_at_most() {
 }
 
 #[tokio::test]
-async fn all_who_come_with_a_new_key_wait_for_it() {
+async fn concurrent_requests_with_a_new_key_all_wait_for_one_fetch() {
     let (database, host) = (database().await, KeyHost::start().await);
     let gateway = start(&database, &google("g"), &host).await;
     let to = gateway.ingest_addr().unwrap();
@@ -335,7 +335,7 @@ async fn all_who_come_with_a_new_key_wait_for_it() {
 }
 
 #[tokio::test]
-async fn a_key_behind_a_token_takes_two_fetches_and_shows_no_credential() {
+async fn a_key_that_needs_an_oauth_token_takes_two_fetches_with_no_secret_in_the_url() {
     let (database, host) = (database().await, KeyHost::start().await);
     let more = source_with("shop", "ebay", "[{ literal = \"client:very-secret\" }]", "");
     let gateway = start(&database, &more, &host).await;
@@ -441,7 +441,7 @@ fn confirmation() -> Call {
 }
 
 #[tokio::test]
-async fn a_subscription_is_confirmed_by_a_visit_and_is_no_delivery() {
+async fn an_sns_subscription_is_confirmed_by_fetching_its_url_and_creates_no_delivery() {
     let (database, host) = (database().await, KeyHost::start().await);
     let gateway = start(&database, &sns_source(), &host).await;
     let to = gateway.ingest_addr().unwrap();

@@ -10,7 +10,7 @@ const DOCUMENT: &str = "%7B%22repository%22%3A%7B%22id%22%3A7%7D%7D";
 /// A source accepts only its provider's HTTP methods, and lists them when it refuses another method
 /// (B07 in docs/CASES.md).
 #[tokio::test]
-async fn a_source_answers_its_providers_methods_and_says_which() {
+async fn a_source_accepts_only_its_providers_methods_and_lists_them_in_a_405() {
     let database = database().await;
     let table = [
         ("trello", "post, head"),
@@ -55,7 +55,7 @@ async fn a_source_answers_its_providers_methods_and_says_which() {
 }
 
 #[tokio::test]
-async fn an_event_by_get_is_a_delivery_with_its_target_and_no_body() {
+async fn an_event_sent_by_get_is_stored_with_its_query_and_an_empty_body() {
     let database = database().await;
     let gateway = start_receiving(&database, &source("forge", "gitea", "")).await;
     let to = gateway.ingest_addr().unwrap();
@@ -93,7 +93,7 @@ async fn an_event_by_get_is_a_delivery_with_its_target_and_no_body() {
 }
 
 #[tokio::test]
-async fn an_event_by_put_is_a_delivery_where_the_provider_sends_them() {
+async fn an_event_sent_by_put_is_stored_if_the_provider_uses_put() {
     let database = database().await;
     let gateway = start_receiving(&database, &source("content", "sanity", "")).await;
     let body = r#"{"_id":"a","_type":"post"}"#;
@@ -116,7 +116,7 @@ async fn an_event_by_put_is_a_delivery_where_the_provider_sends_them() {
 /// Strava authenticates with a secret in the URL and uses GET only for handshakes. Opening that URL in a browser must
 /// not create an event.
 #[tokio::test]
-async fn a_method_that_is_for_handshakes_makes_no_event_however_well_it_is_signed() {
+async fn an_authenticated_request_with_a_handshake_only_method_creates_no_event() {
     let database = database().await;
     let gateway = start_receiving(&database, &source("runs", "strava", "")).await;
     let to = gateway.ingest_addr().unwrap();

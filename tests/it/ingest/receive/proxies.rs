@@ -22,7 +22,7 @@ fn behind_proxy(call: Call) -> Call {
 /// If `public_url` is set, signatures are verified against that URL, regardless of forwarding headers
 /// (A13 in docs/CASES.md).
 #[tokio::test]
-async fn a_configured_url_is_the_one_that_was_signed_whatever_headers_say() {
+async fn signatures_are_verified_against_public_url_regardless_of_forwarding_headers() {
     let database = database().await;
     let more = source("sms", "twilio", "")
         + &source("other", "twilio", "public_url = \"https://other.test\"");

@@ -49,7 +49,7 @@ async fn a_ticket_that_is_opened_again_is_a_new_event_and_a_retry_is_not() {
 }
 
 #[tokio::test]
-async fn a_receipt_under_the_id_of_the_ticket_recognises_its_own_retry_and_no_other_event() {
+async fn a_receipt_with_a_legacy_ticket_key_matches_only_its_own_retry() {
     const OF_ID: &str = "int8send(2) || 'id' || int8send(4) || '4711'";
     const OF_ID_AND_BODY: &str = r#"int8send(6) || 'object' || int8send(4) || '4711' || int8send(32)
         || sha256('{"id":"4711","status":"open"}')"#;

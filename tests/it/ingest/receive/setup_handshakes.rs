@@ -7,7 +7,7 @@ use crate::support::postgres::database;
 use crate::support::rows::count;
 
 #[tokio::test]
-async fn the_verification_key_of_marketing_cloud_is_kept_for_the_operator_and_is_no_event() {
+async fn a_marketing_cloud_verification_key_is_quarantined_and_creates_no_delivery() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start_receiving(&database, &source("ens", "salesforce-mc-ens", "")).await;

@@ -108,7 +108,7 @@ fn stripe(secret: &str) -> Signed {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_signed_webhook_at_a_wrong_path_is_told_by_every_process_and_its_secrets_by_none() {
+async fn a_signed_webhook_at_a_wrong_path_is_reported_by_every_process_with_secrets_masked() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(&database, "", Vec::new()).await;
@@ -149,7 +149,7 @@ async fn a_signed_webhook_at_a_wrong_path_is_told_by_every_process_and_its_secre
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn scanners_neither_fill_the_list_nor_need_attention() {
+async fn scanner_requests_neither_fill_the_wrong_path_list_nor_need_attention() {
     let database = database().await;
     let gateway = start(
         &database,
@@ -189,7 +189,7 @@ async fn scanners_neither_fill_the_list_nor_need_attention() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_secret_tells_which_of_many_sources_and_endpoints_was_meant_also_on_the_one_port() {
+async fn a_misdirected_webhook_is_matched_to_its_source_or_endpoint_by_its_signature() {
     let database = database().await;
     let source = |n| format!("[source.shop{n}]\nprovider = 'stripe'\nsecrets = ['whsec_{n}']\n");
     let text = format!(
@@ -240,7 +240,7 @@ async fn the_secret_tells_which_of_many_sources_and_endpoints_was_meant_also_on_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn refusals_points_to_the_quarantine_only_for_what_is_kept_there() {
+async fn the_refusals_command_mentions_the_quarantine_only_for_quarantined_requests() {
     let database = database().await;
     let gateway = start(
         &database,

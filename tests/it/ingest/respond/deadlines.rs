@@ -14,7 +14,7 @@ use crate::support::work::{
 };
 
 #[tokio::test]
-async fn an_answer_in_time_is_relayed_and_was_recorded_with_the_jobs_effects() {
+async fn a_timely_response_is_relayed_and_committed_with_the_jobs_writes() {
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) = controlled_handler(responder("one"));
     let gateway = start(&database, &source(LONG), vec![handler]).await;
@@ -68,7 +68,7 @@ async fn an_answer_in_time_is_relayed_and_was_recorded_with_the_jobs_effects() {
 }
 
 #[tokio::test]
-async fn a_handler_that_misses_the_deadline_goes_on_and_the_sender_is_told_the_fallback() {
+async fn a_handler_that_misses_the_deadline_continues_and_the_sender_gets_the_fallback() {
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) = controlled_handler(responder("late"));
     let gateway = start(&database, &source("300ms"), vec![handler]).await;
@@ -89,7 +89,7 @@ async fn a_handler_that_misses_the_deadline_goes_on_and_the_sender_is_told_the_f
 /// If the handler fails and its retry is due after the response deadline, the sender gets the fallback response
 /// immediately.
 #[tokio::test]
-async fn a_handler_that_fails_ends_the_wait_and_is_retried_as_usual() {
+async fn a_failing_handler_returns_the_fallback_at_once_and_is_retried() {
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) = controlled_handler(responder("failing"));
     let gateway = start(&database, &source(LONG), vec![handler]).await;
@@ -118,7 +118,7 @@ async fn a_handler_that_fails_ends_the_wait_and_is_retried_as_usual() {
 }
 
 #[tokio::test]
-async fn a_handler_that_ends_well_without_an_answer_or_dies_ends_the_wait_too() {
+async fn the_sender_gets_the_fallback_if_the_handler_sets_no_response_or_a_redirect() {
     let (database, _) = database_with_effects().await;
     let (handler, mut calls) = controlled_handler(responder("silent"));
     let gateway = start(&database, &source(LONG), vec![handler]).await;
@@ -138,7 +138,7 @@ async fn a_handler_that_ends_well_without_an_answer_or_dies_ends_the_wait_too() 
 /// Requests waiting for a handler's response must not block new webhooks. They occupy no database writer and don't
 /// count against `bytes_in_flight`.
 #[tokio::test]
-async fn those_who_wait_hold_nobody_up() {
+async fn requests_waiting_for_a_response_do_not_block_new_webhooks() {
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) = controlled_handler(responder("slow").concurrency(50));
     // `bytes_in_flight` has room for only two bodies of the maximum size.
@@ -200,7 +200,7 @@ fn config_of(
 }
 
 #[tokio::test]
-async fn a_stop_answers_those_who_wait_with_the_fallback() {
+async fn shutdown_sends_the_fallback_to_waiting_requests() {
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) = controlled_handler(responder("stopped"));
     let gateway = start(&database, &source(LONG), vec![handler]).await;
@@ -221,7 +221,7 @@ async fn a_stop_answers_those_who_wait_with_the_fallback() {
 /// If two handlers would respond to the same event, startup fails with an error that names both. A handler does not
 /// respond to events that its condition filters out.
 #[tokio::test]
-async fn at_most_one_handler_answers_and_only_one_that_gets_the_event() {
+async fn only_one_unordered_handler_may_respond_and_not_to_filtered_events() {
     let (database, _) = database_with_effects().await;
     let two = [
         recording_handler(responder("first")).0,

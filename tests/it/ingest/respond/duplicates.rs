@@ -8,7 +8,7 @@ use crate::support::rows::count;
 use crate::support::work::{attempts, database_with_effects, numbered_attempts, unfinished};
 
 #[tokio::test]
-async fn a_copy_that_comes_while_the_first_runs_waits_for_the_same_answer() {
+async fn a_duplicate_waits_for_the_running_handler_and_gets_the_same_response() {
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) = controlled_handler(responder("one"));
     let gateway = start(&database, &source(LONG), vec![handler]).await;
@@ -35,7 +35,7 @@ async fn a_copy_that_comes_while_the_first_runs_waits_for_the_same_answer() {
 }
 
 #[tokio::test]
-async fn a_copy_that_comes_later_gets_the_stored_answer_from_any_gateway() {
+async fn a_later_duplicate_gets_the_stored_response_from_any_gateway() {
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) = controlled_handler(responder("one"));
     let gateway = start(&database, &source("300ms"), vec![handler]).await;
@@ -69,7 +69,7 @@ async fn a_copy_that_comes_later_gets_the_stored_answer_from_any_gateway() {
 
 /// Resending an event whose job is dead runs the job again, and the sender gets the new run's response.
 #[tokio::test]
-async fn a_redelivery_of_dead_work_waits_for_its_new_run() {
+async fn a_resend_of_a_dead_job_gets_the_response_of_its_new_run() {
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) = controlled_handler(responder("one"));
     let gateway = start(&database, &source(LONG), vec![handler]).await;

@@ -54,7 +54,7 @@ fn forward(to: &str) -> String {
 }
 
 #[tokio::test]
-async fn the_destinations_answer_is_the_senders() {
+async fn a_forward_relays_the_destinations_response_to_the_sender() {
     let database = database().await;
     let pool = database.pool().await;
     let body = vec![0xff_u8; 256 * 1024];
@@ -91,7 +91,7 @@ async fn the_destinations_answer_is_the_senders() {
 }
 
 #[tokio::test]
-async fn a_huge_answer_is_not_relayed_and_the_job_is_done_all_the_same() {
+async fn an_oversized_response_is_not_relayed_but_the_job_succeeds() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(
@@ -113,7 +113,7 @@ async fn a_huge_answer_is_not_relayed_and_the_job_is_done_all_the_same() {
 }
 
 #[tokio::test]
-async fn a_failure_of_the_destination_is_none_of_the_senders_business() {
+async fn the_sender_gets_the_fallback_response_if_the_destination_fails() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(
@@ -132,7 +132,7 @@ async fn a_failure_of_the_destination_is_none_of_the_senders_business() {
 }
 
 #[tokio::test]
-async fn an_error_in_a_relayed_response_is_not_reported() {
+async fn an_error_body_in_a_200_is_not_flagged_if_the_response_is_relayed() {
     let database = database().await;
     let pool = database.pool().await;
     let body = br#"{"response_action": "errors", "errors": {"due": "Choose a later day"}}"#;

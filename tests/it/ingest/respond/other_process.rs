@@ -11,7 +11,7 @@ use crate::support::rows::count;
 use crate::support::work::database_with_effects;
 
 #[tokio::test]
-async fn an_answer_of_a_worker_elsewhere_is_found_and_relayed() {
+async fn a_response_from_a_worker_in_another_gateway_is_relayed() {
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) = controlled_handler(responder("elsewhere"));
     let receiving = start_receiving(&database, &source(LONG)).await;
@@ -42,7 +42,7 @@ async fn an_answer_of_a_worker_elsewhere_is_found_and_relayed() {
 /// Each sender must get a response within its deadline, even if the query for the handler's response is blocked on a
 /// lock.
 #[tokio::test]
-async fn a_database_that_does_not_answer_costs_the_answer_and_not_the_deadline() {
+async fn a_blocked_response_query_returns_the_fallback_within_the_deadline() {
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) = controlled_handler(responder("elsewhere"));
     let receiving = start_receiving(&database, &source("700ms")).await;

@@ -100,7 +100,7 @@ async fn interaction(payload: serde_json::Value, cx: &mut Context) -> Result<(),
 }
 
 #[tokio::test]
-async fn an_interaction_of_discord_is_answered_in_the_response() {
+async fn a_discord_interaction_gets_the_handlers_response() {
     // A private key (PKCS#8) with which the test signs in Discord's place. It is all zeros and protects nothing.
     const KEY: &str = "MC4CAQAwBQYDK2VwBCIEIAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
     let database = database().await;
@@ -128,7 +128,7 @@ async fn check_form(payload: serde_json::Value, cx: &mut Context) -> Result<(), 
 }
 
 #[tokio::test]
-async fn a_form_submitted_in_slack_is_told_what_is_wrong_with_it_in_the_response() {
+async fn a_slack_form_submission_gets_validation_errors_in_the_response() {
     const SECRET: &str = "8f742231b10e8888abcd99yyyzzz85a5";
     let database = database().await;
     let handler = on("slack", &["view_submission"])

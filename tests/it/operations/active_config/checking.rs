@@ -11,7 +11,7 @@ fn forward(name: &str, more: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_serve_refuses_check_and_reload_refuse_in_the_same_words() {
+async fn serve_check_and_reload_reject_invalid_configuration_with_the_same_message() {
     let (database, files) = (database().await, tempfile::tempdir().unwrap());
     let [one, other] =
         ["one", "other"].map(|name| rcgen::generate_simple_self_signed([name.to_owned()]).unwrap());
@@ -119,7 +119,7 @@ async fn the_json_of_check_always_has_a_number_of_attempts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reload_opens_the_api_only_on_purpose_and_says_so() {
+async fn a_reload_that_removes_the_last_token_needs_yes_and_warns() {
     let token =
         "[[operator.token]]\nname = 'me'\nrole = 'admin'\nsecret = { env = 'HOOKGATE_TOKEN' }\n";
     let gateway = GatewayProcess::start(&database().await, token);

@@ -8,7 +8,7 @@ use super::{ConfigFolder, GatewayProcess, SHOP};
 use crate::support::postgres::database;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reload_refuses_a_file_that_is_being_replaced() {
+async fn a_reload_rejects_a_missing_or_empty_config_or_env_file() {
     let database = database().await;
     let place = ConfigFolder::new(&database, "");
     let [file, env_file] = ["hookgate.toml", "env"].map(|name| place.folder.path().join(name));

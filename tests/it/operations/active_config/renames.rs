@@ -9,7 +9,7 @@ use crate::support::rows::count;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
-async fn a_legal_hold_follows_a_source_through_its_names_and_an_erasure_says_that_it_does_not() {
+async fn a_legal_hold_follows_source_renames_and_erase_mentions_the_former_names() {
     let (database, destination) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
     let file = |source: &str| {
@@ -70,7 +70,7 @@ async fn a_legal_hold_follows_a_source_through_its_names_and_an_erasure_says_tha
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_hold_whose_source_goes_without_a_clear_heir_is_named_until_a_new_one_is_made() {
+async fn a_legal_hold_on_a_removed_source_is_reported_until_a_new_hold_is_added() {
     let (database, destination) = (database().await, Destination::answering(&[]).await);
     let (app, new) = (
         forward("app", "*", "push", &destination.url()),

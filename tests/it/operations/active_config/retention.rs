@@ -63,7 +63,7 @@ async fn maintained(
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
-async fn a_process_with_another_file_deletes_nothing_and_says_that_it_is_not_in_force() {
+async fn a_process_with_a_shorter_inactive_retention_deletes_nothing_and_reports_it() {
     enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
@@ -101,7 +101,7 @@ async fn a_process_with_another_file_deletes_nothing_and_says_that_it_is_not_in_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_process_that_receives_nothing_does_not_lengthen_the_retention_either() {
+async fn a_process_without_the_ingest_role_does_not_lengthen_the_retention() {
     enable_housekeeping();
     let database = database().await;
     let _worker = GatewayProcess::with_roles(&database, SHOP, "worker");
@@ -119,7 +119,7 @@ async fn a_process_that_receives_nothing_does_not_lengthen_the_retention_either(
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
-async fn a_shorter_retention_is_announced_can_be_taken_back_and_deletes_once_it_is_confirmed() {
+async fn a_shorter_retention_is_announced_can_be_reverted_and_applies_once_confirmed() {
     enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
@@ -176,7 +176,7 @@ async fn a_shorter_retention_is_announced_can_be_taken_back_and_deletes_once_it_
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
-async fn with_a_higher_release_it_takes_effect_after_its_notice_unless_the_earlier_file_returns() {
+async fn a_higher_releases_shorter_retention_applies_after_three_days_unless_reverted() {
     enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
@@ -202,7 +202,7 @@ async fn with_a_higher_release_it_takes_effect_after_its_notice_unless_the_earli
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reload_says_that_stored_deliveries_do_not_get_a_longer_class() {
+async fn a_reload_warns_that_a_longer_retention_class_applies_only_to_new_deliveries() {
     enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
@@ -225,7 +225,7 @@ async fn a_reload_says_that_stored_deliveries_do_not_get_a_longer_class() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
-async fn a_shorter_class_and_a_smaller_quarantine_are_announced_too() {
+async fn a_shorter_retention_class_and_a_smaller_quarantine_need_confirmation() {
     enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
@@ -271,7 +271,7 @@ async fn a_shorter_class_and_a_smaller_quarantine_are_announced_too() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
-async fn the_first_process_after_an_upgrade_deletes_nothing_that_was_kept_until_then() {
+async fn the_first_start_after_an_upgrade_deletes_no_previously_retained_data() {
     enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
@@ -295,7 +295,7 @@ async fn the_first_process_after_an_upgrade_deletes_nothing_that_was_kept_until_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_empty_day_that_is_overdue_does_not_delay_the_retention_after_an_upgrade() {
+async fn an_expired_empty_partition_does_not_delay_retention_settings_after_an_upgrade() {
     enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;

@@ -58,8 +58,7 @@ pub(super) async fn wait_for_gap_scans(pool: &PgPool) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
-async fn the_newest_survivor_takes_over_from_a_killed_release_and_gets_what_it_missed_in_order_or_marked()
- {
+async fn after_a_release_crashes_the_newest_remaining_one_takes_over_and_catches_up() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
     let ordered = "order = 'lane'\nordering_key = 'header:x-github-event'";
@@ -129,7 +128,7 @@ async fn the_newest_survivor_takes_over_from_a_killed_release_and_gets_what_it_m
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
-async fn what_a_stand_in_of_an_earlier_step_has_delivered_waits_for_a_person() {
+async fn a_missed_event_delivered_by_a_replacement_handler_waits_for_an_operator() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let (pool, stand_in) = (
         database.pool().await,
@@ -159,7 +158,7 @@ async fn what_a_stand_in_of_an_earlier_step_has_delivered_waits_for_a_person() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
-async fn a_process_that_was_only_frozen_gets_its_settings_and_its_events_back() {
+async fn a_frozen_process_that_resumes_restores_its_config_and_gets_missed_events() {
     use rustix::process::{Pid, Signal, kill_process};
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
@@ -186,7 +185,7 @@ async fn a_process_that_was_only_frozen_gets_its_settings_and_its_events_back() 
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
-async fn after_a_forced_reload_missed_events_run_unless_another_handler_may_have_stood_in() {
+async fn after_a_forced_reload_missed_events_run_unless_another_handler_received_them() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
     let old = GatewayProcess::start(&database, &file(0, "*", "", &destination));
@@ -213,7 +212,7 @@ async fn after_a_forced_reload_missed_events_run_unless_another_handler_may_have
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
-async fn every_handler_that_a_release_has_narrowed_catches_up() {
+async fn after_a_rollback_every_handler_whose_filter_was_narrowed_catches_up() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let both = |events| {
         file(
@@ -239,7 +238,7 @@ async fn every_handler_that_a_release_has_narrowed_catches_up() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
-async fn what_an_earlier_release_has_rolled_back_is_named_after_the_next_upgrade() {
+async fn events_missed_in_a_rollback_by_an_older_version_are_reported_after_an_upgrade() {
     let (database, destination) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
     GatewayProcess::start(&database, &file(0, "*", "", &destination)).stop();
@@ -289,7 +288,7 @@ async fn only_a_handler_that_was_added_later_puts_a_missed_event_in_doubt() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_whose_type_the_file_can_not_read_are_named_until_they_run() {
+async fn events_without_a_readable_type_are_reported_until_they_are_replayed() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let app = forward("app", "shop", "push", &destination.url());
     let gateway = GatewayProcess::start(
@@ -317,7 +316,7 @@ async fn events_whose_type_the_file_can_not_read_are_named_until_they_run() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
-async fn a_survivor_reads_the_types_of_a_release_again_and_runs_what_they_kept_from_a_handler() {
+async fn a_rollback_extracts_event_types_again_and_runs_the_missed_events() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let (pool, mut everything) = (database.pool().await, Destination::answering(&[]).await);
     let handlers = forward("app", "shop", "push", &destination.url())
@@ -355,8 +354,7 @@ async fn a_survivor_reads_the_types_of_a_release_again_and_runs_what_they_kept_f
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_former_file_kept_from_a_handler_by_its_type_is_named_for_as_long_as_that_file_stays_away()
- {
+async fn events_missed_through_a_wrong_event_type_setting_are_reported_and_caught_up() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let (pool, app) = (
         database.pool().await,
@@ -402,7 +400,7 @@ async fn what_a_former_file_kept_from_a_handler_by_its_type_is_named_for_as_long
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_event_gives_way_to_a_key_or_version_that_was_read_in_another_way() {
+async fn order_latest_never_compares_versions_extracted_with_different_settings() {
     let (by_revision, by_time) = ("version = ['json:/revision']", "version = ['json:/time']");
     for (source, handler) in each_case([
         ([by_time, by_revision], ["", ""]),
@@ -455,7 +453,7 @@ async fn no_event_gives_way_to_a_key_or_version_that_was_read_in_another_way() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
-async fn the_search_of_a_reading_that_is_older_than_a_week_comes_to_an_end() {
+async fn the_scan_of_an_extraction_rule_older_than_a_week_finishes() {
     enable_housekeeping();
     let (database, destination) = (database().await, Destination::answering(&[]).await);
     let (pool, app) = (
@@ -485,7 +483,7 @@ async fn the_search_of_a_reading_that_is_older_than_a_week_comes_to_an_end() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
-async fn what_a_handler_got_under_a_new_name_waits_for_a_yes() {
+async fn catch_up_does_not_rerun_events_that_a_renamed_handler_already_received() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let (pool, first) = (database.pool().await, file(0, "*", "", &destination));
     GatewayProcess::start(&database, &first).stop();
@@ -515,8 +513,7 @@ async fn what_a_handler_got_under_a_new_name_waits_for_a_yes() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
-async fn after_a_restart_with_the_old_file_missed_events_are_named_until_they_are_replayed_or_dismissed()
- {
+async fn after_a_rollback_by_restart_missed_events_are_reported_until_replayed_or_dismissed() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
     let gateway = GatewayProcess::start(&database, &file(0, "ping", "", &destination));
@@ -563,7 +560,7 @@ async fn after_a_restart_with_the_old_file_missed_events_are_named_until_they_ar
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
-async fn a_lower_release_that_starts_alone_comes_into_force_and_gets_what_it_has_received() {
+async fn a_lower_release_that_starts_alone_becomes_active_and_runs_missed_events() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
     GatewayProcess::start(&database, &file(2, "issues", "", &destination)).stop();

@@ -14,7 +14,7 @@ pub(super) fn forward(name: &str, from: &str, events: &str, to: &str) -> String 
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
-async fn an_earlier_file_says_that_it_is_not_in_force_and_the_step_that_it_names_works() {
+async fn an_older_config_is_reported_as_inactive_until_reload_force_activates_it() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let url = destination.url();
     let file = |release, events| {
@@ -73,7 +73,7 @@ async fn an_earlier_file_says_that_it_is_not_in_force_and_the_step_that_it_names
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_running_process_notices_that_another_file_of_its_release_took_over() {
+async fn a_process_notices_when_another_config_of_the_same_release_becomes_active() {
     let database = database().await;
     let file = |port: u16| {
         format!(
@@ -120,7 +120,7 @@ async fn status_says_when_no_process_receives_webhooks() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
-async fn a_source_with_senders_goes_only_on_purpose() {
+async fn a_reload_that_cuts_off_a_source_with_traffic_needs_yes() {
     let database = database().await;
     let gateway = GatewayProcess::start(
         &database,
@@ -221,7 +221,7 @@ async fn the_dead_jobs_of_a_renamed_source_can_be_replayed_and_moved() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
-async fn what_a_process_with_the_old_file_receives_reaches_the_handlers_of_the_renamed_source() {
+async fn events_received_under_a_sources_old_name_reach_the_renamed_sources_handlers() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let url = destination.url();
     let file = |source: &str| SHOP.replace("shop", source) + &forward("app", source, "push", &url);
@@ -246,7 +246,7 @@ async fn what_a_process_with_the_old_file_receives_reaches_the_handlers_of_the_r
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
-async fn a_refused_request_is_released_after_its_source_is_renamed_and_not_after_it_is_removed() {
+async fn a_rejected_request_can_be_released_after_a_source_rename_but_not_after_removal() {
     for (from, is_released) in [("new", true), ("*", false)] {
         let (database, mut destination) = (database().await, Destination::answering(&[]).await);
         let (pool, url) = (database.pool().await, destination.url());
@@ -281,7 +281,7 @@ async fn a_refused_request_is_released_after_its_source_is_renamed_and_not_after
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replay_gives_a_handler_no_event_of_a_source_that_it_has_left() {
+async fn a_replay_skips_a_handler_that_no_longer_subscribes_to_the_source() {
     let (database, destination) = (database().await, Destination::answering(&[]).await);
     let file = |from| {
         format!(

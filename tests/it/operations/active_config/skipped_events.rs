@@ -95,7 +95,7 @@ impl Releases {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
-async fn what_gave_way_under_a_wrong_key_of_a_source_or_a_handler_is_named() {
+async fn events_dropped_by_a_wrong_ordering_key_are_reported_after_a_rollback() {
     for (source, handler) in [([BY_ID, BY_TYPE], ["", ""]), (["", ""], [BY_ID, BY_TYPE])] {
         let (database, destination) = (database().await, Destination::answering(&[]).await);
         let (pool, app) = (
@@ -133,7 +133,7 @@ async fn what_gave_way_under_a_wrong_key_of_a_source_or_a_handler_is_named() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
-async fn what_the_script_of_a_release_has_dropped_is_named_until_it_is_replayed() {
+async fn events_dropped_by_a_rolled_back_transform_are_reported_until_replayed() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
     let old = GatewayProcess::start(&database, &file(0, "*", "", &destination));
@@ -172,7 +172,7 @@ async fn what_the_script_of_a_release_has_dropped_is_named_until_it_is_replayed(
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
-async fn what_files_have_dropped_that_ran_alone_is_named_once_an_earlier_one_is_back() {
+async fn events_dropped_by_successive_configs_are_listed_once_an_earlier_config_returns() {
     let [right, other_script, other_order] =
         [(SKIPS, "lane"), (SKIPS_TOO, "lane"), (SKIPS, "latest")]
             .map(|(script, order)| format!("{script}\norder = '{order}'\n{BY_TYPE}"));
@@ -186,7 +186,7 @@ async fn what_files_have_dropped_that_ran_alone_is_named_once_an_earlier_one_is_
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
-async fn a_script_is_known_by_its_text_and_also_counts_if_it_is_the_earlier_one() {
+async fn transforms_are_compared_by_text_and_a_rollback_counts_in_either_direction() {
     let limited = format!("{SKIPS}\ntransform_limits = {{ time = '2s' }}");
     assert_eq!(
         Releases::new()
@@ -206,7 +206,7 @@ async fn a_script_is_known_by_its_text_and_also_counts_if_it_is_the_earlier_one(
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
-async fn a_return_to_the_file_from_before_an_upgrade_is_a_rollback() {
+async fn returning_to_the_config_from_before_an_upgrade_counts_as_a_rollback() {
     let releases = Releases::new().await;
     releases.start(0, "", "").await.stop();
     execute(
@@ -220,7 +220,7 @@ async fn a_return_to_the_file_from_before_an_upgrade_is_a_rollback() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
-async fn what_a_wrong_key_of_a_source_has_dropped_is_named_with_a_warning_until_it_is_erased() {
+async fn events_dropped_by_a_wrong_source_key_get_a_warning_and_erased_ones_count_as_gone() {
     let releases = Releases::new().await;
     releases.start(0, BY_ID, "order = 'latest'").await.stop();
     let wrong = releases.start(0, BY_TYPE, "order = 'latest'").await;
@@ -246,7 +246,7 @@ async fn what_a_wrong_key_of_a_source_has_dropped_is_named_with_a_warning_until_
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
-async fn an_event_that_is_dropped_again_is_named_again_unless_it_was_handled_or_erased() {
+async fn an_event_dropped_again_is_reported_again_unless_it_was_handled_or_erased() {
     let mut releases = Releases::new().await;
     releases.start(0, "", "").await.stop();
     let gateway = releases.start(0, "", SKIPS).await;

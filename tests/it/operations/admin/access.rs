@@ -188,7 +188,7 @@ async fn every_route_needs_a_token_of_a_high_enough_role() {
 }
 
 #[tokio::test]
-async fn an_unknown_path_of_the_api_says_nothing_without_a_token() {
+async fn an_unknown_api_path_returns_401_without_a_token_and_404_with_one() {
     let api = Api::with_tokens(vec![token("reader", Role::Read)]).await;
     assert_eq!(
         api.get("/api/v1/nothing").await.status,
@@ -212,7 +212,7 @@ async fn probes_and_the_index_need_no_token() {
 }
 
 #[tokio::test]
-async fn without_tokens_another_site_gets_nothing_through_the_operators_browser() {
+async fn cross_site_requests_get_403_when_no_tokens_are_configured() {
     let api = Api::open().await;
     let source = rows::source(&api.pool, "stripe").await;
     let id = rows::delivery(&api.pool, source).await;
@@ -254,7 +254,7 @@ async fn without_tokens_another_site_gets_nothing_through_the_operators_browser(
 }
 
 #[tokio::test]
-async fn a_replay_says_what_is_wrong_with_what_it_was_asked() {
+async fn an_invalid_replay_request_gets_an_error_that_names_the_problem() {
     let api = Api::open().await;
     let source = rows::source(&api.pool, "stripe").await;
     rows::handler(&api.pool, "billing", source).await;

@@ -16,7 +16,7 @@ async fn page(api: &Api, more: &[(&str, &str)]) -> Answer {
 }
 
 #[tokio::test]
-async fn browsers_get_the_dashboard_and_programs_the_list_of_paths() {
+async fn the_root_path_serves_the_dashboard_to_browsers_and_a_route_list_to_other_clients() {
     let api = Api::open().await;
     let listed = api.get("/").await;
     assert!(
@@ -68,7 +68,7 @@ async fn browsers_get_the_dashboard_and_programs_the_list_of_paths() {
 }
 
 #[tokio::test]
-async fn answers_are_compressed_on_request_and_have_an_id() {
+async fn responses_have_a_request_id_and_are_gzipped_on_request() {
     let api = Api::open().await;
     let (plain, missing) = (api.get("/api/v1/session").await, api.get("/nothing").await);
     let id = |answer: &Answer| {
@@ -114,7 +114,7 @@ fn in_session(method: &str, path: &str, cookie: &str, csrf: &str) -> Request<Bod
 }
 
 #[tokio::test]
-async fn a_session_has_its_tokens_role_and_changes_nothing_without_its_csrf_token() {
+async fn a_session_has_the_role_of_its_token_and_needs_a_csrf_token_for_writes() {
     let tokens = vec![token("reader", Role::Read), token("anna", Role::Operate)];
     let api = Api::with_tokens(tokens).await;
     assert_eq!(
@@ -204,7 +204,7 @@ async fn a_session_has_its_tokens_role_and_changes_nothing_without_its_csrf_toke
 }
 
 #[tokio::test]
-async fn without_tokens_nobody_logs_in() {
+async fn login_is_rejected_when_no_tokens_are_configured() {
     let api = Api::open().await;
     let session = api.read("/api/v1/session").await;
     assert_eq!(

@@ -13,7 +13,7 @@ use super::{Api, ids};
 use crate::support::work::execute;
 
 #[tokio::test]
-async fn each_filter_keeps_what_it_names() {
+async fn deliveries_are_filtered_by_state_source_and_event_type() {
     let api = Api::open().await;
     let pool = &api.pool;
     let (stripe, github) = (
@@ -92,7 +92,7 @@ async fn each_filter_keeps_what_it_names() {
 }
 
 #[tokio::test]
-async fn a_delivery_is_found_by_our_id_and_by_the_providers() {
+async fn a_delivery_is_found_by_its_delivery_id_or_the_providers_event_id() {
     let api = Api::open().await;
     let source = rows::source(&api.pool, "stripe").await;
     let first = Delivery {
@@ -127,7 +127,7 @@ async fn a_delivery_is_found_by_our_id_and_by_the_providers() {
 }
 
 #[tokio::test]
-async fn times_and_ids_bound_a_search() {
+async fn after_and_before_accept_timestamps_and_delivery_ids() {
     let api = Api::open().await;
     let source = rows::source(&api.pool, "stripe").await;
     let at = |minutes| Utc::now() - TimeDelta::minutes(minutes);
@@ -205,7 +205,7 @@ async fn pages_show_every_delivery_once_while_new_ones_arrive() {
 }
 
 #[tokio::test]
-async fn a_rare_state_is_found_over_short_pages_that_each_examine_a_bounded_number() {
+async fn a_state_filter_scans_at_most_5000_deliveries_per_page() {
     let api = Api::open().await;
     let source = rows::source(&api.pool, "stripe").await;
     let billing = rows::handler(&api.pool, "billing", source).await;
@@ -261,7 +261,7 @@ async fn a_rare_state_is_found_over_short_pages_that_each_examine_a_bounded_numb
 }
 
 #[tokio::test]
-async fn a_delivery_shows_its_work_and_hides_what_is_secret() {
+async fn delivery_details_include_jobs_and_attempts_and_mask_secrets() {
     let api = Api::open().await;
     let pool = &api.pool;
     let source = rows::source(pool, "stripe").await;
@@ -404,7 +404,7 @@ async fn a_preview_is_not_cut_inside_a_character() {
 }
 
 #[tokio::test]
-async fn dead_jobs_are_paged_and_narrowed_to_a_handler() {
+async fn dead_jobs_are_paginated_and_filtered_by_handler() {
     let api = Api::open().await;
     let source = rows::source(&api.pool, "stripe").await;
     let billing = rows::handler(&api.pool, "billing", source).await;
@@ -437,7 +437,7 @@ async fn dead_jobs_are_paged_and_narrowed_to_a_handler() {
 }
 
 #[tokio::test]
-async fn a_request_that_can_t_be_understood_is_told_what_to_change() {
+async fn invalid_api_requests_get_errors_that_explain_the_fix() {
     let api = Api::open().await;
     for (target, part) in [
         ("/api/v1/deliveries?sate=dead", "'sate'"),

@@ -68,7 +68,7 @@ impl Api {
 }
 
 #[tokio::test]
-async fn readiness_names_what_is_missing() {
+async fn readiness_reports_missing_workers_partitions_and_migrations() {
     use_fresh_databases();
     let api = Api::open().await;
     assert!(api.failing().await.is_empty());
@@ -106,7 +106,7 @@ async fn readiness_names_what_is_missing() {
 }
 
 #[tokio::test]
-async fn without_its_database_the_process_lives_but_is_not_ready() {
+async fn without_a_database_liveness_passes_and_readiness_fails() {
     let api = Api::open().await;
     api.pool.close().await;
     assert_eq!(api.failing().await, ["database"]);
@@ -125,7 +125,7 @@ async fn without_its_database_the_process_lives_but_is_not_ready() {
 }
 
 #[tokio::test]
-async fn gauges_show_what_waits() {
+async fn gauges_report_queued_jobs_dead_jobs_and_the_oldest_snapshot() {
     enable_housekeeping();
     let recorder = PrometheusBuilder::new().build_recorder();
     let _here = metrics::set_default_local_recorder(&recorder);
@@ -173,7 +173,7 @@ async fn gauges_show_what_waits() {
 }
 
 #[tokio::test]
-async fn what_is_declared_shows_who_runs_it() {
+async fn the_api_lists_sources_handlers_and_their_live_workers() {
     let api = Api::open().await;
     let source = rows::source(&api.pool, "stripe").await;
     rows::handler(&api.pool, "billing", source).await;
@@ -209,7 +209,7 @@ async fn what_is_declared_shows_who_runs_it() {
 }
 
 #[tokio::test]
-async fn the_operator_learns_why_requests_were_refused() {
+async fn the_refusals_api_lists_rejected_requests_with_counts_by_reason() {
     let api = Api::open().await;
     let peer = "192.0.2.7".parse().ok();
     for _ in 0..3 {

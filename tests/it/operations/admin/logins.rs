@@ -65,7 +65,7 @@ async fn logout(api: &Api, cookie: &str) -> Answer {
 }
 
 #[tokio::test]
-async fn a_login_counts_beside_what_others_add_to_a_request() {
+async fn a_session_cookie_works_alongside_other_cookies_and_authorization_headers() {
     let api = gateway(&database().await.pool().await);
     let (cookie, ended) = (login(&api, "anna").await, login(&api, "ben").await);
     logout(&api, &ended).await;
@@ -93,7 +93,7 @@ async fn a_login_counts_beside_what_others_add_to_a_request() {
 }
 
 #[tokio::test]
-async fn behind_a_proxys_password_the_dashboard_is_refused_without_a_challenge() {
+async fn behind_basic_auth_a_logged_out_dashboard_gets_403_without_a_challenge() {
     let api = gateway(&database().await.pool().await);
     assert_eq!(
         send(&api, "GET", "/api/v1/session", &[BASIC]).await.status,
@@ -152,7 +152,7 @@ async fn a_logout_ends_one_login_on_every_gateway() {
 }
 
 #[tokio::test]
-async fn logouts_take_bounded_room_and_none_is_undone_for_that() {
+async fn the_logouts_table_is_capped_and_pruned_logouts_stay_effective() {
     let pool = database().await.pool().await;
     let api = gateway(&pool);
     let (oldest, of_ben) = (login(&api, "anna").await, login(&api, "ben").await);
@@ -178,8 +178,7 @@ async fn logouts_take_bounded_room_and_none_is_undone_for_that() {
 
 #[tokio::test]
 #[ignore = "system: waits through an outage"]
-async fn during_an_outage_a_known_login_reads_what_is_in_memory_and_a_logout_is_stored_afterwards()
-{
+async fn in_a_database_outage_known_sessions_work_and_a_logout_is_stored_later() {
     let database = database().await;
     let (proxy, through) = Proxy::before(&database).await;
     let hasty =

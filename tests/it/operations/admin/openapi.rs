@@ -25,7 +25,7 @@ pub(super) fn operations() -> impl Iterator<Item = (String, &'static str, &'stat
 const PAGES: [&str; 2] = ["/", "/dashboard/{*path}"];
 
 #[test]
-fn every_route_of_the_listener_is_described() {
+fn every_admin_route_is_in_the_openapi_document() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/admin/src/listener");
     let files = fs::read_dir(folder)
         .unwrap()
@@ -52,7 +52,7 @@ fn every_route_of_the_listener_is_described() {
 
 /// Names in the OpenAPI document must be unique, because client generators turn them into function and type names.
 #[test]
-fn names_are_unique_and_references_lead_somewhere() {
+fn openapi_names_are_unique_and_all_references_resolve() {
     let ids: Vec<&str> = operations()
         .map(|(.., operation)| operation["operationId"].as_str().unwrap())
         .collect();
@@ -80,7 +80,7 @@ fn names_are_unique_and_references_lead_somewhere() {
 }
 
 #[tokio::test]
-async fn the_description_needs_no_token_and_describes_what_a_route_takes() {
+async fn the_openapi_document_needs_no_token_and_lists_each_routes_parameters() {
     let api = Api::with_tokens(vec![token("reader", Role::Read)]).await;
     let served = api.read("/openapi.json").await;
     assert_eq!(

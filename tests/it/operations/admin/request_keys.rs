@@ -39,7 +39,7 @@ fn problem(answer: &Answer) -> String {
 }
 
 #[tokio::test]
-async fn a_late_retry_gets_the_first_answer_and_changes_nothing() {
+async fn a_retry_with_the_same_idempotency_key_gets_the_stored_response() {
     let api = api().await;
     let first = post(&api, "ci", "pause", "k", ALL).await;
     assert_eq!(count(&api.pool, PAUSED).await, 1, "{}", first.text());
@@ -69,7 +69,7 @@ async fn a_late_retry_gets_the_first_answer_and_changes_nothing() {
 }
 
 #[tokio::test]
-async fn of_requests_that_race_one_runs() {
+async fn only_one_of_concurrent_requests_with_the_same_idempotency_key_runs() {
     let api = api().await;
     let answers = join_all((0..8).map(|_| post(&api, "ci", "pause", "k", ALL))).await;
     let ran = |answer: &&Answer| {
@@ -84,7 +84,7 @@ async fn of_requests_that_race_one_runs() {
 }
 
 #[tokio::test]
-async fn a_refused_request_leaves_its_key_free() {
+async fn a_rejected_request_does_not_use_up_its_idempotency_key() {
     let api = api().await;
     assert_eq!(
         post(&api, "reader", "pause", "k", ALL).await.problem(),
@@ -102,7 +102,7 @@ async fn a_refused_request_leaves_its_key_free() {
 }
 
 #[tokio::test]
-async fn a_change_ends_although_its_caller_disconnects() {
+async fn a_request_completes_even_if_its_client_disconnects() {
     let api = api().await;
     let mut lock = api.pool.begin().await.unwrap();
     sqlx::query("lock hookgate.audit")
@@ -125,7 +125,7 @@ async fn a_change_ends_although_its_caller_disconnects() {
 }
 
 #[tokio::test]
-async fn a_key_without_a_stored_success_never_runs_again() {
+async fn a_used_idempotency_key_without_a_stored_success_gets_409_or_410() {
     let api = api().await;
     post(&api, "ci", "pause", "k", ALL).await;
     post(&api, "ci", "resume", "k", ALL).await;

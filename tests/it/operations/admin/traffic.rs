@@ -105,7 +105,7 @@ async fn traffic_is_counted_by_step_source_and_handler() {
 }
 
 #[tokio::test]
-async fn the_backlog_has_what_waits_and_what_is_dead() {
+async fn the_backlog_counts_queued_failing_and_dead_jobs_per_handler() {
     let api = Api::open().await;
     let source = rows::source(&api.pool, "stripe").await;
     let (billing, mail) = (

@@ -68,7 +68,7 @@ fn bodies(s3: &S3) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_filter_reaches_the_archive_once_and_holds_keep_what_they_cover() {
+async fn each_erasure_filter_applies_to_the_archive_and_respects_legal_holds() {
     let (_database, pool, s3, gateway) = archived(3).await;
     restore(&gateway, "github", day(2)).await;
     assert_eq!(
@@ -112,7 +112,7 @@ async fn every_filter_reaches_the_archive_once_and_holds_keep_what_they_cover() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_key_of_a_later_handler_finds_sealed_deliveries() {
+async fn erasure_finds_sealed_archived_deliveries_by_a_later_handlers_ordering_key() {
     let (database, s3) = (database().await, S3::start().await);
     let pool = database.pool().await;
     let first = gateway(&database, &s3, ARCHIVE, Vec::new()).await;
@@ -160,7 +160,7 @@ async fn pass_on(raw: Raw, cx: &mut Context) -> Result<(), HandlerError> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn archived_messages_go_and_stay_with_the_delivery_that_they_came_from() {
+async fn archived_messages_are_erased_and_held_with_their_originating_delivery() {
     let (database, s3) = (database().await, S3::start().await);
     let (pool, long_ago) = (
         database.pool().await,
@@ -216,7 +216,7 @@ async fn archived_messages_go_and_stay_with_the_delivery_that_they_came_from() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
-async fn an_erasure_waits_for_the_bucket_for_a_gateway_that_has_it_and_for_a_damaged_object() {
+async fn an_erasure_waits_while_the_archive_is_unavailable_unconfigured_or_damaged() {
     let (database, pool, s3, first) = archived(2).await;
     s3.stop();
     let (_, said) = command(&first, "erase --key 1 --plan").await;
@@ -281,7 +281,7 @@ async fn an_erasure_waits_for_the_bucket_for_a_gateway_that_has_it_and_for_a_dam
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits for crash recovery"]
-async fn an_erasure_leaves_no_version_behind_wherever_the_gateway_is_killed() {
+async fn an_archive_erasure_leaves_no_old_copy_after_gateway_crashes() {
     let (database, pool, s3, first) = archived(1).await;
     s3.stop();
     let path = begin_erasure(&first, json!({"ordering_key": "2"})).await;
@@ -317,8 +317,7 @@ async fn an_erasure_leaves_no_version_behind_wherever_the_gateway_is_killed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restore_that_has_read_an_object_loses_against_an_erasure_and_an_erasure_against_a_hold()
-{
+async fn a_concurrent_restore_respects_an_erasure_and_an_erasure_respects_a_new_hold() {
     let (_database, pool, s3, gateway) = archived(1).await;
     let (since, release) = (s3.requests().len(), CancellationToken::new());
     let mut once = Some(Fault::HoldAnswer(release.clone()));

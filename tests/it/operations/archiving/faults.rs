@@ -31,7 +31,7 @@ async fn failure(pool: &PgPool) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
-async fn postgres_keeps_the_day_and_says_why_while_the_bucket_is_away_refuses_or_forgets() {
+async fn a_failing_bucket_keeps_the_day_in_postgres_and_the_cause_is_reported() {
     let (database, s3) = (database().await, S3::start().await);
     let pool = database.pool().await;
     empty_day(&pool, day(1)).await;
@@ -98,7 +98,7 @@ async fn postgres_keeps_the_day_and_says_why_while_the_bucket_is_away_refuses_or
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_unfit_bucket_is_named_at_start() {
+async fn startup_fails_if_the_archive_bucket_is_missing_or_versioned() {
     let (database, s3) = (database().await, S3::start().await);
     s3.quirk(Quirk::Versioning);
     for (url, cause) in [
@@ -124,7 +124,7 @@ async fn an_unfit_bucket_is_named_at_start() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits for crash recovery"]
-async fn no_day_is_lost_or_doubled_wherever_the_gateway_is_killed() {
+async fn crashes_during_archiving_neither_lose_nor_duplicate_deliveries() {
     let (database, s3) = (database().await, S3::start().await);
     let (pool, file) = (database.pool().await, format!("{ARCHIVE}{}", s3.section()));
     empty_day(&pool, day(1)).await;
@@ -188,7 +188,7 @@ async fn no_day_is_lost_or_doubled_wherever_the_gateway_is_killed() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
-async fn a_file_without_the_archive_drops_no_day_until_an_operator_gives_the_archive_up() {
+async fn removing_the_archive_setting_blocks_expiry_until_an_operator_confirms_it() {
     let (database, s3) = (database().await, S3::start().await);
     let pool = database.pool().await;
     stop(gateway(&database, &s3, ARCHIVE, Vec::new()).await, &pool).await;
@@ -236,7 +236,7 @@ async fn a_file_without_the_archive_drops_no_day_until_an_operator_gives_the_arc
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
-async fn neither_a_shared_prefix_nor_a_changed_url_loses_anything() {
+async fn a_shared_prefix_or_changed_archive_url_loses_no_deliveries() {
     let (one, other, s3) = (database().await, database().await, S3::start().await);
     for (database, first) in [(&other, 11), (&one, 1)] {
         let pool = database.pool().await;

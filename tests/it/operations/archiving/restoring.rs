@@ -161,7 +161,7 @@ async fn rows(pool: &PgPool, dead: &str) -> Vec<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_day_comes_back_as_it_was_replays_only_when_forced_and_leaves_with_its_new_history() {
+async fn a_restored_day_is_unchanged_replays_only_with_force_and_is_archived_again() {
     let (database, s3) = (database().await, S3::start().await);
     let pool = database.pool().await;
     let billing = || controlled_handler(on("stripe", &["*"]).name("billing").order(Order::Lane));
@@ -335,7 +335,7 @@ async fn a_day_comes_back_as_it_was_replays_only_when_forced_and_leaves_with_its
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn objects_that_are_forged_or_missing_are_named_and_the_others_restored() {
+async fn a_restore_reports_tampered_or_missing_objects_and_restores_the_rest() {
     let (_database, pool, s3, gateway) = archived(3).await;
     let names: Vec<String> = s3
         .names("archive/")
@@ -461,7 +461,7 @@ async fn a_restore_waits_for_the_bucket_and_goes_on_after_a_kill() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_database_adopts_what_the_sealing_key_vouches_for_and_opens_it() {
+async fn a_new_database_adopts_only_archive_objects_that_the_sealing_key_authenticates() {
     let (lost, s3) = (database().await, S3::start().await);
     let pool = lost.pool().await;
     let (handler, mut calls) = controlled_handler(on("stripe", &["*"]).name("gone"));
@@ -520,7 +520,7 @@ async fn a_new_database_adopts_what_the_sealing_key_vouches_for_and_opens_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_status_names_objects_that_a_backup_does_not_know_until_they_are_adopted() {
+async fn status_reports_archive_objects_unknown_to_a_restored_database_until_adopted() {
     let (database, pool, s3, first) = archived(2).await;
     stop(first, &pool).await;
     execute(

@@ -12,7 +12,7 @@ use crate::support::s3::S3;
 use crate::support::work::execute;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn deliveries_beside_a_held_one_or_an_unfinished_job_are_archived_before_they_leave() {
+async fn days_with_a_legal_hold_or_unfinished_job_are_archived_before_rows_are_deleted() {
     let (database, s3) = (database().await, S3::start().await);
     let pool = database.pool().await;
     let first = gateway(&database, &s3, ARCHIVE, Vec::new()).await;
@@ -73,7 +73,7 @@ async fn deliveries_beside_a_held_one_or_an_unfinished_job_are_archived_before_t
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_shorter_keep_is_announced_first_and_spares_what_a_hold_may_cover() {
+async fn a_shorter_archive_keep_needs_confirmation_and_respects_legal_holds() {
     let (database, s3) = (database().await, S3::start().await);
     let pool = database.pool().await;
     empty_day(&pool, day(1)).await;

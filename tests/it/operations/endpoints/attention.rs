@@ -36,7 +36,7 @@ async fn refusals(gateway: &Running) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn refusals_of_a_few_customers_are_named_and_those_of_many_need_attention() {
+async fn rejections_at_a_few_endpoints_are_info_and_widespread_ones_are_a_warning() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(

@@ -100,7 +100,7 @@ async fn a_repeated_sign_up_changes_nothing_and_gets_the_same_url() {
 }
 
 #[tokio::test]
-async fn in_bulk_each_mistake_is_named_and_blocks_nobody_else() {
+async fn bulk_creation_reports_each_invalid_endpoint_and_creates_the_others() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(&database, SHOP, vec![]).await;
@@ -343,7 +343,7 @@ async fn a_deleted_endpoint_finishes_its_jobs_and_keeps_its_name_for_its_tenant(
 }
 
 #[tokio::test]
-async fn the_list_pages_through_what_its_filters_select() {
+async fn the_endpoint_list_is_filtered_and_paginated() {
     let database = database().await;
     let gateway = start(
         &database,

@@ -33,7 +33,7 @@ fn hookgate(folder: &Path, line: &str) -> (i32, String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_commands_say_what_they_changed_and_an_import_goes_on_after_a_bad_line() {
+async fn endpoint_commands_report_their_changes_and_import_continues_after_a_bad_line() {
     let (database, folder) = (database().await, tempfile::tempdir().unwrap());
     let gateway = start(&database, SHOP, vec![]).await;
     let api = gateway.operator_addr().unwrap();

@@ -51,7 +51,7 @@ fn key_of(endpoint: &Value) -> &str {
 }
 
 #[tokio::test]
-async fn no_table_log_line_or_reader_has_a_secret_or_the_key_of_a_url() {
+async fn endpoint_secrets_and_url_keys_never_appear_in_tables_logs_or_api_reads() {
     let log = Log::default();
     let _listening = log.listen(tracing::Level::DEBUG);
     let database = database().await;
@@ -136,8 +136,7 @@ async fn no_table_log_line_or_reader_has_a_secret_or_the_key_of_a_url() {
 }
 
 #[tokio::test]
-async fn after_a_rewrap_the_new_key_alone_opens_every_endpoint_but_one_with_another_rows_credentials()
- {
+async fn rewrap_reseals_all_endpoints_except_one_with_credentials_copied_from_another() {
     let database = database().await;
     let pool = database.pool().await;
     let sealed_with =

@@ -290,7 +290,7 @@ async fn a_pull_worker_gets_the_jobs_of_several_endpoints() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_source_of_a_large_file_may_use_every_slot() {
+async fn one_of_many_configured_sources_can_use_all_handler_slots() {
     let database = database().await;
     let source = |n| {
         format!("[source.s{n}]\nprovider = \"github\"\nsecrets = [{{ literal = \"unused\" }}]\n")

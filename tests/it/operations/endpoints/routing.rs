@@ -96,7 +96,7 @@ async fn one_event_at_two_endpoints_has_two_receipts_lanes_and_keys() {
 }
 
 #[tokio::test]
-async fn a_handler_that_comes_after_an_endpoint_gets_its_events_and_conflicts() {
+async fn a_handler_added_after_an_endpoint_gets_its_events_and_conflicts() {
     let database = database().await;
     let template = format!("{SHOP}on_conflict = 'process'\n");
     let (gateway, pool) = (
@@ -163,7 +163,7 @@ async fn gateways_that_first_use_a_subscription_together_give_each_event_its_job
 }
 
 #[tokio::test]
-async fn ids_that_a_restored_backup_gave_to_another_endpoint_are_not_used() {
+async fn cached_endpoint_ids_are_not_used_after_a_restore_reassigns_them() {
     let database = database().await;
     let (gateway, pool) = (
         start(&database, &format!("{SHOP}{}", pull("app", "")), vec![]).await,
@@ -206,7 +206,7 @@ async fn ids_that_a_restored_backup_gave_to_another_endpoint_are_not_used() {
 }
 
 #[tokio::test]
-async fn a_replay_knows_what_was_filtered_and_reaches_a_later_handler() {
+async fn replaying_an_endpoint_delivery_respects_filters_and_reaches_a_later_handler() {
     let database = database().await;
     let picky = pull("picky", "when = [{ json = '/after', equals = 'wanted' }]");
     let (gateway, pool) = (
@@ -286,7 +286,7 @@ async fn jobs_of_endpoints_are_listed_moved_and_cancelled_by_template_or_handler
 }
 
 #[tokio::test]
-async fn each_endpoint_runs_its_own_newest_event() {
+async fn order_latest_runs_the_newest_event_of_each_endpoint() {
     let (database, (seen, mut events)) = (database().await, unbounded_channel());
     let latest = || {
         let seen = seen.clone();

@@ -28,7 +28,7 @@ fn forward(name: &str, to: &Destination, more: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_handler_in_rust_gets_the_metadata_of_the_time_when_it_runs() {
+async fn a_rust_handler_gets_the_endpoints_current_metadata() {
     let (database, (seen, mut events)) = (database().await, unbounded_channel());
     let handler = on("*", &["*"])
         .name("app")
@@ -120,7 +120,7 @@ async fn forwards_and_pull_jobs_have_the_metadata_and_a_sender_can_not_set_it() 
 }
 
 #[tokio::test]
-async fn a_script_reads_the_metadata_and_may_keep_it_back() {
+async fn a_transform_can_read_endpoint_metadata_and_remove_its_header() {
     let (database, mut app) = (database().await, Destination::answering(&[]).await);
     let script = "transform = 'e => e.id === \"1\" ? e : { body: [e.tenant, e.metadata.plan], headers: { \"hookgate-metadata\": null } }'";
     let gateway = start(

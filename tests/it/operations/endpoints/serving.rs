@@ -32,7 +32,7 @@ fn key_of(customer: &Customer) -> &str {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_endpoint_takes_only_its_own_url_and_secret() {
+async fn an_endpoint_accepts_only_its_own_url_and_secret() {
     let database = database().await;
     let gateway = start(&database, SHOP, vec![]).await;
     let (acme, other) = (
@@ -149,7 +149,7 @@ async fn a_former_secret_and_a_former_url_work_until_their_overlap_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_came_before_the_secret_is_released_once_it_is_set() {
+async fn a_request_rejected_before_the_secret_was_set_can_be_released_afterwards() {
     let database = database().await;
     let (pool, gateway) = (database.pool().await, start(&database, SHOP, vec![]).await);
     let endpoint = gateway

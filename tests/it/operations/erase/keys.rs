@@ -80,7 +80,7 @@ async fn erased(pool: &PgPool) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_handlers_own_key_is_erased_held_and_replayed_like_the_sources() {
+async fn erasures_holds_and_replays_can_filter_by_a_handlers_own_ordering_key() {
     let sealing = format!(
         "[secrets]\nseal_payloads = true\nsealing_key = {{ literal = \"{}=\" }}\n",
         "A".repeat(43)
@@ -130,7 +130,7 @@ async fn a_handlers_own_key_is_erased_held_and_replayed_like_the_sources() {
 }
 
 #[tokio::test]
-async fn a_handlers_own_key_of_a_later_event_in_a_batch_counts() {
+async fn an_erasure_matches_a_handlers_ordering_key_on_any_event_of_a_batch() {
     let (database, pool) = database_with_effects().await;
     let source = format!(
         "[source.gocardless]\nprovider = 'gocardless'\nsecrets = [{{ literal = {GITHUB_SECRET:?} }}]\n"
@@ -160,7 +160,7 @@ async fn a_handlers_own_key_of_a_later_event_in_a_batch_counts() {
 
 /// A delivery of an earlier release is in the same state as one that was stored before the handler existed.
 #[tokio::test]
-async fn a_handlers_own_key_covers_what_was_stored_before_the_handler() {
+async fn a_handlers_ordering_key_also_matches_deliveries_that_predate_the_handler() {
     let (database, pool) = database_with_effects().await;
     let gateway = start(&database, "", Vec::new()).await;
     let ids = handled(&gateway, &pool, &[invoice(1, "cus_2"), invoice(2, "cus_3")]).await;
@@ -176,7 +176,7 @@ async fn a_handlers_own_key_covers_what_was_stored_before_the_handler() {
 }
 
 #[tokio::test]
-async fn a_handlers_former_key_covers_what_was_not_read_before_it_changed() {
+async fn a_handlers_former_ordering_key_still_matches_deliveries_from_before_the_change() {
     let (database, pool) = database_with_effects().await;
     let gateway = start(&database, "", Vec::new()).await;
     let ids = handled(&gateway, &pool, &[invoice(1, "cus_2"), invoice(2, "cus_3")]).await;
@@ -243,7 +243,7 @@ async fn a_hold_on_a_handlers_own_key_survives_retention() {
 }
 
 #[tokio::test]
-async fn a_key_too_long_to_store_whole_is_found_and_the_lane_without_a_key_is_no_key() {
+async fn an_erasure_finds_a_very_long_key_and_rejects_the_no_key_placeholder() {
     let (database, pool) = database_with_effects().await;
     let gateway = start(&database, "", Vec::new()).await;
     let long = "k".repeat(600);
@@ -260,7 +260,7 @@ async fn a_key_too_long_to_store_whole_is_found_and_the_lane_without_a_key_is_no
 }
 
 #[tokio::test]
-async fn a_lane_that_has_outlived_its_deliveries_loses_its_key() {
+async fn an_erasure_removes_the_key_of_a_lane_whose_deliveries_are_gone() {
     let (database, pool) = database_with_effects().await;
     let gateway = start(&database, "", vec![ordering("stripe", "billing", CUSTOMER)]).await;
     handled(
@@ -285,7 +285,7 @@ async fn a_lane_that_has_outlived_its_deliveries_loses_its_key() {
 }
 
 #[tokio::test]
-async fn a_key_stays_known_when_its_handler_orders_by_something_else() {
+async fn an_erasure_finds_a_key_after_the_handlers_ordering_key_has_changed() {
     let (database, pool) = database_with_effects().await;
     let gateway = start(&database, "", Vec::new()).await;
     let earlier = handled(&gateway, &pool, &[invoice(1, "cus_2")])
@@ -313,7 +313,7 @@ async fn a_key_stays_known_when_its_handler_orders_by_something_else() {
 }
 
 #[tokio::test]
-async fn an_empty_value_in_a_filter_is_refused() {
+async fn an_empty_filter_value_gets_400_for_erasures_holds_and_replays() {
     let (database, _pool) = database_with_effects().await;
     let gateway = start(&database, "", Vec::new()).await;
     for name in ["source", "event", "after", "before", "ordering_key"] {

@@ -24,7 +24,7 @@ async fn pass_on(raw: Raw, cx: &mut Context) -> Result<(), HandlerError> {
 }
 
 #[tokio::test]
-async fn messages_go_and_stay_with_the_delivery_that_they_came_from() {
+async fn published_messages_are_erased_and_held_with_their_originating_delivery() {
     let (database, pool) = database_with_effects().await;
     let handlers = vec![
         on("stripe", &["*"]).name("one").run(pass_on),
@@ -58,7 +58,7 @@ async fn messages_go_and_stay_with_the_delivery_that_they_came_from() {
 }
 
 #[tokio::test]
-async fn the_plan_counts_compensations_and_none_keeps_its_key() {
+async fn an_erasure_counts_compensations_in_its_plan_and_removes_their_ordering_keys() {
     let (database, pool) = database_with_effects().await;
     let (undo, mut compensations) = controlled_handler(compensation("undo"));
     let gateway = start(

@@ -38,7 +38,7 @@ async fn kept(pool: &PgPool) -> Vec<String> {
 
 /// Every request mentions `cus_1`, but only the first has that key.
 #[tokio::test]
-async fn only_refused_requests_with_exactly_the_key_are_erased_and_the_plan_counts_them() {
+async fn an_erasure_and_its_plan_match_rejected_requests_by_exact_key() {
     let by_source = (
         shop(WRONG, &format!("ordering_key = {CUSTOMER:?}")),
         Vec::new(),
@@ -63,7 +63,7 @@ async fn only_refused_requests_with_exactly_the_key_are_erased_and_the_plan_coun
 }
 
 #[tokio::test]
-async fn a_hold_by_key_or_event_protects_refused_requests() {
+async fn a_legal_hold_by_key_or_event_protects_rejected_requests() {
     let (database, pool) = database_with_effects().await;
     let gateway = start(
         &database,
@@ -95,7 +95,7 @@ async fn a_hold_by_key_or_event_protects_refused_requests() {
 }
 
 #[tokio::test]
-async fn a_held_refused_request_outlasts_the_others_at_the_limit_and_at_expiry() {
+async fn a_rejected_request_under_legal_hold_survives_the_quarantine_limit_and_expiry() {
     enable_housekeeping();
     let (database, pool) = database_with_effects().await;
     let settings = format!("{}[quarantine]\nrequests = 2\n", shop(WRONG, ""));

@@ -201,7 +201,7 @@ async fn cancelled_and_erased_jobs_need_no_attention() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_parked_delivery_is_named_until_it_runs() {
+async fn status_reports_a_parked_delivery_until_it_is_replayed() {
     let database = database().await;
     let pool = database.pool().await;
     let (mail, _runs) = recording_handler(on("stripe", &["*"]).name("mail"));
@@ -254,7 +254,7 @@ async fn unsigned_events_open_an_incident_only_if_no_signed_ones_arrive() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn refusals_count_although_their_source_keeps_none() {
+async fn status_reports_rejected_requests_even_with_quarantine_disabled() {
     let gateway = start(
         &database().await,
         &shop(WRONG, "quarantine = false"),
@@ -273,7 +273,7 @@ async fn refusals_count_although_their_source_keeps_none() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_process_whose_file_is_not_in_force_is_a_notice() {
+async fn a_process_with_an_inactive_config_is_only_a_notice() {
     let database = database().await;
     let gateway = start(
         &database,

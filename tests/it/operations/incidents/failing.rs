@@ -69,7 +69,7 @@ async fn forward(name: &str, status: u16, more: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_kind_of_failure_is_alerted_from_the_second_event_on() {
+async fn every_kind_of_handler_failure_alerts_once_two_events_have_failed() {
     let database = database().await;
     let pool = database.pool().await;
     let mut alerts = Destination::answering(&[]).await;
@@ -105,7 +105,7 @@ async fn every_kind_of_failure_is_alerted_from_the_second_event_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_that_wait_behind_a_failure_or_replace_it_count() {
+async fn blocked_or_superseding_events_count_towards_a_failing_handler() {
     let database = database().await;
     let pool = database.pool().await;
     let config = forward("lane", 401, "order = 'lane'\nblock_for = '2h'").await
@@ -128,7 +128,7 @@ async fn events_that_wait_behind_a_failure_or_replace_it_count() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_destination_that_answers_429_to_everything_counts() {
+async fn a_destination_that_always_returns_429_counts_as_failing() {
     let database = database().await;
     let gateway = start(&database, &forward("limited", 429, "").await, Vec::new()).await;
     send(&gateway, "evt_1", "a").await;
@@ -147,7 +147,7 @@ async fn a_destination_that_answers_429_to_everything_counts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn catching_up_ends_it_and_bad_events_from_before_do_not_bring_it_back() {
+async fn after_recovery_old_failing_events_do_not_mark_the_handler_as_failing_again() {
     let database = database().await;
     let pool = database.pool().await;
     let (billing, mut calls) = controlled_handler(

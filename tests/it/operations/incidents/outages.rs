@@ -125,7 +125,7 @@ async fn attempts(pool: &PgPool, handler: &str) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn delays_and_limits_that_the_user_or_the_application_has_set_are_kept() {
+async fn outage_probes_and_recovery_respect_explicit_retry_settings_and_retry_after() {
     let database = database().await;
     let pool = database.pool().await;
     let rejecting = rejecting_two_events(404, "0").await;
@@ -182,7 +182,7 @@ async fn delays_and_limits_that_the_user_or_the_application_has_set_are_kept() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bad_event_leaves_its_lane_after_block_for_although_nothing_else_succeeds() {
+async fn a_failing_event_unblocks_its_lane_after_block_for_even_if_nothing_has_succeeded() {
     let database = database().await;
     let pool = database.pool().await;
     let application = rejecting_two_events(404, "0").await;
@@ -215,7 +215,7 @@ async fn a_bad_event_leaves_its_lane_after_block_for_although_nothing_else_succe
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replay_tests_a_handler_that_is_down_unless_an_operator_has_opened_its_breaker() {
+async fn a_replay_bypasses_an_open_breaker_unless_an_operator_opened_it() {
     let database = database().await;
     let pool = database.pool().await;
     let application = rejecting_two_events(503, "0").await;
@@ -248,7 +248,7 @@ async fn a_replay_tests_a_handler_that_is_down_unless_an_operator_has_opened_its
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits for alerts"]
-async fn a_forward_that_lists_only_a_consequence_of_an_outage_still_hears_of_it() {
+async fn a_forward_subscribed_only_to_breaker_alerts_is_still_alerted_in_an_outage() {
     let database = database().await;
     let pool = database.pool().await;
     let application = rejecting_two_events(503, "0").await;
@@ -322,7 +322,7 @@ async fn broken_for_keys(keys: usize, is_fixed: Arc<AtomicBool>) -> ScriptedServ
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_jobs_of_a_partial_failure_follow_each_other_once_one_succeeds() {
+async fn after_a_partial_outage_one_successful_retry_releases_the_other_jobs() {
     let database = database().await;
     let pool = database.pool().await;
     let is_fixed = Arc::new(AtomicBool::new(false));

@@ -61,7 +61,7 @@ async fn two_days_pass(pool: &PgPool) {
 }
 
 #[tokio::test]
-async fn time_in_any_kind_of_pause_is_a_notice_and_not_lateness() {
+async fn paused_time_is_a_notice_and_does_not_count_as_queue_delay() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start_with_short_lease(&database, &waiting_handler()).await;
@@ -100,7 +100,7 @@ async fn time_in_any_kind_of_pause_is_a_notice_and_not_lateness() {
 }
 
 #[tokio::test]
-async fn a_forgotten_pause_reaches_the_alert_forwards_even_if_it_covers_them() {
+async fn a_long_pause_notice_is_sent_even_if_the_alert_forward_is_paused() {
     for scope in each_case([json!({"handler": "billing"}), json!({"all": true})]) {
         let database = database().await;
         let pool = database.pool().await;

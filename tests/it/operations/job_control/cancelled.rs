@@ -16,7 +16,7 @@ use crate::support::work::{
 const ORDERS: [Order; 2] = [Order::None, Order::Lane];
 
 #[tokio::test]
-async fn all_that_is_queued_of_a_handler_ends_at_once_and_can_be_redriven() {
+async fn all_queued_jobs_of_a_handler_can_be_cancelled_at_once_and_replayed() {
     for order in each_case(ORDERS) {
         let (database, pool) = database_with_effects().await;
         let (mail, mut calls) = controlled_handler(on("stripe", &["*"]).name("mail").order(order));
@@ -87,7 +87,7 @@ async fn all_that_is_queued_of_a_handler_ends_at_once_and_can_be_redriven() {
 }
 
 #[tokio::test]
-async fn one_job_of_a_crowded_lane_ends_and_the_others_go_on_in_order() {
+async fn cancelling_one_job_of_a_lane_keeps_the_others_in_order() {
     let (database, pool) = database_with_effects().await;
     let (mail, mut calls) =
         controlled_handler(on("stripe", &["*"]).name("mail").order(Order::Lane));
@@ -148,7 +148,7 @@ async fn one_job_of_a_crowded_lane_ends_and_the_others_go_on_in_order() {
 }
 
 #[tokio::test]
-async fn the_result_of_a_running_job_that_is_cancelled_is_refused_with_its_effects() {
+async fn cancelling_a_running_job_discards_its_result_and_rolls_back_its_writes() {
     for order in each_case(ORDERS) {
         let (database, pool) = database_with_effects().await;
         let (mail, mut calls) = controlled_handler(on("stripe", &["*"]).name("mail").order(order));
@@ -241,7 +241,7 @@ async fn a_failing_head_that_is_cancelled_frees_its_lane_at_once() {
 }
 
 #[tokio::test]
-async fn unfinished_jobs_are_found_by_what_is_known_of_them_page_by_page() {
+async fn unfinished_jobs_are_filtered_and_paginated() {
     let (database, pool) = database_with_effects().await;
     let (mail, _calls) = controlled_handler(on("stripe", &["*"]).name("mail").order(Order::Lane));
     let (loose, _loose_calls) = controlled_handler(on("stripe", &["*"]).name("loose"));
@@ -320,7 +320,7 @@ async fn unfinished_jobs_are_found_by_what_is_known_of_them_page_by_page() {
 
 #[tokio::test]
 #[ignore = "system: puts the gateway under load"]
-async fn a_cancel_of_thousands_is_told_when_there_is_more_and_keeps_every_lane_right() {
+async fn a_large_cancel_reports_more_and_keeps_lane_counts_correct() {
     let (database, pool) = database_with_effects().await;
     let (mail, _calls) = controlled_handler(on("stripe", &["*"]).name("mail").order(Order::Lane));
     let gateway = start(&database, "", vec![mail]).await;
@@ -362,7 +362,7 @@ async fn a_cancel_of_thousands_is_told_when_there_is_more_and_keeps_every_lane_r
 }
 
 #[tokio::test]
-async fn a_source_alone_says_what_ends() {
+async fn cancelling_by_source_cancels_only_that_sources_jobs() {
     let (database, pool) = database_with_effects().await;
     let (mail, mut calls) = controlled_handler(on("*", &["*"]).name("mail"));
     let gateway = start(&database, "", vec![mail]).await;

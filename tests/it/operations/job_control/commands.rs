@@ -30,7 +30,7 @@ async fn run(gateway: &Running, line: &str) -> (i32, String, String) {
 }
 
 #[tokio::test]
-async fn an_operator_pauses_looks_cancels_hands_over_and_retires_from_the_command_line() {
+async fn the_cli_pauses_lists_cancels_and_redrives_jobs_and_retires_a_handler() {
     let (database, pool) = database_with_effects().await;
     let (old, _old_calls) = controlled_handler(on("stripe", &["*"]).name("old").order(Order::Lane));
     let (new, mut calls) = controlled_handler(on("stripe", &["*"]).name("new"));

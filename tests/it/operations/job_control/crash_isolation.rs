@@ -27,7 +27,7 @@ async fn running_suspects(pool: &PgPool) -> i64 {
 
 #[tokio::test]
 #[ignore = "system: kills processes"]
-async fn whoever_ran_beside_it_runs_to_its_end_and_it_alone_is_poison() {
+async fn only_the_crashing_job_is_marked_poison_and_concurrent_jobs_complete() {
     for kind in ["charge.succeeded", "payment_intent.succeeded"] {
         let (database, pool) = database_with_ledger().await;
         let mut first = Ledger::start(&database);

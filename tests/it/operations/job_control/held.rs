@@ -32,7 +32,7 @@ async fn newest(gateway: &hookgate::Running) -> Value {
 }
 
 #[tokio::test]
-async fn a_held_job_runs_after_a_person_approved_it_and_its_retries_ask_nobody() {
+async fn a_held_job_runs_after_approval_and_its_retries_need_no_new_approval() {
     for order in each_case([Order::None, Order::Lane, Order::Latest]) {
         let (database, pool) = database_with_effects().await;
         let (payout, mut calls) =
@@ -102,7 +102,7 @@ async fn a_held_job_runs_after_a_person_approved_it_and_its_retries_ask_nobody()
 }
 
 #[tokio::test]
-async fn two_people_decide_at_once() {
+async fn only_one_of_concurrent_decisions_on_a_held_job_succeeds() {
     let (database, pool) = database_with_effects().await;
     let (payout, mut calls) = controlled_handler(
         on("stripe", &["*"])
@@ -228,7 +228,7 @@ async fn a_held_job_expires() {
 }
 
 #[tokio::test]
-async fn a_decision_from_an_old_page_is_not_about_a_newer_hold_of_the_job() {
+async fn approving_an_outdated_hold_gets_404_and_leaves_the_newer_hold() {
     let (database, pool) = database_with_effects().await;
     let (payout, mut calls) = controlled_handler(on("stripe", &["*"]).name("payout").hold());
     let gateway = start(&database, "", vec![payout]).await;
@@ -341,7 +341,7 @@ async fn a_forward_with_hold_sends_nothing_before_it_is_approved() {
 }
 
 #[tokio::test]
-async fn a_restore_revives_no_approval() {
+async fn a_database_restore_invalidates_a_held_jobs_approval() {
     use_fresh_databases();
     let (database, pool) = database_with_effects().await;
     let mut destination = Destination::answering(&[]).await;

@@ -65,7 +65,7 @@ async fn answer(mut stream: TcpStream, rudeness: Rudeness) {
 
 #[tokio::test]
 #[ignore = "system: waits for real timeouts"]
-async fn a_destination_that_answers_no_answer_fails_the_attempt_in_its_time() {
+async fn a_malformed_or_missing_response_fails_the_attempt_within_the_timeout() {
     for (rudeness, outcome, said) in [
         (Rudeness::Garbage, "failed", ""),
         (Rudeness::EndlessHeaders, "failed", ""),
@@ -156,7 +156,7 @@ async fn beside(handler: Handler) -> (Running, PgPool) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 #[ignore = "system: waits for real timeouts"]
-async fn what_wastes_blocks_panics_or_hangs_fails_alone_and_in_its_time() {
+async fn a_handler_that_allocates_blocks_panics_or_hangs_does_not_affect_others() {
     let limit = Duration::from_millis(500);
     let named = |name: &str| on("stripe", &["bad.*"]).name(name).attempts(1);
     let table = [
@@ -189,7 +189,7 @@ async fn what_wastes_blocks_panics_or_hangs_fails_alone_and_in_its_time() {
 }
 
 #[tokio::test]
-async fn a_payload_that_the_database_can_not_read_is_a_failure_with_waits_and_an_end() {
+async fn an_unreadable_payload_is_retried_until_its_attempts_are_exhausted() {
     use_fresh_databases();
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;

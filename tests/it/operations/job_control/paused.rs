@@ -28,7 +28,7 @@ async fn looked(gateway: &Running, calls: &mut Calls, n: u32) {
 }
 
 #[tokio::test]
-async fn each_scope_of_a_pause_stops_what_it_names_and_nothing_else() {
+async fn a_pause_stops_only_the_source_or_handler_in_its_scope() {
     for order in each_case(ORDERS) {
         let (database, pool) = database_with_effects().await;
         let named =
@@ -97,7 +97,7 @@ async fn each_scope_of_a_pause_stops_what_it_names_and_nothing_else() {
 }
 
 #[tokio::test]
-async fn a_pause_holds_on_every_gateway_and_what_a_lane_claim_has_not_started_goes_back() {
+async fn a_pause_applies_on_every_gateway_and_unclaims_lane_jobs_that_have_not_started() {
     let (database, pool) = database_with_effects().await;
     let (mail, mut calls) =
         controlled_handler(on("stripe", &["*"]).name("mail").order(Order::Lane));
@@ -152,7 +152,7 @@ async fn a_pause_holds_on_every_gateway_and_what_a_lane_claim_has_not_started_go
 }
 
 #[tokio::test]
-async fn retries_and_replays_wait_for_the_end_of_a_pause_and_readiness_does_not() {
+async fn a_pause_delays_retries_and_replays_but_does_not_affect_readiness() {
     for order in each_case(ORDERS) {
         let (database, pool) = database_with_effects().await;
         let (mail, mut calls) = controlled_handler(on("stripe", &["*"]).name("mail").order(order));
@@ -195,7 +195,7 @@ async fn retries_and_replays_wait_for_the_end_of_a_pause_and_readiness_does_not(
 }
 
 #[tokio::test]
-async fn a_pause_survives_restarts_and_covers_what_is_declared_after_it() {
+async fn a_pause_survives_a_restart_and_covers_sources_added_later() {
     let (database, pool) = database_with_effects().await;
     let fixture = || controlled_handler(on("*", &["*"]).name("mail"));
     let (mail, _) = start_fixture();
@@ -248,7 +248,7 @@ async fn a_pause_survives_restarts_and_covers_what_is_declared_after_it() {
 }
 
 #[tokio::test]
-async fn a_pause_makes_no_recorder_plan_again_and_waits_for_none() {
+async fn a_pause_neither_changes_the_registry_generation_nor_waits_for_ingest() {
     let (database, pool) = database_with_effects().await;
     let (mail, mut calls) = controlled_handler(on("stripe", &["*"]).name("mail"));
     let gateway = start(&database, "", vec![mail]).await;
@@ -270,7 +270,7 @@ async fn a_pause_makes_no_recorder_plan_again_and_waits_for_none() {
 }
 
 #[tokio::test]
-async fn what_can_not_be_paused_is_refused_with_what_to_do() {
+async fn pause_and_resume_reject_an_invalid_scope_with_an_explanation() {
     let (database, _pool) = database_with_effects().await;
     let (mail, _calls) = controlled_handler(on("stripe", &["*"]).name("mail"));
     let gateway = start(&database, "", vec![mail]).await;
@@ -305,7 +305,7 @@ async fn what_can_not_be_paused_is_refused_with_what_to_do() {
 }
 
 #[tokio::test]
-async fn a_pause_with_a_duration_ends_by_itself_and_others_remain() {
+async fn a_timed_pause_expires_and_leaves_other_pauses_active() {
     let (database, pool) = database_with_effects().await;
     let (mail, mut calls) = controlled_handler(on("stripe", &["*"]).name("mail"));
     let gateway = start(&database, "", vec![mail]).await;

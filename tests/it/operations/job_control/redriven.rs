@@ -12,7 +12,7 @@ use crate::support::postgres::each_case;
 use crate::support::work::{database_with_effects, dead_reasons, execute, number, unfinished};
 
 #[tokio::test]
-async fn queued_and_dead_jobs_become_one_job_each_of_the_new_name_in_received_order() {
+async fn a_redrive_moves_each_queued_or_dead_job_once_in_received_order() {
     for order in [Order::None, Order::Lane] {
         for new_order in each_case([Order::None, Order::Lane]) {
             let (database, pool) = database_with_effects().await;
@@ -116,7 +116,7 @@ async fn queued_and_dead_jobs_become_one_job_each_of_the_new_name_in_received_or
 }
 
 #[tokio::test]
-async fn what_the_new_handler_has_had_itself_is_not_made_twice_and_a_wrong_move_can_be_undone() {
+async fn a_redrive_skips_events_that_the_target_already_has_and_can_be_undone() {
     let (database, pool) = database_with_effects().await;
     let (old, _old_calls) = controlled_handler(on("stripe", &["*"]).name("old"));
     let (new, mut calls) = controlled_handler(on("stripe", &["*"]).name("new"));
@@ -182,7 +182,7 @@ async fn what_the_new_handler_has_had_itself_is_not_made_twice_and_a_wrong_move_
 }
 
 #[tokio::test]
-async fn a_handler_that_is_not_subscribed_where_the_jobs_are_is_refused_by_source() {
+async fn a_redrive_is_rejected_if_the_target_does_not_subscribe_to_the_jobs_source() {
     let (database, pool) = database_with_effects().await;
     let (old, _calls) = controlled_handler(on("*", &["*"]).name("old"));
     let (new, _new_calls) = controlled_handler(on("standard", &["*"]).name("new"));
@@ -216,7 +216,7 @@ async fn a_handler_that_is_not_subscribed_where_the_jobs_are_is_refused_by_sourc
 }
 
 #[tokio::test]
-async fn jobs_that_nobody_approved_or_whose_calls_are_not_undone_stay_with_their_handler() {
+async fn a_redrive_leaves_unapproved_jobs_and_jobs_with_compensations() {
     let (database, pool) = database_with_effects().await;
     let (old, _old_calls) = controlled_handler(on("stripe", &["*"]).name("old").hold());
     let before = start(&database, "", vec![old]).await;
@@ -268,7 +268,7 @@ async fn jobs_that_nobody_approved_or_whose_calls_are_not_undone_stay_with_their
 
 #[tokio::test]
 #[ignore = "system: puts the gateway under load"]
-async fn a_redrive_gets_past_more_staying_jobs_than_one_request_may_move() {
+async fn a_redrive_scans_past_more_unmovable_jobs_than_its_batch_limit() {
     let (database, pool) = database_with_effects().await;
     let (old, new) = (
         controlled_handler(on("stripe", &["*"]).name("old")).0,

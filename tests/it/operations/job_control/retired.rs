@@ -26,7 +26,7 @@ async fn of_release(database: &TestDatabase, release: u32, handlers: Vec<Handler
 }
 
 #[tokio::test]
-async fn its_queue_ends_cancelled_what_runs_may_end_and_new_events_are_not_for_it() {
+async fn retiring_a_handler_cancels_queued_jobs_lets_running_ones_finish_and_unsubscribes_it() {
     for order in each_case(ORDERS) {
         let (database, pool) = database_with_effects().await;
         let (mail, mut calls) = mail(order);
@@ -67,7 +67,7 @@ async fn its_queue_ends_cancelled_what_runs_may_end_and_new_events_are_not_for_i
 }
 
 #[tokio::test]
-async fn a_run_that_fails_after_the_retirement_leaves_no_job_behind() {
+async fn a_job_that_fails_after_its_handler_was_retired_is_cancelled() {
     enable_housekeeping();
     for order in each_case(ORDERS) {
         let (database, pool) = database_with_effects().await;
@@ -99,7 +99,7 @@ async fn a_run_that_fails_after_the_retirement_leaves_no_job_behind() {
 }
 
 #[tokio::test]
-async fn it_is_revived_by_a_declaration_of_a_release_that_is_not_older() {
+async fn a_retired_handler_is_reactivated_by_the_same_release_but_not_by_an_older_one() {
     let (database, pool) = database_with_effects().await;
     let gateway = of_release(&database, 5, vec![mail(Order::None).0]).await;
     post(&gateway, "handlers/mail/retire", json!({})).await;
@@ -126,7 +126,7 @@ async fn it_is_revived_by_a_declaration_of_a_release_that_is_not_older() {
 }
 
 #[tokio::test]
-async fn its_halted_lane_needs_no_attention_any_more() {
+async fn a_retired_handlers_halted_lane_is_no_longer_reported() {
     let (database, _pool) = database_with_effects().await;
     let halting = on("stripe", &["*"])
         .name("mail")

@@ -33,7 +33,7 @@ async fn a_minute_passes(pool: &PgPool) {
 }
 
 #[tokio::test]
-async fn they_wait_without_an_attempt_and_are_shown_with_since_when_and_how_many() {
+async fn jobs_of_an_unserved_handler_wait_without_attempts_and_are_reported() {
     enable_housekeeping();
     for order in each_case([Order::None, Order::Lane]) {
         counting();
@@ -89,7 +89,7 @@ async fn they_wait_without_an_attempt_and_are_shown_with_since_when_and_how_many
 }
 
 #[tokio::test]
-async fn one_gateway_of_several_says_it_once() {
+async fn an_unserved_handler_is_logged_once_across_gateways() {
     let (database, pool) = database_with_effects().await;
     let handlers = [("first", "a.b"), ("second", "a.b"), ("jobless", "c.d")];
     let handlers =

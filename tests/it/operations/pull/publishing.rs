@@ -99,7 +99,7 @@ async fn messages_commit_with_the_result_and_not_under_a_lost_claim() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_worker_that_takes_its_own_messages_comes_to_an_end() {
+async fn a_worker_that_consumes_its_own_messages_is_stopped_after_16_hops() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(&database, &AGENT.replace("stripe", "@outbox"), Vec::new()).await;

@@ -13,7 +13,7 @@ use crate::support::skipped::skipped;
 use crate::support::work::{attempts, last_error, number, numbered_attempts};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failure_is_recorded_whatever_its_reason_holds() {
+async fn a_nack_is_recorded_even_if_its_reason_is_huge_or_has_invalid_characters() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(&database, AGENT, Vec::new()).await;
@@ -65,7 +65,7 @@ async fn a_failure_is_recorded_whatever_its_reason_holds() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_job_is_done_although_its_result_is_large() {
+async fn an_ack_completes_the_job_even_if_its_result_is_too_large() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(&database, AGENT, Vec::new()).await;

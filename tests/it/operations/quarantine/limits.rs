@@ -107,7 +107,7 @@ async fn the_newest_requests_of_a_source_are_kept_over_all_gateways() {
 /// Each `outcome` renders the metrics of all tests so far, which blocks its thread. The gateways need other threads, or
 /// their writes can time out meanwhile.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_source_adds_no_more_than_its_rate_whichever_gateway_is_asked() {
+async fn the_quarantine_rate_limit_of_a_source_is_shared_by_all_gateways() {
     metric::counting();
     let database = database().await;
     let pool = database.pool().await;
@@ -173,7 +173,7 @@ async fn a_request_is_kept_if_its_first_write_times_out() {
 }
 
 #[tokio::test]
-async fn a_source_can_be_left_out_and_so_can_all() {
+async fn quarantine_can_be_disabled_for_one_source_or_for_all() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(&database, &shop(WRONG, "quarantine = false"), vec![]).await;
@@ -209,7 +209,7 @@ async fn a_source_can_be_left_out_and_so_can_all() {
 /// not be stored are counted.
 #[tokio::test]
 #[ignore = "system: puts the gateway under load"]
-async fn a_flood_that_can_not_be_kept_delays_nobody() {
+async fn a_blocked_quarantine_delays_no_requests_and_its_losses_are_counted() {
     metric::counting();
     let database = database().await;
     let pool = database.pool().await;
@@ -274,7 +274,7 @@ async fn a_flood_that_can_not_be_kept_delays_nobody() {
 }
 
 #[tokio::test]
-async fn they_go_with_the_payloads_of_their_source() {
+async fn quarantined_requests_expire_with_their_sources_retention() {
     enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;

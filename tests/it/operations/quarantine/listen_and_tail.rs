@@ -83,7 +83,7 @@ async fn send(gateway: &Running, id: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_released_delivery_reaches_those_who_follow_and_those_who_continue() {
+async fn a_released_delivery_reaches_running_followers_and_listen_after() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(&database, &shop(WRONG, ""), Vec::new()).await;
@@ -145,7 +145,7 @@ async fn a_released_delivery_reaches_those_who_follow_and_those_who_continue() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn those_who_follow_end_when_their_token_is_withdrawn() {
+async fn following_commands_exit_with_4_when_their_token_is_revoked() {
     let database = database().await;
     let text = |token: &str| {
         let token = format!(

@@ -87,7 +87,7 @@ async fn kept(gateway: &Running, query: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_refused_request_is_kept_beside_everything_else_and_says_why() {
+async fn a_rejected_request_is_quarantined_with_its_reason_and_creates_no_delivery() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(&database, &shop(WRONG, ""), vec![]).await;
@@ -161,7 +161,7 @@ async fn a_refused_request_is_kept_beside_everything_else_and_says_why() {
 }
 
 #[tokio::test]
-async fn what_is_asked_wrongly_is_named() {
+async fn invalid_quarantine_api_requests_get_errors_that_name_the_problem() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(&database, &shop(WRONG, ""), vec![]).await;
@@ -238,7 +238,7 @@ async fn what_is_asked_wrongly_is_named() {
 }
 
 #[tokio::test]
-async fn sealed_payloads_are_sealed_here_too_and_a_url_key_is_never_stored() {
+async fn quarantined_payloads_are_sealed_and_url_keys_are_never_stored() {
     let database = database().await;
     let pool = database.pool().await;
     let key = "A".repeat(43) + "=";

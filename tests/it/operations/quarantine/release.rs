@@ -98,7 +98,7 @@ async fn requests_are_released_once_the_secret_is_right_and_handled_once() {
 }
 
 #[tokio::test]
-async fn a_request_is_judged_as_of_its_time_of_receipt() {
+async fn a_release_checks_the_signature_timestamp_against_the_time_of_receipt() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(&database, &shop(WRONG, ""), vec![]).await;
@@ -140,7 +140,7 @@ async fn a_request_is_judged_as_of_its_time_of_receipt() {
 /// The provider signs the full URL, including the secret `url_key`, but the quarantine stores the URL without that key.
 /// A release must put the key back before it verifies the signature.
 #[tokio::test]
-async fn a_signed_url_is_put_together_again_with_its_key() {
+async fn a_release_restores_the_url_key_before_verifying_a_signed_url() {
     let database = database().await;
     let pool = database.pool().await;
     let source = |secret: &str| {
@@ -197,7 +197,7 @@ async fn a_signed_url_is_put_together_again_with_its_key() {
 }
 
 #[tokio::test]
-async fn a_gateway_that_does_not_receive_says_so() {
+async fn a_release_gets_409_from_a_gateway_without_the_ingest_role() {
     let database = database().await;
     let pool = database.pool().await;
     let receiving = start_receiving(&database, &shop(WRONG, "")).await;

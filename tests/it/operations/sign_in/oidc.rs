@@ -212,7 +212,7 @@ async fn the_link_to_the_providers_logout_has_the_id_token_where_it_fits() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refusal_says_if_the_provider_withheld_the_groups() {
+async fn a_rejected_sign_in_reports_that_the_provider_withheld_the_groups_claim() {
     let (_database, issuer, site) = stage().await;
     let without = |claim: &str| json!({"groups": null, "_claim_names": {claim: "src1"}});
     sign_in(&issuer, &site, without("groups"))
@@ -235,7 +235,7 @@ async fn a_refusal_says_if_the_provider_withheld_the_groups() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wrong_id_token_signs_nobody_in() {
+async fn an_invalid_id_token_is_rejected() {
     let (database, issuer, site) = stage().await;
     let now = chrono::Utc::now().timestamp();
     let claims = [
@@ -288,7 +288,7 @@ async fn a_wrong_id_token_signs_nobody_in() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_code_works_once_and_only_in_the_browser_that_began() {
+async fn an_authorization_code_works_once_and_only_in_the_browser_that_started_sign_in() {
     let (_database, issuer, site) = stage().await;
     let (own, other) = (
         Back::with(&issuer, &site, &json!({})).await,
@@ -343,7 +343,7 @@ async fn a_code_works_once_and_only_in_the_browser_that_began() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_key_works_at_once_and_a_withdrawn_one_no_longer() {
+async fn a_rotated_signing_key_works_at_once_and_the_removed_key_is_rejected() {
     let (_database, issuer, site) = stage().await;
     assert_eq!(sign_in(&issuer, &site, json!({})).await.status, 200);
     let next = Key::new("second");
@@ -516,7 +516,7 @@ async fn a_reload_applies_to_open_sessions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_provider_that_is_set_up_otherwise_is_named_as_the_cause() {
+async fn a_sign_in_error_names_a_wrong_client_secret_issuer_or_endpoint() {
     let (_database, issuer, site) = stage().await;
     site.change("session =", "client_auth = 'body'\nsession =")
         .await;

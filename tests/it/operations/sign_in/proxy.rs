@@ -18,7 +18,7 @@ fn by(request: RequestBuilder, groups: &str) -> RequestBuilder {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_headers_count_only_from_the_proxy_and_groups_give_the_role() {
+async fn identity_headers_are_trusted_only_from_the_proxy_and_groups_set_the_role() {
     let database = database().await;
     let site = Site::start(&database, &format!("{PROXY}{GROUPS}")).await;
     let session = || site.get("/api/v1/session");
@@ -76,7 +76,7 @@ async fn the_headers_count_only_from_the_proxy_and_groups_give_the_role() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_site_gets_nothing_through_a_signed_in_browser() {
+async fn cross_site_requests_from_a_signed_in_browser_are_rejected() {
     let database = database().await;
     let site = Site::start(&database, &format!("{PROXY}{GROUPS}")).await;
     let body = json!({"source": "github", "reason": "a test"});

@@ -24,7 +24,7 @@ async fn hold(gateway: &Running, filter: Value) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn deleting_a_tenant_erases_all_of_theirs_that_no_hold_keeps() {
+async fn deleting_a_tenant_erases_all_its_data_that_is_not_under_legal_hold() {
     let fixture = TenantFixture::new().await;
     let TenantFixture {
         pool,
@@ -148,7 +148,7 @@ async fn a_large_deletion_changes_nothing_until_its_count_is_confirmed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_hold_covers_later_endpoints_and_a_source_that_the_file_takes_from_the_tenant() {
+async fn a_tenants_legal_hold_covers_later_endpoints_and_a_source_moved_to_another_tenant() {
     let database = database().await;
     let (source, old) = legacy("acme");
     let gateway = start(&database, &format!("{SHOP}{source}"), vec![]).await;

@@ -214,7 +214,7 @@ async fn no_route_shows_or_changes_anything_of_another_tenant() {
 /// A search that gives up names the last row that it examined.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: puts the gateway under load"]
-async fn no_cursor_tells_how_much_another_tenant_has() {
+async fn pagination_cursors_reveal_nothing_about_other_tenants() {
     let fixture = TenantFixture::new().await;
     let [delivery, lane, _] = ids(&fixture, "globex").await;
     let id = format!("('{}' || lpad(to_hex(n), 12, '0'))::uuid", &delivery[..24]);
@@ -275,7 +275,7 @@ async fn no_cursor_tells_how_much_another_tenant_has() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replay_can_neither_force_nor_fetch_the_answer_of_another() {
+async fn a_tenant_cannot_force_a_replay_or_get_another_tenants_stored_response() {
     let fixture = TenantFixture::new().await;
     let gateway = &fixture.gateway;
     let path = format!("deliveries/{}/replay", ids(&fixture, "acme").await[0]);

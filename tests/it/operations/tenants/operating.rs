@@ -64,7 +64,7 @@ async fn an_erasure_resumes_only_the_emptied_lanes_of_deleted_endpoints() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn commands_keep_to_one_tenant_and_say_what_is_left() {
+async fn cli_commands_stay_within_a_tenant_and_report_unknown_names_and_leftovers() {
     let fixture = TenantFixture::new().await;
     let TenantFixture { pool, gateway, .. } = &fixture;
     let says = async |token: &str, line: &str, expected: i32, part: &str| {
@@ -188,7 +188,7 @@ async fn commands_keep_to_one_tenant_and_say_what_is_left() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deletion_also_erases_what_came_after_a_running_erasure_began() {
+async fn deleting_a_tenant_also_erases_deliveries_newer_than_a_running_erasure() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(&database, &format!("{SHOP}{}", tokens()), vec![]).await;

@@ -21,7 +21,7 @@ async fn paused(pool: &PgPool) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_tenants_pause_covers_later_endpoints_and_handlers_and_nobody_else() {
+async fn a_tenants_pause_covers_later_endpoints_and_handlers_but_no_other_tenant() {
     let database = database().await;
     let pool = database.pool().await;
     let (source, old) = legacy("acme");
@@ -111,7 +111,7 @@ async fn a_tenants_pause_covers_later_endpoints_and_handlers_and_nobody_else() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wide_pause_writes_no_row_of_an_endpoint() {
+async fn a_global_template_or_handler_pause_updates_no_endpoint_rows() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(
@@ -161,7 +161,7 @@ async fn a_wide_pause_writes_no_row_of_an_endpoint() {
 
 /// Maintenance takes both locks in this order when it removes deleted endpoints, and recording waits meanwhile.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pause_that_waits_for_the_endpoints_does_not_hold_the_registry() {
+async fn a_tenant_pause_does_not_lock_the_registry_while_waiting_for_the_endpoint_lock() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(&database, SHOP, Vec::new()).await;
@@ -193,7 +193,7 @@ async fn a_pause_that_waits_for_the_endpoints_does_not_hold_the_registry() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn many_paused_customers_are_few_findings_and_all_are_listed() {
+async fn status_caps_the_findings_for_many_paused_tenants_but_lists_every_pause() {
     let database = database().await;
     let gateway = start(&database, SHOP, Vec::new()).await;
     change(&gateway, "pause", json!({"source": "shop"})).await;

@@ -139,7 +139,7 @@ async fn a_token_and_its_logins_end_on_every_gateway_when_it_is_revoked_or_expir
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cookie_holds_only_for_the_token_that_logged_in() {
+async fn a_session_cookie_is_valid_only_for_the_token_that_logged_in() {
     let database = database().await;
     let gateway = start(&database, &tokens(), vec![]).await;
     let other = change(&gateway, "tenant-tokens", json!({"tenant": "globex"})).await;
@@ -183,7 +183,7 @@ async fn a_cookie_holds_only_for_the_token_that_logged_in() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_gateway_without_tokens_does_not_take_a_confined_token_for_its_admin() {
+async fn a_tenant_token_gets_no_admin_access_on_a_gateway_without_operator_tokens() {
     let database = database().await;
     let gateway = start(&database, SHOP, vec![]).await;
     for (mistake, named) in [
@@ -216,7 +216,7 @@ async fn a_gateway_without_tokens_does_not_take_a_confined_token_for_its_admin()
 }
 
 #[tokio::test]
-async fn a_file_is_refused_if_its_confined_token_would_confine_nobody() {
+async fn an_invalid_or_ineffective_tenant_token_in_the_config_is_rejected() {
     let database = database().await;
     let all = tokens();
     for (more, part) in [

@@ -37,7 +37,7 @@ async fn bridged(url: &str, token: &str, lines: &str) -> Vec<Value> {
 }
 
 #[tokio::test]
-async fn the_bridge_answers_every_request_and_its_flags_make_the_key() {
+async fn the_bridge_responds_to_every_request_and_derives_the_key_from_its_flags() {
     let offer = ToolFixture::start(&PAYMENTS.replace("key = [\"order\"]", ""), &[]).await;
     let params = json!({"name": "refund", "arguments": {"order": 7, "amount": 1}});
     let call = json!({"jsonrpc": "2.0", "id": "a", "method": "tools/call", "params": params});
@@ -64,7 +64,7 @@ async fn the_bridge_answers_every_request_and_its_flags_make_the_key() {
 }
 
 #[tokio::test]
-async fn every_version_of_the_protocol_with_a_handshake_is_agreed_to() {
+async fn initialize_accepts_every_protocol_version_with_a_handshake() {
     let offer = ToolFixture::start(PAYMENTS, &[]).await;
     for version in ["2024-11-05", "2025-03-26", "2025-06-18", "2025-11-25"] {
         let params = json!({"protocolVersion": version, "capabilities": {}, "clientInfo": {"name": "a", "version": "1"}});

@@ -14,7 +14,7 @@ use crate::support::work::execute;
 const SMALL: &str = r#"{"order": 7, "amount": 100}"#;
 
 #[tokio::test]
-async fn a_call_that_is_written_anew_is_the_same_call() {
+async fn a_tool_call_with_reordered_or_reformatted_arguments_is_a_duplicate() {
     let mut offer = ToolFixture::start(PAYMENTS, &[]).await;
     assert_eq!(
         state(&offer.call("refund", SMALL).await),
@@ -93,7 +93,7 @@ async fn a_call_that_is_written_anew_is_the_same_call() {
 }
 
 #[tokio::test]
-async fn a_call_is_told_when_a_number_is_passed_on_with_other_digits() {
+async fn a_tool_result_mentions_when_a_number_was_rounded() {
     let mut offer = ToolFixture::start(
         &PAYMENTS.replace("amount.type = \"integer\"", "amount.type = \"number\""),
         &[],
@@ -158,7 +158,7 @@ async fn without_key_arguments_the_task_and_step_make_the_key() {
 }
 
 #[tokio::test]
-async fn rejected_failed_and_uncertain_calls_are_told_apart_and_not_sent_again() {
+async fn rejected_failed_and_uncertain_calls_have_distinct_states_and_are_not_resent() {
     let mut offer = ToolFixture::start(PAYMENTS, &[422, 500]).await;
     let large = r#"{"order": 1, "amount": 501}"#;
     offer.becomes("refund", large, "held").await;
@@ -202,7 +202,7 @@ async fn rejected_failed_and_uncertain_calls_are_told_apart_and_not_sent_again()
 }
 
 #[tokio::test]
-async fn a_refused_command_keeps_its_key_because_an_operator_may_replay_it() {
+async fn a_failed_command_keeps_its_key_because_an_operator_may_replay_it() {
     let mut offer = ToolFixture::start(PAYMENTS, &[402]).await;
     offer
         .becomes("refund", r#"{"order": 7, "amount": 100}"#, "failed")
@@ -217,7 +217,7 @@ async fn a_refused_command_keeps_its_key_because_an_operator_may_replay_it() {
 }
 
 #[tokio::test]
-async fn only_the_callers_of_the_source_are_answered_and_its_limits_hold() {
+async fn mcp_requests_are_subject_to_the_sources_tokens_url_key_and_limits() {
     let limits = "provider = \"api\"\nurl_key = \"0123456789abcdef0123456789abcdef\"\nmax_body = \"1kB\"\nrate = \"1/h\"";
     let mut offer = ToolFixture::start(&PAYMENTS.replace("provider = \"api\"", limits), &[]).await;
     let (bare, url) = (
@@ -352,7 +352,7 @@ async fn status_names_a_gateway_whose_tools_differ() {
 }
 
 #[tokio::test]
-async fn an_outdated_gateway_carries_out_no_call_under_another_key_and_that_is_announced() {
+async fn a_gateway_with_outdated_tool_keys_runs_no_calls_and_the_change_is_reported() {
     let offer = ToolFixture::start(PAYMENTS, &[]).await;
     let file = offer
         .text

@@ -38,7 +38,7 @@ input_schema = { type = "object", required = ["id"], properties = { id = {}, exp
 "#;
 
 #[tokio::test]
-async fn arguments_become_the_request_of_the_route_and_stay_in_their_places() {
+async fn tool_arguments_are_escaped_into_the_routes_path_query_and_body() {
     let mut offer = ToolFixture::start(SHOP, &[]).await;
     let refund = r#"{"id": "a b?", "amount": 5, "metadata": {"why": "x&y=z"}}"#;
     assert_eq!(
@@ -123,7 +123,7 @@ async fn a_header_that_mirrors_an_argument_must_agree_with_it() {
 }
 
 #[tokio::test]
-async fn each_answer_of_the_api_and_of_a_person_has_its_state() {
+async fn api_responses_and_operator_decisions_map_to_tool_call_states() {
     let mut offer = ToolFixture::start(SHOP, &[422, 500, 429]).await;
     let answers = [
         (1, "failed", "failed"),

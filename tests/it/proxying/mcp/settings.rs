@@ -28,7 +28,7 @@ fn said(text: &str) -> String {
 }
 
 #[test]
-fn each_mistake_is_named() {
+fn each_invalid_tool_setting_is_reported_by_name() {
     assert_eq!([said(PAYMENTS), said(SHOP)], ["", ""]);
     for (text, was, now, expected) in [
         (
@@ -178,7 +178,7 @@ fn each_mistake_is_named() {
 }
 
 #[test]
-fn a_program_that_can_not_hold_tools_refuses_them() {
+fn a_plain_config_without_mcp_support_rejects_tool_settings() {
     let refused = Config::from_toml(
         &PAYMENTS.replace("API", "http://127.0.0.1:1"),
         &BTreeMap::new(),

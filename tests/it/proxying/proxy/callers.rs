@@ -13,7 +13,7 @@ const CREDENTIALS: [&str; 6] = [
 ];
 
 #[tokio::test]
-async fn the_same_request_under_other_credentials_is_neither_sent_nor_answered() {
+async fn the_same_request_with_other_credentials_gets_409_and_is_not_sent() {
     let fixture = ProxyFixture::start("").await;
     for name in CREDENTIALS {
         let request = |token: &str, tries: &str| {
@@ -52,7 +52,7 @@ async fn the_same_request_under_other_credentials_is_neither_sent_nor_answered()
 }
 
 #[tokio::test]
-async fn a_token_that_was_refused_can_be_renewed() {
+async fn a_request_that_got_401_can_be_retried_with_a_new_token() {
     let fixture = ProxyFixture::start("").await;
     fixture
         .sent(fixture.charge("k").bearer_auth("expired"), 401, "")
@@ -141,7 +141,7 @@ async fn a_derived_key_is_used_once_even_if_the_token_and_the_body_both_change()
 }
 
 #[tokio::test]
-async fn a_session_beside_a_fixed_api_key_makes_no_other_caller() {
+async fn a_changed_session_with_the_same_api_key_gets_409_instead_of_a_second_send() {
     let fixture = ProxyFixture::start("credentials_rotate = false").await;
     for name in [
         "cookie",
@@ -169,7 +169,7 @@ async fn a_session_beside_a_fixed_api_key_makes_no_other_caller() {
 }
 
 #[tokio::test]
-async fn another_origin_may_be_another_shop() {
+async fn the_same_key_from_another_origin_gets_409_unless_the_key_is_random() {
     let fixture = ProxyFixture::start("").await;
     let request = |key: &str, shop: &str| {
         fixture
@@ -192,7 +192,7 @@ async fn another_origin_may_be_another_shop() {
 }
 
 #[tokio::test]
-async fn a_header_that_may_name_a_try_is_reported_unless_credentials_are_listed() {
+async fn a_header_that_differs_between_retries_is_reported_unless_credentials_are_listed() {
     for (options, is_reported) in each_case([
         ("", true),
         ("credentials = ['header:authorization']", false),

@@ -23,7 +23,7 @@ fn errors(text: &str) -> String {
 }
 
 #[test]
-fn what_would_not_keep_its_promise_is_refused_by_name() {
+fn an_unsafe_proxy_config_is_rejected_with_the_options_name() {
     let route = |options: &str| format!("{PROXY}{ROUTE}{options}");
     assert_eq!(
         errors(&route(
@@ -118,7 +118,7 @@ async fn a_reload_does_not_move_add_or_remove_a_listener() {
 }
 
 #[tokio::test]
-async fn a_reload_that_gives_requests_new_keys_needs_a_yes() {
+async fn a_reload_that_changes_key_derivation_needs_confirmation() {
     let fixture = ProxyFixture::start(&format!("{ROUTE}key = ['path:id']")).await;
     let before = fixture.file.lock().unwrap().clone();
     for (from, to, is_harmless) in [

@@ -36,7 +36,7 @@ async fn a_repeat_gets_the_stored_response_and_another_request_gets_422() {
 }
 
 #[tokio::test]
-async fn a_caller_that_leaves_and_its_rivals_all_end_with_the_first_response() {
+async fn concurrent_retries_get_the_first_response_even_if_its_caller_disconnects() {
     let fixture = ProxyFixture::start("").await;
     let first = begin(fixture.charge("k"));
     let call = fixture.calls.next().await;
@@ -53,7 +53,7 @@ async fn a_caller_that_leaves_and_its_rivals_all_end_with_the_first_response() {
 }
 
 #[tokio::test]
-async fn a_refusal_that_did_nothing_leaves_the_key_usable() {
+async fn a_response_or_connection_error_that_proves_no_effect_leaves_the_key_reusable() {
     let fixture = ProxyFixture::start("").await;
     for status in [401, 403, 429, 307] {
         assert_eq!(
@@ -114,7 +114,7 @@ async fn a_response_of_unknown_length_is_stored_unless_it_is_too_large() {
 }
 
 #[tokio::test]
-async fn the_key_has_a_named_header_or_comes_from_fields_which_outlast_a_rename() {
+async fn the_key_comes_from_key_header_or_from_fields_and_survives_a_route_rename() {
     let fixture = ProxyFixture::start(
         "key_header = 'PayPal-Request-Id'\nrequire_key = true\n[[proxy.pay.route]]\nname = 'refund'\n\
          path = '/orders/{id}/refunds'\nkey = ['path:id', 'form:item', 'query:round']\npass_key = 'x-request-id'",
@@ -260,7 +260,7 @@ async fn a_stopping_gateway_stores_the_response_for_a_caller_that_has_left() {
 }
 
 #[tokio::test]
-async fn a_corrected_request_takes_a_derived_key_only_from_one_that_was_refused() {
+async fn a_corrected_request_can_reuse_a_derived_key_only_after_a_client_error() {
     let fixture = ProxyFixture::start(
         "[[proxy.pay.route]]\nname = 'charge'\npath = '/charges'\nkey = ['json:/order']",
     )
@@ -344,7 +344,7 @@ async fn a_body_that_is_compressed_anew_is_the_same_request() {
 }
 
 #[tokio::test]
-async fn a_person_sees_amounts_and_accounts_and_a_rejection_is_not_dodged_by_a_smaller_amount() {
+async fn a_held_request_shows_amounts_and_a_smaller_amount_does_not_bypass_a_rejection() {
     let fixture = ProxyFixture::start(
         "[[proxy.pay.route]]\nname = 'pay'\npath = '/pay'\nkey = ['json:/to']\nhold_when = { json = '/amount', above = 500 }",
     )
@@ -393,7 +393,7 @@ async fn a_request_that_was_redirected_for_a_slash_can_be_approved_and_repeated(
 }
 
 #[tokio::test]
-async fn a_refusal_that_may_be_an_egress_proxys_own_is_not_stored() {
+async fn an_error_that_may_come_from_an_egress_proxy_is_not_stored() {
     let fixture = ProxyFixture::start("").await;
     fixture
         .change("to = ", &format!("proxy = 'http://{}'\nto = ", fixture.api))

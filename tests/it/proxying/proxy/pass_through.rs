@@ -25,7 +25,7 @@ pub(super) fn trickle() -> (mpsc::UnboundedSender<&'static str>, Body) {
 }
 
 #[tokio::test]
-async fn every_part_of_a_message_goes_through_with_or_without_a_key() {
+async fn requests_and_responses_pass_through_unchanged_with_or_without_a_key() {
     let fixture = ProxyFixture::start("").await;
     let (target, binary) = (
         "/a%2Fb//c?z=1&a=%20+&z",
@@ -113,7 +113,7 @@ async fn every_part_of_a_message_goes_through_with_or_without_a_key() {
 }
 
 #[tokio::test]
-async fn events_arrive_one_by_one_and_end_with_their_caller_or_the_gateway() {
+async fn server_sent_events_are_streamed_and_end_on_disconnect_or_shutdown() {
     let fixture = ProxyFixture::start("").await;
     let mut open = Vec::new();
     for request in [fixture.request(Method::GET, "/events"), fixture.charge("k")] {
@@ -167,7 +167,7 @@ async fn without_the_database_reads_go_on_and_requests_with_a_key_are_not_sent()
 }
 
 #[tokio::test]
-async fn a_base_path_is_put_in_front_and_can_not_be_left() {
+async fn the_base_path_is_prepended_and_path_traversal_gets_400() {
     let fixture = ProxyFixture::start("").await;
     fixture
         .change(
@@ -237,7 +237,7 @@ async fn a_redirect_into_the_api_leads_through_the_proxy() {
 }
 
 #[tokio::test]
-async fn a_response_that_will_be_stored_is_asked_for_without_compression() {
+async fn a_response_that_will_be_stored_is_requested_without_compression() {
     let fixture = ProxyFixture::start("").await;
     for (request, accepted) in [
         (fixture.charge("k"), "identity"),
@@ -301,7 +301,7 @@ async fn a_page_can_read_the_proxys_errors_only_after_a_preflight() {
 }
 
 #[tokio::test]
-async fn a_stopping_gateway_lets_the_events_that_answer_a_change_end() {
+async fn shutdown_lets_the_event_stream_of_a_keyed_request_finish() {
     let fixture = ProxyFixture::start("").await;
     let (address, response) = (fixture.address(), tokio::spawn(fixture.charge("k").send()));
     let (events, body) = trickle();

@@ -55,7 +55,7 @@ fn state(got: &FullResponse) -> Value {
 }
 
 #[tokio::test]
-async fn a_refusal_that_passes_leaves_the_key_free() {
+async fn a_transient_error_response_leaves_the_key_reusable() {
     let fixture = ProxyFixture::start("").await;
     let passing = [
         with(302, ("location", "/login?next=/charges"), ""),
@@ -115,7 +115,7 @@ async fn a_2xx_is_stored_as_the_response_unless_a_rule_says_otherwise() {
 }
 
 #[tokio::test]
-async fn a_redirect_within_the_api_uses_up_the_key_and_its_approval() {
+async fn a_redirect_within_the_api_is_followed_and_uses_up_the_key_and_approval() {
     let fixture = ProxyFixture::start(&format!(
         "{ROUTE}key = ['json:/order']\nhold_when = 'always'"
     ))
@@ -168,7 +168,7 @@ async fn a_redirect_within_the_api_uses_up_the_key_and_its_approval() {
 }
 
 #[tokio::test]
-async fn a_307_is_not_followed_to_a_login_and_its_key_counts_where_it_led() {
+async fn a_307_to_a_login_is_not_followed_and_a_followed_307_uses_the_key_at_its_target() {
     let fixture = ProxyFixture::start("").await;
     let login = with(
         307,
@@ -236,7 +236,7 @@ async fn a_rejection_ends_the_approval_under_an_earlier_token() {
 }
 
 #[tokio::test]
-async fn a_later_refusal_ends_no_doubt_unless_the_lookup_finds_nothing_after_it() {
+async fn a_4xx_on_retry_stays_uncertain_unless_a_later_lookup_finds_nothing() {
     let fixture = ProxyFixture::start(&format!("{ROUTE}{LOOKUP}")).await;
     fixture.sent(fixture.charge("k"), 500, "").await;
     fixture
@@ -265,7 +265,7 @@ async fn a_later_refusal_ends_no_doubt_unless_the_lookup_finds_nothing_after_it(
 }
 
 #[tokio::test]
-async fn nothing_is_sent_again_while_the_first_connection_is_open_and_its_answer_counts() {
+async fn no_retry_is_sent_while_the_first_connection_is_open_and_its_response_is_stored() {
     let fixture = ProxyFixture::start(&format!("timeout = '2s'\n{ROUTE}{LOOKUP}")).await;
     let got = begin(fixture.charge("k"));
     let queued = fixture.calls.next().await;
@@ -287,7 +287,7 @@ async fn nothing_is_sent_again_while_the_first_connection_is_open_and_its_answer
 }
 
 #[tokio::test]
-async fn an_approval_from_before_a_late_doubt_is_asked_for_again() {
+async fn an_approval_given_before_a_late_500_must_be_given_again() {
     let fixture = ProxyFixture::start("timeout = '1s'").await;
     let got = begin(fixture.charge("k"));
     let queued = fixture.calls.next().await;
@@ -308,7 +308,7 @@ async fn an_approval_from_before_a_late_doubt_is_asked_for_again() {
 }
 
 #[tokio::test]
-async fn a_late_refusal_does_not_undo_a_rejection() {
+async fn a_late_429_does_not_undo_an_operators_rejection() {
     let fixture = ProxyFixture::start("timeout = '1s'").await;
     let got = begin(fixture.charge("k"));
     let queued = fixture.calls.next().await;
@@ -322,7 +322,7 @@ async fn a_late_refusal_does_not_undo_a_rejection() {
 }
 
 #[tokio::test]
-async fn a_stream_counts_when_it_ends_and_is_read_on_without_its_caller() {
+async fn a_streamed_response_is_stored_only_if_it_completes_even_after_its_caller_leaves() {
     let fixture = ProxyFixture::start("").await;
     for (key, last, repeat) in [
         ("ends", Ok(Bytes::from("data: 2\n\n")), 200),
@@ -363,7 +363,7 @@ async fn a_stream_counts_when_it_ends_and_is_read_on_without_its_caller() {
 }
 
 #[tokio::test]
-async fn a_key_belongs_to_a_caller_a_host_and_an_operation() {
+async fn an_idempotency_key_is_scoped_by_caller_host_and_operation() {
     let fixture = ProxyFixture::start("").await;
     let at = |host: &str| {
         fixture
@@ -398,7 +398,7 @@ async fn a_key_belongs_to_a_caller_a_host_and_an_operation() {
 }
 
 #[tokio::test]
-async fn where_it_is_unclear_whether_two_callers_are_one_nothing_is_sent_or_shown() {
+async fn a_repeat_from_a_possibly_different_caller_gets_409_and_is_not_sent() {
     let fixture = ProxyFixture::start("credentials = ['header:authorization']").await;
     let uuid = "6f1c0a52-7d0e-4c55-9a41-0b7c1d2e3f40";
     for (key, name, first, second) in [
@@ -583,7 +583,7 @@ async fn a_long_stream_is_uncertain_only_if_it_is_cut_off() {
 }
 
 #[tokio::test]
-async fn what_another_page_says_after_a_307_is_no_proof() {
+async fn an_inconclusive_response_after_a_307_leaves_the_request_uncertain() {
     let fixture = ProxyFixture::start("").await;
     for (place, there, repeat) in [
         ("/charges/7", Some(json(403, "{}")), 409),
@@ -615,7 +615,7 @@ async fn what_another_page_says_after_a_307_is_no_proof() {
 }
 
 #[tokio::test]
-async fn a_refusal_that_the_api_replays_gives_the_next_try_another_key() {
+async fn an_error_replayed_by_the_api_gives_the_next_attempt_a_new_downstream_key() {
     let fixture = ProxyFixture::start(&format!("{ROUTE}{TOOL}")).await;
     let mut keys = Vec::new();
     for (status, is_replayed) in [(402, "false"), (402, "true"), (201, "false")] {
@@ -629,7 +629,7 @@ async fn a_refusal_that_the_api_replays_gives_the_next_try_another_key() {
 }
 
 #[tokio::test]
-async fn status_tells_of_a_late_answer_that_contradicts_a_confirmation() {
+async fn status_reports_a_late_response_that_contradicts_a_confirmation() {
     let fixture = ProxyFixture::start("timeout = '1s'").await;
     let got = begin(fixture.charge("k"));
     let queued = fixture.calls.next().await;
@@ -640,7 +640,7 @@ async fn status_tells_of_a_late_answer_that_contradicts_a_confirmation() {
 }
 
 #[tokio::test]
-async fn a_lookups_challenge_reaches_the_caller() {
+async fn a_401_from_a_lookup_is_passed_to_the_caller() {
     let fixture = ProxyFixture::start(&format!("{ROUTE}{LOOKUP}")).await;
     fixture.sent(fixture.charge("k"), 500, "").await;
     met(
@@ -653,7 +653,7 @@ async fn a_lookups_challenge_reaches_the_caller() {
 }
 
 #[tokio::test]
-async fn an_agent_with_a_new_token_is_not_told_that_nothing_was_done() {
+async fn a_tool_call_repeated_with_a_new_token_warns_that_it_may_already_be_done() {
     let fixture = ProxyFixture::start(&format!("{ROUTE}{TOOL}")).await;
     fixture
         .sent(call(&fixture, 5).bearer_auth("old"), 201, "{}")
@@ -666,7 +666,7 @@ async fn an_agent_with_a_new_token_is_not_told_that_nothing_was_done() {
 }
 
 #[tokio::test]
-async fn the_repeats_of_one_bad_order_open_no_breaker() {
+async fn retries_of_one_failing_request_do_not_open_the_breaker() {
     let fixture = ProxyFixture::start("breaker = true\nidempotent = true").await;
     for key in ["bad"; 6].into_iter().chain(["good"]) {
         assert_eq!(fixture.sent(fixture.charge(key), 500, "").await.status, 500);
@@ -674,7 +674,7 @@ async fn the_repeats_of_one_bad_order_open_no_breaker() {
 }
 
 #[tokio::test]
-async fn a_lookup_of_what_was_there_before_finds_nothing_out() {
+async fn a_lookup_that_finds_a_preexisting_resource_leaves_the_request_uncertain() {
     let fixture = ProxyFixture::start(&format!(
         "{}lookup = '/plans/{{path:id}}'",
         ROUTE.replace("/charges", "/plans/{id}/cancel")
@@ -711,7 +711,7 @@ async fn a_tool_whose_answer_stalls_is_pending() {
 }
 
 #[tokio::test]
-async fn status_names_an_api_that_its_router_does_not_know() {
+async fn a_plain_text_404_from_a_router_is_reported_as_an_unreachable_api() {
     let fixture = ProxyFixture::start("").await;
     fixture
         .sent(fixture.charge("k"), 404, "404 page not found")
@@ -720,7 +720,7 @@ async fn status_names_an_api_that_its_router_does_not_know() {
 }
 
 #[tokio::test]
-async fn a_lookup_by_a_part_of_the_key_must_find_the_rest() {
+async fn a_lookup_by_part_of_the_key_counts_only_if_the_other_key_fields_match() {
     let fixture = ProxyFixture::start(&format!(
         "{ROUTE}{LOOKUP}\nkey = ['json:/order', 'json:/amount']"
     ))
@@ -739,7 +739,7 @@ async fn a_lookup_by_a_part_of_the_key_must_find_the_rest() {
 }
 
 #[tokio::test]
-async fn a_refused_repeat_does_not_forget_that_the_first_connection_is_open() {
+async fn a_rejected_retry_stays_uncertain_while_the_first_connection_is_open() {
     let fixture = ProxyFixture::start("timeout = '3s'\nidempotent = true").await;
     let got = begin(fixture.charge("k"));
     let queued = fixture.calls.next().await;

@@ -7,7 +7,7 @@ use super::fixture::{ProxyFixture, begin};
 const ROUTE: &str = "[[proxy.pay.route]]\nname = 'charge'\nmethod = 'POST'\npath = '/charges'\n";
 
 #[tokio::test]
-async fn without_proof_only_a_person_lets_it_be_sent_again() {
+async fn an_uncertain_request_is_sent_again_only_after_approval() {
     let fixture = ProxyFixture::start("").await;
     assert_eq!(
         fixture.sent(fixture.charge("k"), 500, "oops").await.said(),
@@ -45,7 +45,7 @@ async fn without_proof_only_a_person_lets_it_be_sent_again() {
 }
 
 #[tokio::test]
-async fn an_api_that_never_answers_leaves_it_uncertain() {
+async fn an_api_timeout_returns_504_and_leaves_the_request_uncertain() {
     let fixture = ProxyFixture::start("timeout = '2s'").await;
     let responses = [
         fixture.charge("k"),
@@ -74,7 +74,7 @@ async fn an_api_that_never_answers_leaves_it_uncertain() {
 }
 
 #[tokio::test]
-async fn an_idempotent_api_gets_it_again_under_the_same_key_while_it_remembers_that() {
+async fn an_idempotent_api_gets_retries_with_the_same_key_until_key_ttl() {
     let fixture =
         ProxyFixture::start("idempotent = true\nkey_ttl = '24h'\npass_key = 'x-request-id'").await;
     let mut keys = Vec::new();
@@ -98,7 +98,7 @@ async fn an_idempotent_api_gets_it_again_under_the_same_key_while_it_remembers_t
 }
 
 #[tokio::test]
-async fn a_lookup_settles_it_by_the_requests_own_fields() {
+async fn a_lookup_built_from_request_fields_resolves_an_uncertain_request() {
     let fixture = ProxyFixture::start(&format!(
         "{ROUTE}lookup = '/orders/{{json:/order}}?key={{key}}'\nlookup_wait = '1h'"
     ))
@@ -141,7 +141,7 @@ async fn a_lookup_settles_it_by_the_requests_own_fields() {
 }
 
 #[tokio::test]
-async fn a_put_goes_to_the_same_place_again() {
+async fn the_put_option_sends_each_retry_to_the_same_url() {
     let fixture = ProxyFixture::start(&format!(
         "{ROUTE}key = ['json:/order']\nput = '/orders/{{json:/order}}/charge'"
     ))

@@ -13,7 +13,7 @@ fn refund(amount: u32) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_approval_covers_the_request_that_was_shown_and_lets_one_of_its_repeats_through() {
+async fn an_approval_covers_only_the_shown_request_and_lets_one_retry_through() {
     let fixture = ProxyFixture::new().await;
     let (first, second) = (fixture.gateway("").await, fixture.gateway("").await);
     let target = "/refunds?notify=yes&api_key=the-key-in-a-query";
@@ -105,7 +105,7 @@ async fn an_approval_covers_the_request_that_was_shown_and_lets_one_of_its_repea
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_first_decision_counts_and_a_tenant_makes_none() {
+async fn the_first_decision_on_a_held_request_wins_and_tenants_cannot_decide() {
     let fixture = ProxyFixture::new().await;
     let front = fixture.gateway("").await;
     front.send("/refunds", "k", &refund(900)).await;
@@ -152,7 +152,7 @@ async fn the_first_decision_counts_and_a_tenant_makes_none() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_that_nobody_approves_in_time_is_rejected_and_can_be_corrected() {
+async fn an_expired_hold_rejects_the_request_and_allows_a_corrected_one() {
     let fixture = ProxyFixture::new().await;
     let front = fixture.gateway("").await;
     front.send("/refunds", "k", &refund(900)).await;
@@ -177,7 +177,7 @@ async fn a_request_that_nobody_approves_in_time_is_rejected_and_can_be_corrected
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_long_body_is_shown_whole_when_its_number_is_asked_for() {
+async fn a_held_requests_long_body_is_omitted_from_the_list_but_shown_by_id() {
     let fixture = ProxyFixture::new().await;
     let front = fixture.gateway("").await;
     let body = json!({"a": "x".repeat(70_000), "amount": 900});

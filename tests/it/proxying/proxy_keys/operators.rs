@@ -18,7 +18,7 @@ fn refund() -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_person_sees_order_and_caller_and_decides_many_at_once() {
+async fn held_list_shows_request_details_and_held_approve_takes_several_ids() {
     let fixture = ProxyFixture::new().await;
     let front = fixture.gateway("").await;
     for key in ["a", "b"] {
@@ -69,7 +69,7 @@ async fn a_person_sees_order_and_caller_and_decides_many_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_freed_key_is_new_work() {
+async fn after_held_free_the_same_key_is_sent_as_a_new_request() {
     let fixture = ProxyFixture::new().await;
     let front = fixture.gateway("").await;
     front.send("/charges", "k", &refund()).await;
@@ -112,7 +112,7 @@ async fn a_freed_key_is_new_work() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_renewed_token_gets_around_no_hold_and_uses_one_approval() {
+async fn a_renewed_token_does_not_bypass_a_hold_and_the_request_is_sent_once() {
     let fixture = ProxyFixture::new().await;
     let front = fixture.gateway("").await;
     let renewed = async |body: &Value| {
@@ -144,7 +144,7 @@ async fn a_renewed_token_gets_around_no_hold_and_uses_one_approval() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_approval_ends_with_the_run_of_the_database_that_had_it() {
+async fn a_database_restore_invalidates_a_proxy_approval() {
     use_fresh_databases();
     let fixture = ProxyFixture::new().await;
     let front = fixture.gateway("").await;
@@ -172,7 +172,7 @@ async fn an_approval_ends_with_the_run_of_the_database_that_had_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_erasure_takes_the_content_and_leaves_the_keys() {
+async fn an_erasure_removes_proxied_content_but_keeps_the_idempotency_keys() {
     let fixture = ProxyFixture::new().await;
     let front = fixture.gateway("").await;
     let other = json!({"customer": "cus_10"});
@@ -267,7 +267,7 @@ async fn the_response_to_a_request_that_was_erased_while_it_ran_is_not_kept() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_route_says_how_long_its_keys_are_kept_and_a_task_is_logged() {
+async fn keep_keys_sets_a_routes_key_retention_and_tasks_appear_in_runs() {
     let fixture = ProxyFixture::new().await;
     let route = "[[proxy.pay.route]]\nname = 'like'\npath = '/likes'\nkeep_keys = '1h'\n";
     let front = ProxyGateway::start(&(fixture.file(&fixture.database, "") + route)).await;
@@ -297,7 +297,7 @@ async fn a_route_says_how_long_its_keys_are_kept_and_a_task_is_logged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_outdated_gateway_refuses_what_it_would_guard_less_and_new_keys_are_announced() {
+async fn an_outdated_gateway_returns_503_on_changed_routes_and_status_reports_new_keys() {
     let fixture = ProxyFixture::new().await;
     let old = fixture.gateway("").await;
     let route = "[[proxy.pay.route]]\nname = 'payout'\npath = '/payouts'\nkey = ['json:/customer']\nhold_when = 'always'\n";
@@ -435,7 +435,7 @@ async fn the_holds_of_one_request_under_two_tokens_end_together() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lookup_does_not_take_the_work_before_a_key_was_freed_for_the_new() {
+async fn after_held_free_a_lookup_does_not_mistake_the_old_result_for_the_new_one() {
     let fixture = ProxyFixture::new().await;
     let file = fixture.file(&fixture.database, "").replace(
         "name = 'flaky'",
@@ -483,7 +483,7 @@ async fn an_erasure_finds_a_response_by_its_request_and_by_an_account_in_a_heade
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_outdated_gateway_skips_no_approval_of_a_route_that_has_moved() {
+async fn an_outdated_gateway_returns_503_for_a_moved_route_that_now_needs_approval() {
     let fixture = ProxyFixture::new().await;
     let route = "[[proxy.pay.route]]\nname = 'payout'\npath = ";
     let old = ProxyGateway::start(&(fixture.file(&fixture.database, "") + route + "'/v1'")).await;
@@ -498,7 +498,7 @@ async fn an_outdated_gateway_skips_no_approval_of_a_route_that_has_moved() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn neither_an_expiry_nor_a_rejection_is_beyond_a_person() {
+async fn an_operator_can_free_a_rejected_request_and_confirm_an_expired_one() {
     let fixture = ProxyFixture::new().await;
     let front = fixture.gateway("").await;
     front.send("/refunds", "a", &refund()).await;
@@ -554,7 +554,7 @@ async fn a_confirmation_ends_the_approval_under_another_token() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_file_does_not_rely_on_a_key_that_the_api_never_got_or_shadow_a_route_in_silence() {
+async fn a_config_change_keeps_old_requests_uncertain_and_reports_a_shadowed_route() {
     let fixture = ProxyFixture::new().await;
     let wide = "[[proxy.pay.route]]\nname = 'all'\npath = '/v1/*'\nkey = ['json:/customer']\n";
     ProxyGateway::start(&(fixture.file(&fixture.database, "") + wide))
@@ -576,7 +576,7 @@ async fn a_new_file_does_not_rely_on_a_key_that_the_api_never_got_or_shadow_a_ro
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_has_waited_through_a_restart_is_not_approved_unseen_and_can_be_confirmed() {
+async fn a_hold_from_before_a_database_restart_is_left_out_of_ids_but_can_be_confirmed() {
     let fixture = ProxyFixture::new().await;
     let front = fixture.gateway("").await;
     front.send("/refunds", "k", &refund()).await;
@@ -599,7 +599,7 @@ async fn what_has_waited_through_a_restart_is_not_approved_unseen_and_can_be_con
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_two_holds_of_an_earlier_release_only_one_is_sent() {
+async fn only_one_of_two_approved_holds_from_an_earlier_release_is_sent() {
     let fixture = ProxyFixture::new().await;
     let front = fixture.gateway("").await;
     let send = async |who: &str| {
@@ -623,7 +623,7 @@ async fn of_two_holds_of_an_earlier_release_only_one_is_sent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_approval_from_while_a_lost_gateway_listened_is_not_used() {
+async fn an_approval_given_while_a_crashed_gateways_request_was_open_is_not_used() {
     let fixture = ProxyFixture::new().await;
     let front = fixture.gateway("").await;
     front.send("/fails", "k", &refund()).await;
@@ -640,7 +640,7 @@ async fn an_approval_from_while_a_lost_gateway_listened_is_not_used() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rules_for_answers_are_in_force_and_a_changed_approval_is_announced() {
+async fn changed_response_rules_make_an_outdated_gateway_return_503_and_status_reports_changes() {
     let fixture = ProxyFixture::new().await;
     let old = fixture.gateway("").await;
     let next = fixture

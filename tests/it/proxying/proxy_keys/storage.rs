@@ -87,7 +87,7 @@ async fn sealed_responses_and_requests_open_after_a_change_of_the_sealing_key() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_outlives_its_response_and_what_waits_for_a_person_outlives_both() {
+async fn responses_expire_before_keys_and_uncertain_requests_outlive_both() {
     let (fixture, body) = (ProxyFixture::new().await, json!({"amount": 900}));
     let front = fixture.gateway("").await;
     assert_eq!(front.send("/fails", "uncertain", &body).await.status, 500);

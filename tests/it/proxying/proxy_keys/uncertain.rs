@@ -52,7 +52,7 @@ async fn process(
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits for crash recovery"]
-async fn after_a_crash_between_sending_and_storing_a_person_gives_the_result() {
+async fn after_a_crash_between_sending_and_storing_an_operator_confirms_the_result() {
     enable_housekeeping();
     let (fixture, folder, body) = (
         ProxyFixture::new().await,
@@ -154,7 +154,7 @@ async fn each_approval_allows_one_more_attempt_under_the_same_downstream_key() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rejection_does_not_make_an_uncertain_request_a_failed_one() {
+async fn an_uncertain_request_stays_uncertain_after_an_operator_rejects_it() {
     let (fixture, body) = (ProxyFixture::new().await, json!({"amount": 5}));
     let front = fixture.gateway("").await;
     front.send("/always-fails", "k", &body).await;
@@ -183,7 +183,7 @@ async fn a_rejection_does_not_make_an_uncertain_request_a_failed_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_attempt_that_ends_after_a_decision_on_it_does_not_undo_that() {
+async fn an_attempt_that_ends_after_an_operators_rejection_does_not_undo_it() {
     let (fixture, body) = (ProxyFixture::new().await, json!({"amount": 5}));
     let front = fixture.gateway("").await;
     let slow = tokio::spawn(FullResponse::of(request(
@@ -209,7 +209,7 @@ async fn an_attempt_that_ends_after_a_decision_on_it_does_not_undo_that() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_that_its_repeat_settles_leaves_the_list() {
+async fn an_uncertain_request_leaves_the_held_list_once_a_retry_succeeds() {
     let (fixture, body) = (ProxyFixture::new().await, json!({"amount": 5}));
     let file = fixture
         .file(&fixture.database, "")

@@ -150,7 +150,7 @@ fn keyed_source(api_options: &str) -> String {
 }
 
 #[tokio::test]
-async fn only_an_exact_id_is_requested() {
+async fn a_truncated_id_is_never_requested_and_a_large_number_keeps_its_digits() {
     let api =
         ScriptedServer::start(
             |request| async move { json!({ "path": request.target }).to_string() },
@@ -209,7 +209,7 @@ async fn keys_in_the_url_and_the_user_name_are_sent_but_never_shown() {
 }
 
 #[tokio::test]
-async fn an_event_that_ends_access_survives_a_denial_but_not_an_outage() {
+async fn statuses_401_403_and_410_mean_inaccessible_and_409_means_unavailable() {
     for (status, expected) in [
         (StatusCode::UNAUTHORIZED, FetchErrorKind::Inaccessible),
         (StatusCode::FORBIDDEN, FetchErrorKind::Inaccessible),

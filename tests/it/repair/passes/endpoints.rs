@@ -9,7 +9,7 @@ use crate::support::work::execute;
 const KINDS: &str = "select problem ->> 'kind' from hookgate.repair_sources, jsonb_array_elements(problems) problem";
 
 #[tokio::test]
-async fn an_endpoint_that_points_elsewhere_or_is_disabled_is_sent_nothing() {
+async fn no_resend_is_requested_for_a_disabled_or_moved_endpoint() {
     let fixture = RepairFixture::<GitHub>::new().await;
     let _gateway = fixture.started(FAST).await;
     let mut missed = vec![fixture.fake.miss(Emit::default().at(ago(60)))];
@@ -40,7 +40,7 @@ async fn an_endpoint_that_points_elsewhere_or_is_disabled_is_sent_nothing() {
 }
 
 #[tokio::test]
-async fn an_endpoint_that_has_moved_to_another_source_is_left_to_that() {
+async fn events_of_an_endpoint_that_moved_to_another_source_are_not_recovered() {
     let fixture = RepairFixture::<Stripe>::new().await;
     let heir = "[source.heir]\nprovider = 'stripe'\nsecrets = [{ env = 'WEBHOOK_SECRET' }]\n";
     let _gateway = fixture.started(heir).await;
@@ -60,7 +60,7 @@ async fn an_endpoint_that_has_moved_to_another_source_is_left_to_that() {
 }
 
 #[tokio::test]
-async fn a_type_that_the_endpoint_takes_up_is_not_invented_for_the_time_before() {
+async fn a_newly_subscribed_type_is_not_recovered_for_the_time_before() {
     let [taken, added] = Stripe::TYPES;
     let fixture = RepairFixture::<Stripe>::new().await;
     fixture.fake.subscribe(&[taken]);
@@ -83,7 +83,7 @@ async fn a_type_that_the_endpoint_takes_up_is_not_invented_for_the_time_before()
 }
 
 #[tokio::test]
-async fn what_a_replaced_endpoint_had_missed_is_in_doubt() {
+async fn events_that_a_replaced_endpoint_missed_are_in_doubt() {
     let fixture = RepairFixture::<Stripe>::new().await;
     let _gateway = fixture.started(FAST).await;
     let [before, after] =
@@ -97,7 +97,7 @@ async fn what_a_replaced_endpoint_had_missed_is_in_doubt() {
 }
 
 #[tokio::test]
-async fn a_replaced_endpoint_leaves_a_gap_if_its_list_went_with_it() {
+async fn a_replaced_endpoint_leaves_a_gap_if_its_delivery_list_was_deleted_with_it() {
     let fixture = RepairFixture::<GitHub>::new().await;
     let _gateway = fixture.started(FAST).await;
     let another = "update hookgate.repair_sources

@@ -14,7 +14,7 @@ const CURSOR: &str = "select compared_to::text from hookgate.repair_sources";
 const FAILING: &str = "hookgate.repair_sources where failure is not null and holder is null";
 
 #[tokio::test]
-async fn faults_between_pages_cost_neither_an_event_nor_the_order() {
+async fn errors_between_pages_lose_no_events_and_keep_their_order() {
     let fixture = RepairFixture::<Stripe>::new().await;
     fixture.fake.with(|_, world| world.longest_page = 3);
     let missed = fixture.miss(18);
@@ -44,7 +44,7 @@ async fn faults_between_pages_cost_neither_an_event_nor_the_order() {
 }
 
 #[tokio::test]
-async fn the_wait_that_a_provider_asks_for_outlasts_a_restart() {
+async fn a_providers_retry_after_is_still_obeyed_after_a_restart() {
     let fixture = RepairFixture::<GitHub>::new().await;
     let missed = fixture.miss(1);
     fixture
@@ -79,7 +79,7 @@ async fn the_wait_that_a_provider_asks_for_outlasts_a_restart() {
 }
 
 #[tokio::test]
-async fn an_expired_token_is_reported_without_being_shown_and_holds_the_cursor() {
+async fn an_expired_token_is_reported_without_being_shown_and_the_cursor_stays() {
     let log = Log::default();
     let _listening = log.listen(Level::DEBUG);
     let fixture = RepairFixture::<GitHub>::new().await;
@@ -102,7 +102,7 @@ async fn an_expired_token_is_reported_without_being_shown_and_holds_the_cursor()
 }
 
 #[tokio::test]
-async fn a_page_that_keeps_failing_does_not_hold_back_what_was_found() {
+async fn events_already_found_are_recovered_while_a_later_page_keeps_failing() {
     let fixture = RepairFixture::<Stripe>::new().await;
     fixture.fake.with(|_, world| world.longest_page = 2);
     let _gateway = fixture.started(FAST).await;

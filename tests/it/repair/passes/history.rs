@@ -91,7 +91,7 @@ async fn moves_in<F: Fake>() {
 
 #[tokio::test]
 #[ignore = "slow: .ci/long slow"]
-async fn what_the_former_url_got_runs_only_on_purpose() {
+async fn events_sent_to_the_endpoints_former_url_run_only_on_request() {
     Box::pin(moves_in::<Stripe>()).await;
     Box::pin(moves_in::<GitHub>()).await;
     Box::pin(moves_in::<Paddle>()).await;
@@ -161,7 +161,7 @@ async fn swaps_types<F: Fake>() {
 }
 
 #[tokio::test]
-async fn the_providers_time_of_a_change_ends_the_doubt_and_a_person_runs_the_gap() {
+async fn only_events_before_an_endpoints_last_edit_are_in_doubt_and_run_on_request() {
     Box::pin(swaps_types::<Stripe>()).await;
     Box::pin(swaps_types::<Workos>()).await;
 }
@@ -178,7 +178,7 @@ async fn leaves_and_returns<F: Fake>() {
 }
 
 #[tokio::test]
-async fn a_webhook_that_was_away_between_two_looks_repeats_nothing() {
+async fn a_webhook_that_moved_away_and_back_between_comparisons_repeats_no_events() {
     Box::pin(leaves_and_returns::<Square>()).await;
     Box::pin(leaves_and_returns::<Paddle>()).await;
 }
@@ -207,13 +207,13 @@ async fn stays_disabled<F: Fake>() {
 
 #[tokio::test]
 #[ignore = "slow: .ci/long slow"]
-async fn each_time_of_being_disabled_is_one_gap_which_stays_dismissed() {
+async fn each_disabled_period_is_one_gap_which_stays_dismissed() {
     Box::pin(stays_disabled::<Stripe>()).await;
     Box::pin(stays_disabled::<GitHub>()).await;
 }
 
 #[tokio::test]
-async fn a_renamed_source_repeats_nothing_and_reports_what_its_former_name_lacked() {
+async fn a_renamed_source_repeats_no_events_and_lists_earlier_missed_ones_as_in_doubt() {
     let fixture = RepairFixture::<Stripe>::new().await;
     let mut handled = fixture.miss(1);
     let gateway = fixture.started(FAST).await;
@@ -268,7 +268,7 @@ async fn a_renamed_source_repeats_nothing_and_reports_what_its_former_name_lacke
 }
 
 #[tokio::test]
-async fn what_an_earlier_release_knew_begins_the_history() {
+async fn endpoint_history_starts_from_the_state_stored_by_an_earlier_release() {
     let fixture = RepairFixture::<Paypal>::new().await;
     fixture.started(FAST).await.shutdown().await;
     let earlier = "update hookgate.repair_sources
@@ -342,7 +342,7 @@ async fn an_event_whose_resend_may_have_gone_to_another_url_is_not_fetched() {
 }
 
 #[tokio::test]
-async fn a_gap_runs_only_what_its_plan_has_shown() {
+async fn running_a_gap_recovers_only_the_events_in_its_plan() {
     let fixture = RepairFixture::<Workos>::new().await;
     fixture.fake.disable_endpoint();
     let shown = fixture.miss(1);
@@ -357,7 +357,7 @@ async fn a_gap_runs_only_what_its_plan_has_shown() {
 }
 
 #[tokio::test]
-async fn the_dismissed_gap_of_a_disabled_webhook_hides_nothing_of_the_one_beside_it() {
+async fn a_disabled_webhooks_dismissed_gap_does_not_hide_another_webhooks_missed_events() {
     let fixture = RepairFixture::<Stripe>::new().await;
     fixture.fake.disable_endpoint();
     fixture.fake.miss(Emit::default().at(ago(300)));
@@ -379,7 +379,7 @@ async fn the_dismissed_gap_of_a_disabled_webhook_hides_nothing_of_the_one_beside
 }
 
 #[tokio::test]
-async fn what_another_receiver_got_at_the_same_url_is_in_doubt() {
+async fn an_event_delivered_to_another_receiver_at_the_same_url_is_in_doubt() {
     let fixture = RepairFixture::<Stripe>::new().await;
     let _gateway = fixture.started(FAST).await;
     let elsewhere = [fixture.deliver_elsewhere()];
@@ -388,7 +388,7 @@ async fn what_another_receiver_got_at_the_same_url_is_in_doubt() {
 }
 
 #[tokio::test]
-async fn a_gap_runs_what_another_source_has_received_only_after_saying_so() {
+async fn events_that_another_source_received_get_their_own_gap_before_they_run() {
     let fixture = RepairFixture::<Workos>::new().await;
     let gateway = fixture.started(FAST).await;
     let shared = [fixture.fake.emit(Emit::default()).await];
@@ -426,7 +426,7 @@ async fn a_gap_runs_what_another_source_has_received_only_after_saying_so() {
 }
 
 #[tokio::test]
-async fn a_webhook_that_was_only_out_of_sight_leaves_no_gap() {
+async fn a_webhook_that_was_only_temporarily_unlisted_leaves_no_gap() {
     let fixture = RepairFixture::<GitHub>::new().await;
     let _gateway = fixture.started(FAST).await;
     for (exists, state, gaps) in [(false, "failed", 1), (true, "done", 0)] {
@@ -437,7 +437,7 @@ async fn a_webhook_that_was_only_out_of_sight_leaves_no_gap() {
 }
 
 #[tokio::test]
-async fn a_webhook_that_arrives_ends_the_dismissal_of_a_disabled_time() {
+async fn a_new_disabled_period_after_a_received_webhook_is_not_dismissed() {
     let fixture = RepairFixture::<Paddle>::new().await;
     fixture.fake.disable_endpoint();
     let gateway = fixture.started(FAST).await;

@@ -10,7 +10,7 @@ use crate::support::providers::stripe::Stripe;
 use crate::support::providers::{Emit, SOURCE};
 
 #[tokio::test]
-async fn within_one_second_the_providers_list_tells_the_latest_event() {
+async fn the_providers_list_order_breaks_ties_within_one_second() {
     let fixture = RepairFixture::<Stripe>::new().await;
     let latest = hookgate::on(SOURCE, &["*"])
         .name("note")

@@ -26,7 +26,7 @@ async fn stopped_while<F: Fake>(events: i64) -> RepairFixture<F> {
 
 #[tokio::test]
 #[ignore = "system: waits through an outage"]
-async fn a_start_gets_back_the_events_that_happened_while_the_gateway_was_stopped() {
+async fn a_start_recovers_the_events_missed_while_the_gateway_was_stopped() {
     let (stripe, github) = tokio::join!(stopped_while::<Stripe>(120), stopped_while::<GitHub>(90));
     assert!(
         stripe.fake.requests().len() < 40,
@@ -41,7 +41,7 @@ async fn a_start_gets_back_the_events_that_happened_while_the_gateway_was_stoppe
 
 #[tokio::test]
 #[ignore = "GitHub's rate makes this take more than a minute"]
-async fn long_a_start_gets_back_a_thousand_events() {
+async fn long_a_start_recovers_a_thousand_missed_events() {
     stopped_while::<Stripe>(1000).await;
     let fixture = RepairFixture::<GitHub>::new().await;
     let missed = fixture.miss(1000);
@@ -83,7 +83,7 @@ async fn missed_among<F: Fake>(events: usize, page: usize) {
 }
 
 #[tokio::test]
-async fn the_missed_events_among_many_pages_are_sent_again_by_their_long_ids() {
+async fn missed_events_among_many_pages_are_resent_by_their_long_ids() {
     missed_among::<GitHub>(100, 9).await;
 }
 
@@ -95,7 +95,7 @@ async fn long_seven_thousand_missed_events_are_found_among_fifty_thousand() {
 }
 
 #[tokio::test]
-async fn a_restored_backup_gets_back_what_the_provider_calls_delivered() {
+async fn after_a_restore_repair_recovers_events_that_the_provider_lists_as_delivered() {
     use_fresh_databases();
     let fixture = RepairFixture::<GitHub>::new().await;
     let gateway = fixture.started(FAST).await;

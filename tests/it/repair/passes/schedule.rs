@@ -13,7 +13,7 @@ use crate::support::providers::stripe::Stripe;
 use crate::support::work::{execute, number};
 
 #[tokio::test]
-async fn of_two_gateways_one_asks_for_each_event() {
+async fn two_gateways_request_each_resend_only_once() {
     let fixture = RepairFixture::<GitHub>::new().await;
     let missed = fixture.miss(20);
     let _gateways = tokio::join!(fixture.gateway(FAST), fixture.gateway(FAST));
@@ -29,7 +29,7 @@ async fn of_two_gateways_one_asks_for_each_event() {
 
 #[tokio::test]
 #[ignore = "system: waits for crash recovery"]
-async fn another_gateway_goes_on_at_the_page_at_which_one_crashed() {
+async fn another_gateway_resumes_a_comparison_at_the_page_where_one_crashed() {
     let fixture = RepairFixture::<Stripe>::new().await;
     fixture.fake.with(|_, world| world.longest_page = 2);
     let missed = fixture.miss(8);

@@ -58,8 +58,7 @@ async fn stopped_at_once<F: Fake>(ahead: i64) {
 }
 
 #[tokio::test]
-async fn a_new_source_gets_its_first_event_and_none_from_before_whatever_the_providers_clock_shows()
-{
+async fn a_new_source_recovers_no_earlier_events_even_if_the_providers_clock_is_skewed() {
     let log = Log::default();
     let _listening = log.listen(Level::INFO);
     tokio::join!(
@@ -75,7 +74,7 @@ async fn a_new_source_gets_its_first_event_and_none_from_before_whatever_the_pro
 }
 
 #[tokio::test]
-async fn the_events_of_a_lost_database_come_back_only_if_the_command_says_so() {
+async fn events_from_before_the_source_existed_are_recovered_only_with_before_source() {
     let fixture = fresh::<Stripe>().await;
     let lost = fixture.miss(2);
     let gateway = fixture.started(FAST).await;

@@ -64,7 +64,7 @@ impl Account {
 }
 
 #[tokio::test]
-async fn a_lost_answer_makes_no_second_endpoint_and_patterns_become_the_names_on_offer() {
+async fn a_lost_response_creates_no_second_endpoint_and_patterns_expand_to_event_types() {
     let account = Account::new().await;
     account.stripe.with(|fake, _| fake.loses_answer = true);
     let flags = [
@@ -114,7 +114,7 @@ async fn thin_types_get_a_destination_that_is_later_extended_and_enabled() {
 }
 
 #[tokio::test]
-async fn the_endpoint_that_replaces_a_secret_keeps_the_version_the_accounts_and_the_types() {
+async fn replace_secret_keeps_the_endpoints_api_version_connect_setting_and_types() {
     let account = Account::new().await;
     account.register(&["--events", "invoice.paid"]).await;
     account.stripe.with(|fake, _| {

@@ -10,7 +10,7 @@ use crate::support::providers::{Emit, Event, Fake, Fault, run_sdk};
 
 #[tokio::test]
 #[ignore = "system: needs npm packages"]
-async fn the_official_package_reads_the_fake() {
+async fn stripes_official_sdk_works_against_the_fake_api() {
     let served = stripe(Shape::default(), &["acct_a"]).await;
     let since = Utc::now() - TimeDelta::hours(1);
     for event_type in ["invoice.paid", THIN] {

@@ -361,7 +361,7 @@ impl World<'_> {
 }
 
 #[tokio::test]
-async fn a_job_is_handed_over_exactly_if_nothing_speaks_against_it() {
+async fn a_job_is_claimed_eagerly_exactly_when_the_reference_model_allows_it() {
     let mut fixture = ModelFixture::set(hookgate_testkit::postgres::database().await.options())
         .await
         .unwrap();

@@ -48,7 +48,7 @@ const WORLDS: usize = 4;
 const VACUUM_EVERY: u64 = 50;
 
 #[test]
-fn random_histories_come_out_as_the_reference_says() {
+fn random_histories_match_the_reference_model() {
     let seed = from_environment("HOOKGATE_MODEL_SEED", SEED);
     let asked = std::env::var("HOOKGATE_MODEL_HISTORIES").is_ok();
     let histories = from_environment("HOOKGATE_MODEL_HISTORIES", u64::MAX);

@@ -75,7 +75,7 @@ async fn a_snoozed_job_comes_back_when_another_job_of_its_lane_ends_as_poison() 
 /// Regression test: a worker runs only one job at a time that is suspected of crashing workers. Its claim query
 /// returned only more such jobs, so it postponed them. It then slept until the next poll, although other jobs were due.
 #[tokio::test]
-async fn a_poll_that_only_put_suspects_off_polls_again_for_what_stands_behind_them() {
+async fn a_poll_that_only_postponed_suspects_polls_again_for_other_due_jobs() {
     let mut fixture = ModelFixture::set(postgres::database().await.options())
         .await
         .expect("a fixture");
@@ -112,7 +112,7 @@ async fn a_poll_that_only_put_suspects_off_polls_again_for_what_stands_behind_th
 /// Regression test: a lane was claimed twenty times a second if its first job was waiting for a retry and a later job's
 /// snooze had expired.
 #[tokio::test]
-async fn a_lane_rests_as_long_as_its_head_whoever_is_back_behind_it() {
+async fn a_lane_waits_for_its_heads_retry_even_if_a_later_snooze_has_expired() {
     let mut fixture = ModelFixture::set(postgres::database().await.options())
         .await
         .expect("a fixture");
@@ -142,7 +142,7 @@ async fn a_lane_rests_as_long_as_its_head_whoever_is_back_behind_it() {
 /// Regression test: a worker used the failure counts that it had read when claiming the lane. If an operator then
 /// cancelled and requeued a job, the stale count made the job dead after a single failure.
 #[tokio::test]
-async fn a_job_that_was_redriven_while_its_claim_ran_another_has_a_fresh_budget() {
+async fn a_job_requeued_while_its_lane_is_claimed_gets_a_fresh_retry_budget() {
     let mut fixture = ModelFixture::set(postgres::database().await.options())
         .await
         .expect("a fixture");
@@ -227,7 +227,7 @@ async fn store_first(worker: &Worker, mut claim: Claim) -> Applied {
 /// result was refused, but it kept the lock a moment longer. The next claim query therefore skipped the locked lane,
 /// and the worker slept until the next poll.
 #[tokio::test]
-async fn a_result_that_lost_its_claim_while_it_waited_leaves_nothing_locked() {
+async fn a_result_fenced_while_waiting_for_a_lock_leaves_its_lane_unlocked() {
     let mut fixture = ModelFixture::set(postgres::database().await.options())
         .await
         .expect("a fixture");
@@ -252,7 +252,7 @@ async fn a_result_that_lost_its_claim_while_it_waited_leaves_nothing_locked() {
 /// Regression test: the statement that stores a result took its snapshot before waiting for the lane's lock. It could
 /// therefore start the next job even though an earlier job had been requeued during the wait.
 #[tokio::test]
-async fn a_job_that_came_back_while_the_one_after_it_was_to_be_started_is_not_overtaken() {
+async fn a_job_requeued_while_a_result_waits_for_the_lane_lock_is_not_overtaken() {
     let mut fixture = ModelFixture::set(postgres::database().await.options())
         .await
         .expect("a fixture");

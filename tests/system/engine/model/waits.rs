@@ -456,7 +456,7 @@ impl World<'_> {
 }
 
 #[tokio::test]
-async fn jobs_start_when_waits_and_tenants_limits_allow_it() {
+async fn jobs_start_exactly_when_delays_and_tenant_limits_allow() {
     let mut fixture = ModelFixture::set(hookgate_testkit::postgres::database().await.options())
         .await
         .unwrap();

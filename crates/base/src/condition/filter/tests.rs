@@ -32,7 +32,7 @@ fn holds(
 }
 
 #[test]
-fn each_operator_on_json_means_what_is_written_down() {
+fn json_operators_match_the_expected_values() {
     let body = r#"{"n":1.0,"big":9007199254740993,"s":"caf\u00e9","t":true,"z":null,"o":{"a/b":[10,{"x":"y"}]},"d":1,"d":2}"#;
     let table = [
         (r#"{"json":"/n","equals":1}"#, true),
@@ -109,7 +109,7 @@ fn an_object_that_can_not_be_parsed_is_not_excluded() {
 }
 
 #[test]
-fn what_is_not_json_has_nothing_anywhere() {
+fn json_conditions_treat_fields_of_a_non_json_body_as_missing() {
     for body in ["", "a=1", "[1"] {
         assert!(
             !holds(
@@ -151,7 +151,7 @@ fn what_is_not_json_has_nothing_anywhere() {
 }
 
 #[test]
-fn of_a_repeated_header_any_value_may_fulfil_it_and_the_names_case_does_not_count() {
+fn header_condition_matches_any_repeated_value_and_ignores_name_case() {
     let headers = [("x-shop", "a"), ("x-shop", "b"), ("x-empty", "")];
     let table = [
         (r#"{"header":"X-Shop","equals":"b"}"#, true),
@@ -175,7 +175,7 @@ fn of_a_repeated_header_any_value_may_fulfil_it_and_the_names_case_does_not_coun
 }
 
 #[test]
-fn an_event_condition_is_a_pattern_or_several() {
+fn event_condition_accepts_one_pattern_or_a_list() {
     let table = [
         (r#"{"event":"invoice.paid"}"#, Some("invoice.paid"), true),
         (r#"{"event":"invoice.*"}"#, Some("invoice.paid"), true),
@@ -203,7 +203,7 @@ fn an_event_condition_is_a_pattern_or_several() {
 }
 
 #[test]
-fn what_cannot_be_meant_is_refused_with_its_place_and_what_to_write() {
+fn invalid_condition_is_rejected_with_its_location_and_a_fix() {
     let nested = |depth: usize| {
         let innermost = serde_json::json!({"event": "a"});
         (1..depth).fold(innermost, |inner, _| serde_json::json!({"not": inner}))
@@ -312,7 +312,7 @@ fn what_cannot_be_meant_is_refused_with_its_place_and_what_to_write() {
 }
 
 #[test]
-fn a_condition_is_stored_as_it_is_written() {
+fn condition_round_trips_through_its_stored_json() {
     let written = [
         Condition::json("/a").is_in([1, 2]),
         Condition::any([
@@ -340,7 +340,7 @@ fn a_condition_is_stored_as_it_is_written() {
 }
 
 #[test]
-fn a_stored_condition_of_a_newer_release_holds_for_nothing() {
+fn unknown_stored_condition_from_a_newer_release_matches_nothing() {
     let newer = serde_json::json!([{"json": "/a", "matches": ".*"}]);
     let fields = Fields::new(std::borrow::Cow::Owned(Headers::new()), None, b"");
     let subject = Subject::literal(Some("a"), &fields, &[]);

@@ -30,7 +30,7 @@ fn is_held(when: &Value, content_type: &'static str, query: &str, body: &str) ->
 }
 
 #[test]
-fn only_an_amount_that_is_certainly_within_the_limit_passes() {
+fn amount_is_held_unless_it_is_unambiguously_within_the_limit() {
     let when = json!({"json": "/amount", "above": 500});
     for amount in ["500", "499.99", "\"500.00\"", "5e2", "0", "\"\\u0035\""] {
         assert!(
@@ -81,7 +81,7 @@ fn only_an_amount_that_is_certainly_within_the_limit_passes() {
 }
 
 #[test]
-fn a_form_is_judged_alike() {
+fn form_amount_is_held_unless_it_is_unambiguously_within_the_limit() {
     let when = json!({"form": "item[amount]", "above": 500});
     for body in [
         "item[amount]=500",
@@ -107,7 +107,7 @@ fn a_form_is_judged_alike() {
 }
 
 #[test]
-fn what_is_unknown_holds_only_if_it_could_decide() {
+fn unreadable_value_causes_a_hold_only_if_it_could_change_the_result() {
     let (large, there) = (
         json!({"json": "/amount", "above": 500}),
         json!({"json": "/amount", "exists": true}),
@@ -160,7 +160,7 @@ fn what_is_unknown_holds_only_if_it_could_decide() {
 }
 
 #[test]
-fn a_mistake_is_refused_with_its_remedy() {
+fn invalid_hold_condition_is_rejected_with_a_fix() {
     for (written, told) in [
         (json!(true), "\"always\""),
         (json!("never"), "\"always\""),

@@ -528,7 +528,7 @@ mod tests {
     use hookgate_operations::deliveries::samples::{self, ID};
 
     #[test]
-    fn deliveries_are_shown_in_columns_and_what_is_missing_as_a_dash() {
+    fn deliveries_table_shows_a_dash_for_missing_values() {
         let items = [samples::delivery(json!({
             "received_at": "2026-01-31T12:00:00.123456Z", "source": "stripe", "event_type": null,
             "state": "pending", "retrying": true, "copies": 2, "body_size": 17, "provider_id": "evt_1",
@@ -551,7 +551,7 @@ mod tests {
     }
 
     #[test]
-    fn a_timeline_may_have_entries_of_a_newer_gateway() {
+    fn timeline_refers_to_json_output_for_unknown_entry_types() {
         let at = "2026-01-31T12:00:00Z";
         let delivery: Delivery = samples::delivery(json!({"timeline": [
             {"at": at, "what": "attempt_ended", "handler": "a", "event": 0, "run": 1, "attempt": 2, "outcome": "ok"},

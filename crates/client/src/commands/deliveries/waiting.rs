@@ -180,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_keeps_a_job_from_starting_is_told_with_the_command_that_helps() {
+    fn pause_and_breaker_warnings_include_the_command_that_unblocks_the_job() {
         let told =
             |source, handler| paused(source, handler, "stripe", &["billing"]).unwrap_or_default();
         assert!(told(None, None).contains("hookgate resume --all"));

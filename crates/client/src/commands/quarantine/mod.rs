@@ -353,7 +353,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_is_shown_with_the_command_that_explains_it() {
+    fn rejected_request_is_shown_with_a_command_to_diagnose_it() {
         let refusal = |source: Option<&str>, reason: &str| -> Refusal {
             let json = json!({"at": "2026-01-31T12:00:00Z", "source": source, "reason": reason, "peer": "192.0.2.1",
                               "size": 9, "headers": [], "released": false});
@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn an_explanation_ends_with_what_to_do() {
+    fn explanation_shows_the_likely_cause_or_the_next_command() {
         let id = Uuid::nil();
         let refused = json!({"accepted": false, "verdict": "signature_mismatch",
                              "reasons": [{"code": "wrong_secret", "certain": false, "sentence": "another secret"}]});

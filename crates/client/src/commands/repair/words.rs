@@ -275,7 +275,7 @@ mod tests {
     use hookgate_repair::report::Gap;
 
     #[test]
-    fn a_summary_never_says_complete_without_what_is_lacking() {
+    fn repair_summary_includes_gaps_missing_events_and_failures() {
         let now: DateTime<Utc> = "2026-01-31T12:30:00Z".parse().unwrap();
         let at = Stamp("2026-01-31T12:04:59Z".parse().unwrap());
         assert_eq!(

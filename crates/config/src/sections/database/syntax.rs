@@ -251,7 +251,7 @@ mod tests {
         }
 
         #[test]
-        fn an_unescaped_password_is_read_whole_or_refused_unseen(password in "(MARK|[@:/?#&=,%\\[\\]1 ä]){1,8}") {
+        fn unescaped_password_is_parsed_or_rejected_without_being_printed(password in "(MARK|[@:/?#&=,%\\[\\]1 ä]){1,8}") {
             match split(&format!("postgres://app:{password}@db/app")) {
                 Ok(Written { pairs, .. }) => {
                     let others: Vec<_> = pairs.iter().filter(|(name, _)| name != "password").map(|(_, value)| value).collect();
@@ -262,7 +262,7 @@ mod tests {
         }
 
         #[test]
-        fn no_text_panics(text in "(postgres://|host=)?[ -~ä]{0,30}") {
+        fn connection_string_parser_never_panics(text in "(postgres://|host=)?[ -~ä]{0,30}") {
             let _ = split(&text);
         }
     }

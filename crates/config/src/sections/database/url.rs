@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cant_be_done_is_refused_with_the_remedy_and_no_piece_of_a_password() {
+    fn invalid_database_url_is_rejected_with_a_fix_and_without_the_password() {
         for (text, expected) in [
             ("postgres://app:p@MARK/MARK@h/app", "%40"),
             ("postgres://app:12?a=b&MARK@h/app", "%40"),
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn other_drivers_words_never_weaken_the_connection() {
+    fn ssl_parameters_of_other_drivers_never_weaken_sslmode() {
         for (query, mode) in [
             ("ssl=true", SslMode::Require),
             ("sslmode=verify-ca&ssl=true", SslMode::VerifyCa),
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_effect_is_named_and_secrets_are_not_shown() {
+    fn ignored_parameters_are_reported_and_secrets_are_masked() {
         let url = read(
             "postgres://app:MARK@a:1,[::1]/db?schema=x&pgbouncer=true&supa=MARK&sslpassword=MARK",
             &[],

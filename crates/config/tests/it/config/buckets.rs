@@ -66,7 +66,7 @@ fn the_bucket_log_is_printed_as_written_and_without_its_keys() {
 }
 
 #[test]
-fn the_frozen_view_refuses_what_it_cannot_hold() {
+fn frozen_config_struct_rejects_s3_options() {
     for (text, option) in [
         ("[intake]\nlog = 's3'", "`intake.log = \"s3\"`"),
         (ARCHIVE, "`archive.url`"),
@@ -85,7 +85,7 @@ fn the_frozen_view_refuses_what_it_cannot_hold() {
 }
 
 #[test]
-fn options_that_do_not_fit_together_are_refused() {
+fn conflicting_intake_and_archive_options_are_rejected() {
     let archive = |url| format!("{LOG}[archive]\nurl = '{url}'");
     for (text, words) in [
         ("[intake]\nlog = 's3'".to_owned(), "`intake.url` is not set"),
@@ -119,7 +119,7 @@ fn options_that_do_not_fit_together_are_refused() {
 }
 
 #[test]
-fn a_slip_in_a_url_or_in_the_store_s_options_is_named() {
+fn invalid_bucket_url_or_s3_option_is_rejected_with_the_reason() {
     for (url, words) in [
         ("hooks/archive", "does not begin with s3://"),
         ("https://s3.example.com/hooks", "`s3.endpoint`"),
@@ -206,7 +206,7 @@ fn home() -> tempfile::TempDir {
 }
 
 #[test]
-fn the_first_source_that_is_set_up_gives_the_credentials() {
+fn s3_credentials_come_from_the_first_configured_credential_source() {
     let home = home();
     let sources: [(Variables, &str); 6] = [
         (
@@ -339,7 +339,7 @@ fn an_option_wins_over_a_variable_and_a_variable_over_the_profile() {
 }
 
 #[test]
-fn a_source_that_is_half_set_up_or_unsupported_is_named_and_not_passed_over() {
+fn incomplete_or_unsupported_aws_credentials_are_rejected_instead_of_skipped() {
     let home = home();
     let (home, profile) = (("HOME", home.path().to_str().unwrap()), |name| {
         ("AWS_PROFILE", name)
@@ -420,7 +420,7 @@ fn a_source_that_is_half_set_up_or_unsupported_is_named_and_not_passed_over() {
 }
 
 #[test]
-fn a_store_that_keeps_deleted_objects_is_named_and_encryption_is_checked() {
+fn soft_delete_store_is_reported_and_invalid_encryption_options_are_rejected() {
     for (endpoint, is_named) in [
         ("https://storage.googleapis.com", true),
         ("https://s3.example.com", false),

@@ -30,7 +30,7 @@ fn each_is_refused(table: &[(String, &str)]) {
 }
 
 #[test]
-fn characters_that_come_with_copied_text_are_named() {
+fn invisible_characters_and_curly_quotes_are_named_in_the_error() {
     each_is_refused(&[
         (
             changed("provider =", "provider\u{a0}="),
@@ -70,7 +70,7 @@ fn characters_that_come_with_copied_text_are_named() {
 }
 
 #[test]
-fn a_value_of_another_form_is_told_what_to_write() {
+fn value_of_the_wrong_type_is_rejected_with_a_fix() {
     each_is_refused(&[
         (
             with("concurrency = \"5\""),
@@ -128,7 +128,7 @@ fn a_value_of_another_form_is_told_what_to_write() {
 }
 
 #[test]
-fn a_key_that_is_nearly_right_is_corrected() {
+fn misspelled_key_suggests_the_correct_one() {
     each_is_refused(&[
         (
             changed("secrets", "secret"),
@@ -223,7 +223,7 @@ fn a_reference_to_a_variable_is_named_as_the_cause() {
 }
 
 #[test]
-fn slips_in_variables_are_named() {
+fn mistakes_in_environment_variables_are_rejected_with_a_fix() {
     for (variable, value, expected) in [
         (
             "HOOKGATE__SERVER_INGEST",
@@ -253,7 +253,7 @@ fn slips_in_variables_are_named() {
 }
 
 #[test]
-fn what_may_be_meant_as_written_is_accepted_with_a_note() {
+fn unexpanded_reference_or_misspelled_variable_is_accepted_with_a_note() {
     for (text, variable, expected) in [
         (
             changed("/x", "/${TENANT}"),
@@ -283,7 +283,7 @@ fn what_may_be_meant_as_written_is_accepted_with_a_note() {
 }
 
 #[test]
-fn a_placeholder_of_topics_in_a_url_gets_a_warning() {
+fn topic_placeholder_in_a_url_gets_a_warning() {
     for (path, is_warned) in [
         ("/{event}", true),
         ("/x?from={source}", true),

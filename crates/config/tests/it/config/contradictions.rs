@@ -14,7 +14,7 @@ fn found(text: &str) -> Vec<(Severity, String)> {
 }
 
 #[test]
-fn the_defaults_contradict_nothing() {
+fn default_config_has_no_warnings_or_errors() {
     let problems = found("");
     assert_eq!(problems.len(), 1, "{problems:?}");
     assert_eq!(problems[0].0, Severity::Note);
@@ -532,7 +532,7 @@ fn each_contradiction_names_both_settings() {
 }
 
 #[test]
-fn what_only_looks_like_a_contradiction_is_left_alone() {
+fn valid_option_combinations_cause_no_warning_or_error() {
     let forward = format!("{STRIPE}{BILLING}");
     let to = |url: &str| forward.replace("http://127.0.0.1:3000/hooks/stripe", url);
     let table = [
@@ -581,7 +581,7 @@ fn errors_stop_the_start_and_warnings_do_not() {
 
 /// A warning about a provider's weak authentication disappears once the configuration follows the warning's advice.
 #[test]
-fn what_protects_a_weak_provider_quiets_its_warning() {
+fn weak_provider_warning_disappears_once_its_advice_is_followed() {
     let variables = [&SECRETS[..], &[("URL_KEY", "0123456789abcdef")]].concat();
     let okta = STRIPE.replace("\"stripe\"", "\"okta\"") + "url_key = { env = \"URL_KEY\" }\n";
     let twilio = STRIPE.replace("\"stripe\"", "\"twilio\"");
@@ -636,7 +636,7 @@ fn a_streams_braces_are_a_hash_tag_unless_they_name_a_part_of_the_event() {
 }
 
 #[test]
-fn other_programs_words_for_a_queue_lead_to_ours() {
+fn queue_and_brokers_keys_suggest_routing_key_and_to() {
     for (theirs, ours) in [("queue", "routing_key"), ("brokers", "to")] {
         let refused = load(&format!("{STRIPE}{BILLING}{theirs} = 'a'"), &SECRETS)
             .unwrap_err()

@@ -33,7 +33,7 @@ fn said(lines: &str) -> String {
 }
 
 #[test]
-fn a_queue_is_written_as_an_address_an_url_or_an_arn() {
+fn sqs_queue_can_be_an_sqs_address_https_url_or_arn() {
     for to in [
         format!("sqs://{QUEUE}/"),
         format!("https://{QUEUE}"),
@@ -73,7 +73,7 @@ fn the_host_names_the_service_and_the_region() {
 }
 
 #[test]
-fn what_can_not_work_is_named_with_what_to_write() {
+fn invalid_oauth2_and_aws_options_are_reported_with_a_fix() {
     let oauth2 = format!("{HTTP}\n{OAUTH2} = 'https://login.example.com/'");
     for (lines, part) in [
         (
@@ -157,7 +157,7 @@ fn what_can_not_work_is_named_with_what_to_write() {
 
 /// It would otherwise ignore AWS's variables, and act with the machine's role.
 #[test]
-fn a_config_can_not_lead_to_a_queue() {
+fn frozen_config_struct_rejects_an_sqs_forward() {
     let config = Config::from_toml(
         &text(&format!("to = 'sqs://{QUEUE}'")),
         &env(&KEYS),

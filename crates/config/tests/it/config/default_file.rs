@@ -68,7 +68,7 @@ fn the_default_file_and_the_reference_are_those_that_the_code_declares() {
 }
 
 #[test]
-fn the_default_file_shows_every_key_there_is() {
+fn default_file_contains_every_config_key() {
     let folder = tempfile::tempdir().unwrap();
     let old = folder.path().join("stripe_old");
     std::fs::write(&old, "whsec_old_example_0123456789abcdefgh\n").unwrap();
@@ -167,7 +167,7 @@ fn every_option_in_the_default_file_has_a_comment_above_its_group() {
 }
 
 #[test]
-fn the_defaults_are_those_the_design_promises() {
+fn defaults_have_the_expected_values() {
     let config = Config::dev_defaults().unwrap();
     let expected = HandlerPolicy {
         attempts: u32::MAX,

@@ -6,7 +6,7 @@ use super::{BILLING, SECRETS, STRIPE, load};
 type Refusal<'a> = (String, &'a [(&'a str, &'a str)], &'a str);
 
 #[test]
-fn each_refusal_says_where_and_what_to_write() {
+fn config_errors_include_the_location_and_a_fix() {
     let forward = |line: &str| format!("{STRIPE}{BILLING}{line}\n");
     let source = |line: &str| format!("{STRIPE}{line}\n");
     let to = |url: &str| forward("").replace("http://127.0.0.1:3000/hooks/stripe", url);
@@ -280,7 +280,7 @@ fn each_refusal_says_where_and_what_to_write() {
 }
 
 #[test]
-fn all_unset_variables_are_told_at_once() {
+fn all_unset_variables_are_reported_together() {
     let refused = load(&format!("{STRIPE}{BILLING}"), &[]).unwrap_err();
     let sentences: Vec<String> = refused.sentences().collect();
     assert_eq!(

@@ -11,7 +11,7 @@ fn forward(line: &str) -> String {
 }
 
 #[test]
-fn an_address_of_no_known_kind_gets_the_scheme_that_was_meant() {
+fn unknown_destination_scheme_suggests_the_intended_one() {
     for (to, advice) in [
         (
             "rabbitmq://u:t0ken@mq/",
@@ -47,7 +47,7 @@ fn an_address_of_no_known_kind_gets_the_scheme_that_was_meant() {
 }
 
 #[test]
-fn what_cannot_work_is_refused_with_what_to_change() {
+fn invalid_forward_options_are_rejected_with_a_fix() {
     let secure =
         |line: &str| forward(line).replace("http://127.0.0.1:3000", "https://app.internal");
     let table = [
@@ -156,7 +156,7 @@ fn what_cannot_work_is_refused_with_what_to_change() {
 }
 
 #[test]
-fn a_horizon_that_allows_no_retry_is_refused_at_boot() {
+fn give_up_after_that_allows_no_retry_is_a_config_error() {
     for (line, said) in [
         (
             "give_up_after = \"0s\"",
@@ -178,7 +178,7 @@ fn a_horizon_that_allows_no_retry_is_refused_at_boot() {
 }
 
 #[test]
-fn a_list_of_waits_counts_the_attempts_unless_a_number_stands_beside_it() {
+fn retry_list_sets_the_attempt_count_unless_attempts_is_also_set() {
     let attempts = |text: String| load(&text, &SECRETS).unwrap().forwards[0].policy.attempts;
     let list = "retry = [\"5s\", \"1m\", \"1h\"]";
     let defaults = |lines: &str| format!("[handler_defaults]\n{lines}\n");
@@ -206,7 +206,7 @@ fn a_list_of_waits_counts_the_attempts_unless_a_number_stands_beside_it() {
 }
 
 #[test]
-fn a_job_is_tried_for_three_days_unless_its_attempts_are_counted() {
+fn give_up_after_defaults_to_three_days_unless_attempts_or_retry_is_set() {
     let days = |days: u64| Some(Duration::from_secs(days * 86_400));
     let bounds = |defaults: &str, own: &str| {
         let config = load(
@@ -240,7 +240,7 @@ fn a_job_is_tried_for_three_days_unless_its_attempts_are_counted() {
 }
 
 #[test]
-fn credentials_of_a_forward_are_shown_by_where_they_are() {
+fn printed_forward_shows_credential_references_instead_of_values() {
     let text = forward(
         "auth = { bearer = { env = \"T\" } }\nproxy = \"http://proxy:3128\"\n\
          proxy_auth = { user = \"gate\", password = { env = \"P\" } }",
@@ -267,7 +267,7 @@ fn credentials_of_a_forward_are_shown_by_where_they_are() {
 }
 
 #[test]
-fn permanent_may_be_one_status_or_class_alone() {
+fn permanent_accepts_a_single_status_or_class_without_a_list() {
     for (written, holds) in [
         ("\"4xx\"", true),
         ("[\"4xx\"]", true),

@@ -55,7 +55,7 @@ fn a_described_provider_verifies_under_any_live_secret_within_the_sources_tolera
 }
 
 #[test]
-fn a_source_may_say_where_ids_are() {
+fn source_can_override_delivery_id_and_ordering_key() {
     let text = format!(
         "{STRIPE}ordering_key = \"json:/customer\"\ndelivery_id = [\"json:/a\", \"json:/b\"]\n"
     );
@@ -69,7 +69,7 @@ fn a_source_may_say_where_ids_are() {
 }
 
 #[test]
-fn each_refusal_of_a_provider_says_what_to_write() {
+fn invalid_provider_config_is_rejected_with_a_fix() {
     let stripe = |line: &str| format!("{STRIPE}{line}\n");
     let named = |name: &str| STRIPE.replace("\"stripe\"", name);
     let many = vec!["{ env = \"STRIPE_SECRET\" }"; 17].join(", ");
@@ -204,7 +204,7 @@ fn each_refusal_of_a_provider_says_what_to_write() {
 }
 
 #[test]
-fn another_body_under_a_configured_id_runs_unless_parking_is_asked_for() {
+fn on_conflict_defaults_to_process_for_a_custom_delivery_id_with_a_signed_body() {
     let policy = |text: &str| {
         load(text, &SECRETS)
             .unwrap()

@@ -24,7 +24,7 @@ fn accepted(text: &str, more: &[(&str, &str)]) -> Result<Settings, String> {
 }
 
 #[test]
-fn a_token_is_enough_and_is_never_shown() {
+fn repair_needs_only_a_token_and_never_prints_it() {
     let by_variables = [(
         "HOOKGATE__SOURCE__STRIPE__REPAIR__ENDPOINT",
         "9223372036854775809",
@@ -43,7 +43,7 @@ fn a_token_is_enough_and_is_never_shown() {
 }
 
 #[test]
-fn credentials_go_unencrypted_only_to_this_machine() {
+fn api_url_needs_https_except_on_loopback_and_rejects_embedded_credentials() {
     let with = |url: &str| accepted(&format!("{STRIPE}{TOKEN}api_url = \"{url}\""), &[]).map(drop);
     for url in [
         "http://127.0.0.1:1",
@@ -71,7 +71,7 @@ fn credentials_go_unencrypted_only_to_this_machine() {
 }
 
 #[test]
-fn what_can_not_work_is_refused_with_the_remedy() {
+fn invalid_repair_options_are_rejected_with_a_fix() {
     let with = |line: &str| format!("{STRIPE}{TOKEN}{line}");
     let table = [
         (

@@ -10,7 +10,7 @@ const LITERAL: &str =
     "[source.s]\nprovider = \"stripe\"\nsecrets = [{ literal = \"whsec_in_the_clear\" }]";
 
 #[test]
-fn a_literal_secret_is_refused_outside_dev_and_not_repeated() {
+fn literal_secret_is_rejected_outside_dev_mode_without_being_printed() {
     for text in [
         LITERAL,
         &LITERAL.replace(
@@ -33,7 +33,7 @@ fn a_literal_secret_is_refused_outside_dev_and_not_repeated() {
 }
 
 #[test]
-fn a_secret_in_the_wrong_place_is_not_repeated_by_the_refusal() {
+fn config_error_does_not_print_a_misplaced_secret() {
     for text in [
         "[source.s]\nprovider = \"stripe\"\nsecrets = \"whsec_in_the_clear\"",
         "[source.s]\nprovider = \"stripe\"\nsecrets = [{ env = [\"whsec_in_the_clear\"] }]",
@@ -49,7 +49,7 @@ fn a_secret_in_the_wrong_place_is_not_repeated_by_the_refusal() {
 /// A secret that is empty or only whitespace is rejected, and the error names its environment variable
 /// (A06 in docs/CASES.md).
 #[test]
-fn a_blank_secret_is_refused_by_the_name_of_its_variable() {
+fn blank_secret_error_names_its_environment_variable() {
     for blank in ["", " ", "\t\n "] {
         let refused = load(STRIPE, &[("STRIPE_SECRET", blank)])
             .unwrap_err()
@@ -65,7 +65,7 @@ fn a_blank_secret_is_refused_by_the_name_of_its_variable() {
 
 /// A malformed secret must be reported at startup. Otherwise every request would fail with 401 (S01 in docs/CASES.md).
 #[test]
-fn a_secret_that_was_pasted_wrongly_is_told_by_its_variable_and_never_by_its_value() {
+fn malformed_secret_is_reported_by_variable_name_without_its_value() {
     let svix = STRIPE.replace("provider = \"stripe\"", "provider = \"svix\"");
     let table = [
         (STRIPE, "whsec_k3y-of-the-shop\n", "ends in a newline"),
@@ -145,7 +145,7 @@ fn a_secret_file_loses_its_final_newline_and_nothing_else() {
 }
 
 #[test]
-fn nothing_that_is_printed_holds_a_secret() {
+fn printed_config_contains_no_secrets() {
     let text = format!(
         "[database]\nurl = {{ env = \"DB\" }}\n\
          [[operator.token]]\nname = \"ops\"\nrole = \"admin\"\nsecret = {{ env = \"OPS\" }}\n\
@@ -210,7 +210,7 @@ fn a_literal_database_url_is_accepted_and_its_password_masked() {
 }
 
 #[test]
-fn secrets_carry_their_names() {
+fn secret_keeps_its_configured_name() {
     let text = STRIPE.replace("{ env", "{ name = \"old\", env");
     let config = Config::from_toml(&text, &env(&SECRETS), Mode::Serve).unwrap();
     assert_eq!(
@@ -220,7 +220,7 @@ fn secrets_carry_their_names() {
 }
 
 #[test]
-fn a_source_may_be_without_a_secret_only_if_its_provider_sends_one_and_check_says_that_it_waits() {
+fn empty_secrets_are_allowed_only_for_providers_that_support_pairing() {
     let source = |provider: &str| format!("[source.s]\nprovider = \"{provider}\"\nsecrets = []\n");
     let refused = load(&source("stripe"), &[]).unwrap_err().to_string();
     assert!(refused.contains("`source.s.secrets` is empty"), "{refused}");

@@ -193,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_batch_keeps_to_its_limits_and_to_one_subscription() {
+    fn batch_respects_event_and_byte_limits_and_has_one_subscription() {
         let (gathering, limits) = (BatchCollector::default(), Batch::new().events(3).bytes(100));
         let jobs = [
             (1, 10),

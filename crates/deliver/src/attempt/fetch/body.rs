@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn the_object_goes_where_full_events_have_it_and_all_else_keeps_its_bytes() {
+    fn fetched_object_is_inserted_at_the_providers_path_preserving_other_bytes() {
         let cases = [
             (
                 "stripe",

@@ -123,7 +123,7 @@ fn the_events_of_two_objects_have_no_order() {
 }
 
 #[test]
-fn an_edit_at_github_follows_the_title_that_it_has_replaced() {
+fn github_edit_is_ordered_after_the_edit_whose_title_it_replaced() {
     let edit =
         |from, to| json!({"changes": {"title": {"from": from}}, "issue": {"id": 1, "title": to}});
     let (first, second) = (edit("a", "b"), edit("b", "c"));
@@ -147,7 +147,7 @@ fn an_edit_at_github_follows_the_title_that_it_has_replaced() {
 }
 
 #[test]
-fn an_event_without_former_values_may_have_brought_them_back() {
+fn event_that_may_revert_a_change_is_unordered_without_previous_attributes() {
     let paused = json!({"data": {"object": {"id": "s", "status": "paused"}, "previous_attributes": {"status": "active"}}});
     let resumed = json!({"data": {"object": {"id": "s", "status": "active"}}});
     assert_eq!(
@@ -159,7 +159,7 @@ fn an_event_without_former_values_may_have_brought_them_back() {
 proptest! {
     /// Two fields of three values each, so values often return. Any arrivals may wait for one claim.
     #[test]
-    fn the_last_run_is_the_newest_or_marked(
+    fn last_tied_event_to_run_is_the_newest_or_is_marked_ambiguous(
         changes in prop::array::uniform5((0..2usize, 1..3u8)),
         arrivals in Just(vec![0u128, 1, 2, 3, 4]).prop_shuffle(),
         waits: [bool; 4],
@@ -190,7 +190,7 @@ proptest! {
 }
 
 #[test]
-fn an_end_does_not_outrank_another_life_under_the_same_id() {
+fn final_event_is_not_ordered_last_if_the_object_id_can_be_reused() {
     let coupon = json!({"data": {"object": {"id": "SUMMER"}}});
     assert_eq!(
         order(

@@ -169,7 +169,7 @@ mod tests {
     use crate::handler::delivery::sample;
 
     #[test]
-    fn the_downstream_key_hangs_on_the_work_and_on_nothing_else() {
+    fn downstream_key_depends_on_delivery_event_handler_and_intent_but_not_on_replay() {
         let key = downstream_key(&sample(), "credit", 0);
         let replayed = Delivery::from_facts(DeliveryFacts {
             replay: true,

@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn any_bytes_become_text() {
+    fn nul_and_invalid_utf_8_in_output_are_replaced() {
         assert_eq!(text_of(&[b""]), None);
         assert_eq!(
             text_of(&[b"a\0\xff\xc3", b"\xa9"]).as_deref(),
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_is_kept_from_a_whole_character_on() {
+    fn oversized_output_keeps_its_tail_and_is_cut_at_a_character_boundary() {
         let long = "é".repeat(MAX_OUTPUT_BYTES);
         let expected = format!(
             "[{} earlier bytes are left out]\n{}!",

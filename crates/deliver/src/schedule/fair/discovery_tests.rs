@@ -95,7 +95,7 @@ fn sources_share_by_weight_then_by_class_then_evenly() {
 }
 
 #[test]
-fn a_newcomer_waits_for_one_turn_of_a_flood_at_most() {
+fn new_queue_is_served_within_two_claims_despite_a_large_backlog() {
     let mut backlog = Backlog::new();
     backlog.add(queue(1, 0), 1.0, 1_000_000);
     for newcomer in 2..100 {
@@ -120,7 +120,7 @@ fn newcomers_that_could_fill_every_slot_do_not_starve_a_backlog() {
 }
 
 #[test]
-fn a_claim_asks_for_few_of_many_busy_queues_and_each_leaves_when_it_is_empty() {
+fn claim_reads_a_bounded_number_of_queues_and_drops_empty_ones() {
     let mut backlog = Backlog::new();
     (0..2000).for_each(|subscription| backlog.add(queue(subscription, 0), 1.0, 1));
     for _ in 0..=200 {

@@ -103,14 +103,14 @@ fn each_class_gets_its_share_while_all_have_work() {
 }
 
 #[test]
-fn what_one_class_does_not_use_the_others_get_in_proportion() {
+fn idle_class_share_is_split_proportionally_among_the_others() {
     let mut work = work(&[((1, 1, true), 9_999), ((1, 2, true), 9_999)]);
     let taken = taken(&[(1, 1)], &[4], 1_000, &mut work);
     assert!((taken[&(1, 1, true)] - 750).abs() <= 8, "{taken:?}");
 }
 
 #[test]
-fn an_idle_class_costs_a_full_claim_nothing() {
+fn idle_classes_do_not_reduce_the_claim_size() {
     let mut scheduler = FairScheduler::new(LIVE);
     let mut work = work(&[((1, 0, true), 100)]);
     for _ in 0..10 {
@@ -137,7 +137,7 @@ fn sources_are_served_by_weight_in_lanes_and_outside() {
 }
 
 #[test]
-fn a_source_does_not_get_more_for_having_work_of_more_kinds() {
+fn source_with_more_job_classes_does_not_get_a_larger_share() {
     let sources = [(1, 1), (2, 1)];
     let all = [0, 1, 2].map(|class| [((1, class, true), 9_999), ((1, class, false), 9_999)]);
     let mut work = work(&all.concat());
@@ -147,7 +147,7 @@ fn a_source_does_not_get_more_for_having_work_of_more_kinds() {
 }
 
 #[test]
-fn a_few_jobs_beside_a_great_backlog_are_next() {
+fn small_source_is_served_promptly_beside_a_large_backlog() {
     let sources = [(1, 1), (2, 1)];
     let mut scheduler = FairScheduler::new(LIVE);
     let mut work = work(&[((1, 0, false), 200_000)]);
@@ -164,7 +164,7 @@ fn a_few_jobs_beside_a_great_backlog_are_next() {
 }
 
 #[test]
-fn who_had_nothing_for_long_is_owed_nothing_for_it() {
+fn idle_source_does_not_accumulate_credit() {
     let sources = [(1, 1), (2, 1)];
     let mut scheduler = FairScheduler::new(LIVE);
     let mut work = work(&[((1, 0, false), 99_999)]);
@@ -183,7 +183,7 @@ fn who_had_nothing_for_long_is_owed_nothing_for_it() {
 }
 
 #[test]
-fn fewer_places_than_sources_leave_nobody_out() {
+fn sources_share_evenly_when_there_are_fewer_slots_than_sources() {
     let sources: Vec<(i32, u16)> = (1..=7).map(|id| (id, 1)).collect();
     let mut work: Backlog = sources
         .iter()
@@ -197,7 +197,7 @@ fn fewer_places_than_sources_leave_nobody_out() {
 }
 
 #[test]
-fn everything_is_asked_for_so_a_claim_that_gets_nothing_has_seen_all() {
+fn polling_plan_requests_at_least_one_job_from_every_queue() {
     let mut scheduler = FairScheduler::new(LIVE);
     let sources = [(1, 1), (2, 100)];
     for slots in [1, 2, 50] {

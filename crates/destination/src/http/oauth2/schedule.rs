@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_renewed_before_it_expires_and_is_not_used_to_its_end() {
+    fn token_is_renewed_early_and_dropped_shortly_before_expiry() {
         let table = [
             (Some(3600), 3300, 3590),
             (Some(20), 15, 18),
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn refused_tokens_are_replaced_ever_more_slowly_until_one_is_accepted() {
+    fn rejected_tokens_are_replaced_with_backoff_until_one_is_accepted() {
         let (mut schedule, mut now) = (Schedule::default(), Instant::now());
         let mut refuse = |schedule: &mut Schedule| {
             schedule.granted(FIRST, None, now);
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_refusal_of_the_old_token_leaves_the_new_one() {
+    fn late_rejection_of_the_old_token_keeps_the_new_token() {
         let (mut schedule, now) = (Schedule::default(), Instant::now());
         schedule.granted(SECOND, None, now);
         schedule.refused(&FIRST);

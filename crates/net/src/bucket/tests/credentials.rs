@@ -45,7 +45,7 @@ fn validate_credentials(id: &str, lasts: TimeDelta) -> Json<Value> {
 }
 
 #[tokio::test]
-async fn variables_and_profiles_sign() {
+async fn requests_are_signed_with_credentials_from_variables_or_a_profile() {
     let (s3, home) = (S3::start().await, tempfile::tempdir().unwrap());
     let env = [
         ("AWS_ACCESS_KEY_ID", "test-key-env"),
@@ -74,7 +74,7 @@ async fn variables_and_profiles_sign() {
 }
 
 #[tokio::test]
-async fn a_container_agent_is_asked_again_only_for_expired_credentials() {
+async fn container_credentials_are_fetched_again_only_after_they_expire() {
     static ASKED: AtomicU32 = AtomicU32::new(0);
     let agent = get(async |headers: HeaderMap| {
         if headers
@@ -182,7 +182,7 @@ async fn a_web_identity_is_exchanged_and_its_token_is_never_shown() {
 }
 
 #[tokio::test]
-async fn an_instance_gives_its_role_and_a_machine_without_one_is_told_to_set_keys() {
+async fn ec2_instance_role_is_used_and_its_absence_is_reported_as_missing_keys() {
     const ROLES: &str = "/latest/meta-data/iam/security-credentials/";
     let routes = Router::new()
         .route("/latest/api/token", put(async || "session"))

@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_fresh_then_stale_then_gone() {
+    fn cached_key_is_fresh_for_an_hour_and_stale_for_a_day() {
         let (mut cache, t0) = (KeyCache::default(), Instant::now());
         assert_eq!(lookup(&mut cache, "k", t0), "nothing");
         fetch(&mut cache, "k", Some("v1"), t0);
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_stands_for_seconds_and_takes_nothing_away() {
+    fn failed_fetch_is_cached_for_10_seconds_and_keeps_the_stale_key() {
         let (mut cache, t0) = (KeyCache::default(), Instant::now());
         fetch(&mut cache, "k", None, t0);
         assert_eq!(lookup(&mut cache, "k", t0 + 9 * SECOND), "failed");
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_fresh_is_renewed_once_a_minute_at_most() {
+    fn fresh_key_is_refetched_at_most_once_a_minute() {
         let (mut cache, t0) = (KeyCache::default(), Instant::now());
         fetch(&mut cache, "k", Some("v1"), t0);
         let known = cached(&cache);
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_unknown_only_to_an_answer_that_was_asked_for_after_its_request_came() {
+    fn key_is_unknown_only_if_a_fetch_started_after_the_request_lacks_it() {
         let (mut cache, t0) = (KeyCache::default(), Instant::now());
         fetch(&mut cache, "k", Some("v1"), t0);
         let known = cached(&cache);
@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn room_is_bounded_and_failures_push_nothing_out() {
+    fn cache_is_bounded_and_failed_fetches_do_not_evict_keys() {
         let (mut cache, t0) = (KeyCache::default(), Instant::now());
         fetch(&mut cache, "honest", Some("v"), t0);
         for n in 0..10 * MAX_ENTRIES {

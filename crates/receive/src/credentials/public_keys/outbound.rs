@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_name_of_this_machine_is_not_reached() {
+    async fn key_fetch_from_a_localhost_name_fails_despite_allow_list_and_proxy() {
         // Neither the list of networks nor the proxy is a way there.
         let proxy = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let text = format!(
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_host_says_counts_within_bounds() {
+    fn cache_control_max_age_is_clamped_between_5_minutes_and_a_day() {
         let table = [
             (None, 3600),
             (Some("public"), 3600),

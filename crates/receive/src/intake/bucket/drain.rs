@@ -330,7 +330,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn patience_lasts_while_others_make_progress_and_ends_once_for_all_that_is_due() {
+    fn grace_period_restarts_on_progress_and_expires_for_all_due_objects_at_once() {
         let name = |counter| Name::new(DateTime::default(), 1, counter, 1);
         let (mut grace_period, zero) = (GracePeriod::default(), Instant::now());
         assert!(grace_period.waits_for(name(1), name(5), zero));

@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn no_other_spelling_is_a_name() {
+    fn non_canonical_object_names_are_not_parsed() {
         let text = name(0, 0xff, 10).to_string();
         for other in [
             "",

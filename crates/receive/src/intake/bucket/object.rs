@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn an_object_opens_under_its_own_name_with_its_own_key() {
+    fn object_decrypts_only_with_its_own_name_and_key() {
         let opened = open(name(0), &object(), &keys(2, &[1])).unwrap();
         assert_eq!(
             opened
@@ -186,7 +186,7 @@ mod tests {
 
     /// A gateway wrote this sample. Never replace it: a new format gets a sample of its own.
     #[test]
-    fn an_object_of_format_1_opens_whole() {
+    fn format_1_object_is_still_readable() {
         let name = Name::parse("20261226T174140.363010Z-7209e70ffaa3958f-0000000001-001").unwrap();
         let entries = open(name, include_bytes!("samples/format-1.bin"), &keys(0, &[])).unwrap();
         let arrival = Arrival::from_log(&entries[0], None, &DataKeys::default()).unwrap();
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn no_object_opens_with_a_byte_changed_or_missing() {
+    fn modified_or_truncated_object_is_unreadable() {
         let (object, keys) = (object(), keys(1, &[]));
         for at in 0..object.len() {
             let mut altered = object.to_vec();

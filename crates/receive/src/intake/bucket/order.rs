@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_waits_for_the_objects_before_it_and_not_for_an_empty_bucket() {
+    fn request_waits_for_earlier_objects_and_goes_direct_once_they_are_recorded() {
         let (mut backlog, at) = backlog();
         backlog.listed((at(0), EPOCH), at(10), objects(&[1]));
         backlog.listed((at(200), EPOCH), at(210), objects(&[1, 2]));
@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_waits_longer_only_for_a_drain_that_works_and_is_close_behind() {
+    fn request_waits_longer_only_if_the_drain_is_progressing_and_nearly_done() {
         let (mut backlog, at) = backlog();
         backlog.listed((at(0), EPOCH), at(700), objects(&[1]));
         backlog.listed((at(700), EPOCH), at(1400), objects(&[1, 2]));
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_bucket_holds_up_only_the_first_requests() {
+    fn unresponsive_bucket_delays_only_the_first_requests() {
         let (mut backlog, at) = backlog();
         backlog.listing_begins(at(1000));
         assert_eq!(backlog.view().route(at(1000), at(1000)), Err(at(1500)));
@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bucket_with_objects_is_passed_by_only_if_it_takes_none_either() {
+    fn nonempty_bucket_is_bypassed_only_if_it_also_rejects_writes() {
         let (mut backlog, at) = backlog();
         backlog.listing_begins(at(0));
         backlog.listing_shows_objects();
@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_recorded_and_is_listed_again_is_only_deleted_again() {
+    fn recorded_object_that_is_listed_again_is_deleted_but_not_recorded_again() {
         let (mut backlog, at) = backlog();
         backlog.listed((at(0), EPOCH), at(10), objects(&[1]));
         backlog.recorded(&[name(1)], at(20));

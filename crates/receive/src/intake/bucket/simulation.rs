@@ -387,7 +387,7 @@ async fn without_any_one_rule_the_order_breaks() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_slow_bucket_gives_the_traffic_back_within_three_seconds_and_in_order() {
+async fn direct_writes_resume_in_order_within_three_seconds_despite_a_slow_bucket() {
     for call in [0, 50, 120, 250, 350, 450, 700].map(Duration::from_millis) {
         for seed in 0..3 {
             let world = World::with_slow_bucket(seed, call);

@@ -19,7 +19,7 @@ fn entry() -> LogEntry {
 /// A delete may succeed although it reports a failure. The reader then continues after the position of the deleted
 /// entries, so new entries must get higher positions.
 #[tokio::test]
-async fn what_comes_after_all_was_forgotten_stands_behind_it() {
+async fn positions_keep_increasing_after_all_entries_are_deleted() {
     let folder = tempfile::tempdir().unwrap();
     let log = open(folder.path());
     log.append(vec![entry(), entry()]).await.unwrap();
@@ -38,7 +38,7 @@ async fn what_comes_after_all_was_forgotten_stands_behind_it() {
 /// On a full disk, removing the old file may succeed while creating the new file fails. `forget` is then retried,
 /// and must not delete an entry that was appended in between.
 #[tokio::test]
-async fn what_comes_between_two_tries_to_forget_is_not_forgotten() {
+async fn retried_delete_keeps_an_entry_appended_in_between() {
     let folder = tempfile::tempdir().unwrap();
     open(folder.path())
         .append(vec![entry(), entry()])
@@ -64,7 +64,7 @@ async fn what_comes_between_two_tries_to_forget_is_not_forgotten() {
 /// Entries left by a failed append must never be read, because their senders got a 503. The next append removes
 /// them.
 #[tokio::test]
-async fn what_a_failed_append_left_is_read_by_nobody_and_gone_with_the_next() {
+async fn entries_of_a_failed_append_are_never_read_and_the_next_append_removes_them() {
     let folder = tempfile::tempdir().unwrap();
     let log = open(folder.path());
     log.append(vec![entry()]).await.unwrap();
@@ -77,7 +77,7 @@ async fn what_a_failed_append_left_is_read_by_nobody_and_gone_with_the_next() {
 }
 
 #[test]
-fn in_a_folder_that_is_open_to_all_the_file_is_not() {
+fn log_file_has_mode_600_even_in_a_world_readable_folder() {
     let folder = tempfile::tempdir().unwrap();
     fs::set_permissions(folder.path(), Permissions::from_mode(0o755)).unwrap();
     let _log = open(folder.path());

@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_is_told_from_a_missing_permission_and_timed_by_the_providers_clock() {
+    fn rate_limit_403_is_distinguished_from_forbidden_and_uses_the_providers_clock() {
         let judged = |status, headers, body| {
             let error = error(status, headers, body);
             (error.kind(), error.retry_after().map(|wait| wait.as_secs()))
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn the_providers_words_are_quoted_without_the_credentials() {
+    fn provider_error_message_is_quoted_with_credentials_masked() {
         assert_eq!(
             error(
                 401,

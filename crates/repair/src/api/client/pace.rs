@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_period_holds_more_requests_than_the_rate() {
+    fn requests_are_paced_to_the_configured_rate() {
         let (mut pace, now) = (
             Pace {
                 rate: Rate::parse("2/s").ok(),
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_pause_counts() {
+    fn shorter_pause_does_not_shorten_a_longer_one() {
         let (mut pace, now) = (Pace::default(), Instant::now());
         pace.pause(now, Duration::from_secs(60));
         pace.pause(now, Duration::from_secs(1));

@@ -94,7 +94,7 @@ fn words<const N: usize>(history: &History, events: [(i64, Outcome); N]) -> [&'s
 }
 
 #[test]
-fn what_failed_while_a_stranger_was_edited_is_in_doubt() {
+fn event_that_failed_before_another_receivers_webhook_was_edited_is_in_doubt() {
     let poll = |changed| {
         [
             (Here, "a", "voided", Some(0)),
@@ -118,7 +118,7 @@ fn what_failed_while_a_stranger_was_edited_is_in_doubt() {
 }
 
 #[test]
-fn the_url_of_a_delivery_settles_a_visit() {
+fn delivery_url_decides_attribution_if_the_webhook_was_edited_between_polls() {
     let history = history(
         true,
         &[
@@ -136,7 +136,7 @@ fn the_url_of_a_delivery_settles_a_visit() {
 }
 
 #[test]
-fn a_mistyped_host_is_no_stranger_for_sure() {
+fn event_sent_to_the_same_path_on_another_host_is_in_doubt() {
     for (path, verdict) in [("a", "perhaps"), ("b", "not")] {
         let history = history(
             false,
@@ -153,7 +153,7 @@ fn a_mistyped_host_is_no_stranger_for_sure() {
 }
 
 #[test]
-fn only_failures_from_before_the_source_are_in_doubt() {
+fn only_failed_events_from_before_the_source_existed_are_in_doubt() {
     let history = history(false, &[&[(Here, "a", "*", Some(-9))]]);
     assert_eq!(
         words(
@@ -165,7 +165,7 @@ fn only_failures_from_before_the_source_are_in_doubt() {
 }
 
 #[test]
-fn another_key_leaves_a_gap_unless_the_source_went_live() {
+fn api_key_change_leaves_a_gap_unless_it_switches_from_test_to_live_mode() {
     for (was_live, has_gap) in [(true, true), (false, false)] {
         let mut history = history(false, &[&[(Here, "a", "*", None)]]);
         history.set_livemode(Some(was_live));
@@ -184,7 +184,7 @@ fn another_key_leaves_a_gap_unless_the_source_went_live() {
 }
 
 #[test]
-fn a_webhook_that_only_the_options_describe_must_have_arrived_once() {
+fn events_of_an_unlisted_webhook_are_in_doubt_until_its_first_delivery() {
     let history = History {
         reached_at: Some(minute(4)),
         ..history(false, &[&[(Here, "", "*", None)]])
@@ -196,7 +196,7 @@ fn a_webhook_that_only_the_options_describe_must_have_arrived_once() {
 }
 
 #[test]
-fn the_options_do_not_date_a_new_type() {
+fn events_of_a_type_newly_added_to_the_repair_options_are_in_doubt() {
     let history = history(
         false,
         &[&[(Here, "", "voided", None)], &[(Here, "", "*", None)]],
@@ -208,7 +208,7 @@ fn the_options_do_not_date_a_new_type() {
 }
 
 #[test]
-fn a_customer_gets_nothing_unasked_from_before_the_first_look_and_the_first_webhook() {
+fn endpoint_events_before_the_first_poll_and_first_webhook_are_in_doubt() {
     let history = history(true, &[&[(Here, "a", "*", None)]]);
     let endpoint = SourceFacts {
         is_endpoint: true,
@@ -221,7 +221,7 @@ fn a_customer_gets_nothing_unasked_from_before_the_first_look_and_the_first_webh
 }
 
 #[test]
-fn a_url_that_has_never_led_here_is_an_assumption() {
+fn attribution_is_only_assumed_until_the_url_has_reached_the_gateway() {
     let history = History {
         reached_at: Some(minute(4)),
         ..history(false, &[&[(Here, "a", "*", Some(-9))]])
@@ -233,7 +233,7 @@ fn a_url_that_has_never_led_here_is_an_assumption() {
 }
 
 #[test]
-fn what_fails_in_the_second_of_a_move_in_is_retried_here() {
+fn event_that_fails_in_the_second_the_webhook_moves_here_is_ours_if_retried() {
     let mut history = history(
         false,
         &[&[(Stranger, "b", "*", None)], &[(Here, "a", "*", None)]],

@@ -68,7 +68,7 @@ async fn a_connection_is_passed_on_without_its_state_and_still_nests_and_rolls_b
 }
 
 #[tokio::test]
-async fn a_waiting_handler_gets_the_connection_unless_the_pool_has_a_demand() {
+async fn waiting_handler_gets_the_connection_unless_another_pool_user_needs_it() {
     let database = database().await;
     let handlers = single(&database.url(), &database.options(), LONG);
     handlers
@@ -93,7 +93,7 @@ async fn a_waiting_handler_gets_the_connection_unless_the_pool_has_a_demand() {
 }
 
 #[tokio::test]
-async fn a_connection_that_nobody_wants_returns_to_the_pool() {
+async fn unused_handler_connection_returns_to_the_pool() {
     let database = database().await;
     let handlers = single(&database.url(), &database.options(), LINGER);
     let mut lent = handlers.begin_with("select").await.unwrap();

@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn the_position_is_that_of_the_last_standby_that_is_needed() {
+    fn quorum_position_is_that_of_the_slowest_required_standby() {
         let table = [
             ("b", 20),
             ("gone,b", 20),
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn each_fault_names_its_cause() {
+    fn each_synchronous_replication_problem_reports_its_cause() {
         let table = [
             ("off", "a", "`synchronous_commit` is `off`"),
             ("local", "a", "`synchronous_commit` is `local`"),

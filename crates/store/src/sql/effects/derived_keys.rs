@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_are_not_mistaken_for_each_other_and_keys_never_change_between_releases() {
+    fn derived_keys_keep_parts_separate_and_are_stable_across_releases() {
         let key = derived("a kind", &[b"ab", b"c"]);
         assert_ne!(key, derived("a kind", &[b"a", b"bc"]));
         assert_ne!(key, derived("another kind", &[b"ab", b"c"]));

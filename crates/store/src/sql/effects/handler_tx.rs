@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_limit_is_never_switched_off_and_never_too_large_for_postgres() {
+    fn timeout_is_clamped_between_1_ms_and_the_postgres_maximum() {
         assert_eq!(milliseconds(Duration::ZERO), "1");
         assert_eq!(milliseconds(Duration::from_secs(35)), "35000");
         assert_eq!(milliseconds(Duration::MAX), i32::MAX.to_string());

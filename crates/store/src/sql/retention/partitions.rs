@@ -161,7 +161,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_day_is_a_range_of_ids() {
+    fn uuid_v7_sorts_into_the_id_range_of_its_day() {
         let day = NaiveDate::from_ymd_opt(2026, 11, 30).unwrap();
         let first = first_id(day);
         assert_eq!(

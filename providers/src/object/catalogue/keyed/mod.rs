@@ -43,7 +43,7 @@ mod tests {
     use super::TABLES;
 
     #[test]
-    fn every_entry_names_another_provider_with_an_ordering_key() {
+    fn each_keyed_rule_is_for_a_distinct_provider_with_an_ordering_key() {
         let mut names: Vec<&str> = others::RULES.iter().map(|(name, _)| *name).collect();
 
         for (name, _) in TABLES.iter().copied().flatten() {

@@ -35,7 +35,7 @@ fn refusal(folder: &std::path::Path, lines: &str, env: &[(&str, &str)]) -> Strin
 }
 
 #[test]
-fn only_the_file_can_say_what_runs() {
+fn only_the_configuration_file_can_set_a_local_command() {
     let folder = tempfile::tempdir().unwrap();
     let document = format!("{FORWARD}command = ['true']\n");
     for (lines, variable, value) in [
@@ -88,7 +88,7 @@ fn only_the_file_can_say_what_runs() {
 }
 
 #[test]
-fn a_command_that_cannot_run_is_refused_with_the_remedy() {
+fn a_command_that_cannot_run_is_rejected_with_a_suggested_fix() {
     let folder = tempfile::tempdir().unwrap();
     for (name, text) in [
         ("good.sh", "#!/usr/bin/env sh\n"),

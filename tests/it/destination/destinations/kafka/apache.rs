@@ -144,7 +144,7 @@ fn token(expires: u64) -> String {
 
 #[tokio::test]
 #[ignore = "system: needs a broker"]
-async fn each_mechanism_logs_in_and_a_refused_token_is_replaced() {
+async fn each_sasl_mechanism_logs_in_and_a_rejected_token_is_replaced() {
     let Some(topic) = Topic::with(Fault::None).await else {
         return;
     };
@@ -201,7 +201,7 @@ async fn each_mechanism_logs_in_and_a_refused_token_is_replaced() {
 
 #[tokio::test]
 #[ignore = "system: needs a broker"]
-async fn records_are_compressed_as_asked_or_as_needed_and_null_is_a_tombstone() {
+async fn records_are_compressed_if_configured_or_too_large_and_null_is_a_tombstone() {
     let Some(topic) = Topic::with(Fault::None).await else {
         return;
     };
@@ -262,7 +262,7 @@ async fn records_are_compressed_as_asked_or_as_needed_and_null_is_a_tombstone() 
 
 #[tokio::test]
 #[ignore = "system: needs a broker"]
-async fn a_later_attempt_is_recognised_and_a_batch_that_was_given_up_is_fenced() {
+async fn a_retry_is_deduplicated_and_an_abandoned_batch_is_fenced() {
     let Some(topic) = Topic::with(Fault::None).await else {
         return;
     };
@@ -344,7 +344,7 @@ async fn a_leader_that_fails_after_storing_causes_no_second_record() {
 
 #[tokio::test]
 #[ignore = "system: needs a broker"]
-async fn a_new_connection_gets_a_new_producer_id_and_a_slow_broker_its_time() {
+async fn a_reconnect_gets_a_new_producer_id_and_waits_for_a_slow_broker() {
     let Some(mut topic) = Topic::with(Fault::None).await else {
         return;
     };
@@ -383,7 +383,7 @@ async fn a_new_connection_gets_a_new_producer_id_and_a_slow_broker_its_time() {
 
 #[tokio::test]
 #[ignore = "needs three brokers: .ci/long kafka"]
-async fn killed_leaders_lose_and_double_nothing_and_each_key_stays_in_order() {
+async fn killing_leaders_loses_and_duplicates_no_records_and_keeps_key_order() {
     let topic = Topic::with(Fault::None).await.unwrap();
     let (to, login) = (topic.direct(&topic.name), login("scram-sha-512", SECRET));
     let more = "order = 'lane'\nattempts = 1000\nretry = ['200ms']\nbreaker = false";

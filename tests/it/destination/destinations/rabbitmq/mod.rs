@@ -157,7 +157,7 @@ impl Queue {
 
 #[tokio::test]
 #[ignore = "system: needs a broker"]
-async fn each_form_of_address_delivers_and_each_refusal_names_its_remedy() {
+async fn each_address_form_delivers_and_each_error_suggests_a_fix() {
     let Some(queue) = Queue::with(Fault::None).await else {
         return;
     };
@@ -225,7 +225,7 @@ async fn each_form_of_address_delivers_and_each_refusal_names_its_remedy() {
 
 #[tokio::test]
 #[ignore = "system: needs a broker"]
-async fn a_message_has_its_properties_and_its_sender_does_not_steer_the_broker() {
+async fn a_message_has_its_amqp_properties_and_none_of_the_senders_broker_headers() {
     let Some(queue) = Queue::with(Fault::None).await else {
         return;
     };
@@ -308,7 +308,7 @@ async fn a_message_has_its_properties_and_its_sender_does_not_steer_the_broker()
 
 #[tokio::test]
 #[ignore = "system: needs a broker"]
-async fn a_script_chooses_the_routing_key_and_may_steer_the_broker() {
+async fn a_script_can_set_the_routing_key_and_broker_headers() {
     let Some(queue) = Queue::with(Fault::None).await else {
         return;
     };
@@ -344,7 +344,7 @@ async fn a_script_chooses_the_routing_key_and_may_steer_the_broker() {
 
 #[tokio::test]
 #[ignore = "system: needs a broker"]
-async fn of_many_messages_in_flight_each_gets_its_own_answer() {
+async fn each_of_many_messages_in_flight_gets_its_own_confirmation_or_error() {
     let Some(queue) = Queue::new(Fault::None, &[("x-queue-type", "quorum".into())]).await else {
         return;
     };
@@ -405,7 +405,7 @@ async fn of_many_messages_in_flight_each_gets_its_own_answer() {
 
 #[tokio::test]
 #[ignore = "system: needs a broker"]
-async fn a_full_queue_is_an_outage_until_it_has_room() {
+async fn a_full_queue_fails_with_503_until_it_has_room() {
     let limit = [
         ("x-max-length", FieldValue::I(1)),
         ("x-overflow", "reject-publish".into()),
@@ -470,7 +470,7 @@ async fn raise_alarm(
 
 #[tokio::test]
 #[ignore = "system: needs a broker"]
-async fn an_alarm_is_an_outage_that_leaves_no_copies_and_the_connection_ends_with_the_forward() {
+async fn a_memory_alarm_fails_with_503_and_causes_no_duplicate_messages() {
     let Some(mut queue) = Queue::with(Fault::None).await else {
         return;
     };

@@ -81,7 +81,7 @@ async fn each_event_keeps_its_own_key_even_when_the_script_is_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn batches_that_wait_when_the_script_comes_are_split_and_keep_their_order() {
+async fn queued_batches_are_split_in_order_when_a_script_is_added() {
     let mut app = start("", "order = 'lane'", &[]).await;
     pause(&app, "pause").await;
     let id = app.send(batch(&["a1", "b1", "a2"])).await;
@@ -152,7 +152,7 @@ async fn a_batch_that_may_have_arrived_whole_is_split_only_after_an_approval() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_body_goes_without_what_was_around_its_event() {
+async fn a_transformed_batch_event_is_sent_without_hookgate_around() {
     for (script, has_it) in [("", true), (SCRIPT, false)] {
         let mut app = start(script, "batch = { events = 2, wait = '10ms' }", &[]).await;
         app.send(batch(&["a1", "b1"])).await;

@@ -139,7 +139,7 @@ async fn lookups_find_the_same_with_indexes_and_read_only_the_nearest_deliveries
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn statuses_and_errors_are_found_alike_before_and_after_their_days_are_indexed() {
+async fn status_and_error_searches_give_the_same_results_before_and_after_indexing() {
     use_fresh_databases();
     enable_housekeeping();
     let history = History::on(database().await, 3_000).await;
@@ -190,7 +190,7 @@ async fn statuses_and_errors_are_found_alike_before_and_after_their_days_are_ind
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn indexed_days_show_late_deliveries_and_unread_keys_and_forget_what_is_erased() {
+async fn indexed_search_finds_late_deliveries_and_new_handler_keys_but_no_erased_data() {
     use_fresh_databases();
     enable_housekeeping();
     let history = History::on(database().await, 3_000).await;
@@ -253,8 +253,7 @@ async fn indexed_days_show_late_deliveries_and_unread_keys_and_forget_what_is_er
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: needs PgBouncer"]
-async fn a_build_blocks_no_recording_and_goes_on_after_a_crash_among_several_gateways_and_behind_a_pooler()
- {
+async fn an_index_build_does_not_block_ingest_and_recovers_from_a_crash() {
     enable_housekeeping();
     let history = History::on(database().await, 2_000).await;
     let (pool, table) = (history.pool(), history.table("deliveries", 1));
@@ -310,7 +309,7 @@ async fn a_build_blocks_no_recording_and_goes_on_after_a_crash_among_several_gat
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_index_that_postgres_refuses_is_reported_and_the_others_are_built() {
+async fn a_failing_index_build_is_reported_and_the_other_indexes_are_built() {
     use_fresh_databases();
     enable_housekeeping();
     let history = History::on(database().await, 2_000).await;

@@ -67,7 +67,7 @@ async fn numbers(gateway: &Running, arguments: &[&str]) -> [usize; 2] {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_handler_selects_its_deliveries_with_its_own_state_and_error() {
+async fn the_handler_filter_uses_that_handlers_own_state_and_error() {
     let database = database().await;
     let hour = std::time::Duration::from_secs(3600);
     let handlers = vec![
@@ -194,7 +194,7 @@ async fn an_event_id_is_found_at_every_source_and_endpoint_that_has_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_command_finds_deliveries_and_refused_requests_but_no_masked_value() {
+async fn the_search_command_finds_deliveries_and_rejected_requests_but_no_masked_values() {
     for more in each_case(["", SEALED]) {
         let database = database().await;
         let gateway = start(&database, more, Vec::new()).await;

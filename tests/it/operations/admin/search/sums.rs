@@ -51,7 +51,7 @@ async fn total(history: &History, query: &str, member: &str) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sums_give_what_the_rows_give_for_any_range_and_after_every_change() {
+async fn hourly_sums_match_the_raw_rows_for_any_range_and_after_changes() {
     use_fresh_databases();
     enable_housekeeping();
     let history = History::on(database().await, 2_000).await;

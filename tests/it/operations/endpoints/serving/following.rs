@@ -20,7 +20,7 @@ fn sealing_key(letter: char) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_gateway_accepts_at_once_what_is_new_and_soon_refuses_what_is_gone() {
+async fn another_gateway_serves_new_endpoints_at_once_and_soon_rejects_disabled_ones() {
     let database = database().await;
     let (here, there) = (
         start(&database, SHOP, vec![]).await,
@@ -50,7 +50,7 @@ async fn another_gateway_accepts_at_once_what_is_new_and_soon_refuses_what_is_go
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
-async fn an_outage_stops_no_known_endpoint_and_calls_none_unknown() {
+async fn in_a_database_outage_known_endpoints_are_spooled_and_unknown_ones_get_503() {
     let (database, folder) = (database().await, tempfile::tempdir().unwrap());
     let (proxy, through) = Proxy::before(&database).await;
     let (handler, mut runs) = recording_handler(on("shop", &["*"]).name("book"));
@@ -99,7 +99,7 @@ async fn an_outage_stops_no_known_endpoint_and_calls_none_unknown() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
-async fn any_gateway_records_what_another_left_in_the_bucket_for_a_disabled_endpoint() {
+async fn another_gateway_drains_a_disabled_endpoints_events_from_the_s3_intake_log() {
     let (database, s3) = (database().await, S3::start().await);
     let (proxy, through) = Proxy::before(&database).await;
     let file = format!(
@@ -124,7 +124,7 @@ async fn any_gateway_records_what_another_left_in_the_bucket_for_a_disabled_endp
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_gateway_that_has_never_read_the_endpoints_asks_senders_to_retry() {
+async fn a_gateway_returns_503_until_it_has_loaded_the_endpoints() {
     let (database, folder) = (database().await, tempfile::tempdir().unwrap());
     let (proxy, through) = Proxy::before(&database).await;
     let direct = start(&database, SHOP, vec![]).await;
@@ -151,7 +151,7 @@ async fn a_gateway_that_has_never_read_the_endpoints_asks_senders_to_retry() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_endpoint_that_is_gone_without_a_trace_is_forgotten() {
+async fn an_endpoint_lost_in_a_restore_or_purge_is_evicted_from_the_cache() {
     use_fresh_databases();
     let database = database().await;
     let (pool, gateway) = (database.pool().await, start(&database, SHOP, vec![]).await);
@@ -219,7 +219,7 @@ async fn an_endpoint_that_cannot_be_unsealed_gets_503_and_blocks_no_other() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
-async fn a_spooled_event_is_kept_from_another_tenant_that_got_its_endpoints_name() {
+async fn a_spooled_event_is_not_recorded_for_another_tenant_with_the_same_endpoint_name() {
     let (database, folder) = (database().await, tempfile::tempdir().unwrap());
     let (pool, (proxy, through)) = (database.pool().await, Proxy::before(&database).await);
     let file = format!(

@@ -80,7 +80,7 @@ async fn a_secret_is_paired_with_one_endpoint_on_every_gateway() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_command_belongs_to_its_endpoint_whichever_token_sent_it() {
+async fn commands_are_scoped_to_their_endpoint_and_survive_a_token_rotation() {
     let database = database().await;
     let gateway = start(
         &database,
@@ -142,7 +142,7 @@ async fn a_command_belongs_to_its_endpoint_whichever_token_sent_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_that_signs_a_former_url_is_released() {
+async fn a_rejected_request_signed_for_a_rotated_url_can_be_released() {
     let database = database().await;
     let file =
         "[source.sms]\ntemplate = true\nprovider = 'twilio'\npublic_url = 'http://127.0.0.1'\n";

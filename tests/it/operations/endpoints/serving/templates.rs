@@ -13,7 +13,7 @@ use crate::support::postgres::database;
 use crate::support::rows::count;
 
 #[test]
-fn a_template_has_nothing_of_an_endpoint_and_needs_a_key_except_in_dev() {
+fn a_template_rejects_endpoint_options_and_needs_a_sealing_key_except_in_dev() {
     let load =
         |more: &str, mode| Settings::from_toml(&format!("{SHOP}{more}"), &BTreeMap::new(), mode);
     for line in [
@@ -96,7 +96,7 @@ async fn a_reload_adds_changes_and_removes_a_template_and_its_endpoints_survive(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn send_signs_for_an_endpoint_and_says_what_it_lacks() {
+async fn send_signs_for_an_endpoint_and_reports_missing_options() {
     let (database, folder) = (database().await, tempfile::tempdir().unwrap());
     let gateway = start(&database, SHOP, vec![]).await;
     let acme = Customer::of(&gateway, "shop.acme").await;

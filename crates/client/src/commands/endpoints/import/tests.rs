@@ -56,7 +56,7 @@ fn every_format_and_encoding_gives_the_same_endpoint() {
 }
 
 #[test]
-fn a_cause_is_named_once_and_without_the_secret() {
+fn import_error_reports_each_cause_once_without_the_secret() {
     let cases: [(&[u8], &str); 17] = [
         (b"name,secret\ns.a,NULL", "a missing value"),
         (b"name;tenant\ns.a;20.433", "given separators"),
@@ -95,7 +95,7 @@ fn a_cause_is_named_once_and_without_the_secret() {
 }
 
 #[test]
-fn what_stands_for_a_secret_is_not_taken_for_one() {
+fn spreadsheet_errors_and_placeholders_are_rejected_as_secrets() {
     let with = |secret: &str| {
         read(format!("name,tenant,metadata.colour,secret\ns.a,NA,#FFF,{secret}").as_bytes())
     };
@@ -110,7 +110,7 @@ fn what_stands_for_a_secret_is_not_taken_for_one() {
 }
 
 #[test]
-fn metadata_is_not_lost_without_a_word() {
+fn import_merges_metadata_columns_and_warns_about_lost_digits() {
     let mut listing = file::read(b"name,metadata.a,metadata.b\ns.a,3,").unwrap();
     assert!(listing.merges_metadata);
     let stored = json!({"s.a": {"a": "1", "b": "2", "c": 4}});
