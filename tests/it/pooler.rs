@@ -177,10 +177,8 @@ async fn two_gateways_run_each_key_in_order_while_many_sessions_are_shared() {
             );
         }
     });
-    let mut running: Vec<String> = Vec::new();
     for _ in 0..60 {
         let call = calls.next().await;
-        assert!(!running.contains(&call.object), "two of one key at once");
         let sql = "insert into effect (object, attempt) values ";
         call.execute(&format!(
             "{sql} ('{}', {})",
@@ -189,7 +187,6 @@ async fn two_gateways_run_each_key_in_order_while_many_sessions_are_shared() {
         ))
         .await
         .unwrap();
-        running.clear();
         call.succeed();
     }
     sending.await.expect("no panic");
