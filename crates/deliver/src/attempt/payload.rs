@@ -26,8 +26,9 @@ use crate::internal::*;
 
 /// The largest payload that counts as small, in bytes.
 pub(crate) const MAX_SMALL_PAYLOAD_BYTES: usize = 32 * 1024;
-/// The memory for the small payloads of all claims together, in bytes.
-const SMALL_PAYLOAD_BUDGET: usize = 16 * 1024 * 1024;
+/// The memory for the small payloads of all claims together, in bytes. It has room for a full prefetch of 1,000 claims.
+/// Otherwise a busy worker would read its larger payloads one by one, and fall further behind.
+const SMALL_PAYLOAD_BUDGET: usize = 32 * 1024 * 1024;
 /// How many claims can be made at once before some small payloads have to be read one by one.
 pub(crate) const MAX_CLAIMS_WITH_PAYLOAD: usize = SMALL_PAYLOAD_BUDGET / MAX_SMALL_PAYLOAD_BYTES;
 

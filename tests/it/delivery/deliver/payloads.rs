@@ -99,11 +99,11 @@ fn reads_of_one_payload(server: &Embedded) -> usize {
         .count()
 }
 
-/// Small payloads share 16 MB. With 600 claims at once, a payload of 31 KB is above its share.
+/// Small payloads share 32 MB. With 1,200 claims at once, a payload of 31 KB is above its share.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: puts the gateway under load"]
 async fn many_claims_at_once_lower_the_size_limit_for_payloads_read_with_a_claim() {
-    const JOBS: usize = 600;
+    const JOBS: usize = 1200;
     let Some((server, _watchdog, database, pool)) = stage().await else {
         return;
     };
@@ -137,7 +137,7 @@ async fn many_claims_at_once_lower_the_size_limit_for_payloads_read_with_a_claim
     gateway.shutdown().await;
     let with_the_claim = JOBS - reads_of_one_payload(&server);
     assert!(
-        with_the_claim * 31_000 <= 16 * 1024 * 1024,
+        with_the_claim * 31_000 <= 32 * 1024 * 1024,
         "{with_the_claim} payloads came with their claims"
     );
     pool.close().await;
