@@ -197,8 +197,8 @@ async fn a_pause_delays_retries_and_replays_but_does_not_affect_readiness() {
 #[tokio::test]
 async fn a_pause_survives_a_restart_and_covers_sources_added_later() {
     let (database, pool) = database_with_effects().await;
-    let fixture = || controlled_handler(on("*", &["*"]).name("mail"));
-    let (mail, _) = start_fixture();
+    let mail_handler = || controlled_handler(on("*", &["*"]).name("mail"));
+    let (mail, _) = mail_handler();
     let first = start(&database, "", vec![mail]).await;
     post(
         &first,
@@ -209,7 +209,7 @@ async fn a_pause_survives_a_restart_and_covers_sources_added_later() {
     first.shutdown().await;
     // Start a new release, with a source that did not exist when the handler was paused.
     let late = "registry.release = 2\n[source.late]\nprovider = 'stripe'\nsecrets = [{ literal = 'whsec_test_secret_of_stripe' }]\n";
-    let (mail, mut calls) = start_fixture();
+    let (mail, mut calls) = mail_handler();
     let gateway = start(&database, late, vec![mail]).await;
     deliver(&gateway, 1, "in_1").await;
     let event = Signed::stripe_event("evt_2", "a.b", "in_2").to("late");
