@@ -83,6 +83,8 @@ with step as materialized (
                         order by seq, run limit 1) first
                 where first.run = 0 and first.attempt = 0 and first.state = 'ready'
                   and first.due <= clock_timestamp() and first.tenant_key is null
+                  -- An earlier job would be out of order because of this very step, which `begun` can't see.
+                  and first.seq > j.seq
                   and (select r.ordering = 'lane' and not r.routing ?| array['reorder_ms', 'quiet_ms']
                               and (select tenant_place is null from hookgate.sources where id = r.source)
                          from hookgate.routes r where r.id = s.subscription)

@@ -49,6 +49,30 @@ async fn the_writes_of_a_lost_claim_are_rolled_back_while_its_job_runs_elsewhere
     }
 }
 
+/// Regression test: the statement that finished a job also started an earlier one, and did not mark it as out of order.
+#[tokio::test]
+async fn a_cancelled_job_that_is_replayed_while_a_later_one_runs_is_out_of_order() {
+    let mut fixture = ModelFixture::set(postgres::database().await.options())
+        .await
+        .expect("a fixture");
+    let new = Sending::New {
+        key: 0,
+        subscribers: Subscribers::Ordered,
+    };
+    let history = [
+        Operation::Receive(vec![new]),
+        Operation::Lane(0, LaneAction::Cancel),
+        Operation::Receive(vec![new]),
+        Operation::Poll(0),
+        Operation::BesideRedrive(0),
+        Operation::Poll(0),
+    ];
+
+    let ran = history::run_operations(&mut fixture, 1, &history).await;
+    let ledger = ran.unwrap_or_else(|violation| panic!("history of a replay: {violation}"));
+    assert_eq!(ledger.count("a result waited for a redrive"), 1);
+}
+
 /// Regression test: when a job was marked dead as poison, the snoozed jobs in its lane were not woken.
 #[tokio::test]
 async fn a_snoozed_job_comes_back_when_another_job_of_its_lane_ends_as_poison() {

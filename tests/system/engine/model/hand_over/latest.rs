@@ -56,28 +56,26 @@ impl Handled {
     }
 }
 
-/// A source with one `order = "latest"` handler, and an event that is not yet recorded.
-struct Fixture {
+/// An event that is not yet recorded, for a source with one `order = "latest"` handler.
+struct NewEvent {
     table: RoutingTable,
     arrival: Arrival,
 }
 
-impl Fixture {
+impl NewEvent {
     async fn new() -> (Self, ModelFixture, hookgate_testkit::postgres::TestDatabase) {
         let database = hookgate_testkit::postgres::database().await;
-        let fixture = ModelFixture::set(database.options()).await.unwrap();
+        let model = ModelFixture::set(database.options()).await.unwrap();
         let handler = Reference::new("latest", true).handler();
-        registry::declare(&fixture.pool, &[fixture::source()], &[handler.row()], 1)
+        registry::declare(&model.pool, &[fixture::source()], &[handler.row()], 1)
             .await
             .unwrap();
 
-        let fixture = Self {
-            table: registry::load(&fixture.pool).await.unwrap(),
-            arrival: fixture
-                .arrival("evt_1", 0, Subscribers::Ordered, 0)
-                .unwrap(),
+        let event = Self {
+            table: registry::load(&model.pool).await.unwrap(),
+            arrival: model.arrival("evt_1", 0, Subscribers::Ordered, 0).unwrap(),
         };
-        (fixture, fixture, database)
+        (event, model, database)
     }
 
     fn rows(&self, object: ObjectKey) -> NewRows<'_> {
@@ -194,22 +192,22 @@ async fn execute(conn: &mut PgConnection, sql: &str) {
 
 #[tokio::test]
 async fn a_job_is_claimed_eagerly_only_if_it_is_newer_than_every_watermark() {
-    let (fixture, mut fixture, _database) = Fixture::new().await;
-    let conn = &mut fixture.observer;
+    let (event, mut model, _database) = NewEvent::new().await;
+    let conn = &mut model.observer;
 
     for by_lane in Handled::ALL {
-        let lane = fixture.insert_idle_lane(by_lane);
+        let lane = event.insert_idle_lane(by_lane);
         let is_newest = by_lane.allows_eager_claim();
-        fixture.check(conn, &lane, WHOLE_LANE, is_newest).await;
+        event.check(conn, &lane, WHOLE_LANE, is_newest).await;
 
-        let with_dead_job = lane.clone() + &fixture.insert_dead_job();
-        fixture.check(conn, &with_dead_job, INVOICE, false).await;
+        let with_dead_job = lane.clone() + &event.insert_dead_job();
+        event.check(conn, &with_dead_job, INVOICE, false).await;
 
         for by_object in Handled::ALL {
             for (object, matters) in [(INVOICE, true), (UNKNOWN, true), (INVOICE - 1, false)] {
-                let setup = lane.clone() + &fixture.insert_watermark(object, by_object);
+                let setup = lane.clone() + &event.insert_watermark(object, by_object);
                 let expected = is_newest && (by_object.allows_eager_claim() || !matters);
-                fixture.check(conn, &setup, INVOICE, expected).await;
+                event.check(conn, &setup, INVOICE, expected).await;
             }
         }
     }
@@ -217,35 +215,31 @@ async fn a_job_is_claimed_eagerly_only_if_it_is_newer_than_every_watermark() {
 
 #[tokio::test]
 async fn a_job_is_queued_if_its_lane_has_a_watermark_of_an_earlier_release() {
-    let (fixture, mut fixture, _database) = Fixture::new().await;
+    let (event, mut model, _database) = NewEvent::new().await;
     let setup =
-        fixture.insert_idle_lane(Handled::Older) + "update hookgate.lanes set assigned_seq = null;";
+        event.insert_idle_lane(Handled::Older) + "update hookgate.lanes set assigned_seq = null;";
 
-    fixture
-        .check(&mut fixture.observer, &setup, INVOICE, false)
+    event
+        .check(&mut model.observer, &setup, INVOICE, false)
         .await;
 }
 
 #[tokio::test]
 async fn a_job_is_queued_if_a_newer_one_finishes_while_it_is_recorded() {
-    let (fixture, mut fixture, _database) = Fixture::new().await;
-    let mut recorder = fixture.crossing.pop().unwrap();
-    execute(
-        &mut fixture.holder,
-        &fixture.insert_idle_lane(Handled::Older),
-    )
-    .await;
+    let (event, mut model, _database) = NewEvent::new().await;
+    let mut recorder = model.crossing.pop().unwrap();
+    execute(&mut model.holder, &event.insert_idle_lane(Handled::Older)).await;
 
-    let watermark = fixture.insert_watermark(INVOICE, Handled::Newer);
+    let watermark = event.insert_watermark(INVOICE, Handled::Newer);
     let finish = format!("begin; update hookgate.lanes set touched_at = now(); {watermark}");
-    execute(&mut fixture.holder, &finish).await;
+    execute(&mut model.holder, &finish).await;
 
     let commit_once_the_recorder_waits = async {
-        while fixture.waiting().await.unwrap() == 0 {}
-        execute(&mut fixture.holder, "commit").await;
+        while model.waiting().await.unwrap() == 0 {}
+        execute(&mut model.holder, "commit").await;
     };
     let (is_claimed, ()) = tokio::join!(
-        fixture.is_claimed_eagerly(&mut recorder, INVOICE),
+        event.is_claimed_eagerly(&mut recorder, INVOICE),
         commit_once_the_recorder_waits
     );
 

@@ -237,7 +237,7 @@ impl Reference {
         let next = if transition == Transition::Done && !pausing {
             work.rest
                 .pop_front()
-                .or_else(|| self.first_attempt_at_front(key, work))
+                .or_else(|| self.first_attempt_at_front(key, work, before.seq))
         } else {
             None
         };
@@ -264,13 +264,20 @@ impl Reference {
         Ok(Went::Ended)
     }
 
-    /// The job with which a claim continues after its own jobs: the lane's first, if that has never been started.
-    fn first_attempt_at_front(&mut self, key: Key, work: &Work) -> Option<JobId> {
+    /// The job with which a claim continues after its own jobs: the lane's first, if that has never been started, and
+    /// comes `after` the job that has just ended.
+    fn first_attempt_at_front(
+        &mut self,
+        key: Key,
+        work: &Work,
+        after: Option<i64>,
+    ) -> Option<JobId> {
         let (&id, job) = self
             .in_lane(key)
             .min_by_key(|(id, job)| (job.seq, id.run))?;
         let is_first_attempt = id.run == 0 && job.attempt == 0;
-        if work.suspect || !is_first_attempt || job.state != State::Ready || job.due != When::Now {
+        let is_due = job.state == State::Ready && job.due == When::Now;
+        if work.suspect || !is_first_attempt || !is_due || job.seq <= after {
             return None;
         }
 
